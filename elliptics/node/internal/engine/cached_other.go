@@ -5,3 +5,5 @@ package engine
 import "github.com/cockroachdb/pebble/v2/vfs"
 
 func readCached(vfs.File, []byte, int64) bool { return false }
+
+func dropCached(vfs.File, int64, int64) {}

@@ -26,7 +26,7 @@ func (s *Store) append(ctx context.Context, old *record, f *frame, data [][]byte
 	}
 	c := &Commit{
 		store: s, key: f.key, old: old, cost: cost, done: make(chan struct{}),
-		now: s.opt.Sync != SyncAlways, void: f.kind == kindVoid, lazy: f.lazy,
+		now: s.opt.Sync != SyncAlways, void: f.kind == kindVoid, lazy: f.lazy, cold: f.cold,
 	}
 	s.mu.Lock()
 	if s.closed {
@@ -45,7 +45,7 @@ func (s *Store) append(ctx context.Context, old *record, f *frame, data [][]byte
 	if f.version == 0 { // otherwise compaction has set it
 		f.version = f.seq
 	}
-	c.segment, c.end = g, pos+size
+	c.segment, c.pos, c.end = g, pos, pos+size
 	s.pending = append(s.pending, c)
 	s.newest = c
 	if !c.lazy {
@@ -224,6 +224,11 @@ func (s *Store) syncOnce() bool {
 		close(c.done)
 	}
 	s.unsynced.Release(cost)
+	for _, c := range batch {
+		if c.cold && c.err == nil {
+			dropCached(c.segment.file, int64(c.pos), int64(c.end-c.pos))
+		}
+	}
 	return true
 }
 

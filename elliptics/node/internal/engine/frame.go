@@ -45,6 +45,7 @@ type frame struct {
 	parts    *record // of a map
 	reserve  int     // files of the reserve that it may use; not stored
 	lazy     bool    // see Change.Lazy; not stored
+	cold     bool    // see Change.Cold; not stored
 }
 
 // markVersion distinguishes a void that was written as such from one that

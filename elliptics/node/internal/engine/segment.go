@@ -228,21 +228,27 @@ func (g *segment) write(pos uint64, f *frame, data [][]byte) error {
 	from := int64(pos + at) // of the next piece
 	to := from
 	var piece [][]byte
+	flush := func() error {
+		err := writeParts(g.file, piece, from)
+		for _, p := range piece { // the kernel's copy gets it from memory faster than the checksum would
+			t.add(p)
+		}
+		piece, from = piece[:0], to
+		return err
+	}
 	for _, d := range data {
 		for len(d) > 0 {
 			n := min(int64(len(d)), writePiece-to%writePiece)
-			t.add(d[:n])
 			piece, d = append(piece, d[:n]), d[n:]
 			if to += n; to%writePiece > 0 {
 				continue
 			}
-			if err := writeParts(g.file, piece, from); err != nil {
+			if err := flush(); err != nil {
 				return err
 			}
-			piece, from = piece[:0], to
 		}
 	}
-	if err := writeParts(g.file, piece, from); err != nil {
+	if err := flush(); err != nil {
 		return err
 	}
 	t.end()

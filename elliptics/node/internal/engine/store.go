@@ -326,6 +326,9 @@ type Change struct {
 	// Lazy means that nobody waits for the change, not even readers, because others know it
 	// already. The next change that is not lazy makes it durable.
 	Lazy bool
+	// Cold means that nobody is expected to read the data soon. It leaves the page cache once it is
+	// durable, so that later writes reuse its memory and displace nothing that is being read.
+	Cold bool
 	// UseReserve allows a small change to use the reserve, because it belongs to
 	// an operation that frees space. If there is no room, it waits for
 	// compaction.
@@ -342,6 +345,7 @@ type Commit struct {
 	old     *record
 	record  *record // nil: deleted
 	segment *segment
+	pos     uint64 // of the frame
 	end     uint64 // of the frame
 	cost    int64
 	seq     uint64
@@ -351,6 +355,7 @@ type Commit struct {
 	err     error
 	now     bool // acknowledge before it is durable
 	lazy    bool // see Change.Lazy
+	cold    bool // see Change.Cold
 }
 
 // Info describes the record after the change; the zero Info after a deletion.
@@ -573,7 +578,7 @@ func (s *Store) update(ctx context.Context, key Key, fn func(old *Snapshot) (*Ch
 			f.reserve = reserveForReclaim
 		}
 	}
-	f.lazy = change.Lazy
+	f.lazy, f.cold = change.Lazy, change.Cold
 	c, err = s.append(ctx, old, &f, data)
 	return c, spaceRequest{size: frameSize(f.dataLen), files: f.reserve}, err
 }
