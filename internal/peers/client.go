@@ -17,6 +17,7 @@ const (
 	connectTimeout = 5 * time.Second  // for TLS, and twice that for a name and TCP, as the first name server may be away
 	clientIdle     = 30 * time.Second // less than silence and idleTimeout, so that no request meets the end of a connection
 	maxPerMember   = 32               // connections; more calls wait
+	writeBuffer    = 64 << 10         // bytes: messages that are sent together, with their framing
 	maxReason      = 500              // bytes
 )
 
@@ -44,6 +45,12 @@ type Refusal struct {
 
 func (r *Refusal) Error() string { return r.Address + ": " + r.Reason }
 
+// Sized is a body whose length is known in advance.
+type Sized struct {
+	io.Reader
+	Size int64 // bytes
+}
+
 // Call makes a request to an address: POST with a body, GET with nil. The path may have a query. The body
 // of the response must be closed. Errors name the address, and are a *Refusal if the status is not 2xx.
 // A peer may be silent for up to a minute; ctx bounds the whole call, with the body of the response.
@@ -60,6 +67,9 @@ func (c *Client) call(ctx context.Context, to uint64, address, path string, body
 	r, err := http.NewRequestWithContext(ctx, method, "https://"+address+path, body)
 	if err != nil {
 		return nil, fmt.Errorf("%q is no address of a member: %w", address, err)
+	}
+	if sized, ok := body.(Sized); ok {
+		r.ContentLength = sized.Size
 	}
 	c.self().add(r.Header)
 	if to != 0 {
@@ -98,9 +108,8 @@ func (c *Client) transport() *http.Transport {
 	if ring := c.keys.ring.Load(); ring != c.ring {
 		c.closeIdle()
 		c.ring, c.http = ring, &http.Transport{
-			DialContext:            dial,
-			TLSClientConfig:        ring.config,
-			TLSHandshakeTimeout:    connectTimeout,
+			DialTLSContext:         ring.dial,
+			WriteBufferSize:        writeBuffer,
 			ExpectContinueTimeout:  time.Second,
 			IdleConnTimeout:        clientIdle,
 			MaxIdleConnsPerHost:    maxPerMember,

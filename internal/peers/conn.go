@@ -1,7 +1,6 @@
 package peers
 
 import (
-	"context"
 	"net"
 	"time"
 )
@@ -35,9 +34,4 @@ type listener struct{ net.Listener }
 func (l listener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	return conn{Conn: c}, err
-}
-
-func dial(ctx context.Context, network, address string) (net.Conn, error) {
-	c, err := (&net.Dialer{Timeout: 2 * connectTimeout}).DialContext(ctx, network, address)
-	return conn{Conn: c, reads: true}, err
 }

@@ -1,0 +1,106 @@
+package peers
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"sync"
+)
+
+// crypto/tls makes a system call for each record of 16 KiB, and these calls cost more than the
+// encryption. A client therefore gathers the records of each write, and sends them together.
+
+// gatherSize is how much of a write is sent at once, in bytes. It fits into the processor's cache.
+const gatherSize = 128 << 10
+
+// gatherBuffer has room for the overhead of TLS.
+type gatherBuffer [gatherSize + 1<<10]byte
+
+var gatherBuffers = sync.Pool{New: func() any { return new(gatherBuffer) }}
+
+// dial connects to a member.
+func (r *ring) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	tcp, err := (&net.Dialer{Timeout: 2 * connectTimeout}).DialContext(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	records := &gatherer{Conn: conn{Conn: tcp, reads: true}}
+	secure := tls.Client(records, r.config)
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	if err := secure.HandshakeContext(ctx); err != nil {
+		_ = tcp.Close()
+		if errors.Is(err, context.DeadlineExceeded) {
+			err = errHandshake
+		}
+		return nil, err
+	}
+	return &clientConn{Conn: secure, records: records}, nil
+}
+
+var errHandshake = errors.New("TLS handshake timeout")
+
+// clientConn is a TLS connection that writes with few system calls. One goroutine at a time writes.
+type clientConn struct {
+	net.Conn
+	records *gatherer
+}
+
+func (c *clientConn) Write(b []byte) (written int, err error) {
+	buffer := gatherBuffers.Get().(*gatherBuffer)
+	defer gatherBuffers.Put(buffer)
+	for written < len(b) {
+		c.records.hold(buffer[:0])
+		n, err := c.Conn.Write(b[written:min(len(b), written+gatherSize)])
+		if err := errors.Join(err, c.records.flush()); err != nil {
+			return written, err
+		}
+		written += n
+	}
+	return written, nil
+}
+
+// ReadFrom is how net/http sends a body of known length. It would use pieces of 32 KiB.
+func (c *clientConn) ReadFrom(r io.Reader) (int64, error) {
+	buffer := gatherBuffers.Get().(*gatherBuffer)
+	defer gatherBuffers.Put(buffer)
+	return io.CopyBuffer(struct{ io.Writer }{c}, r, buffer[:gatherSize])
+}
+
+// Close ends a write that waits. It sends no alert, which would wait behind that write: HTTP knows where its
+// messages end.
+func (c *clientConn) Close() error { return c.records.Close() }
+
+// gatherer is the connection below TLS, which may also write while it reads.
+type gatherer struct {
+	net.Conn
+	mu   sync.Mutex
+	held []byte // nil: writes are not held
+}
+
+// hold appends writes to buffer until flush.
+func (g *gatherer) hold(buffer []byte) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.held = buffer
+}
+
+func (g *gatherer) Write(b []byte) (int, error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.held == nil {
+		return g.Conn.Write(b)
+	}
+	g.held = append(g.held, b...)
+	return len(b), nil
+}
+
+func (g *gatherer) flush() error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	_, err := g.Conn.Write(g.held)
+	g.held = nil
+	return err
+}
