@@ -117,17 +117,7 @@ func (s *Store) commitBlob(ctx context.Context, repository string, d digest.Dige
 	if err != nil {
 		return nil, false, err
 	}
-	var now, joined *format.Record
-	err = db.Concurrently(
-		func() (err error) {
-			now, err = s.db.StoreBlob(ctx, d, oldBlob, content, inline)
-			return err
-		},
-		func() (err error) {
-			joined, err = s.db.Join(ctx, repository, d, oldMember, by)
-			return err
-		},
-	)
+	now, joined, err := s.db.StoreAndJoin(ctx, repository, d, oldBlob, oldMember, content, inline, by)
 	if err != nil { // the claim stays, since the write may have happened
 		return nil, false, fmt.Errorf("%s: %w", d, err)
 	}

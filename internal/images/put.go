@@ -386,16 +386,11 @@ func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag
 	if !catalogued && !p.isListed(db.CatalogList, p.repository, 0) {
 		add(db.CatalogList, format.Add(p.repository, s.records.Now()))
 	}
-	err := db.Concurrently(
-		func() error {
-			if rec == old {
-				return nil
-			}
-			return s.records.Write(ctx, rec)
-		},
-		func() error { return s.records.AppendAll(ctx, lists...) },
-	)
-	if err != nil || catalogued {
+	var records []*format.Record
+	if rec != old {
+		records = append(records, rec)
+	}
+	if err := s.records.WriteAll(ctx, records, lists...); err != nil || catalogued {
 		return err
 	}
 	if err := s.db.AddToCatalog(ctx, p.repository); err != nil || !named {

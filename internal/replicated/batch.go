@@ -33,8 +33,9 @@ func (s *Store) Batch(ctx context.Context, group uint32, parts []replica.Part) {
 	if len(changes) > 0 {
 		errs := s.changeAll(ctx, parts[0].Key, changes)
 		for i := range parts {
-			if parts[i].Write != nil {
-				parts[i].Err, errs = errs[0], errs[1:]
+			if p := &parts[i]; p.Write != nil {
+				p.Err, errs = errs[0], errs[1:]
+				s.own.Wrote(ctx, s.group, p.Write.Data, p.Err)
 			}
 		}
 	}

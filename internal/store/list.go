@@ -215,6 +215,12 @@ func (s *Store) Append(ctx context.Context, name string, entries ...format.ListE
 // AppendAll is Append for several lists, which are sent to each group together. If it
 // fails, some of the lists may have their entries.
 func (s *Store) AppendAll(ctx context.Context, appends ...Entries) error {
+	return s.WriteAll(ctx, nil, appends...)
+}
+
+// WriteAll is Write for several records and AppendAll in one step, which a cluster makes with one entry of its
+// log. It is not atomic, and has no order.
+func (s *Store) WriteAll(ctx context.Context, records []*format.Record, appends ...Entries) error {
 	writes := make([]replica.Part, 0, len(appends))
 	lists := make([]*Journal[*List], 0, len(appends))
 	for _, a := range appends {
@@ -228,11 +234,15 @@ func (s *Store) AppendAll(ctx context.Context, appends ...Entries) error {
 		}
 		writes, lists = append(writes, replica.Part{Key: a.List, Write: w}), append(lists, j)
 	}
-	if len(writes) == 0 {
+	if len(records)+len(writes) == 0 {
 		return nil
 	}
+	errs := s.groups.WriteAll(ctx, records, writes)
 	var failed []error
-	for i, err := range s.groups.WriteAll(ctx, writes...) {
+	for i, rec := range records {
+		failed = append(failed, s.written(rec, errs[i]))
+	}
+	for i, err := range errs[len(records):] {
 		if err != nil {
 			failed = append(failed, pathError("append to", writes[i].Key, err))
 		} else if len(s.groups.IDs) == 1 {

@@ -71,6 +71,12 @@ func (db *DB) Join(ctx context.Context, repository string, d digest.Digest, old 
 	if Alive(old) {
 		return old, nil
 	}
+	joined := db.membership(repository, d, old, by)
+	return joined, db.records.Write(ctx, joined)
+}
+
+// membership returns the version of a membership that follows old, which is not alive.
+func (db *DB) membership(repository string, d digest.Digest, old *format.Record, by string) *format.Record {
 	ts := db.records.Now()
 	joined := &format.Record{State: format.StateFile, Timestamp: ts, Mtime: ts, Name: MemberKey(repository, d)}
 	switch {
@@ -79,7 +85,7 @@ func (db *DB) Join(ctx context.Context, repository string, d digest.Digest, old 
 	case by != "":
 		joined.Attrs = map[string][]byte{attrBy: []byte(by)}
 	}
-	return joined, db.records.Write(ctx, joined)
+	return joined
 }
 
 // KeepBlob returns the present record of a blob, which was read as old. It revives one that
@@ -109,16 +115,40 @@ func (db *DB) KeepBlob(ctx context.Context, old *format.Record) (*format.Record,
 // moment the last one counts. The content of the others is not needed, which garbage
 // collection finds out: see package store.
 func (db *DB) StoreBlob(ctx context.Context, d digest.Digest, old *format.Record, content format.Content, inline []byte) (*format.Record, error) {
-	old, err := db.KeepBlob(ctx, old)
-	if err != nil || Alive(old) {
-		return old, err
+	rec, isNew, err := db.blobVersion(ctx, d, old, content, inline)
+	if err != nil || !isNew {
+		return rec, err
+	}
+	return rec, db.records.Write(ctx, rec)
+}
+
+// StoreAndJoin is StoreBlob and Join in one step. The records were read as oldBlob and oldMember.
+func (db *DB) StoreAndJoin(ctx context.Context, repository string, d digest.Digest, oldBlob, oldMember *format.Record, content format.Content, inline []byte, by string) (blob, member *format.Record, err error) {
+	blob, isNew, err := db.blobVersion(ctx, d, oldBlob, content, inline)
+	if err != nil {
+		return nil, nil, err
+	}
+	var changed []*format.Record
+	if isNew {
+		changed = append(changed, blob)
+	}
+	if member = oldMember; !Alive(member) {
+		member = db.membership(repository, d, oldMember, by)
+		changed = append(changed, member)
+	}
+	return blob, member, db.records.WriteAll(ctx, changed)
+}
+
+// blobVersion returns the record that a pushed blob is to have, and whether it still has to be written.
+func (db *DB) blobVersion(ctx context.Context, d digest.Digest, old *format.Record, content format.Content, inline []byte) (rec *format.Record, isNew bool, err error) {
+	if old, err = db.KeepBlob(ctx, old); err != nil || Alive(old) {
+		return old, false, err
 	}
 	if err := db.DiscardContent(ctx, old); err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	ts := db.records.Now()
-	rec := &format.Record{State: format.StateFile, Timestamp: ts, Mtime: ts, Name: BlobKey(d), Content: content, Inline: inline}
-	return rec, db.records.Write(ctx, rec)
+	return &format.Record{State: format.StateFile, Timestamp: ts, Mtime: ts, Name: BlobKey(d), Content: content, Inline: inline}, true, nil
 }
 
 // DiscardContent must precede a write that replaces a record by one with other content,

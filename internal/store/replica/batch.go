@@ -6,6 +6,7 @@ import (
 	"hash/crc32"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
@@ -197,16 +198,38 @@ func (b *recordsBatch) agreed(answers []Answer[copies], name int) (rec *format.R
 	return same[0].Value.Record, sameCopies(same)
 }
 
-// WriteAll is Write for several keys, which are sent to each group together. It
-// returns an error for each key.
-func (gs *Groups) WriteAll(ctx context.Context, writes ...Part) []error {
-	return gs.writeParts(ctx, len(writes), func(ctx context.Context, group uint32, errs []error) {
+// WriteAll is WriteRecord for several records and Write for other keys, which are all sent to each group
+// together. It returns an error for each record, and then for each other key.
+func (gs *Groups) WriteAll(ctx context.Context, records []*format.Record, others []Part) []error {
+	n := len(records) + len(others)
+	writes := make([]Part, 0, n)
+	for _, rec := range records {
+		raw := rec.Encode()
+		if err := checkSize(raw); err != nil {
+			return slices.Repeat([]error{err}, n)
+		}
+		writes = append(writes, Part{Key: format.RecordKey(rec.Name), Write: new(versionWrite(rec, raw))})
+	}
+	writes = append(writes, others...)
+	taken := make([]atomic.Int32, len(records)) // by so many groups
+	errs := gs.writeParts(ctx, n, func(ctx context.Context, group uint32, errs []error) {
 		parts := slices.Clone(writes)
 		gs.Send(ctx, group, parts)
 		for i := range parts {
-			errs[i] = parts[i].Err
+			switch err := parts[i].Err; {
+			case i < len(taken) && err == nil:
+				taken[i].Add(1)
+			case i >= len(taken) || !IsConflict(err):
+				errs[i] = err
+			}
 		}
 	}, nil)
+	for i, rec := range records {
+		if errs[i] == nil && int(taken[i].Load()) < gs.Need {
+			errs[i] = gs.checkReplaced(ctx, rec)
+		}
+	}
+	return errs
 }
 
 // Exist reports for each key whether a group has anything under it. At least want groups

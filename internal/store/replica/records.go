@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -97,9 +96,12 @@ func (gs *Groups) WriteCopy(ctx context.Context, group uint32, c Copy) error {
 	if raw == nil {
 		raw = c.Record.Encode()
 	}
-	return gs.Store.Write(ctx, group, format.RecordKey(c.Record.Name), Write{
-		Data: [][]byte{raw}, Timestamp: c.Record.Timestamp, Flags: format.RecordFlags(c.Record.Name), IfNotNewer: true,
-	})
+	return gs.Store.Write(ctx, group, format.RecordKey(c.Record.Name), versionWrite(c.Record, raw))
+}
+
+// versionWrite returns the write of a version that is encoded as raw.
+func versionWrite(rec *format.Record, raw []byte) Write {
+	return Write{Data: [][]byte{raw}, Timestamp: rec.Timestamp, Flags: format.RecordFlags(rec.Name), IfNotNewer: true}
 }
 
 // ReadRecord returns the newest version of a record: nil when there never was
@@ -211,35 +213,21 @@ func (s *groupSet) list() []uint32 {
 // succeeds whatever others write at the same time, and leaves nothing to be undone. It
 // fails with ErrClock if what is newer comes from a clock that is far ahead.
 func (gs *Groups) WriteRecord(ctx context.Context, rec *format.Record) error {
+	if len(gs.IDs) > 1 {
+		return gs.WriteAll(ctx, []*format.Record{rec}, nil)[0]
+	}
 	c := Copy{Record: rec, Raw: rec.Encode()}
 	if err := checkSize(c.Raw); err != nil {
 		return err
 	}
-	if len(gs.IDs) == 1 {
-		err := gs.WriteCopy(ctx, gs.IDs[0], c)
-		switch {
-		case IsConflict(err):
-			return gs.checkReplaced(ctx, rec)
-		case err != nil:
-			return gs.quorumError(ctx, &gs.counts.writeFailures, 0, []error{err})
-		}
-		return nil
+	err := gs.WriteCopy(ctx, gs.IDs[0], c)
+	switch {
+	case IsConflict(err):
+		return gs.checkReplaced(ctx, rec)
+	case err != nil:
+		return gs.quorumError(ctx, &gs.counts.writeFailures, 0, []error{err})
 	}
-	var taken atomic.Int32
-	err := gs.Write(ctx, func(ctx context.Context, g uint32) error {
-		err := gs.WriteCopy(ctx, g, c)
-		if err == nil {
-			taken.Add(1)
-		}
-		if IsConflict(err) {
-			return nil
-		}
-		return err
-	}, nil)
-	if err != nil || int(taken.Load()) >= gs.Need {
-		return err
-	}
-	return gs.checkReplaced(ctx, rec)
+	return nil
 }
 
 // checkReplaced checks that groups refused a version because they have a newer one: a real
