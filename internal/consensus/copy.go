@@ -38,9 +38,11 @@ func (m *Member) Copy(from Key, size int) (Piece, error) {
 // be received for which they were copied.
 func (m *Member) Paste(p Piece) error {
 	records := m.log.records
+	m.skipTo(p.Index)
 	theirs := make(map[Key]bool, len(p.Keys))
 	for i, k := range p.Keys {
 		theirs[k] = true
+		m.skipTo(p.Records[i].Index)
 		old, err := records.Info(k)
 		if err == nil && old.Index < p.Records[i].Index {
 			err = records.Apply(k, p.Records[i], false)
@@ -73,8 +75,17 @@ func (m *Member) Replace(k Key, r Record, index uint64) error {
 	if index < m.log.applied.index {
 		return ErrBehind
 	}
+	m.skipTo(max(index, r.Index))
 	return m.log.records.Apply(k, r.at(index), false)
 }
+
+// skipTo must be called before a record is stored as it is at an index that may not be applied yet.
+func (m *Member) skipTo(index uint64) { m.ahead.Store(max(m.ahead.Load(), index)) }
+
+// inOrder reports whether the records show a prefix of the log once an index is applied. Otherwise
+// one read could find a change, and the next one miss an earlier change of another record. It is
+// safe for concurrent use.
+func (m *Member) inOrder(applied uint64) bool { return m.ahead.Load() <= applied }
 
 // at returns a record as it is stored after the entries up to an index.
 func (r Record) at(index uint64) Record {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sync/atomic"
 
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
@@ -34,6 +35,9 @@ type Member struct {
 	requests requests
 	work     Work
 	failed   error
+	syncing  int // writes that wait for the disk
+	// ahead is the highest index in the records that have come from another member.
+	ahead atomic.Uint64
 }
 
 // Work is what a member asks for.
@@ -147,7 +151,10 @@ func (m *Member) Copied(to uint64, ok bool) {
 }
 
 // Written tells the member that a write is on stable storage.
-func (m *Member) Written(w Write) { m.do(func() error { return m.respond(w.responses) }) }
+func (m *Member) Written(w Write) {
+	m.syncing--
+	m.do(func() error { return m.respond(w.responses) })
+}
 
 // Leads reports whether the member believes that it is the leader.
 func (m *Member) Leads() bool { return m.raft.BasicStatus().RaftState == raft.StateLeader }
@@ -252,6 +259,10 @@ func (m *Member) write(msg *pb.Message) (err error) {
 			return err
 		}
 	}
+	if w.Sync == nil && m.syncing == 0 { // as for the notice of a commit
+		return m.respond(w.responses)
+	}
+	m.syncing++
 	m.work.Writes = append(m.work.Writes, w)
 	return nil
 }

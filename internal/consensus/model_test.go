@@ -122,16 +122,17 @@ func run(t *testing.T, seed uint64, plant string, steps int) (*world, string) {
 
 // Clients see one register for each key, whatever messages, disks and members do.
 func TestMembers(t *testing.T) {
-	copies, crashes, answers := 0, 0, 0
+	copies, crashes, answers, unasked := 0, 0, 0, 0
 	for seed := range uint64(40) {
 		w, wrong := run(t, seed, "", 20000)
 		require.Empty(t, wrong, "seed %d", seed)
-		copies, crashes, answers = copies+w.copies, crashes+w.crashes, answers+w.answers
+		copies, crashes, answers, unasked = copies+w.copies, crashes+w.crashes, answers+w.answers, unasked+w.unasked
 	}
-	t.Logf("%d answers, %d crashes, %d copies", answers, crashes, copies)
+	t.Logf("%d answers, %d reads in sessions, %d crashes, %d copies", answers, unasked, crashes, copies)
 	require.Positive(t, copies)
 	require.Positive(t, crashes)
 	require.Positive(t, answers)
+	require.Positive(t, unasked)
 }
 
 // The simulation finds mistakes.
@@ -139,6 +140,7 @@ func TestPlantedMistakes(t *testing.T) {
 	for _, plant := range []string{
 		"lying disk", "restored backup", "no index", "reads without a majority", "leader that takes proposals twice",
 		"proposals that do not wait for the new term", "copy that only adds", "copy without indexes", "copy of the first half",
+		"session during a copy", "session without an answer",
 	} {
 		t.Run(plant, func(t *testing.T) {
 			for seed := range uint64(300) {

@@ -31,6 +31,8 @@ type Runner struct {
 	end     context.CancelCauseFunc
 	all     sync.WaitGroup
 	status  atomic.Pointer[Status]
+	// confirmed is when the latest successful call began: all that was acknowledged before is applied.
+	confirmed atomic.Pointer[time.Time]
 	// waiting are the calls that wait for a proposal or a read, by its id. Only the goroutine of the
 	// member uses it.
 	waiting map[uint64]chan<- answer
@@ -124,6 +126,26 @@ func (r *Runner) UpToDate(ctx context.Context) error {
 	return r.call(ctx, func(m *Member, id uint64) error { m.Read(id); return nil }).err
 }
 
+// UpToDateAsOf returns when the records contain all that was acknowledged before t, and later reads
+// find them no older than earlier ones did. It asks nobody if a change or a question that began
+// after t has ended. That is no lease: the clock only puts events of this process in order.
+func (r *Runner) UpToDateAsOf(ctx context.Context, t time.Time) error {
+	if c := r.confirmed.Load(); c != nil && c.After(t) && r.member.inOrder(r.Status().Applied) && r.life.Err() == nil {
+		return nil
+	}
+	return r.UpToDate(ctx)
+}
+
+// confirm notes that a call has succeeded.
+func (r *Runner) confirm(began time.Time) {
+	for {
+		old := r.confirmed.Load()
+		if old != nil && !began.After(*old) || r.confirmed.CompareAndSwap(old, &began) {
+			return
+		}
+	}
+}
+
 // Do calls f with the member, between two events.
 func (r *Runner) Do(ctx context.Context, f func(*Member)) error {
 	done := make(chan struct{})
@@ -159,7 +181,7 @@ func (r *Runner) Replace(k Key, rec Record, index uint64) error {
 
 // call has the member ask for something, and waits for the answer.
 func (r *Runner) call(ctx context.Context, ask func(m *Member, id uint64) error) answer {
-	id, done := rand.Uint64(), make(chan answer, 1)
+	id, done, began := rand.Uint64(), make(chan answer, 1), time.Now()
 	err := r.post(ctx, func(m *Member) {
 		r.waiting[id] = done
 		if err := ask(m, id); err != nil {
@@ -171,6 +193,9 @@ func (r *Runner) call(ctx context.Context, ask func(m *Member, id uint64) error)
 	}
 	select {
 	case a := <-done:
+		if a.err == nil {
+			r.confirm(began)
+		}
 		return a
 	case <-r.life.Done():
 		return answer{err: r.Err()}
@@ -219,6 +244,9 @@ func (r *Runner) run() {
 		}
 		for range len(r.events) { // together they need fewer messages and syncs
 			(<-r.events)(r.member)
+		}
+		for range len(r.written) {
+			r.member.Written(<-r.written)
 		}
 		for more := true; more; {
 			work, err := r.member.Advance()

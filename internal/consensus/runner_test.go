@@ -154,3 +154,29 @@ func TestRunner(t *testing.T) {
 	_, err = n.runner(4).Change(gone, Change{Key: keys[0]})
 	require.ErrorIs(t, err, context.Canceled)
 }
+
+// What began before a successful call asks nobody; anything later needs a majority, and so do reads during a copy.
+func TestUpToDateAsOf(t *testing.T) {
+	n := &network{runners: map[uint64]*Runner{}}
+	for id := range uint64(2) {
+		r, err := Run(Config{ID: id + 1, Records: &memory{disk: newDisk()}, Voters: []uint64{1, 2}}, n)
+		require.NoError(t, err)
+		defer r.Close()
+		n.set(id+1, r)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	r, before := n.runner(1), time.Now().Add(-time.Nanosecond)
+	_, err := r.Change(ctx, Change{Key: keys[0]})
+	require.NoError(t, err)
+	n.runner(2).Close()
+	asks := func(asOf time.Time) bool {
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+		defer cancel()
+		return r.UpToDateAsOf(ctx, asOf) != nil
+	}
+	require.False(t, asks(before))
+	require.True(t, asks(time.Now()))
+	require.NoError(t, r.Paste(ctx, Piece{Last: true, Index: 100}))
+	require.True(t, asks(before))
+}

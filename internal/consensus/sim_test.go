@@ -123,6 +123,7 @@ type server struct {
 	founders []uint64 // nil: it has joined later
 	member   *Member  // nil: it is down
 	writes   []Write
+	session  session
 	backup   map[Key]Record // of the disk, from the crash before
 	away     bool           // others cannot reach it
 }
@@ -140,6 +141,7 @@ type request struct {
 	member *Member
 	began  int64
 	input  input
+	known  uint64 // index of the last entry that any member had applied when it began
 }
 
 // world is a group of servers with clients, in one goroutine.
@@ -151,6 +153,9 @@ type world struct {
 	messages  []*pb.Message
 	transfers []*transfer
 	clients   []*request
+	states    []map[Key]value  // after the entry with each index
+	inputs    map[uint64]input // by the ids of requests
+	unasked   int              // reads in sessions
 	history   []porcupine.Operation
 	now       int64
 	copies    int // complete ones
@@ -165,7 +170,8 @@ const places = 16 // short, so that members fall behind it
 
 func newWorld(t *testing.T, seed uint64, plant string) *world {
 	cryptotest.SetGlobalRandom(t, seed) // raft's election timeouts
-	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 1)), plant: plant, clients: make([]*request, 4)}
+	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 1)), plant: plant, clients: make([]*request, 4), states: []map[Key]value{{}, {}}}
+	w.inputs = map[uint64]input{}
 	founders := [][]uint64{{1}, {1, 2, 3}, {1, 2, 3, 4, 5}}[w.rng.IntN(3)]
 	for range founders {
 		w.add(founders)
@@ -251,6 +257,7 @@ func (w *world) advance(s *server) {
 	if w.failed(s, err) {
 		return
 	}
+	w.replay(s.member)
 	w.messages = append(w.messages, work.Send...)
 	s.writes = append(s.writes, work.Writes...)
 	for _, r := range work.Results {
@@ -290,6 +297,7 @@ func (w *world) answer(client int, o output) {
 	c := w.clients[client]
 	w.clients[client] = nil
 	w.answers++
+	w.servers[c.member.id-1].session.begin(c)
 	w.history = append(w.history, porcupine.Operation{ClientId: client, Input: c.input, Output: o, Call: c.began, Return: w.now})
 }
 
@@ -307,8 +315,11 @@ func (w *world) request(client int) {
 	if s.member == nil {
 		return
 	}
-	c := &request{id: w.rng.Uint64(), member: s.member, began: w.now, input: w.input(s)}
-	w.clients[client] = c
+	c := &request{id: w.rng.Uint64(), member: s.member, began: w.now, input: w.input(s), known: uint64(len(w.states) - 1)}
+	w.clients[client], w.inputs[c.id] = c, c.input
+	if w.plant == "session without an answer" {
+		w.servers[c.member.id-1].session.begin(c)
+	}
 	if c.input.kind == reads {
 		if w.plant == "reads without a majority" {
 			w.answer(client, w.read(s, c.input.key))
@@ -390,6 +401,7 @@ func (w *world) step() {
 	w.now++
 	s := w.servers[w.rng.IntN(len(w.servers))]
 	client := w.rng.IntN(len(w.clients))
+	w.readInSession(s, keys[w.now%int64(len(keys))])
 	switch n := w.rng.IntN(10000); {
 	case n < 500:
 		if s.member != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
 // exchange is a request with its response so far.
@@ -60,7 +61,7 @@ func observe(next http.Handler, prefix string, proxies trustedProxies, observers
 			x.route = ownRoute(r.URL.Path)
 		}
 		body := &countingBody{ReadCloser: r.Body}
-		r = r.WithContext(context.WithValue(r.Context(), exchangeKey{}, x))
+		r = r.WithContext(context.WithValue(replica.AsOf(r.Context(), x.began), exchangeKey{}, x))
 		if r.Body != nil && r.Body != http.NoBody {
 			r.Body = body
 		}

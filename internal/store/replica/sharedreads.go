@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"sync"
+	"time"
 )
 
 // SharedReads lets callers that want the same thing read share one read. A
@@ -14,6 +15,7 @@ type SharedReads struct {
 }
 
 type sharedRead struct {
+	asOf time.Time // the latest ReadTime of its callers
 	done chan struct{}
 	err  error
 }
@@ -32,6 +34,9 @@ func (s *SharedReads) Do(ctx context.Context, gs *Groups, read func(ctx context.
 			return call.err
 		}
 		s.queued = call
+	}
+	if t := ReadTime(ctx); t.After(call.asOf) {
+		call.asOf = t
 	}
 	s.mu.Unlock()
 	select {
@@ -55,7 +60,7 @@ func (s *SharedReads) run(ctx context.Context, gs *Groups, read func(ctx context
 		gs.Life.Begin()
 		go func() {
 			defer gs.Life.End()
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), gs.opt.Timeout)
+			ctx, cancel := context.WithTimeout(AsOf(context.WithoutCancel(ctx), next.asOf), gs.opt.Timeout)
 			defer cancel()
 			s.run(ctx, gs, read, next)
 		}()
