@@ -85,6 +85,20 @@ func (r *records) Put(ctx context.Context, id wire.ID, s nodelink.State, more, l
 	})
 }
 
+func (r *records) PutContent(ctx context.Context, id wire.ID, content nodelink.Content) (wait func(context.Context) error, err error) {
+	c := engine.Change{
+		Data: content.Data, Timestamp: engine.Time(content.Timestamp), UserFlags: content.UserFlags,
+		Flags: wire.RecordExtHeader | wire.RecordChunkedCsum, Cold: content.Cold, UseReserve: true, Reclaim: true,
+	}
+	for _, d := range c.Data {
+		c.Size += uint64(len(d))
+	}
+	if !r.HasRoom(int(c.Size)) {
+		return nil, wire.ErrNoSpace
+	}
+	return r.update(ctx, id, func(*engine.Snapshot) (*engine.Change, error) { return &c, nil })
+}
+
 func (r *records) HasRoom(size int) (has bool) {
 	err := r.use(func(store *engine.Store) error {
 		has = store.HasRoom(int64(size))

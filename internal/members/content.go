@@ -1,7 +1,6 @@
 package members
 
 import (
-	"bytes"
 	"context"
 	"encoding/hex"
 	"encoding/json"
@@ -31,8 +30,8 @@ const (
 // transport is a replicated.Peers.
 type transport struct{ *peers.Network }
 
-func attributesOf(c replicated.Content) string {
-	return fmt.Sprintf("%x-%x", uint64(c.Timestamp), c.Flags)
+func encodeAttributes(a replicated.Attributes) string {
+	return fmt.Sprintf("%x-%x", uint64(a.Timestamp), a.Flags)
 }
 
 func parseAttributes(s string) (c replicated.Content, err error) {
@@ -40,8 +39,8 @@ func parseAttributes(s string) (c replicated.Content, err error) {
 	return c, err
 }
 
-func (t transport) Give(ctx context.Context, to uint64, id wire.ID, c replicated.Content) error {
-	resp, err := t.Call(ctx, to, contentPath+hex.EncodeToString(id[:])+"/"+attributesOf(c), bytes.NewReader(c.Data))
+func (t transport) Give(ctx context.Context, to uint64, id wire.ID, a replicated.Attributes, data io.Reader, size int64) error {
+	resp, err := t.Call(ctx, to, contentPath+hex.EncodeToString(id[:])+"/"+encodeAttributes(a), peers.Sized{Reader: data, Size: size})
 	if err != nil {
 		return meaning(err)
 	}
@@ -159,7 +158,7 @@ func handleContent(mux *http.ServeMux, c *Cluster) {
 		if err != nil {
 			return err
 		}
-		w.Header().Set(attributesHeader, attributesOf(content))
+		w.Header().Set(attributesHeader, encodeAttributes(content.Attributes))
 		w.Header().Set("Content-Length", strconv.Itoa(len(content.Data)))
 		_, _ = w.Write(content.Data) // the peer sees a broken answer
 		return nil

@@ -34,6 +34,8 @@ type Records interface {
 	// It returns when the change precedes all later ones; wait returns when it is durable. Lazy means
 	// that nobody waits: a later change that is not lazy makes it durable.
 	Put(ctx context.Context, id wire.ID, s State, more, lazy bool) (wait func(context.Context) error, err error)
+	// PutContent is Put for a record without an index. It fails with wire.ErrNoSpace unless HasRoom.
+	PutContent(ctx context.Context, id wire.ID, c Content) (wait func(context.Context) error, err error)
 	// HasRoom reports whether the disk has room for a record of some bytes. Put takes space that is kept
 	// for removals if there is none.
 	HasRoom(size int) bool
@@ -52,4 +54,12 @@ type State struct {
 	UserFlags uint64
 	Size      uint64 // bytes
 	Data      []byte // if asked for
+}
+
+// Content is a record that is written once.
+type Content struct {
+	Timestamp wire.Time
+	UserFlags uint64
+	Data      [][]byte // one after the other
+	Cold      bool     // it need not stay in the page cache
 }

@@ -3,11 +3,10 @@ package replicated
 import (
 	"context"
 	"errors"
-	"fmt"
+	"io"
 	"math/rand/v2"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -20,17 +19,22 @@ import (
 
 // Content is a chunk, which is written once and never changes.
 type Content struct {
+	Attributes
+	Data []byte
+}
+
+// Attributes are what is stored with content.
+type Attributes struct {
 	Timestamp format.Timestamp
 	Flags     uint64
-	Data      []byte
 }
 
 // Peers reaches the other machines. Each method has the same name as, or says, what the other
 // machine does.
 type Peers interface {
 	consensus.Network
-	// Give has another machine Take content.
-	Give(ctx context.Context, to uint64, id wire.ID, c Content) error
+	// Give has another machine Take content, whose data are size bytes of a reader.
+	Give(ctx context.Context, to uint64, id wire.ID, a Attributes, data io.Reader, size int64) error
 	// Fetch returns what Content returns there.
 	Fetch(ctx context.Context, from uint64, id wire.ID) (Content, error)
 	// Record returns what Record returns there.
@@ -47,8 +51,7 @@ const (
 	// maxSending bounds the chunks that wait for one machine, of up to 4 MiB each.
 	maxSending = 16
 	listLength = 4096
-	// copyPatience is how long a write waits for a machine without a vote.
-	copyPatience = 2 * time.Second
+	coldSize   = 1 << 20 // bytes
 )
 
 // content is what a machine knows of the content on the others.
@@ -94,118 +97,24 @@ func (c *content) slots(member uint64) *semaphore.Weighted {
 	return c.sending[member]
 }
 
-// writeContent writes data on all machines. It returns when a majority has it.
-func (s *Store) writeContent(ctx context.Context, id wire.ID, c Content, data ...[]byte) error {
-	status := s.Member().Status()
-	members := slices.Concat(status.Voters, status.Learners)
-	need := len(status.Voters)/2 + 1
-	if len(status.Voters) == 0 {
-		return fmt.Errorf("%w: this machine does not know the others yet", wire.ErrNoRoute)
-	}
-	type written struct {
-		member uint64
-		err    error
-	}
-	c.Data = joined(data)
-	sending, failed := atomic.Int32{}, atomic.Bool{}
-	sending.Store(int32(len(members)))
-	results := make(chan written, len(members))
-	waiting, stop := context.WithCancel(ctx) // who has no room until a majority has it, fetches it later
-	defer stop()
-	for _, m := range members {
-		started := s.content.start(func() {
-			err := s.give(waiting, m, id, c)
-			if err != nil && m != s.id {
-				s.miss(m)
-			}
-			// After a failure, a connection may still read it.
-			if failed.CompareAndSwap(false, err != nil); sending.Add(-1) == 0 && !failed.Load() {
-				Free(c.Data)
-			}
-			results <- written{m, err}
-		})
-		if !started {
-			return wire.ErrAgain
-		}
-	}
-	var errs []error
-	var patience <-chan time.Time // for copies
-	for range members {
-		select {
-		case <-patience:
-			return nil
-		case w := <-results:
-			switch {
-			case w.err != nil:
-				errs = append(errs, w.err)
-			case slices.Contains(status.Voters, w.member):
-				need--
-			}
-			if need <= 0 && !s.awaitsCopies(status) {
-				return nil
-			}
-			if need <= 0 && patience == nil {
-				patience = time.After(copyPatience)
-			}
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
-	if need <= 0 {
-		return nil
-	}
-	return fmt.Errorf("too few machines took the content: %w", errors.Join(errs...))
-}
-
-// awaitsCopies reports whether a write waits for machines without a vote, too: if there is only one
-// vote, and the others keep up.
-func (s *Store) awaitsCopies(status *consensus.Status) bool {
-	return len(status.Voters) == 1 && len(status.Learners) > 0 && len(s.Missed()) == 0
-}
-
-// joined returns a copy of parts, one after the other.
-func joined(parts [][]byte) []byte {
-	size := 0
-	for _, p := range parts {
-		size += len(p)
-	}
-	b := Buffer(size)[:0]
-	for _, p := range parts {
-		b = append(b, p...)
-	}
-	return b
-}
-
-// give writes content on one machine. Waiting ends the wait for room, not the write.
-func (s *Store) give(waiting context.Context, member uint64, id wire.ID, c Content) error {
-	slots := s.content.slots(member)
-	if err := slots.Acquire(waiting, 1); err != nil {
-		return err
-	}
-	defer slots.Release(1)
-	ctx, cancel := context.WithTimeout(s.life, contentTimeout)
-	defer cancel()
-	if member == s.id {
-		return s.Take(ctx, id, c)
-	}
-	return s.peers.Give(ctx, member, id, c)
-}
-
-// Take stores content on this machine, and returns when it is durable.
+// Take stores a copy of another machine's content, and returns when it is durable. A large one does not
+// stay in the page cache: every push to the cluster would displace what this machine's clients pull.
 func (s *Store) Take(ctx context.Context, id wire.ID, c Content) error {
+	return s.keep(ctx, id, c.Attributes, [][]byte{c.Data}, len(c.Data) >= coldSize, func() {})
+}
+
+// keep stores content on this machine, and returns when it is durable. It calls written before it waits for that.
+func (s *Store) keep(ctx context.Context, id wire.ID, a Attributes, data [][]byte, cold bool, written func()) error {
 	old, err := s.records.Get(ctx, id, false)
 	if err != nil || !old.Exists && old.Index > 0 { // it was removed meanwhile
 		return err
 	}
-	if !s.records.HasRoom(len(c.Data)) {
-		s.own.Wrote(ctx, s.group, [][]byte{c.Data}, wire.ErrNoSpace)
-		return wire.ErrNoSpace
-	}
-	wait, err := s.records.Put(ctx, id, nodelink.State{Exists: true, Timestamp: timeOf(c.Timestamp), UserFlags: c.Flags, Data: c.Data}, false, false)
+	wait, err := s.records.PutContent(ctx, id, nodelink.Content{Timestamp: timeOf(a.Timestamp), UserFlags: a.Flags, Data: data, Cold: cold})
+	written()
 	if err == nil {
 		err = wait(ctx)
 	}
-	s.own.Wrote(ctx, s.group, [][]byte{c.Data}, err)
+	s.own.Wrote(ctx, s.group, data, err)
 	return err
 }
 
@@ -215,7 +124,7 @@ func (s *Store) Content(ctx context.Context, id wire.ID) (Content, error) {
 	if err == nil && (!r.Exists || format.RecordKindOf(r.UserFlags) != format.RecordChunk) {
 		err = wire.ErrNotFound
 	}
-	return Content{Timestamp: timestampOf(r.Timestamp), Flags: r.UserFlags, Data: r.Data}, err
+	return Content{Attributes{timestampOf(r.Timestamp), r.UserFlags}, r.Data}, err
 }
 
 // fetch gets content that this machine lacks, or that is damaged here, from another one.
@@ -225,7 +134,7 @@ func (s *Store) fetch(ctx context.Context, id wire.ID) error {
 		return err
 	}
 	defer Free(c.Data)
-	return s.Take(ctx, id, c)
+	return s.keep(ctx, id, c.Attributes, [][]byte{c.Data}, false, func() {}) // somebody is about to read it
 }
 
 func (s *Store) fetchContent(ctx context.Context, id wire.ID) (c Content, err error) {
@@ -257,6 +166,10 @@ type lack struct {
 
 // miss has a machine find out what it lacks, as soon as it answers.
 func (s *Store) miss(member uint64) {
+	if member == s.id {
+		s.Fill()
+		return
+	}
 	s.content.mu.Lock()
 	l := s.content.missed[member]
 	if l == nil {

@@ -2,6 +2,7 @@ package replicated
 
 import (
 	"context"
+	"slices"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/consensus"
@@ -20,12 +21,11 @@ func (r requests) Write(ctx context.Context, flags wire.Flags, io wire.IOAttr, d
 	}
 	ts := timestampOf(io.Timestamp)
 	if !isShared(io.UserFlags) {
-		c := Content{Timestamp: ts, Flags: io.UserFlags}
+		a := Attributes{ts, io.UserFlags}
 		if format.RecordKindOf(io.UserFlags) == format.RecordChunk {
-			return r.writeContent(ctx, io.ID, c, data)
+			return r.writeContent(ctx, io.ID, a, [][]byte{slices.Clone(data)}, func() {})
 		}
-		c.Data = data
-		return r.Take(ctx, io.ID, c)
+		return r.Take(ctx, io.ID, Content{a, data})
 	}
 	if flags&wire.FlagUseReserve == 0 && !r.records.HasRoom(len(data)) {
 		return wire.ErrNoSpace

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -49,9 +50,10 @@ type Store struct {
 }
 
 var (
-	_ replica.Scanner    = (*Store)(nil)
-	_ replica.Salvager   = (*Store)(nil)
-	_ replica.LocalStore = (*Store)(nil)
+	_ replica.Scanner     = (*Store)(nil)
+	_ replica.Salvager    = (*Store)(nil)
+	_ replica.LocalStore  = (*Store)(nil)
+	_ replica.LocalWriter = (*Store)(nil)
 )
 
 // New returns the replica of a group in a node, which has one backend for it. From now on, nobody else changes
@@ -150,9 +152,10 @@ func (s *Store) Groups() []uint32 { return []uint32{s.group} }
 // ID implements replica.Scanner.
 func (s *Store) ID(key string) wire.ID { return s.own.ID(key) }
 
-// settle returns when this machine has all records that were acknowledged before.
+// settle returns when this machine has all records that were acknowledged before replica.ReadTime.
 func (s *Store) settle(ctx context.Context, key string) error {
-	return s.own.Do(ctx, "settle", key, func(ctx context.Context) error { return statusOf(s.Member().UpToDate(ctx)) })
+	t := replica.ReadTime(ctx)
+	return s.own.Do(ctx, "settle", key, func(ctx context.Context) error { return statusOf(s.Member().UpToDateAsOf(ctx, t)) })
 }
 
 func (s *Store) Read(ctx context.Context, group uint32, key string, offset, size uint64) (v replica.Value, err error) {
@@ -203,11 +206,23 @@ func (s *Store) Scan(ctx context.Context, group uint32, first, last wire.ID, f f
 	return s.own.Scan(ctx, group, first, last, f)
 }
 
-func (s *Store) Write(ctx context.Context, _ uint32, key string, w replica.Write) error {
+// WriteLocal implements replica.LocalWriter for chunks. It returns when a majority has the chunk.
+func (s *Store) WriteLocal(ctx context.Context, _ uint32, key string, w replica.Write, done func()) (wait func(context.Context) error, err error) {
+	if !format.IsChunk(key) {
+		return nil, replica.ErrNotLocal
+	}
+	return nil, s.own.Do(ctx, "write", key, func(ctx context.Context) error {
+		return s.writeContent(ctx, s.ID(key), Attributes{w.Timestamp, w.Flags}, w.Data, done)
+	})
+}
+
+func (s *Store) Write(ctx context.Context, group uint32, key string, w replica.Write) error {
+	if format.IsChunk(key) {
+		w.Data = [][]byte{slices.Concat(w.Data...)} // a disk that hangs may take it later
+		_, err := s.WriteLocal(ctx, group, key, w, func() {})
+		return err
+	}
 	return s.own.Do(ctx, "write", key, func(ctx context.Context) error {
-		if format.IsChunk(key) {
-			return s.writeContent(ctx, s.ID(key), Content{Timestamp: w.Timestamp, Flags: w.Flags}, w.Data...)
-		}
 		c := s.changeOf(key, &w)
 		err := s.room(ctx, len(c.Data))
 		if err == nil {

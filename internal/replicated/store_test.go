@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha512"
 	"fmt"
+	"io"
 	"log/slog"
 	"slices"
 	"sync"
@@ -38,6 +39,9 @@ type machines struct {
 	places uint64
 	mu     sync.Mutex
 	all    map[uint64]*machine
+
+	beforeGive atomic.Pointer[func(to uint64)]
+	beforeSend atomic.Pointer[func(*pb.Message)]
 }
 
 type machine struct {
@@ -117,6 +121,9 @@ func (ms *machines) store(id uint64) *replicated.Store {
 }
 
 func (ms *machines) Send(msg *pb.Message) {
+	if before := ms.beforeSend.Load(); before != nil {
+		(*before)(msg)
+	}
 	if s := ms.store(msg.GetTo()); s != nil {
 		s.Member().Receive(msg)
 	}
@@ -129,9 +136,16 @@ func (ms *machines) Paste(ctx context.Context, to uint64, p consensus.Piece) err
 	return wire.ErrNoRoute
 }
 
-func (ms *machines) Give(ctx context.Context, to uint64, id wire.ID, c replicated.Content) error {
+func (ms *machines) Give(ctx context.Context, to uint64, id wire.ID, a replicated.Attributes, data io.Reader, size int64) error {
+	if before := ms.beforeGive.Load(); before != nil {
+		(*before)(to)
+	}
+	b := make([]byte, size)
+	if _, err := io.ReadFull(data, b); err != nil {
+		return err
+	}
 	if s := ms.store(to); s != nil {
-		return s.Take(ctx, id, c)
+		return s.Take(ctx, id, replicated.Content{Attributes: a, Data: b})
 	}
 	return wire.ErrNoRoute
 }
@@ -180,7 +194,7 @@ func TestOneOrderOnAllMachines(t *testing.T) {
 func TestNotesOfNodesStay(t *testing.T) {
 	ms := newMachines(t, 3)
 	id := wire.ID{1}
-	require.NoError(t, ms.store(1).Take(t.Context(), id, replicated.Content{Flags: format.FlagsRoutes, Data: []byte("node 1")}))
+	require.NoError(t, ms.store(1).Take(t.Context(), id, replicated.Content{Attributes: replicated.Attributes{Flags: format.FlagsRoutes}, Data: []byte("node 1")}))
 	_, err := ms.store(1).Content(t.Context(), id)
 	require.ErrorIs(t, err, wire.ErrNotFound)
 }
@@ -295,7 +309,9 @@ func TestOneOrderWhileMachinesRestart(t *testing.T) {
 // fullDisk makes the changes of a group fail for a while.
 type fullDisk struct {
 	nodelink.Records
-	full atomic.Bool
+	full      atomic.Bool
+	noContent atomic.Int32 // so many more writes of content fail
+	delay     atomic.Int64 // of the others, in nanoseconds
 }
 
 func (d *fullDisk) Put(ctx context.Context, id wire.ID, s nodelink.State, more, lazy bool) (func(context.Context) error, error) {
@@ -305,8 +321,16 @@ func (d *fullDisk) Put(ctx context.Context, id wire.ID, s nodelink.State, more, 
 	return d.Records.Put(ctx, id, s, more, lazy)
 }
 
-// A machine that cannot store what the others have decided stops, and goes on later with everything.
-func TestMachineWithoutSpace(t *testing.T) {
+func (d *fullDisk) PutContent(ctx context.Context, id wire.ID, c nodelink.Content) (func(context.Context) error, error) {
+	if d.full.Load() || d.noContent.Add(-1) >= 0 {
+		return nil, wire.ErrNoSpace
+	}
+	time.Sleep(time.Duration(d.delay.Load()))
+	return d.Records.PutContent(ctx, id, c)
+}
+
+// fullDisks gives the machines that start afterwards disks that can be full.
+func fullDisks(t *testing.T) map[*node.Node]*fullDisk {
 	disks := map[*node.Node]*fullDisk{}
 	replicate := nodelink.Replicate
 	t.Cleanup(func() { nodelink.Replicate = replicate })
@@ -316,6 +340,12 @@ func TestMachineWithoutSpace(t *testing.T) {
 		disks[n.(*node.Node)] = disk
 		return disk, err
 	}
+	return disks
+}
+
+// A machine that cannot store what the others have decided stops, and goes on later with everything.
+func TestMachineWithoutSpace(t *testing.T) {
+	disks := fullDisks(t)
 	ms := newMachines(t, 3)
 	write := func(id uint64, i int) error {
 		return ms.store(id).Write(t.Context(), 1, fmt.Sprint("file:", i), replica.Write{Data: [][]byte{[]byte(fmt.Sprint(i))}, Flags: format.FlagsFile})

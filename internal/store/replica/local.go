@@ -22,8 +22,8 @@ type LocalWriter interface {
 	// not change until done was called. That may be after WriteLocal has returned, since
 	// a disk may never answer. After a power failure, no record that is written once
 	// WriteLocal has returned is there without this one, which counts as stored when
-	// wait has returned nil. After ErrNotLocal nothing was written, and done is not
-	// called.
+	// wait has returned nil; a nil wait means that it is stored already. After
+	// ErrNotLocal nothing was written, and done is not called.
 	WriteLocal(ctx context.Context, group uint32, key string, w Write, done func()) (wait func(context.Context) error, err error)
 }
 
@@ -43,6 +43,9 @@ func (gs *Groups) writeLocal(ctx context.Context, key string, w Write, done func
 		return gs.quorumError(ctx, &gs.counts.writeFailures, 0, []error{err})
 	}
 	stored, err := store.WriteLocal(ctx, gs.IDs[0], key, w, done)
+	if stored == nil {
+		return nil, failed(ctx, err)
+	}
 	return func(ctx context.Context) error { return failed(ctx, stored(ctx)) }, failed(ctx, err)
 }
 
