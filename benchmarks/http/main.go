@@ -58,10 +58,10 @@ func parse() options {
 	flag.StringVar(&o.old, "old", "", "fails if ours is slower in any row than this older `program`")
 	flag.DurationVar(&o.limit, "limit", 9*time.Minute, "with -old: `time` for all rounds")
 	flag.IntVar(&o.groups, "groups", 1, "measures ours also on this `number` of groups, each a node of its own")
-	flag.IntVar(&o.cluster, "cluster", 0, "measures ours also as a cluster of this `number` of members; requests go to one of them")
+	flag.IntVar(&o.cluster, "cluster", 0, "measures ours also as a cluster of this `number` of members, through a follower and through the leader; with -old: a follower of each")
 	flag.Func("zot", "measures also this zot `program`", o.others.addZot)
 	flag.Var(&o.others, "url", "measures also the registry `NAME=URL`, which must take pushes; may be given several times")
-	flag.StringVar(&o.servers, "servers", "", "only registries whose name matches this `regexp`: elliptics, elliptics-N, filesystem, memory, zot, or a name of -url")
+	flag.StringVar(&o.servers, "servers", "", "only registries whose name matches this `regexp`: elliptics, elliptics-N, follower, leader, filesystem, memory, zot, or a name of -url")
 	flag.StringVar(&o.rows, "rows", "", "only rows whose key matches this `regexp`; see load/rows.go")
 	flag.IntVar(&o.rounds, "rounds", 3, "rounds of each measurement; the median counts")
 	flag.Var(&o.size, "size", "`size` of a large blob, in bytes or with KiB, MiB or GiB")
@@ -181,8 +181,8 @@ func selectKinds(ctx context.Context, o options, dir string) ([]kind, error) {
 	if o.groups > 1 {
 		all = append(all, ours(fmt.Sprintf("elliptics-%d", o.groups), binary, o.groups))
 	}
-	if o.cluster > 0 {
-		all = append(all, clustered(fmt.Sprintf("cluster-%d", o.cluster), binary, o.cluster))
+	if o.cluster > 1 {
+		all = append(all, clustered("follower", binary, o.cluster, false), clustered("leader", binary, o.cluster, true))
 	}
 	all = append(all, distribution(other), fastest)
 	if o.old != "" {
@@ -191,6 +191,9 @@ func selectKinds(ctx context.Context, o options, dir string) ([]kind, error) {
 			return nil, err
 		}
 		all = []kind{ours("old", old, o.groups), ours("new", binary, o.groups)}
+		if o.cluster > 1 {
+			all = []kind{clustered("old", old, o.cluster, false), clustered("new", binary, o.cluster, false)}
+		}
 	}
 	if o.cache != "" {
 		proxy := "proxy: {remoteurl: 'http://" + o.cache + "'}\n"

@@ -6,12 +6,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -65,47 +67,6 @@ func ours(name, binary string, groups int, more ...string) kind {
 			storage = "    nodes: [" + strings.Join(nodes, ", ") + "]\n    groups: [" + strings.Join(numbers, ", ") + "]\n"
 		}
 		err := s.serve(ctx, dir, "elliptics:\n"+storage+strings.Join(more, ""), nil, binary, "serve", "--config")
-		return s, err
-	}}
-}
-
-// clustered is a cluster of this project's registry, whose members reach each other over TCP with TLS.
-func clustered(name, binary string, members int) kind {
-	return kind{name, func(ctx context.Context, dir string) (*server, error) {
-		secret, err := exec.Command(binary, "cluster", "secret").Output()
-		if err != nil {
-			return nil, err
-		}
-		file := filepath.Join(dir, "secret")
-		if err := os.WriteFile(file, secret, 0o600); err != nil {
-			return nil, err
-		}
-		names := make([]string, members)
-		for i := range names {
-			if names[i], err = freeAddress(); err != nil {
-				return nil, err
-			}
-		}
-		s := &server{}
-		storage := func(i int) string {
-			return fmt.Sprintf("elliptics:\n    embedded: %s\n    cluster: [%s]\n    clusterlisten: %s\n    secret: %s\n", filepath.Join(dir, fmt.Sprint("data-", i)), strings.Join(names, ", "), names[i], file)
-		}
-		for i := 1; i < members; i++ {
-			addr, err := freeAddress()
-			if err != nil {
-				return nil, errors.Join(err, s.stop())
-			}
-			config := filepath.Join(dir, fmt.Sprintf("member-%d.yml", i))
-			if err := os.WriteFile(config, fmt.Appendf(nil, configuration, addr, storage(i)), 0o600); err != nil {
-				return nil, errors.Join(err, s.stop())
-			}
-			p, err := startProcess(dir, fmt.Sprint("member-", i), nil, binary, "serve", "--config", config)
-			if err != nil {
-				return nil, errors.Join(err, s.stop())
-			}
-			s.processes = append(s.processes, p)
-		}
-		err = s.serve(ctx, dir, storage(0), nil, binary, "serve", "--config")
 		return s, err
 	}}
 }
@@ -208,22 +169,31 @@ func (s *server) listen(ctx context.Context, dir string, start func(addr string)
 		return errors.Join(err, s.stop())
 	}
 	s.url, s.processes = "http://"+addr, append(s.processes, p)
+	if err := p.await(ctx, s.url); err != nil {
+		return errors.Join(err, s.stop())
+	}
+	return nil
+}
+
+// await waits until the process serves a registry at a URL.
+func (p *process) await(ctx context.Context, url string) error {
 	const patience = 30 * time.Second
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	c := load.NewClient(s.url)
+	c := load.NewClient(url)
 	defer c.Close()
 	none := load.NewBlob("none", 1)
 	for {
 		// /v2/ does not check the storage, whose nodes may still be starting.
-		if _, err = c.HasBlob(ctx, "bench/none", none); err == nil {
+		_, err := c.HasBlob(ctx, "bench/none", none)
+		if err == nil {
 			return nil
 		}
 		select {
 		case <-p.ended:
-			return errors.Join(fmt.Errorf("%s ended:\n%s", p.cmd, p.tail()), s.stop())
+			return fmt.Errorf("%s ended:\n%s", p.cmd, p.tail())
 		case <-ctx.Done():
-			return errors.Join(fmt.Errorf("%s: no registry after %v: %w\n%s", p.cmd, patience, err, p.tail()), s.stop())
+			return fmt.Errorf("%s: no registry after %v: %w\n%s", p.cmd, patience, err, p.tail())
 		case <-time.After(20 * time.Millisecond):
 		}
 	}
@@ -239,15 +209,26 @@ func (s *server) stop() error {
 	return errors.Join(errs...)
 }
 
+// Ports are taken in turn from below the ephemeral range, since members of a cluster connect to each other
+// before all of them listen.
+const firstPort, ports = 20000, 12000
+
+var (
+	portOffset = rand.Int64N(ports)
+	portsTaken atomic.Int64
+)
+
 // freeAddress returns an unused address. If another process takes it first, the
 // server fails to start.
-func freeAddress() (string, error) {
-	l, err := net.Listen("tcp4", "127.0.0.1:0")
-	if err != nil {
-		return "", err
+func freeAddress() (addr string, err error) {
+	for range 100 {
+		addr = fmt.Sprint("127.0.0.1:", firstPort+(portOffset+portsTaken.Add(1))%ports)
+		var l net.Listener
+		if l, err = net.Listen("tcp4", addr); err == nil {
+			return addr, l.Close()
+		}
 	}
-	defer l.Close()
-	return l.Addr().String(), nil
+	return "", err
 }
 
 // process is a child process of this program.

@@ -1,0 +1,100 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// clustered is a cluster of this project's registry, whose members reach each other over TCP with TLS.
+// Requests go to the leader, or else to a follower, which needs another round trip for each step.
+func clustered(name, binary string, members int, toLeader bool) kind {
+	return kind{name, func(ctx context.Context, dir string) (*server, error) {
+		c := cluster{binary: binary, dir: dir}
+		err := c.start(ctx, members)
+		if err == nil {
+			err = c.choose(ctx, toLeader)
+		}
+		if err != nil {
+			return nil, errors.Join(err, c.stop())
+		}
+		return &c.server, nil
+	}}
+}
+
+type cluster struct {
+	server
+	binary, dir string
+	names, urls []string // of the members, for each other and for clients
+}
+
+func (c *cluster) config(member int) string {
+	return filepath.Join(c.dir, fmt.Sprintf("member-%d.yml", member))
+}
+
+// start returns when all members take requests.
+func (c *cluster) start(ctx context.Context, members int) error {
+	secret, err := exec.CommandContext(ctx, c.binary, "cluster", "secret").Output()
+	if err != nil {
+		return err
+	}
+	file := filepath.Join(c.dir, "secret")
+	if err := os.WriteFile(file, secret, 0o600); err != nil {
+		return err
+	}
+	addresses := make([]string, 2*members)
+	for i := range addresses {
+		if addresses[i], err = freeAddress(); err != nil {
+			return err
+		}
+	}
+	c.names = addresses[:members]
+	for i, addr := range addresses[members:] {
+		storage := fmt.Sprintf("elliptics:\n    embedded: %s\n    cluster: [%s]\n    clusterlisten: %s\n    secret: %s\n",
+			filepath.Join(c.dir, fmt.Sprint("data-", i)), strings.Join(c.names, ", "), c.names[i], file)
+		if err := os.WriteFile(c.config(i), fmt.Appendf(nil, configuration, addr, storage), 0o600); err != nil {
+			return err
+		}
+		p, err := startProcess(c.dir, fmt.Sprint("member-", i), nil, c.binary, "serve", "--config", c.config(i))
+		if err != nil {
+			return err
+		}
+		c.urls, c.processes = append(c.urls, "http://"+addr), append(c.processes, p)
+	}
+	for i, p := range c.processes {
+		if err := p.await(ctx, c.urls[i]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// choose sets the URL to that of the leader, or of a follower.
+func (c *cluster) choose(ctx context.Context, leader bool) error {
+	text, err := exec.CommandContext(ctx, c.binary, "cluster", "status", "--json", "--config", c.config(0)).Output()
+	if err != nil {
+		return fmt.Errorf("cluster status: %w", err)
+	}
+	var status struct {
+		Machines []struct {
+			Name  string
+			Leads bool
+		}
+	}
+	if err := json.Unmarshal(text, &status); err != nil {
+		return fmt.Errorf("cluster status: %w", err)
+	}
+	for _, m := range status.Machines {
+		if i := slices.Index(c.names, m.Name); i >= 0 && m.Leads == leader {
+			c.url = c.urls[i]
+			return nil
+		}
+	}
+	return fmt.Errorf("cluster status names no member for the requests: %s", text)
+}
