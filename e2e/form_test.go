@@ -212,3 +212,16 @@ func TestFormDuringImport(t *testing.T) {
 		require.Equal(t, want, status, m.name)
 	}
 }
+
+// A command does not take the place of a registry that is stopped: that could not start meanwhile.
+func TestCommandOnStoppedMachine(t *testing.T) {
+	t.Parallel()
+	w := startFormed(t, "elliptics-registry", 1)
+	w.registries[0].kill()
+	out, status := w.tool(0, "garbage-collect")
+	require.Equal(t, unanswered, status, out)
+	require.Contains(t, out, "start it, or run this command on another machine")
+	w.mustToolOn(1, "garbage-collect")
+	w.start(w.registries[0])
+	w.mustToolOn(0, "garbage-collect")
+}

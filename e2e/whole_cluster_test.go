@@ -332,8 +332,14 @@ func (w *whole) replaceDisk(pause time.Duration, node *machine) {
 // have found each other, and a busy machine may need more than one run.
 func (w *whole) mustTool(args ...string) string {
 	w.t.Helper()
+	return w.mustToolOn(0, args...)
+}
+
+// mustToolOn is mustTool with the configuration of another registry.
+func (w *whole) mustToolOn(registry int, args ...string) string {
+	w.t.Helper()
 	for end := time.Now().Add(startPatience + commandPatience); ; time.Sleep(time.Second) {
-		out, status := w.tool(0, args...)
+		out, status := w.tool(registry, args...)
 		if status == 0 {
 			w.log("%v: %s", args, tail(strings.TrimSpace(out), 300))
 			return out

@@ -73,12 +73,18 @@ func loadIdentity(dir string) (id identity, err error) {
 	return id, nil
 }
 
+// Belongs reports whether a data directory is known to belong to a cluster.
+func Belongs(dir string) bool {
+	id, err := loadIdentity(dir)
+	return err == nil && id.Cluster != 0
+}
+
 // Alone returns an error if a data directory belongs to a cluster: changes that the others do not see
 // would make its copy another one.
 func Alone(dir string) error {
 	id, err := loadIdentity(dir)
 	if err == nil && id.Cluster != 0 {
-		err = fmt.Errorf("%s belongs to a cluster: start the registry with --cluster and --secret as before, or run this command while it runs", dir)
+		err = fmt.Errorf("%s belongs to a cluster: start the registry with --cluster and --secret as before", dir)
 	}
 	return err
 }

@@ -97,7 +97,7 @@ func InUse(p config.Parameters) error {
 
 // OpenBeside opens what a tool works on, as Open does. If a node already runs
 // on the data directory, it connects to that. The directory may be on a read-only file
-// system, where changes fail.
+// system, where changes fail. On a machine of a cluster, the registry must run.
 func OpenBeside(ctx context.Context, p config.Parameters, logger *slog.Logger) (*Storage, error) {
 	if p.Embedded == "" {
 		return Open(ctx, p, logger)
@@ -107,6 +107,10 @@ func OpenBeside(ctx context.Context, p config.Parameters, logger *slog.Logger) (
 		return nil, err
 	}
 	if !running {
+		// The tool must not even lock the directory: the registry may be about to start.
+		if len(p.Cluster) > 0 || members.Belongs(p.Embedded) {
+			return nil, fmt.Errorf("%s belongs to a cluster, and its registry is stopped: start it, or run this command on another machine", p.Embedded)
+		}
 		return open(ctx, p, true, logger)
 	}
 	cfg, err := p.ClientConfig(logger)
