@@ -49,6 +49,14 @@ func read(r *request) wire.Status {
 // prepares its packet. The key is given back as soon as the record's contents
 // are settled.
 func (r *request) readRecord(io *wire.IOAttr) (packet, wire.Status) {
+	if by := r.backend.replicator.Load(); by != nil {
+		return r.readReplicated(*by, io)
+	}
+	return r.readStored(io)
+}
+
+// readStored is readRecord for what this node has.
+func (r *request) readStored(io *wire.IOAttr) (packet, wire.Status) {
 	n := r.conn.node
 	if io.Flags&wire.IOCacheOnly != 0 {
 		return packet{}, wire.ErrNotSupported

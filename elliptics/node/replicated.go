@@ -133,7 +133,7 @@ func (r *records) Scan(ctx context.Context, first, last wire.ID, f func(id wire.
 			s, _ := stateOf(snap, false)
 			data := func() ([]byte, error) {
 				s, err := stateOf(snap, true)
-				return s.Data, err
+				return s.Data, withStatus(err)
 			}
 			if !f(wire.ID(key), s, data) {
 				return errEnd
@@ -154,7 +154,18 @@ func (r *records) use(f func(*engine.Store) error) error {
 		return wire.ErrAgain
 	}
 	defer r.backend.release()
-	return f(store)
+	return withStatus(f(store))
+}
+
+// withStatus adds a status to the errors of the engine that a Replicator handles.
+func withStatus(err error) error {
+	switch {
+	case errors.Is(err, engine.ErrCorrupt):
+		return fmt.Errorf("%w: %w", wire.ErrChecksum, err)
+	case errors.Is(err, engine.ErrNoSpace):
+		return fmt.Errorf("%w: %w", wire.ErrNoSpace, err)
+	}
+	return err
 }
 
 // replicated lets the Replicator of the request's group do what concerns others, and returns
@@ -187,13 +198,29 @@ func (r *request) replicated() (s wire.Status, done bool) {
 		return r.conn.node.statusOf(r, err), true
 	case wire.CmdIndexesUpdate, wire.CmdIndexesInternal:
 		return wire.ErrNotSupported, true
-	case wire.CmdRead, wire.CmdLookup:
-		err = (*by).Settle(ctx, &r.hdr.ID)
 	default:
-		err = (*by).Settle(ctx, nil)
+		err = (*by).Settle(ctx)
 	}
 	s = r.conn.node.statusOf(r, err)
 	return s, s != wire.OK
+}
+
+// readReplicated is readStored in a replicated group, whose other nodes may have what is missing or
+// damaged on this one. So it looks for damage even if the client would do that itself.
+func (r *request) readReplicated(by nodelink.Replicator, io *wire.IOAttr) (packet, wire.Status) {
+	asked := *io
+	io.Flags &^= wire.IONoChecksum
+	p, s := r.readStored(io)
+	if s != wire.ErrNotFound && s != wire.ErrChecksum {
+		return p, s
+	}
+	r.unlock()
+	err := by.Restore(r.conn.alive, asked.ID, s == wire.ErrChecksum)
+	if s := r.conn.node.statusOf(r, err); s != wire.OK && s != wire.ErrNotFound && s != wire.ErrChecksum {
+		return packet{}, s
+	}
+	*io = asked
+	return r.readStored(io)
 }
 
 // replicatedIO parses the attribute of a change.

@@ -1,6 +1,9 @@
 package consensus
 
-import "bytes"
+import (
+	"bytes"
+	"cmp"
+)
 
 // The records of a member are copied to one that is too far behind for the log, while they change.
 // A copy has each record as it was at a known index, not all at the same. The log from where the copy
@@ -70,10 +73,15 @@ func (m *Member) Paste(p Piece) error {
 }
 
 // Replace replaces a damaged record with that of another member, which had applied the entries up to an
-// index. It fails with ErrBehind if this member has applied more.
+// index. It fails with ErrBehind if this member has a later version.
 func (m *Member) Replace(k Key, r Record, index uint64) error {
+	if isReserved(&k) {
+		return errReserved
+	}
 	if index < m.log.applied.index {
-		return ErrBehind
+		if old, err := m.log.records.Info(k); err != nil || r.Removed || r.Index == 0 || r.Index != old.Index {
+			return cmp.Or(err, ErrBehind)
+		}
 	}
 	m.skipTo(max(index, r.Index))
 	return m.log.records.Apply(k, r.at(index), false)

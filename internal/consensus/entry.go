@@ -48,6 +48,7 @@ const changeSize = 64 + 1 + 8 + 8 + 4
 
 var (
 	errTwice     = errors.New("an entry can change a record only once")
+	errReserved  = errors.New("the record belongs to the log of a member")
 	errMalformed = errors.New("the entry is damaged")
 )
 
@@ -58,6 +59,9 @@ func encode(id uint64, changes []Change) ([]byte, error) {
 	for _, c := range changes {
 		if keys[c.Key] {
 			return nil, errTwice // a crash between the two could not be told from one after both
+		}
+		if isReserved(&c.Key) {
+			return nil, errReserved
 		}
 		keys[c.Key] = true
 		size += changeSize + len(c.Data) + 64

@@ -116,10 +116,7 @@ func (l *log) find() error {
 	var older []uint64
 	for term := l.applied.term; l.first > 1; l.first-- {
 		e, before, err := l.load(l.first - 1)
-		if err != nil {
-			return err
-		}
-		if e == nil || e.GetTerm() != term {
+		if err != nil || e == nil || e.GetTerm() != term { // without them, they get a copy
 			break
 		}
 		older = append(older, before)

@@ -41,3 +41,20 @@ func TestReadAfterRestartAlone(t *testing.T) {
 	drive(t, m, d, func(w Work) bool { return len(w.Reads) > 0 })
 	require.Equal(t, "x", string(d.now[keys[0]].Data))
 }
+
+// Nothing from outside changes the log of a member, and a copy replaces no later version.
+func TestReplace(t *testing.T) {
+	d := newDisk()
+	m, err := Open(Config{ID: 1, Records: d, Voters: []uint64{1}})
+	require.NoError(t, err)
+	require.ErrorIs(t, m.Propose(1, Change{Key: stateKey}), errReserved)
+	require.ErrorIs(t, m.Replace(stateKey, Record{Index: 100}, 100), errReserved)
+	for i, k := range []Key{keys[0], keys[0], keys[1]} {
+		require.NoError(t, m.Propose(uint64(2+i), Change{Key: k, Data: []byte("damaged")}))
+		drive(t, m, d, func(w Work) bool { return len(w.Results) > 0 })
+	}
+	at := d.now[keys[0]].Index
+	require.ErrorIs(t, m.Replace(keys[0], Record{Index: at - 1, Data: []byte("old")}, at-1), ErrBehind)
+	require.NoError(t, m.Replace(keys[0], Record{Index: at, Data: []byte("good")}, at))
+	require.Equal(t, "good", string(d.now[keys[0]].Data))
+}

@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
 // PutManifest is a request to store a manifest.
@@ -73,6 +74,7 @@ type put struct {
 // are written, and the tags last: a tag never points to nothing. In the end, the manifest is
 // read again: if its deletion has not seen the tags, it is brought back.
 func (s *Store) PutManifest(ctx context.Context, repository string, request PutManifest) (*db.Manifest, error) {
+	ctx = replica.AsOf(ctx, time.Now()) // the content may have come long after the beginning of its request
 	if err := CheckRepository(repository); err != nil {
 		return nil, err
 	}

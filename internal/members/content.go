@@ -48,9 +48,9 @@ func (t transport) Give(ctx context.Context, to uint64, id wire.ID, a replicated
 }
 
 func (t transport) Fetch(ctx context.Context, from uint64, id wire.ID) (c replicated.Content, err error) {
-	resp, err := t.Call(ctx, from, contentPath+hex.EncodeToString(id[:]), nil)
+	resp, err := t.get(ctx, from, contentPath, id)
 	if err != nil {
-		return c, meaning(err)
+		return c, err
 	}
 	defer resp.Body.Close()
 	if c, err = parseAttributes(resp.Header.Get(attributesHeader)); err != nil {
@@ -60,6 +60,15 @@ func (t transport) Fetch(ctx context.Context, from uint64, id wire.ID) (c replic
 	return c, err
 }
 
+// get asks a machine for something that a reader waits for, unless it is known to be away.
+func (t transport) get(ctx context.Context, from uint64, path string, id wire.ID) (*http.Response, error) {
+	if err := t.Err(from); err != nil {
+		return nil, err
+	}
+	resp, err := t.Call(ctx, from, path+hex.EncodeToString(id[:]), nil)
+	return resp, meaning(err)
+}
+
 // meaning returns the error of a node that a machine had.
 func meaning(err error) error {
 	var refused *peers.Refusal
@@ -67,6 +76,8 @@ func meaning(err error) error {
 		switch refused.Status {
 		case http.StatusNotFound:
 			return wire.ErrNotFound
+		case http.StatusGone:
+			return wire.ErrChecksum
 		case http.StatusInsufficientStorage:
 			return fmt.Errorf("%s: %w", refused.Address, wire.ErrNoSpace)
 		}
@@ -75,7 +86,7 @@ func meaning(err error) error {
 }
 
 func (t transport) Record(ctx context.Context, from uint64, id wire.ID) (r consensus.Record, index uint64, err error) {
-	resp, err := t.Call(ctx, from, recordPath+hex.EncodeToString(id[:]), nil)
+	resp, err := t.get(ctx, from, recordPath, id)
 	if err != nil {
 		return r, 0, err
 	}
@@ -148,6 +159,8 @@ func handleContent(mux *http.ServeMux, c *Cluster) {
 				http.Error(w, err.Error(), http.StatusInsufficientStorage)
 			case errors.Is(err, wire.ErrNotFound):
 				http.Error(w, err.Error(), http.StatusNotFound)
+			case errors.Is(err, wire.ErrChecksum):
+				http.Error(w, err.Error(), http.StatusGone)
 			case err != nil:
 				http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			}

@@ -21,12 +21,15 @@ type Replicator interface {
 	Write(ctx context.Context, flags wire.Flags, io wire.IOAttr, data []byte) error
 	// Remove does what a DEL does.
 	Remove(ctx context.Context, id wire.ID) error
-	// Settle returns once this node has all that was acknowledged before, of a record or, if id
-	// is nil, of the whole group.
-	Settle(ctx context.Context, id *wire.ID) error
+	// Settle returns once this node has all records that were acknowledged before.
+	Settle(ctx context.Context) error
+	// Restore gets what a read has found damaged, or else missing, from another node. It fails with
+	// wire.ErrNotFound or wire.ErrChecksum only if none has it.
+	Restore(ctx context.Context, id wire.ID, damaged bool) error
 }
 
-// Records are those of a group that is replicated. Only their user changes them.
+// Records are those of a group that is replicated. Only their user changes them. Errors match
+// wire.ErrChecksum for damage, and wire.ErrNoSpace for a full disk.
 type Records interface {
 	// Get returns the newest state of a record, which a crash may undo.
 	Get(ctx context.Context, id wire.ID, data bool) (State, error)

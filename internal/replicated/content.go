@@ -2,9 +2,7 @@ package replicated
 
 import (
 	"context"
-	"errors"
 	"io"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -35,9 +33,9 @@ type Peers interface {
 	consensus.Network
 	// Give has another machine Take content, whose data are size bytes of a reader.
 	Give(ctx context.Context, to uint64, id wire.ID, a Attributes, data io.Reader, size int64) error
-	// Fetch returns what Content returns there.
+	// Fetch returns what Content returns there, also wire.ErrNotFound and wire.ErrChecksum.
 	Fetch(ctx context.Context, from uint64, id wire.ID) (Content, error)
-	// Record returns what Record returns there.
+	// Record returns what Record returns there, also wire.ErrChecksum.
 	Record(ctx context.Context, from uint64, id wire.ID) (r consensus.Record, index uint64, err error)
 	// List returns what List returns there.
 	List(ctx context.Context, from uint64, first wire.ID) (ids []wire.ID, complete bool, err error)
@@ -127,31 +125,6 @@ func (s *Store) Content(ctx context.Context, id wire.ID) (Content, error) {
 	return Content{Attributes{timestampOf(r.Timestamp), r.UserFlags}, r.Data}, err
 }
 
-// fetch gets content that this machine lacks, or that is damaged here, from another one.
-func (s *Store) fetch(ctx context.Context, id wire.ID) error {
-	c, err := s.fetchContent(ctx, id)
-	if err != nil {
-		return err
-	}
-	defer Free(c.Data)
-	return s.keep(ctx, id, c.Attributes, [][]byte{c.Data}, false, func() {}) // somebody is about to read it
-}
-
-func (s *Store) fetchContent(ctx context.Context, id wire.ID) (c Content, err error) {
-	others := s.others()
-	rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
-	missing := error(wire.ErrNotFound)
-	for _, m := range others {
-		if c, err = s.peers.Fetch(ctx, m, id); err == nil {
-			return c, nil
-		}
-		if !errors.Is(err, wire.ErrNotFound) { // it may have it
-			missing = err
-		}
-	}
-	return Content{}, missing
-}
-
 // others are the machines of the cluster without this one.
 func (s *Store) others() []uint64 {
 	status := s.Member().Status()
@@ -187,7 +160,7 @@ func (s *Store) miss(member uint64) {
 
 // tell tells a machine that it lacks something, until it knows of the last gap.
 func (s *Store) tell(member uint64, l *lack) {
-	for wait := 100 * time.Millisecond; ; wait = min(2*wait, time.Minute) {
+	for wait := 100 * time.Millisecond; ; wait = min(2*wait, fillRetry) {
 		sleep(s.life, wait)
 		s.content.mu.Lock()
 		gaps := l.gaps

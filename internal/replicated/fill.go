@@ -92,9 +92,7 @@ func (s *Store) fill() {
 	for {
 		select {
 		case <-g.wake:
-		case <-often.C:
-			s.Fill()
-			continue
+		case <-often.C: // no reason to doubt that it is complete
 		case <-s.life.Done():
 			return
 		}
@@ -276,8 +274,8 @@ func (s *Store) settleContent(ctx context.Context, found []chunk, isAbandoned fu
 
 // fetchMissing fetches a chunk, unless it is old and abandoned.
 func (s *Store) fetchMissing(ctx context.Context, id wire.ID, abandoned bool) error {
-	c, err := s.fetchContent(ctx, id)
-	if errors.Is(err, wire.ErrNotFound) { // it was removed meanwhile
+	c, err := s.fetchContent(ctx, id, false)
+	if errors.Is(err, wire.ErrNotFound) { // it was removed meanwhile, or is damaged everywhere
 		return nil
 	}
 	if err != nil {

@@ -1,16 +1,123 @@
 package replicated
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/consensus"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
+// To its users a cluster is one group, and they give up what that group has lost. So a machine calls
+// something damaged or missing only after the others have said so, too.
+
+// unknown is the error for something that a machine may have which did not give it.
+func unknown(err error) error {
+	return fmt.Errorf("%w: it is missing or damaged here, and another machine may have it: %s", wire.ErrNoRoute, err.Error())
+}
+
+// restore replaces what is damaged on this machine, or else missing, with the copy of another one. It fails
+// with an error for which replica.IsLost is true if there is none.
+func (s *Store) restore(ctx context.Context, id wire.ID, damaged bool) error {
+	here, err := s.records.Get(ctx, id, false)
+	switch {
+	case err != nil:
+		return err
+	case !here.Exists && here.Index > 0:
+		return wire.ErrNotFound // it was removed
+	case here.Exists && !damaged:
+		return nil // it has come meanwhile
+	case here.Exists && isShared(here.UserFlags):
+		return s.repair(ctx, id)
+	case here.Exists && format.RecordKindOf(here.UserFlags) != format.RecordChunk:
+		return wire.ErrChecksum // it belongs to this machine alone
+	}
+	c, err := s.fetchContent(ctx, id, here.Exists)
+	if err != nil {
+		return err
+	}
+	defer Free(c.Data)
+	return s.keepFetched(ctx, id, c, here.Exists)
+}
+
+// readChunk reads a part of a chunk, from another machine if necessary.
+func (s *Store) readChunk(ctx context.Context, key string, offset, size uint64) (replica.Value, error) {
+	id := s.ID(key)
+	v, err := s.own.ReadID(ctx, s.group, id, offset, size) // unlike Read, it finds damage
+	if !replica.IsNotFound(err) && !replica.IsDamage(err) {
+		return v, err
+	}
+	if here, failed := s.records.Get(ctx, id, false); failed != nil || !here.Exists && here.Index > 0 {
+		return v, cmp.Or(failed, err)
+	}
+	damaged := replica.IsDamage(err)
+	c, err := s.fetchContent(ctx, id, damaged)
+	if err != nil {
+		return v, err
+	}
+	if s.keepFetched(ctx, id, c, damaged) != nil { // the client gets it nevertheless
+		s.Fill()
+	}
+	total := uint64(len(c.Data))
+	if offset >= total {
+		return v, wire.ErrTooBig
+	}
+	data := c.Data[offset:]
+	if size > 0 {
+		data = data[:min(size, total-offset)]
+	}
+	return replica.NewValue(data, total, func() { Free(c.Data) }), nil
+}
+
+// keepFetched stores a chunk that somebody is about to read.
+func (s *Store) keepFetched(ctx context.Context, id wire.ID, c Content, damaged bool) error {
+	err := s.keep(ctx, id, c.Attributes, [][]byte{c.Data}, false, func() {})
+	if err == nil && damaged {
+		s.log.Warn("replaced damaged content with the copy of another machine", "record", id.Short())
+	}
+	return err
+}
+
+// fetchContent gets a chunk from another machine. It is damaged on this one, or else missing.
+func (s *Store) fetchContent(ctx context.Context, id wire.ID, damaged bool) (Content, error) {
+	voters, others := s.Member().Status().Voters, s.others()
+	rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
+	lack, lost := 0, error(wire.ErrNotFound)
+	if damaged {
+		lost = wire.ErrChecksum
+	} else if slices.Contains(voters, s.id) {
+		lack++
+	}
+	var failed error
+	for _, m := range others {
+		c, err := s.peers.Fetch(ctx, m, id)
+		switch {
+		case err == nil:
+			return c, nil
+		case !replica.IsLost(err):
+			failed = err
+		case replica.IsNotFound(err) && slices.Contains(voters, m):
+			lack++
+		}
+	}
+	if failed != nil && lack <= len(voters)/2 { // what a majority lacks was never acknowledged, or is removed
+		return Content{}, unknown(failed)
+	}
+	return Content{}, lost
+}
+
 // Record returns a record of this machine, and the index of the last entry that it contains.
 func (s *Store) Record(ctx context.Context, id wire.ID) (r consensus.Record, index uint64, err error) {
+	patience, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	_ = s.Member().UpToDate(patience) // there may be no majority without the machine that asks
 	err = errors.Join(s.Member().Do(ctx, func(*consensus.Member) {
 		r, err = s.config.Records.Get(consensus.Key(id))
 		index = s.Member().Status().Applied
@@ -21,31 +128,38 @@ func (s *Store) Record(ctx context.Context, id wire.ID) (r consensus.Record, ind
 // repair replaces a damaged record with the copy of another machine.
 func (s *Store) repair(ctx context.Context, id wire.ID) error {
 	member := s.Member()
-	err := consensus.ErrBehind
+	var failed error
 	for _, from := range s.others() {
-		var r consensus.Record
-		var index uint64
-		if r, index, err = s.peers.Record(ctx, from, id); err != nil {
-			continue
-		}
-		if member.Err() == nil {
+		r, index, err := s.peers.Record(ctx, from, id)
+		switch {
+		case err != nil:
+		case member.Err() == nil:
 			err = errors.Join(member.Do(ctx, func(m *consensus.Member) { err = m.Replace(consensus.Key(id), r, index) }), err)
-		} else { // it has stopped because of this record
+		default: // it has stopped because of this record
 			err = member.Replace(consensus.Key(id), r, index)
 		}
 		if err == nil {
 			s.log.Warn("replaced a damaged record with the copy of another machine", "record", id.Short())
 			return nil
 		}
+		if !replica.IsDamage(err) {
+			failed = err
+		}
 	}
-	return err
+	if failed != nil {
+		return unknown(failed)
+	}
+	return wire.ErrChecksum
 }
 
 // readRepaired reads a record again after repair if it was damaged.
 func (s *Store) readRepaired(ctx context.Context, id wire.ID, read func() (replica.Value, error)) (replica.Value, error) {
 	v, err := read()
-	if replica.IsDamage(err) && s.repair(ctx, id) == nil {
-		return read()
+	if !replica.IsDamage(err) {
+		return v, err
 	}
-	return v, err
+	if failed := s.restore(ctx, id, true); failed != nil && !replica.IsLost(failed) {
+		return v, failed
+	}
+	return read()
 }

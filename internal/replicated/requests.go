@@ -51,19 +51,15 @@ func (r requests) Remove(ctx context.Context, id wire.ID) error {
 	return r.remove(ctx, id, format.RecordKindOf(old.UserFlags) == format.RecordChunk)
 }
 
-func (r requests) Settle(ctx context.Context, id *wire.ID) error {
+func (r requests) Settle(ctx context.Context) error {
 	if err := r.await(ctx); err != nil {
 		return err
 	}
-	if err := r.Member().UpToDate(ctx); err != nil {
-		return statusOf(err)
-	}
-	if id != nil && !r.IsComplete() {
-		if s, err := r.records.Get(ctx, *id, false); err == nil && !s.Exists && s.Index == 0 {
-			_ = r.fetch(ctx, *id) // the node says what it finds
-		}
-	}
-	return nil
+	return statusOf(r.Member().UpToDate(ctx))
+}
+
+func (r requests) Restore(ctx context.Context, id wire.ID, damaged bool) error {
+	return r.restore(ctx, id, damaged)
 }
 
 // await waits until the replica is open.

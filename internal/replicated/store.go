@@ -73,7 +73,9 @@ func New(n *node.Node, group uint32, opts local.Options) (*Store, error) {
 func (s *Store) Start(cfg Config) error {
 	s.id, s.peers, s.log = cfg.ID, cfg.Peers, cfg.Logger
 	s.config = consensus.Config{ID: cfg.ID, Voters: cfg.Voters, Places: cfg.Places, Records: records{s.records, s.life, cfg.Founder}}
-	if err := s.run(); err != nil {
+	if err := s.run(); replica.IsDamage(err) {
+		return fmt.Errorf("the log of the cluster is damaged on this machine: start with an empty data directory, and it gets everything from the others: %w", err)
+	} else if err != nil {
 		return err
 	}
 	close(s.ready)
@@ -160,13 +162,7 @@ func (s *Store) settle(ctx context.Context, key string) error {
 
 func (s *Store) Read(ctx context.Context, group uint32, key string, offset, size uint64) (v replica.Value, err error) {
 	if format.IsChunk(key) {
-		if v, err = s.own.Read(ctx, group, key, offset, size); err == nil || !replica.IsLost(err) || replica.IsBehindEnd(err) {
-			return v, err
-		}
-		if fetched := s.fetch(ctx, s.ID(key)); fetched != nil {
-			return v, err
-		}
-		return s.own.Read(ctx, group, key, offset, size)
+		return s.readChunk(ctx, key, offset, size)
 	}
 	if err = s.settle(ctx, key); err != nil {
 		return v, err
