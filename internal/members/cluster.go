@@ -384,7 +384,7 @@ var errRemoved = errors.New("has removed this machine from its cluster; empty th
 // something, as after a restored backup.
 func (c *Cluster) admit(g peers.Greeting) error {
 	if own := c.hello.Load().Cluster; own != 0 && g.Cluster != 0 && g.Cluster != uint64(own) {
-		return fmt.Errorf("belongs to the cluster %s, and this machine to %s; either can join the other with an empty data directory", own, ID(g.Cluster))
+		return fmt.Errorf("belongs to the cluster %s, and this machine to %s; to join one to the other, empty the data directory whose images you do not need", own, ID(g.Cluster))
 	}
 	if g.Member == 0 || g.Process == c.process { // a command, or this process
 		return nil

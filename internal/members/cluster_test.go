@@ -291,7 +291,7 @@ func TestRecover(t *testing.T) {
 	}
 	s.stop(s.names[0])
 	s.dirs[s.names[0]] = old
-	require.ErrorContains(t, s.start(t.Context(), s.names[0], s.names...), "either can join the other with an empty data directory")
+	require.ErrorContains(t, s.start(t.Context(), s.names[0], s.names...), "empty the data directory whose images you do not need")
 
 	// Nor can a machine without a majority remove the others.
 	s.stop(s.names[1])

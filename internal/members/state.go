@@ -20,6 +20,8 @@ type State struct {
 	Complete bool      `json:"complete"`              // it has all content
 	Done     float64   `json:"done"`                  // part of the content that was compared
 	Left     float64   `json:"secondsLeft,omitempty"` // until it is complete, as far as that is known
+	Full     bool      `json:"full,omitempty"`        // its disk has refused a write
+	Secrets  int       `json:"secrets,omitempty"`     // how many it knows
 	Leaving  bool      `json:"leaving,omitempty"`
 	Waits    string    `json:"waits,omitempty"`
 	Missed   []ID      `json:"missed,omitempty"` // machines that lack something, and do not know it yet
@@ -33,7 +35,7 @@ type State struct {
 func (c *Cluster) Self() State {
 	own := c.hello.Load().Member
 	r := c.known()
-	s := State{ID: own, Time: c.cfg.now()}
+	s := State{ID: own, Time: c.cfg.now(), Secrets: c.keys.Len()}
 	if m := r.find(own); m != nil {
 		s.Name, s.Leaving = shown(m.Name), m.Leaving
 	}
@@ -53,7 +55,7 @@ func (c *Cluster) Self() State {
 	}
 	m := c.store.Member()
 	status, progress := m.Status(), c.store.Progress()
-	s.Leads, s.Applied = status.Leads, status.Applied
+	s.Leads, s.Applied, s.Full = status.Leads, status.Applied, len(c.store.Full()) > 0
 	for _, id := range status.Voters {
 		s.Votes = s.Votes || id == uint64(own)
 	}

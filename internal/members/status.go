@@ -22,7 +22,8 @@ type Status struct {
 	Machines []State `json:"machines"`
 	// Removed means that this machine does not belong to the cluster any more.
 	Removed bool `json:"removed,omitempty"`
-	// MayFail is how many more machines may fail before the cluster stops.
+	// MayFail is how many more machines may fail before the cluster stops; negative: it has stopped.
+	// It relies on no machine that is full, or still copying.
 	MayFail int `json:"mayFail"`
 }
 
@@ -46,20 +47,35 @@ func (c *Cluster) Status(ctx context.Context) Status {
 		})
 	}
 	all.Wait()
-	voters := c.store.Member().Status().Voters
-	alive := 0
-	for i := range s.Machines {
-		m := &s.Machines[i]
-		m.Votes = slices.Contains(voters, uint64(m.ID))
-		if m.Votes && m.Error == "" {
-			alive++
-		}
-		s.Removed = s.Removed || m.Error == errRemoved.Error()
-	}
-	s.MayFail = alive - (len(voters)/2 + 1)
+	s.count(c.store.Member().Status().Voters)
 	compareSettings(s.Machines)
 	slices.SortFunc(s.Machines, func(a, b State) int { return strings.Compare(a.Name, b.Name) })
 	return s
+}
+
+// count finds out from the states of the machines how many may fail.
+func (s *Status) count(voters []uint64) {
+	var missed []ID
+	for _, m := range s.Machines {
+		missed = append(missed, m.Missed...)
+	}
+	alive, sound := 0, 0
+	for i := range s.Machines {
+		m := &s.Machines[i]
+		m.Votes = slices.Contains(voters, uint64(m.ID))
+		if m.Complete && slices.Contains(missed, m.ID) { // it is about to hear of it
+			m.Complete, m.Done = false, 0
+		}
+		if m.Votes && m.Error == "" {
+			alive++
+			if m.Complete && !m.Full {
+				sound++
+			}
+		}
+		s.Removed = s.Removed || m.Error == errRemoved.Error()
+	}
+	majority := len(voters)/2 + 1
+	s.MayFail = min(alive-majority, max(sound-majority, 0))
 }
 
 // String says what the machine does.
@@ -70,6 +86,8 @@ func (m *State) String() string {
 		state = "away: " + m.Error
 	case m.Waits != "":
 		state = "waits for " + m.Waits
+	case m.Full:
+		state = "its disk is full"
 	case !m.Complete:
 		state = fmt.Sprintf("is copying: %.0f %% compared", 100*m.Done)
 		if m.Left > 0 {
@@ -84,20 +102,25 @@ func (m *State) String() string {
 	if len(m.Differs) > 0 {
 		state += "; has " + describeDifference(m.Differs)
 	}
+	if m.Secrets > 1 {
+		state += "; knows two secrets"
+	}
 	if m.Leaving {
-		state += "; leaves once the others are complete"
+		state += "; leaves once the others are complete, and load balancers have had 30s to notice"
 	}
 	return state
 }
 
 // Advice says in a line which machines may fail, and what to do next.
 func (s *Status) Advice() string {
-	var away, copying, copies []string
+	var away, full, copying, copies []string
 	for _, m := range s.Machines {
 		switch {
 		case m.Leaving:
 		case m.Error != "":
 			away = append(away, m.Name)
+		case m.Full:
+			full = append(full, m.Name)
 		case !m.Complete:
 			copying = append(copying, m.Name)
 		case !m.Votes:
@@ -111,7 +134,7 @@ func (s *Status) Advice() string {
 		return "The cluster takes no requests before all machines of the list have joined: start the others with the same command."
 	}
 	if s.MayFail < 0 {
-		return fmt.Sprintf("Too few machines answer, so nothing can be pushed or pulled: start %s. If that is impossible, see elliptics-registry cluster recover --help.", cmp.Or(list(away), "the others"))
+		return fmt.Sprintf("Too few machines answer, so nothing can be pushed or pulled here: start %s, or run cluster status there. If they are lost for good, see elliptics-registry cluster recover --help.", cmp.Or(list(away), "the others"))
 	}
 	may := fmt.Sprintf("Any %d machines may fail.", s.MayFail)
 	switch {
@@ -125,6 +148,8 @@ func (s *Status) Advice() string {
 	switch {
 	case len(away) > 0:
 		return fmt.Sprintf("%s Start %s again. If it is lost, run the same command on an empty machine with its name, or remove it: elliptics-registry cluster remove %s.", may, list(away), away[0])
+	case len(full) > 0:
+		return fmt.Sprintf("%s Make room on %s: enlarge the disk, or delete images and run garbage-collect --now.", may, list(full))
 	case len(copying) > 0 && s.MayFail == 0:
 		have := "has"
 		if len(copying) > 1 {

@@ -13,13 +13,14 @@ func TestAdvice(t *testing.T) {
 	for want, s := range map[string]Status{
 		"The cluster takes no requests before all machines of the list have joined: start the others with the same command.": {Machines: []State{up("one", true)}},
 
-		"None may fail: there is one machine. Run the same command on others, and they join.": {Formed: true, Machines: []State{up("one", true)}},
-		"Only the copy on two may fail. With three machines, any one may.":                    {Formed: true, Machines: []State{up("one", true), up("two", false)}},
-		"None may fail now. Wait until two and three have copied everything.":                 {Formed: true, Machines: []State{up("one", true), copying("two"), copying("three")}},
+		"None may fail: there is one machine. Run the same command on others, and they join.":                    {Formed: true, Machines: []State{up("one", true)}},
+		"Only the copy on two may fail. With three machines, any one may.":                                       {Formed: true, Machines: []State{up("one", true), up("two", false)}},
+		"None may fail now. Wait until two and three have copied everything.":                                    {Formed: true, Machines: []State{up("one", true), copying("two"), copying("three")}},
+		"None may fail now. Make room on two: enlarge the disk, or delete images and run garbage-collect --now.": {Formed: true, Machines: []State{up("one", true), {Name: "two", Votes: true, Full: true}, up("three", true)}},
 		"Any one machine may fail.": {Formed: true, MayFail: 1, Machines: []State{up("one", true), up("two", true), up("three", true)}},
 		"Any 2 machines may fail.":  {Formed: true, MayFail: 2, Machines: make([]State, 5)},
-		"None may fail now. Start three again. If it is lost, run the same command on an empty machine with its name, or remove it: elliptics-registry cluster remove three.": {Formed: true, Machines: []State{up("one", true), up("two", true), away("three")}},
-		"Too few machines answer, so nothing can be pushed or pulled: start two and three. If that is impossible, see elliptics-registry cluster recover --help.":             {Formed: true, MayFail: -1, Machines: []State{up("one", true), away("two"), away("three")}},
+		"None may fail now. Start three again. If it is lost, run the same command on an empty machine with its name, or remove it: elliptics-registry cluster remove three.":                           {Formed: true, Machines: []State{up("one", true), up("two", true), away("three")}},
+		"Too few machines answer, so nothing can be pushed or pulled here: start two and three, or run cluster status there. If they are lost for good, see elliptics-registry cluster recover --help.": {Formed: true, MayFail: -1, Machines: []State{up("one", true), away("two"), away("three")}},
 	} {
 		for i := range s.Machines {
 			if s.Machines[i].Name == "" {
@@ -27,6 +28,27 @@ func TestAdvice(t *testing.T) {
 			}
 		}
 		require.Equal(t, want, s.Advice())
+	}
+}
+
+// Only machines that could take over count.
+func TestMayFail(t *testing.T) {
+	for name, c := range map[string]struct {
+		two, three State
+		want       int
+	}{
+		"all are complete":         {State{Complete: true}, State{Complete: true}, 1},
+		"one is full":              {State{Complete: true}, State{Complete: true, Full: true}, 0},
+		"one is copying":           {State{Complete: true}, State{}, 0},
+		"one has missed content":   {State{Complete: true, Missed: []ID{3}}, State{Complete: true}, 0},
+		"two are copying":          {State{}, State{}, 0},
+		"one is away, one copying": {State{Error: "away"}, State{}, 0},
+		"two are away":             {State{Error: "away"}, State{Error: "away"}, -1},
+	} {
+		c.two.ID, c.three.ID = 2, 3
+		s := Status{Machines: []State{{ID: 1, Complete: true}, c.two, c.three}}
+		s.count([]uint64{1, 2, 3})
+		require.Equal(t, c.want, s.MayFail, name)
 	}
 }
 

@@ -42,6 +42,7 @@ func (c *Cluster) Watched() *Status { return c.watched.Load() }
 // watch asks the others now and then, and logs what has changed.
 func (c *Cluster) watch() {
 	for old := (*Status)(nil); ; {
+		c.store.RetryRefused(c.life)
 		now := c.Status(c.life)
 		if c.life.Err() != nil {
 			return
@@ -76,6 +77,8 @@ func (c *Cluster) logChanges(old, now *Status) {
 			c.log.Warn("a machine of the cluster is away", "name", m.Name, "error", m.Error, "then", now.Advice())
 		case m.Error == "" && was.Error != "":
 			c.log.Warn("a machine of the cluster is back", "name", m.Name, "then", now.Advice())
+		case m.Full && !was.Full:
+			c.log.Warn("the disk of a machine of the cluster is full", "name", m.Name, "then", now.Advice())
 		case len(m.Differs) > 0 && len(was.Differs) == 0:
 			c.log.Warn("the configurations of the cluster differ, so clients find other users or rules at each machine", "name", m.Name, "differs", m.Differs)
 		case known && m.Complete && !was.Complete:

@@ -91,6 +91,9 @@ func (k *Keys) Reload() error {
 	return nil
 }
 
+// Len returns the number of secrets: one or two.
+func (k *Keys) Len() int { return len(k.ring.Load().authorities) }
+
 // Warning returns a line for the log if every user of this machine may read the file; otherwise "".
 func (k *Keys) Warning() string {
 	info, err := os.Stat(k.file)

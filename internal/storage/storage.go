@@ -172,6 +172,9 @@ func (s *Storage) localOptions() local.Options {
 // Recover makes a new cluster of a machine whose registry is stopped; see members.Recover.
 func Recover(ctx context.Context, p config.Parameters, logger *slog.Logger) (last time.Time, err error) {
 	n, err := openNode(ctx, p, false, logger)
+	if _, running := errors.AsType[*node.InUseError](err); running {
+		return last, fmt.Errorf("a registry runs on %s: stop it first", p.Embedded)
+	}
 	if err != nil {
 		return last, err
 	}
