@@ -206,12 +206,14 @@ func (r *request) replicated() (s wire.Status, done bool) {
 }
 
 // readReplicated is readStored in a replicated group, whose other nodes may have what is missing or
-// damaged on this one. So it looks for damage even if the client would do that itself.
+// damaged on this one. So it looks for damage even if the client would do that itself. Only content
+// can be missing after Settle, and others are asked for it only with NOCSUM, which is how content is read:
+// tools look for thousands of other records that do not exist.
 func (r *request) readReplicated(by nodelink.Replicator, io *wire.IOAttr) (packet, wire.Status) {
 	asked := *io
 	io.Flags &^= wire.IONoChecksum
 	p, s := r.readStored(io)
-	if s != wire.ErrNotFound && s != wire.ErrChecksum {
+	if s != wire.ErrChecksum && (s != wire.ErrNotFound || asked.Flags&wire.IONoChecksum == 0) {
 		return p, s
 	}
 	r.unlock()

@@ -72,7 +72,11 @@ func (s *Store) Read(ctx context.Context, group uint32, key string, offset, size
 		// checksums of the node.
 		return s.ReadLeft(ctx, group, key, offset, size)
 	}
-	return s.read(ctx, s.sessions[group], group, key, offset, size)
+	v, err := s.read(ctx, s.sessions[group], group, key, offset, size)
+	if replica.IsNotFound(err) && format.IsChunk(key) {
+		return s.ReadLeft(ctx, group, key, offset, size) // for which a machine of a cluster asks the others
+	}
+	return v, err
 }
 
 // ReadLeft is Read for damaged records: it returns the damaged bytes as they

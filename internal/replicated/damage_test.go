@@ -130,6 +130,8 @@ func TestReadWithoutSpace(t *testing.T) {
 	disks[ms.all[3].node].noContent.Store(1 << 30)
 	v := ms.storeEverywhere(1, true)
 	require.True(t, replica.IsNoSpace(v.read(t.Context(), ms.all[3].outside)))
+	_, err := ms.all[3].outside.Read(t.Context(), 1, v.key, 0, 0)
+	require.True(t, replica.IsNoSpace(err), err)
 }
 
 // Damage in entries that were applied long ago does not keep a machine from starting.

@@ -1,0 +1,57 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"bytes"
+	"io"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// flip changes a byte in the middle of some content in the files of a machine.
+func (m *machine) flip(t *testing.T, data []byte) {
+	t.Helper()
+	files, err := filepath.Glob(filepath.Join(m.data, "*", "*.seg"))
+	require.NoError(t, err)
+	needle, found := data[len(data)/2:][:64], 0
+	for _, file := range files {
+		b, err := os.ReadFile(file)
+		require.NoError(t, err)
+		f, err := os.OpenFile(file, os.O_WRONLY, 0)
+		require.NoError(t, err)
+		for at := bytes.Index(b, needle); at >= 0; at = bytes.Index(b, needle) {
+			b[at]++
+			_, err = f.WriteAt(b[at:at+1], int64(at))
+			require.NoError(t, err)
+			found++
+		}
+		require.NoError(t, f.Close())
+	}
+	require.Positive(t, found, m.name)
+}
+
+// A pull and scrub repair a machine's disk with the copy of another one, as long as one of the three is good.
+func TestDamageOnMachines(t *testing.T) {
+	t.Parallel()
+	w := startFormed(t, "elliptics-registry", 1)
+	one, two, three := w.registries[0], w.registries[1], w.registries[2]
+	for i, size := range []int64{20_000, 3 << 20} { // in a record, and in a chunk
+		data, err := io.ReadAll(content(byte(i+1), size))
+		require.NoError(t, err)
+		digest, err := pushBlob(one.process, "app", content(byte(i+1), size))
+		require.NoError(t, err)
+		w.requireEverywhere(digest, size)
+
+		one.flip(t, data)
+		two.flip(t, data)
+		requireBlob(t, one.process, "app", digest, size)
+		w.mustToolOn(1, "scrub")
+		one.flip(t, data) // so only what scrub has repaired is left
+		three.flip(t, data)
+		w.requireEverywhere(digest, size)
+	}
+}
