@@ -52,13 +52,13 @@ lint: ## check the form: gofmt, golangci-lint with vet, go.mod
 		for mod in benchmarks/http tools/notation tools/provider tools/browser tools/faultfs tools/clock; do (cd $$mod && "$$lint" run --allow-parallel-runners ./...) || exit 1; done
 	for mod in $$(git ls-files go.mod "*/go.mod"); do $(GO) -C "$$(dirname "$$mod")" mod tidy -diff || exit 1; done
 
-# The clients mostly wait. Then a minute of make whole, always with the same faults, and
+# The clients mostly wait. Then a minute of make whole for each kind of cluster, always with the same faults, and
 # without the other clock, for which everything would be compiled again.
 e2e: ## run real clients against the program: wants root, docker.io, podman, buildah, skopeo and rpm
 	$(GO) test -tags e2e -timeout 30m -parallel 4 ./e2e
 	@dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && \
 	$(GO) build -o "$$dir/elliptics-registry" ./cmd/elliptics-registry && \
-	$(GO) test -tags e2e -timeout 20m -count 1 -run 'TestWhole$$' ./e2e -for 1m -seed 1 -program "$$dir/elliptics-registry"
+	$(GO) test -tags e2e -timeout 20m -count 1 -run 'TestWhole(Formed)?$$' ./e2e -for 1m -seed 1 -program "$$dir/elliptics-registry"
 
 # By count: a slow machine can run out of time in the middle of an input, which
 # fails. The fuzzer follows the coverage of this module alone; `go test -fuzz`
