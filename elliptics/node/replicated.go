@@ -107,6 +107,10 @@ func (r *records) HasRoom(size int) (has bool) {
 	return has && err == nil
 }
 
+func (r *records) Err() error {
+	return r.use(func(store *engine.Store) error { return store.Stats().ReadOnly })
+}
+
 func (r *records) Erase(ctx context.Context, id wire.ID) error {
 	_, err := r.update(ctx, id, func(*engine.Snapshot) (*engine.Change, error) { return &engine.Change{Delete: true, Lazy: true}, nil })
 	return err

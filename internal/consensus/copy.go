@@ -23,7 +23,7 @@ type Piece struct {
 func (m *Member) Copy(from Key, size int) (Piece, error) {
 	p := Piece{From: from, Last: true, Index: m.log.applied.index}
 	err := m.log.records.Scan(from, func(k Key, r Record) bool {
-		if isReserved(&k) {
+		if IsReserved(&k) {
 			return true
 		}
 		if size <= 0 {
@@ -34,7 +34,10 @@ func (m *Member) Copy(from Key, size int) (Piece, error) {
 		p.Keys, p.Records = append(p.Keys, k), append(p.Records, r)
 		return true
 	})
-	return p, err
+	if err != nil {
+		return Piece{}, err // Paste would remove what it lacks
+	}
+	return p, nil
 }
 
 // Paste stores a piece of another member. Once all pieces are stored, the message of type MsgSnap can
@@ -59,7 +62,7 @@ func (m *Member) Paste(p Piece) error {
 		if !p.Last && bytes.Compare(k[:], p.To[:]) >= 0 {
 			return false
 		}
-		if !isReserved(&k) && !theirs[k] && r.Index < p.Index {
+		if !IsReserved(&k) && !theirs[k] && r.Index < p.Index {
 			gone = append(gone, k)
 		}
 		return true
@@ -75,7 +78,7 @@ func (m *Member) Paste(p Piece) error {
 // Replace replaces a damaged record with that of another member, which had applied the entries up to an
 // index. It fails with ErrBehind if this member has a later version.
 func (m *Member) Replace(k Key, r Record, index uint64) error {
-	if isReserved(&k) {
+	if IsReserved(&k) {
 		return errReserved
 	}
 	if index < m.log.applied.index {

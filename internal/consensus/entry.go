@@ -60,7 +60,7 @@ func encode(id uint64, changes []Change) ([]byte, error) {
 		if keys[c.Key] {
 			return nil, errTwice // a crash between the two could not be told from one after both
 		}
-		if isReserved(&c.Key) {
+		if IsReserved(&c.Key) {
 			return nil, errReserved
 		}
 		keys[c.Key] = true

@@ -65,8 +65,8 @@ func reservedKey(n uint64) Key {
 	return k
 }
 
-// isReserved reports whether a record belongs to the member alone.
-func isReserved(k *Key) bool { return string(k[:reservedSize]) == string(reserved[:reservedSize]) }
+// IsReserved reports whether a record belongs to the member alone.
+func IsReserved(k *Key) bool { return string(k[:reservedSize]) == string(reserved[:reservedSize]) }
 
 var stateKey = reservedKey(math.MaxUint64)
 

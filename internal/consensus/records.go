@@ -30,6 +30,7 @@ type Records interface {
 	// Erase leaves nothing of a record. Nothing waits for it, either.
 	Erase(Key) error
 	// Scan calls f for the records from a key on, in the order of their keys, until it returns false.
+	// It may leave out those that are reserved.
 	Scan(from Key, f func(Key, Record) bool) error
 }
 

@@ -146,15 +146,16 @@ func (r *Runner) confirm(began time.Time) {
 	}
 }
 
-// Do calls f with the member, between two events.
-func (r *Runner) Do(ctx context.Context, f func(*Member)) error {
-	done := make(chan struct{})
-	if err := r.post(ctx, func(m *Member) { f(m); close(done) }); err != nil {
+// Do calls f with the member, between two events, and returns its error. After another error, f may still
+// be running.
+func (r *Runner) Do(ctx context.Context, f func(*Member) error) error {
+	done := make(chan error, 1)
+	if err := r.post(ctx, func(m *Member) { done <- f(m) }); err != nil {
 		return err
 	}
 	select {
-	case <-done:
-		return nil
+	case err := <-done:
+		return err
 	case <-r.life.Done():
 		return r.Err()
 	}
@@ -169,8 +170,8 @@ func (r *Runner) Receive(msg *pb.Message) {
 }
 
 // Paste stores a piece of the records of another member.
-func (r *Runner) Paste(ctx context.Context, p Piece) (err error) {
-	return errors.Join(r.Do(ctx, func(m *Member) { err = m.Paste(p) }), err)
+func (r *Runner) Paste(ctx context.Context, p Piece) error {
+	return r.Do(ctx, func(m *Member) error { return m.Paste(p) })
 }
 
 // Replace is Member.Replace for a member that has stopped.
@@ -333,8 +334,11 @@ func (r *Runner) copy(msg *pb.Message) {
 	var p Piece
 	var err error
 	for err == nil && !p.Last {
-		from := p.To
-		if err = r.Do(r.life, func(m *Member) { p, err = m.Copy(from, pieceSize) }); err == nil {
+		err = r.Do(r.life, func(m *Member) (err error) {
+			p, err = m.Copy(p.To, pieceSize)
+			return err
+		})
+		if err == nil {
 			err = r.network.Paste(r.life, to, p)
 		}
 	}

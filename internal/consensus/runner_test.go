@@ -109,10 +109,11 @@ func TestRunner(t *testing.T) {
 		require.Eventually(t, func() bool {
 			for id := range records {
 				if r := n.runner(id); r != nil {
-					_ = r.Do(ctx, func(m *Member) {
+					_ = r.Do(ctx, func(m *Member) error {
 						if m.Leads() {
 							leader = id
 						}
+						return nil
 					})
 				}
 			}
@@ -140,9 +141,7 @@ func TestRunner(t *testing.T) {
 
 	start(4)
 	require.Eventually(t, func() bool {
-		var err error
-		_ = n.runner(lead()).Do(ctx, func(m *Member) { err = m.Add(4) })
-		return err == nil
+		return n.runner(lead()).Do(ctx, func(m *Member) error { return m.Add(4) }) == nil
 	}, time.Minute, 10*time.Millisecond)
 	require.NoError(t, n.runner(4).UpToDate(ctx))
 	got, err := records[4].Get(keys[0])

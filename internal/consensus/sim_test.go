@@ -63,7 +63,7 @@ func (d *disk) Apply(k Key, r Record, more bool) error {
 		r.Data = slices.Concat(d.now[k].Data, r.Data)
 	}
 	r.Data = bytes.Clone(r.Data)
-	if d.forgets && !isReserved(&k) {
+	if d.forgets && !IsReserved(&k) {
 		r.Index = 1
 	}
 	d.now[k] = r
@@ -527,7 +527,7 @@ func (w *world) check() string {
 	}
 	for _, s := range w.members {
 		for k, r := range s.disk.now {
-			if other := w.members[0].disk.now[k]; !isReserved(&k) && !same(r, other) {
+			if other := w.members[0].disk.now[k]; !IsReserved(&k) && !same(r, other) {
 				return fmt.Sprintf("members %d and %d differ: %v and %v", w.members[0].id, s.id, other, r)
 			}
 		}

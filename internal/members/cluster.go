@@ -356,7 +356,7 @@ func (c *Cluster) handOver() {
 			_ = pause(ctx, time.Millisecond)
 			continue
 		}
-		_ = m.Do(ctx, func(m *consensus.Member) { m.HandOver(to) })
+		_ = m.Do(ctx, func(m *consensus.Member) error { m.HandOver(to); return nil })
 		_ = pause(ctx, 100*time.Millisecond)
 	}
 }

@@ -177,9 +177,7 @@ func (c *Cluster) leadOnce(ctx context.Context) (done bool, err error) {
 	}
 	complete := c.completeness(ctx, &r)
 	s := nextStep(&r, own.Member, status, func(id ID) bool { return complete[id] })
-	do := func(f func(*consensus.Member) error) {
-		err = errors.Join(c.store.Member().Do(ctx, func(m *consensus.Member) { err = f(m) }), err)
-	}
+	do := func(f func(*consensus.Member) error) { err = c.store.Member().Do(ctx, f) }
 	switch {
 	case s.add != 0:
 		c.log.Info("a machine joins the cluster, and copies everything", "name", r.find(s.add).Name)

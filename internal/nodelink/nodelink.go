@@ -42,10 +42,12 @@ type Records interface {
 	// HasRoom reports whether the disk has room for a record of some bytes. Put takes space that is kept
 	// for removals if there is none.
 	HasRoom(size int) bool
+	// Err returns why changes do not become durable any more; nil if they do.
+	Err() error
 	// Erase leaves nothing of a record.
 	Erase(ctx context.Context, id wire.ID) error
-	// Scan calls f for the states from an id to another one, in order, until it returns false. Those
-	// that are not durable yet may be missing.
+	// Scan calls f for the states from an id to another one, in order, until it returns false. Changes
+	// may be missing if they were made during the call, or if Err is not nil afterwards.
 	Scan(ctx context.Context, first, last wire.ID, f func(id wire.ID, s State, data func() ([]byte, error)) bool) error
 }
 

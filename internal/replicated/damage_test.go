@@ -145,3 +145,20 @@ func TestDamagedOldEntry(t *testing.T) {
 	back := ms.start(3, ms.stop(3))
 	require.Eventually(t, func() bool { return v.read(t.Context(), back.store) == nil }, time.Minute, 10*time.Millisecond)
 }
+
+// Damage in a record, and in the log, does not keep a machine from copying everything to one that is far behind.
+func TestCopyOfDamagedRecords(t *testing.T) {
+	const places = 64
+	ms := newMachinesWith(t, 3, places)
+	dir := ms.stop(3)
+	for i := range 2 * places {
+		require.NoError(t, writeNumber(t.Context(), ms.store(1), "file:earlier", i))
+	}
+	v := ms.storeEverywhere(1, false)
+	for i := range places / 2 {
+		require.NoError(t, writeNumber(t.Context(), ms.store(1), "file:later", i))
+	}
+	ms.damage(ms.store(1).Member().Status().Leader, v)
+	back := ms.start(3, dir)
+	require.NoError(t, v.read(t.Context(), back.store))
+}

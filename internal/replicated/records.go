@@ -1,6 +1,7 @@
 package replicated
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -8,6 +9,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/consensus"
 	"github.com/elliptics-registry/elliptics-registry/internal/nodelink"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
 // records are the records of this machine, as package consensus sees them: without content, and
@@ -15,7 +17,8 @@ import (
 type records struct {
 	all     nodelink.Records
 	life    context.Context
-	founder bool // see Config
+	founder bool          // see Config
+	damaged func(wire.ID) // is told of a record that ends a scan; it does not wait
 }
 
 // beforeLog is the index of records that were written before there was a log.
@@ -74,18 +77,18 @@ func (r records) Erase(k consensus.Key) error { return r.all.Erase(r.life, wire.
 func (r records) Scan(from consensus.Key, f func(consensus.Key, consensus.Record) bool) error {
 	var failed error
 	err := r.all.Scan(r.life, wire.ID(from), lastID, func(id wire.ID, s nodelink.State, data func() ([]byte, error)) bool {
-		if s.Index == 0 && !s.Exists || s.Exists && !isShared(s.UserFlags) {
+		if s.Index == 0 && !s.Exists || s.Exists && !isShared(s.UserFlags) || consensus.IsReserved((*consensus.Key)(&id)) {
 			return true
 		}
 		if s.Exists {
 			if s.Data, failed = data(); failed != nil {
+				if replica.IsDamage(failed) {
+					r.damaged(id)
+				}
 				return false
 			}
 		}
 		return f(consensus.Key(id), r.recordOf(s))
 	})
-	if failed != nil {
-		return failed
-	}
-	return err
+	return cmp.Or(failed, err, r.all.Err())
 }

@@ -17,7 +17,7 @@ func Recover(ctx context.Context, n *node.Node, group uint32, id uint64, note st
 	if err != nil {
 		return last, err
 	}
-	newest, index, err := consensus.Recover(consensus.Config{ID: id, Records: records{all, ctx, true}})
+	newest, index, err := consensus.Recover(consensus.Config{ID: id, Records: records{all, ctx, true, func(wire.ID) {}}})
 	if err != nil {
 		return last, err
 	}

@@ -3,7 +3,6 @@ package replicated
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -114,15 +113,21 @@ func (s *Store) fetchContent(ctx context.Context, id wire.ID, damaged bool) (Con
 }
 
 // Record returns a record of this machine, and the index of the last entry that it contains.
-func (s *Store) Record(ctx context.Context, id wire.ID) (r consensus.Record, index uint64, err error) {
+func (s *Store) Record(ctx context.Context, id wire.ID) (consensus.Record, uint64, error) {
 	patience, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	_ = s.Member().UpToDate(patience) // there may be no majority without the machine that asks
-	err = errors.Join(s.Member().Do(ctx, func(*consensus.Member) {
+	var r consensus.Record
+	var index uint64
+	err := s.Member().Do(ctx, func(*consensus.Member) (err error) {
 		r, err = s.config.Records.Get(consensus.Key(id))
 		index = s.Member().Status().Applied
-	}), err)
-	return r, index, err
+		return err
+	})
+	if err != nil {
+		return consensus.Record{}, 0, err
+	}
+	return r, index, nil
 }
 
 // repair replaces a damaged record with the copy of another machine.
@@ -134,7 +139,7 @@ func (s *Store) repair(ctx context.Context, id wire.ID) error {
 		switch {
 		case err != nil:
 		case member.Err() == nil:
-			err = errors.Join(member.Do(ctx, func(m *consensus.Member) { err = m.Replace(consensus.Key(id), r, index) }), err)
+			err = member.Do(ctx, func(m *consensus.Member) error { return m.Replace(consensus.Key(id), r, index) })
 		default: // it has stopped because of this record
 			err = member.Replace(consensus.Key(id), r, index)
 		}
@@ -150,6 +155,22 @@ func (s *Store) repair(ctx context.Context, id wire.ID) error {
 		return unknown(failed)
 	}
 	return wire.ErrChecksum
+}
+
+// repairLater repairs a record that is in the way of a copy, which is tried again by itself.
+func (s *Store) repairLater(id wire.ID) {
+	if !s.repairs.CompareAndSwap(false, true) {
+		return
+	}
+	s.content.start(func() {
+		defer s.repairs.Store(false)
+		ctx, cancel := context.WithTimeout(s.life, contentTimeout)
+		defer cancel()
+		if err := s.repair(ctx, id); err != nil && s.life.Err() == nil {
+			s.log.Error("a damaged record keeps this machine from copying records: start the other machines, or run scrub", "record", id.Short(), "error", err)
+			sleep(s.life, runAgain)
+		}
+	})
 }
 
 // readRepaired reads a record again after repair if it was damaged.

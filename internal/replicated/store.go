@@ -44,6 +44,7 @@ type Store struct {
 	content content
 	log     *slog.Logger
 	ready   chan struct{} // closed when there is a member
+	repairs atomic.Bool   // repairLater is at work
 	refuses atomic.Pointer[error]
 	life    context.Context
 	end     context.CancelFunc
@@ -72,7 +73,7 @@ func New(n *node.Node, group uint32, opts local.Options) (*Store, error) {
 // Start makes the replica a member of a cluster. No other method but Close can be called before.
 func (s *Store) Start(cfg Config) error {
 	s.id, s.peers, s.log = cfg.ID, cfg.Peers, cfg.Logger
-	s.config = consensus.Config{ID: cfg.ID, Voters: cfg.Voters, Places: cfg.Places, Records: records{s.records, s.life, cfg.Founder}}
+	s.config = consensus.Config{ID: cfg.ID, Voters: cfg.Voters, Places: cfg.Places, Records: records{s.records, s.life, cfg.Founder, s.repairLater}}
 	if err := s.run(); replica.IsDamage(err) {
 		return fmt.Errorf("the log of the cluster is damaged on this machine: start with an empty data directory, and it gets everything from the others: %w", err)
 	} else if err != nil {

@@ -2,7 +2,6 @@ package replicated
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
@@ -54,8 +53,7 @@ func (s *Store) sweepOnce(ctx context.Context, records, content time.Duration) e
 		}
 		more = n > sweepBatch
 		if len(old) > 0 {
-			err = errors.Join(s.Member().Do(ctx, func(m *consensus.Member) { err = m.Sweep(old) }), err)
-			if err != nil {
+			if err := s.Member().Do(ctx, func(m *consensus.Member) error { return m.Sweep(old) }); err != nil {
 				return err
 			}
 		}
