@@ -55,3 +55,26 @@ func TestDamageOnMachines(t *testing.T) {
 		w.requireEverywhere(digest, size)
 	}
 }
+
+// A machine that cannot tell which record it has lost does not start: it would show clients, and garbage
+// collection, another registry than the others do.
+func TestUnknownLossOnAMachine(t *testing.T) {
+	t.Parallel()
+	w := startFormed(t, "elliptics-registry", 1)
+	m := w.registries[0]
+	digest, err := pushBlob(m.process, "app", content(1, 1000))
+	require.NoError(t, err)
+	m.kill()
+	files, err := filepath.Glob(filepath.Join(m.data, "*", "*.seg"))
+	require.NoError(t, err)
+	b, err := os.ReadFile(files[0])
+	require.NoError(t, err)
+	b[20]++ // in the key of the first frame
+	require.NoError(t, os.WriteFile(files[0], b, 0o600))
+	require.NoError(t, os.RemoveAll(filepath.Join(filepath.Dir(files[0]), "index")))
+	w.begin(m)
+	require.ErrorContains(t, m.await(), "start with an empty data directory")
+	require.NoError(t, os.RemoveAll(m.data))
+	w.start(m)
+	requireBlob(t, m.process, "app", digest, 1000)
+}

@@ -82,6 +82,7 @@ func (b *backend) openStore() error {
 		SyncInterval: b.node.cfg.SyncInterval,
 		MinFree:      b.node.cfg.MinFree,
 		AcceptLoss:   b.node.cfg.AcceptLoss,
+		NoGaps:       b.node.cfg.NoGaps,
 		Starting:     b.node.opening,
 		OnDamage:     b.reopenDamaged,
 		Used:         slices.Contains(b.node.cfg.used, b.group),

@@ -40,6 +40,10 @@ type Config struct {
 	// cut and it is not known what was in them, and lets OpenDir begin an empty
 	// group where there was one. Without it that is an error.
 	AcceptLoss bool
+	// NoGaps keeps a node from starting if it finds damage that hides which records were changed. Without
+	// it that is logged, and the records are missing or older: right for a group that is compared with
+	// others, but not for a replica that must be exact.
+	NoGaps bool
 
 	// Sync says when a write counts as stored; SyncInterval is the period of
 	// SyncInterval. Default: SyncAlways.
@@ -233,3 +237,6 @@ func (c *Config) resolve() (netip.AddrPort, error) {
 	}
 	return netip.AddrPortFrom(ip.Unmap(), uint16(n)), nil
 }
+
+// ErrLoss means that a node does not start because data is missing: see Config.AcceptLoss and Config.NoGaps.
+var ErrLoss = engine.ErrLoss

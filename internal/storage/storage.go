@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
@@ -73,7 +74,12 @@ func open(ctx context.Context, p config.Parameters, readOnly bool, logger *slog.
 				return nil, err
 			}
 		}
-		n, err := openNode(ctx, p, readOnly, logger)
+		isReplica := members.Belongs(p.Embedded)
+		n, err := openNode(ctx, p, readOnly, isReplica, logger)
+		if isReplica && errors.Is(err, node.ErrLoss) {
+			what, _, _ := strings.Cut(err.Error(), ". ") // without the advice for a node alone
+			err = fmt.Errorf("%s; if the other machines run, start with an empty data directory, and this one gets everything from them", what)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -123,12 +129,12 @@ func OpenBeside(ctx context.Context, p config.Parameters, logger *slog.Logger) (
 }
 
 // openNode opens the embedded node.
-func openNode(ctx context.Context, p config.Parameters, readOnly bool, logger *slog.Logger) (*node.Node, error) {
+func openNode(ctx context.Context, p config.Parameters, readOnly, noGaps bool, logger *slog.Logger) (*node.Node, error) {
 	cfg, err := nodeConfig(p, logger)
 	if err != nil {
 		return nil, err
 	}
-	cfg.Starting, cfg.AllowReadOnly = ctx, readOnly
+	cfg.Starting, cfg.AllowReadOnly, cfg.NoGaps = ctx, readOnly, noGaps
 	return node.OpenDir(p.Embedded, p.Groups, cfg)
 }
 
@@ -171,7 +177,7 @@ func (s *Storage) localOptions() local.Options {
 
 // Recover makes a new cluster of a machine whose registry is stopped; see members.Recover.
 func Recover(ctx context.Context, p config.Parameters, logger *slog.Logger) (last time.Time, err error) {
-	n, err := openNode(ctx, p, false, logger)
+	n, err := openNode(ctx, p, false, false, logger)
 	if _, running := errors.AsType[*node.InUseError](err); running {
 		return last, fmt.Errorf("a registry runs on %s: stop it first", p.Embedded)
 	}

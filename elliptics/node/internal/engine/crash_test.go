@@ -134,7 +134,7 @@ func crash(t *testing.T, seed uint64) {
 		if round == 2 {
 			require.NoError(t, clone.fs.RemoveAll(filepath.Join("store", "index")))
 		}
-		r, err := Open("store", Options{FS: clone.fs, MinFree: 1, Logger: quiet, SegmentSize: 256 << 10})
+		r, err := Open("store", Options{FS: clone.fs, NoGaps: true, MinFree: 1, Logger: quiet, SegmentSize: 256 << 10})
 		require.NoError(t, err)
 		for n, h := range histories {
 			got, err := get(r, key(n))
@@ -179,7 +179,7 @@ func TestCrashWithHole(t *testing.T) {
 		}
 
 		for range 2 { // what was dropped stays so
-			r, err := Open("store", Options{FS: crashed, MinFree: 1, Logger: quiet})
+			r, err := Open("store", Options{FS: crashed, NoGaps: true, MinFree: 1, Logger: quiet})
 			require.NoError(t, err)
 			requireRecord(t, r, key(1), []byte("acknowledged"))
 			requireRecord(t, r, key(2), []byte("too"))

@@ -193,3 +193,30 @@ func TestForgedFrames(t *testing.T) {
 	requireRecord(t, s, key(7), []byte("genuine"))
 	requireRecord(t, s, key(3), pattern(3, 100))
 }
+
+// With NoGaps, a store does not open without a change that was durable, wherever its frame is.
+func TestNoGaps(t *testing.T) {
+	const records = 12
+	for lost := range records - 1 { // the loss of the last one looks like a crash
+		fs := vfs.NewMem()
+		s := newStore(t, Options{FS: fs, SegmentSize: 4 << 10})
+		var file string
+		var at uint64
+		for n := range records {
+			require.NoError(t, set(s, key(n), pattern(n, 1000)))
+			if n == lost {
+				file, at = s.active.path, s.active.end-frameSize(1000)
+			}
+		}
+		require.NoError(t, s.Close())
+		flip(t, fs, file, int64(at)+20)
+		require.NoError(t, fs.RemoveAll(filepath.Join("store", "index")))
+		for range 2 {
+			_, err := Open("store", Options{FS: fs, MinFree: 1, Logger: quiet, NoGaps: true})
+			require.ErrorIs(t, err, ErrLoss, "frame %d", lost)
+		}
+		r := newStore(t, Options{FS: fs})
+		requireMissing(t, r, key(lost))
+		requireRecord(t, r, key(lost+1), pattern(lost+1, 1000))
+	}
+}

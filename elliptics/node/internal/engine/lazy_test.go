@@ -55,7 +55,7 @@ func TestCrashOfLazyChanges(t *testing.T) {
 				if round == 2 {
 					require.NoError(t, crashed.RemoveAll(filepath.Join("store", "index")))
 				}
-				r, err := Open("store", Options{FS: crashed, MinFree: 1, Logger: quiet, SegmentSize: 64 << 10})
+				r, err := Open("store", Options{FS: crashed, NoGaps: true, MinFree: 1, Logger: quiet, SegmentSize: 64 << 10})
 				require.NoError(t, err)
 				last, found := uint64(0), make([]uint64, records)
 				for n := range records {

@@ -18,7 +18,7 @@ func (s *Store) replay(ids []uint64, from position) (unread bool, err error) {
 	ids = slices.DeleteFunc(slices.Clone(ids), func(id uint64) bool {
 		return id < from.segment || id == from.segment && s.segments[id].end < from.offset
 	})
-	log := replay{store: s, last: from.seq, durable: from.seq, told: time.Now()}
+	log := replay{store: s, last: from.seq, lastIn: from.segment, durable: from.seq, told: time.Now()}
 	for _, id := range ids {
 		log.total += s.segments[id].end - start(id)
 	}
@@ -59,6 +59,7 @@ func (s *Store) replay(ids []uint64, from position) (unread bool, err error) {
 type replay struct {
 	store   *Store
 	last    uint64 // sequence number of the last frame
+	lastIn  uint64 // its segment
 	durable uint64 // highest number that any frame confirms as durable
 	cut     bool   // a crash has truncated the log: drop the rest
 	unread  bool   // after a read error, missing frames may still exist
@@ -114,7 +115,11 @@ func (l *replay) segment(g *segment, pos uint64) error {
 		if f.seq > l.last+1 && l.durable <= l.last && !l.unread {
 			l.cut = true
 		}
-		l.last = f.seq
+		// What a crash has left of a gap is followed by voids, and compaction removes whole segments.
+		if s.opt.NoGaps && f.seq > l.last+1 && !l.cut && f.kind != kindVoid && (g.id <= l.lastIn+1 || at > pos) {
+			return fmt.Errorf("%w: changes before byte %d of %s are damaged, and their records unknown", ErrLoss, at, g.path)
+		}
+		l.last, l.lastIn = f.seq, g.id
 		if l.cut && f.kind != kindVoid {
 			dropped++
 			written = true

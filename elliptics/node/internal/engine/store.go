@@ -97,6 +97,9 @@ type Options struct {
 	// AcceptLoss lets Open continue if files are missing or truncated and the
 	// affected records are unknown. Otherwise, it returns ErrLoss.
 	AcceptLoss bool
+	// NoGaps makes Open return ErrLoss if it finds that durable frames are damaged beyond
+	// recognition. Otherwise they are logged and skipped: their records are missing, or older.
+	NoGaps bool
 	// Used means that the directory has contained a store before, so that an
 	// empty one is a loss.
 	Used bool
