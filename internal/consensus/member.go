@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/rand"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -112,6 +113,8 @@ func (m *Member) Tick() {
 	})
 }
 
+var errLostEntries = errors.New("its disk has lost changes that it had acknowledged: start it with an empty data directory")
+
 // Receive takes a message from another member.
 func (m *Member) Receive(msg *pb.Message) {
 	m.do(func() error {
@@ -126,6 +129,10 @@ func (m *Member) Receive(msg *pb.Message) {
 		case pb.MsgReadIndex:
 			if !m.knowsCommitted() {
 				return nil // it is asked again
+			}
+		case pb.MsgHeartbeat:
+			if msg.GetCommit() > m.log.last() && msg.GetTerm() >= m.raft.BasicStatus().GetTerm() {
+				return errLostEntries // a leader sends no higher index than the member has acknowledged
 			}
 		case pb.MsgApp:
 			room := m.log.state.applied.index + m.log.places

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/raft/v3/raftpb"
 )
 
 // drive advances a lonely member, whose disk syncs, until done.
@@ -57,4 +58,13 @@ func TestReplace(t *testing.T) {
 	require.ErrorIs(t, m.Replace(keys[0], Record{Index: at - 1, Data: []byte("old")}, at-1), ErrBehind)
 	require.NoError(t, m.Replace(keys[0], Record{Index: at, Data: []byte("good")}, at))
 	require.Equal(t, "good", string(d.now[keys[0]].Data))
+}
+
+// A member that has lost entries which the leader counts on says what to do.
+func TestLostEntries(t *testing.T) {
+	m, err := Open(Config{ID: 1, Records: newDisk(), Voters: []uint64{1, 2, 3}})
+	require.NoError(t, err)
+	m.Receive(&pb.Message{Type: pb.MsgHeartbeat.Enum(), From: new(uint64(2)), To: new(uint64(1)), Term: new(uint64(2)), Commit: new(uint64(9))})
+	_, err = m.Advance()
+	require.ErrorIs(t, err, errLostEntries)
 }
