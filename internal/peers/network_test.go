@@ -131,8 +131,7 @@ func TestConsensus(t *testing.T) {
 	introduce(all...)
 	require.Eventually(t, func() bool {
 		for _, p := range all {
-			err := consensus.ErrNotLeader
-			if _ = p.runner.Do(ctx, func(m *consensus.Member) { err = m.Add(4) }); err == nil {
+			if p.runner.Do(ctx, func(m *consensus.Member) error { return m.Add(4) }) == nil {
 				return true
 			}
 		}
