@@ -19,7 +19,8 @@ read is reported, and counts as missing from then on, so that the next push repa
 --accept-loss continues after data was lost for good: what no group can read is discarded,
 and not reported again.
 
-Registries can run meanwhile; --rate limits the load. Every group must answer.` + exitHelp,
+Registries can run meanwhile; --rate limits the load. Every group must answer. In a cluster,
+it checks only the machine where it runs.` + exitHelp,
 		Args: cobra.NoArgs,
 		RunE: withExitStatus(func(cmd *cobra.Command, _ []string) error {
 			return tool.run(cmd, &flags, repair.Scrub)

@@ -209,10 +209,9 @@ func (r *request) replicated() (s wire.Status, done bool) {
 	return s, s != wire.OK
 }
 
-// readReplicated is readStored in a replicated group, whose other nodes may have what is missing or
-// damaged on this one. So it looks for damage even if the client would do that itself. Only content
-// can be missing after Settle, and others are asked for it only with NOCSUM, which is how content is read:
-// tools look for thousands of other records that do not exist.
+// readReplicated is readStored for a replicated group. It always verifies checksums, and restores a
+// damaged record from another node. It restores a missing one only for a NOCSUM read, which is how
+// chunks are read: after Settle only chunks can be missing, and tools probe thousands of absent records.
 func (r *request) readReplicated(by nodelink.Replicator, io *wire.IOAttr) (packet, wire.Status) {
 	asked := *io
 	io.Flags &^= wire.IONoChecksum

@@ -74,7 +74,7 @@ func (s *Store) Read(ctx context.Context, group uint32, key string, offset, size
 	}
 	v, err := s.read(ctx, s.sessions[group], group, key, offset, size)
 	if replica.IsNotFound(err) && format.IsChunk(key) {
-		return s.ReadLeft(ctx, group, key, offset, size) // for which a machine of a cluster asks the others
+		return s.ReadLeft(ctx, group, key, offset, size) // this makes a cluster member ask its peers
 	}
 	return v, err
 }

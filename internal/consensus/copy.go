@@ -35,7 +35,7 @@ func (m *Member) Copy(from Key, size int) (Piece, error) {
 		return true
 	})
 	if err != nil {
-		return Piece{}, err // Paste would remove what it lacks
+		return Piece{}, err // Paste would delete the records that a partial piece omits
 	}
 	return p, nil
 }
@@ -90,7 +90,7 @@ func (m *Member) Replace(k Key, r Record, index uint64) error {
 	return m.log.records.Apply(k, r.at(index), false)
 }
 
-// skipTo must be called before a record is stored as it is at an index that may not be applied yet.
+// skipTo must be called before storing a record that may be ahead of the applied index.
 func (m *Member) skipTo(index uint64) { m.ahead.Store(max(m.ahead.Load(), index)) }
 
 // inOrder reports whether the records show a prefix of the log once an index is applied. Otherwise

@@ -116,7 +116,7 @@ func (l *log) find() error {
 	var older []uint64
 	for term := l.applied.term; l.first > 1; l.first-- {
 		e, before, err := l.load(l.first - 1)
-		if err != nil || e == nil || e.GetTerm() != term { // without them, they get a copy
+		if err != nil || e == nil || e.GetTerm() != term { // members that need older entries get a copy instead
 			break
 		}
 		older = append(older, before)

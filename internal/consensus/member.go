@@ -266,7 +266,7 @@ func (m *Member) write(msg *pb.Message) (err error) {
 			return err
 		}
 	}
-	if w.Sync == nil && m.syncing == 0 { // as for the notice of a commit
+	if w.Sync == nil && m.syncing == 0 { // nothing to sync, as when only the commit index has changed
 		return m.respond(w.responses)
 	}
 	m.syncing++

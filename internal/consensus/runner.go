@@ -126,9 +126,9 @@ func (r *Runner) UpToDate(ctx context.Context) error {
 	return r.call(ctx, func(m *Member, id uint64) error { m.Read(id); return nil }).err
 }
 
-// UpToDateAsOf returns when the records contain all that was acknowledged before t, and later reads
-// find them no older than earlier ones did. It asks nobody if a change or a question that began
-// after t has ended. That is no lease: the clock only puts events of this process in order.
+// UpToDateAsOf returns when the records contain everything acknowledged before t, and reads are
+// monotonic. It skips the round trip if a Change or UpToDate that started after t has succeeded.
+// This is not a lease: the clock only orders events within this process.
 func (r *Runner) UpToDateAsOf(ctx context.Context, t time.Time) error {
 	if c := r.confirmed.Load(); c != nil && c.After(t) && r.member.inOrder(r.Status().Applied) && r.life.Err() == nil {
 		return nil

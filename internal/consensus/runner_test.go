@@ -154,7 +154,7 @@ func TestRunner(t *testing.T) {
 	require.ErrorIs(t, err, context.Canceled)
 }
 
-// What began before a successful call asks nobody; anything later needs a majority, and so do reads during a copy.
+// A successful call covers reads as of an earlier time. Later reads, and reads during a copy, need a majority.
 func TestUpToDateAsOf(t *testing.T) {
 	n := &network{runners: map[uint64]*Runner{}}
 	for id := range uint64(2) {

@@ -23,7 +23,7 @@ type Replicator interface {
 	Remove(ctx context.Context, id wire.ID) error
 	// Settle returns once this node has all records that were acknowledged before.
 	Settle(ctx context.Context) error
-	// Restore gets what a read has found damaged, or else missing, from another node. It fails with
+	// Restore fetches a damaged or missing record from another node. It fails with
 	// wire.ErrNotFound or wire.ErrChecksum only if none has it.
 	Restore(ctx context.Context, id wire.ID, damaged bool) error
 }

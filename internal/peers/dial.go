@@ -12,7 +12,7 @@ import (
 // crypto/tls makes a system call for each record of 16 KiB, and these calls cost more than the
 // encryption. A client therefore gathers the records of each write, and sends them together.
 
-// gatherSize is how much of a write is sent at once, in bytes. It fits into the processor's cache.
+// gatherSize is the number of bytes per system call, small enough for the CPU cache.
 const gatherSize = 128 << 10
 
 // gatherBuffer has room for the overhead of TLS.

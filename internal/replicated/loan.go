@@ -32,7 +32,7 @@ func (l *loan) open() io.ReadCloser {
 	return &loanReader{loan: l}
 }
 
-// end returns when nobody uses the writer's memory any more. It does not wait for readers to finish.
+// end releases the writer's memory. Unfinished readers continue on a copy.
 func (l *loan) end() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

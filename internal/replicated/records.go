@@ -18,7 +18,7 @@ type records struct {
 	all     nodelink.Records
 	life    context.Context
 	founder bool          // see Config
-	damaged func(wire.ID) // is told of a record that ends a scan; it does not wait
+	damaged func(wire.ID) // called when a scan hits a damaged record; must not block
 }
 
 // beforeLog is the index of records that were written before there was a log.

@@ -14,15 +14,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// To its users a cluster is one group, and they give up what that group has lost. So a machine calls
-// something damaged or missing only after the others have said so, too.
+// Callers see a cluster as one group, and quarantine data that the group reports as lost. So a machine
+// reports damaged or missing data only after checking with the others.
 
-// unknown is the error for something that a machine may have which did not give it.
+// unknown is the error for data that may still exist on a machine that did not answer.
 func unknown(err error) error {
 	return fmt.Errorf("%w: it is missing or damaged here, and another machine may have it: %s", wire.ErrNoRoute, err.Error())
 }
 
-// restore replaces what is damaged on this machine, or else missing, with the copy of another one. It fails
+// restore replaces a damaged or missing record with another machine's copy. It fails
 // with an error for which replica.IsLost is true if there is none.
 func (s *Store) restore(ctx context.Context, id wire.ID, damaged bool) error {
 	here, err := s.records.Get(ctx, id, false)
@@ -84,7 +84,7 @@ func (s *Store) keepFetched(ctx context.Context, id wire.ID, c Content, damaged 
 	return err
 }
 
-// fetchContent gets a chunk from another machine. It is damaged on this one, or else missing.
+// fetchContent gets a chunk from another machine. The local copy is damaged if damaged is set, otherwise missing.
 func (s *Store) fetchContent(ctx context.Context, id wire.ID, damaged bool) (Content, error) {
 	voters, others := s.Member().Status().Voters, s.others()
 	rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
@@ -106,7 +106,7 @@ func (s *Store) fetchContent(ctx context.Context, id wire.ID, damaged bool) (Con
 			lack++
 		}
 	}
-	if failed != nil && lack <= len(voters)/2 { // what a majority lacks was never acknowledged, or is removed
+	if failed != nil && lack <= len(voters)/2 { // a chunk that a majority lacks was removed, or never acknowledged
 		return Content{}, unknown(failed)
 	}
 	return Content{}, lost
@@ -157,7 +157,7 @@ func (s *Store) repair(ctx context.Context, id wire.ID) error {
 	return wire.ErrChecksum
 }
 
-// repairLater repairs a record that is in the way of a copy, which is tried again by itself.
+// repairLater repairs a record that has failed a copy, in the background. Raft retries the copy.
 func (s *Store) repairLater(id wire.ID) {
 	if !s.repairs.CompareAndSwap(false, true) {
 		return

@@ -25,7 +25,7 @@ type spread struct {
 	data       [][]byte
 	lent       *loan        // of data, to the other machines
 	users      atomic.Int32 // of data
-	done       func()       // for when it has none
+	done       func()       // called when users drops to zero
 	results    chan written
 	over       chan struct{} // closed when the writer waits no longer
 }
@@ -48,7 +48,7 @@ func (s *Store) writeContent(ctx context.Context, id wire.ID, a Attributes, data
 	}
 	members := slices.Concat(w.status.Voters, w.status.Learners)
 	w.results = make(chan written, len(members))
-	waiting, stop := context.WithCancel(ctx) // who has no room until a majority has it, fetches it later
+	waiting, stop := context.WithCancel(ctx) // a machine without a free slot by then fetches the chunk later
 	defer stop()
 	for _, m := range members {
 		if !w.start(waiting, m) {
@@ -58,7 +58,7 @@ func (s *Store) writeContent(ctx context.Context, id wire.ID, a Attributes, data
 	return w.await(ctx)
 }
 
-// use keeps the data from its owner until release is called.
+// use delays done until release is called.
 func (w *spread) use() (release func()) {
 	w.users.Add(1)
 	return sync.OnceFunc(func() {

@@ -7,8 +7,8 @@ import (
 
 type asOfKey struct{}
 
-// maxAge bounds how far a read may lag behind the clock. To the reader, a lag looks like a clock
-// that is ahead, so it must be small beside the differences of clocks that are tolerated.
+// maxAge bounds how stale a read may be. A stale read has the same effect as a clock that is ahead,
+// so the bound must stay far below the tolerated clock skew.
 const maxAge = time.Second
 
 // AsOf returns a context for the reads of an operation that began at t. Together they see one

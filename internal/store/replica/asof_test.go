@@ -22,7 +22,7 @@ func TestReadTime(t *testing.T) {
 	})
 }
 
-// A shared read is as fresh as the most demanding of its callers needs it, whoever starts it.
+// A shared read uses the latest ReadTime of its callers.
 func TestSharedReadTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gs := &Groups{Life: newLifetime(), opt: Options{Timeout: time.Minute}}

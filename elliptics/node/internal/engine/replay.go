@@ -115,7 +115,7 @@ func (l *replay) segment(g *segment, pos uint64) error {
 		if f.seq > l.last+1 && l.durable <= l.last && !l.unread {
 			l.cut = true
 		}
-		// What a crash has left of a gap is followed by voids, and compaction removes whole segments.
+		// Other gaps are harmless: voids follow those of a crash, and compaction removes whole segments.
 		if s.opt.NoGaps && f.seq > l.last+1 && !l.cut && f.kind != kindVoid && (g.id <= l.lastIn+1 || at > pos) {
 			return fmt.Errorf("%w: changes before byte %d of %s are damaged, and their records unknown", ErrLoss, at, g.path)
 		}

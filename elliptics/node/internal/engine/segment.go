@@ -230,7 +230,7 @@ func (g *segment) write(pos uint64, f *frame, data [][]byte) error {
 	var piece [][]byte
 	flush := func() error {
 		err := writeParts(g.file, piece, from)
-		for _, p := range piece { // the kernel's copy gets it from memory faster than the checksum would
+		for _, p := range piece { // after the write, which has loaded it into the CPU cache
 			t.add(p)
 		}
 		piece, from = piece[:0], to

@@ -329,8 +329,8 @@ type Change struct {
 	// Lazy means that nobody waits for the change, not even readers, because others know it
 	// already. The next change that is not lazy makes it durable.
 	Lazy bool
-	// Cold means that nobody is expected to read the data soon. It leaves the page cache once it is
-	// durable, so that later writes reuse its memory and displace nothing that is being read.
+	// Cold marks data that is unlikely to be read soon. It is dropped from the page cache after its
+	// sync, so that it does not evict data that is in use.
 	Cold bool
 	// UseReserve allows a small change to use the reserve, because it belongs to
 	// an operation that frees space. If there is no room, it waits for
