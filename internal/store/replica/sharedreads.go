@@ -20,9 +20,19 @@ type sharedRead struct {
 	err  error
 }
 
+// Sequencer is a simulated Store whose runs must be repeatable. The callers of a shared read
+// all wake at once, and without a Sequencer the Go scheduler decides who leads the next one.
+type Sequencer interface {
+	// WaitTurn returns when it is the caller's turn to start or join a read.
+	WaitTurn(ctx context.Context)
+}
+
 // Do runs read, or waits for a read of another caller that begins after now.
 // All callers of one SharedReads must pass a read that does the same.
 func (s *SharedReads) Do(ctx context.Context, gs *Groups, read func(ctx context.Context) error) error {
+	if seq, ok := gs.Store.(Sequencer); ok {
+		seq.WaitTurn(ctx)
+	}
 	s.mu.Lock()
 	call := s.queued
 	if call == nil {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sort"
@@ -42,7 +43,8 @@ type Sim struct {
 	arrived []*request
 	pending []*request
 	number  int
-	late    []*request // given up by their clients; they may still be executed
+	late    []*request            // given up by their clients; they may still be executed
+	turns   map[int]chan struct{} // by sender; closed when it is that sender's turn
 	wake    chan struct{}
 	noting  sync.Mutex
 }
@@ -96,7 +98,7 @@ const Timeout = 5 * time.Second
 
 // NewSim returns a cluster of empty groups with the ids 1, 2, ….
 func NewSim(seed uint64, groups int, f Faults) *Sim {
-	s := &Sim{Rand: rand.New(rand.NewPCG(seed, 2)), Faults: f, wake: make(chan struct{}, 1)}
+	s := &Sim{Rand: rand.New(rand.NewPCG(seed, 2)), Faults: f, turns: make(map[int]chan struct{}), wake: make(chan struct{}, 1)}
 	for i := range groups {
 		s.Groups = append(s.Groups, &Group{ID: uint32(i + 1), Values: make(Values)})
 	}
@@ -131,6 +133,9 @@ func (s *Sim) Signal() {
 // requests wait for a decision.
 func (s *Sim) Settle() bool {
 	synctest.Wait()
+	for s.giveTurn() {
+		synctest.Wait()
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	// Goroutines that woke together send in any order; the seed alone shall
@@ -144,6 +149,20 @@ func (s *Sim) Settle() bool {
 	s.pending = append(s.pending, s.arrived...)
 	s.arrived = nil
 	return len(s.pending) > 0
+}
+
+// giveTurn wakes the sender with the lowest id among those in WaitTurn, and reports whether
+// there was one.
+func (s *Sim) giveTurn() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.turns) == 0 {
+		return false
+	}
+	who := slices.Min(slices.Collect(maps.Keys(s.turns)))
+	close(s.turns[who])
+	delete(s.turns, who)
+	return true
 }
 
 // sortLate is called with s.mu held. Requests that were given up together come
@@ -400,12 +419,35 @@ func (c *Client) Groups() (ids []uint32) {
 	return ids
 }
 
+// sender returns the id whose priority counts for a request.
+func (c *Client) sender(ctx context.Context) int {
+	if who, ok := ctx.Value(whoKey{}).(int); ok {
+		return who
+	}
+	return c.ID
+}
+
+// WaitTurn implements replica.Sequencer. Turns are given by Settle.
+func (c *Client) WaitTurn(ctx context.Context) {
+	s, who := c.sim, c.sender(ctx)
+	s.mu.Lock()
+	if c.dead {
+		s.mu.Unlock()
+		return
+	}
+	turn, ok := s.turns[who]
+	if !ok {
+		turn = make(chan struct{})
+		s.turns[who] = turn
+	}
+	s.mu.Unlock()
+	s.Signal()
+	<-turn
+}
+
 func (c *Client) do(ctx context.Context, group uint32, op, key, detail string, data []byte, run func(m Values) error) error {
 	s := c.sim
-	r := &request{client: c, who: c.ID, group: int(group) - 1, op: op, key: key, data: data, detail: detail, run: run, read: op == "read", done: make(chan error, 1)}
-	if who, ok := ctx.Value(whoKey{}).(int); ok {
-		r.who = who
-	}
+	r := &request{client: c, who: c.sender(ctx), group: int(group) - 1, op: op, key: key, data: data, detail: detail, run: run, read: op == "read", done: make(chan error, 1)}
 	s.mu.Lock()
 	if c.dead {
 		s.mu.Unlock()

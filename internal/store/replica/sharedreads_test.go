@@ -1,0 +1,54 @@
+package replica_test
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+)
+
+// Users who share one read wake together and race to lead the next. In a simulation, the seed
+// must decide that race, or a failure cannot be replayed.
+func TestSharedReadsAreRepeatableInASimulation(t *testing.T) {
+	const users, logs = 6, 10
+	run := func() (hash uint64) {
+		synctest.Test(t, func(t *testing.T) {
+			sim := replicatest.NewSim(1, 1, replicatest.Faults{Bad: -1})
+			client := sim.Client(users, nil)
+			groups, err := replica.New(client, replica.Options{})
+			require.NoError(t, err)
+			defer groups.Life.Close()
+
+			var shared [logs]replica.SharedReads
+			var done atomic.Int32
+			for user := range users {
+				go func() {
+					for i := range shared {
+						_ = shared[i].Do(replicatest.WithUser(t.Context(), user), groups, func(ctx context.Context) error {
+							_, err := client.Read(ctx, 1, fmt.Sprint("log", i), 0, 0)
+							return err
+						})
+					}
+					done.Add(1)
+				}()
+			}
+			for sim.Settle() {
+				sim.Step()
+			}
+			require.EqualValues(t, users, done.Load())
+			require.Less(t, sim.Steps, users*logs, "no read was shared")
+			hash = sim.Hash
+		})
+		return hash
+	}
+	first := run()
+	for range 200 {
+		require.Equal(t, first, run())
+	}
+}
