@@ -123,6 +123,20 @@ func TestDamage(t *testing.T) {
 	}
 }
 
+// A machine that hangs does not keep another from getting a good copy from the third.
+func TestRepairPastAHungMachine(t *testing.T) {
+	ms := newMachines(t, 3)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	for seed := range byte(6) { // machines are asked for chunks in random order
+		v := ms.storeEverywhere(seed, seed > 0)
+		ms.damage(1, v)
+		ms.hung.Store(2)
+		require.NoError(t, v.read(ctx, ms.store(1)), v.key)
+		ms.hung.Store(0)
+	}
+}
+
 // A machine without room for a chunk serves it from the others, and tells no tool that it is lost.
 func TestReadWithoutSpace(t *testing.T) {
 	disks := fullDisks(t)

@@ -38,7 +38,7 @@ func (s *Store) restore(ctx context.Context, id wire.ID, damaged bool) error {
 	case here.Exists && format.RecordKindOf(here.UserFlags) != format.RecordChunk:
 		return wire.ErrChecksum // it belongs to this machine alone
 	}
-	c, err := s.fetchContent(ctx, id, here.Exists)
+	c, err := s.fetchContent(ctx, id, here.Exists, hedgeAfter)
 	if err != nil {
 		return err
 	}
@@ -57,7 +57,7 @@ func (s *Store) readChunk(ctx context.Context, key string, offset, size uint64) 
 		return v, cmp.Or(failed, err)
 	}
 	damaged := replica.IsDamage(err)
-	c, err := s.fetchContent(ctx, id, damaged)
+	c, err := s.fetchContent(ctx, id, damaged, hedgeAfter)
 	if err != nil {
 		return v, err
 	}
@@ -85,7 +85,8 @@ func (s *Store) keepFetched(ctx context.Context, id wire.ID, c Content, damaged 
 }
 
 // fetchContent gets a chunk from another machine. The local copy is damaged if damaged is set, otherwise missing.
-func (s *Store) fetchContent(ctx context.Context, id wire.ID, damaged bool) (Content, error) {
+// A machine that takes longer than patience does not hold up the next.
+func (s *Store) fetchContent(ctx context.Context, id wire.ID, damaged bool, patience time.Duration) (Content, error) {
 	voters, others := s.Member().Status().Voters, s.others()
 	rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
 	lack, lost := 0, error(wire.ErrNotFound)
@@ -95,14 +96,13 @@ func (s *Store) fetchContent(ctx context.Context, id wire.ID, damaged bool) (Con
 		lack++
 	}
 	var failed error
-	for _, m := range others {
-		c, err := s.peers.Fetch(ctx, m, id)
+	for a := range hedged(ctx, others, patience, func(ctx context.Context, m uint64) (Content, error) { return s.peers.Fetch(ctx, m, id) }) {
 		switch {
-		case err == nil:
-			return c, nil
-		case !replica.IsLost(err):
-			failed = err
-		case replica.IsNotFound(err) && slices.Contains(voters, m):
+		case a.err == nil:
+			return a.value, nil
+		case !replica.IsLost(a.err):
+			failed = a.err
+		case replica.IsNotFound(a.err) && slices.Contains(voters, a.member):
 			lack++
 		}
 	}
@@ -134,8 +134,16 @@ func (s *Store) Record(ctx context.Context, id wire.ID) (consensus.Record, uint6
 func (s *Store) repair(ctx context.Context, id wire.ID) error {
 	member := s.Member()
 	var failed error
-	for _, from := range s.others() {
-		r, index, err := s.peers.Record(ctx, from, id)
+	type version struct {
+		record consensus.Record
+		index  uint64
+	}
+	ask := func(ctx context.Context, m uint64) (version, error) {
+		r, index, err := s.peers.Record(ctx, m, id)
+		return version{r, index}, err
+	}
+	for a := range hedged(ctx, s.others(), hedgeAfter, ask) {
+		r, index, err := a.value.record, a.value.index, a.err
 		switch {
 		case err != nil:
 		case member.Err() == nil:

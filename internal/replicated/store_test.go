@@ -42,6 +42,7 @@ type machines struct {
 
 	beforeGive atomic.Pointer[func(to uint64)]
 	beforeSend atomic.Pointer[func(*pb.Message)]
+	hung       atomic.Uint64 // the machine that never answers Fetch and Record
 }
 
 type machine struct {
@@ -151,6 +152,10 @@ func (ms *machines) Give(ctx context.Context, to uint64, id wire.ID, a replicate
 }
 
 func (ms *machines) Fetch(ctx context.Context, from uint64, id wire.ID) (c replicated.Content, err error) {
+	if from == ms.hung.Load() {
+		<-ctx.Done()
+		return c, ctx.Err()
+	}
 	if s := ms.store(from); s != nil {
 		return s.Content(ctx, id)
 	}
@@ -158,6 +163,10 @@ func (ms *machines) Fetch(ctx context.Context, from uint64, id wire.ID) (c repli
 }
 
 func (ms *machines) Record(ctx context.Context, from uint64, id wire.ID) (r consensus.Record, index uint64, err error) {
+	if from == ms.hung.Load() {
+		<-ctx.Done()
+		return r, 0, ctx.Err()
+	}
 	if s := ms.store(from); s != nil {
 		return s.Record(ctx, id)
 	}
