@@ -38,6 +38,7 @@ type diskFault struct {
 	Once  bool          `json:",omitempty"`
 	Short bool          `json:",omitempty"` // a write writes a part of it first
 	Delay time.Duration `json:",omitempty"` // that each takes
+	Below int64         `json:",omitempty"` // only reads that start below this offset fail; 0: all
 }
 
 const (

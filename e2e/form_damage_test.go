@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -77,4 +78,40 @@ func TestUnknownLossOnAMachine(t *testing.T) {
 	require.NoError(t, os.RemoveAll(m.data))
 	w.start(m)
 	requireBlob(t, m.process, "app", digest, 1000)
+}
+
+// Bad sectors return an error instead of wrong bytes. A machine gets what they hold from the others.
+func TestBadSectorsOnAMachine(t *testing.T) {
+	t.Parallel()
+	w := newFormed(t, "elliptics-registry", 1)
+	m := w.registries[0]
+	disk := mountFaulty(t, t.TempDir())
+	require.NoError(t, os.Mkdir(filepath.Join(disk.mount, "data"), 0o700))
+	require.NoError(t, os.RemoveAll(m.data))
+	require.NoError(t, os.Symlink(filepath.Join(disk.mount, "data"), m.data))
+	w.start(w.registries[:]...)
+	w.awaitComplete()
+	sizes := map[string]int64{}
+	for i, size := range []int64{20_000, 3 << 20} { // in a record, and in a chunk
+		digest, err := pushBlob(m.process, "app", content(byte(i+1), size))
+		require.NoError(t, err)
+		w.requireEverywhere(digest, size)
+		sizes[digest] = size
+	}
+
+	disk.fail(diskFault{Ops: "read", Match: segments, Below: 2 << 20, Errno: syscall.EIO})
+	files, err := filepath.Glob(filepath.Join(m.data, "*", "*.seg"))
+	require.NoError(t, err)
+	require.Len(t, files, 1)
+	_, err = os.ReadFile(files[0]) // opening a FUSE file also drops its cached pages
+	require.ErrorIs(t, err, syscall.EIO)
+	for digest, size := range sizes {
+		requireBlob(t, m.process, "app", digest, size)
+	}
+	requireLog(t, m.process, "replaced damaged content")
+	requireLog(t, m.process, "replaced a damaged record")
+	w.mustToolOn(0, "scrub")
+	w.mustToolOn(0, "fsck", "--digests")
+	m.stop()
+	disk.unmount()
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"syscall"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
@@ -168,6 +169,8 @@ func withStatus(err error) error {
 		return fmt.Errorf("%w: %w", wire.ErrChecksum, err)
 	case errors.Is(err, engine.ErrNoSpace):
 		return fmt.Errorf("%w: %w", wire.ErrNoSpace, err)
+	case errors.Is(err, syscall.EIO):
+		return fmt.Errorf("%w: %w", wire.ErrIO, err)
 	}
 	return err
 }
@@ -216,11 +219,12 @@ func (r *request) readReplicated(by nodelink.Replicator, io *wire.IOAttr) (packe
 	asked := *io
 	io.Flags &^= wire.IONoChecksum
 	p, s := r.readStored(io)
-	if s != wire.ErrChecksum && (s != wire.ErrNotFound || asked.Flags&wire.IONoChecksum == 0) {
+	damaged := s == wire.ErrChecksum || s == wire.ErrIO
+	if !damaged && (s != wire.ErrNotFound || asked.Flags&wire.IONoChecksum == 0) {
 		return p, s
 	}
 	r.unlock()
-	err := by.Restore(r.conn.alive, asked.ID, s == wire.ErrChecksum)
+	err := by.Restore(r.conn.alive, asked.ID, damaged)
 	if s := r.conn.node.statusOf(r, err); s != wire.OK && s != wire.ErrNotFound && s != wire.ErrChecksum {
 		return packet{}, s
 	}

@@ -9,7 +9,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/consensus"
 	"github.com/elliptics-registry/elliptics-registry/internal/nodelink"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
 // records are the records of this machine, as package consensus sees them: without content, and
@@ -82,7 +81,7 @@ func (r records) Scan(from consensus.Key, f func(consensus.Key, consensus.Record
 		}
 		if s.Exists {
 			if s.Data, failed = data(); failed != nil {
-				if replica.IsDamage(failed) {
+				if unreadable(failed) {
 					r.damaged(id)
 				}
 				return false

@@ -3,6 +3,7 @@ package replicated
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -21,6 +22,10 @@ import (
 func unknown(err error) error {
 	return fmt.Errorf("%w: it is missing or damaged here, and another machine may have it: %s", wire.ErrNoRoute, err.Error())
 }
+
+// unreadable reports whether a local read has failed in a way that another machine's copy can fix. Unlike
+// damage, a disk error may be temporary, so it never counts as a loss.
+func unreadable(err error) bool { return replica.IsDamage(err) || errors.Is(err, wire.ErrIO) }
 
 // restore replaces a damaged or missing record with another machine's copy. It fails
 // with an error for which replica.IsLost is true if there is none.
@@ -50,16 +55,19 @@ func (s *Store) restore(ctx context.Context, id wire.ID, damaged bool) error {
 func (s *Store) readChunk(ctx context.Context, key string, offset, size uint64) (replica.Value, error) {
 	id := s.ID(key)
 	v, err := s.own.ReadID(ctx, s.group, id, offset, size) // unlike Read, it finds damage
-	if !replica.IsNotFound(err) && !replica.IsDamage(err) {
+	if !replica.IsNotFound(err) && !unreadable(err) {
 		return v, err
 	}
 	if here, failed := s.records.Get(ctx, id, false); failed != nil || !here.Exists && here.Index > 0 {
 		return v, cmp.Or(failed, err)
 	}
-	damaged := replica.IsDamage(err)
-	c, err := s.fetchContent(ctx, id, damaged, hedgeAfter)
-	if err != nil {
+	damaged := unreadable(err)
+	c, failed := s.fetchContent(ctx, id, damaged, hedgeAfter)
+	if replica.IsLost(failed) {
 		return v, err
+	}
+	if failed != nil {
+		return v, failed
 	}
 	if s.keepFetched(ctx, id, c, damaged) != nil { // the client gets it nevertheless
 		s.Fill()
@@ -184,7 +192,7 @@ func (s *Store) repairLater(id wire.ID) {
 // readRepaired reads a record again after repair if it was damaged.
 func (s *Store) readRepaired(ctx context.Context, id wire.ID, read func() (replica.Value, error)) (replica.Value, error) {
 	v, err := read()
-	if !replica.IsDamage(err) {
+	if !unreadable(err) {
 		return v, err
 	}
 	if failed := s.restore(ctx, id, true); failed != nil && !replica.IsLost(failed) {

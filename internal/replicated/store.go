@@ -106,7 +106,7 @@ func (s *Store) supervise() {
 		}
 		for err := s.Member().Err(); err != nil && s.life.Err() == nil; err = s.run() {
 			var damaged *consensus.RecordError
-			if errors.As(err, &damaged) && replica.IsDamage(err) && s.repair(s.life, wire.ID(damaged.Key)) == nil {
+			if errors.As(err, &damaged) && unreadable(err) && s.repair(s.life, wire.ID(damaged.Key)) == nil {
 				continue
 			}
 			s.log.Error("this machine takes part in nothing until its storage works again; the others go on", "error", err)

@@ -18,6 +18,7 @@ type fault struct {
 	Once  bool
 	Short bool          // a write writes a part of it first
 	Delay time.Duration // that each takes
+	Below int64         // only reads that start below this offset fail, as with bad sectors; 0: all
 }
 
 // faults strikes operations.
@@ -36,9 +37,14 @@ func (f *faults) set(now fault) {
 
 // strike returns how an operation fails, and whether it does a part first.
 func (f *faults) strike(op, path string) (errno syscall.Errno, short bool) {
+	return f.strikeAt(op, path, 0)
+}
+
+// strikeAt is strike for an operation at an offset.
+func (f *faults) strikeAt(op, path string, offset int64) (errno syscall.Errno, short bool) {
 	f.mu.Lock()
 	now := f.now
-	hit := strings.Contains(" "+now.Ops+" ", " "+op+" ") && f.match.MatchString(path) &&
+	hit := strings.Contains(" "+now.Ops+" ", " "+op+" ") && f.match.MatchString(path) && (now.Below == 0 || offset < now.Below) &&
 		(now.Share == 0 || rand.IntN(100) < now.Share) && (!now.Once || f.struck == 0)
 	if hit {
 		f.struck++

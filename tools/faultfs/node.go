@@ -188,7 +188,7 @@ func (n *node) file(h fs.FileHandle, ino uint64, path string) *file {
 }
 
 func (f *file) Read(ctx context.Context, b []byte, off int64) (fuse.ReadResult, syscall.Errno) {
-	if errno, _ := f.disk.strike("read", f.path); errno != 0 {
+	if errno, _ := f.disk.strikeAt("read", f.path, off); errno != 0 {
 		return nil, errno
 	}
 	return f.LoopbackFile.Read(ctx, b, off)
