@@ -20,7 +20,7 @@ read is reported, and counts as missing from then on, so that the next push repa
 and not reported again.
 
 Registries can run meanwhile; --rate limits the load. Every group must answer. In a cluster,
-it checks only the machine where it runs.` + exitHelp,
+it checks the machine where it runs; each machine also checks itself once in 30 days.` + exitHelp,
 		Args: cobra.NoArgs,
 		RunE: withExitStatus(func(cmd *cobra.Command, _ []string) error {
 			return tool.run(cmd, &flags, repair.Scrub)

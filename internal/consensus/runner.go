@@ -31,6 +31,8 @@ type Runner struct {
 	end     context.CancelCauseFunc
 	all     sync.WaitGroup
 	status  atomic.Pointer[Status]
+	// leaderless counts the ticks since this member last led, or heard from a leader.
+	leaderless atomic.Int64
 	// confirmed is when the latest successful call began: all that was acknowledged before is applied.
 	confirmed atomic.Pointer[time.Time]
 	// waiting are the calls that wait for a proposal or a read, by its id. Only the goroutine of the
@@ -56,6 +58,10 @@ type Status struct {
 
 // Status returns what the member knows; it waits for nothing.
 func (r *Runner) Status() *Status { return r.status.Load() }
+
+// Leaderless returns how long the member has neither led nor heard from a leader. Time during which the process
+// was suspended does not count.
+func (r *Runner) Leaderless() time.Duration { return time.Duration(r.leaderless.Load()) * tick }
 
 // answer ends a call.
 type answer struct {
@@ -163,6 +169,9 @@ func (r *Runner) Do(ctx context.Context, f func(*Member) error) error {
 
 // Receive passes a message of another member on, or loses it.
 func (r *Runner) Receive(msg *pb.Message) {
+	if t := msg.GetType(); t == pb.MsgApp || t == pb.MsgHeartbeat {
+		r.leaderless.Store(0)
+	}
 	select {
 	case r.events <- func(m *Member) { m.Receive(msg) }:
 	default:
@@ -238,6 +247,7 @@ func (r *Runner) run() {
 			return
 		case <-ticks.C:
 			r.member.Tick()
+			r.leaderless.Add(1)
 		case w := <-r.written:
 			r.member.Written(w)
 		case f := <-r.events:
@@ -255,7 +265,11 @@ func (r *Runner) run() {
 				r.end(fmt.Errorf("%w: %w", ErrStopped, err))
 				return
 			}
-			r.status.Store(r.member.status()) // before anybody hears that it is up to date
+			status := r.member.status()
+			if status.Leads {
+				r.leaderless.Store(0)
+			}
+			r.status.Store(status) // before anybody hears that it is up to date
 			more = r.handle(work)
 		}
 		r.release()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -178,4 +179,36 @@ func TestUpToDateAsOf(t *testing.T) {
 	require.True(t, asks(time.Now()))
 	require.NoError(t, r.Paste(ctx, Piece{Last: true, Index: 100}))
 	require.True(t, asks(before))
+}
+
+// Leaders, followers, and members without a vote all notice when the majority is gone, and when it is back.
+func TestLeaderless(t *testing.T) {
+	for cut := range uint64(4) {
+		synctest.Test(t, func(t *testing.T) { // time is simulated
+			n := &network{runners: map[uint64]*Runner{}}
+			var all []*Runner
+			for id, voters := range [][]uint64{{1, 2, 3}, {1, 2, 3}, {1, 2, 3}, nil} {
+				r, err := Run(Config{ID: uint64(id + 1), Records: &memory{disk: newDisk()}, Voters: voters}, n)
+				require.NoError(t, err)
+				defer r.Close()
+				n.set(uint64(id+1), r)
+				all = append(all, r)
+			}
+			time.Sleep(time.Minute)
+			require.NoError(t, n.runner(all[0].Status().Leader).Do(t.Context(), func(m *Member) error { return m.Add(4) }))
+			requireLeader := func() {
+				time.Sleep(time.Minute)
+				for _, r := range all {
+					require.Less(t, r.Leaderless(), time.Second)
+				}
+			}
+			requireLeader()
+
+			n.set(cut+1, nil) // it hears nothing
+			time.Sleep(time.Minute)
+			require.Greater(t, all[cut].Leaderless(), 50*time.Second)
+			n.set(cut+1, all[cut])
+			requireLeader()
+		})
+	}
 }

@@ -11,8 +11,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/replicated"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
@@ -123,6 +125,33 @@ func TestDamage(t *testing.T) {
 	}
 }
 
+// A machine finds and repairs damage in data that nobody reads, and counts it for the metrics.
+func TestVerify(t *testing.T) {
+	ms := newMachines(t, 3)
+	values := []stored{ms.storeEverywhere(1, false), ms.storeEverywhere(2, true), ms.storeEverywhere(3, true)}
+	lost := ms.storeEverywhere(4, true)
+	ms.config.VerifyInterval = time.Microsecond
+	store := ms.start(1, ms.stop(1)).store
+	groups, err := replica.New(store, replica.Options{})
+	require.NoError(t, err)
+	defer groups.Life.Close()
+	for _, id := range []uint64{3, 2, 1} {
+		require.Eventually(t, ms.store(id).IsComplete, time.Minute, 10*time.Millisecond)
+		ms.damage(id, lost)
+	}
+	for _, v := range values {
+		ms.damage(1, v)
+	}
+	require.EventuallyWithT(t, func(t *assert.CollectT) {
+		assert.Equal(t, map[string]uint64{"record": 1, "content": 2, "list": 0}, groups.Stats().Groups[0].Repaired)
+	}, 3*time.Minute, 10*time.Millisecond)
+	for _, v := range values {
+		ms.damage(2, v)
+		ms.damage(3, v)
+		require.NoError(t, v.read(t.Context(), store), v.key)
+	}
+}
+
 // A machine that hangs does not keep another from getting a good copy from the third.
 func TestRepairPastAHungMachine(t *testing.T) {
 	ms := newMachines(t, 3)
@@ -150,7 +179,7 @@ func TestReadWithoutSpace(t *testing.T) {
 
 // Damage in entries that were applied long ago does not keep a machine from starting.
 func TestDamagedOldEntry(t *testing.T) {
-	ms := newMachinesWith(t, 3, 64)
+	ms := newMachinesWith(t, 3, replicated.Config{Places: 64})
 	v := ms.storeEverywhere(1, false)
 	for i := range 20 {
 		require.NoError(t, writeNumber(t.Context(), ms.store(3), "file:later", i))
@@ -163,7 +192,7 @@ func TestDamagedOldEntry(t *testing.T) {
 // Damage in a record, and in the log, does not keep a machine from copying everything to one that is far behind.
 func TestCopyOfDamagedRecords(t *testing.T) {
 	const places = 64
-	ms := newMachinesWith(t, 3, places)
+	ms := newMachinesWith(t, 3, replicated.Config{Places: places})
 	dir := ms.stop(3)
 	for i := range 2 * places {
 		require.NoError(t, writeNumber(t.Context(), ms.store(1), "file:earlier", i))

@@ -275,7 +275,7 @@ func (s *Store) settleContent(ctx context.Context, found []chunk, isAbandoned fu
 // fetchMissing fetches a chunk, unless it is old and abandoned.
 func (s *Store) fetchMissing(ctx context.Context, id wire.ID, abandoned bool) error {
 	c, err := s.fetchContent(ctx, id, false, contentTimeout) // hedging would load a slow link twice
-	if errors.Is(err, wire.ErrNotFound) { // it was removed meanwhile, or is damaged everywhere
+	if errors.Is(err, wire.ErrNotFound) {                    // it was removed meanwhile, or is damaged everywhere
 		return nil
 	}
 	if err != nil {

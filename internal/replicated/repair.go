@@ -27,6 +27,11 @@ func unknown(err error) error {
 // damage, a disk error may be temporary, so it never counts as a loss.
 func unreadable(err error) bool { return replica.IsDamage(err) || errors.Is(err, wire.ErrIO) }
 
+// Repairs implements replica.SelfRepairer.
+func (s *Store) Repairs() (records, chunks uint64) {
+	return s.replaced.records.Load(), s.replaced.chunks.Load()
+}
+
 // restore replaces a damaged or missing record with another machine's copy. It fails
 // with an error for which replica.IsLost is true if there is none.
 func (s *Store) restore(ctx context.Context, id wire.ID, damaged bool) error {
@@ -87,6 +92,7 @@ func (s *Store) readChunk(ctx context.Context, key string, offset, size uint64) 
 func (s *Store) keepFetched(ctx context.Context, id wire.ID, c Content, damaged bool) error {
 	err := s.keep(ctx, id, c.Attributes, [][]byte{c.Data}, false, func() {})
 	if err == nil && damaged {
+		s.replaced.chunks.Add(1)
 		s.log.Warn("replaced damaged content with the copy of another machine", "record", id.Short())
 	}
 	return err
@@ -160,6 +166,7 @@ func (s *Store) repair(ctx context.Context, id wire.ID) error {
 			err = member.Replace(consensus.Key(id), r, index)
 		}
 		if err == nil {
+			s.replaced.records.Add(1)
 			s.log.Warn("replaced a damaged record with the copy of another machine", "record", id.Short())
 			return nil
 		}

@@ -1,6 +1,7 @@
 package replicated
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,31 +31,43 @@ type Config struct {
 	Founder bool
 	Peers   Peers
 	Logger  *slog.Logger
+	// VerifyInterval is the time between two of the 65,536 steps in which the machine checks its disk.
+	// Default 40 s.
+	VerifyInterval time.Duration
+	// LeaderPatience is how long the machine may be without a leader before requests fail at once instead
+	// of waiting for one. Default 15 s, which outlasts elections and quick restarts.
+	LeaderPatience time.Duration
 }
+
+const defaultLeaderPatience = 15 * time.Second
 
 // Store is a replica.Store with one group, which is the same on all machines of a cluster.
 type Store struct {
-	own     *local.Store // what is on this machine
-	group   uint32
-	id      uint64
-	records nodelink.Records
-	config  consensus.Config
-	member  atomic.Pointer[consensus.Runner]
-	peers   Peers
-	content content
-	log     *slog.Logger
-	ready   chan struct{} // closed when there is a member
-	repairs atomic.Bool   // repairLater is at work
-	refuses atomic.Pointer[error]
-	life    context.Context
-	end     context.CancelFunc
+	own      *local.Store // what is on this machine
+	group    uint32
+	id       uint64
+	records  nodelink.Records
+	config   consensus.Config
+	member   atomic.Pointer[consensus.Runner]
+	peers    Peers
+	patience time.Duration // Config.LeaderPatience
+	content  content
+	log      *slog.Logger
+	ready    chan struct{} // closed when there is a member
+	repairs  atomic.Bool   // repairLater is at work
+	// replaced counts the damaged records and chunks that were replaced.
+	replaced struct{ records, chunks atomic.Uint64 }
+	refuses  atomic.Pointer[error]
+	life     context.Context
+	end      context.CancelFunc
 }
 
 var (
-	_ replica.Scanner     = (*Store)(nil)
-	_ replica.Salvager    = (*Store)(nil)
-	_ replica.LocalStore  = (*Store)(nil)
-	_ replica.LocalWriter = (*Store)(nil)
+	_ replica.Scanner      = (*Store)(nil)
+	_ replica.Salvager     = (*Store)(nil)
+	_ replica.SelfRepairer = (*Store)(nil)
+	_ replica.LocalStore   = (*Store)(nil)
+	_ replica.LocalWriter  = (*Store)(nil)
 )
 
 // New returns the replica of a group in a node, which has one backend for it. From now on, nobody else changes
@@ -73,6 +86,7 @@ func New(n *node.Node, group uint32, opts local.Options) (*Store, error) {
 // Start makes the replica a member of a cluster. No other method but Close can be called before.
 func (s *Store) Start(cfg Config) error {
 	s.id, s.peers, s.log = cfg.ID, cfg.Peers, cfg.Logger
+	s.patience = cmp.Or(cfg.LeaderPatience, defaultLeaderPatience)
 	s.config = consensus.Config{ID: cfg.ID, Voters: cfg.Voters, Places: cfg.Places, Records: records{s.records, s.life, cfg.Founder, s.repairLater}}
 	if err := s.run(); replica.IsDamage(err) {
 		return fmt.Errorf("the log of the cluster is damaged on this machine: start with an empty data directory, and it gets everything from the others: %w", err)
@@ -83,6 +97,7 @@ func (s *Store) Start(cfg Config) error {
 	s.content.start(s.supervise)
 	s.content.start(s.fill)
 	s.content.start(s.sweep)
+	s.content.start(func() { s.verify(cmp.Or(cfg.VerifyInterval, defaultVerifyInterval)) })
 	return nil
 }
 
@@ -158,7 +173,21 @@ func (s *Store) ID(key string) wire.ID { return s.own.ID(key) }
 // settle returns when this machine has all records that were acknowledged before replica.ReadTime.
 func (s *Store) settle(ctx context.Context, key string) error {
 	t := replica.ReadTime(ctx)
-	return s.own.Do(ctx, "settle", key, func(ctx context.Context) error { return statusOf(s.Member().UpToDateAsOf(ctx, t)) })
+	return s.own.Do(ctx, "settle", key, func(ctx context.Context) error {
+		if err := s.leaderless(); err != nil {
+			return err
+		}
+		return statusOf(s.Member().UpToDateAsOf(ctx, t))
+	})
+}
+
+// leaderless returns an error if waiting for a leader is hopeless. Clients and proxies can then try another
+// machine immediately.
+func (s *Store) leaderless() error {
+	if s.Member().Leaderless() >= s.patience {
+		return fmt.Errorf("%w: %w", wire.ErrNoRoute, replica.ErrNoMajority)
+	}
+	return nil
 }
 
 func (s *Store) Read(ctx context.Context, group uint32, key string, offset, size uint64) (v replica.Value, err error) {
@@ -275,6 +304,9 @@ func (s *Store) refusal() error {
 
 // change makes a change on all machines, and returns when a majority has it and this one shows it.
 func (s *Store) change(ctx context.Context, c consensus.Change) error {
+	if err := s.leaderless(); err != nil {
+		return err
+	}
 	outcomes, err := s.Member().Change(ctx, c)
 	if err != nil {
 		return statusOf(err)

@@ -36,7 +36,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 type machines struct {
 	t      *testing.T
 	voters []uint64
-	places uint64
+	config replicated.Config // what all machines share
 	mu     sync.Mutex
 	all    map[uint64]*machine
 
@@ -53,11 +53,11 @@ type machine struct {
 	client  *elliptics.Client
 }
 
-func newMachines(t *testing.T, n int) *machines { return newMachinesWith(t, n, 0) }
+func newMachines(t *testing.T, n int) *machines { return newMachinesWith(t, n, replicated.Config{}) }
 
-// newMachinesWith starts machines whose log has some places.
-func newMachinesWith(t *testing.T, n int, places uint64) *machines {
-	ms := &machines{t: t, places: places, all: map[uint64]*machine{}}
+// newMachinesWith starts machines with the limits and intervals of config.
+func newMachinesWith(t *testing.T, n int, config replicated.Config) *machines {
+	ms := &machines{t: t, config: config, all: map[uint64]*machine{}}
 	for i := range n {
 		ms.voters = append(ms.voters, uint64(i+1))
 	}
@@ -89,7 +89,9 @@ func (ms *machines) start(id uint64, dir string) *machine {
 	require.NoError(ms.t, err)
 	m.store, err = replicated.New(m.node, 1, local.Options{Namespace: "TEST", Timeout: 20 * time.Second})
 	require.NoError(ms.t, err)
-	require.NoError(ms.t, m.store.Start(replicated.Config{ID: id, Voters: ms.voters, Places: ms.places, Peers: ms, Logger: slog.New(slog.DiscardHandler)}))
+	cfg := ms.config
+	cfg.ID, cfg.Voters, cfg.Peers, cfg.Logger = id, ms.voters, ms, slog.New(slog.DiscardHandler)
+	require.NoError(ms.t, m.store.Start(cfg))
 	m.client, err = elliptics.New(elliptics.Config{Remotes: []string{m.node.Remote()}, KnownOnly: true, Logger: slog.New(slog.DiscardHandler), WaitTimeout: 20 * time.Second})
 	require.NoError(ms.t, err)
 	m.outside = cluster.New(m.client, cluster.Options{Groups: []uint32{1}, Namespace: "TEST", ContentRequests: 64, OtherRequests: 256})
@@ -429,7 +431,7 @@ func TestConditionOnADamagedRecord(t *testing.T) {
 // A machine that was away for very long gets a copy of all records, and gives up content that was removed
 // meanwhile. It does not return elsewhere, either.
 func TestRemovedContentDoesNotReturn(t *testing.T) {
-	ms := newMachinesWith(t, 3, 64)
+	ms := newMachinesWith(t, 3, replicated.Config{Places: 64})
 	ctx := t.Context()
 	const chunks = 20
 	for i := range chunks {

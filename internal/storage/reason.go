@@ -21,6 +21,9 @@ func Reason(err error) string {
 	if errors.Is(err, store.ErrBusy) {
 		return "the registry is busy: the memory for uploads is in use by others"
 	}
+	if errors.Is(err, replica.ErrNoMajority) {
+		return replica.ErrNoMajority.Error() + ": see 'elliptics-registry cluster status'"
+	}
 	var q *replica.QuorumError
 	switch {
 	case errors.As(err, &q):

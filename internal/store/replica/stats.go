@@ -46,6 +46,12 @@ const (
 
 var repairKinds = []string{RepairedRecord, RepairedContent, RepairedList}
 
+// SelfRepairer is a Store with one group that repairs damage by itself.
+type SelfRepairer interface {
+	// Repairs returns how many records and chunks it has repaired.
+	Repairs() (records, chunks uint64)
+}
+
 // counts are those of all groups together.
 type counts struct {
 	readFailures, writeFailures, quarantined atomic.Uint64
@@ -74,6 +80,11 @@ func (gs *Groups) Stats() Stats {
 		}
 		for k, kind := range repairKinds {
 			one.Repaired[kind] = c.repaired[k].Load()
+		}
+		if store, ok := gs.Store.(SelfRepairer); ok {
+			records, chunks := store.Repairs()
+			one.Repaired[RepairedRecord] += records
+			one.Repaired[RepairedContent] += chunks
 		}
 		s.Groups = append(s.Groups, one)
 	}

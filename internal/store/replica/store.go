@@ -117,6 +117,9 @@ var (
 	ErrConcurrent = errors.New("was changed by someone else at the same time")
 	// ErrCorrupt means that a group's copy is damaged.
 	ErrCorrupt = errors.New("is damaged")
+	// ErrNoMajority means that this machine has lost contact with the majority of its
+	// cluster. The request had no effect.
+	ErrNoMajority = errors.New("too few machines of the cluster answer")
 )
 
 // IsDamage reports whether an error says that a group's copy is not what was

@@ -1,0 +1,21 @@
+package replicated
+
+import (
+	"math"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+)
+
+func TestSlicesCoverAllIDs(t *testing.T) {
+	var next wire.ID
+	for slice := range math.MaxUint16 + 1 {
+		first, last := boundsOf(uint16(slice))
+		require.Equal(t, next, first)
+		require.Positive(t, last.Compare(first))
+		next = successor(last)
+	}
+	require.Zero(t, next)
+}
