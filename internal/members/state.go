@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
 var errAnother = errors.New("another machine answers")
@@ -26,6 +28,7 @@ type State struct {
 	Waits    string    `json:"waits,omitempty"`
 	Missed   []ID      `json:"missed,omitempty"` // machines that lack something, and do not know it yet
 	Error    string    `json:"error,omitempty"`  // why it takes part in nothing
+	Failed   bool      `json:"failed,omitempty"` // it runs, and Error is that of its storage
 
 	Settings map[string]string `json:"settings,omitempty"` // see CompareSettings
 	Differs  []string          `json:"differs,omitempty"`  // names of settings that most others have in another way
@@ -64,7 +67,8 @@ func (c *Cluster) Self() State {
 		s.Missed = append(s.Missed, ID(id))
 	}
 	if err := m.Err(); err != nil {
-		s.Error, s.Complete = err.Error(), false
+		s.Error, s.Failed, s.Complete = err.Error(), true, false
+		s.Full = s.Full || errors.Is(err, wire.ErrNoSpace)
 	}
 	return s
 }

@@ -82,6 +82,8 @@ func (s *Status) count(voters []uint64) {
 func (m *State) String() string {
 	state := "complete"
 	switch {
+	case m.Failed:
+		state = "its storage has failed: " + m.Error
 	case m.Error != "":
 		state = "away: " + m.Error
 	case m.Waits != "":
@@ -113,14 +115,16 @@ func (m *State) String() string {
 
 // Advice says in a line which machines may fail, and what to do next.
 func (s *Status) Advice() string {
-	var away, full, copying, copies []string
+	var away, failed, full, copying, copies []string
 	for _, m := range s.Machines {
 		switch {
 		case m.Leaving:
-		case m.Error != "":
-			away = append(away, m.Name)
 		case m.Full:
 			full = append(full, m.Name)
+		case m.Failed:
+			failed = append(failed, m.Name)
+		case m.Error != "":
+			away = append(away, m.Name)
 		case !m.Complete:
 			copying = append(copying, m.Name)
 		case !m.Votes:
@@ -133,14 +137,16 @@ func (s *Status) Advice() string {
 	if !s.Formed {
 		return "The cluster takes no requests before all machines of the list have joined: start the others with the same command."
 	}
-	if s.MayFail < 0 {
+	if s.MayFail < 0 && (len(away) > 0 || len(failed)+len(full) == 0) {
 		return fmt.Sprintf("Too few machines answer, so nothing can be pushed or pulled here: start %s, or run cluster status there. If they are lost for good, see elliptics-registry cluster recover --help.", cmp.Or(list(away), "the others"))
 	}
 	may := fmt.Sprintf("Any %d machines may fail.", s.MayFail)
 	switch {
+	case s.MayFail < 0:
+		may = "Nothing can be pushed or pulled."
 	case s.MayFail == 1:
 		may = "Any one machine may fail."
-	case s.MayFail == 0 && len(copies) > 0 && len(away) == 0:
+	case s.MayFail == 0 && len(copies) > 0 && len(away)+len(failed) == 0:
 		may = fmt.Sprintf("Only the copy on %s may fail. With three machines, any one may.", list(copies))
 	case s.MayFail == 0:
 		may = "None may fail now."
@@ -148,6 +154,8 @@ func (s *Status) Advice() string {
 	switch {
 	case len(away) > 0:
 		return fmt.Sprintf("%s Start %s again. If it is lost, run the same command on an empty machine with its name, or remove it: elliptics-registry cluster remove %s.", may, list(away), away[0])
+	case len(failed) > 0:
+		return fmt.Sprintf("%s Repair the disk of %s, and restart the registry there.", may, list(failed))
 	case len(full) > 0:
 		return fmt.Sprintf("%s Make room on %s: enlarge the disk, or delete images and run garbage-collect --now.", may, list(full))
 	case len(copying) > 0 && s.MayFail == 0:

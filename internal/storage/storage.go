@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
@@ -77,8 +76,7 @@ func open(ctx context.Context, p config.Parameters, readOnly bool, logger *slog.
 		isReplica := members.Belongs(p.Embedded)
 		n, err := openNode(ctx, p, readOnly, isReplica, logger)
 		if isReplica && errors.Is(err, node.ErrLoss) {
-			what, _, _ := strings.Cut(err.Error(), ". ") // without the advice for a node alone
-			err = fmt.Errorf("%s; if the other machines run, start with an empty data directory, and this one gets everything from them", what)
+			err = fmt.Errorf("%w; if the other machines run, start with an empty data directory, and this one gets everything from them", err)
 		}
 		if err != nil {
 			return nil, err

@@ -316,6 +316,8 @@ func (s *Store) checkLosses(losses []loss, empty, traces bool) error {
 	case s.opt.AcceptLoss:
 		s.opt.Logger.Error("segments are missing or truncated: their records are lost, as accepted with --accept-loss", "directory", s.dir, "lost", text)
 		return nil
+	case s.opt.NoGaps: // the caller knows how to replace a replica
+		return fmt.Errorf("%w: %s", ErrLoss, text)
 	}
 	return fmt.Errorf("%w: %s. Restore the files, or start once with --accept-loss to continue with the remaining data", ErrLoss, text)
 }
