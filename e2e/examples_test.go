@@ -238,16 +238,24 @@ func (e *example) takesLongPasswords(t *testing.T, address string) {
 	require.Equal(t, http.StatusUnauthorized, resp.StatusCode)
 }
 
+// nginx runs nginx with files of the example, which make it listen on a port.
+func (e *example) nginx(t *testing.T, port string, paths ...string) {
+	var includes strings.Builder
+	for _, path := range paths {
+		fmt.Fprintf(&includes, "include %s; ", e.file(t, path))
+	}
+	whole := filepath.Join(e.dir, "whole.conf")
+	require.NoError(t, os.WriteFile(whole, fmt.Appendf(nil, "daemon off; master_process off; pid %s/pid; error_log stderr; events {}\nhttp { access_log off; client_body_temp_path %[1]s; proxy_temp_path %[1]s; %s}\n", e.dir, &includes), 0o600))
+	must(t, nil, "nginx", "-t", "-c", whole)
+	background(t, port, "nginx", "-c", whole)
+}
+
 func TestExampleNginx(t *testing.T) {
 	t.Parallel()
 	front, back := freePort(t), freePort(t)
 	e := newExample(t, "127.0.0.1:5000", "127.0.0.1:"+back, "https://registry.example.com", "https://127.0.0.1:"+front, "listen 443", "listen 127.0.0.1:"+front)
 	e.serve(t, "nginx/config.yml")
-	server := e.file(t, "nginx/nginx.conf")
-	whole := filepath.Join(e.dir, "whole.conf")
-	require.NoError(t, os.WriteFile(whole, fmt.Appendf(nil, "daemon off; master_process off; pid %s/pid; error_log stderr; events {}\nhttp { access_log off; client_body_temp_path %[1]s; proxy_temp_path %[1]s; include %s; }\n", e.dir, server), 0o600))
-	must(t, nil, "nginx", "-t", "-c", whole)
-	background(t, front, "nginx", "-c", whole)
+	e.nginx(t, front, "nginx/nginx.conf")
 	e.pushAndPull(t, "127.0.0.1:"+front, "alice:secret")
 	e.takesLongPasswords(t, "127.0.0.1:"+front)
 }
