@@ -139,7 +139,7 @@ var libraries = map[string][]string{
 	"v1":                             {"golang.org/x/sync"},
 	"elliptics":                      {"github.com/cenkalti/backoff/v5", "golang.org/x/sync"},
 	"elliptics/node":                 {"golang.org/x/sync", "golang.org/x/sys", "golang.org/x/time"},
-	"elliptics/node/internal/engine": {"github.com/cockroachdb/pebble/v2", "golang.org/x/sync", "golang.org/x/sys"},
+	"elliptics/node/internal/engine": {"github.com/cockroachdb/pebble/v2", "golang.org/x/sync", "golang.org/x/sys", "golang.org/x/time"},
 	"elliptics/internal/vectors":     {"github.com/stretchr/testify"},
 	"examples/distribution":          {"github.com/distribution/distribution/v3"},
 	"benchmarks/compare":             {"github.com/distribution/distribution/v3", "golang.org/x/sync"},

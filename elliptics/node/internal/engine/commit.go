@@ -2,7 +2,6 @@ package engine
 
 import (
 	"context"
-	"errors"
 	"runtime"
 	"time"
 )
@@ -59,7 +58,7 @@ func (s *Store) append(ctx context.Context, old *record, f *frame, data [][]byte
 	if err != nil {
 		// Readers of the log must be able to skip this frame.
 		if verr := s.diskReserve.use(func() error { return g.void(pos, *f) }); verr != nil {
-			err = s.fail(errors.Join(err, verr))
+			err = s.fail(err)
 		} else {
 			err = diskError(err)
 		}

@@ -1,10 +1,12 @@
 package engine
 
 import (
+	"log/slog"
 	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
@@ -92,4 +94,36 @@ func TestDiskFull(t *testing.T) {
 	require.NoError(t, remove(s, key(4)))
 	requireRecord(t, s, key(3), []byte("again"))
 	requireMissing(t, s, key(4))
+}
+
+// lineCounter counts the lines of a log.
+type lineCounter struct{ atomic.Int64 }
+
+func (c *lineCounter) Write(b []byte) (int, error) {
+	c.Add(1)
+	return len(b), nil
+}
+
+// The index retries a failed compaction without a pause, which must not flood the log.
+func TestUnreadableIndexTablesAreLoggedSparingly(t *testing.T) {
+	var bad atomic.Bool
+	var failures atomic.Int64
+	var lines lineCounter
+	fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if strings.HasSuffix(op.Path, ".sst") && op.Kind == errorfs.OpFileReadAt && bad.Load() {
+			failures.Add(1)
+			return syscall.EIO
+		}
+		return nil
+	}))
+	s := newStore(t, Options{FS: fs, Logger: slog.New(slog.NewTextHandler(&lines, nil))})
+	bad.Store(true)
+	defer bad.Store(false)
+	for range 8 { // overlapping tables start a compaction
+		require.NoError(t, set(s, key(1), []byte("value")))
+		require.NoError(t, s.index.flush(t.Context()))
+	}
+	require.Eventually(t, func() bool { return failures.Load() > 500 }, time.Minute, time.Millisecond)
+	require.Positive(t, lines.Load())
+	require.Less(t, lines.Load(), int64(100))
 }

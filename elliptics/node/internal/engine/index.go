@@ -16,6 +16,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
+	"golang.org/x/time/rate"
 )
 
 // index is the pebble database with the locations of records. Its memory use does
@@ -73,6 +74,7 @@ func (s *Store) openIndex(name string, create bool) (x *index, err error) {
 	}
 	indexSizes(opt, s.diskReserve.fileSize*reserveFiles)
 	var once sync.Once
+	failures := rate.Sometimes{First: 20, Interval: 10 * time.Second} // pebble retries without a pause
 	opt.EventListener = &pebble.EventListener{
 		DataCorruption: func(info pebble.DataCorruptionInfo) {
 			once.Do(func() {
@@ -84,7 +86,7 @@ func (s *Store) openIndex(name string, create bool) (x *index, err error) {
 		},
 		BackgroundError: func(err error) {
 			if !errors.Is(err, errNoIndexRoom) {
-				log.Error("index: "+err.Error(), "directory", s.dir)
+				failures.Do(func() { log.Error("index: "+err.Error(), "directory", s.dir) })
 			}
 		},
 	}
