@@ -9,7 +9,9 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -82,9 +84,8 @@ func TestUnknownLossOnAMachine(t *testing.T) {
 	requireBlob(t, m.process, "app", digest, 1000)
 }
 
-// Bad sectors return an error instead of wrong bytes. A machine gets what they hold from the others.
-func TestBadSectorsOnAMachine(t *testing.T) {
-	t.Parallel()
+// startOnFaultyDisk starts a cluster whose first machine has a disk that can fail.
+func startOnFaultyDisk(t *testing.T) (*whole, *machine, *faultyDisk) {
 	w := newFormed(t, "elliptics-registry", 1)
 	m := w.registries[0]
 	disk := mountFaulty(t, t.TempDir())
@@ -93,6 +94,25 @@ func TestBadSectorsOnAMachine(t *testing.T) {
 	require.NoError(t, os.Symlink(filepath.Join(disk.mount, "data"), m.data))
 	w.start(w.registries[:]...)
 	w.awaitComplete()
+	return w, m, disk
+}
+
+// requireStatus calls work until the second machine's status has all the texts.
+func (w *whole) requireStatus(work func(), texts ...string) {
+	w.t.Helper()
+	require.EventuallyWithT(w.t, func(t *assert.CollectT) {
+		work()
+		out, _ := w.tool(1, "cluster", "status")
+		for _, text := range texts {
+			assert.Contains(t, out, text)
+		}
+	}, 2*time.Minute, 500*time.Millisecond)
+}
+
+// Bad sectors return an error instead of wrong bytes. A machine gets what they hold from the others.
+func TestBadSectorsOnAMachine(t *testing.T) {
+	t.Parallel()
+	w, m, disk := startOnFaultyDisk(t)
 	sizes := map[string]int64{}
 	for i, size := range []int64{20_000, 3 << 20} { // in a record, and in a chunk
 		digest, err := pushBlob(m.process, "app", content(byte(i+1), size))
@@ -114,6 +134,38 @@ func TestBadSectorsOnAMachine(t *testing.T) {
 	requireLog(t, m.process, "replaced a damaged record")
 	w.mustToolOn(0, "scrub")
 	w.mustToolOn(0, "fsck", "--digests")
+	w.requireStatus(func() {}, "read errors of its disk: ", "Any one machine may fail")
+
+	// With all sectors bad, nobody may rely on the machine.
+	disk.fail(diskFault{Ops: "read", Match: segments, Errno: syscall.EIO})
+	w.requireStatus(func() {
+		for range 20 {
+			for digest := range sizes {
+				_, _ = os.ReadFile(files[0])
+				_, _, _ = pullBlob(m.process, "app", digest)
+			}
+		}
+	}, "None may fail now. Repair the disk of "+w.names[0])
+	disk.heal()
+	m.stop()
+	disk.unmount()
+}
+
+// A machine whose disk hangs says so, to clients and in the status. It continues when the disk does.
+func TestHungDiskOnAMachine(t *testing.T) {
+	t.Parallel()
+	w, m, disk := startOnFaultyDisk(t)
+	disk.fail(diskFault{Ops: "sync", Match: segments, Delay: 30 * time.Second})
+	var digest string
+	w.requireStatus(func() {
+		if d, err := pushBlob(w.registries[1].process, "app", content(1, 100_000)); err == nil {
+			digest = d
+		}
+	}, "its storage has failed: the disk does not answer", "None may fail now. Repair the disk of "+w.names[0])
+	requireLog(t, m.process, "the disk of a machine of the cluster is failing")
+	disk.heal()
+	w.awaitComplete()
+	w.requireEverywhere(digest, 100_000)
 	m.stop()
 	disk.unmount()
 }

@@ -22,17 +22,16 @@ type Network interface {
 
 // Runner runs a member. It is safe for concurrent use, as its Records must be.
 type Runner struct {
-	member  *Member
-	network Network
-	events  chan func(*Member)
-	writes  chan Write // to sync
-	written chan Write // synced
-	life    context.Context
-	end     context.CancelCauseFunc
-	all     sync.WaitGroup
-	status  atomic.Pointer[Status]
-	// leaderless counts the ticks since this member last led, or heard from a leader.
-	leaderless atomic.Int64
+	member   *Member
+	network  Network
+	events   chan func(*Member)
+	writes   chan Write // to sync
+	written  chan Write // synced
+	life     context.Context
+	end      context.CancelCauseFunc
+	all      sync.WaitGroup
+	status   atomic.Pointer[Status]
+	watchdog watchdog
 	// confirmed is when the latest successful call began: all that was acknowledged before is applied.
 	confirmed atomic.Pointer[time.Time]
 	// waiting are the calls that wait for a proposal or a read, by its id. Only the goroutine of the
@@ -58,10 +57,6 @@ type Status struct {
 
 // Status returns what the member knows; it waits for nothing.
 func (r *Runner) Status() *Status { return r.status.Load() }
-
-// Leaderless returns how long the member has neither led nor heard from a leader. Time during which the process
-// was suspended does not count.
-func (r *Runner) Leaderless() time.Duration { return time.Duration(r.leaderless.Load()) * tick }
 
 // answer ends a call.
 type answer struct {
@@ -100,6 +95,7 @@ func Run(cfg Config, network Network) (*Runner, error) {
 	r.life, r.end = context.WithCancelCause(context.Background())
 	r.all.Go(r.run)
 	r.all.Go(r.sync)
+	r.all.Go(func() { r.watchdog.run(r.life.Done()) })
 	return r, nil
 }
 
@@ -170,7 +166,7 @@ func (r *Runner) Do(ctx context.Context, f func(*Member) error) error {
 // Receive passes a message of another member on, or loses it.
 func (r *Runner) Receive(msg *pb.Message) {
 	if t := msg.GetType(); t == pb.MsgApp || t == pb.MsgHeartbeat {
-		r.leaderless.Store(0)
+		r.watchdog.leaderless.Store(0)
 	}
 	select {
 	case r.events <- func(m *Member) { m.Receive(msg) }:
@@ -247,7 +243,6 @@ func (r *Runner) run() {
 			return
 		case <-ticks.C:
 			r.member.Tick()
-			r.leaderless.Add(1)
 		case w := <-r.written:
 			r.member.Written(w)
 		case f := <-r.events:
@@ -267,12 +262,13 @@ func (r *Runner) run() {
 			}
 			status := r.member.status()
 			if status.Leads {
-				r.leaderless.Store(0)
+				r.watchdog.leaderless.Store(0)
 			}
 			r.status.Store(status) // before anybody hears that it is up to date
 			more = r.handle(work)
 		}
 		r.release()
+		r.watchdog.busy.Store(0)
 	}
 }
 
@@ -326,7 +322,10 @@ func (r *Runner) sync() {
 		select {
 		case w := <-r.writes:
 			if w.Sync != nil {
-				if err := w.Sync.Wait(r.life); err != nil {
+				r.watchdog.syncing.Store(1)
+				err := w.Sync.Wait(r.life)
+				r.watchdog.syncing.Store(0)
+				if err != nil {
 					r.end(fmt.Errorf("%w: %w", ErrStopped, err))
 					return
 				}

@@ -181,6 +181,11 @@ func handleContent(mux *http.ServeMux, c *Cluster) {
 		if err != nil {
 			return err
 		}
+		release, err := s.Admit(r.Context())
+		if err != nil {
+			return err
+		}
+		defer release()
 		if content.Data, err = readAll(r.Body, r.ContentLength); err != nil {
 			return err
 		}

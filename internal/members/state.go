@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/replicated"
 )
 
 var errAnother = errors.New("another machine answers")
@@ -30,9 +31,13 @@ type State struct {
 	Error    string    `json:"error,omitempty"`  // why it takes part in nothing
 	Failed   bool      `json:"failed,omitempty"` // it runs, and Error is that of its storage
 
-	Settings map[string]string `json:"settings,omitempty"` // see CompareSettings
-	Differs  []string          `json:"differs,omitempty"`  // names of settings that most others have in another way
+	ReadErrors uint64            `json:"readErrors,omitempty"` // of its disk, since the start
+	Settings   map[string]string `json:"settings,omitempty"`   // see CompareSettings
+	Differs    []string          `json:"differs,omitempty"`    // names of settings that most others have in another way
 }
+
+// diskFails reports whether the machine cannot store changes, or read much of what it has stored.
+func (m *State) diskFails() bool { return m.Failed || m.ReadErrors >= replicated.FailingDisk }
 
 // Self returns the state of this machine, and asks nobody.
 func (c *Cluster) Self() State {
@@ -56,8 +61,8 @@ func (c *Cluster) Self() State {
 	default:
 		return s
 	}
-	m := c.store.Member()
-	status, progress := m.Status(), c.store.Progress()
+	status, progress := c.store.Member().Status(), c.store.Progress()
+	s.ReadErrors = c.store.ReadErrors()
 	s.Leads, s.Applied, s.Full = status.Leads, status.Applied, len(c.store.Full()) > 0
 	for _, id := range status.Voters {
 		s.Votes = s.Votes || id == uint64(own)
@@ -66,9 +71,10 @@ func (c *Cluster) Self() State {
 	for _, id := range c.store.Missed() {
 		s.Missed = append(s.Missed, ID(id))
 	}
-	if err := m.Err(); err != nil {
+	if err := c.store.Failure(); err != nil {
 		s.Error, s.Failed, s.Complete = err.Error(), true, false
 		s.Full = s.Full || errors.Is(err, wire.ErrNoSpace)
+		s.Leads = false
 	}
 	return s
 }

@@ -23,7 +23,7 @@ type Status struct {
 	// Removed means that this machine does not belong to the cluster any more.
 	Removed bool `json:"removed,omitempty"`
 	// MayFail is how many more machines may fail before the cluster stops; negative: it has stopped.
-	// It relies on no machine that is full, or still copying.
+	// It relies on no machine that is full, still copying, or has a failing disk.
 	MayFail int `json:"mayFail"`
 }
 
@@ -68,7 +68,7 @@ func (s *Status) count(voters []uint64) {
 		}
 		if m.Votes && m.Error == "" {
 			alive++
-			if m.Complete && !m.Full {
+			if m.Complete && !m.Full && !m.diskFails() {
 				sound++
 			}
 		}
@@ -98,6 +98,9 @@ func (m *State) String() string {
 	case m.Leads:
 		state = "complete, leads"
 	}
+	if m.ReadErrors > 0 {
+		state += fmt.Sprintf("; read errors of its disk: %d", m.ReadErrors)
+	}
 	if m.Clock != "" {
 		state += "; takes no changes, since its clock is " + m.Clock
 	}
@@ -121,7 +124,7 @@ func (s *Status) Advice() string {
 		case m.Leaving:
 		case m.Full:
 			full = append(full, m.Name)
-		case m.Failed:
+		case m.diskFails():
 			failed = append(failed, m.Name)
 		case m.Error != "":
 			away = append(away, m.Name)
@@ -138,7 +141,7 @@ func (s *Status) Advice() string {
 		return "The cluster takes no requests before all machines of the list have joined: start the others with the same command."
 	}
 	if s.MayFail < 0 && (len(away) > 0 || len(failed)+len(full) == 0) {
-		return fmt.Sprintf("Too few machines answer, so nothing can be pushed or pulled here: start %s, or run cluster status there. If they are lost for good, see elliptics-registry cluster recover --help.", cmp.Or(list(away), "the others"))
+		return fmt.Sprintf("Too few machines answer, so nothing can be pushed or pulled here: start %s, or check the network to them. If they are lost for good, see elliptics-registry cluster recover --help.", cmp.Or(list(away), "the others"))
 	}
 	may := fmt.Sprintf("Any %d machines may fail.", s.MayFail)
 	switch {

@@ -25,8 +25,8 @@ func TestAdvice(t *testing.T) {
 
 		"Any one machine may fail.": {Formed: true, MayFail: 1, Machines: []State{up("one", true), up("two", true), up("three", true)}},
 		"Any 2 machines may fail.":  {Formed: true, MayFail: 2, Machines: make([]State, 5)},
-		"None may fail now. Start three again. If it is lost, run the same command on an empty machine with its name, or remove it: elliptics-registry cluster remove three.":                           {Formed: true, Machines: []State{up("one", true), up("two", true), away("three")}},
-		"Too few machines answer, so nothing can be pushed or pulled here: start two and three, or run cluster status there. If they are lost for good, see elliptics-registry cluster recover --help.": {Formed: true, MayFail: -1, Machines: []State{up("one", true), away("two"), away("three")}},
+		"None may fail now. Start three again. If it is lost, run the same command on an empty machine with its name, or remove it: elliptics-registry cluster remove three.":                            {Formed: true, Machines: []State{up("one", true), up("two", true), away("three")}},
+		"Too few machines answer, so nothing can be pushed or pulled here: start two and three, or check the network to them. If they are lost for good, see elliptics-registry cluster recover --help.": {Formed: true, MayFail: -1, Machines: []State{up("one", true), away("two"), away("three")}},
 	} {
 		for i := range s.Machines {
 			if s.Machines[i].Name == "" {
@@ -43,13 +43,15 @@ func TestMayFail(t *testing.T) {
 		two, three State
 		want       int
 	}{
-		"all are complete":         {State{Complete: true}, State{Complete: true}, 1},
-		"one is full":              {State{Complete: true}, State{Complete: true, Full: true}, 0},
-		"one is copying":           {State{Complete: true}, State{}, 0},
-		"one has missed content":   {State{Complete: true, Missed: []ID{3}}, State{Complete: true}, 0},
-		"two are copying":          {State{}, State{}, 0},
-		"one is away, one copying": {State{Error: "away"}, State{}, 0},
-		"two are away":             {State{Error: "away"}, State{Error: "away"}, -1},
+		"all are complete":          {State{Complete: true}, State{Complete: true}, 1},
+		"one is full":               {State{Complete: true}, State{Complete: true, Full: true}, 0},
+		"one has a few bad sectors": {State{Complete: true}, State{Complete: true, ReadErrors: 3}, 1},
+		"one has a failing disk":    {State{Complete: true}, State{Complete: true, ReadErrors: 500}, 0},
+		"one is copying":            {State{Complete: true}, State{}, 0},
+		"one has missed content":    {State{Complete: true, Missed: []ID{3}}, State{Complete: true}, 0},
+		"two are copying":           {State{}, State{}, 0},
+		"one is away, one copying":  {State{Error: "away"}, State{}, 0},
+		"two are away":              {State{Error: "away"}, State{Error: "away"}, -1},
 	} {
 		c.two.ID, c.three.ID = 2, 3
 		s := Status{Machines: []State{{ID: 1, Complete: true}, c.two, c.three}}

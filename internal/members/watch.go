@@ -73,7 +73,9 @@ func (c *Cluster) logChanges(old, now *Status) {
 		was, known := before[m.ID]
 		switch {
 		case m.Leaving:
-		case m.Error != "" && was.Error == "":
+		case m.diskFails() && !m.Full && !was.diskFails():
+			c.log.Error("the disk of a machine of the cluster is failing", "name", m.Name, "state", m.String(), "then", now.Advice())
+		case m.Error != "" && !m.Failed && (was.Error == "" || was.Failed):
 			c.log.Warn("a machine of the cluster is away", "name", m.Name, "error", m.Error, "then", now.Advice())
 		case m.Error == "" && was.Error != "":
 			c.log.Warn("a machine of the cluster is back", "name", m.Name, "then", now.Advice())

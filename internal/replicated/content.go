@@ -54,8 +54,9 @@ const (
 
 // content is what a machine knows of the content on the others.
 type content struct {
-	all  sync.WaitGroup // goroutines
-	gaps gaps
+	all       sync.WaitGroup // goroutines
+	gaps      gaps
+	receiving *semaphore.Weighted // see Admit
 
 	mu      sync.Mutex
 	closed  bool
@@ -65,6 +66,7 @@ type content struct {
 
 func (c *content) init() {
 	c.sending, c.missed = map[uint64]*semaphore.Weighted{}, map[uint64]*lack{}
+	c.receiving = semaphore.NewWeighted(maxReceiving)
 	c.gaps.init()
 }
 

@@ -175,6 +175,8 @@ type list struct {
 }
 
 func (l *list) next(ctx context.Context, s *Store) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, contentTimeout)
+	defer cancel()
 	if l.member == s.id {
 		l.ids, l.complete, err = s.List(ctx, l.from)
 	} else {
@@ -292,6 +294,9 @@ func (s *Store) fetchMissing(ctx context.Context, id wire.ID, abandoned bool) er
 // List returns the ids of some content on this machine, from an id on; none at the end. Complete is that
 // of Progress.
 func (s *Store) List(ctx context.Context, first wire.ID) (ids []wire.ID, complete bool, err error) {
+	if err := s.stalled(); err != nil {
+		return nil, false, err
+	}
 	err = s.records.Scan(ctx, first, lastID, func(id wire.ID, r nodelink.State, _ func() ([]byte, error)) bool {
 		if r.Exists && format.RecordKindOf(r.UserFlags) == format.RecordChunk {
 			ids = append(ids, id)

@@ -18,7 +18,7 @@ func TestRefusalWithoutMajority(t *testing.T) {
 	ms := newMachines(t, 3)
 	v := ms.storeEverywhere(1, false)
 	dirs := []string{ms.stop(1), ms.stop(2), ms.stop(3)}
-	ms.config.LeaderPatience = 2 * time.Second
+	ms.config.Patience = 2 * time.Second
 	s := ms.start(1, dirs[0]).store
 	require.Eventually(t, func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)

@@ -3,7 +3,6 @@ package replicated
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -23,13 +22,16 @@ func unknown(err error) error {
 	return fmt.Errorf("%w: it is missing or damaged here, and another machine may have it: %s", wire.ErrNoRoute, err.Error())
 }
 
-// unreadable reports whether a local read has failed in a way that another machine's copy can fix. Unlike
-// damage, a disk error may be temporary, so it never counts as a loss.
-func unreadable(err error) bool { return replica.IsDamage(err) || errors.Is(err, wire.ErrIO) }
-
 // Repairs implements replica.SelfRepairer.
 func (s *Store) Repairs() (records, chunks uint64) {
 	return s.replaced.records.Load(), s.replaced.chunks.Load()
+}
+
+// logRepair logs a repair, unless the disk is failing and would flood the log.
+func (s *Store) logRepair(message string, id wire.ID) {
+	if s.ReadErrors() < FailingDisk {
+		s.log.Warn(message, "record", id.Short())
+	}
 }
 
 // restore replaces a damaged or missing record with another machine's copy. It fails
@@ -60,13 +62,13 @@ func (s *Store) restore(ctx context.Context, id wire.ID, damaged bool) error {
 func (s *Store) readChunk(ctx context.Context, key string, offset, size uint64) (replica.Value, error) {
 	id := s.ID(key)
 	v, err := s.own.ReadID(ctx, s.group, id, offset, size) // unlike Read, it finds damage
-	if !replica.IsNotFound(err) && !unreadable(err) {
+	damaged := s.countRead(err)
+	if !damaged && !replica.IsNotFound(err) {
 		return v, err
 	}
 	if here, failed := s.records.Get(ctx, id, false); failed != nil || !here.Exists && here.Index > 0 {
 		return v, cmp.Or(failed, err)
 	}
-	damaged := unreadable(err)
 	c, failed := s.fetchContent(ctx, id, damaged, hedgeAfter)
 	if replica.IsLost(failed) {
 		return v, err
@@ -74,8 +76,9 @@ func (s *Store) readChunk(ctx context.Context, key string, offset, size uint64) 
 	if failed != nil {
 		return v, failed
 	}
-	if s.keepFetched(ctx, id, c, damaged) != nil { // the client gets it nevertheless
-		s.Fill()
+	// On a failing disk, each part of a pull would rewrite the whole chunk.
+	if s.ReadErrors() < FailingDisk && s.keepFetched(ctx, id, c, damaged) != nil {
+		s.Fill() // the client gets it nevertheless
 	}
 	total := uint64(len(c.Data))
 	if offset >= total {
@@ -93,7 +96,7 @@ func (s *Store) keepFetched(ctx context.Context, id wire.ID, c Content, damaged 
 	err := s.keep(ctx, id, c.Attributes, [][]byte{c.Data}, false, func() {})
 	if err == nil && damaged {
 		s.replaced.chunks.Add(1)
-		s.log.Warn("replaced damaged content with the copy of another machine", "record", id.Short())
+		s.logRepair("replaced damaged content with the copy of another machine", id)
 	}
 	return err
 }
@@ -167,7 +170,7 @@ func (s *Store) repair(ctx context.Context, id wire.ID) error {
 		}
 		if err == nil {
 			s.replaced.records.Add(1)
-			s.log.Warn("replaced a damaged record with the copy of another machine", "record", id.Short())
+			s.logRepair("replaced a damaged record with the copy of another machine", id)
 			return nil
 		}
 		if !replica.IsDamage(err) {
@@ -199,7 +202,7 @@ func (s *Store) repairLater(id wire.ID) {
 // readRepaired reads a record again after repair if it was damaged.
 func (s *Store) readRepaired(ctx context.Context, id wire.ID, read func() (replica.Value, error)) (replica.Value, error) {
 	v, err := read()
-	if !unreadable(err) {
+	if !s.countRead(err) {
 		return v, err
 	}
 	if failed := s.restore(ctx, id, true); failed != nil && !replica.IsLost(failed) {

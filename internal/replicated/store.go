@@ -34,12 +34,10 @@ type Config struct {
 	// VerifyInterval is the time between two of the 65,536 steps in which the machine checks its disk.
 	// Default 40 s.
 	VerifyInterval time.Duration
-	// LeaderPatience is how long the machine may be without a leader before requests fail at once instead
-	// of waiting for one. Default 15 s, which outlasts elections and quick restarts.
-	LeaderPatience time.Duration
+	// Patience is how long the machine may be without a leader, or wait for its disk, before requests fail
+	// immediately instead of waiting. Default 15 s, which outlasts elections and quick restarts.
+	Patience time.Duration
 }
-
-const defaultLeaderPatience = 15 * time.Second
 
 // Store is a replica.Store with one group, which is the same on all machines of a cluster.
 type Store struct {
@@ -50,16 +48,17 @@ type Store struct {
 	config   consensus.Config
 	member   atomic.Pointer[consensus.Runner]
 	peers    Peers
-	patience time.Duration // Config.LeaderPatience
+	patience time.Duration // Config.Patience
 	content  content
 	log      *slog.Logger
 	ready    chan struct{} // closed when there is a member
 	repairs  atomic.Bool   // repairLater is at work
 	// replaced counts the damaged records and chunks that were replaced.
-	replaced struct{ records, chunks atomic.Uint64 }
-	refuses  atomic.Pointer[error]
-	life     context.Context
-	end      context.CancelFunc
+	replaced   struct{ records, chunks atomic.Uint64 }
+	readErrors atomic.Uint64
+	refuses    atomic.Pointer[error]
+	life       context.Context
+	end        context.CancelFunc
 }
 
 var (
@@ -86,7 +85,7 @@ func New(n *node.Node, group uint32, opts local.Options) (*Store, error) {
 // Start makes the replica a member of a cluster. No other method but Close can be called before.
 func (s *Store) Start(cfg Config) error {
 	s.id, s.peers, s.log = cfg.ID, cfg.Peers, cfg.Logger
-	s.patience = cmp.Or(cfg.LeaderPatience, defaultLeaderPatience)
+	s.patience = cmp.Or(cfg.Patience, defaultPatience)
 	s.config = consensus.Config{ID: cfg.ID, Voters: cfg.Voters, Places: cfg.Places, Records: records{s.records, s.life, cfg.Founder, s.repairLater}}
 	if err := s.run(); replica.IsDamage(err) {
 		return fmt.Errorf("the log of the cluster is damaged on this machine: start with an empty data directory, and it gets everything from the others: %w", err)
@@ -121,12 +120,15 @@ func (s *Store) supervise() {
 		}
 		for err := s.Member().Err(); err != nil && s.life.Err() == nil; err = s.run() {
 			var damaged *consensus.RecordError
-			if errors.As(err, &damaged) && unreadable(err) && s.repair(s.life, wire.ID(damaged.Key)) == nil {
+			if errors.As(err, &damaged) && s.countRead(err) && s.repair(s.life, wire.ID(damaged.Key)) == nil {
 				continue
 			}
 			s.log.Error("this machine takes part in nothing until its storage works again; the others go on", "error", err)
 			s.Member().Close()
 			sleep(s.life, runAgain)
+			for s.records.Err() != nil && s.life.Err() == nil { // a member on a read-only disk would only look healthy
+				sleep(s.life, runAgain)
+			}
 		}
 	}
 }
@@ -181,15 +183,6 @@ func (s *Store) settle(ctx context.Context, key string) error {
 	})
 }
 
-// leaderless returns an error if waiting for a leader is hopeless. Clients and proxies can then try another
-// machine immediately.
-func (s *Store) leaderless() error {
-	if s.Member().Leaderless() >= s.patience {
-		return fmt.Errorf("%w: %w", wire.ErrNoRoute, replica.ErrNoMajority)
-	}
-	return nil
-}
-
 func (s *Store) Read(ctx context.Context, group uint32, key string, offset, size uint64) (v replica.Value, err error) {
 	if format.IsChunk(key) {
 		return s.readChunk(ctx, key, offset, size)
@@ -238,6 +231,10 @@ func (s *Store) WriteLocal(ctx context.Context, _ uint32, key string, w replica.
 		return nil, replica.ErrNotLocal
 	}
 	return nil, s.own.Do(ctx, "write", key, func(ctx context.Context) error {
+		if err := cmp.Or(s.leaderless(), s.stalled()); err != nil {
+			done()
+			return err
+		}
 		return s.writeContent(ctx, s.ID(key), Attributes{w.Timestamp, w.Flags}, w.Data, done)
 	})
 }
@@ -304,7 +301,7 @@ func (s *Store) refusal() error {
 
 // change makes a change on all machines, and returns when a majority has it and this one shows it.
 func (s *Store) change(ctx context.Context, c consensus.Change) error {
-	if err := s.leaderless(); err != nil {
+	if err := cmp.Or(s.leaderless(), s.stalled()); err != nil {
 		return err
 	}
 	outcomes, err := s.Member().Change(ctx, c)

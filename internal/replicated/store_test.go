@@ -321,15 +321,25 @@ func TestOneOrderWhileMachinesRestart(t *testing.T) {
 type fullDisk struct {
 	nodelink.Records
 	full      atomic.Bool
-	noContent atomic.Int32 // so many more writes of content fail
-	delay     atomic.Int64 // of the others, in nanoseconds
+	noContent atomic.Int32                  // so many more writes of content fail
+	delay     atomic.Int64                  // of the others, in nanoseconds
+	hang      atomic.Pointer[chan struct{}] // syncs of records wait until it is closed
 }
 
 func (d *fullDisk) Put(ctx context.Context, id wire.ID, s nodelink.State, more, lazy bool) (func(context.Context) error, error) {
 	if d.full.Load() {
 		return nil, wire.ErrNoSpace
 	}
-	return d.Records.Put(ctx, id, s, more, lazy)
+	wait, err := d.Records.Put(ctx, id, s, more, lazy)
+	return func(ctx context.Context) error {
+		if hang := d.hang.Load(); hang != nil {
+			select {
+			case <-*hang:
+			case <-ctx.Done():
+			}
+		}
+		return wait(ctx)
+	}, err
 }
 
 func (d *fullDisk) PutContent(ctx context.Context, id wire.ID, c nodelink.Content) (func(context.Context) error, error) {
