@@ -97,6 +97,19 @@ func startOnFaultyDisk(t *testing.T) (*whole, *machine, *faultyDisk) {
 	return w, m, disk
 }
 
+// dropCache makes a machine read its segments from the faulty disk again. FUSE drops the cached pages of a
+// file that is opened.
+func (m *machine) dropCache(t *testing.T) {
+	files, err := filepath.Glob(filepath.Join(m.data, "*", "*.seg"))
+	assert.NoError(t, err)
+	for _, file := range files {
+		f, err := os.Open(file)
+		if assert.NoError(t, err) {
+			assert.NoError(t, f.Close())
+		}
+	}
+}
+
 // requireStatus calls work until the second machine's status has all the texts.
 func (w *whole) requireStatus(work func(), texts ...string) {
 	w.t.Helper()
@@ -122,11 +135,7 @@ func TestBadSectorsOnAMachine(t *testing.T) {
 	}
 
 	disk.fail(diskFault{Ops: "read", Match: segments, Below: 2 << 20, Errno: syscall.EIO})
-	files, err := filepath.Glob(filepath.Join(m.data, "*", "*.seg"))
-	require.NoError(t, err)
-	require.Len(t, files, 1)
-	_, err = os.ReadFile(files[0]) // opening a FUSE file also drops its cached pages
-	require.ErrorIs(t, err, syscall.EIO)
+	m.dropCache(t)
 	for digest, size := range sizes {
 		requireBlob(t, m.process, "app", digest, size)
 	}
@@ -141,7 +150,7 @@ func TestBadSectorsOnAMachine(t *testing.T) {
 	w.requireStatus(func() {
 		for range 20 {
 			for digest := range sizes {
-				_, _ = os.ReadFile(files[0])
+				m.dropCache(t)
 				_, _, _ = pullBlob(m.process, "app", digest)
 			}
 		}
@@ -151,21 +160,29 @@ func TestBadSectorsOnAMachine(t *testing.T) {
 	disk.unmount()
 }
 
-// A machine whose disk hangs says so, to clients and in the status. It continues when the disk does.
+// The status names a machine whose disk hangs. The machine continues when the disk does.
 func TestHungDiskOnAMachine(t *testing.T) {
 	t.Parallel()
-	w, m, disk := startOnFaultyDisk(t)
-	disk.fail(diskFault{Ops: "sync", Match: segments, Delay: 30 * time.Second})
-	var digest string
-	w.requireStatus(func() {
-		if d, err := pushBlob(w.registries[1].process, "app", content(1, 100_000)); err == nil {
-			digest = d
-		}
-	}, "its storage has failed: the disk does not answer", "None may fail now. Repair the disk of "+w.names[0])
-	requireLog(t, m.process, "the disk of a machine of the cluster is failing")
-	disk.heal()
-	w.awaitComplete()
-	w.requireEverywhere(digest, 100_000)
-	m.stop()
-	disk.unmount()
+	for _, op := range []string{"sync", "read"} {
+		t.Run(op, func(t *testing.T) {
+			t.Parallel()
+			w, m, disk := startOnFaultyDisk(t)
+			digest, err := pushBlob(m.process, "app", content(1, 100_000))
+			require.NoError(t, err)
+			work := func() { _, _ = pushBlob(w.registries[1].process, "app", content(2, 100_000)) }
+			if op == "read" { // without any write that would show the hang
+				w.requireEverywhere(digest, 100_000)
+				m.dropCache(t)
+				work = func() { _, _, _ = pullBlob(m.process, "app", digest) }
+			}
+			disk.fail(diskFault{Ops: op, Match: segments, Delay: 5 * time.Minute})
+			w.requireStatus(work, "its storage has failed: the disk does not answer", "None may fail now. Repair the disk of "+w.names[0])
+			requireLog(t, m.process, "the disk of a machine of the cluster is failing")
+			disk.heal()
+			w.awaitComplete()
+			w.requireEverywhere(digest, 100_000)
+			m.stop()
+			disk.unmount()
+		})
+	}
 }

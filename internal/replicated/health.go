@@ -25,10 +25,27 @@ var errStalled = errors.New("the disk does not answer")
 
 // Failure returns why this machine cannot store changes, or nil.
 func (s *Store) Failure() error {
-	if m := s.Member(); m.Err() != nil || m.Stalled() < s.patience {
-		return m.Err()
+	if err := s.Member().Err(); err != nil || !s.hangs() {
+		return err
 	}
 	return errStalled
+}
+
+// hangs reports whether the disk has kept the member, or a probe, waiting for too long.
+func (s *Store) hangs() bool {
+	began := s.probing.Load()
+	return s.Member().Stalled() >= s.patience || began != nil && time.Since(*began) >= s.patience
+}
+
+// probe repeats a read that has timed out, without a deadline, to tell a slow disk from one that hangs.
+// One probe runs at a time.
+func (s *Store) probe(id wire.ID) {
+	if s.probing.CompareAndSwap(nil, new(time.Now())) {
+		s.content.start(func() {
+			defer s.probing.Store(nil)
+			_, _ = s.records.Get(s.life, id, true)
+		})
+	}
 }
 
 // ReadErrors returns how many reads the disk has failed since the start.
@@ -38,10 +55,13 @@ func (s *Store) ReadErrors() uint64 { return s.readErrors.Load() }
 // damage, a disk error may be temporary, so it never counts as a loss.
 func unreadable(err error) bool { return replica.IsDamage(err) || errors.Is(err, wire.ErrIO) }
 
-// countRead counts the result of a local read, and reports whether it is unreadable.
-func (s *Store) countRead(err error) bool {
-	if errors.Is(err, wire.ErrIO) {
+// noteRead notes what the result of a local read says about the disk, and reports whether the record is unreadable.
+func (s *Store) noteRead(id wire.ID, err error) bool {
+	switch {
+	case errors.Is(err, wire.ErrIO):
 		s.readErrors.Add(1)
+	case errors.Is(err, wire.ErrTimeout):
+		s.probe(id)
 	}
 	return unreadable(err)
 }
@@ -49,7 +69,7 @@ func (s *Store) countRead(err error) bool {
 // leaderless returns an error if waiting for a leader is hopeless. Clients and proxies can then try another
 // machine immediately.
 func (s *Store) leaderless() error {
-	if m := s.Member(); m.Leaderless() >= s.patience && m.Stalled() < s.patience {
+	if s.Member().Leaderless() >= s.patience && !s.hangs() {
 		return fmt.Errorf("%w: %w", wire.ErrNoRoute, replica.ErrNoMajority)
 	}
 	return nil
@@ -57,7 +77,7 @@ func (s *Store) leaderless() error {
 
 // stalled returns an error if more work for the disk would only pile up in memory.
 func (s *Store) stalled() error {
-	if s.Member().Stalled() >= s.patience {
+	if s.hangs() {
 		return fmt.Errorf("%w: %w", wire.ErrTimeout, errStalled)
 	}
 	return nil

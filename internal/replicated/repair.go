@@ -62,7 +62,7 @@ func (s *Store) restore(ctx context.Context, id wire.ID, damaged bool) error {
 func (s *Store) readChunk(ctx context.Context, key string, offset, size uint64) (replica.Value, error) {
 	id := s.ID(key)
 	v, err := s.own.ReadID(ctx, s.group, id, offset, size) // unlike Read, it finds damage
-	damaged := s.countRead(err)
+	damaged := s.noteRead(id, err)
 	if !damaged && !replica.IsNotFound(err) {
 		return v, err
 	}
@@ -202,7 +202,7 @@ func (s *Store) repairLater(id wire.ID) {
 // readRepaired reads a record again after repair if it was damaged.
 func (s *Store) readRepaired(ctx context.Context, id wire.ID, read func() (replica.Value, error)) (replica.Value, error) {
 	v, err := read()
-	if !s.countRead(err) {
+	if !s.noteRead(id, err) {
 		return v, err
 	}
 	if failed := s.restore(ctx, id, true); failed != nil && !replica.IsLost(failed) {

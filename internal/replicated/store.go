@@ -48,17 +48,19 @@ type Store struct {
 	config   consensus.Config
 	member   atomic.Pointer[consensus.Runner]
 	peers    Peers
-	patience time.Duration // Config.Patience
+	patience time.Duration // see Config
 	content  content
 	log      *slog.Logger
 	ready    chan struct{} // closed when there is a member
 	repairs  atomic.Bool   // repairLater is at work
-	// replaced counts the damaged records and chunks that were replaced.
-	replaced   struct{ records, chunks atomic.Uint64 }
+	refuses  atomic.Pointer[error]
+	life     context.Context
+	end      context.CancelFunc
+
+	// What is known about the disk.
 	readErrors atomic.Uint64
-	refuses    atomic.Pointer[error]
-	life       context.Context
-	end        context.CancelFunc
+	probing    atomic.Pointer[time.Time]               // since when; nil if no probe runs
+	replaced   struct{ records, chunks atomic.Uint64 } // because they were unreadable
 }
 
 var (
@@ -120,7 +122,7 @@ func (s *Store) supervise() {
 		}
 		for err := s.Member().Err(); err != nil && s.life.Err() == nil; err = s.run() {
 			var damaged *consensus.RecordError
-			if errors.As(err, &damaged) && s.countRead(err) && s.repair(s.life, wire.ID(damaged.Key)) == nil {
+			if errors.As(err, &damaged) && s.noteRead(wire.ID(damaged.Key), err) && s.repair(s.life, wire.ID(damaged.Key)) == nil {
 				continue
 			}
 			s.log.Error("this machine takes part in nothing until its storage works again; the others go on", "error", err)

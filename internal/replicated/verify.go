@@ -51,7 +51,7 @@ func (s *Store) verifyRange(ctx context.Context, first, last wire.ID) error {
 		if !r.Exists || r.UserFlags == format.FlagsRoutes || consensus.IsReserved((*consensus.Key)(&id)) {
 			return true // no other machine has it
 		}
-		if _, err := data(); s.countRead(err) {
+		if _, err := data(); s.noteRead(id, err) {
 			damaged = append(damaged, id)
 		}
 		return true

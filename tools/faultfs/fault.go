@@ -17,7 +17,7 @@ type fault struct {
 	Share int           // percent of the operations; 0: all
 	Once  bool
 	Short bool          // a write writes a part of it first
-	Delay time.Duration // that each takes
+	Delay time.Duration // that each takes, unless the fault ends first
 	Below int64         // only reads that start below this offset fail, as with bad sectors; 0: all
 }
 
@@ -27,12 +27,16 @@ type faults struct {
 	now    fault
 	match  *regexp.Regexp
 	struck int
+	ended  chan struct{} // closed when the next fault replaces this one
 }
 
 func (f *faults) set(now fault) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.now, f.match, f.struck = now, regexp.MustCompile(now.Match), 0
+	if f.ended != nil {
+		close(f.ended)
+	}
+	f.now, f.match, f.struck, f.ended = now, regexp.MustCompile(now.Match), 0, make(chan struct{})
 }
 
 // strike returns how an operation fails, and whether it does a part first.
@@ -43,7 +47,7 @@ func (f *faults) strike(op, path string) (errno syscall.Errno, short bool) {
 // strikeAt is strike for an operation at an offset.
 func (f *faults) strikeAt(op, path string, offset int64) (errno syscall.Errno, short bool) {
 	f.mu.Lock()
-	now := f.now
+	now, ended := f.now, f.ended
 	hit := strings.Contains(" "+now.Ops+" ", " "+op+" ") && f.match.MatchString(path) && (now.Below == 0 || offset < now.Below) &&
 		(now.Share == 0 || rand.IntN(100) < now.Share) && (!now.Once || f.struck == 0)
 	if hit {
@@ -53,6 +57,9 @@ func (f *faults) strikeAt(op, path string, offset int64) (errno syscall.Errno, s
 	if !hit {
 		return 0, false
 	}
-	time.Sleep(now.Delay)
+	select {
+	case <-time.After(now.Delay):
+	case <-ended:
+	}
 	return now.Errno, now.Short
 }
