@@ -234,6 +234,13 @@ func (c *lifeClient) verifyAll() error {
 			if r.state != there {
 				continue
 			}
+			a, err := c.do("GET", c.path("manifests", r.digest), nil, "")
+			if err == nil && a.status == http.StatusNotFound && i.state != there {
+				continue // garbage collection removes the referrers of a deleted image
+			}
+			if err != nil || a.status != http.StatusOK {
+				return fmt.Errorf("%s: referrer %s of %s cannot be pulled: %w: status %d: %s", c.repo, r.digest, i.digest, err, a.status, a.body)
+			}
 			if ok, err := c.pullBlobs(r); err != nil || !ok {
 				return fmt.Errorf("%s: referrer %s of %s cannot be pulled whole: %w", c.repo, r.digest, i.digest, err)
 			}
