@@ -19,14 +19,17 @@ type Piece struct {
 	Records  []Record
 }
 
-// Copy returns a piece with the records from a key on, of about size bytes.
+// maxPieceRecords bounds the random reads of a piece, during which the member sends no heartbeats.
+const maxPieceRecords = 256
+
+// Copy returns a piece with the records from a key on, of at most about size bytes.
 func (m *Member) Copy(from Key, size int) (Piece, error) {
 	p := Piece{From: from, Last: true, Index: m.log.applied.index}
 	err := m.log.records.Scan(from, func(k Key, r Record) bool {
 		if IsReserved(&k) {
 			return true
 		}
-		if size <= 0 {
+		if size <= 0 || len(p.Keys) == maxPieceRecords {
 			p.To, p.Last = k, false
 			return false
 		}

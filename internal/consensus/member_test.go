@@ -68,3 +68,20 @@ func TestLostEntries(t *testing.T) {
 	_, err = m.Advance()
 	require.ErrorIs(t, err, errLostEntries)
 }
+
+// Small records are copied in several pieces, although they would fit into one.
+func TestPiecesOfSmallRecords(t *testing.T) {
+	const records = 2*maxPieceRecords + 1
+	d := newDisk()
+	for i := range records {
+		require.NoError(t, d.Apply(Key{byte(i >> 8), byte(i), 1}, Record{Index: 1, Data: []byte("x")}, false))
+	}
+	m, err := Open(Config{ID: 1, Records: d, Voters: []uint64{1}})
+	require.NoError(t, err)
+	var sizes []int
+	for p := (Piece{}); !p.Last; sizes = append(sizes, len(p.Keys)) {
+		p, err = m.Copy(p.To, pieceSize)
+		require.NoError(t, err)
+	}
+	require.Equal(t, []int{maxPieceRecords, maxPieceRecords, 1}, sizes)
+}

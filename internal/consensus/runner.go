@@ -250,6 +250,7 @@ func (r *Runner) run() {
 		}
 		for range len(r.events) { // together they need fewer messages and syncs
 			(<-r.events)(r.member)
+			r.watchdog.busy.Store(0)
 		}
 		for range len(r.written) {
 			r.member.Written(<-r.written)

@@ -9,7 +9,7 @@ import (
 // Unlike a clock, it leaves out the time during which the whole process was suspended.
 type watchdog struct {
 	leaderless atomic.Int64 // since the member last led, or heard from a leader
-	busy       atomic.Int64 // since the member last finished its work
+	busy       atomic.Int64 // since the member last finished an event
 	syncing    atomic.Int64 // since the current sync began, plus one; 0 if there is none
 }
 
@@ -36,8 +36,8 @@ func (r *Runner) Leaderless() time.Duration {
 	return time.Duration(r.watchdog.leaderless.Load()) * tick
 }
 
-// Stalled returns how long the member has been waiting for a read, a write, or a sync of its disk. It is
-// precise to a tenth of a second.
+// Stalled returns how long the member has been busy with one event, or waiting for one sync. Only its disk
+// can make that long.
 func (r *Runner) Stalled() time.Duration {
 	return time.Duration(max(r.watchdog.busy.Load(), r.watchdog.syncing.Load())) * tick
 }
