@@ -186,3 +186,19 @@ func TestHungDiskOnAMachine(t *testing.T) {
 		})
 	}
 }
+
+// A pull gets a chunk from another machine if the local read hangs.
+func TestHungSectorsOnAMachine(t *testing.T) {
+	t.Parallel()
+	const size = 400_000
+	w, m, disk := startOnFaultyDisk(t)
+	digest, err := pushBlob(m.process, "app", content(1, size))
+	require.NoError(t, err)
+	w.requireEverywhere(digest, size)
+	m.dropCache(t)
+	disk.fail(diskFault{Ops: "read", Match: segments, Below: size, Delay: 5 * time.Minute}) // its records follow the chunk
+	requireBlob(t, m.process, "app", digest, size)
+	disk.heal()
+	m.stop()
+	disk.unmount()
+}

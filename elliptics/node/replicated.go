@@ -169,7 +169,7 @@ func withStatus(err error) error {
 		return fmt.Errorf("%w: %w", wire.ErrChecksum, err)
 	case errors.Is(err, engine.ErrNoSpace):
 		return fmt.Errorf("%w: %w", wire.ErrNoSpace, err)
-	case errors.Is(err, syscall.EIO):
+	case errors.Is(err, syscall.EIO) && !errors.Is(err, engine.ErrReadOnly):
 		return fmt.Errorf("%w: %w", wire.ErrIO, err)
 	}
 	return err

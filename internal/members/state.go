@@ -36,7 +36,7 @@ type State struct {
 	Differs    []string          `json:"differs,omitempty"`    // names of settings that most others have in another way
 }
 
-// diskFails reports whether the machine cannot store changes, or read much of what it has stored.
+// diskFails reports whether the machine cannot store changes, or cannot read much of what it has stored.
 func (m *State) diskFails() bool { return m.Failed || m.ReadErrors >= replicated.FailingDisk }
 
 // Self returns the state of this machine, and asks nobody.

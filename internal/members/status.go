@@ -23,7 +23,7 @@ type Status struct {
 	// Removed means that this machine does not belong to the cluster any more.
 	Removed bool `json:"removed,omitempty"`
 	// MayFail is how many more machines may fail before the cluster stops; negative: it has stopped.
-	// It relies on no machine that is full, still copying, or has a failing disk.
+	// It does not count machines that are full, are still copying, or have a failing disk.
 	MayFail int `json:"mayFail"`
 }
 
@@ -158,7 +158,9 @@ func (s *Status) Advice() string {
 	case len(away) > 0:
 		return fmt.Sprintf("%s Start %s again. If it is lost, run the same command on an empty machine with its name, or remove it: elliptics-registry cluster remove %s.", may, list(away), away[0])
 	case len(failed) > 0:
-		return fmt.Sprintf("%s Repair the disk of %s, and restart the registry there.", may, list(failed))
+		return fmt.Sprintf("%s Repair the disk of %s and restart it, or start it with an empty data directory.", may, list(failed))
+	case len(full) > 0 && s.MayFail < 0: // deletions need a majority
+		return fmt.Sprintf("%s Make room on %s: enlarge the disk, or remove other files from it.", may, list(full))
 	case len(full) > 0:
 		return fmt.Sprintf("%s Make room on %s: enlarge the disk, or delete images and run garbage-collect --now.", may, list(full))
 	case len(copying) > 0 && s.MayFail == 0:

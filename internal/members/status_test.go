@@ -16,12 +16,12 @@ func TestAdvice(t *testing.T) {
 	for want, s := range map[string]Status{
 		"The cluster takes no requests before all machines of the list have joined: start the others with the same command.": {Machines: []State{up("one", true)}},
 
-		"None may fail: there is one machine. Run the same command on others, and they join.":                                            {Formed: true, Machines: []State{up("one", true)}},
-		"Only the copy on two may fail. With three machines, any one may.":                                                               {Formed: true, Machines: []State{up("one", true), up("two", false)}},
-		"None may fail now. Wait until two and three have copied everything.":                                                            {Formed: true, Machines: []State{up("one", true), copying("two"), copying("three")}},
-		"None may fail now. Make room on two: enlarge the disk, or delete images and run garbage-collect --now.":                         {Formed: true, Machines: []State{up("one", true), {Name: "two", Votes: true, Full: true}, up("three", true)}},
-		"None may fail now. Repair the disk of two, and restart the registry there.":                                                     {Formed: true, Machines: []State{up("one", true), failed("two", false), up("three", true)}},
-		"Nothing can be pushed or pulled. Make room on two and three: enlarge the disk, or delete images and run garbage-collect --now.": {Formed: true, MayFail: -1, Machines: []State{up("one", true), failed("two", true), failed("three", true)}},
+		"None may fail: there is one machine. Run the same command on others, and they join.":                           {Formed: true, Machines: []State{up("one", true)}},
+		"Only the copy on two may fail. With three machines, any one may.":                                              {Formed: true, Machines: []State{up("one", true), up("two", false)}},
+		"None may fail now. Wait until two and three have copied everything.":                                           {Formed: true, Machines: []State{up("one", true), copying("two"), copying("three")}},
+		"None may fail now. Make room on two: enlarge the disk, or delete images and run garbage-collect --now.":        {Formed: true, Machines: []State{up("one", true), {Name: "two", Votes: true, Full: true}, up("three", true)}},
+		"None may fail now. Repair the disk of two and restart it, or start it with an empty data directory.":           {Formed: true, Machines: []State{up("one", true), failed("two", false), up("three", true)}},
+		"Nothing can be pushed or pulled. Make room on two and three: enlarge the disk, or remove other files from it.": {Formed: true, MayFail: -1, Machines: []State{up("one", true), failed("two", true), failed("three", true)}},
 
 		"Any one machine may fail.": {Formed: true, MayFail: 1, Machines: []State{up("one", true), up("two", true), up("three", true)}},
 		"Any 2 machines may fail.":  {Formed: true, MayFail: 2, Machines: make([]State, 5)},

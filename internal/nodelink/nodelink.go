@@ -29,7 +29,7 @@ type Replicator interface {
 }
 
 // Records are those of a group that is replicated. Only their user changes them. Errors match
-// wire.ErrChecksum for damage, wire.ErrIO for a disk error, and wire.ErrNoSpace for a full disk.
+// wire.ErrChecksum for damage, wire.ErrIO for a read error, and wire.ErrNoSpace for a full disk.
 type Records interface {
 	// Get returns the newest state of a record, which a crash may undo.
 	Get(ctx context.Context, id wire.ID, data bool) (State, error)

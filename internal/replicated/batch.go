@@ -68,7 +68,7 @@ func (s *Store) changeAll(ctx context.Context, key string, changes []consensus.C
 		for i := range changes {
 			size += len(changes[i].Data)
 		}
-		if err := cmp.Or(s.leaderless(), s.stalled(), s.room(ctx, size)); err != nil {
+		if err := cmp.Or(s.hopeless(), s.room(ctx, size)); err != nil {
 			return err
 		}
 		outcomes, err := s.Member().Change(ctx, changes...)

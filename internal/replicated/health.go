@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
@@ -13,7 +14,7 @@ import (
 const (
 	defaultPatience = 15 * time.Second
 
-	// FailingDisk is the number of read errors from which a disk counts as failing, not as having a few bad
+	// FailingDisk is the number of read errors at which a disk counts as failing, not as having a few bad
 	// sectors.
 	FailingDisk = 100
 
@@ -21,7 +22,39 @@ const (
 	maxReceiving = 4 * maxSending
 )
 
-var errStalled = errors.New("the disk does not answer")
+var (
+	errStalled = errors.New("the disk does not answer")
+	errCrowded = errors.New("too many chunks are arriving")
+)
+
+// readErrors counts the read errors of a disk. A record counts once until it is replaced, however many
+// clients ask for it.
+type readErrors struct {
+	mu      sync.Mutex
+	count   uint64
+	records map[wire.ID]bool // counted and not replaced since; at most FailingDisk
+}
+
+func (e *readErrors) add(id wire.ID) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.records[id] {
+		return
+	}
+	e.count++
+	if e.records == nil {
+		e.records = map[wire.ID]bool{}
+	}
+	if len(e.records) < FailingDisk {
+		e.records[id] = true
+	}
+}
+
+func (e *readErrors) replaced(id wire.ID) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	delete(e.records, id)
+}
 
 // Failure returns why this machine cannot store changes, or nil.
 func (s *Store) Failure() error {
@@ -49,7 +82,11 @@ func (s *Store) probe(id wire.ID) {
 }
 
 // ReadErrors returns how many reads the disk has failed since the start.
-func (s *Store) ReadErrors() uint64 { return s.readErrors.Load() }
+func (s *Store) ReadErrors() uint64 {
+	s.readErrors.mu.Lock()
+	defer s.readErrors.mu.Unlock()
+	return s.readErrors.count
+}
 
 // unreadable reports whether a local read has failed in a way that another machine's copy can fix. Unlike
 // damage, a disk error may be temporary, so it never counts as a loss.
@@ -59,17 +96,20 @@ func unreadable(err error) bool { return replica.IsDamage(err) || errors.Is(err,
 func (s *Store) noteRead(id wire.ID, err error) bool {
 	switch {
 	case errors.Is(err, wire.ErrIO):
-		s.readErrors.Add(1)
+		s.readErrors.add(id)
 	case errors.Is(err, wire.ErrTimeout):
 		s.probe(id)
 	}
 	return unreadable(err)
 }
 
-// leaderless returns an error if waiting for a leader is hopeless. Clients and proxies can then try another
-// machine immediately.
-func (s *Store) leaderless() error {
-	if s.Member().Leaderless() >= s.patience && !s.hangs() {
+// hopeless returns an error if a request would wait in vain for the disk, or for a leader. Clients and proxies
+// can then try another machine immediately.
+func (s *Store) hopeless() error {
+	if err := s.stalled(); err != nil {
+		return err
+	}
+	if m := s.Member(); m.Leaderless() >= s.patience && m.Err() == nil {
 		return fmt.Errorf("%w: %w", wire.ErrNoRoute, replica.ErrNoMajority)
 	}
 	return nil
@@ -92,7 +132,7 @@ func (s *Store) Admit(ctx context.Context) (release func(), err error) {
 	ctx, cancel := context.WithTimeout(ctx, s.patience)
 	defer cancel()
 	if err := s.content.receiving.Acquire(ctx, 1); err != nil {
-		return nil, fmt.Errorf("%w: %w", wire.ErrTimeout, errStalled)
+		return nil, fmt.Errorf("%w: %w", wire.ErrTimeout, errCrowded)
 	}
 	return func() { s.content.receiving.Release(1) }, nil
 }

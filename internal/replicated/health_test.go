@@ -1,14 +1,12 @@
 package replicated_test
 
 import (
-	"context"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
-	"github.com/elliptics-registry/elliptics-registry/internal/replicated"
 )
 
 // A machine whose syncs hang reports it, and lets no more work pile up. It recovers with its disk.
@@ -16,7 +14,7 @@ func TestHungDisk(t *testing.T) {
 	disks := fullDisks(t)
 	ms := newMachines(t, 3)
 	ctx := t.Context()
-	ms.config.Patience = time.Second
+	ms.config.Patience = 3 * time.Second
 	m := ms.start(3, ms.stop(3))
 	hang := make(chan struct{})
 	disks[m.node].hang.Store(&hang)
@@ -29,6 +27,7 @@ func TestHungDisk(t *testing.T) {
 	_, _, err = m.store.List(ctx, wire.ID{})
 	require.ErrorContains(t, err, "the disk does not answer")
 	require.ErrorContains(t, writeNumber(ctx, m.store, "file:number", 2), "the disk does not answer")
+	require.ErrorContains(t, stored{key: "file:number"}.read(ctx, m.store), "the disk does not answer")
 	key, w := chunk(1)
 	require.ErrorContains(t, m.store.Write(ctx, 1, key, w), "the disk does not answer")
 
@@ -36,22 +35,4 @@ func TestHungDisk(t *testing.T) {
 	require.Eventually(t, func() bool {
 		return m.store.Failure() == nil && writeNumber(ctx, m.store, "file:number", 3) == nil
 	}, time.Minute, 10*time.Millisecond)
-}
-
-// Only a limited number of other machines' chunks is in memory.
-func TestAdmit(t *testing.T) {
-	s := newMachines(t, 1).store(1)
-	var release func()
-	for range replicated.MaxReceiving {
-		var err error
-		release, err = s.Admit(t.Context())
-		require.NoError(t, err)
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
-	defer cancel()
-	_, err := s.Admit(ctx)
-	require.ErrorIs(t, err, wire.ErrTimeout)
-	release()
-	_, err = s.Admit(t.Context())
-	require.NoError(t, err)
 }

@@ -3,6 +3,7 @@ package replicated
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -27,8 +28,9 @@ func (s *Store) Repairs() (records, chunks uint64) {
 	return s.replaced.records.Load(), s.replaced.chunks.Load()
 }
 
-// logRepair logs a repair, unless the disk is failing and would flood the log.
-func (s *Store) logRepair(message string, id wire.ID) {
+// noteRepair notes that a record was replaced. It logs that, unless the disk is failing and would flood the log.
+func (s *Store) noteRepair(message string, id wire.ID) {
+	s.readErrors.replaced(id)
 	if s.ReadErrors() < FailingDisk {
 		s.log.Warn(message, "record", id.Short())
 	}
@@ -62,12 +64,15 @@ func (s *Store) restore(ctx context.Context, id wire.ID, damaged bool) error {
 func (s *Store) readChunk(ctx context.Context, key string, offset, size uint64) (replica.Value, error) {
 	id := s.ID(key)
 	v, err := s.own.ReadID(ctx, s.group, id, offset, size) // unlike Read, it finds damage
-	damaged := s.noteRead(id, err)
-	if !damaged && !replica.IsNotFound(err) {
+	damaged, slow := s.noteRead(id, err), errors.Is(err, wire.ErrTimeout)
+	switch {
+	case slow: // leave the disk alone
+	case damaged, replica.IsNotFound(err):
+		if here, failed := s.records.Get(ctx, id, false); failed != nil || !here.Exists && here.Index > 0 {
+			return v, cmp.Or(failed, err)
+		}
+	default:
 		return v, err
-	}
-	if here, failed := s.records.Get(ctx, id, false); failed != nil || !here.Exists && here.Index > 0 {
-		return v, cmp.Or(failed, err)
 	}
 	c, failed := s.fetchContent(ctx, id, damaged, hedgeAfter)
 	if replica.IsLost(failed) {
@@ -77,7 +82,7 @@ func (s *Store) readChunk(ctx context.Context, key string, offset, size uint64) 
 		return v, failed
 	}
 	// On a failing disk, each part of a pull would rewrite the whole chunk.
-	if s.ReadErrors() < FailingDisk && s.keepFetched(ctx, id, c, damaged) != nil {
+	if !slow && s.ReadErrors() < FailingDisk && s.keepFetched(ctx, id, c, damaged) != nil {
 		s.Fill() // the client gets it nevertheless
 	}
 	total := uint64(len(c.Data))
@@ -96,7 +101,7 @@ func (s *Store) keepFetched(ctx context.Context, id wire.ID, c Content, damaged 
 	err := s.keep(ctx, id, c.Attributes, [][]byte{c.Data}, false, func() {})
 	if err == nil && damaged {
 		s.replaced.chunks.Add(1)
-		s.logRepair("replaced damaged content with the copy of another machine", id)
+		s.noteRepair("replaced damaged content with the copy of another machine", id)
 	}
 	return err
 }
@@ -170,7 +175,7 @@ func (s *Store) repair(ctx context.Context, id wire.ID) error {
 		}
 		if err == nil {
 			s.replaced.records.Add(1)
-			s.logRepair("replaced a damaged record with the copy of another machine", id)
+			s.noteRepair("replaced a damaged record with the copy of another machine", id)
 			return nil
 		}
 		if !replica.IsDamage(err) {

@@ -58,7 +58,7 @@ type Store struct {
 	end      context.CancelFunc
 
 	// What is known about the disk.
-	readErrors atomic.Uint64
+	readErrors readErrors
 	probing    atomic.Pointer[time.Time]               // since when; nil if no probe runs
 	replaced   struct{ records, chunks atomic.Uint64 } // because they were unreadable
 }
@@ -178,12 +178,14 @@ func (s *Store) ID(key string) wire.ID { return s.own.ID(key) }
 func (s *Store) settle(ctx context.Context, key string) error {
 	t := replica.ReadTime(ctx)
 	return s.own.Do(ctx, "settle", key, func(ctx context.Context) error {
-		if err := s.leaderless(); err != nil {
+		if err := s.hopeless(); err != nil && !s.isOnlyVoter() { // the only voter can serve from its cache
 			return err
 		}
 		return statusOf(s.Member().UpToDateAsOf(ctx, t))
 	})
 }
+
+func (s *Store) isOnlyVoter() bool { return slices.Equal(s.Member().Status().Voters, []uint64{s.id}) }
 
 func (s *Store) Read(ctx context.Context, group uint32, key string, offset, size uint64) (v replica.Value, err error) {
 	if format.IsChunk(key) {
@@ -233,7 +235,7 @@ func (s *Store) WriteLocal(ctx context.Context, _ uint32, key string, w replica.
 		return nil, replica.ErrNotLocal
 	}
 	return nil, s.own.Do(ctx, "write", key, func(ctx context.Context) error {
-		if err := cmp.Or(s.leaderless(), s.stalled()); err != nil {
+		if err := s.hopeless(); err != nil {
 			done()
 			return err
 		}
@@ -303,7 +305,7 @@ func (s *Store) refusal() error {
 
 // change makes a change on all machines, and returns when a majority has it and this one shows it.
 func (s *Store) change(ctx context.Context, c consensus.Change) error {
-	if err := cmp.Or(s.leaderless(), s.stalled()); err != nil {
+	if err := s.hopeless(); err != nil {
 		return err
 	}
 	outcomes, err := s.Member().Change(ctx, c)

@@ -17,8 +17,8 @@ import (
 // At one slice every 40 seconds, a pass takes 30 days and reads 0.4 MB/s for each stored terabyte.
 const defaultVerifyInterval = 40 * time.Second
 
-// verify checks one slice after the other until the store is closed. The clock chooses the first, so a
-// restart continues the pass without stored state.
+// verify checks one slice after the other until the store is closed. The clock chooses the first, so no
+// state is stored. Slices that were due while the machine was off wait for the next pass.
 func (s *Store) verify(interval time.Duration) {
 	ticks := time.NewTicker(interval)
 	defer ticks.Stop()

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"context"
+	"fmt"
 	"runtime"
 	"time"
 )
@@ -58,7 +59,7 @@ func (s *Store) append(ctx context.Context, old *record, f *frame, data [][]byte
 	if err != nil {
 		// Readers of the log must be able to skip this frame.
 		if verr := s.diskReserve.use(func() error { return g.void(pos, *f) }); verr != nil {
-			err = s.fail(err)
+			err = s.fail(fmt.Errorf("%w; undoing it failed, too: %w", err, verr))
 		} else {
 			err = diskError(err)
 		}

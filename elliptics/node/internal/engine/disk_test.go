@@ -96,11 +96,13 @@ func TestDiskFull(t *testing.T) {
 	requireMissing(t, s, key(4))
 }
 
-// lineCounter counts the lines of a log.
+// lineCounter counts the lines that the index logs.
 type lineCounter struct{ atomic.Int64 }
 
 func (c *lineCounter) Write(b []byte) (int, error) {
-	c.Add(1)
+	if strings.Contains(string(b), "index: ") {
+		c.Add(1)
+	}
 	return len(b), nil
 }
 
