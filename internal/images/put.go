@@ -409,7 +409,7 @@ func (p *put) writeTags(ctx context.Context, changes []tagChange) error {
 	for _, c := range changes {
 		g.Go(func() error {
 			if p.conditional() && c.tag.Digest != p.Digest {
-				return p.store.records.Replace(ctx, c.rec, c.tag.Record)
+				return p.store.replaceTag(ctx, p.repository, c)
 			}
 			return p.store.records.Write(ctx, c.rec)
 		})

@@ -1,13 +1,16 @@
 package images
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
 // Tag returns a tag. It fails with ErrTagUnknown.
@@ -87,6 +90,27 @@ func (s *Store) untag(ctx context.Context, repository string, t *db.Tag, c db.Ta
 		return err
 	}
 	return s.unlistTag(ctx, repository, t.Name, ts)
+}
+
+// replaceTag makes a change of a tag whose name is already listed for it. It fails with replica.ErrStale if
+// the tag has changed since it was read.
+//
+// A deletion that came first may be older than that entry of the list, so the name would stay without a
+// tag. The tombstone then takes the entry's timestamp, under a condition, because an undelete that sets the
+// tag would use the same one.
+func (s *Store) replaceTag(ctx context.Context, repository string, c tagChange) error {
+	stale := s.records.Replace(ctx, c.rec, c.tag.Record)
+	if !errors.Is(stale, replica.ErrStale) {
+		return stale
+	}
+	now, err := s.records.Read(ctx, c.rec.Name)
+	if err != nil || now == nil || now.State != format.StateTombstone || now.Timestamp >= c.rec.Timestamp {
+		return cmp.Or(err, stale)
+	}
+	if err := s.records.Replace(ctx, now, now); err != nil {
+		return err
+	}
+	return cmp.Or(s.records.Append(ctx, db.TagsList(repository), format.Drop(c.tag.Name, c.rec.Timestamp)), stale)
 }
 
 // unlistTag takes a tag that was deleted with the timestamp ts out of the lists.
