@@ -180,8 +180,8 @@ func TestForgottenNameDoesNotStayInMemory(t *testing.T) {
 	x := format.Add("x", writer.Now())
 	late := replica.Write{Data: [][]byte{x.Append(nil)}, Timestamp: x.Timestamp, Flags: format.FlagsList, Append: true}
 	require.NoError(t, store.Write(t.Context(), 3, "l", late))
-	require.Len(t, namesIn(t, writer, "l"), 2)
-	store.SetDown(1, true)
+	store.SetDown(1, true) // so that the majority includes group 3
+	require.Equal(t, []string{"a", "x"}, namesIn(t, writer, "l"))
 	require.Equal(t, []string{"a", "x"}, namesIn(t, reader, "l"))
 	store.SetDown(1, false)
 	require.NoError(t, writer.Append(t.Context(), "l", format.Drop("x", writer.Now())))
