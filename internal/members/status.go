@@ -158,7 +158,7 @@ func (s *Status) Advice() string {
 	case len(away) > 0:
 		return fmt.Sprintf("%s Start %s again. If it is lost, run the same command on an empty machine with its name, or remove it: elliptics-registry cluster remove %s.", may, list(away), away[0])
 	case len(failed) > 0:
-		return fmt.Sprintf("%s Repair the disk of %s and restart it, or start it with an empty data directory.", may, list(failed))
+		return fmt.Sprintf("%s Repair the disk of %s, then restart the registry there.", may, list(failed))
 	case len(full) > 0 && s.MayFail < 0: // deletions need a majority
 		return fmt.Sprintf("%s Make room on %s: enlarge the disk, or remove other files from it.", may, list(full))
 	case len(full) > 0:

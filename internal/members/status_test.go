@@ -20,7 +20,7 @@ func TestAdvice(t *testing.T) {
 		"Only the copy on two may fail. With three machines, any one may.":                                              {Formed: true, Machines: []State{up("one", true), up("two", false)}},
 		"None may fail now. Wait until two and three have copied everything.":                                           {Formed: true, Machines: []State{up("one", true), copying("two"), copying("three")}},
 		"None may fail now. Make room on two: enlarge the disk, or delete images and run garbage-collect --now.":        {Formed: true, Machines: []State{up("one", true), {Name: "two", Votes: true, Full: true}, up("three", true)}},
-		"None may fail now. Repair the disk of two and restart it, or start it with an empty data directory.":           {Formed: true, Machines: []State{up("one", true), failed("two", false), up("three", true)}},
+		"None may fail now. Repair the disk of two, then restart the registry there.":           {Formed: true, Machines: []State{up("one", true), failed("two", false), up("three", true)}},
 		"Nothing can be pushed or pulled. Make room on two and three: enlarge the disk, or remove other files from it.": {Formed: true, MayFail: -1, Machines: []State{up("one", true), failed("two", true), failed("three", true)}},
 
 		"Any one machine may fail.": {Formed: true, MayFail: 1, Machines: []State{up("one", true), up("two", true), up("three", true)}},
@@ -81,5 +81,16 @@ func TestCompareSettings(t *testing.T) {
 	require.Equal(t, "is copying: 0 % compared; has other users than most", machines[1].String())
 	for _, i := range []int{0, 2, 3} {
 		require.Empty(t, machines[i].Differs)
+	}
+}
+
+// A failing disk may hold the only copy, so the advice must not be to empty it.
+func TestAdviceKeepsTheOnlyCopy(t *testing.T) {
+	for _, m := range []State{{Error: "the disk does not answer", Failed: true}, {Complete: true, ReadErrors: 500}} {
+		m.ID, m.Name = 1, "one"
+		s := Status{Formed: true, Machines: []State{m}}
+		s.count([]uint64{1})
+		require.Contains(t, s.Advice(), "Repair the disk of one")
+		require.NotContains(t, s.Advice(), "empty")
 	}
 }
