@@ -145,7 +145,7 @@ func TestBadSectorsOnAMachine(t *testing.T) {
 	w.mustToolOn(0, "fsck", "--digests")
 	w.requireStatus(func() {}, "read errors of its disk: ", "Any one machine may fail")
 
-	// With all sectors bad, nobody may rely on the machine.
+	// When every read fails, the status stops counting the machine.
 	disk.fail(diskFault{Ops: "read", Match: segments, Errno: syscall.EIO})
 	w.requireStatus(func() {
 		for range 20 {

@@ -22,7 +22,7 @@ type Piece struct {
 // maxPieceRecords bounds the random reads of a piece, during which the member sends no heartbeats.
 const maxPieceRecords = 256
 
-// Copy returns a piece with the records from a key on, of at most about size bytes.
+// Copy returns a piece with the records from a key on. It ends after about size bytes, or maxPieceRecords.
 func (m *Member) Copy(from Key, size int) (Piece, error) {
 	p := Piece{From: from, Last: true, Index: m.log.applied.index}
 	err := m.log.records.Scan(from, func(k Key, r Record) bool {

@@ -181,7 +181,7 @@ func TestUpToDateAsOf(t *testing.T) {
 	require.True(t, asks(before))
 }
 
-// Leaders, followers, and members without a vote all notice when the majority is gone, and when it is back.
+// Leaders, followers, and members without a vote all notice when they are cut off, and when that ends.
 func TestLeaderless(t *testing.T) {
 	for cut := range uint64(4) {
 		synctest.Test(t, func(t *testing.T) { // time is simulated

@@ -36,8 +36,8 @@ func (r *Runner) Leaderless() time.Duration {
 	return time.Duration(r.watchdog.leaderless.Load()) * tick
 }
 
-// Stalled returns how long the member has been busy with one event, or waiting for one sync. Only its disk
-// can make that long.
+// Stalled returns how long the member has been busy with one event, or waiting for one sync. Only a slow or
+// hung disk makes this long.
 func (r *Runner) Stalled() time.Duration {
 	return time.Duration(max(r.watchdog.busy.Load(), r.watchdog.syncing.Load())) * tick
 }

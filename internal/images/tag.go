@@ -92,25 +92,24 @@ func (s *Store) untag(ctx context.Context, repository string, t *db.Tag, c db.Ta
 	return s.unlistTag(ctx, repository, t.Name, ts)
 }
 
-// replaceTag makes a change of a tag whose name is already listed for it. It fails with replica.ErrStale if
-// the tag has changed since it was read.
+// replaceTag writes a conditional change of a tag whose list entry has already been added. It fails with
+// replica.ErrStale if the tag has changed since it was read.
 //
-// A deletion that came first may be older than that entry of the list, so the name would stay without a
-// tag. The tombstone then takes the entry's timestamp, under a condition, because an undelete that sets the
-// tag would use the same one.
+// If a deletion won the race, its timestamp may be older than that entry, which would leave a deleted tag in
+// the list. So replaceTag advances the tombstone to the entry's timestamp and drops the entry. Advancing it is
+// conditional, because a concurrent undelete would use the same timestamp.
 func (s *Store) replaceTag(ctx context.Context, repository string, c tagChange) error {
-	stale := s.records.Replace(ctx, c.rec, c.tag.Record)
-	if !errors.Is(stale, replica.ErrStale) {
-		return stale
+	if err := s.records.Replace(ctx, c.rec, c.tag.Record); !errors.Is(err, replica.ErrStale) {
+		return err
 	}
 	now, err := s.records.Read(ctx, c.rec.Name)
 	if err != nil || now == nil || now.State != format.StateTombstone || now.Timestamp >= c.rec.Timestamp {
-		return cmp.Or(err, stale)
+		return cmp.Or(err, replica.ErrStale)
 	}
 	if err := s.records.Replace(ctx, now, now); err != nil {
 		return err
 	}
-	return cmp.Or(s.records.Append(ctx, db.TagsList(repository), format.Drop(c.tag.Name, c.rec.Timestamp)), stale)
+	return cmp.Or(s.records.Append(ctx, db.TagsList(repository), format.Drop(c.tag.Name, c.rec.Timestamp)), replica.ErrStale)
 }
 
 // unlistTag takes a tag that was deleted with the timestamp ts out of the lists.

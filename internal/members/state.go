@@ -29,11 +29,11 @@ type State struct {
 	Waits    string    `json:"waits,omitempty"`
 	Missed   []ID      `json:"missed,omitempty"` // machines that lack something, and do not know it yet
 	Error    string    `json:"error,omitempty"`  // why it takes part in nothing
-	Failed   bool      `json:"failed,omitempty"` // it runs, and Error is that of its storage
+	Failed   bool      `json:"failed,omitempty"` // it is running, but its storage has failed; see Error
 
 	ReadErrors uint64            `json:"readErrors,omitempty"` // of its disk, since the start
 	Settings   map[string]string `json:"settings,omitempty"`   // see CompareSettings
-	Differs    []string          `json:"differs,omitempty"`    // names of settings that most others have in another way
+	Differs    []string          `json:"differs,omitempty"`    // names of the settings that differ from the majority
 }
 
 // diskFails reports whether the machine cannot store changes, or cannot read much of what it has stored.

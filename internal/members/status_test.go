@@ -20,7 +20,7 @@ func TestAdvice(t *testing.T) {
 		"Only the copy on two may fail. With three machines, any one may.":                                              {Formed: true, Machines: []State{up("one", true), up("two", false)}},
 		"None may fail now. Wait until two and three have copied everything.":                                           {Formed: true, Machines: []State{up("one", true), copying("two"), copying("three")}},
 		"None may fail now. Make room on two: enlarge the disk, or delete images and run garbage-collect --now.":        {Formed: true, Machines: []State{up("one", true), {Name: "two", Votes: true, Full: true}, up("three", true)}},
-		"None may fail now. Repair the disk of two, then restart the registry there.":           {Formed: true, Machines: []State{up("one", true), failed("two", false), up("three", true)}},
+		"None may fail now. Repair the disk of two, then restart the registry there.":                                   {Formed: true, Machines: []State{up("one", true), failed("two", false), up("three", true)}},
 		"Nothing can be pushed or pulled. Make room on two and three: enlarge the disk, or remove other files from it.": {Formed: true, MayFail: -1, Machines: []State{up("one", true), failed("two", true), failed("three", true)}},
 
 		"Any one machine may fail.": {Formed: true, MayFail: 1, Machines: []State{up("one", true), up("two", true), up("three", true)}},

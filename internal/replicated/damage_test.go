@@ -125,7 +125,7 @@ func TestDamage(t *testing.T) {
 	}
 }
 
-// A machine finds and repairs damage in data that nobody reads, and counts it for the metrics.
+// A machine finds and repairs damage in unread data, and the metrics count the repairs.
 func TestVerify(t *testing.T) {
 	ms := newMachines(t, 3)
 	values := []stored{ms.storeEverywhere(1, false), ms.storeEverywhere(2, true), ms.storeEverywhere(3, true)}

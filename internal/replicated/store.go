@@ -128,7 +128,7 @@ func (s *Store) supervise() {
 			s.log.Error("this machine takes part in nothing until its storage works again; the others go on", "error", err)
 			s.Member().Close()
 			sleep(s.life, runAgain)
-			for s.records.Err() != nil && s.life.Err() == nil { // a member on a read-only disk would only look healthy
+			for s.records.Err() != nil && s.life.Err() == nil { // on a read-only disk, a restarted member would look healthy
 				sleep(s.life, runAgain)
 			}
 		}

@@ -12,12 +12,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// Data that nobody pulls can decay on one disk after the other until no copy is left, so each machine
-// keeps reading its own. IDs are hashes: their first two bytes split the data into 65,536 even slices.
+// Damage to data that is never pulled would go unnoticed until no good copy is left, so each machine
+// checks its own disk. IDs are hashes: their first two bytes split the data into 65,536 even slices.
 // At one slice every 40 seconds, a pass takes 30 days and reads 0.4 MB/s for each stored terabyte.
 const defaultVerifyInterval = 40 * time.Second
 
-// verify checks one slice after the other until the store is closed. The clock chooses the first, so no
+// verify checks the slices in turn until the store is closed. The clock chooses the first, so no
 // state is stored. Slices that were due while the machine was off wait for the next pass.
 func (s *Store) verify(interval time.Duration) {
 	ticks := time.NewTicker(interval)

@@ -20,8 +20,8 @@ type sharedRead struct {
 	err  error
 }
 
-// Sequencer is a simulated Store whose runs must be repeatable. The callers of a shared read
-// all wake at once, and without a Sequencer the Go scheduler decides who leads the next one.
+// Sequencer is a simulated Store whose runs must be repeatable. Callers that share a read
+// wake together, so without a Sequencer the Go scheduler would decide which one starts the next read.
 type Sequencer interface {
 	// WaitTurn returns when it is the caller's turn to start or join a read.
 	WaitTurn(ctx context.Context)

@@ -46,7 +46,7 @@ const (
 
 var repairKinds = []string{RepairedRecord, RepairedContent, RepairedList}
 
-// SelfRepairer is a Store with one group that repairs damage by itself.
+// SelfRepairer is a single-group Store that repairs its own damaged data.
 type SelfRepairer interface {
 	// Repairs returns how many records and chunks it has repaired.
 	Repairs() (records, chunks uint64)
