@@ -296,7 +296,7 @@ func (c *chaosClient) delete(onlyTag bool) error {
 	case err == nil && a.status == http.StatusNotFound:
 		return fmt.Errorf("image %s is gone: %s", i.digest, a.body)
 	default:
-		i.state = perhaps
+		i.state, i.deleting = perhaps, true
 		for tag, states := range c.tags {
 			if slices.Contains(states, i) {
 				c.may(tag, nil)

@@ -15,6 +15,7 @@ type image struct {
 	manifest []byte
 	blobs    []blobSource // the first is the configuration
 	state    imageState
+	deleting bool     // a deletion was not acknowledged, and may still be completed
 	attached []*image // that refer to it
 }
 

@@ -187,6 +187,8 @@ func (c *lifeClient) decide() error {
 		}
 		a, err := c.do("GET", c.path("manifests", i.digest), nil, "")
 		switch {
+		case err == nil && a.status == http.StatusOK && i.deleting:
+			// Garbage collection completes a deletion that had begun with the tags.
 		case err == nil && a.status == http.StatusOK:
 			i.state = there
 		case err == nil && a.status == http.StatusNotFound:
@@ -211,12 +213,12 @@ func (c *lifeClient) decide() error {
 	return nil
 }
 
-// needed adds the marks of all blobs that the client's images have.
+// needed adds the marks of all blobs that the client's images have, or may have.
 func (c *lifeClient) needed(marks map[string]bool) {
 	for _, i := range c.images {
 		for _, o := range append([]*image{i}, i.attached...) {
 			for _, b := range o.blobs {
-				if o.state == there {
+				if o.state != gone {
 					marks[b.mark] = true
 				}
 			}
