@@ -36,7 +36,7 @@ clocks: ## run the tests that depend on the date with clocks that are ahead: DAY
 	export GOFLAGS="$$GOFLAGS -overlay=$$($(GO) -C tools/clock run . "$$dir")" && \
 	for days in $(DAYS); do \
 		echo "$$days days ahead" && \
-		CLOCK_OFFSET=$$((days * 24))h $(GO) test -short -count 1 ./internal/access/... ./internal/images/collect ./internal/store || exit 1; \
+		CLOCK_OFFSET=$$((days * 24))h $(GO) test -short -count 1 ./internal/server/access/... ./internal/images/gc ./internal/store || exit 1; \
 	done
 
 # The clients have the same clock, except those that the system has.
@@ -86,8 +86,8 @@ soak: ## run chaos, damage, the models and all races for much longer than CI doe
 	$(RACE) -timeout 0 ./...
 	$(GO) test -timeout 0 ./driver -run Suite -big
 	$(GO) test -timeout 0 ./internal/images -run 'TestModel$$|TestModelUndeletes' -model.runs=20000 -undelete.runs=5000
-	$(GO) test -timeout 0 ./internal/files -run 'TestModel$$' -model.runs=20000
-	$(GO) test -timeout 0 ./internal/images/registers -run MadeUp -registers.walks=1000000
+	$(GO) test -timeout 0 ./internal/distribution/driverfs -run 'TestModel$$' -model.runs=20000
+	$(GO) test -timeout 0 ./internal/images/model -run MadeUp -registers.walks=1000000
 	$(RACE) -timeout 0 ./elliptics -run TestSoak -soak $(SOAK)
 	E2E_CHAOS=$(SOAK) E2E_LIFE=$(SOAK) E2E_DAMAGE=250 E2E_DISK=50 E2E_FULL=1 E2E_MEMORY=1024 $(GO) test -tags e2e -timeout 0 -parallel 1 -v -run 'Chaos|Life|DamagedData|DiskThatFails|FullDisk|TestMemory' ./e2e
 

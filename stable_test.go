@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/stabletest"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
 )
 
 // Scripts and unit files keep working: no variable of the environment goes that

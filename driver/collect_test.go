@@ -18,7 +18,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/driver"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
-	"github.com/elliptics-registry/elliptics-registry/internal/distpath"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
 )
 
 // made returns a driver on groups 1 to 3 of a test cluster.

@@ -10,7 +10,7 @@ import (
 	"fmt"
 	"strconv"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/distpath"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
 )
 
 // checkDigest returns an error if the digest of an upload does not match the

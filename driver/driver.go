@@ -19,11 +19,11 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
-	"github.com/elliptics-registry/elliptics-registry/internal/cluster"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
-	"github.com/elliptics-registry/elliptics-registry/internal/distlog"
-	"github.com/elliptics-registry/elliptics-registry/internal/distpath"
-	"github.com/elliptics-registry/elliptics-registry/internal/files"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distlog"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/driverfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -126,7 +126,7 @@ func makeDriver(ctx context.Context, client *elliptics.Client, p config.Driver, 
 	if opt.Now == nil {
 		opt.Now = time.Now
 	}
-	store, err := store.New(cluster.New(client, p.ClusterOptions()), store.Options{
+	store, err := store.New(groups.New(client, p.ClusterOptions()), store.Options{
 		ChunkSize:  p.ChunkSize,
 		TrashGrace: p.TrashGrace,
 		AllGroups:  opt.Mode == Collect,
@@ -137,7 +137,7 @@ func makeDriver(ctx context.Context, client *elliptics.Client, p config.Driver, 
 	if err != nil {
 		return nil, fmt.Errorf("storage.%s: %w", Name, err)
 	}
-	f := &fileDriver{store: store, fs: files.New(store), limit: newLimiter(p.MaxThreads), atEnd: atEnd, mode: opt.Mode, logger: opt.Logger, now: opt.Now}
+	f := &fileDriver{store: store, fs: driverfs.New(store), limit: newLimiter(p.MaxThreads), atEnd: atEnd, mode: opt.Mode, logger: opt.Logger, now: opt.Now}
 	f.stop = context.AfterFunc(ctx, func() { f.close() })
 	f.startTrash(ctx)
 	return &Driver{base.Base{StorageDriver: f}, f}, nil
@@ -174,7 +174,7 @@ func (d *Driver) EmptyTrash(ctx context.Context) (chunks int, err error) {
 // fileDriver is the driver below base.Base.
 type fileDriver struct {
 	store  *store.Store
-	fs     *files.FS // in store
+	fs     *driverfs.FS // in store
 	atEnd  func() error
 	limit  limiter
 	mode   Mode
@@ -282,7 +282,7 @@ func (d *fileDriver) openFile(ctx context.Context, p string, offset, length int6
 	return f.Reader(ctx, offset, length), nil
 }
 
-func (d *fileDriver) open(ctx context.Context, p string) (*files.File, error) {
+func (d *fileDriver) open(ctx context.Context, p string) (*driverfs.File, error) {
 	f, err := d.fs.Open(ctx, p)
 	return f, d.quarantinedIsError(err)
 }
@@ -306,7 +306,7 @@ func (d *fileDriver) Writer(ctx context.Context, p string, appending bool) (stor
 		open = d.fs.Resume
 	}
 	w, err := open(ctx, file)
-	if appending && !isUpload && errors.Is(err, files.ErrNotExist) {
+	if appending && !isUpload && errors.Is(err, driverfs.ErrNotExist) {
 		// Do not recreate a removed upload: without startedat, it would never
 		// be purged.
 		w, err = d.fs.Create(ctx, file)
@@ -339,13 +339,13 @@ func (d *fileDriver) Stat(ctx context.Context, p string) (storagedriver.FileInfo
 	if u, ok := distpath.ParseUpload(p); ok {
 		fi, err = d.statUpload(ctx, p, u)
 	} else {
-		var info files.Info
+		var info driverfs.Info
 		info, err = d.fs.Stat(ctx, p)
 		switch {
 		case err == nil && info.Open:
-			err = files.ErrUnfinished
+			err = driverfs.ErrUnfinished
 		case err == nil && info.Quarantined:
-			err = d.quarantinedIsError(files.ErrQuarantined)
+			err = d.quarantinedIsError(driverfs.ErrQuarantined)
 		}
 		if err == nil && !info.Dir {
 			err = d.renewFound(ctx, p, info)
@@ -372,7 +372,7 @@ func (d *fileDriver) List(ctx context.Context, p string) ([]string, error) {
 
 // list returns the entries of a directory for the registry: unfinished files
 // are hidden, and uploads are directories.
-func (d *fileDriver) list(ctx context.Context, p string) ([]files.Entry, error) {
+func (d *fileDriver) list(ctx context.Context, p string) ([]driverfs.Entry, error) {
 	leave, err := d.begin(ctx, p)
 	if err != nil {
 		return nil, err
@@ -381,7 +381,7 @@ func (d *fileDriver) list(ctx context.Context, p string) ([]files.Entry, error) 
 	if u, ok := distpath.ParseUpload(p); ok {
 		entries, _, err := d.uploadChildren(ctx, u)
 		if err == nil && len(entries) == 0 && u.Rest != "" {
-			err = files.ErrNotExist
+			err = driverfs.ErrNotExist
 		}
 		return entries, err
 	}
@@ -454,10 +454,10 @@ func (f fileInfo) Size() int64        { return f.size }
 func (f fileInfo) ModTime() time.Time { return f.mtime }
 func (f fileInfo) IsDir() bool        { return f.dir }
 
-// fileWriter is a files.Writer that stops watching its context when it is
+// fileWriter is a driverfs.Writer that stops watching its context when it is
 // closed.
 type fileWriter struct {
-	*files.Writer
+	*driverfs.Writer
 	stop func() bool
 }
 

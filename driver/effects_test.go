@@ -23,7 +23,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
-	"github.com/elliptics-registry/elliptics-registry/internal/cluster"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
@@ -168,7 +168,7 @@ func recordsWaitForTheirTurn(t *testing.T) {
 func waitForTurns(t *testing.T, key, limited, other string) {
 	c := ellipticstest.Start(t, 1, 2)
 	n, p := client(t, c, map[string]any{key: 3, "waittimeout": "1h", "groups": "1 2"}, nil)
-	s := cluster.New(n, p.ClusterOptions())
+	s := groups.New(n, p.ClusterOptions())
 	for _, g := range p.Groups { // the first write stores the routes
 		require.NoError(t, s.Write(context.Background(), g, other, replica.Write{Data: [][]byte{{1}}}))
 	}

@@ -5,7 +5,7 @@ import (
 
 	storagedriver "github.com/distribution/distribution/v3/registry/storage/driver"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/files"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/driverfs"
 )
 
 // distributionError converts an error of package files to the type that
@@ -15,7 +15,7 @@ func distributionError(path string, err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, files.ErrNotExist), errors.Is(err, files.ErrUnfinished), errors.Is(err, files.ErrQuarantined):
+	case errors.Is(err, driverfs.ErrNotExist), errors.Is(err, driverfs.ErrUnfinished), errors.Is(err, driverfs.ErrQuarantined):
 		return notFound(path)
 	}
 	return err
@@ -29,7 +29,7 @@ func notFound(path string) error {
 // like that of a missing file if the driver is used for garbage collection,
 // which would otherwise delete the data that the file refers to.
 func (d *fileDriver) quarantinedIsError(err error) error {
-	if d.mode == Collect && errors.Is(err, files.ErrQuarantined) {
+	if d.mode == Collect && errors.Is(err, driverfs.ErrQuarantined) {
 		return errors.New(err.Error() + "; push it again, or delete it")
 	}
 	return err

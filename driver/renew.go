@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/distpath"
-	"github.com/elliptics-registry/elliptics-registry/internal/files"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/driverfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -23,7 +23,7 @@ const RenewAfter = time.Hour
 
 // renewFound renews the timestamp of a file that a push relies on, if
 // necessary. If it fails, the push must fail.
-func (d *fileDriver) renewFound(ctx context.Context, p string, info files.Info) error {
+func (d *fileDriver) renewFound(ctx context.Context, p string, info driverfs.Info) error {
 	if d.mode != Serve || !collectable(p) || d.now().Sub(info.Written.Time()) < RenewAfter {
 		return nil
 	}

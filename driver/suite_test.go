@@ -15,7 +15,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/driver"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
-	"github.com/elliptics-registry/elliptics-registry/internal/ioservtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups/ioservtest"
 )
 
 // TestSuite runs on the servers and groups of ioservtest.Given (default: group

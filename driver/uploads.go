@@ -10,8 +10,8 @@ import (
 
 	storagedriver "github.com/distribution/distribution/v3/registry/storage/driver"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/distpath"
-	"github.com/elliptics-registry/elliptics-registry/internal/files"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/driverfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -42,7 +42,7 @@ func errUploadPath(path string) error {
 }
 
 // uploadFile returns the content of a file of an upload other than its data.
-func (d *fileDriver) uploadFile(ctx context.Context, path string, u distpath.Upload) ([]byte, files.Info, error) {
+func (d *fileDriver) uploadFile(ctx context.Context, path string, u distpath.Upload) ([]byte, driverfs.Info, error) {
 	attrs, info, err := d.fs.Attrs(ctx, u.Session)
 	if err != nil {
 		return nil, info, err
@@ -76,14 +76,14 @@ func (d *fileDriver) putUploadFile(ctx context.Context, path string, u distpath.
 		}
 		// The registry stores a state again after it has closed the data.
 		_, info, err := d.fs.Attrs(ctx, u.Session)
-		if errors.Is(err, files.ErrNotExist) || err == nil && !info.Open {
+		if errors.Is(err, driverfs.ErrNotExist) || err == nil && !info.Open {
 			return nil
 		}
 		if err != nil {
 			return err
 		}
 		err = d.fs.SetAttrs(ctx, u.Session, attrs, false)
-		if errors.Is(err, files.ErrNotExist) {
+		if errors.Is(err, driverfs.ErrNotExist) {
 			return nil
 		}
 		return err
@@ -141,13 +141,13 @@ func (d *fileDriver) statUpload(ctx context.Context, path string, u distpath.Upl
 
 // uploadChildren lists the entries of a directory of an upload. It returns none
 // for a file.
-func (d *fileDriver) uploadChildren(ctx context.Context, u distpath.Upload) (children []files.Entry, info files.Info, err error) {
+func (d *fileDriver) uploadChildren(ctx context.Context, u distpath.Upload) (children []driverfs.Entry, info driverfs.Info, err error) {
 	attrs, info, err := d.fs.Attrs(ctx, u.Session)
 	if err != nil {
 		return nil, info, err
 	}
 	add := func(name string, kind format.Kind, size int64) {
-		children = append(children, files.Entry{Name: name, Kind: kind, Size: size, Mtime: info.Mtime})
+		children = append(children, driverfs.Entry{Name: name, Kind: kind, Size: size, Mtime: info.Mtime})
 	}
 	if u.Rest == "" && !info.Open && !info.Quarantined {
 		add(distpath.Data, format.KindFile, info.Size)

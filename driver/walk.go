@@ -9,8 +9,8 @@ import (
 
 	storagedriver "github.com/distribution/distribution/v3/registry/storage/driver"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/distpath"
-	"github.com/elliptics-registry/elliptics-registry/internal/files"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/driverfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -41,7 +41,7 @@ func (d *fileDriver) Walk(ctx context.Context, from string, f storagedriver.Walk
 		}
 	}
 	entries, err := d.list(ctx, from)
-	if errors.Is(err, files.ErrNotExist) && emptyIfMissing(from) {
+	if errors.Is(err, driverfs.ErrNotExist) && emptyIfMissing(from) {
 		return nil
 	}
 	if err != nil {
@@ -115,12 +115,12 @@ func (w *walk) hinted(p string) (visit, descend bool) {
 
 // dir visits the entries of a directory. It returns false if the walk is
 // complete.
-func (w *walk) dir(p string, entries []files.Entry) (more bool, err error) {
+func (w *walk) dir(p string, entries []driverfs.Entry) (more bool, err error) {
 	repository := false
 	for _, name := range components(p) {
 		repository = isRepository(repository, name)
 	}
-	slices.SortFunc(entries, func(a, b files.Entry) int { return compareNames(repository, a.Name, b.Name) })
+	slices.SortFunc(entries, func(a, b driverfs.Entry) int { return compareNames(repository, a.Name, b.Name) })
 	ahead := listAhead{walk: w, dir: p, entries: entries}
 	for i, e := range entries {
 		child := path.Join(p, e.Name)
@@ -142,7 +142,7 @@ func (w *walk) dir(p string, entries []files.Entry) (more bool, err error) {
 			continue
 		}
 		below, err := ahead.take(i)
-		if errors.Is(err, files.ErrNotExist) {
+		if errors.Is(err, driverfs.ErrNotExist) {
 			continue // deleted concurrently
 		}
 		if err != nil {
@@ -161,14 +161,14 @@ func (w *walk) dir(p string, entries []files.Entry) (more bool, err error) {
 type listAhead struct {
 	*walk
 	dir     string
-	entries []files.Entry
+	entries []driverfs.Entry
 	depth   int
 	started int // entries before this one have been listed or skipped
 	pending map[int]chan listing
 }
 
 type listing struct {
-	entries []files.Entry
+	entries []driverfs.Entry
 	err     error
 }
 
@@ -179,7 +179,7 @@ func (a *listAhead) skip(i int) {
 	a.depth = 0
 }
 
-func (a *listAhead) take(i int) ([]files.Entry, error) {
+func (a *listAhead) take(i int) ([]driverfs.Entry, error) {
 	a.started = max(a.started, i+1)
 	ch, ok := a.pending[i]
 	delete(a.pending, i)

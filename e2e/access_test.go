@@ -20,7 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/crypto/bcrypt"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/access/oidctest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
 )
 
 // accessRules are the rules that every client is tried with. The user root puts in

@@ -21,9 +21,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
-	"github.com/elliptics-registry/elliptics-registry/internal/importv1"
-	"github.com/elliptics-registry/elliptics-registry/internal/ioservtest"
-	"github.com/elliptics-registry/elliptics-registry/internal/v1test"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/importv1"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/importv1/v1test"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups/ioservtest"
 	"github.com/elliptics-registry/elliptics-registry/v1"
 )
 

@@ -51,7 +51,7 @@ func run(m *testing.M) int {
 	return m.Run()
 }
 
-// hasty is the registry with hours of a second, see internal/timescale.
+// hasty is the registry with hours of a second, see internal/store/timescale.
 const hasty = "elliptics-registry-hasty"
 
 // take puts a program that exists into bin.

@@ -19,7 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/access/oidctest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
 )
 
 // A person signs in with a real provider and a real browser, and pulls with the

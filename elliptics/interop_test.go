@@ -20,7 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
-	"github.com/elliptics-registry/elliptics-registry/internal/ioservtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups/ioservtest"
 )
 
 // TestInterop tests all operations of the client against real servers: those of

@@ -12,7 +12,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
-	"github.com/elliptics-registry/elliptics-registry/internal/ioservtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups/ioservtest"
 	"github.com/elliptics-registry/elliptics-registry/v1"
 )
 

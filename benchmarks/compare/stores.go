@@ -13,8 +13,8 @@ import (
 	"github.com/distribution/distribution/v3/registry/storage/driver/filesystem"
 
 	"github.com/elliptics-registry/elliptics-registry/driver"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
-	"github.com/elliptics-registry/elliptics-registry/internal/storage"
 )
 
 // Store is a driver under test.
@@ -43,7 +43,7 @@ func openElliptics(dir string) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	s, err := storage.Open(context.Background(), p, slog.New(slog.DiscardHandler))
+	s, err := backend.Open(context.Background(), p, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return nil, err
 	}

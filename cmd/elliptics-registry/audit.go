@@ -5,9 +5,9 @@ import (
 	"os"
 	"os/user"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
 // withAudit runs a command that changes the storage, and writes the record to the

@@ -21,12 +21,12 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/backup"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/storage"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
-	"github.com/elliptics-registry/elliptics-registry/internal/transfer"
 )
 
 var (
@@ -232,7 +232,7 @@ func TestBackupWhileClientsPush(t *testing.T) {
 		default:
 		}
 		begun := time.Now()
-		report, err := transfer.NewExporter(registry, transfer.ExportOptions{Snapshots: true, NoSync: true}).Run(t.Context(), filepath.Join(dir, "backup"))
+		report, err := backup.NewExporter(registry, backup.ExportOptions{Snapshots: true, NoSync: true}).Run(t.Context(), filepath.Join(dir, "backup"))
 		require.NoError(t, err)
 		require.Empty(t, report.Problems)
 		snapshots = append(snapshots, snapshot{report.Path, begun, time.Now()})
@@ -266,7 +266,7 @@ func openRunning(t *testing.T, dir string) *images.Store {
 	t.Helper()
 	settings, err := config.Default(filepath.Join(dir, "data"))
 	require.NoError(t, err)
-	opened, err := storage.OpenBeside(t.Context(), settings.Storage, slog.New(slog.DiscardHandler))
+	opened, err := backend.OpenBeside(t.Context(), settings.Storage, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, opened.Close()) })
 	require.NoError(t, opened.WaitForTool(t.Context()))
@@ -279,7 +279,7 @@ func openRunning(t *testing.T, dir string) *images.Store {
 }
 
 // restored imports a backup into an empty registry, and returns its tags.
-func restored(t *testing.T, backup string) map[string]digest.Digest {
+func restored(t *testing.T, path string) map[string]digest.Digest {
 	t.Helper()
 	values := make(map[string]digest.Digest)
 	records, err := store.New(replicatest.NewMem(1), store.Options{Logger: slog.New(slog.DiscardHandler)})
@@ -287,10 +287,10 @@ func restored(t *testing.T, backup string) map[string]digest.Digest {
 	defer func() { require.NoError(t, records.Close()) }()
 	s, err := images.New(records, images.Options{})
 	require.NoError(t, err)
-	source, err := transfer.Open(t.Context(), backup)
+	source, err := backup.Open(t.Context(), path)
 	require.NoError(t, err)
 	defer source.Close()
-	report, err := transfer.NewImporter(source, s, transfer.ImportOptions{}).Run(t.Context())
+	report, err := backup.NewImporter(source, s, backup.ImportOptions{}).Run(t.Context())
 	require.NoError(t, err)
 	require.Empty(t, report.Problems)
 	names, err := repositoriesIn(t.Context(), s, "")

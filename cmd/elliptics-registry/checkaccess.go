@@ -9,9 +9,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
-	"github.com/elliptics-registry/elliptics-registry/internal/policy"
-	"github.com/elliptics-registry/elliptics-registry/internal/registry"
-	"github.com/elliptics-registry/elliptics-registry/internal/suggest"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/suggest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
 // permission is the JSON output of check-access for an action.
@@ -58,7 +58,7 @@ clients without a login. A token may permit less than its user's rules.`,
 			for _, mistake := range settings.Tolerated {
 				fmt.Fprintln(cmd.ErrOrStderr(), "warning:", printable(mistake))
 			}
-			repository, _ := registry.FullName(settings, args[1])
+			repository, _ := server.FullName(settings, args[1])
 			list := permissions(settings, user, repository)
 			out := cmd.OutOrStdout()
 			if json {

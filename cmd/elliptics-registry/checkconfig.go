@@ -12,9 +12,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
-	"github.com/elliptics-registry/elliptics-registry/internal/registry"
-	"github.com/elliptics-registry/elliptics-registry/internal/storage"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
 func checkConfigCommand() *cobra.Command {
@@ -43,7 +43,7 @@ command. "serve" exits with 2 for a bad configuration.`,
 			if len(s.Tolerated) > 0 {
 				return errors.New(strings.Join(s.Tolerated, "\n"))
 			}
-			if err := errors.Join(s.Storage.CheckCluster(), registry.Check(s)); err != nil {
+			if err := errors.Join(s.Storage.CheckCluster(), server.Check(s)); err != nil {
 				return err
 			}
 			if s.Storage.Embedded != "" {
@@ -71,7 +71,7 @@ command. "serve" exits with 2 for a bad configuration.`,
 			for _, i := range s.Ignored {
 				fmt.Fprintf(cmd.OutOrStdout(), "%s: ignored: %s\n", args[0], i)
 			}
-			for _, w := range registry.Warnings(s) {
+			for _, w := range server.Warnings(s) {
 				fmt.Fprintf(cmd.OutOrStdout(), "%s: warning: %s\n", args[0], w)
 			}
 			if found != "" {
@@ -106,7 +106,7 @@ func checkStorage(ctx context.Context, cmd *cobra.Command, s *config.Settings) (
 	if err != nil {
 		return "", err
 	}
-	opened, err := storage.Open(ctx, s.Storage, log)
+	opened, err := backend.Open(ctx, s.Storage, log)
 	if err != nil {
 		return "", err
 	}

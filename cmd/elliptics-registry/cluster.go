@@ -10,9 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/members"
-	"github.com/elliptics-registry/elliptics-registry/internal/peers"
-	"github.com/elliptics-registry/elliptics-registry/internal/storage"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 )
 
 func clusterCommand() *cobra.Command {
@@ -60,7 +60,7 @@ func clusterStatusCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			s, err := members.StatusOf(cmd.Context(), settings.Storage.Embedded)
+			s, err := cluster.StatusOf(cmd.Context(), settings.Storage.Embedded)
 			if err != nil {
 				return err
 			}
@@ -75,7 +75,7 @@ func clusterStatusCommand() *cobra.Command {
 	return cmd
 }
 
-func printCluster(w io.Writer, s *members.Status) error {
+func printCluster(w io.Writer, s *cluster.Status) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, "MACHINE\tVOTE\tSTATE")
 	for _, m := range s.Machines {
@@ -107,7 +107,7 @@ knows the secret; see cluster secret.`,
 			if err != nil {
 				return err
 			}
-			if err := members.RemoveFrom(cmd.Context(), settings.Storage.Embedded, args[0]); err != nil {
+			if err := cluster.RemoveFrom(cmd.Context(), settings.Storage.Embedded, args[0]); err != nil {
 				return err
 			}
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s leaves once the others have everything. Switch it off when cluster status does not list it any more.\n", printable(args[0]))
@@ -138,7 +138,7 @@ While a majority is left, cluster remove is the right command.`,
 			if err != nil {
 				return err
 			}
-			last, err := storage.Recover(cmd.Context(), settings.Storage, log)
+			last, err := backend.Recover(cmd.Context(), settings.Storage, log)
 			if err != nil {
 				return err
 			}

@@ -9,24 +9,24 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/collect"
-	"github.com/elliptics-registry/elliptics-registry/internal/storage"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 )
 
 // spaceReport is the JSON output of du.
 type spaceReport struct {
-	Repositories []collect.Space `json:"repositories"`
-	Total        collect.Space   `json:"total"`
+	Repositories []gc.Space `json:"repositories"`
+	Total        gc.Space   `json:"total"`
 	// Garbage is data that will be removed; absent if du is limited to some
 	// repositories.
-	Garbage *collect.Garbage `json:"garbage,omitempty"`
+	Garbage *gc.Garbage `json:"garbage,omitempty"`
 	// FreeBy is when the space of everything deleted or unused will be free;
 	// absent if there is none.
 	FreeBy *time.Time `json:"free_by,omitempty"`
 	// Unfinished are uploads that clients can still continue, oldest first;
 	// absent if du is limited to some repositories.
-	Unfinished []collect.UnfinishedUpload `json:"unfinished_uploads,omitempty"`
+	Unfinished []gc.UnfinishedUpload `json:"unfinished_uploads,omitempty"`
 	// Mirrored are the images of other registries; absent if there are none, or
 	// if du is limited to some repositories.
 	Mirrored *mirroredSpace `json:"mirrored,omitempty"`
@@ -66,7 +66,7 @@ uploads.` + exitHelp,
 			if err != nil {
 				return err
 			}
-			return withImages(cmd, settings, func(_ *storage.Storage, store *images.Store) error {
+			return withImages(cmd, settings, func(_ *backend.Storage, store *images.Store) error {
 				return measure(cmd, store, within, unique, int64(settings.Config.Mirror.Space), &report)
 			})
 		}),
@@ -81,12 +81,12 @@ func measure(cmd *cobra.Command, store *images.Store, within string, unique bool
 	show := startProgress(cmd, flags.quiet)
 	defer show.end()
 	show.update(stage{Name: "reading manifests"})
-	collector := collect.New(store, collect.Options{})
+	collector := gc.New(store, gc.Options{})
 	list, total, err := collector.Space(cmd.Context(), within, unique)
 	done := spaceReport{Repositories: list, Total: total}
 	if err == nil && within == "" {
 		show.update(stage{Name: "adding up deleted data"})
-		done.Garbage = new(collect.Garbage)
+		done.Garbage = new(gc.Garbage)
 		*done.Garbage, err = collector.Garbage(cmd.Context())
 	}
 	if err == nil && within == "" {
@@ -114,7 +114,7 @@ func measure(cmd *cobra.Command, store *images.Store, within string, unique bool
 		return err
 	}
 	if list == nil {
-		done.Repositories = []collect.Space{}
+		done.Repositories = []gc.Space{}
 	}
 	return errors.Join(printSpace(flags.text(cmd.OutOrStdout()), &done, unique), flags.write(cmd.OutOrStdout(), done))
 }
@@ -162,7 +162,7 @@ func printSpace(w io.Writer, r *spaceReport, unique bool) error {
 const maxUnfinished = 10
 
 // printUnfinished lists unfinished uploads, oldest first.
-func printUnfinished(w io.Writer, list []collect.UnfinishedUpload) {
+func printUnfinished(w io.Writer, list []gc.UnfinishedUpload) {
 	if len(list) == 0 {
 		return
 	}

@@ -16,8 +16,8 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
-	"github.com/elliptics-registry/elliptics-registry/internal/storage"
 )
 
 // storeFlags are the flags of the commands below `elliptics`.
@@ -186,7 +186,7 @@ func (f *storeFlags) openStorage(cmd *cobra.Command, settings *config.Settings, 
 		return nil, err
 	}
 	settings.Storage.WaitTimeout = f.timeout
-	s, err := storage.OpenBeside(cmd.Context(), settings.Storage, log)
+	s, err := backend.OpenBeside(cmd.Context(), settings.Storage, log)
 	if err != nil {
 		return nil, explainPermission(err)
 	}

@@ -10,10 +10,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
-	"github.com/elliptics-registry/elliptics-registry/internal/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/backup"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/transfer"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 )
 
 const exportHelp = `Write all images, or those of some repositories and all below them, as OCI image
@@ -43,7 +43,7 @@ type exportFlags struct {
 	settings   settingsFlags
 	report     reportFlags
 	rate       byteRate
-	options    transfer.ExportOptions
+	options    backup.ExportOptions
 	groups     []uint
 	acceptLoss bool
 }
@@ -94,7 +94,7 @@ func (f *exportFlags) run(cmd *cobra.Command, destination string, repositories [
 	}
 	return withReplicas(cmd, settings, func(store *images.Store, tokens *tokens.Store) error {
 		f.options.Tokens, f.options.NoSync = tokens.Save, settings.Storage.Sync == "none"
-		return f.runExport(cmd, transfer.NewExporter(store, f.options), destination)
+		return f.runExport(cmd, backup.NewExporter(store, f.options), destination)
 	})
 }
 
@@ -118,7 +118,7 @@ func (f *exportFlags) load() (*config.Settings, error) {
 	return settings, checkStore(*p)
 }
 
-func (f *exportFlags) runExport(cmd *cobra.Command, ex *transfer.Exporter, destination string) error {
+func (f *exportFlags) runExport(cmd *cobra.Command, ex *backup.Exporter, destination string) error {
 	show := startProgress(cmd, f.report.quiet)
 	defer show.end()
 	show.follow(func() stage {
@@ -134,7 +134,7 @@ func (f *exportFlags) runExport(cmd *cobra.Command, ex *transfer.Exporter, desti
 	switch {
 	case errors.Is(ended, context.Canceled):
 		ended = errors.New("interrupted; to continue, run the same command again")
-	case errors.Is(ended, transfer.ErrDestination):
+	case errors.Is(ended, backup.ErrDestination):
 		ended = usageError{ended}
 	}
 	if ended == nil || report.ProblemCount > 0 {
@@ -149,7 +149,7 @@ func (f *exportFlags) runExport(cmd *cobra.Command, ex *transfer.Exporter, desti
 	return nil
 }
 
-func printExported(w io.Writer, r *transfer.ExportReport, quiet bool) {
+func printExported(w io.Writer, r *backup.ExportReport, quiet bool) {
 	for _, p := range r.Problems {
 		fmt.Fprintln(w, "failed:", p)
 	}

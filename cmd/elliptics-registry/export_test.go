@@ -12,9 +12,9 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/storage"
 )
 
 // stored fills a data directory of some groups whose registry does not run, and returns
@@ -27,7 +27,7 @@ func stored(t *testing.T, groups string, before func(p *pusher)) (file string) {
 	require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
 	settings, err := config.Load(file)
 	require.NoError(t, err)
-	opened, err := storage.Open(t.Context(), settings.Storage, slog.New(slog.DiscardHandler))
+	opened, err := backend.Open(t.Context(), settings.Storage, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	require.NoError(t, opened.WaitForTool(t.Context()))
 	records := opened.Store()

@@ -3,7 +3,7 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/repair"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
@@ -41,7 +41,7 @@ such data cannot be changed until that time. Correct all clocks and stop all reg
 				return tool.rewriteFuture(cmd, &flags)
 			}
 			tool.options.DryRun = !repairs
-			return tool.run(cmd, &flags, repair.Fsck)
+			return tool.run(cmd, &flags, fsck.Fsck)
 		}),
 	}
 	flags.add(cmd.Flags())

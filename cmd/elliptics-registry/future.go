@@ -7,11 +7,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/collect"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
-	"github.com/elliptics-registry/elliptics-registry/internal/repair"
-	"github.com/elliptics-registry/elliptics-registry/internal/storage"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 )
 
 // rewriteFuture is fsck --rewrite-future. It refuses to run if a registry is
@@ -22,29 +22,29 @@ func (f *repairFlags) rewriteFuture(cmd *cobra.Command, flags *settingsFlags) er
 	if err != nil {
 		return err
 	}
-	if err := storage.InUse(settings.Storage); err != nil {
+	if err := backend.InUse(settings.Storage); err != nil {
 		return fmt.Errorf("all registries must be stopped: %w", err)
 	}
 	f.options.Rename = func(list string) string { return db.CurrentCheckList(list, time.Now(), settings.Storage.KeepDeleted) }
-	return f.run(cmd, flags, func(ctx context.Context, s *storage.Storage, opt repair.Options) (*repair.Report, error) {
+	return f.run(cmd, flags, func(ctx context.Context, s *backend.Storage, opt fsck.Options) (*fsck.Report, error) {
 		if settings.Storage.Embedded == "" && !opt.Offline {
 			if err := requireStoppedRegistries(ctx, s); err != nil {
 				return nil, err
 			}
 		}
-		return repair.RewriteFuture(ctx, s, opt)
+		return fsck.RewriteFuture(ctx, s, opt)
 	})
 }
 
 // requireStoppedRegistries returns an error if a registry on the cluster has
 // recently collected garbage: it would continue to write with the wrong clock.
-func requireStoppedRegistries(ctx context.Context, s *storage.Storage) error {
+func requireStoppedRegistries(ctx context.Context, s *backend.Storage) error {
 	records := s.Store()
 	store, err := images.New(records, images.Options{})
 	if err != nil {
 		return err
 	}
-	at, until, err := collect.New(store, collect.Options{}).LastRun(ctx)
+	at, until, err := gc.New(store, gc.Options{}).LastRun(ctx)
 	if err != nil || time.Now().After(until) {
 		return err
 	}

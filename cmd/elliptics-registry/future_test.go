@@ -13,11 +13,11 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/cluster"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/registry"
-	"github.com/elliptics-registry/elliptics-registry/internal/storage"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
@@ -34,11 +34,11 @@ func manifestOf(n string) []byte {
 func pushAhead(t *testing.T, p config.Parameters, ahead time.Duration) {
 	t.Helper()
 	now := func() time.Time { return time.Now().Add(ahead) }
-	s, err := storage.Open(t.Context(), p, slog.New(slog.DiscardHandler))
+	s, err := backend.Open(t.Context(), p, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Close()) }()
 	require.NoError(t, s.WaitForTool(t.Context()))
-	fs, err := store.New(cluster.New(s.Client, p.ClusterOptions()), store.Options{Now: now})
+	fs, err := store.New(groups.New(s.Client, p.ClusterOptions()), store.Options{Now: now})
 	require.NoError(t, err)
 	defer fs.Close()
 	store, err := images.New(fs, images.Options{Now: now})
@@ -59,7 +59,7 @@ func serveOn(t *testing.T, dir string, f func(url string)) {
 	settings.Config.HTTP.Addr = "127.0.0.1:0"
 	settings.Config.Log.AccessLog.Disabled = true
 	ctx, stop := context.WithCancel(t.Context())
-	server, err := registry.New(ctx, settings, slog.New(slog.DiscardHandler))
+	server, err := server.New(ctx, settings, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	ended := make(chan error, 1)
 	go func() { ended <- server.Run(ctx) }()

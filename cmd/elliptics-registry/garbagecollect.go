@@ -9,11 +9,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/collect"
-	"github.com/elliptics-registry/elliptics-registry/internal/registry"
-	"github.com/elliptics-registry/elliptics-registry/internal/storage"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
 // collectReport is what garbage-collect reports in JSON.
@@ -36,7 +36,7 @@ type collectReport struct {
 	Young       int       `json:"young"`     // too recent, to be checked again
 
 	// Retention lists the first maxExpired images deleted by retention rules.
-	Retention []collect.Expired `json:"retention"`
+	Retention []gc.Expired `json:"retention"`
 
 	Waiting int       `json:"waiting"` // checks that are not due yet
 	First   time.Time `json:"first"`   // when the first one is due
@@ -48,7 +48,7 @@ type collectReport struct {
 	LeftOut int           `json:"left_out"`
 
 	// Unfinished are uploads that clients can still continue, oldest first.
-	Unfinished []collect.UnfinishedUpload `json:"unfinished_uploads"`
+	Unfinished []gc.UnfinishedUpload `json:"unfinished_uploads"`
 }
 
 const maxExpired = 10_000
@@ -97,15 +97,15 @@ deleted image may have to be repeated.` + exitHelp,
 			for _, mistake := range settings.Tolerated {
 				fmt.Fprintln(cmd.ErrOrStderr(), "warning:", printable(mistake))
 			}
-			return withImages(cmd, settings, func(s *storage.Storage, store *images.Store) error {
+			return withImages(cmd, settings, func(s *backend.Storage, store *images.Store) error {
 				var audit *access.Audit
 				if !dry {
 					if audit, err = openAudit(settings); err != nil {
 						return err
 					}
 				}
-				opt := collect.RunOptions{DryRun: dry, Now: now}
-				return collectGarbage(cmd, s, collect.New(store, collect.Options{}), opt, audit, &report)
+				opt := gc.RunOptions{DryRun: dry, Now: now}
+				return collectGarbage(cmd, s, gc.New(store, gc.Options{}), opt, audit, &report)
 			})
 		}),
 	}
@@ -121,14 +121,14 @@ deleted image may have to be repeated.` + exitHelp,
 
 // collectGarbage applies retention rules, runs the due checks, and empties the
 // trash.
-func collectGarbage(cmd *cobra.Command, s *storage.Storage, collector *collect.Collector, opt collect.RunOptions, audit *access.Audit, flags *reportFlags) error {
+func collectGarbage(cmd *cobra.Command, s *backend.Storage, collector *gc.Collector, opt gc.RunOptions, audit *access.Audit, flags *reportFlags) error {
 	dry := opt.DryRun
 	show := startProgress(cmd, flags.quiet)
 	defer show.end()
-	report := collectReport{DryRun: dry, Now: opt.Now, Begun: time.Now().UTC(), Retention: []collect.Expired{}, Items: []collectItem{}}
+	report := collectReport{DryRun: dry, Now: opt.Now, Begun: time.Now().UTC(), Retention: []gc.Expired{}, Items: []collectItem{}}
 	show.update(stage{Name: "applying retention rules"})
-	err := collector.ApplyRetention(cmd.Context(), dry, func(e collect.Expired) {
-		audit.Write(registry.ExpiredRecord(e))
+	err := collector.ApplyRetention(cmd.Context(), dry, func(e gc.Expired) {
+		audit.Write(server.ExpiredRecord(e))
 		if report.Expired++; report.Expired <= maxExpired {
 			report.Retention = append(report.Retention, e)
 		}
@@ -138,13 +138,13 @@ func collectGarbage(cmd *cobra.Command, s *storage.Storage, collector *collect.C
 	})
 	out := flags.text(show.stdout())
 	deleted := false // whether anything can be undeleted
-	found := func(r collect.Decision) {
+	found := func(r gc.Decision) {
 		item := collectItem{Done: r.Done, Kind: r.Kind, Name: r.Name, Bytes: r.Bytes}
 		if !r.Until.IsZero() {
 			until := r.Until.UTC().Truncate(time.Second)
 			item.Until = &until
 		}
-		deleted = deleted || item.Kind == "manifest" && item.Done == collect.Kept
+		deleted = deleted || item.Kind == "manifest" && item.Done == gc.Kept
 		if len(report.Items) < maxItems {
 			report.Items = append(report.Items, item)
 		} else {
@@ -154,7 +154,7 @@ func collectGarbage(cmd *cobra.Command, s *storage.Storage, collector *collect.C
 			fmt.Fprintln(out, describeCollected(&item, dry))
 		}
 	}
-	var r collect.Result
+	var r gc.Result
 	if err == nil {
 		const name = "checking for unreferenced data"
 		show.update(stage{Name: name})
@@ -188,14 +188,14 @@ func collectGarbage(cmd *cobra.Command, s *storage.Storage, collector *collect.C
 		show.update(stage{Name: "compacting"})
 		err = s.Compact(cmd.Context())
 	}
-	report.Unfinished = []collect.UnfinishedUpload{}
+	report.Unfinished = []gc.UnfinishedUpload{}
 	if err == nil {
 		report.Unfinished, err = collector.UnfinishedUploads(cmd.Context())
 		removed := make(map[string]bool) // a dry run has not removed them
 		for _, i := range report.Items {
-			removed[i.Name] = i.Kind == "upload" && i.Done == collect.Removed
+			removed[i.Name] = i.Kind == "upload" && i.Done == gc.Removed
 		}
-		report.Unfinished = slices.DeleteFunc(report.Unfinished, func(u collect.UnfinishedUpload) bool { return removed[u.Repository+"/"+u.ID] })
+		report.Unfinished = slices.DeleteFunc(report.Unfinished, func(u gc.UnfinishedUpload) bool { return removed[u.Repository+"/"+u.ID] })
 		report.Unfinished = report.Unfinished[:min(len(report.Unfinished), maxItems)]
 	}
 	show.end()
@@ -208,7 +208,7 @@ func collectGarbage(cmd *cobra.Command, s *storage.Storage, collector *collect.C
 	return errors.Join(err, flags.write(cmd.OutOrStdout(), report))
 }
 
-func printExpired(w io.Writer, e *collect.Expired, dry bool) {
+func printExpired(w io.Writer, e *gc.Expired, dry bool) {
 	verb := "deleted"
 	if dry {
 		verb = "would delete"
@@ -219,11 +219,11 @@ func printExpired(w io.Writer, e *collect.Expired, dry bool) {
 func describeCollected(i *collectItem, dry bool) string {
 	s := i.Kind + " " + i.Name
 	switch {
-	case i.Done == collect.Removed && dry:
+	case i.Done == gc.Removed && dry:
 		s = "would remove " + s
-	case i.Done == collect.Removed:
+	case i.Done == gc.Removed:
 		s = "removed " + s
-	case i.Done == collect.Condemned:
+	case i.Done == gc.Condemned:
 		s = "unreferenced: " + s + ", will be removed after " + i.Until.Format(time.RFC3339)
 	default:
 		s = "kept until " + i.Until.Format(time.RFC3339) + ": " + s

@@ -17,7 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
-	"github.com/elliptics-registry/elliptics-registry/internal/registry"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
 func healthCommand() *cobra.Command {
@@ -69,7 +69,7 @@ Exit status: 0 healthy, 1 not healthy or not running, 2 wrong usage.`,
 }
 
 // findHealth asks the registry of these settings, wherever it listens.
-func findHealth(ctx context.Context, flags *settingsFlags, settings *config.Settings, listen string) (*registry.Condition, error) {
+func findHealth(ctx context.Context, flags *settingsFlags, settings *config.Settings, listen string) (*server.Condition, error) {
 	if listen != "" {
 		return askHealth(ctx, settings)
 	}
@@ -95,7 +95,7 @@ func withRunningAddress(s *config.Settings) (*config.Settings, bool) {
 	if s.Storage.Embedded == "" {
 		return nil, false
 	}
-	at, err := registry.ReadListening(s.Storage.Embedded)
+	at, err := server.ReadListening(s.Storage.Embedded)
 	if err != nil {
 		return nil, false
 	}
@@ -118,7 +118,7 @@ func isRefusedConnection(err error) bool {
 
 // askHealth requests /readyz. It returns an error unless the registry is ready; the
 // condition is nil if there is none in the response.
-func askHealth(ctx context.Context, s *config.Settings) (*registry.Condition, error) {
+func askHealth(ctx context.Context, s *config.Settings) (*server.Condition, error) {
 	network, address, base, err := selfAddress(s)
 	if err != nil {
 		return nil, err
@@ -145,7 +145,7 @@ func askHealth(ctx context.Context, s *config.Settings) (*registry.Condition, er
 	}
 	defer resp.Body.Close()
 	detail, _ := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
-	condition := new(registry.Condition)
+	condition := new(server.Condition)
 	why := strings.Join(strings.Fields(string(detail)), " ")
 	if json.Unmarshal(detail, condition) != nil || condition.Status == "" {
 		condition = nil // another program, or a proxy

@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
-	"github.com/elliptics-registry/elliptics-registry/internal/registry"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
 // What the health check of a container sees: a registry that serves, one that
@@ -117,7 +117,7 @@ func TestHealthOfDirectory(t *testing.T) {
 	settings, err := config.Default(dir)
 	require.NoError(t, err)
 	settings.Config.HTTP.Addr = "127.0.0.1:0" // as with --listen 0
-	server, err := registry.New(t.Context(), settings, slog.New(slog.DiscardHandler))
+	server, err := server.New(t.Context(), settings, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	ctx, stop := context.WithCancel(context.Background())
 	ended := make(chan error, 1)

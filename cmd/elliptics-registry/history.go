@@ -9,9 +9,9 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/spf13/cobra"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/registry"
-	"github.com/elliptics-registry/elliptics-registry/internal/storage"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
 // tagVersion is the JSON output of history for a state of a tag.
@@ -58,8 +58,8 @@ Users are known if the registry authenticates them. Names in parentheses, such a
 			if err != nil {
 				return err
 			}
-			want.Repository, _ = registry.FullName(settings, want.Repository)
-			return withImages(cmd, settings, func(_ *storage.Storage, store *images.Store) error {
+			want.Repository, _ = server.FullName(settings, want.Repository)
+			return withImages(cmd, settings, func(_ *backend.Storage, store *images.Store) error {
 				list, err := store.History(cmd.Context(), want.Repository, want.Tag)
 				if err != nil {
 					return asProblem(err)

@@ -11,11 +11,11 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
-	"github.com/elliptics-registry/elliptics-registry/internal/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/backup"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/storage"
-	"github.com/elliptics-registry/elliptics-registry/internal/transfer"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 )
 
 const importHelp = `Import images with their digests, tags, and referrers, from
@@ -51,7 +51,7 @@ type importFlags struct {
 	settings settingsFlags
 	report   reportFlags
 	rate     byteRate
-	options  transfer.ImportOptions
+	options  backup.ImportOptions
 	tokens   bool
 }
 
@@ -90,8 +90,8 @@ func (f *importFlags) run(cmd *cobra.Command, name string, repositories []string
 	if err := errors.Join(checkJobs(f.options.Jobs), f.report.check()); err != nil {
 		return err
 	}
-	name = transfer.Newest(name)
-	source, err := transfer.Open(cmd.Context(), name)
+	name = backup.Newest(name)
+	source, err := backup.Open(cmd.Context(), name)
 	if err != nil {
 		return usageError{explainPermission(err)}
 	}
@@ -101,7 +101,7 @@ func (f *importFlags) run(cmd *cobra.Command, name string, repositories []string
 		return explainPermission(err)
 	}
 	f.options.Repositories, f.options.Rate = repositories, int64(f.rate)
-	if len(names) > 0 && transfer.IsUnnamed(names[len(names)-1]) { // no other name is before it
+	if len(names) > 0 && backup.IsUnnamed(names[len(names)-1]) { // no other name is before it
 		if len(repositories) != 1 {
 			return usagef("%s is a single layout without a name; choose one: import %s team/app", name, name)
 		}
@@ -123,11 +123,11 @@ func (f *importFlags) run(cmd *cobra.Command, name string, repositories []string
 		}
 		defer func() { err = errors.Join(err, remove()) }()
 	}
-	return withImages(cmd, settings, func(s *storage.Storage, store *images.Store) error {
+	return withImages(cmd, settings, func(s *backend.Storage, store *images.Store) error {
 		if f.tokens {
 			f.options.Tokens = tokens.New(s.Store(), tokens.Options{}).Restore
 		}
-		return f.runImport(cmd, transfer.NewImporter(source, store, f.options))
+		return f.runImport(cmd, backup.NewImporter(source, store, f.options))
 	})
 }
 
@@ -149,13 +149,13 @@ func useTempStore(p *config.Parameters) (remove func() error, err error) {
 	return func() error { return os.RemoveAll(dir) }, nil
 }
 
-func (f *importFlags) runImport(cmd *cobra.Command, im *transfer.Importer) error {
+func (f *importFlags) runImport(cmd *cobra.Command, im *backup.Importer) error {
 	show := startProgress(cmd, f.report.quiet)
 	defer show.end()
 	show.follow(func() stage { return transferStage("importing", im.Progress()) })
 	report, ended := im.Run(cmd.Context())
 	show.end()
-	if errors.Is(ended, transfer.ErrNoRepository) {
+	if errors.Is(ended, backup.ErrNoRepository) {
 		return problemsError{ended}
 	}
 	if errors.Is(ended, context.Canceled) {
@@ -184,7 +184,7 @@ func checkJobs(n int) error {
 }
 
 // transferStage returns the progress of an import or an export.
-func transferStage(what string, p transfer.Progress) stage {
+func transferStage(what string, p backup.Progress) stage {
 	note := fmt.Sprintf("%d of %d repositories, %s", p.RepositoriesDone, p.Repositories, plural(int(p.Manifests), "manifest"))
 	if p.Problems > 0 {
 		note += fmt.Sprintf(", %s", plural(int(p.Problems), "problem"))
@@ -193,12 +193,12 @@ func transferStage(what string, p transfer.Progress) stage {
 }
 
 // printImported prints the result of an import, by repository.
-func printImported(w io.Writer, r *transfer.ImportReport, quiet bool) {
+func printImported(w io.Writer, r *backup.ImportReport, quiet bool) {
 	verb := "imported"
 	if r.DryRun {
 		verb = "would import"
 	}
-	line := func(name string, i transfer.ImportedRepository) {
+	line := func(name string, i backup.ImportedRepository) {
 		fmt.Fprintf(w, "%s: %s %s and %s, %s of blobs", name, verb, plural(i.Manifests, "manifest"), plural(i.Tags, "tag"), size(i.Bytes))
 		if i.Unchanged > 0 {
 			fmt.Fprintf(w, "; %s unchanged", plural(i.Unchanged, "tag"))

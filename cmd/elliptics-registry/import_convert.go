@@ -9,11 +9,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
-	"github.com/elliptics-registry/elliptics-registry/internal/convert"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/registry"
-	"github.com/elliptics-registry/elliptics-registry/internal/storage"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
 // isOwnStore reports whether a source is the command's own data directory.
@@ -38,21 +38,21 @@ func (f *importFlags) convert(cmd *cobra.Command) error {
 		return err
 	}
 	limitMemory(toolMemoryLimit)
-	return withStorage(cmd, settings, func(s *storage.Storage) error {
+	return withStorage(cmd, settings, func(s *backend.Storage) error {
 		out := f.report.text(cmd.OutOrStdout())
-		err := convert.Check(cmd.Context(), s.Store())
+		err := upgrade.Check(cmd.Context(), s.Store())
 		if err == nil {
 			fmt.Fprintln(out, "nothing to convert: all images are in the current format; to import others, give their SOURCE")
-			return f.report.write(cmd.OutOrStdout(), convert.Report{DryRun: f.options.DryRun, Problems: []images.Problem{}})
+			return f.report.write(cmd.OutOrStdout(), upgrade.Report{DryRun: f.options.DryRun, Problems: []images.Problem{}})
 		}
-		if !errors.Is(err, convert.ErrNeeded) {
+		if !errors.Is(err, upgrade.ErrNeeded) {
 			return err
 		}
-		opt, err := registry.ImagesOptions(settings, slog.New(slog.DiscardHandler))
+		opt, err := server.ImagesOptions(settings, slog.New(slog.DiscardHandler))
 		if err != nil {
 			return usageError{err}
 		}
-		c, err := convert.New(s.Store(), convert.Options{DryRun: f.options.DryRun, Origin: opt.Origin})
+		c, err := upgrade.New(s.Store(), upgrade.Options{DryRun: f.options.DryRun, Origin: opt.Origin})
 		if err != nil {
 			return err
 		}
@@ -89,7 +89,7 @@ func warnOfConversion(w io.Writer, p config.Parameters) {
 }
 
 // conversionStage returns the progress of a conversion.
-func conversionStage(p convert.Progress) stage {
+func conversionStage(p upgrade.Progress) stage {
 	if p.Removing {
 		return stage{Name: "removing the old records"}
 	}
@@ -97,7 +97,7 @@ func conversionStage(p convert.Progress) stage {
 }
 
 // printConverted prints the result of a conversion.
-func printConverted(w io.Writer, r *convert.Report, quiet bool) {
+func printConverted(w io.Writer, r *upgrade.Report, quiet bool) {
 	for _, p := range r.Problems {
 		fmt.Fprintln(w, "failed:", p)
 	}

@@ -11,7 +11,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/transfer"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/backup"
 )
 
 // writeLayout writes an OCI layout with an image, and one that lacks its layer.
@@ -72,7 +72,7 @@ func TestImport(t *testing.T) {
 	require.Equal(t, statusProblems, r.status, r.errOut)
 	out := json.NewDecoder(strings.NewReader(r.out))
 	out.DisallowUnknownFields()
-	var report transfer.ImportReport
+	var report backup.ImportReport
 	require.NoError(t, out.Decode(&report))
 	require.Equal(t, 1, report.ProblemCount)
 

@@ -10,10 +10,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/importv1"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/importv1"
-	"github.com/elliptics-registry/elliptics-registry/internal/storage"
 	"github.com/elliptics-registry/elliptics-registry/v1"
 )
 
@@ -107,7 +107,7 @@ func (f *importV1Flags) run(cmd *cobra.Command, args []string) (err error) {
 	if err != nil {
 		return err
 	}
-	return withImages(cmd, settings, func(s *storage.Storage, store *images.Store) (err error) {
+	return withImages(cmd, settings, func(s *backend.Storage, store *images.Store) (err error) {
 		source, closeSource, err := f.source(cmd.Context(), s)
 		if err != nil {
 			return err
@@ -181,7 +181,7 @@ func (f *importV1Flags) options() (importv1.Options, error) {
 func (f *importV1Flags) elsewhere() bool { return f.sourceConfig != "" || len(f.sourceNodes) > 0 }
 
 // source opens the old registry's storage, by default in the same cluster.
-func (f *importV1Flags) source(ctx context.Context, s *storage.Storage) (store *v1.Store, closeIt func() error, err error) {
+func (f *importV1Flags) source(ctx context.Context, s *backend.Storage) (store *v1.Store, closeIt func() error, err error) {
 	client, p, closeIt := s.Client, s.Parameters, func() error { return nil }
 	if f.elsewhere() {
 		if p, err = f.sourceParameters(); err == nil {
@@ -190,7 +190,7 @@ func (f *importV1Flags) source(ctx context.Context, s *storage.Storage) (store *
 		if err != nil {
 			return nil, nil, err
 		}
-		other, err := storage.OpenBeside(ctx, p, slog.Default())
+		other, err := backend.OpenBeside(ctx, p, slog.Default())
 		if err != nil {
 			return nil, nil, fmt.Errorf("old registry: %w", err)
 		}

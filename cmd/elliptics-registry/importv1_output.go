@@ -5,7 +5,7 @@ import (
 	"io"
 	"strings"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/importv1"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/importv1"
 )
 
 // importStage returns the progress of an import: in bytes of layers, or in tags

@@ -20,11 +20,11 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/cluster"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/collect"
-	"github.com/elliptics-registry/elliptics-registry/internal/storage"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
@@ -154,12 +154,12 @@ func TestLargeReview(t *testing.T) {
 		}
 		reads.Store(0)
 		begun := time.Now()
-		var sum collect.Result
+		var sum gc.Result
 		for range 8 * 25 { // more than what is needed at all levels
 			ahead.Add(int64(time.Hour))
-			r, err := collect.New(store, collect.Options{}).Run(ctx, collect.RunOptions{})
+			r, err := gc.New(store, gc.Options{}).Run(ctx, gc.RunOptions{})
 			require.NoError(t, err)
-			_, err = collect.New(store, collect.Options{}).EmptyTrash(ctx)
+			_, err = gc.New(store, gc.Options{}).EmptyTrash(ctx)
 			require.NoError(t, err)
 			sum.Erased += r.Erased
 			sum.Blobs += r.Blobs
@@ -176,11 +176,11 @@ func onLarge(t *testing.T, dir string, now func() time.Time, trace replica.Trace
 	settings, err := config.Default(dir)
 	require.NoError(t, err)
 	settings.Storage.Sync = "none"
-	s, err := storage.OpenBeside(t.Context(), settings.Storage, slog.New(slog.DiscardHandler))
+	s, err := backend.OpenBeside(t.Context(), settings.Storage, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Close()) }()
 	require.NoError(t, s.WaitForTool(t.Context()))
-	groups := cluster.New(s.Client, settings.Storage.ClusterOptions())
+	groups := groups.New(s.Client, settings.Storage.ClusterOptions())
 	groups.Trace(trace)
 	files, err := store.New(groups, store.Options{Now: now})
 	require.NoError(t, err)

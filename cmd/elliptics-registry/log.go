@@ -8,7 +8,7 @@ import (
 	"github.com/sirupsen/logrus"
 	"github.com/spf13/cobra"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/registry"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
 // logFormat is the value of --log-format; "": that of the configuration.
@@ -36,11 +36,11 @@ func (*logFormat) Type() string { return "format" }
 
 // startLog sets up logging to the command's standard error, according to the flags and the
 // section log of a configuration.
-func startLog(cmd *cobra.Command, section registry.LogSection) (*slog.Logger, error) {
+func startLog(cmd *cobra.Command, section server.LogSection) (*slog.Logger, error) {
 	if f := cmd.Flag(logFormatFlag); f != nil && f.Changed {
 		section.Formatter = f.Value.String()
 	}
-	log, err := registry.Logging(section)
+	log, err := server.Logging(section)
 	if err != nil {
 		return nil, usageError{err}
 	}
@@ -51,7 +51,7 @@ func startLog(cmd *cobra.Command, section registry.LogSection) (*slog.Logger, er
 
 // startToolLog is startLog without informational messages, for commands other
 // than servers.
-func startToolLog(cmd *cobra.Command, section registry.LogSection) (*slog.Logger, error) {
+func startToolLog(cmd *cobra.Command, section server.LogSection) (*slog.Logger, error) {
 	if section.Level == "info" {
 		section.Level = "warn"
 	}

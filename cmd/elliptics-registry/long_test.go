@@ -13,10 +13,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/importv1/v1test"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
-	"github.com/elliptics-registry/elliptics-registry/internal/repair"
-	"github.com/elliptics-registry/elliptics-registry/internal/storage"
-	"github.com/elliptics-registry/elliptics-registry/internal/v1test"
 	"github.com/elliptics-registry/elliptics-registry/v1"
 )
 
@@ -25,7 +25,7 @@ func onStore(t *testing.T, dir string, do func(ctx context.Context, s *elliptics
 	t.Helper()
 	settings, err := config.Default(dir)
 	require.NoError(t, err)
-	opened, err := storage.Open(t.Context(), settings.Storage, slog.New(slog.DiscardHandler))
+	opened, err := backend.Open(t.Context(), settings.Storage, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	defer func() { require.NoError(t, opened.Close()) }()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -207,7 +207,7 @@ func TestReports(t *testing.T) {
 	loseLargest(t, dir)
 	r := runCommand(t, "scrub", "--data", dir, "--json")
 	require.Equal(t, statusProblems, r.status, r.errOut)
-	var report repair.Report
+	var report fsck.Report
 	require.NoError(t, json.Unmarshal([]byte(r.out), &report))
 	require.Positive(t, report.Left)
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/spf13/cobra"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/registry"
-	"github.com/elliptics-registry/elliptics-registry/internal/storage"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
 // imageList is the JSON output of ls: repositories, or the tags of one.
@@ -62,8 +62,8 @@ use.` + exitHelp,
 			if err != nil {
 				return err
 			}
-			want.Repository, _ = registry.FullName(settings, want.Repository)
-			return withImages(cmd, settings, func(_ *storage.Storage, store *images.Store) error {
+			want.Repository, _ = server.FullName(settings, want.Repository)
+			return withImages(cmd, settings, func(_ *backend.Storage, store *images.Store) error {
 				list, err := listImages(cmd.Context(), store, want.Repository, want.Tag)
 				if err != nil {
 					return asProblem(err)

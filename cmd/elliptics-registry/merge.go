@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
-	"github.com/elliptics-registry/elliptics-registry/internal/repair"
-	"github.com/elliptics-registry/elliptics-registry/internal/storage"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 )
 
@@ -20,7 +20,7 @@ func mergeCommand() *cobra.Command {
 	var flags settingsFlags
 	var rate byteRate
 	var report reportFlags
-	var opt repair.Options
+	var opt fsck.Options
 	cmd := &cobra.Command{
 		Use:   "merge",
 		Short: "Rebalance records after nodes have joined or left",
@@ -57,7 +57,7 @@ Only records of this registry are moved, unless --all-namespaces is given.` + ex
 			if err != nil {
 				return err
 			}
-			return withStorage(cmd, settings, func(s *storage.Storage) error {
+			return withStorage(cmd, settings, func(s *backend.Storage) error {
 				return merge(cmd, s, opt, &report)
 			})
 		}),
@@ -73,17 +73,17 @@ Only records of this registry are moved, unless --all-namespaces is given.` + ex
 	return cmd
 }
 
-func merge(cmd *cobra.Command, s *storage.Storage, opt repair.Options, flags *reportFlags) error {
+func merge(cmd *cobra.Command, s *backend.Storage, opt fsck.Options, flags *reportFlags) error {
 	show := startProgress(cmd, flags.quiet)
 	defer show.end()
-	opt.Progress = func(p repair.Progress) {
+	opt.Progress = func(p fsck.Progress) {
 		show.update(stage{Name: p.Phase, Done: p.Done, Total: p.Total, Unit: p.Unit})
 	}
 	found := flags.text(show.stdout())
 	opt.Found = func(finding check.Finding) { fmt.Fprintln(found, finding) }
-	report, err := repair.Merge(cmd.Context(), s, opt)
+	report, err := fsck.Merge(cmd.Context(), s, opt)
 	show.end()
-	if errors.Is(err, repair.ErrUnknownNode) {
+	if errors.Is(err, fsck.ErrUnknownNode) {
 		return usageError{err}
 	}
 	if report == nil {
@@ -105,7 +105,7 @@ func merge(cmd *cobra.Command, s *storage.Storage, opt repair.Options, flags *re
 	return nil
 }
 
-func summarizeMerge(w io.Writer, r *repair.MergeReport) {
+func summarizeMerge(w io.Writer, r *fsck.MergeReport) {
 	if r.DryRun {
 		fmt.Fprintf(w, "%s misplaced records\n", humanize.Comma(r.Misplaced))
 	} else {

@@ -9,11 +9,11 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/spf13/cobra"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/mirror"
-	"github.com/elliptics-registry/elliptics-registry/internal/registry"
-	"github.com/elliptics-registry/elliptics-registry/internal/storage"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
 // mirrorPullReport is the JSON output of mirror pull.
@@ -42,8 +42,8 @@ func mirrorCommand() *cobra.Command {
 // withMirror runs a tool on the mirrored images of a registry, which may be
 // running.
 func withMirror(cmd *cobra.Command, settings *config.Settings, tool func(*images.Store, mirror.Cache) error) error {
-	return withImages(cmd, settings, func(_ *storage.Storage, store *images.Store) error {
-		cache, err := registry.OpenMirror(settings, store, slog.Default())
+	return withImages(cmd, settings, func(_ *backend.Storage, store *images.Store) error {
+		cache, err := server.OpenMirror(settings, store, slog.Default())
 		if err != nil {
 			return usageError{err}
 		}

@@ -10,10 +10,10 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/spf13/cobra"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/mirror"
-	"github.com/elliptics-registry/elliptics-registry/internal/storage"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
 // blockList is the JSON output of mirror blocked.
@@ -227,7 +227,7 @@ func mirrorBlockedCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return withImages(cmd, settings, func(_ *storage.Storage, store *images.Store) error {
+			return withImages(cmd, settings, func(_ *backend.Storage, store *images.Store) error {
 				all, err := store.Blocks(cmd.Context())
 				if err != nil {
 					return err

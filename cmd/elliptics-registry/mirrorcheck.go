@@ -8,7 +8,7 @@ import (
 	"github.com/distribution/reference"
 	"github.com/spf13/cobra"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/containerd"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/containerd"
 )
 
 func mirrorCheckCommand() *cobra.Command {

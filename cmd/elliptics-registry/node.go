@@ -15,9 +15,9 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
-	"github.com/elliptics-registry/elliptics-registry/internal/procs"
-	"github.com/elliptics-registry/elliptics-registry/internal/registry"
-	"github.com/elliptics-registry/elliptics-registry/internal/service"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/procs"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/systemd"
 )
 
 // nodeShutdownTimeout limits how long a stopping node takes to finish the
@@ -79,7 +79,7 @@ registry, or name the other nodes with --peer: clients then learn about all from
 					return usagef("--peer: %w", err)
 				}
 			}
-			log, err := startLog(cmd, registry.LogSection{Level: "info"})
+			log, err := startLog(cmd, server.LogSection{Level: "info"})
 			if err != nil {
 				return err
 			}
@@ -96,7 +96,7 @@ registry, or name the other nodes with --peer: clients then learn about all from
 				AcceptLoss:  acceptLoss,
 				Starting:    cmd.Context(),
 				Progress: func(group uint32, done, total int64) {
-					_ = service.Starting(fmt.Sprintf("group %d has read %d%% of its data", group, done*100/max(total, 1)), nodeStartExtension)
+					_ = systemd.Starting(fmt.Sprintf("group %d has read %d%% of its data", group, done*100/max(total, 1)), nodeStartExtension)
 				},
 				Sync:   mode,
 				Logger: log,
@@ -112,12 +112,12 @@ registry, or name the other nodes with --peer: clients then learn about all from
 			if address == "" {
 				fmt.Fprintf(cmd.OutOrStdout(), "only your own processes can connect; for a TCP port: --listen 127.0.0.1:%s\n", nodePort)
 			}
-			if err := service.Ready("node at " + n.Remote()); err != nil {
+			if err := systemd.Ready("node at " + n.Remote()); err != nil {
 				log.Warn(err.Error())
 			}
 			go procs.Adapt(cmd.Context())
 			<-cmd.Context().Done()
-			_ = service.Stopping("waiting for requests")
+			_ = systemd.Stopping("waiting for requests")
 			ctx, cancel := context.WithTimeout(context.Background(), nodeShutdownTimeout)
 			defer cancel()
 			return n.Shutdown(ctx)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/importv1"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/importv1"
 )
 
 func TestStageInWords(t *testing.T) {

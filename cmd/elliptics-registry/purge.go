@@ -9,11 +9,11 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/spf13/cobra"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/collect"
-	"github.com/elliptics-registry/elliptics-registry/internal/registry"
-	"github.com/elliptics-registry/elliptics-registry/internal/storage"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
 // purgeReport is what purge reports in JSON.
@@ -66,9 +66,9 @@ bytes on disk until it compacts its files.` + exitHelp,
 			if err != nil {
 				return err
 			}
-			want.Repository, _ = registry.FullName(settings, want.Repository)
-			request := collect.Purge{Repository: want.Repository, Digest: want.Digest, By: "(purge)", DryRun: !yes}
-			return withImages(cmd, settings, func(_ *storage.Storage, store *images.Store) error {
+			want.Repository, _ = server.FullName(settings, want.Repository)
+			request := gc.Purge{Repository: want.Repository, Digest: want.Digest, By: "(purge)", DryRun: !yes}
+			return withImages(cmd, settings, func(_ *backend.Storage, store *images.Store) error {
 				return withAudit(settings, !yes, auditRecord(access.ActionPurge, want), func() error { return purge(cmd, store, request, &report) })
 			})
 		}),
@@ -79,8 +79,8 @@ bytes on disk until it compacts its files.` + exitHelp,
 	return cmd
 }
 
-func purge(cmd *cobra.Command, store *images.Store, request collect.Purge, flags *reportFlags) error {
-	done, err := collect.New(store, collect.Options{}).Purge(cmd.Context(), request)
+func purge(cmd *cobra.Command, store *images.Store, request gc.Purge, flags *reportFlags) error {
+	done, err := gc.New(store, gc.Options{}).Purge(cmd.Context(), request)
 	report := purgeReport{
 		DryRun: request.DryRun, Reference: request.Repository + "@" + string(request.Digest), Complete: err == nil,
 		Manifest: done.Manifest, Tags: append([]string{}, done.Tags...), Bytes: done.Bytes, Shared: []sharedBlob{},

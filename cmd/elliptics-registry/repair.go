@@ -12,15 +12,15 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/registry"
-	"github.com/elliptics-registry/elliptics-registry/internal/repair"
-	"github.com/elliptics-registry/elliptics-registry/internal/storage"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 )
 
 // repairFlags are the common flags of fsck and scrub.
 type repairFlags struct {
-	options repair.Options
+	options fsck.Options
 	rate    byteRate
 	report  reportFlags
 }
@@ -32,8 +32,8 @@ func (f *repairFlags) add(cmd *cobra.Command) {
 	f.report.add(cmd, "print findings only")
 }
 
-// repairTool is repair.Fsck or repair.Scrub.
-type repairTool func(context.Context, *storage.Storage, repair.Options) (*repair.Report, error)
+// repairTool is fsck.Fsck or fsck.Scrub.
+type repairTool func(context.Context, *backend.Storage, fsck.Options) (*fsck.Report, error)
 
 // run opens the storage and runs a tool on it.
 func (f *repairFlags) run(cmd *cobra.Command, flags *settingsFlags, tool repairTool) error {
@@ -45,20 +45,20 @@ func (f *repairFlags) run(cmd *cobra.Command, flags *settingsFlags, tool repairT
 	if err != nil {
 		return err
 	}
-	if f.options.Images, err = registry.ImagesOptions(settings, slog.Default()); err != nil {
+	if f.options.Images, err = server.ImagesOptions(settings, slog.Default()); err != nil {
 		return usageError{err}
 	}
 	limitMemory(toolMemoryLimit)
-	return withStorage(cmd, settings, func(s *storage.Storage) error {
+	return withStorage(cmd, settings, func(s *backend.Storage) error {
 		return f.examine(cmd, s, tool)
 	})
 }
 
 // examine runs a tool and reports its findings.
-func (f *repairFlags) examine(cmd *cobra.Command, s *storage.Storage, tool repairTool) error {
+func (f *repairFlags) examine(cmd *cobra.Command, s *backend.Storage, tool repairTool) error {
 	show := startProgress(cmd, f.report.quiet)
 	defer show.end()
-	f.options.Progress = func(p repair.Progress) {
+	f.options.Progress = func(p fsck.Progress) {
 		show.update(stage{Name: p.Phase, Done: p.Done, Total: p.Total, Unit: p.Unit, Left: p.Left})
 	}
 	found := f.report.text(show.stdout())
@@ -68,7 +68,7 @@ func (f *repairFlags) examine(cmd *cobra.Command, s *storage.Storage, tool repai
 	if report == nil {
 		return err
 	}
-	if rerr := repair.Remember(context.WithoutCancel(cmd.Context()), s, report); rerr != nil {
+	if rerr := fsck.Remember(context.WithoutCancel(cmd.Context()), s, report); rerr != nil {
 		slog.Warn("cannot record this run for metrics", "error", rerr)
 	}
 	err = errors.Join(err, f.report.write(cmd.OutOrStdout(), report))
@@ -93,7 +93,7 @@ func problems(n int) string {
 	return humanize.Comma(int64(n)) + " problems are"
 }
 
-func summarize(w io.Writer, r *repair.Report) {
+func summarize(w io.Writer, r *fsck.Report) {
 	fmt.Fprintf(w, "%s records, %s; read %s in %s\n", humanize.Comma(int64(r.Records)), humanize.IBytes(r.Bytes),
 		size(r.Read), r.Ended.Sub(r.Begun).Round(1e7))
 	switch {

@@ -14,7 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
-	"github.com/elliptics-registry/elliptics-registry/internal/repair"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
 )
 
 // The tools that look after a registry's data report what is wrong with their
@@ -105,7 +105,7 @@ func TestToolsOnAnEmptyRegistry(t *testing.T) {
 		require.Contains(t, out, "nothing found")
 		b, err := os.ReadFile(report)
 		require.NoError(t, err)
-		var r repair.Report
+		var r fsck.Report
 		require.NoError(t, json.Unmarshal(b, &r))
 		require.Equal(t, tool, r.Command)
 		require.True(t, r.Complete)

@@ -8,11 +8,11 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/spf13/cobra"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/policy"
-	"github.com/elliptics-registry/elliptics-registry/internal/registry"
-	"github.com/elliptics-registry/elliptics-registry/internal/storage"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
 // removalReport is what repository rm reports in JSON.
@@ -61,8 +61,8 @@ run meanwhile.` + exitHelp,
 			if err != nil {
 				return err
 			}
-			name, mirrored := registry.FullName(settings, args[0])
-			return withImages(cmd, settings, func(_ *storage.Storage, store *images.Store) error {
+			name, mirrored := server.FullName(settings, args[0])
+			return withImages(cmd, settings, func(_ *backend.Storage, store *images.Store) error {
 				return withAudit(settings, dry, &access.Record{Action: string(policy.Delete), Repository: name}, func() error {
 					err := removeRepository(cmd, store, images.RemoveRepository{Repository: name, By: "(repository rm)", DryRun: dry}, &report)
 					if err == nil && mirrored && !report.quiet {

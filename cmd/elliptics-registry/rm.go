@@ -10,11 +10,11 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/spf13/cobra"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/policy"
-	"github.com/elliptics-registry/elliptics-registry/internal/registry"
-	"github.com/elliptics-registry/elliptics-registry/internal/storage"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
 // imageRemovalReport is what rm reports in JSON for each image.
@@ -64,7 +64,7 @@ Registries can run meanwhile.` + exitHelp,
 			if err != nil {
 				return err
 			}
-			return withImages(cmd, settings, func(_ *storage.Storage, store *images.Store) error {
+			return withImages(cmd, settings, func(_ *backend.Storage, store *images.Store) error {
 				return removeImages(cmd, settings, store, wanted, dry, &report)
 			})
 		}),
@@ -82,7 +82,7 @@ func removeImages(cmd *cobra.Command, settings *config.Settings, store *images.S
 	var failed []error
 	for _, want := range wanted {
 		var mirrored bool
-		want.Repository, mirrored = registry.FullName(settings, want.Repository)
+		want.Repository, mirrored = server.FullName(settings, want.Repository)
 		if len(wanted) > 1 && !flags.quiet {
 			fmt.Fprintf(flags.text(cmd.OutOrStdout()), "%s:\n", &want)
 		}

@@ -3,7 +3,7 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/repair"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
 )
 
 func scrubCommand() *cobra.Command {
@@ -23,7 +23,7 @@ Registries can run meanwhile; --rate limits the load. Every group must answer. I
 it checks the machine where it runs; each machine also checks itself once in 30 days.` + exitHelp,
 		Args: cobra.NoArgs,
 		RunE: withExitStatus(func(cmd *cobra.Command, _ []string) error {
-			return tool.run(cmd, &flags, repair.Scrub)
+			return tool.run(cmd, &flags, fsck.Scrub)
 		}),
 	}
 	flags.add(cmd.Flags())

@@ -15,8 +15,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
-	"github.com/elliptics-registry/elliptics-registry/internal/procs"
-	"github.com/elliptics-registry/elliptics-registry/internal/registry"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/procs"
 )
 
 // Soft memory limits, in bytes: of serve and import-v1, and of tools that process
@@ -93,13 +93,13 @@ Exit status: 0 stopped by a signal, 1 it failed, 2 wrong usage or a bad configur
 				return err
 			}
 			settings.Version, settings.Commit = programVersion(), programCommit()
-			var running atomic.Pointer[registry.Server]
+			var running atomic.Pointer[server.Server]
 			defer onHangup(func() {
 				if server := running.Load(); server != nil {
 					_ = server.Reload() // it logs errors
 				}
 			})()
-			server, err := registry.New(cmd.Context(), settings, log)
+			server, err := server.New(cmd.Context(), settings, log)
 			if err != nil {
 				return unlessStopped(cmd.Context(), err)
 			}
@@ -161,7 +161,7 @@ func listenAddress(s string) (string, error) {
 }
 
 // printWelcome prints what a new user needs to know.
-func printWelcome(w io.Writer, s *config.Settings, server *registry.Server) {
+func printWelcome(w io.Writer, s *config.Settings, server *server.Server) {
 	where := "cluster of " + strings.Join(s.Storage.Nodes, " ")
 	if server.Storage().Node != nil {
 		where = s.Storage.Embedded + " (embedded node)"

@@ -20,7 +20,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
-	"github.com/elliptics-registry/elliptics-registry/internal/registry"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
 // greeting is what serve prints, a line each.
@@ -28,7 +28,7 @@ func greeting(t *testing.T, data, network, addr string) []string {
 	s, err := config.Default(data)
 	require.NoError(t, err)
 	s.Config.HTTP.Net, s.Config.HTTP.Addr = network, addr
-	server, err := registry.New(context.Background(), s, slog.New(slog.DiscardHandler))
+	server, err := server.New(context.Background(), s, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	var out bytes.Buffer
 	printWelcome(&out, s, server)
@@ -186,7 +186,7 @@ func TestServeTwice(t *testing.T) {
 	s, err := config.Default(data)
 	require.NoError(t, err)
 	s.Config.HTTP.Addr = "127.0.0.1:0"
-	server, err := registry.New(context.Background(), s, slog.New(slog.DiscardHandler))
+	server, err := server.New(context.Background(), s, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	r := runCommand(t, "serve", "--data", data, "--listen", server.Addr().String())
 	ctx, stop := context.WithCancel(context.Background())

@@ -14,11 +14,11 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
-	"github.com/elliptics-registry/elliptics-registry/internal/convert"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/registry"
-	"github.com/elliptics-registry/elliptics-registry/internal/storage"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
@@ -121,7 +121,7 @@ func checkStore(p config.Parameters) error {
 }
 
 // openTool opens the storage for a tool, with the registry's log settings.
-func openTool(cmd *cobra.Command, settings *config.Settings) (*storage.Storage, *slog.Logger, error) {
+func openTool(cmd *cobra.Command, settings *config.Settings) (*backend.Storage, *slog.Logger, error) {
 	log, err := startToolLog(cmd, settings.Config.Log)
 	if err != nil {
 		return nil, nil, err
@@ -130,7 +130,7 @@ func openTool(cmd *cobra.Command, settings *config.Settings) (*storage.Storage, 
 	if settings.Storage.Embedded == "" && settings.Config.Log.Level != "debug" {
 		storageLog = slog.New(errorsOnly{log.Handler()}) // the tool reports unreachable nodes itself
 	}
-	s, err := storage.OpenBeside(cmd.Context(), settings.Storage, storageLog)
+	s, err := backend.OpenBeside(cmd.Context(), settings.Storage, storageLog)
 	return s, log, explainPermission(err)
 }
 
@@ -153,7 +153,7 @@ func explainFull(err error) error {
 }
 
 // withImages runs a tool on the images of a registry, which may be running.
-func withImages(cmd *cobra.Command, settings *config.Settings, tool func(*storage.Storage, *images.Store) error) (err error) {
+func withImages(cmd *cobra.Command, settings *config.Settings, tool func(*backend.Storage, *images.Store) error) (err error) {
 	limitMemory(toolMemoryLimit)
 	ctx := cmd.Context()
 	s, log, err := openTool(cmd, settings)
@@ -173,10 +173,10 @@ func withImages(cmd *cobra.Command, settings *config.Settings, tool func(*storag
 
 // openImages returns the images of a registry, which must be in the current format.
 func openImages(ctx context.Context, settings *config.Settings, records *store.Store, log *slog.Logger) (*images.Store, error) {
-	if err := convert.Check(ctx, records); err != nil {
+	if err := upgrade.Check(ctx, records); err != nil {
 		return nil, err
 	}
-	opt, err := registry.ImagesOptions(settings, log)
+	opt, err := server.ImagesOptions(settings, log)
 	if err != nil {
 		return nil, usageError{err}
 	}
@@ -184,7 +184,7 @@ func openImages(ctx context.Context, settings *config.Settings, records *store.S
 }
 
 // withStorage runs a tool on the storage of a registry, which may be running.
-func withStorage(cmd *cobra.Command, settings *config.Settings, tool func(*storage.Storage) error) (err error) {
+func withStorage(cmd *cobra.Command, settings *config.Settings, tool func(*backend.Storage) error) (err error) {
 	s, log, err := openTool(cmd, settings)
 	if err != nil {
 		return err
@@ -198,7 +198,7 @@ func withStorage(cmd *cobra.Command, settings *config.Settings, tool func(*stora
 
 // reportUnreachable adds unreachable nodes to an error, or logs a warning: tools
 // tolerate a minority of missing groups.
-func reportUnreachable(s *storage.Storage, log *slog.Logger, err error) error {
+func reportUnreachable(s *backend.Storage, log *slog.Logger, err error) error {
 	if err != nil {
 		return s.Explain(err)
 	}

@@ -17,12 +17,12 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/importv1"
-	"github.com/elliptics-registry/elliptics-registry/internal/members"
-	"github.com/elliptics-registry/elliptics-registry/internal/registry"
-	"github.com/elliptics-registry/elliptics-registry/internal/repair"
-	"github.com/elliptics-registry/elliptics-registry/internal/stabletest"
-	"github.com/elliptics-registry/elliptics-registry/internal/transfer"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/backup"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/importv1"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
 // eachCommand calls f for every command but the root, with its name.
@@ -71,26 +71,26 @@ var jsonDocuments = map[string]struct {
 	args string
 	is   any
 }{
-	"cluster status":                 {"", members.Status{}},
+	"cluster status":                 {"", cluster.Status{}},
 	"check-access":                   {"check-access anna shop/app", permission{}},
 	"du":                             {"du", spaceReport{}},
-	"fsck":                           {"fsck", repair.Report{}},
+	"fsck":                           {"fsck", fsck.Report{}},
 	"garbage-collect":                {"garbage-collect", collectReport{}},
-	"health":                         {"health", registry.Condition{}},
+	"health":                         {"health", server.Condition{}},
 	"history":                        {"history shop/app:1.0", tagVersion{}},
 	"ls":                             {"ls shop/app", imageList{}},
 	"rm":                             {"rm shop/other:1.0", imageRemovalReport{}},
-	"export":                         {"export FILE-images", transfer.ExportReport{}},
-	"import":                         {"", transfer.ImportReport{}}, // TestImport runs it
-	"import-v1":                      {"", importv1.Report{}},       // TestImportV1 runs it
-	"merge":                          {"merge --dry-run", repair.MergeReport{}},
+	"export":                         {"export FILE-images", backup.ExportReport{}},
+	"import":                         {"", backup.ImportReport{}}, // TestImport runs it
+	"import-v1":                      {"", importv1.Report{}},     // TestImportV1 runs it
+	"merge":                          {"merge --dry-run", fsck.MergeReport{}},
 	"mirror block":                   {"", blockEntry{}}, // TestMirror runs it, and the next two
 	"mirror pull":                    {"", mirrorPullReport{}},
 	"mirror unblock":                 {"", blockEntry{}},
 	"mirror blocked":                 {"mirror blocked", blockList{}},
 	"purge":                          {"purge --yes shop/app@DIGEST", purgeReport{}},
 	"repository rm":                  {"repository rm shop/old", removalReport{}},
-	"scrub":                          {"scrub", repair.Report{}},
+	"scrub":                          {"scrub", fsck.Report{}},
 	"token create":                   {"token create --for robot:ci --actions pull --expires 1d", newToken{}},
 	"token list":                     {"token list", tokenList{}},
 	"token revoke":                   {"token revoke TOKEN", tokenEntry{}},

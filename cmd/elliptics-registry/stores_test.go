@@ -24,7 +24,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/convert"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 )
 
 // storeContents is what an earlier program has said of a store that it had
@@ -283,9 +283,9 @@ func TestStoreOfDistribution(t *testing.T) {
 func TestImportConverts(t *testing.T) {
 	t.Parallel()
 	dir, want := storeOf(t, "af6ed6b")
-	var plan, done convert.Report
+	var plan, done upgrade.Report
 	require.NoError(t, json.Unmarshal([]byte(inStore(t, dir, "import", "--dry-run", "--json", "--quiet")), &plan))
-	require.Equal(t, convert.Counts{Repositories: 4, Manifests: 11, Tags: 5, Blobs: 15, Uploads: 1}, plan.Counts)
+	require.Equal(t, upgrade.Counts{Repositories: 4, Manifests: 11, Tags: 5, Blobs: 15, Uploads: 1}, plan.Counts)
 	require.Empty(t, plan.Problems)
 	cmd := program(t, nil, "import", "data", "--report", "report.json", "--config", "registry.yml")
 	cmd.Dir = dir

@@ -11,11 +11,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/access"
-	"github.com/elliptics-registry/elliptics-registry/internal/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
-	"github.com/elliptics-registry/elliptics-registry/internal/policy"
-	"github.com/elliptics-registry/elliptics-registry/internal/storage"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 )
 
 // tokenList is the JSON output of token list.
@@ -73,7 +73,7 @@ func withTokens(cmd *cobra.Command, settings *config.Settings, tool func(*tokens
 	if err != nil {
 		return err
 	}
-	return withStorage(cmd, settings, func(s *storage.Storage) error {
+	return withStorage(cmd, settings, func(s *backend.Storage) error {
 		err := tool(tokens.New(s.Store(), tokens.Options{Check: localOwners(settings)}), audit)
 		switch {
 		case errors.Is(err, tokens.ErrInvalid):

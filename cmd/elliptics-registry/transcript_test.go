@@ -19,11 +19,11 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
-	"github.com/elliptics-registry/elliptics-registry/internal/registry"
-	"github.com/elliptics-registry/elliptics-registry/internal/storage"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
@@ -170,7 +170,7 @@ func stopped(t *testing.T, before func(p *pusher)) (dir string, settings *config
 	settings, err := config.Load(file)
 	require.NoError(t, err)
 	log := slog.New(slog.DiscardHandler)
-	opened, err := storage.Open(t.Context(), settings.Storage, log)
+	opened, err := backend.Open(t.Context(), settings.Storage, log)
 	require.NoError(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
@@ -187,7 +187,7 @@ func stopped(t *testing.T, before func(p *pusher)) (dir string, settings *config
 // serving is stopped for a registry that serves while the test runs.
 func serving(t *testing.T, before func(p *pusher)) (dir string) {
 	dir, settings := stopped(t, before)
-	server, err := registry.New(t.Context(), settings, slog.New(slog.DiscardHandler))
+	server, err := server.New(t.Context(), settings, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	ctx, stop := context.WithCancel(context.Background())
 	ended := make(chan error, 1)

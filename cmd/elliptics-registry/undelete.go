@@ -11,10 +11,10 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/spf13/cobra"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/registry"
-	"github.com/elliptics-registry/elliptics-registry/internal/storage"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
 // undeleteReport is what undelete reports in JSON.
@@ -55,8 +55,8 @@ Registries can run meanwhile. An interrupted run can be repeated.` + exitHelp,
 				return err
 			}
 			want.DryRun = dry
-			want.Repository, _ = registry.FullName(settings, want.Repository)
-			return withImages(cmd, settings, func(_ *storage.Storage, store *images.Store) error {
+			want.Repository, _ = server.FullName(settings, want.Repository)
+			return withImages(cmd, settings, func(_ *backend.Storage, store *images.Store) error {
 				return withAudit(settings, dry, auditRecord(access.ActionUndelete, want), func() error { return undelete(cmd, store, want, &report) })
 			})
 		}),

@@ -9,9 +9,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/elliptics/node/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
-	"github.com/elliptics-registry/elliptics-registry/internal/nodelink"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
 )
 
 // backend is one directory of records, open or not.

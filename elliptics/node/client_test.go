@@ -16,8 +16,8 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/internal/unixsock"
-	"github.com/elliptics-registry/elliptics-registry/elliptics/node/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
 // The tests keep little and throw away much, which need not be collected as often.

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/internal/unixsock"
-	"github.com/elliptics-registry/elliptics-registry/elliptics/node/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
 // A data directory holds the backends of one node, and what other processes

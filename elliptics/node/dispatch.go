@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/elliptics/node/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
 // command describes how one command is executed.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/elliptics/node/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
 // An index table is an ordinary record, which clients can read. It is changed

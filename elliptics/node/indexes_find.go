@@ -3,8 +3,8 @@ package node
 import (
 	"fmt"
 
-	"github.com/elliptics-registry/elliptics-registry/elliptics/node/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
 // indexesFind answers with the objects that have all, or any, of some tags: a

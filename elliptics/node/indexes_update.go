@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/elliptics-registry/elliptics-registry/elliptics/node/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
 // indexesUpdate sets the tags of an object to exactly those of the request,

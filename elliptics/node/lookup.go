@@ -4,8 +4,8 @@ import (
 	"context"
 	"crypto/sha512"
 
-	"github.com/elliptics-registry/elliptics-registry/elliptics/node/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
 // lookup answers with the place and the state of a record. Records that are

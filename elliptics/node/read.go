@@ -4,8 +4,8 @@ import (
 	"crypto/sha512"
 	"hash"
 
-	"github.com/elliptics-registry/elliptics-registry/elliptics/node/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
 // maxBuffered is the size up to which a record is read into memory before it is

@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
-	"github.com/elliptics-registry/elliptics-registry/elliptics/node/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
 // rangeOnlyCounts is the io flag of a READ_RANGE that wants no records. In

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/elliptics-registry/elliptics-registry/elliptics/node/internal/engine"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
 // openReadOnly opens a data directory on a read-only file system, such as a failing disk or a

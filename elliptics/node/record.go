@@ -3,8 +3,8 @@ package node
 import (
 	"context"
 
-	"github.com/elliptics-registry/elliptics-registry/elliptics/node/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
 // Record reads a record that the operating system has in memory, from inside the

@@ -14,8 +14,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/elliptics/node/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
 // WriteRecord leaves what a WRITE with the same attributes leaves, also on a real disk,

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"syscall"
 
-	"github.com/elliptics-registry/elliptics-registry/elliptics/node/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
-	"github.com/elliptics-registry/elliptics-registry/internal/nodelink"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
 )
 
 func init() {

@@ -4,8 +4,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/elliptics/node/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
 // request is one request from the packet's arrival until its last answer is

@@ -3,8 +3,8 @@ package node
 import (
 	"slices"
 
-	"github.com/elliptics-registry/elliptics-registry/elliptics/node/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
 // A short record that is in memory is read by the goroutine that has received the request:

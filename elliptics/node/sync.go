@@ -1,6 +1,6 @@
 package node
 
-import "github.com/elliptics-registry/elliptics-registry/elliptics/node/internal/engine"
+import "github.com/elliptics-registry/elliptics-registry/internal/engine"
 
 // SyncMode says when a write counts as stored.
 type SyncMode int

@@ -6,8 +6,8 @@ import (
 	"math"
 	"slices"
 
-	"github.com/elliptics-registry/elliptics-registry/elliptics/node/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
 // write changes a record in one of the ways that the io flags name, all or

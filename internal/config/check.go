@@ -15,8 +15,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/credentials"
-	"github.com/elliptics-registry/elliptics-registry/internal/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 )
 
 const (

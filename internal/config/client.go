@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
-	"github.com/elliptics-registry/elliptics-registry/internal/suggest"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/suggest"
 )
 
 // The flags of the old client's node that make sense for a client, by their

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/credentials"
-	"github.com/elliptics-registry/elliptics-registry/internal/policy"
-	"github.com/elliptics-registry/elliptics-registry/internal/suggest"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/suggest"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 )
 
 // clients knows who can log in, to find the entries of rules that stand for nobody.

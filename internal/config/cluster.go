@@ -1,15 +1,15 @@
 package config
 
 import (
-	"github.com/elliptics-registry/elliptics-registry/internal/cluster"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
 // ClusterOptions returns the options for a store on the client, with the defaults
 // of d.
-func (d Driver) ClusterOptions() cluster.Options {
+func (d Driver) ClusterOptions() groups.Options {
 	d = d.WithDefaults()
-	return cluster.Options{
+	return groups.Options{
 		Groups: d.Groups, Namespace: d.Namespace, Timeout: d.WaitTimeout,
 		ContentRequests: d.IOThreads, OtherRequests: d.NonblockingIOThreads,
 		NoChecksum: d.Flag(FlagNoChecksum),

@@ -16,7 +16,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
 
 const (

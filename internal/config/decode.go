@@ -14,8 +14,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/policy"
-	"github.com/elliptics-registry/elliptics-registry/internal/suggest"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/suggest"
 )
 
 // ellipticsKeys stands for storage.elliptics; see parameters.

@@ -13,7 +13,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/credentials"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 )
 
 const (

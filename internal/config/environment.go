@@ -12,7 +12,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/suggest"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/suggest"
 )
 
 // variablePrefix is that of variables that override keys. The path of the key

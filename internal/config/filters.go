@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/suggest"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/suggest"
 )
 
 // patternMarks are what makes a pattern of a name.

@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/credentials"
-	"github.com/elliptics-registry/elliptics-registry/internal/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 )
 
 // OIDC is an OpenID Connect issuer whose tokens are accepted as passwords.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/policy"
-	"github.com/elliptics-registry/elliptics-registry/internal/suggest"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/suggest"
 )
 
 // defaultMirrorTTL is the default of proxy.ttl, the same as Distribution's.

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
-	"github.com/elliptics-registry/elliptics-registry/internal/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
 
 func TestPolicy(t *testing.T) {

@@ -3,7 +3,7 @@ package config
 import (
 	"fmt"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/trust"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 )
 
 // checkSignatures reads the keys and certificates.
@@ -12,7 +12,7 @@ func (d *decoder) checkSignatures(list []Authority) {
 		at := fmt.Sprintf("signatures[%d].file", i)
 		if a.File == "" {
 			d.missing(at, "; give a public key, certificates, or a trusted root of Sigstore's")
-		} else if _, err := trust.New([]trust.Source{trust.Source(a)}); err != nil {
+		} else if _, err := signature.New([]signature.Source{signature.Source(a)}); err != nil {
 			d.refuse(at, err.Error())
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
-	"github.com/elliptics-registry/elliptics-registry/internal/stabletest"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
 )
 
 // Configurations that are in use keep working: no key goes, and none takes less.

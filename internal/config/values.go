@@ -16,7 +16,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"go.yaml.in/yaml/v3"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
 
 // Each kind of value has a single parser, for files, variables and flags.

@@ -15,8 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/collect"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
@@ -237,7 +237,7 @@ func TestGarbageIsAddedUpInFewRounds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := imagestest.NewStore(t, distant{imagestest.NewMemStore(1)}, db.Options{})
 		begun := time.Now()
-		_, err := collect.New(s, collect.Options{}).Garbage(t.Context())
+		_, err := gc.New(s, gc.Options{}).Garbage(t.Context())
 		require.NoError(t, err)
 		require.Less(t, int(time.Since(begun)/roundTime), 2000, "there are nearly 8000 lists")
 	})

@@ -11,10 +11,10 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
-	"github.com/elliptics-registry/elliptics-registry/internal/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 

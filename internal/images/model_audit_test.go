@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/audit"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/integrity"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 )
@@ -43,7 +43,7 @@ func (m *model) values() map[string][]byte {
 
 func doAudit(ctx context.Context, m *model, s *images.Store, _ *store.Store, _ *call) (any, error) {
 	var found []check.Finding
-	err := audit.New(s).Run(ctx, audit.Options{
+	err := integrity.New(s).Run(ctx, integrity.Options{
 		Repair: true, Grace: m.grace, Parallel: 1, Each: imagestest.Contents(m.values),
 		Found: func(f check.Finding) { found = append(found, f) },
 	})

@@ -12,8 +12,8 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/collect"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
@@ -268,7 +268,7 @@ func refused(err error) bool {
 	if errors.As(err, &quorum) { // what the refused request had written may be there
 		return false
 	}
-	for _, e := range []error{images.ErrNameUnknown, images.ErrBlobUnknown, images.ErrManifestUnknown, images.ErrTagUnknown, images.ErrUploadUnknown, images.ErrPrecondition, images.ErrTooLate, images.ErrNotDeleted, db.ErrDenied, collect.ErrPushInProgress} {
+	for _, e := range []error{images.ErrNameUnknown, images.ErrBlobUnknown, images.ErrManifestUnknown, images.ErrTagUnknown, images.ErrUploadUnknown, images.ErrPrecondition, images.ErrTooLate, images.ErrNotDeleted, db.ErrDenied, gc.ErrPushInProgress} {
 		if errors.Is(err, e) {
 			return true
 		}
@@ -431,5 +431,5 @@ type reviewKey struct{}
 func reviewing(ctx context.Context) bool { return ctx.Value(reviewKey{}) != nil }
 
 func doReview(ctx context.Context, _ *model, s *images.Store, _ *store.Store, _ *call) (any, error) {
-	return collect.New(s, collect.Options{}).Run(context.WithValue(ctx, reviewKey{}, true), collect.RunOptions{})
+	return gc.New(s, gc.Options{}).Run(context.WithValue(ctx, reviewKey{}, true), gc.RunOptions{})
 }

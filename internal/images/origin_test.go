@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/collect"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 )
 
@@ -31,7 +31,7 @@ func TestOrigin(t *testing.T) {
 	require.ErrorIs(t, from("two.example.org").CheckOrigin(t.Context()), images.ErrOrigin)
 	require.NoError(t, from("").CheckOrigin(t.Context()), "from now on, people push")
 	require.ErrorIs(t, from("one.example.org").CheckOrigin(t.Context()), images.ErrOrigin)
-	require.ErrorIs(t, collect.New(from("one.example.org"), collect.Options{}).ApplyRetention(t.Context(), false, nil), images.ErrOrigin)
+	require.ErrorIs(t, gc.New(from("one.example.org"), gc.Options{}).ApplyRetention(t.Context(), false, nil), images.ErrOrigin)
 }
 
 // What people push is theirs, also if the same image was mirrored before; and a mirror

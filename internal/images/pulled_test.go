@@ -7,9 +7,9 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
-	"github.com/elliptics-registry/elliptics-registry/internal/policy"
 )
 
 // Pulls are stored by the day, however many there are, and a pull of a child

@@ -16,8 +16,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/collect"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -315,7 +315,7 @@ func TestRefusedPutLeavesNoRepository(t *testing.T) {
 // leftChunks are the extents of which a group has chunks, when the trash was
 // emptied hours later.
 func leftChunks(t *testing.T, groups *imagestest.MemStore) (extents []string) {
-	_, err := collect.New(storeAt(t, groups, 26*time.Hour), collect.Options{}).EmptyTrash(t.Context())
+	_, err := gc.New(storeAt(t, groups, 26*time.Hour), gc.Options{}).EmptyTrash(t.Context())
 	require.NoError(t, err)
 	for key := range groups.Records[1] {
 		if id, ok := strings.CutPrefix(key, "chunk:"); ok {
@@ -470,7 +470,7 @@ func TestLayerThatAFewHaveCondemned(t *testing.T) {
 			imagestest.PutBlob(t, a.Store, "r", imagestest.Random(10, 1))
 			groups.Start(1)
 			if next == "review" {
-				_, err := collect.New(a.Store, collect.Options{}).Run(t.Context(), collect.RunOptions{})
+				_, err := gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{})
 				require.NoError(t, err)
 			} else {
 				groups.Stop(3)

@@ -6,8 +6,8 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
-	"github.com/elliptics-registry/elliptics-registry/internal/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )

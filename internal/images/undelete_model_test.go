@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/collect"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
@@ -43,16 +43,16 @@ func init() {
 		return s.RemoveRepository(ctx, images.RemoveRepository{Repository: c.repo})
 	}
 	purgeManifest.do = func(ctx context.Context, _ *model, s *images.Store, _ *store.Store, c *call) (any, error) {
-		return collect.New(s, collect.Options{}).Purge(ctx, collect.Purge{Repository: c.repo, Digest: c.artifact.digest})
+		return gc.New(s, gc.Options{}).Purge(ctx, gc.Purge{Repository: c.repo, Digest: c.artifact.digest})
 	}
 	purgeBlob.do = func(ctx context.Context, _ *model, s *images.Store, _ *store.Store, c *call) (any, error) {
-		return collect.New(s, collect.Options{}).Purge(ctx, collect.Purge{Repository: c.repo, Digest: c.layer.digest})
+		return gc.New(s, gc.Options{}).Purge(ctx, gc.Purge{Repository: c.repo, Digest: c.layer.digest})
 	}
 	undeleteManifest.enter, undeleteTag.enter, undeleteAll.enter = enterUndelete, enterUndelete, enterUndelete
 	removeAll.enter = enterRemoveAll
 	purgeManifest.enter, purgeBlob.enter = enterPurge, enterPurge
 	reviewNow.do = func(ctx context.Context, _ *model, s *images.Store, _ *store.Store, _ *call) (any, error) {
-		return collect.New(s, collect.Options{}).Run(context.WithValue(ctx, reviewKey{}, true), collect.RunOptions{Now: true})
+		return gc.New(s, gc.Options{}).Run(context.WithValue(ctx, reviewKey{}, true), gc.RunOptions{Now: true})
 	}
 	reviewNow.enter = enterReviewNow
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/collect"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 )
 
@@ -55,7 +55,7 @@ func TestUndeleteBringsBackNothingPurged(t *testing.T) {
 	require.NoError(t, err)
 	a.Advance(purgeDelay)
 	require.NoError(t, a.DeleteManifest(t.Context(), "r", m.Digest, ""))
-	_, err = collect.New(a.Store, collect.Options{}).Purge(t.Context(), collect.Purge{Repository: "r", Digest: layer.Digest})
+	_, err = gc.New(a.Store, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "r", Digest: layer.Digest})
 	require.NoError(t, err)
 	_, err = a.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: m.Digest})
 	require.ErrorIs(t, err, images.ErrTooLate)
@@ -122,7 +122,7 @@ func TestUndeleteGivesWhatThereWas(t *testing.T) {
 				err = a.DeleteBlob(t.Context(), r, l)
 			case 3:
 				what = "purge"
-				if _, err = collect.New(a.Store, collect.Options{}).Purge(t.Context(), collect.Purge{Repository: r, Digest: l}); err == nil {
+				if _, err = gc.New(a.Store, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: r, Digest: l}); err == nil {
 					for _, m := range manifests {
 						delete(had[r+string(m.digest)], l)
 					}

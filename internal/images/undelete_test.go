@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/collect"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 )
 
@@ -329,7 +329,7 @@ func TestUndeleteIsWhole(t *testing.T) {
 	}
 	var lost v1.Manifest
 	require.NoError(t, json.Unmarshal(two.Content, &lost))
-	_, err := collect.New(s, collect.Options{}).Purge(t.Context(), collect.Purge{Repository: "r", Digest: lost.Layers[0].Digest})
+	_, err := gc.New(s, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "r", Digest: lost.Layers[0].Digest})
 	require.NoError(t, err)
 	for _, dry := range []bool{true, false} {
 		done, err := s.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "v1", DryRun: dry})

@@ -19,7 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
-	"github.com/elliptics-registry/elliptics-registry/internal/timescale"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
 // An upload only grows, so its record has a timestamp that grows with it: the longest state

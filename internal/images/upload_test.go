@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/collect"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -27,7 +27,7 @@ func TestUploadEndsWhileItIsRemoved(t *testing.T) {
 	// The end has claimed the content: it stays.
 	chunks := a.Keys("chunk:")
 	require.NoError(t, a.DB().Announce(t.Context(), a.DB().Records().Now(), "r", d, rec.Content.ID, rec.Name))
-	removed, err := collect.New(a.Store, collect.Options{}).Run(t.Context(), collect.RunOptions{Now: true})
+	removed, err := gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{Now: true})
 	require.NoError(t, err)
 	require.Equal(t, 1, removed.Uploads)
 	require.Equal(t, chunks, a.Keys("chunk:"))

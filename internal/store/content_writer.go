@@ -12,7 +12,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
-	"github.com/elliptics-registry/elliptics-registry/internal/timescale"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
 // ContentWriter stores content that a record will name. Its buffer is part of the

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
-	"github.com/elliptics-registry/elliptics-registry/internal/files"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/driverfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
@@ -25,7 +25,7 @@ func TestRecordsSayWhoseTheyAre(t *testing.T) {
 	s := replicatest.NewMem(1)
 	kept, err := store.New(s, store.Options{ChunkSize: 128 << 10})
 	require.NoError(t, err)
-	fs := files.New(kept)
+	fs := driverfs.New(kept)
 	ctx := t.Context()
 	require.NoError(t, fs.Put(ctx, "/a/small", []byte("content")))
 	require.NoError(t, fs.Put(ctx, "/a/b/large", bytes.Repeat([]byte("1"), 300_000)))

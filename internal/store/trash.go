@@ -9,7 +9,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
-	"github.com/elliptics-registry/elliptics-registry/internal/timescale"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
 // MinContentGrace is how old content without a record must be before it is

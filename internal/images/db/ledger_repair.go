@@ -10,7 +10,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 

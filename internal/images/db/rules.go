@@ -5,7 +5,7 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
 
 // SetRules replaces the policies for subsequent operations. Registries on the

@@ -7,7 +7,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/timescale"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
 // Uses is the result of a search for users of a blob or manifest.

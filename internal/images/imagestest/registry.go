@@ -16,11 +16,11 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/audit"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/collect"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
-	"github.com/elliptics-registry/elliptics-registry/internal/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/integrity"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -47,16 +47,16 @@ func Contents(values func() map[string][]byte) func(context.Context, func(string
 }
 
 // Audit runs an audit and returns its findings.
-func (a *Registry) Audit(repair bool, change ...func(*audit.Options)) (found []check.Finding) {
+func (a *Registry) Audit(repair bool, change ...func(*integrity.Options)) (found []check.Finding) {
 	a.T.Helper()
-	opt := audit.Options{
+	opt := integrity.Options{
 		Repair: repair, Grace: 3 * time.Hour, Each: Contents(a.Groups.Values),
 		Found: func(f check.Finding) { found = append(found, f) },
 	}
 	for _, c := range change {
 		c(&opt)
 	}
-	require.NoError(a.T, audit.New(a.Store).Run(a.T.Context(), opt))
+	require.NoError(a.T, integrity.New(a.Store).Run(a.T.Context(), opt))
 	return found
 }
 
@@ -138,7 +138,7 @@ const Day = 24 * time.Hour
 func (a *Registry) Retain() (names []string) {
 	a.T.Helper()
 	run := func(dry bool) (names []string) {
-		require.NoError(a.T, collect.New(a.Store, collect.Options{}).ApplyRetention(a.T.Context(), dry, func(e collect.Expired) {
+		require.NoError(a.T, gc.New(a.Store, gc.Options{}).ApplyRetention(a.T.Context(), dry, func(e gc.Expired) {
 			require.NotEmpty(a.T, e.Rule)
 			require.NotEmpty(a.T, e.Why)
 			if e.Tag == "" {
@@ -206,20 +206,20 @@ func (a *Registry) Advance(d time.Duration) {
 }
 
 // Pass advances the clock by hours, collecting garbage after each.
-func (a *Registry) Pass(hours int) (total collect.Result) {
+func (a *Registry) Pass(hours int) (total gc.Result) {
 	a.T.Helper()
 	for range hours {
 		a.Mu.Lock()
 		a.Now = a.Now.Add(time.Hour)
 		a.Mu.Unlock()
-		r, err := collect.New(a.Store, collect.Options{}).Run(a.T.Context(), collect.RunOptions{})
+		r, err := gc.New(a.Store, gc.Options{}).Run(a.T.Context(), gc.RunOptions{})
 		require.NoError(a.T, err)
 		total.Blobs += r.Blobs
 		total.Memberships += r.Memberships
 		total.Manifests += r.Manifests
 		total.Erased += r.Erased
 		total.Uploads += r.Uploads
-		_, err = collect.New(a.Store, collect.Options{}).EmptyTrash(a.T.Context())
+		_, err = gc.New(a.Store, gc.Options{}).EmptyTrash(a.T.Context())
 		require.NoError(a.T, err)
 	}
 	return total

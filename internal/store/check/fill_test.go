@@ -14,7 +14,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
-	"github.com/elliptics-registry/elliptics-registry/internal/cluster"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -56,16 +56,16 @@ func startServers(t *testing.T) (servers []*server) {
 }
 
 // openRegistry opens the store of a registry that keeps some of the servers' groups whole.
-func openRegistry(t *testing.T, servers []*server, groups ...uint32) *store.Store {
+func openRegistry(t *testing.T, servers []*server, ids ...uint32) *store.Store {
 	var remotes []string
-	for _, g := range groups {
+	for _, g := range ids {
 		remotes = append(remotes, servers[g-1].node.Remote())
 	}
 	client, err := elliptics.New(elliptics.Config{Remotes: remotes, CheckTimeout: 50 * time.Millisecond, KnownOnly: true})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, client.Close()) })
-	require.NoError(t, client.Wait(t.Context(), groups...))
-	s, err := store.New(cluster.New(client, cluster.Options{Groups: groups, Namespace: "test", ContentRequests: 8, OtherRequests: 8}),
+	require.NoError(t, client.Wait(t.Context(), ids...))
+	s, err := store.New(groups.New(client, groups.Options{Groups: ids, Namespace: "test", ContentRequests: 8, OtherRequests: 8}),
 		store.Options{Timeout: 2 * time.Second})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, s.Close()) })

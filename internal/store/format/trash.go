@@ -5,7 +5,7 @@ import (
 	"encoding/binary"
 	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/timescale"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
 const trashMagic = "ERt"

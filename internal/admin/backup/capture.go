@@ -1,0 +1,398 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/ocilayout"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+)
+
+// capture is a registry at one moment: its layouts, with all manifests and tags. This is a
+// matter of seconds or minutes, so that what clients delete meanwhile can still be read.
+// Blobs follow, and may take hours.
+type capture struct {
+	*Exporter
+	moment  *images.Snapshot
+	layouts *ocilayout.Writer
+	state   *stateWriter
+
+	mu       sync.Mutex
+	names    []string        // of the repositories that had something
+	mirrored map[string]bool // manifests, as REPOSITORY@DIGEST
+}
+
+// captures bounds how often a registry is captured again because a tag changes too often.
+const captures = 20
+
+func (ex *Exporter) capture(ctx context.Context, dir string, earlier []string) (c *capture, err error) {
+	var busy []images.BusyTagError
+	for range captures {
+		err = ex.retry(ctx, func() error {
+			if err := os.RemoveAll(dir); err != nil { // what the last attempt has written
+				return err
+			}
+			ex.mu.Lock()
+			ex.report = ExportReport{DryRun: ex.opt.DryRun, Problems: []Problem{}}
+			ex.mu.Unlock()
+			c, err = ex.captureOnce(ctx, dir, earlier, busy)
+			return err
+		})
+		var tag images.BusyTagError
+		if !errors.As(err, &tag) {
+			break
+		}
+		busy = append(busy, tag)
+	}
+	return c, err
+}
+
+// retry repeats what the storage has failed to do.
+func (ex *Exporter) retry(ctx context.Context, try func() error) error {
+	return Retry(ctx, FirstPause, func(err error) bool { return !images.IsUnavailable(err) }, try)
+}
+
+func (ex *Exporter) captureOnce(ctx context.Context, dir string, earlier []string, busy []images.BusyTagError) (_ *capture, err error) {
+	c := &capture{Exporter: ex, mirrored: make(map[string]bool)}
+	if c.moment, err = ex.store.Snapshot(ctx, busy...); err != nil {
+		return nil, err
+	}
+	ex.afterMoment()
+	if c.layouts, err = ocilayout.NewWriter(dir, earlier...); err != nil {
+		return nil, err
+	}
+	if c.state, err = createState(filepath.Join(dir, stateFile), c.moment.Time()); err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, c.state.close())
+		}
+	}()
+	damaged, err := c.moment.Damaged(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if damaged {
+		ex.problem(Problem{Reason: "the list of repositories is damaged, and some may be missing; fsck --repair restores it"})
+	}
+	all, err := c.moment.Repositories(ctx)
+	if err != nil {
+		return nil, err
+	}
+	g, gctx := errgroup.WithContext(ctx)
+	g.SetLimit(repositoriesAtOnce)
+	for _, name := range all {
+		if within(name, ex.opt.Repositories) {
+			g.Go(func() error { return c.repository(gctx, name) })
+		}
+	}
+	if err := g.Wait(); err != nil {
+		return nil, err
+	}
+	if len(c.names) == 0 && len(ex.opt.Repositories) > 0 {
+		return nil, fmt.Errorf("%w: %v", images.ErrNameUnknown, ex.opt.Repositories)
+	}
+	slices.Sort(c.names)
+	ex.mu.Lock()
+	ex.report.Moment, ex.report.Repositories = c.moment.Time().UTC().Truncate(time.Millisecond), len(c.names)
+	ex.mu.Unlock()
+	ex.progress.repositories.Store(int64(len(c.names)))
+	return c, nil
+}
+
+// captured is a repository of a capture.
+type captured struct {
+	*capture
+	at   *images.RepositorySnapshot
+	name string
+
+	mu    sync.Mutex
+	found map[digest.Digest]*ocilayout.Entry // without tags; nil: it is being read, or not there
+}
+
+func (c *capture) repository(ctx context.Context, name string) error {
+	r := &captured{capture: c, at: c.moment.Repository(name), name: name, found: make(map[digest.Digest]*ocilayout.Entry)}
+	if damaged, err := r.at.Damaged(ctx); err != nil {
+		return err
+	} else if damaged {
+		c.problem(Problem{Repository: name, Reason: "its lists are damaged, and tags or manifests may be missing; fsck --repair restores them"})
+	}
+	type tag struct {
+		name string
+		images.TagChange
+	}
+	var tags []tag
+	err := r.at.Tags(ctx, func(t images.TagSnapshot) error {
+		if len(t.States) > 0 {
+			tags = append(tags, tag{t.Name, t.States[0]})
+		}
+		return c.state.write(stateLine{Tag: &stateTag{Repository: name, Name: t.Name, States: t.States, Immutable: t.Decided}})
+	})
+	if err != nil {
+		return err
+	}
+	var untagged []digest.Digest
+	if err := r.at.Manifests(ctx, func(d digest.Digest) error { untagged = append(untagged, d); return nil }); err != nil {
+		return err
+	}
+	slices.Sort(untagged)
+	slices.SortFunc(tags, func(a, b tag) int { return cmp.Or(a.Set.Compare(b.Set), cmp.Compare(a.name, b.name)) })
+	g, gctx := errgroup.WithContext(ctx)
+	g.SetLimit(manifestsAtOnce)
+	for _, t := range tags {
+		g.Go(func() error { return r.manifest(gctx, t.Digest, false) })
+	}
+	for _, d := range untagged {
+		g.Go(func() error { return r.manifest(gctx, d, false) })
+	}
+	if err := g.Wait(); err != nil {
+		return err
+	}
+	tagged := make(map[digest.Digest]bool)
+	for _, t := range tags {
+		tagged[t.Digest] = true
+	}
+	var entries []ocilayout.Entry
+	manifests := 0
+	for _, d := range slices.Sorted(maps.Keys(r.found)) { // also those in an index: zot serves only what is listed
+		if e := r.found[d]; e != nil {
+			if manifests++; !tagged[d] {
+				entries = append(entries, *e)
+			}
+		}
+	}
+	for _, t := range tags { // the newest last, see Source
+		if e := r.found[t.Digest]; e != nil {
+			e := *e
+			e.Tag = t.name
+			entries = append(entries, e)
+		}
+	}
+	if len(entries) == 0 {
+		return nil
+	}
+	c.mu.Lock()
+	c.names = append(c.names, name)
+	c.mu.Unlock()
+	c.count(func(n *ExportCounts) { n.Tags += len(tags); n.Manifests += manifests })
+	return c.layouts.Index(name, entries)
+}
+
+// manifest writes a manifest and, for an index, all that are in it.
+func (r *captured) manifest(ctx context.Context, d digest.Digest, child bool) error {
+	r.mu.Lock()
+	_, known := r.found[d]
+	if !known {
+		r.found[d] = nil
+	}
+	r.mu.Unlock()
+	if known {
+		return nil
+	}
+	m, err := r.at.Content(ctx, d)
+	switch {
+	case errors.Is(err, images.ErrManifestUnknown) && child: // an index need not be complete
+		return nil
+	case errors.Is(err, images.ErrManifestUnknown), images.IsLost(err):
+		r.problem(Problem{Repository: r.name, Digest: d, Reason: err.Error()})
+		return nil
+	case err != nil:
+		return err
+	}
+	_, references, err := r.store.References(m.Content, m.MediaType)
+	if err != nil {
+		r.problem(Problem{Repository: r.name, Digest: d, Reason: err.Error()})
+		return nil
+	}
+	if err := r.write(ctx, d, m.Content); err != nil {
+		return err
+	}
+	r.progress.manifests.Add(1)
+	if m.Origin != "" {
+		if err := r.state.write(stateLine{Mirrored: &stateMirrored{Repository: r.name, Digest: d, Origin: m.Origin}}); err != nil {
+			return err
+		}
+		r.capture.mu.Lock()
+		r.mirrored[r.name+"@"+string(d)] = true
+		r.capture.mu.Unlock()
+	}
+	r.mu.Lock()
+	r.found[d] = &ocilayout.Entry{MediaType: m.MediaType, Digest: d, Size: int64(len(m.Content))}
+	r.mu.Unlock()
+	for _, ref := range references {
+		if ref.Manifest {
+			if err := r.manifest(ctx, ref.Digest, true); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (r *captured) write(ctx context.Context, d digest.Digest, content []byte) error {
+	free, err := r.moving.alone(ctx, d)
+	if err != nil {
+		return err
+	}
+	defer free()
+	if ok, err := r.layouts.Link(r.name, d, int64(len(content))); ok || err != nil {
+		return err
+	}
+	return r.layouts.Add(r.name, d, func(w io.Writer) error {
+		_, err := w.Write(content)
+		return err
+	})
+}
+
+// eachRepository calls f for each repository, several at once.
+func (c *capture) eachRepository(ctx context.Context, f func(ctx context.Context, name string) error) error {
+	g, gctx := errgroup.WithContext(ctx)
+	g.SetLimit(repositoriesAtOnce)
+	for _, name := range c.names {
+		g.Go(func() error {
+			defer c.progress.repositoriesDone.Add(1)
+			return f(gctx, name)
+		})
+	}
+	return g.Wait()
+}
+
+// blobs calls f for each blob that the manifests of a repository name, several at once.
+func (c *capture) blobs(ctx context.Context, name string, f func(ctx context.Context, name string, b *images.Blob) error) error {
+	var manifests []digest.Digest
+	if err := c.layouts.Blobs(name, func(d digest.Digest) error { manifests = append(manifests, d); return nil }); err != nil {
+		return err
+	}
+	seen := make(map[digest.Digest]bool)
+	var mu sync.Mutex
+	incomplete := make(map[digest.Digest]bool) // mirrored manifests
+	defer func() {
+		c.Exporter.mu.Lock()
+		defer c.Exporter.mu.Unlock()
+		c.report.Partial += len(incomplete)
+	}()
+	g, gctx := errgroup.WithContext(ctx)
+	g.SetLimit(c.opt.Jobs)
+	for _, d := range manifests {
+		content, err := c.layouts.Read(name, d)
+		if err != nil {
+			return errors.Join(err, g.Wait())
+		}
+		_, references, err := c.store.References(content, v1.MediaTypeImageManifest) // unless it says otherwise itself
+		if err != nil {
+			return errors.Join(fmt.Errorf("%s@%s: %w", name, d, err), g.Wait())
+		}
+		partial := c.mirrored[name+"@"+string(d)] // nobody writes to the map by now
+		for _, ref := range references {
+			if ref.Manifest || seen[ref.Digest] {
+				continue
+			}
+			seen[ref.Digest] = true
+			g.Go(func() error {
+				err := c.retry(gctx, func() error {
+					b, err := c.moment.Blob(gctx, ref.Digest)
+					if err != nil {
+						return err
+					}
+					return f(gctx, name, b)
+				})
+				if errors.Is(err, images.ErrBlobUnknown) {
+					switch {
+					case ref.Optional || ref.Child:
+					case partial:
+						mu.Lock()
+						defer mu.Unlock()
+						incomplete[d] = true
+					default:
+						c.problem(Problem{Repository: name, Digest: d, Reason: fmt.Sprintf("%s, which it needs, is lost", ref.Digest)})
+					}
+					return nil
+				}
+				if images.IsLost(err) || errors.Is(err, ocilayout.ErrDamaged) {
+					c.problem(Problem{Repository: name, Digest: d, Reason: fmt.Sprintf("%s, which it needs, is lost: %s", ref.Digest, err)})
+					return nil
+				}
+				return err
+			})
+		}
+		if gctx.Err() != nil {
+			break
+		}
+	}
+	return g.Wait()
+}
+
+// copyBlob writes a blob to the layout of a repository, or links it there.
+func (c *capture) copyBlob(ctx context.Context, name string, b *images.Blob) error {
+	free, err := c.moving.alone(ctx, b.Digest)
+	if err != nil {
+		return err
+	}
+	defer free()
+	if ok, err := c.layouts.Link(name, b.Digest, b.Size); err != nil || ok {
+		return err
+	}
+	select {
+	case c.slots <- struct{}{}:
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	defer func() { <-c.slots }()
+	err = c.layouts.Add(name, b.Digest, func(w io.Writer) error { return c.read(ctx, b, w) })
+	if err == nil {
+		c.count(func(n *ExportCounts) { n.Blobs++; n.Bytes += b.Size })
+		c.afterBlob()
+	}
+	return err
+}
+
+// read copies the content of a blob.
+func (c *capture) read(ctx context.Context, b *images.Blob, w io.Writer) error {
+	r := b.Reader(ctx, 0, -1)
+	_, err := r.WriteTo(&counting{ctx, w, c.limit, &c.progress.bytes})
+	return errors.Join(err, r.Close())
+}
+
+// end completes the state file.
+func (c *capture) end(ctx context.Context) error {
+	var err error
+	if c.opt.Tokens != nil && len(c.opt.Repositories) == 0 {
+		err = c.opt.Tokens(ctx, func(stored []byte) error { return c.state.write(stateLine{Token: stored}) })
+	}
+	if err == nil {
+		err = c.blocks(ctx)
+	}
+	c.Exporter.mu.Lock()
+	counts := c.report.ExportCounts
+	c.Exporter.mu.Unlock()
+	if err == nil {
+		err = c.state.write(stateLine{End: &counts})
+	}
+	return errors.Join(err, c.state.close())
+}
+
+// blocks writes which images are kept out.
+func (c *capture) blocks(ctx context.Context) error {
+	list, err := c.store.Blocks(ctx)
+	for _, b := range list {
+		kept := &stateBlock{Image: b.Image, Digest: b.Digest, Parts: b.Parts, Reason: b.Reason, By: b.By}
+		if err == nil && within(kept.repository(), c.opt.Repositories) {
+			err = c.state.write(stateLine{Blocked: kept})
+		}
+	}
+	return err
+}

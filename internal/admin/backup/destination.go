@@ -1,0 +1,206 @@
+package backup
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+)
+
+// A destination is a directory for one export, or for snapshots:
+//
+//	2026-12-20T03-00-00.000Z/   a snapshot, named by its moment: see state.go and ocilayout.Writer
+//	.unfinished/                what is being written, and what interrupted exports have left
+//
+// An export appears whole or not at all. What an interrupted one has copied is used by
+// the next.
+type destination struct {
+	dir       string
+	snapshots bool
+	lock      *os.File
+	base      string   // the last snapshot; "" for none
+	left      []string // of interrupted exports
+	noSync    bool
+	removeAll func(string) error // os.RemoveAll, but for tests
+}
+
+const (
+	unfinishedDir = ".unfinished"
+	currentDir    = "current" // in unfinishedDir
+	leftPrefix    = "left-"
+	lockName      = "lock"
+
+	// snapshotName is a time without colons, which some file systems do not have.
+	snapshotName = "2006-01-02T15-04-05.000Z"
+)
+
+// ErrDestination means that a destination cannot be used.
+var ErrDestination = errors.New("cannot export there")
+
+func openDestination(dir string, snapshots bool) (_ *destination, err error) {
+	d := &destination{dir: dir, snapshots: snapshots, removeAll: os.RemoveAll}
+	unfinished := filepath.Join(dir, unfinishedDir)
+	if info, err := os.Stat(dir); err == nil && !info.IsDir() {
+		return nil, fmt.Errorf("%w: %s is not a directory; name a new one", ErrDestination, dir)
+	}
+	if !snapshots {
+		files, err := os.ReadDir(dir)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, err
+		}
+		if slices.ContainsFunc(files, func(f fs.DirEntry) bool { return f.Name() != unfinishedDir && f.Name() != "lost+found" }) {
+			return nil, fmt.Errorf("%w: %s is not empty; name a new directory, or make a new snapshot in this one with --snapshot", ErrDestination, dir)
+		}
+	}
+	if err := os.MkdirAll(unfinished, 0o755); err != nil {
+		return nil, err
+	}
+	if d.lock, err = os.Create(filepath.Join(unfinished, lockName)); err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, d.lock.Close())
+		}
+	}()
+	if free, err := lock(d.lock); err != nil || !free {
+		return nil, cmp.Or(err, fmt.Errorf("%w: another export writes to %s", ErrDestination, dir))
+	}
+	if snapshots {
+		all, err := d.list()
+		if err != nil {
+			return nil, err
+		}
+		if len(all) > 0 {
+			d.base = filepath.Join(dir, all[len(all)-1])
+		}
+	}
+	return d, d.keepLeft()
+}
+
+// keepLeft finds what interrupted exports have left.
+func (d *destination) keepLeft() error {
+	unfinished := filepath.Join(d.dir, unfinishedDir)
+	files, err := os.ReadDir(unfinished)
+	if err != nil {
+		return err
+	}
+	for _, f := range files {
+		name := filepath.Join(unfinished, f.Name())
+		if f.Name() == currentDir {
+			left := filepath.Join(unfinished, leftPrefix+time.Now().UTC().Format(snapshotName))
+			if err := os.Rename(name, left); err != nil {
+				return err
+			}
+			name = left
+		}
+		if name != d.lock.Name() {
+			d.left = append(d.left, name)
+		}
+	}
+	return nil
+}
+
+// work is the directory to write to.
+func (d *destination) work() string { return filepath.Join(d.dir, unfinishedDir, currentDir) }
+
+// earlier lists directories with blobs that may be linked.
+func (d *destination) earlier() []string {
+	if d.base == "" {
+		return d.left
+	}
+	return append([]string{d.base}, d.left...)
+}
+
+// list returns the names of the snapshots, the newest last.
+func (d *destination) list() (names []string, err error) {
+	files, err := os.ReadDir(d.dir)
+	for _, f := range files {
+		_, terr := time.Parse(snapshotName, f.Name())
+		if _, err := os.Stat(filepath.Join(d.dir, f.Name(), stateFile)); terr == nil && err == nil {
+			names = append(names, f.Name())
+		}
+	}
+	return names, err // ReadDir sorts them
+}
+
+// finish makes the export durable and visible, and removes all but the newest snapshots
+// if keep is not 0. It returns where the export is, and which ones went.
+func (d *destination) finish(moment time.Time, keep int) (at string, removed []string, err error) {
+	if err := d.sync(); err != nil {
+		return "", nil, err
+	}
+	if at = d.dir; d.snapshots {
+		at = filepath.Join(d.dir, moment.UTC().Format(snapshotName))
+		if err := os.Rename(d.work(), at); err != nil {
+			return "", nil, err
+		}
+	} else {
+		files, err := os.ReadDir(d.work())
+		if err != nil {
+			return "", nil, err
+		}
+		for _, f := range files {
+			if err := os.Rename(filepath.Join(d.work(), f.Name()), filepath.Join(at, f.Name())); err != nil {
+				return "", nil, err
+			}
+		}
+	}
+	if keep > 0 {
+		if removed, err = d.prune(keep); err != nil {
+			return at, removed, err
+		}
+	}
+	if err := d.sync(); err != nil { // before what it replaces goes
+		return at, removed, err
+	}
+	return at, removed, errors.Join(d.clear(), d.close())
+}
+
+// clear removes what no export needs any more. The lock goes last: another export would
+// begin to write there.
+func (d *destination) clear() error {
+	unfinished := filepath.Join(d.dir, unfinishedDir)
+	files, err := os.ReadDir(unfinished)
+	for _, f := range files {
+		if f.Name() != lockName {
+			err = errors.Join(err, d.removeAll(filepath.Join(unfinished, f.Name())))
+		}
+	}
+	if err == nil {
+		_ = os.Remove(d.lock.Name())
+		_ = os.Remove(unfinished) // fails if another export begins at this moment
+	}
+	return err
+}
+
+// sync makes durable all that was written so far.
+func (d *destination) sync() error {
+	if d.noSync {
+		return nil
+	}
+	return syncAll(d.dir)
+}
+
+// close ends the lock. What was written stays for the next export.
+func (d *destination) close() error { return d.lock.Close() }
+
+// prune moves all but the newest snapshots to what is removed next, also if this process
+// is killed.
+func (d *destination) prune(keep int) (removed []string, err error) {
+	all, err := d.list()
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range all[:max(0, len(all)-keep)] {
+		if err := os.Rename(filepath.Join(d.dir, name), filepath.Join(d.dir, unfinishedDir, leftPrefix+name)); err != nil {
+			return removed, err
+		}
+		removed = append(removed, name)
+	}
+	return removed, nil
+}

@@ -1,0 +1,207 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+
+	"github.com/opencontainers/go-digest"
+	"golang.org/x/time/rate"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/ocilayout"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+)
+
+// ExportOptions configure an export.
+type ExportOptions struct {
+	// Repositories are those to export, with all below them; none: all.
+	Repositories []string
+	// Snapshots makes a new directory in the destination, in which what has not changed is
+	// a link to the last one.
+	Snapshots bool
+	// Keep is how many snapshots stay, with the new one; 0: all. None is removed after
+	// an export of nothing, or with problems.
+	Keep int
+	// DryRun counts, and writes nothing.
+	DryRun bool
+	// Verify reads back all that was written.
+	Verify bool
+	// NoSync leaves it to the system when the export becomes durable.
+	NoSync bool
+	// Jobs is how many blobs are transferred at once; default 4.
+	Jobs int
+	// Rate bounds what is read of the registry, in bytes per second; 0: no limit.
+	Rate int64
+	// Tokens calls f for each token, as it is stored; nil: there are none.
+	Tokens func(ctx context.Context, f func(stored []byte) error) error
+}
+
+// Exporter writes a registry as it is at one moment, while clients go on.
+type Exporter struct {
+	store *images.Store
+	opt   ExportOptions
+	slots chan struct{}
+	limit *rate.Limiter
+
+	progress progress
+
+	mu     sync.Mutex
+	report ExportReport
+	moving moving
+
+	afterMoment, afterBlob func() // for tests
+}
+
+// NewExporter returns an exporter; Run runs it.
+func NewExporter(store *images.Store, opt ExportOptions) *Exporter {
+	opt.Jobs = cmp.Or(opt.Jobs, 4)
+	return &Exporter{
+		store: store, opt: opt, slots: make(chan struct{}, opt.Jobs), limit: limiter(opt.Rate),
+		report: ExportReport{DryRun: opt.DryRun, Problems: []Problem{}}, afterMoment: func() {}, afterBlob: func() {},
+	}
+}
+
+// Progress returns how far the export is.
+func (ex *Exporter) Progress() Progress { return ex.progress.now() }
+
+// Run exports to a directory, or to a tar if the name ends with .tar. What cannot be
+// exported is in the report. After an error the next run uses what this one has copied.
+func (ex *Exporter) Run(ctx context.Context, destination string) (*ExportReport, error) {
+	var err error
+	switch {
+	case ex.opt.DryRun:
+		err = ex.dryRun(ctx)
+	case filepath.Ext(destination) == ".tar":
+		err = ex.toTar(ctx, destination)
+	default:
+		err = ex.toDirectory(ctx, destination)
+	}
+	ex.mu.Lock()
+	defer ex.mu.Unlock()
+	ex.report.Complete = err == nil
+	slices.SortFunc(ex.report.Problems, Problem.Compare)
+	return &ex.report, err
+}
+
+func (ex *Exporter) toDirectory(ctx context.Context, name string) (err error) {
+	d, err := openDestination(name, ex.opt.Snapshots)
+	if err != nil {
+		return err
+	}
+	d.noSync = ex.opt.NoSync
+	done := false
+	defer func() {
+		if !done {
+			err = errors.Join(err, d.close())
+		}
+	}()
+	c, err := ex.capture(ctx, d.work(), d.earlier())
+	if err != nil {
+		return err
+	}
+	err = c.eachRepository(ctx, func(ctx context.Context, name string) error { return c.blobs(ctx, name, c.copyBlob) })
+	if err = errors.Join(err, c.end(ctx)); err != nil {
+		return err
+	}
+	if ex.opt.Verify {
+		if err := ex.verify(ctx, d.work()); err != nil {
+			return err
+		}
+	}
+	keep := ex.opt.Keep
+	if ex.report.ProblemCount > 0 || ex.report.Manifests == 0 { // the registry may be unreachable, not empty
+		keep = 0
+	}
+	done = true
+	ex.report.Path, ex.report.Removed, err = d.finish(c.moment.Time(), keep)
+	return err
+}
+
+// dryRun captures the registry to a directory that it removes.
+func (ex *Exporter) dryRun(ctx context.Context) (err error) {
+	dir, err := os.MkdirTemp("", "elliptics-registry-export-")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	c, err := ex.capture(ctx, dir, nil)
+	if err != nil {
+		return err
+	}
+	seen := make(map[digest.Digest]bool)
+	err = c.eachRepository(ctx, func(ctx context.Context, name string) error {
+		return c.blobs(ctx, name, func(_ context.Context, _ string, b *images.Blob) error {
+			ex.mu.Lock()
+			defer ex.mu.Unlock()
+			if !seen[b.Digest] {
+				seen[b.Digest] = true
+				ex.report.Blobs++
+				ex.report.Bytes += b.Size
+			}
+			return nil
+		})
+	})
+	return errors.Join(err, c.end(ctx))
+}
+
+// toTar streams to a tar, which appears when it is complete.
+func (ex *Exporter) toTar(ctx context.Context, name string) (err error) {
+	dir, remove, err := newWorkDir(filepath.Dir(name))
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, remove()) }()
+	c, err := ex.capture(ctx, dir, nil)
+	if err != nil {
+		return err
+	}
+	file, err := os.OpenFile(filepath.Join(dir, filepath.Base(name)), os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600) // it has hashes of tokens
+	if err != nil {
+		return errors.Join(err, c.end(ctx))
+	}
+	defer func() { err = errors.Join(err, file.Close()) }()
+	out := ocilayout.NewTarWriter(file, c.moment.Time())
+	err = out.Layouts(c.layouts)
+	if err == nil {
+		err = c.eachRepository(ctx, func(ctx context.Context, name string) error {
+			return c.blobs(ctx, name, func(ctx context.Context, name string, b *images.Blob) error {
+				return out.Add(name, b.Digest, b.Size, func(w io.Writer) error {
+					c.count(func(n *ExportCounts) { n.Blobs++; n.Bytes += b.Size })
+					return c.read(ctx, b, w)
+				})
+			})
+		})
+	}
+	if err = errors.Join(err, c.end(ctx)); err != nil {
+		return err
+	}
+	err = errors.Join(out.File(stateFile, filepath.Join(dir, stateFile), 0o600), out.Close())
+	if err == nil && !ex.opt.NoSync {
+		err = file.Sync()
+	}
+	if err == nil && ex.opt.Verify {
+		err = ex.verify(ctx, file.Name())
+	}
+	if err != nil {
+		return err
+	}
+	ex.report.Path = name
+	return os.Rename(file.Name(), name)
+}
+
+// verify reads back what was written.
+func (ex *Exporter) verify(ctx context.Context, name string) error {
+	r, err := ocilayout.Open(ctx, name)
+	if err != nil {
+		return err
+	}
+	err = r.Verify(ctx, &counting{ctx, io.Discard, nil, &ex.progress.verified}, func(name string, err error) {
+		ex.problem(Problem{Repository: name, Reason: err.Error()})
+	})
+	return errors.Join(err, r.Close())
+}

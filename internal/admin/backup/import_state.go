@@ -1,0 +1,126 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+)
+
+// readState reads what a backup says about itself: which manifests are mirrored, and which
+// repositories it should have. names are the repositories that it has.
+func (im *Importer) readState(ctx context.Context, names []string) error {
+	im.origins = make(map[string]string)
+	there := make(map[string]bool)
+	for _, name := range names {
+		there[name] = true
+	}
+	missing := make(map[string]bool)
+	total := 0
+	err := readState(ctx, im.source, func(l stateLine) error {
+		if m := l.Mirrored; m != nil && within(m.Repository, im.opt.Repositories) {
+			im.origins[m.Repository+"@"+string(m.Digest)] = m.Origin
+		}
+		if t := l.Tag; t != nil && len(t.States) > 0 && !there[t.Repository] && within(t.Repository, im.opt.Repositories) {
+			missing[t.Repository] = true
+		}
+		if l.End != nil {
+			total = l.End.Repositories
+		}
+		return nil
+	})
+	switch {
+	case ctx.Err() != nil:
+		return context.Cause(ctx)
+	case errors.Is(err, errNoState):
+		return nil
+	case err != nil:
+		im.badState = true
+		im.problem(Problem{Reason: err.Error() + "; histories of tags, blocks, and tokens may be missing: import another backup if you need them"})
+	}
+	for name := range missing {
+		im.problem(Problem{Repository: name, Reason: "the backup lacks this repository; import another one"})
+	}
+	if n := total - len(names) - len(missing); n > 0 && len(im.opt.Repositories) == 0 {
+		im.problem(Problem{Reason: fmt.Sprintf("the backup lacks %d of its %d repositories; import another one", n, total)})
+	}
+	return nil
+}
+
+// state restores what a backup has beside its layouts: what tags pointed to before, what
+// immutable tags must point to, which images are blocked, and tokens.
+func (im *Importer) state(ctx context.Context) error {
+	g, gctx := errgroup.WithContext(ctx)
+	g.SetLimit(manifestsAtOnce)
+	err := readState(gctx, im.source, func(l stateLine) error {
+		if t := l.Tag; t != nil && within(t.Repository, im.opt.Repositories) {
+			g.Go(func() error { return im.tagState(gctx, t) })
+		}
+		if b := l.Blocked; b != nil && within(b.repository(), im.opt.Repositories) {
+			return im.retry(gctx, func() error { return im.block(gctx, b) })
+		}
+		if l.Token == nil || im.opt.Tokens == nil {
+			return nil
+		}
+		return im.retry(gctx, func() error {
+			restored, err := im.opt.Tokens(gctx, l.Token)
+			if restored {
+				im.report.Tokens++
+			}
+			return err
+		})
+	})
+	if failed := g.Wait(); failed != nil {
+		return failed
+	}
+	switch {
+	case err == nil || errors.Is(err, errNoState) || im.badState:
+		return nil
+	case ctx.Err() != nil:
+		return err
+	}
+	im.problem(Problem{Reason: "not all histories of tags, blocks, and tokens were restored: " + err.Error()})
+	return nil
+}
+
+// block restores a block, unless there is one for the same image.
+func (im *Importer) block(ctx context.Context, b *stateBlock) error {
+	if err := images.CheckRepository(b.repository()); err != nil {
+		return err
+	}
+	blocks, err := im.target.Blocks(ctx)
+	if err != nil || slices.ContainsFunc(blocks, func(known images.Block) bool { return known.Image == b.Image }) {
+		return err
+	}
+	return im.target.Block(ctx, images.Block{Image: b.Image, Digest: b.Digest, Parts: b.Parts, Reason: b.Reason, By: b.By})
+}
+
+func (im *Importer) tagState(ctx context.Context, t *stateTag) error {
+	if err := cmp.Or(images.CheckRepository(t.Repository), images.CheckTag(t.Name)); err != nil {
+		return err
+	}
+	if len(t.States) > 0 {
+		err := im.retry(ctx, func() error {
+			now, err := im.target.Tag(ctx, t.Repository, t.Name)
+			if errors.Is(err, images.ErrTagUnknown) || err == nil && (now.By != by || now.Digest != t.States[0].Digest) {
+				return nil // it is not the one of the backup
+			}
+			if err != nil {
+				return err
+			}
+			return im.target.AddHistory(ctx, t.Repository, t.Name, t.States)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	if t.Immutable.Validate() != nil {
+		return nil
+	}
+	return im.retry(ctx, func() error { return im.target.DecideTag(ctx, t.Repository, t.Name, t.Immutable) })
+}

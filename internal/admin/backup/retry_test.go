@@ -1,0 +1,23 @@
+package backup
+
+import (
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// An import goes on after a node that restarts.
+func TestRetryOutlastsARestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		require.NoError(t, Retry(t.Context(), FirstPause, func(error) bool { return false }, func() error {
+			if time.Since(began) < 10*time.Second {
+				return errors.New("no node answers")
+			}
+			return nil
+		}))
+	})
+}

@@ -1,0 +1,111 @@
+package fsck
+
+import (
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/integrity"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// auditImages checks that the images are consistent.
+func (r *run) auditImages(ctx context.Context) error {
+	from, err := hex.DecodeString(r.state.Path) // places are binary
+	if err != nil {
+		return fmt.Errorf("state: %w", err)
+	}
+	before, records := r.work.from, recordsCost(r.census)
+	listing := false
+	return r.auditor.Run(ctx, integrity.Options{
+		Repair: !r.opt.DryRun, Grace: r.opt.Grace, Parallel: r.opt.Parallel, Throttle: r.throttle,
+		Found: func(f check.Finding) { r.report(f) },
+		Each: func(ctx context.Context, f func(name string, rec *format.Record) error) error {
+			r.work.begin(before, records)
+			r.phase("images", "records", 0, int64(r.census.Records))
+			listing = false
+			return r.eachRecord(ctx, f)
+		},
+		Progress: func(done, all int) {
+			if !listing {
+				listing = true
+				r.work.begin(before+records, listsCost(r.census))
+				r.phase("lists of images", "entries", 0, 0)
+			}
+			r.reach(int64(done), int64(all))
+		},
+		ResumeFrom: string(from),
+		Checkpoint: func(place string) error {
+			r.state.Path = hex.EncodeToString([]byte(place))
+			return r.save()
+		},
+	})
+}
+
+// eachRecord calls f for every unlisted record and every list. On its first pass it also looks for
+// records from the future, which takes the same reads.
+func (r *run) eachRecord(ctx context.Context, f func(name string, rec *format.Record) error) error {
+	for slice := range r.state.Slices {
+		list, err := r.checker.Slice(ctx, slice, r.state.Slices)
+		if err != nil {
+			return fmt.Errorf("every group must answer: %w", err)
+		}
+		first := slice >= r.state.Slice
+		err = r.eachConcurrently(ctx, list, smallKinds, false, func(ctx context.Context, copies *check.Copies) error {
+			if first {
+				findings, err := r.checker.CheckFuture(ctx, copies)
+				if err != nil {
+					return err
+				}
+				r.report(findings...)
+			}
+			name, rec, err := r.checker.ReadNewest(ctx, copies)
+			if errors.Is(err, format.ErrDamaged) {
+				err = f("", nil)
+			} else if err == nil && name != "" {
+				err = f(name, rec)
+			}
+			r.advance(1)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		if first {
+			r.state.Slice = slice + 1
+			if err := r.save(); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// checkDigest reads a blob or a manifest, and compares it with its digest.
+func (r *run) checkDigest(ctx context.Context, s *check.Copies) ([]check.Finding, error) {
+	name, rec, err := r.checker.ReadNewest(ctx, s)
+	if errors.Is(err, format.ErrDamaged) {
+		return nil, nil // reported by scrub
+	}
+	if err != nil || rec == nil {
+		return nil, err
+	}
+	f, err := r.auditor.CheckDigest(ctx, name, rec, r.throttle)
+	if f == nil || err != nil {
+		return nil, err
+	}
+	if !r.opt.DryRun && f.Problem == integrity.WrongDigest {
+		marked, err := r.checker.Quarantine(ctx, name)
+		switch {
+		case err != nil:
+			f.Error = err.Error()
+		case !marked:
+			return nil, nil // changed since
+		default:
+			f.Detail += "; quarantined"
+		}
+	}
+	return []check.Finding{*f}, nil
+}

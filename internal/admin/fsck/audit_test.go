@@ -1,0 +1,112 @@
+package fsck
+
+import (
+	"bytes"
+	"encoding/json"
+	"testing"
+
+	"github.com/opencontainers/go-digest"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// served is what a registry keeps its images in.
+type served struct {
+	target
+	*images.Store
+	records *store.Store
+}
+
+func serve(t *testing.T, d target) *served {
+	records := d.storage.Store()
+	store, err := images.New(records, images.Options{})
+	require.NoError(t, err)
+	return &served{d, store, records}
+}
+
+// push pushes an image of one layer.
+func (s *served) push(t *testing.T, repository, tag string, layer []byte) (manifest, blob digest.Digest) {
+	t.Helper()
+	type desc = map[string]any
+	var parts []desc
+	for _, b := range [][]byte{[]byte("{}"), layer} {
+		blob = digest.FromBytes(b)
+		_, err := s.PutBlob(t.Context(), repository, bytes.NewReader(b), blob, "")
+		require.NoError(t, err)
+		parts = append(parts, desc{"digest": blob, "size": len(b), "mediaType": "application/vnd.oci.image.layer.v1.tar"})
+	}
+	content, err := json.Marshal(desc{"schemaVersion": 2, "config": parts[0], "layers": parts[1:]})
+	require.NoError(t, err)
+	m, err := s.PutManifest(t.Context(), repository, images.PutManifest{Content: content, Tags: []string{tag}})
+	require.NoError(t, err)
+	return m.Digest, blob
+}
+
+// replace writes over a record as nobody should.
+func (s *served) replace(t *testing.T, name string, state format.State, inline []byte) {
+	t.Helper()
+	ts := s.records.Now()
+	require.NoError(t, s.records.Write(t.Context(), &format.Record{State: state, Timestamp: ts, Mtime: ts, Name: name, Inline: inline}))
+}
+
+// What a registry serves is compared with itself, mended, and as it was then.
+func TestFsckOfServedImages(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("one step after the other: nothing for the race detector")
+	}
+	d := open(t, ellipticstest.Start(t, 1, 2), "1 2")
+	d.noTrash(t)
+	s := serve(t, d)
+	_, err := gc.New(s.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{}) // notes that nothing was to be collected
+	require.NoError(t, err)
+	layer := bytes.Repeat([]byte("layer"), 100_000)
+	manifest, blob := s.push(t, "shop/app", "1", layer)
+	_, other := s.push(t, "shop/app", "2", []byte("another layer"))
+	opt := Options{Offline: true, Digests: true, slices: 3}
+	r, err := d.fsck(t.Context(), opt)
+	require.NoError(t, err)
+	require.Empty(t, r.Findings)
+
+	// A registry was killed in the middle of an upload, of which the trash knows; a
+	// membership was lost.
+	w := s.records.NewWriter(t.Context(), "upload:killed")
+	_, err = w.Write(layer)
+	require.NoError(t, err)
+	_, _, err = w.Flush(t.Context())
+	require.NoError(t, err)
+	s.replace(t, "member:shop/app@"+string(blob), format.StateTombstone, nil)
+	for _, opt.DryRun = range []bool{true, false} {
+		r, err = d.fsck(t.Context(), opt)
+		require.NoError(t, err)
+		require.ElementsMatch(t, []string{"missing membership shop/app@" + manifest.String()}, lines(r))
+	}
+	require.Zero(t, r.Left)
+	r, err = d.fsck(t.Context(), opt)
+	require.NoError(t, err)
+	require.Empty(t, r.Findings)
+	_, err = s.Blob(t.Context(), "shop/app", blob)
+	require.NoError(t, err)
+
+	// Content that is not what its name says reads as missing, so that a push
+	// mends it.
+	s.replace(t, "blob:"+string(other), format.StateFile, []byte("something else"))
+	r, err = d.fsck(t.Context(), opt)
+	require.NoError(t, err)
+	require.Equal(t, []string{"wrong digest blob:" + string(other)}, lines(r))
+	_, err = s.Blob(t.Context(), "shop/app", other)
+	require.ErrorIs(t, err, images.ErrBlobUnknown)
+	r, err = d.fsck(t.Context(), opt)
+	require.NoError(t, err)
+	require.Len(t, r.Findings, 1)
+	require.Equal(t, "missing layer", r.Findings[0].Problem)
+	s.push(t, "shop/app", "2", []byte("another layer"))
+	r, err = d.fsck(t.Context(), opt)
+	require.NoError(t, err)
+	require.Empty(t, r.Findings)
+}

@@ -1,0 +1,247 @@
+package fsck
+
+import (
+	"bytes"
+	"context"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// onDisk runs do on an embedded node of one group.
+func onDisk(t *testing.T, dir string, do func(s *served, groups *groups.Store)) {
+	t.Helper()
+	p, err := config.ParseParameters(map[string]any{"embedded": dir, "chunksize": "64KiB"})
+	require.NoError(t, err)
+	s, err := backend.Open(t.Context(), p, slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	d := newTarget(t, s)
+	do(serve(t, d), groups.New(s.Client, p.ClusterOptions()))
+	require.NoError(t, d.Close())
+	require.NoError(t, s.Close())
+}
+
+// flip damages what is stored last under each key.
+func flip(t *testing.T, data string, keys ...string) {
+	t.Helper()
+	segments, err := filepath.Glob(filepath.Join(data, "group-1", "*.seg"))
+	require.NoError(t, err)
+	require.Len(t, segments, 1)
+	var ids [][]byte
+	onDisk(t, data, func(_ *served, groups *groups.Store) {
+		for _, key := range keys {
+			id := groups.ID(key)
+			ids = append(ids, id[:])
+		}
+	})
+	b, err := os.ReadFile(segments[0])
+	require.NoError(t, err)
+	for i, id := range ids {
+		at := bytes.LastIndex(b, id)
+		require.Positive(t, at, "%s is not there", keys[i])
+		b[at+124] ^= 1
+	}
+	require.NoError(t, os.WriteFile(segments[0], b, 0o600))
+}
+
+// A manifest that cannot be read may have been in a damaged list, and may come back
+// with a disk: until it is pushed again, the list keeps what it names.
+func TestDamagedListOfADamagedManifest(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("one step after the other: nothing for the race detector")
+	}
+	data := filepath.Join(t.TempDir(), "data")
+	layer := bytes.Repeat([]byte("layer"), 1000)
+	var manifest, blob digest.Digest
+	onDisk(t, data, func(s *served, _ *groups.Store) {
+		manifest, blob = s.push(t, "shop/app", "1", layer)
+		_, err := s.PutManifest(t.Context(), "shop/app", images.PutManifest{Content: []byte(`{"schemaVersion":2,"config":{"mediaType":"a/b","size":5000,"digest":"` + string(blob) + `"},"layers":[]}`), Tags: []string{"2"}})
+		require.NoError(t, err)
+	})
+	users := "users:shop/app@" + string(blob)
+	flip(t, data, users, "manifest:shop/app@"+string(manifest))
+	onDisk(t, data, func(s *served, groups *groups.Store) {
+		for _, key := range []string{users, "manifest:shop/app@" + string(manifest)} {
+			_, err := groups.Read(t.Context(), 1, key, 0, 0)
+			require.True(t, replica.IsDamage(err), "%s: %v", key, err)
+		}
+		r, err := s.fsck(t.Context(), Options{Offline: true})
+		require.NoError(t, err)
+		require.Contains(t, lines(r), "damaged list "+users)
+		_, err = groups.Read(t.Context(), 1, users, 0, 0)
+		require.True(t, replica.IsDamage(err), "the list was taken for whole: %v", err)
+		s.push(t, "shop/app", "1", layer)
+		r, err = s.fsck(t.Context(), Options{Offline: true})
+		require.NoError(t, err)
+		require.Contains(t, lines(r), "damaged list "+users)
+		require.Zero(t, r.Left, lines(r))
+	})
+}
+
+// What is lost with its name is reported until it is accepted; then nothing is left to
+// be said about it, and what it kept from being mended is mended.
+func TestAcceptedLoss(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("one step after the other: nothing for the race detector")
+	}
+	data := filepath.Join(t.TempDir(), "data")
+	layer := bytes.Repeat([]byte("layer"), 100_000)
+	var manifest, blob digest.Digest
+	onDisk(t, data, func(s *served, _ *groups.Store) {
+		s.push(t, "shop/app", "1", []byte("another layer"))
+		manifest, blob = s.push(t, "shop/app", "2", layer)
+	})
+	users := "users:shop/app@" + string(blob)
+	flip(t, data, users, "manifest:shop/app@"+string(manifest), "blob:"+string(blob))
+	onDisk(t, data, func(s *served, _ *groups.Store) {
+		scrub := func(opt Options, repaired, left int) {
+			r, err := s.scrub(t.Context(), opt)
+			require.NoError(t, err)
+			require.Equal(t, []int{repaired, left}, []int{r.Repaired, r.Left}, lines(r))
+		}
+		scrub(Options{}, 0, 3)
+		scrub(Options{AcceptLoss: true, DryRun: true}, 0, 3)
+		scrub(Options{AcceptLoss: true}, 3, 0)
+		scrub(Options{AcceptLoss: true}, 0, 0)
+		for range 2 {
+			_, err := s.fsck(t.Context(), Options{Offline: true})
+			require.NoError(t, err)
+		}
+		require.NoError(t, s.DeleteTag(t.Context(), "shop/app", "2", ""))
+		r, err := s.fsck(t.Context(), Options{Offline: true})
+		require.NoError(t, err)
+		require.Empty(t, lines(r))
+
+		s.push(t, "shop/app", "2", layer)
+		got, err := s.Tagged(t.Context(), "shop/app", "2")
+		require.NoError(t, err)
+		require.Equal(t, manifest, got.Digest)
+		_, err = s.Tagged(t.Context(), "shop/app", "1")
+		require.NoError(t, err)
+		scrub(Options{}, 0, 0)
+	})
+}
+
+// One flipped byte on the only disk costs one thing at most: fsck mends the rest,
+// and garbage is collected as before.
+func TestOneDamagedRecordOfOneGroup(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("one step after the other: nothing for the race detector")
+	}
+	dir := filepath.Join(t.TempDir(), "data")
+	layer := bytes.Repeat([]byte("layer"), 100_000)
+	var manifest, blob, config digest.Digest
+	onDisk(t, dir, func(s *served, _ *groups.Store) {
+		gone, _ := s.push(t, "shop/app", "old", []byte("an old layer"))
+		manifest, blob = s.push(t, "shop/app", "1", layer)
+		config = digest.FromString("{}")
+		require.NoError(t, s.DeleteManifest(t.Context(), "shop/app", gone, ""))
+		_, err := gc.New(s.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{})
+		require.NoError(t, err)
+		_, err = gc.New(s.Store, gc.Options{}).EmptyTrash(t.Context())
+		require.NoError(t, err)
+	})
+	hour := format.TrashHour(format.Timestamp(time.Now().UnixNano()))
+	for _, key := range []string{
+		format.CursorKey, format.TrashKey(hour), "catalog:", "tags:shop/app", "manifests:shop/app",
+		"users:shop/app@" + string(blob), "users:shop/app@" + string(config), "users:shop/app@" + string(manifest), "users:@" + string(blob),
+	} {
+		t.Run(strings.ReplaceAll(key, "/", "-"), func(t *testing.T) {
+			data := filepath.Join(t.TempDir(), "data")
+			require.NoError(t, os.CopyFS(data, os.DirFS(dir)))
+			flip(t, data, key)
+			onDisk(t, data, func(s *served, groups *groups.Store) {
+				_, err := groups.Read(t.Context(), 1, key, 0, 0)
+				require.True(t, replica.IsDamage(err), "%v", err)
+				r, err := s.fsck(t.Context(), Options{Offline: true})
+				require.NoError(t, err)
+				require.Zero(t, r.Left, lines(r))
+				r, err = s.fsck(t.Context(), Options{Offline: true})
+				require.NoError(t, err)
+				require.Empty(t, lines(r))
+				r, err = s.scrub(t.Context(), Options{})
+				require.NoError(t, err)
+				require.Zero(t, r.Left, lines(r))
+				r, err = s.scrub(t.Context(), Options{})
+				require.NoError(t, err)
+				require.Empty(t, lines(r))
+				_, err = gc.New(s.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{})
+				require.NoError(t, err)
+				_, err = gc.New(s.Store, gc.Options{}).EmptyTrash(t.Context())
+				require.NoError(t, err)
+				got, err := s.Tagged(t.Context(), "shop/app", "1")
+				require.NoError(t, err)
+				require.Equal(t, manifest, got.Digest)
+				tags, _, err := s.Tags(t.Context(), "shop/app", "", 10)
+				require.NoError(t, err)
+				require.Equal(t, []string{"1"}, tags)
+			})
+		})
+	}
+}
+
+// A group whose disk has lost everything but its index is mended by one scrub.
+func TestScrubAfterAGroupLostItsFiles(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("one step after the other: nothing for the race detector")
+	}
+	var remotes []string
+	nodes, dirs := make([]*node.Node, 3), make([]string, 3)
+	start := func(i int, listen string, acceptLoss bool) {
+		n, err := node.OpenDir(dirs[i], []uint32{uint32(i + 1)}, node.Config{Listen: listen, MinFree: 1 << 20, AcceptLoss: acceptLoss})
+		require.NoError(t, err)
+		nodes[i] = n
+	}
+	for i := range nodes {
+		dirs[i] = t.TempDir()
+		start(i, "127.0.0.1:0", false)
+		defer func() { require.NoError(t, nodes[i].Close()) }()
+		remotes = append(remotes, nodes[i].Remote())
+	}
+	s := serve(t, openNodes(t, remotes, "1 2 3"))
+	gone, _ := s.push(t, "shop/app", "old", []byte("an old layer"))
+	s.push(t, "shop/app", "1", bytes.Repeat([]byte("layer"), 100_000))
+	require.NoError(t, s.DeleteManifest(t.Context(), "shop/app", gone, ""))
+	_, err := gc.New(s.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{})
+	require.NoError(t, err)
+	_, err = gc.New(s.Store, gc.Options{}).EmptyTrash(t.Context())
+	require.NoError(t, err)
+
+	require.NoError(t, nodes[1].Close())
+	segments, err := filepath.Glob(filepath.Join(dirs[1], "group-2", "*.seg"))
+	require.NoError(t, err)
+	require.NotEmpty(t, segments)
+	for _, file := range segments {
+		require.NoError(t, os.Remove(file))
+	}
+	start(1, strings.TrimSuffix(remotes[1], ":2"), true)
+	d := openNodes(t, remotes, "1 2 3")
+	r, err := d.scrub(t.Context(), Options{})
+	require.NoError(t, err)
+	require.NotEmpty(t, r.Findings)
+	require.Zero(t, r.Left, lines(r))
+	for _, tool := range []func(context.Context, Options) (*Report, error){d.scrub, d.fsck} {
+		r, err := tool(t.Context(), Options{})
+		require.NoError(t, err)
+		require.Empty(t, lines(r))
+	}
+}

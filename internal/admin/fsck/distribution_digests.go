@@ -1,0 +1,83 @@
+package fsck
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"io"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/driverfs"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
+)
+
+// checkDistributionDigests compares every blob with its digest.
+func (r *run) checkDistributionDigests(ctx context.Context) error {
+	err := r.files.Walk(ctx, distpath.Blobs, r.state.Path, func(p string, e driverfs.Entry) error {
+		if !distpath.Parse(p).File {
+			return nil
+		}
+		if err := r.checkDistributionDigest(ctx, p); err != nil {
+			return err
+		}
+		r.state.Path = p
+		r.advance(e.Size)
+		return r.save()
+	})
+	if isMissing(err) {
+		return nil
+	}
+	return err
+}
+
+func (r *run) checkDistributionDigest(ctx context.Context, p string) error {
+	want := distpath.Parse(p).Digest
+	if want.Algorithm != "sha256" {
+		return nil
+	}
+	f, err := r.files.Open(ctx, p)
+	if isMissing(err) {
+		return nil // quarantined or deleted; other steps report it
+	}
+	if err != nil {
+		return err
+	}
+	content := f.Reader(ctx, 0, -1)
+	defer content.Close()
+	sum := sha256.New()
+	buf := make([]byte, 1<<20)
+	for {
+		n, err := content.Read(buf)
+		sum.Write(buf[:n])
+		if err := r.throttle(ctx, n); err != nil {
+			return err
+		}
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			r.report(check.Finding{Problem: "unreadable blob", Path: p, Detail: err.Error(), Remedy: "run scrub, then push the layer again"})
+			return ctx.Err()
+		}
+	}
+	got := hex.EncodeToString(sum.Sum(nil))
+	if got == want.Hex {
+		return nil
+	}
+	wrong := check.Finding{Problem: "wrong digest", Path: p, Detail: "its content is sha256:" + got, Remedy: "run fsck --repair to quarantine it, then push the layer again"}
+	if !r.opt.DryRun {
+		marked, err := r.checker.Quarantine(ctx, p)
+		switch {
+		case err != nil:
+			wrong.Error = err.Error()
+		case marked:
+			wrong.Detail += "; quarantined"
+			wrong.Remedy = "push the layer again"
+		default:
+			return nil // changed meanwhile
+		}
+	}
+	r.report(wrong)
+	return nil
+}

@@ -1,0 +1,237 @@
+package fsck
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/driverfs"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// isMissing reports whether a file is unreadable for good. Quarantined files read
+// as missing.
+func isMissing(err error) bool {
+	return errors.Is(err, driverfs.ErrNotExist) || errors.Is(err, driverfs.ErrUnfinished) || errors.Is(err, driverfs.ErrQuarantined)
+}
+
+// checkDistributionImages checks the tags and manifests that CNCF Distribution
+// has stored through the storage driver, and everything that they refer to.
+func (r *run) checkDistributionImages(ctx context.Context) error {
+	err := r.files.Walk(ctx, distpath.Repositories, r.state.Path, func(p string, e driverfs.Entry) error {
+		at := distpath.Parse(p)
+		isDir := e.Kind == format.KindDir
+		switch base := path.Base(p); {
+		case isDir && (base == distpath.Layers || base == distpath.Uploads):
+			return fs.SkipDir
+		case isDir && at.Kind == distpath.Tag:
+			if err := r.checkDistributionTag(ctx, at.Repository, at.Tag, p); err != nil {
+				return err
+			}
+			r.state.Path = p
+			return fs.SkipDir
+		case at.Kind != distpath.Manifest || !at.File:
+			return nil
+		}
+		if err := r.checkDistributionManifest(ctx, at.Repository, at.Digest, p); err != nil {
+			return err
+		}
+		r.state.Path = p
+		r.advance(1)
+		return r.save()
+	})
+	if isMissing(err) { // there are none
+		return nil
+	}
+	return err
+}
+
+// exists reports whether a file is readable.
+func (r *run) exists(ctx context.Context, p string) (size int64, there bool, err error) {
+	if err := r.throttle(ctx, 1<<10); err != nil {
+		return 0, false, err
+	}
+	info, err := r.files.Stat(ctx, p)
+	if isMissing(err) || err == nil && (info.Open || info.Quarantined) {
+		return 0, false, nil
+	}
+	return info.Size, err == nil, err
+}
+
+func (r *run) checkDistributionTag(ctx context.Context, repository, tag, dir string) error {
+	name := repository + ":" + tag
+	b, err := r.files.Get(ctx, distpath.TagLink(repository, tag))
+	if isMissing(err) {
+		if young, err := r.isRecentTag(ctx, dir); err != nil || young {
+			return err
+		}
+		r.report(check.Finding{Problem: "tag without manifest", Path: name, Detail: "listed, but points to nothing",
+			Remedy: "push the tag again, or delete it"})
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	dgst, ok := distpath.ParseDigest(string(b))
+	if !ok {
+		r.report(check.Finding{Problem: "tag without manifest", Path: name, Detail: fmt.Sprintf("it points to %q", b), Remedy: "push the tag again"})
+		return nil
+	}
+	link := distpath.ManifestLink(repository, dgst)
+	_, there, err := r.exists(ctx, link)
+	if err != nil || there {
+		return err
+	}
+	if again, err := r.files.Get(ctx, distpath.TagLink(repository, tag)); err != nil || string(again) != string(b) {
+		if isMissing(err) {
+			err = nil
+		}
+		return err // changed meanwhile
+	}
+	r.report(check.Finding{Problem: "tag without manifest", Path: name, Detail: "manifest " + dgst.String() + " is not in the repository", Remedy: "push the tag again, or delete it"})
+	return nil
+}
+
+// isRecentTag reports whether a tag's directory belongs to a push in progress, or
+// is gone.
+func (r *run) isRecentTag(ctx context.Context, dir string) (bool, error) {
+	empty, young := true, false
+	err := r.files.Walk(ctx, dir, "", func(_ string, e driverfs.Entry) error {
+		if e.Kind != format.KindDir {
+			empty = false
+			young = young || r.opt.Now().Sub(e.Mtime.Time()) < r.opt.Grace
+		}
+		return nil
+	})
+	if isMissing(err) {
+		return true, nil
+	}
+	if err != nil || !empty {
+		return young, err
+	}
+	// An empty directory has no age, but no push leaves one empty for long.
+	select {
+	case <-time.After(emptyDirTimeout):
+	case <-ctx.Done():
+		return false, context.Cause(ctx)
+	}
+	list, err := r.files.List(ctx, dir)
+	if isMissing(err) {
+		return true, nil
+	}
+	return len(list) > 0, err
+}
+
+// emptyDirTimeout is how long a push may leave a directory empty.
+const emptyDirTimeout = time.Second
+
+// maxManifest is the maximum size of a manifest, as in Distribution.
+const maxManifest = 4 << 20
+
+type descriptor struct {
+	Digest string   `json:"digest"`
+	Size   int64    `json:"size"`
+	URLs   []string `json:"urls"`
+}
+
+func (r *run) checkDistributionManifest(ctx context.Context, repository string, dgst distpath.Digest, link string) error {
+	name := repository + "@" + dgst.String()
+	report := func(f check.Finding) error {
+		_, there, err := r.exists(ctx, link)
+		if err == nil && there { // not deleted meanwhile
+			r.report(f)
+		}
+		return err
+	}
+	size, there, err := r.exists(ctx, distpath.BlobData(dgst))
+	if err != nil {
+		return err
+	}
+	if !there {
+		return report(check.Finding{Problem: "manifest without content", Path: name, Key: distpath.BlobData(dgst), Remedy: "push the image again, or delete the manifest"})
+	}
+	if size > maxManifest {
+		return report(check.Finding{Problem: "unreadable manifest", Path: name, Detail: fmt.Sprintf("%d bytes", size), Remedy: "delete the manifest"})
+	}
+	b, err := r.files.Get(ctx, distpath.BlobData(dgst))
+	if err != nil && !isMissing(err) {
+		return err
+	}
+	var m struct {
+		Config    *descriptor  `json:"config"`
+		Layers    []descriptor `json:"layers"`
+		Blobs     []descriptor `json:"blobs"`
+		Manifests []descriptor `json:"manifests"`
+	}
+	if err := json.Unmarshal(b, &m); err != nil {
+		return report(check.Finding{Problem: "unreadable manifest", Path: name, Detail: err.Error(), Remedy: "push the image again, or delete the manifest"})
+	}
+	if m.Config != nil {
+		m.Layers = append(m.Layers, *m.Config)
+	}
+	for _, d := range append(m.Layers, m.Blobs...) {
+		f, err := r.checkDistributionLayer(ctx, repository, name, d)
+		if err != nil {
+			return err
+		}
+		if f != nil {
+			if err := report(*f); err != nil {
+				return err
+			}
+		}
+	}
+	for _, d := range m.Manifests {
+		child, ok := distpath.ParseDigest(d.Digest)
+		if platforms := r.opt.Images.Validation.Platforms; !ok || platforms == "none" || platforms == "list" { // may be missing
+			continue
+		}
+		_, there, err := r.exists(ctx, distpath.ManifestLink(repository, child))
+		if err != nil {
+			return err
+		}
+		if !there {
+			err = report(check.Finding{Problem: "missing manifest", Path: name, Detail: "it refers to " + d.Digest, Remedy: "push the image again, for all platforms"})
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// checkDistributionLayer checks a layer of a manifest, and restores its link.
+func (r *run) checkDistributionLayer(ctx context.Context, repository, name string, d descriptor) (*check.Finding, error) {
+	dgst, ok := distpath.ParseDigest(d.Digest)
+	if !ok || len(d.URLs) > 0 { // stored elsewhere
+		return nil, nil
+	}
+	size, there, err := r.exists(ctx, distpath.BlobData(dgst))
+	if err != nil {
+		return nil, err
+	}
+	if !there {
+		return &check.Finding{Problem: "missing layer", Path: name, Detail: "it refers to " + d.Digest, Remedy: "push the image again"}, nil
+	}
+	if size != d.Size {
+		return &check.Finding{Problem: "layer of another size", Path: name, Detail: fmt.Sprintf("%s has %d bytes instead of %d", d.Digest, size, d.Size), Remedy: "run fsck --digests, then push the image again"}, nil
+	}
+	link := distpath.LayerLink(repository, dgst)
+	if _, there, err = r.exists(ctx, link); err != nil || there {
+		return nil, err
+	}
+	f := check.Finding{Problem: "missing layer link", Path: name, Detail: "the layer " + d.Digest + " exists", Remedy: check.RemedyRepair}
+	if !r.opt.DryRun {
+		if err := r.files.Put(ctx, link, []byte(d.Digest)); err != nil {
+			f.Error = err.Error()
+		} else {
+			f.Repaired = true
+		}
+	}
+	return &f, nil
+}

@@ -1,0 +1,115 @@
+package fsck
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"strings"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/driverfs"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/integrity"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// Fsck finds leftovers of crashes and references to missing content, and repairs
+// what can be repaired without losing anything. After an error, the report has
+// the findings up to then.
+//
+// The order matters: references are completed before anything is removed,
+// listings before records are compared with them, and all records are read before
+// any content counts as garbage.
+func Fsck(ctx context.Context, s *backend.Storage, opt Options) (*Report, error) {
+	r, err := newRun(ctx, s, "fsck", opt)
+	if err != nil {
+		return nil, err
+	}
+	if !opt.DryRun {
+		switch err := r.checker.Settle(ctx); {
+		case errors.Is(err, replica.ErrUnsettled) && len(r.result.Away) > 0:
+			// Check what is available; the report lists the missing nodes.
+			r.opt.DryRun, r.result.DryRun = true, true
+			r.checker.ReportOnly()
+		case err != nil:
+			return nil, fmt.Errorf("cannot repair anything now: %w", err)
+		}
+	}
+	registry, err := images.New(s.Store(), opt.Images)
+	if err != nil {
+		return nil, err
+	}
+	r.auditor = integrity.New(registry)
+	records := func(r *run) int64 { return int64(r.census.Records) }
+	steps := []step{
+		{name: "images", unit: "records", walk: r.auditImages, cost: func(c check.Census) float64 { return recordsCost(c) + listsCost(c) }},
+		{name: "directories", unit: "directories", walk: r.checkDirectories},
+		{name: "records", unit: "records", before: r.checker.LoadTrash, reads: smallKinds[:3], cost: namedCost, checkRecord: r.checker.CheckRecord, weight: countOne, total: records},
+		{name: "content", unit: "records", before: r.checker.LoadTrash, checkRecord: r.checkChunk, weight: countOne, total: records, cost: contentCost},
+		{name: "files of images", unit: "manifests", walk: r.checkDistributionImages},
+	}
+	if opt.Digests {
+		bytes := func(r *run) int64 { return int64(r.census.Bytes) }
+		weight := func(s *check.Copies) int64 { return int64(s.Size()) }
+		steps = append(steps, step{name: "digests", unit: "bytes", checkRecord: r.checkDigest, readsContent: true, weight: weight, total: bytes},
+			step{name: "digests of files", unit: "bytes", walk: r.checkDistributionDigests})
+	}
+	return r.runSteps(ctx, steps)
+}
+
+// smallKinds are the kinds of records that are not content. The first three have names.
+var smallKinds = []format.RecordKind{
+	format.RecordFile, format.RecordUnlisted, format.RecordOwner,
+	format.RecordDir, format.RecordList, format.RecordTrash, format.RecordCursor, format.RecordBallot,
+}
+
+// The measured cost of each step, as the number of records that could be read in the same time.
+func recordsCost(c check.Census) float64 { return float64(c.Records - c.Chunks) }
+func listsCost(c check.Census) float64   { return 0.3 * recordsCost(c) }
+func namedCost(c check.Census) float64   { return 0.6 * recordsCost(c) }
+func contentCost(c check.Census) float64 { return 0.25*float64(c.Records) + 1.5*float64(c.Chunks) }
+
+func (r *run) checkChunk(ctx context.Context, s *check.Copies) ([]check.Finding, error) {
+	f, err := r.checker.CheckChunk(ctx, s)
+	if f == nil {
+		return nil, err
+	}
+	return []check.Finding{*f}, err
+}
+
+// checkDirectories checks all directories in the order of their paths.
+func (r *run) checkDirectories(ctx context.Context) error { return r.checkDirectory(ctx, "/") }
+
+func (r *run) checkDirectory(ctx context.Context, p string) error {
+	entries, findings, err := r.checker.CheckDir(ctx, p)
+	if err != nil {
+		return err
+	}
+	if !r.isChecked(p) {
+		r.report(findings...)
+		r.state.Path = p
+		r.advance(1)
+		if err := r.save(); err != nil {
+			return err
+		}
+	}
+	for _, e := range entries {
+		child := path.Join(p, e.Name)
+		if e.Kind == format.KindDir && (!r.isChecked(child) || below(r.state.Path, child)) {
+			if err := r.checkDirectory(ctx, child); err != nil {
+				return err
+			}
+		}
+	}
+	return ctx.Err()
+}
+
+// isChecked reports whether an earlier run has checked a directory.
+func (r *run) isChecked(p string) bool {
+	return r.state.Path != "" && driverfs.ComparePaths(p, r.state.Path) <= 0
+}
+
+func below(p, dir string) bool { return strings.HasPrefix(p, dir+"/") }

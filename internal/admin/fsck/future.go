@@ -1,0 +1,60 @@
+package fsck
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
+)
+
+// RewriteFuture renews records from the future in all groups, after a clock was
+// ahead. No registry may run meanwhile. The next run completes an interrupted
+// one.
+func RewriteFuture(ctx context.Context, s *backend.Storage, opt Options) (*Report, error) {
+	opt.Offline, opt.State = true, "" // its state is in the storage
+	r, err := newRun(ctx, s, "fsck --rewrite-future", opt)
+	if err != nil {
+		return nil, err
+	}
+	if now := r.opt.Now(); now.Before(images.ClockFloor) {
+		return nil, fmt.Errorf("this machine's clock says %s: set it first", now.UTC().Format(time.RFC3339))
+	}
+	if len(r.result.Away) > 0 {
+		return nil, fmt.Errorf("no connection to %v: every node must answer, or its records would stay in the future", r.result.Away)
+	}
+	if !opt.DryRun {
+		if err := r.checker.Settle(ctx); err != nil {
+			return nil, fmt.Errorf("cannot rewrite anything now: %w", err)
+		}
+	}
+	rewriter := r.checker.NewRewriter(opt.Rename)
+	sealed := false
+	records := func(r *run) int64 { return int64(r.census.Records) }
+	return r.runSteps(ctx, []step{
+		{name: "searching", unit: "records", before: rewriter.Load, checkRecord: rewriter.Collect, weight: countOne, total: records},
+		{name: "rewriting", unit: "records", weight: countOne, total: records,
+			before: func(ctx context.Context) (err error) {
+				if err := rewriter.Load(ctx); err != nil {
+					return err
+				}
+				sealed, err = rewriter.Seal(ctx)
+				return err
+			},
+			checkRecord: func(ctx context.Context, s *check.Copies) ([]check.Finding, error) {
+				if !sealed {
+					return nil, nil
+				}
+				return rewriter.Rewrite(ctx, s)
+			}},
+		{name: "clocks", unit: "records", checkRecord: r.checker.CheckFuture, weight: countOne, total: records,
+			before: func(ctx context.Context) error {
+				if !sealed {
+					return nil
+				}
+				return rewriter.Finish(ctx)
+			}},
+	})
+}

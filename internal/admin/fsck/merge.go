@@ -1,0 +1,353 @@
+package fsck
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// MergeReport is the result of Merge. It counts records of this registry, or of
+// all with Options.AllNamespaces.
+type MergeReport struct {
+	Report
+	Moved     int64    `json:"moved"`
+	Bytes     int64    `json:"moved_bytes"`
+	Misplaced int64    `json:"misplaced"`         // misplaced records found
+	Others    int64    `json:"of_others"`         // misplaced records of other namespaces, not moved
+	Removed   int      `json:"emptied_removed"`   // empty records removed; they were emptied hours ago
+	Gone      []string `json:"gone,omitempty"`    // nodes now considered gone for good
+	Leaving   []string `json:"leaving,omitempty"` // nodes without records, which can be stopped
+}
+
+// Merge moves the records of each group to the nodes that own them, after nodes
+// have joined or left. It may run while registries serve. The next run completes
+// an interrupted one.
+func Merge(ctx context.Context, s *backend.Storage, opt Options) (*MergeReport, error) {
+	opt.Offline, opt.State = true, ""
+	r, err := newRun(ctx, s, "merge", opt)
+	if err != nil {
+		return nil, err
+	}
+	m := &merger{run: r}
+	err = m.mergeAll(ctx)
+	if errors.Is(err, context.Canceled) {
+		err = fmt.Errorf("%w; run the same command again to continue", errInterrupted)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.result.Ended, r.result.Complete, r.result.Read = opt.now().UTC(), err == nil, r.read
+	m.out.Report = r.result
+	m.out.Moved, m.out.Bytes, m.out.Misplaced, m.out.Others = m.moved.Load(), m.bytes.Load(), m.misplaced.Load(), m.others.Load()
+	return &m.out, err
+}
+
+func (o *Options) now() time.Time {
+	if o.Now == nil {
+		return time.Now()
+	}
+	return o.Now()
+}
+
+// ErrUnknownNode means that a node that is to leave is not there.
+var ErrUnknownNode = errors.New("no group has a node with this address")
+
+// merger is a merge in progress.
+type merger struct {
+	*run
+	out                             MergeReport
+	moved, bytes, misplaced, others atomic.Int64
+}
+
+func (m *merger) mergeAll(ctx context.Context) error {
+	p := m.checker.Placer()
+	if p == nil {
+		if len(m.opt.Leaving) > 0 {
+			return fmt.Errorf("--leave %s: %w", m.opt.Leaving[0], ErrUnknownNode)
+		}
+		return nil
+	}
+	known := make(map[string]bool)
+	for _, g := range p.Groups() {
+		for _, remote := range p.Nodes(g) {
+			known[remote] = true
+		}
+	}
+	for _, remote := range m.opt.Leaving {
+		if !known[remote] {
+			return fmt.Errorf("--leave %s: %w; elliptics-registry elliptics routes lists them", remote, ErrUnknownNode)
+		}
+	}
+	for _, g := range p.Groups() {
+		if err := m.updateNodes(ctx, p, g); err != nil {
+			return fmt.Errorf("group %d: %w", g, err)
+		}
+	}
+	for _, g := range p.Groups() {
+		if err := m.mergeGroup(ctx, p, g); err != nil {
+			return fmt.Errorf("group %d: %w", g, err)
+		}
+	}
+	for _, remote := range m.opt.Leaving {
+		if err := m.releaseNode(ctx, p, remote); err != nil {
+			return fmt.Errorf("%s: %w", remote, err)
+		}
+	}
+	return nil
+}
+
+// releaseNode reports whether a node can be stopped after its records were moved,
+// or what it still holds.
+func (m *merger) releaseNode(ctx context.Context, p replica.Placer, remote string) error {
+	var holdings []replica.Holding
+	for pass := 1; ; pass++ {
+		m.phase("checking what is left on "+remote, "", 0, 0)
+		var err error
+		if holdings, err = p.Holdings(ctx, remote); err != nil {
+			return err
+		}
+		late := slices.DeleteFunc(slices.Clone(holdings), func(h replica.Holding) bool { return !h.Listed || h.Owner })
+		if len(late) == 0 || pass == maxPasses || !m.opt.AllNamespaces && m.others.Load() > 0 {
+			break
+		}
+		for _, h := range late { // requests that were under way
+			if err := m.mergeGroup(ctx, p, h.Group); err != nil {
+				return fmt.Errorf("group %d: %w", h.Group, err)
+			}
+		}
+	}
+	for _, g := range p.Groups() {
+		if err := p.Left(ctx, g, remote, len(holdings) == 0); err != nil {
+			return fmt.Errorf("group %d: %w", g, err)
+		}
+	}
+	for _, h := range holdings {
+		f := check.Finding{Problem: "node that must keep running", Path: remote, Groups: []uint32{h.Group}}
+		switch {
+		case !h.Listed:
+			f.Detail = "it serves this group, which the configuration does not list"
+			f.Remedy = "run merge --leave " + remote + " with the configuration of a registry that uses the group"
+		case h.Owner:
+			f.Detail, f.Remedy = "it owns keys again", "run the same command again"
+		case !m.opt.AllNamespaces && m.others.Load() > 0:
+			f.Detail = fmt.Sprintf("it holds %d records of other namespaces", h.Records)
+			f.Remedy = "run merge --leave " + remote + " --all-namespaces"
+		default:
+			f.Detail, f.Remedy = fmt.Sprintf("%d records were written to it meanwhile", h.Records), "run the same command again"
+		}
+		m.report(f)
+	}
+	if len(holdings) == 0 {
+		m.out.Leaving = append(m.out.Leaving, remote)
+	}
+	return nil
+}
+
+// updateNodes records which nodes are leaving or gone.
+func (m *merger) updateNodes(ctx context.Context, p replica.Placer, g uint32) error {
+	if m.opt.DryRun {
+		return nil
+	}
+	if m.opt.Gone {
+		gone, err := p.Gone(ctx, g)
+		if err != nil {
+			return err
+		}
+		for _, remote := range gone {
+			if !slices.Contains(m.out.Gone, remote) {
+				m.out.Gone = append(m.out.Gone, remote)
+			}
+		}
+	}
+	return p.Leave(ctx, g, m.opt.Leaving...)
+}
+
+// maxPasses limits how often a group is searched again because registries with
+// outdated routes wrote misplaced records meanwhile, or records could not be
+// moved because clients kept writing them.
+const maxPasses = 3
+
+func (m *merger) mergeGroup(ctx context.Context, p replica.Placer, g uint32) error {
+	if m.opt.DryRun {
+		if len(p.Nodes(g)) == 0 {
+			return fmt.Errorf("no node of the group is connected: %w", replica.ErrUnsettled)
+		}
+		_, err := m.moveMisplaced(ctx, p, g, true)
+		return err
+	}
+	if len(p.Nodes(g)) < 2 && p.Settled(ctx, g) == nil {
+		return nil // nothing can be misplaced
+	}
+	for n := range maxPasses {
+		last := n == maxPasses-1
+		scan, err := m.waitForRoutes(ctx, p, g)
+		if err != nil {
+			return err
+		}
+		left, err := m.moveMisplaced(ctx, p, g, last)
+		if err != nil {
+			return err
+		}
+		if left != nil && last {
+			return left
+		}
+		if left != nil {
+			continue
+		}
+		err = p.EndScan(ctx, scan)
+		if errors.Is(err, replica.ErrUnsettled) {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		n, err := p.Sweep(ctx, g)
+		m.out.Removed += n
+		return err
+	}
+	return fmt.Errorf("nodes keep joining and leaving; run this again later: %w", replica.ErrUnsettled)
+}
+
+// routesTimeout bounds the wait until every registry can know the routes.
+const (
+	routesTimeout = 10 * time.Minute
+	pollInterval  = 100 * time.Millisecond
+)
+
+// waitForRoutes waits until the routes have been stable for long enough that
+// every registry knows them.
+func (m *merger) waitForRoutes(ctx context.Context, p replica.Placer, g uint32) (replica.Scan, error) {
+	ctx, cancel := context.WithTimeout(ctx, routesTimeout)
+	defer cancel()
+	for {
+		scan, err := p.BeginScan(ctx, g)
+		if !errors.Is(err, replica.ErrYoung) {
+			return scan, err
+		}
+		m.phase(fmt.Sprintf("group %d: waiting for all registries to learn the routes", g), "", 0, 0)
+		select {
+		case <-time.After(pollInterval):
+		case <-ctx.Done():
+			return scan, err
+		}
+	}
+}
+
+// maxMisplaced limits the misplaced records held in memory. The next search finds
+// the others.
+const maxMisplaced = 20_000
+
+var errBatchFull = errors.New("batch is full")
+
+// moveMisplaced moves the misplaced records of a group. left describes those that
+// could not be moved; the last pass reports each of them.
+func (m *merger) moveMisplaced(ctx context.Context, p replica.Placer, g uint32, last bool) (left, err error) {
+	failed := make(map[string]bool)
+	for {
+		var list []replica.Stray
+		var mu sync.Mutex
+		name := fmt.Sprintf("group %d: searching", g)
+		m.phase(name, "records", 0, 0)
+		err := p.Strays(ctx, g, check.Slices(0, 1), func(done, total uint64) { m.phase(name, "records", int64(done), int64(total)) }, func(s replica.Stray) error {
+			switch {
+			case failed[misplacedKey(s)]:
+				return nil
+			case len(list) >= maxMisplaced:
+				return errBatchFull
+			}
+			ours, err := m.shouldMove(ctx, s)
+			if ours && err == nil {
+				list = append(list, s)
+			}
+			return err
+		})
+		more := errors.Is(err, errBatchFull)
+		if err != nil && !more {
+			return left, err
+		}
+		m.misplaced.Add(int64(len(list)))
+		m.countProblem("misplaced record", len(list))
+		if m.opt.DryRun {
+			return nil, nil
+		}
+		m.phase(fmt.Sprintf("group %d: moving", g), "records", 0, int64(len(list)))
+		all, actx := errgroup.WithContext(ctx)
+		all.SetLimit(m.opt.Parallel)
+		for _, s := range list {
+			all.Go(func() error {
+				err := m.move(actx, p, s)
+				m.advance(1)
+				if err == nil || actx.Err() != nil {
+					return err
+				}
+				mu.Lock()
+				defer mu.Unlock()
+				failed[misplacedKey(s)] = true
+				left = fmt.Errorf("cannot move %d records, last error: %w; %w", len(failed), err, replica.ErrUnsettled)
+				if last {
+					m.report(check.Finding{Problem: "record that cannot be moved", Key: s.ID.String(), Groups: []uint32{g}, Detail: s.Remote,
+						Remedy: "fix the cause, and run merge again", Error: err.Error()})
+				}
+				if len(failed) > maxFindings {
+					return left
+				}
+				return nil
+			})
+		}
+		if err := all.Wait(); err != nil {
+			return left, err
+		}
+		if !more {
+			if !last { // counted again by the next pass
+				m.misplaced.Add(-int64(len(failed)))
+				m.countProblem("misplaced record", -len(failed))
+			}
+			return left, ctx.Err()
+		}
+	}
+}
+
+func misplacedKey(s replica.Stray) string { return s.Remote + string(s.ID[:]) }
+
+// shouldMove reports whether a misplaced record belongs to this registry.
+func (m *merger) shouldMove(ctx context.Context, s replica.Stray) (bool, error) {
+	if m.opt.AllNamespaces {
+		return true, nil
+	}
+	ours := false
+	var err error
+	if s.Kind() != format.RecordForeign {
+		if err = m.throttle(ctx, 1<<10); err == nil {
+			ours, err = m.checker.Ours(ctx, s)
+		}
+	}
+	if !ours && err == nil {
+		m.others.Add(1)
+	}
+	return ours, err
+}
+
+func (m *merger) move(ctx context.Context, p replica.Placer, s replica.Stray) error {
+	if err := m.throttle(ctx, int(s.Size)); err != nil {
+		return err
+	}
+	n, err := p.Move(ctx, s)
+	m.bytes.Add(n)
+	if err == nil {
+		m.moved.Add(1)
+		m.mu.Lock()
+		m.result.Repaired++
+		m.mu.Unlock()
+	}
+	return err
+}

@@ -1,0 +1,158 @@
+// Package fsck checks everything that a registry stores, even while it serves.
+// Fsck finds leftovers of crashes and references to missing content, Scrub
+// compares the replicas, and Merge moves records after nodes have joined or left.
+// Packages store, files, and audit check and repair individual records. This
+// package controls the order, the rate, the progress, and the report. It never
+// decides that something can be removed.
+package fsck
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/driverfs"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/integrity"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
+)
+
+// Options configure a run. The zero value of each field selects its default.
+type Options struct {
+	// DryRun only reports.
+	DryRun bool
+	// Grace is how long something must have been unchanged to count as a
+	// leftover. Default and minimum: store.MinContentGrace. With Offline, there
+	// are no writers, and it is 0.
+	Grace   time.Duration
+	Offline bool
+	// Digests makes Fsck read every blob and compare it with its digest.
+	Digests bool
+	// Images are the options of the registries that serve, for Fsck.
+	Images images.Options
+	// AllNamespaces makes Merge move records of other namespaces and programs,
+	// too. Gone declares that missing nodes have left for good. Leaving has the
+	// addresses of nodes that are about to leave.
+	AllNamespaces bool
+	Gone          bool
+	Leaving       []string
+	// AcceptLoss makes Scrub discard what no group can read. Every node must
+	// answer.
+	AcceptLoss bool
+	// Parallel is the number of concurrent checks; default 4. Each uses the
+	// memory of up to two chunks.
+	Parallel int
+	// Rate is the maximum read rate in bytes per second; 0: unlimited.
+	Rate int64
+	// Rename returns the new name of a list that is named after a future time,
+	// for RewriteFuture. Default: names are kept.
+	Rename func(list string) string
+	// State is a file for continuing an interrupted run; "": none.
+	State string
+	// Found is called for each finding, one at a time.
+	Found func(check.Finding)
+	// Progress is called regularly, one call at a time.
+	Progress func(Progress)
+	// Now returns the time. Default: time.Now.
+	Now func() time.Time
+
+	// For tests: the number of slices (0: automatic), and whether to report all
+	// progress.
+	slices  int
+	showAll bool
+}
+
+const (
+	maxFindings     = 10_000
+	defaultParallel = 4
+)
+
+// run is a check of the whole storage in progress.
+type run struct {
+	opt     Options
+	files   *driverfs.FS
+	checker *driverfs.Checker
+	auditor *integrity.Auditor // only for Fsck
+	limiter *rate.Limiter
+	census  check.Census
+	state   *state
+
+	mu       sync.Mutex
+	result   Report
+	progress Progress
+	work     work
+	read     int64
+	shownAt  time.Time
+}
+
+func newRun(ctx context.Context, s *backend.Storage, command string, opt Options) (*run, error) {
+	if opt.Parallel == 0 {
+		opt.Parallel = defaultParallel
+	}
+	if opt.Now == nil {
+		opt.Now = time.Now
+	}
+	if opt.Grace == 0 {
+		opt.Grace = store.MinContentGrace
+	}
+	if opt.Offline {
+		opt.Grace = 0
+	} else if opt.Grace < store.MinContentGrace {
+		return nil, fmt.Errorf("a grace period of %s is too short while a registry runs, at least %s is needed; if nothing is pushed, say --offline", opt.Grace, store.MinContentGrace)
+	}
+	r := &run{opt: opt, files: driverfs.New(s.Store())}
+	r.result = Report{Command: command, DryRun: opt.DryRun, Begun: opt.Now().UTC(), Problems: make(map[string]int), Findings: []check.Finding{}, Away: s.Away(ctx)}
+	if opt.Rate > 0 {
+		r.limiter = rate.NewLimiter(rate.Limit(opt.Rate), int(min(opt.Rate, burst)))
+	}
+	var err error
+	r.checker, err = driverfs.NewChecker(r.files, driverfs.CheckOptions{
+		Options: check.Options{
+			Repair: !opt.DryRun, Grace: opt.Grace, Throttle: r.throttle, Incomplete: len(r.result.Away) > 0,
+			AcceptLoss: opt.AcceptLoss,
+		},
+		Abandoned: abandoned,
+		Unique:    distpath.IsUpload,
+	})
+	if err != nil {
+		return nil, err
+	}
+	r.state, err = loadState(opt.State, command)
+	if err != nil {
+		return nil, err
+	}
+	for _, f := range r.state.Findings {
+		r.count(f)
+	}
+	return r, nil
+}
+
+// abandoned reports whether Distribution will never remove an upload. It removes
+// those that were started long ago, but not those without a start time.
+func abandoned(p string, attrs map[string][]byte) bool {
+	_, begun := attrs[distpath.StartedAt]
+	return distpath.IsUpload(p) && !begun
+}
+
+// burst is how much may be read without waiting, in bytes.
+const burst = 8 << 20
+
+func (r *run) throttle(ctx context.Context, n int) error {
+	r.mu.Lock()
+	r.read += int64(n)
+	r.mu.Unlock()
+	for r.limiter != nil && n > 0 {
+		part := min(n, r.limiter.Burst())
+		if err := r.limiter.WaitN(ctx, part); err != nil {
+			return err
+		}
+		n -= part
+	}
+	return ctx.Err()
+}

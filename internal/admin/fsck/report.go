@@ -1,0 +1,70 @@
+package fsck
+
+import (
+	"context"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
+)
+
+// Report is the result of a run.
+type Report struct {
+	Command  string          `json:"command"`
+	DryRun   bool            `json:"dry_run"`
+	Begun    time.Time       `json:"begun"`
+	Ended    time.Time       `json:"ended"`
+	Complete bool            `json:"complete"`
+	Records  int             `json:"records"`
+	Bytes    uint64          `json:"bytes"` // of the records, in one group
+	Read     int64           `json:"read"`  // bytes read by this run
+	Away     []string        `json:"nodes_away,omitempty"`
+	Problems map[string]int  `json:"problems"` // number of findings by problem
+	Repaired int             `json:"repaired"`
+	Left     int             `json:"left"`
+	Findings []check.Finding `json:"findings"` // the first maxFindings
+}
+
+// Remember stores the summary of a run in the storage.
+func Remember(ctx context.Context, s *backend.Storage, r *Report) error {
+	return s.Remember(ctx, backend.LastRun{
+		Command: r.Command, Ended: r.Ended, Took: r.Ended.Sub(r.Begun), Complete: r.Complete && len(r.Away) == 0, Repaired: r.Repaired, Left: r.Left,
+	})
+}
+
+// report adds findings to the report.
+func (r *run) report(findings ...check.Finding) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, f := range findings {
+		r.count(f)
+		if r.opt.Found != nil {
+			r.opt.Found(f)
+		}
+	}
+}
+
+func (r *run) count(f check.Finding) {
+	r.result.Problems[f.Problem]++
+	if f.Repaired {
+		r.result.Repaired++
+	} else {
+		r.result.Left++
+	}
+	if len(r.result.Findings) < maxFindings {
+		r.result.Findings = append(r.result.Findings, f)
+	}
+}
+
+// countProblem counts problems that are not listed individually.
+func (r *run) countProblem(problem string, n int) {
+	if n == 0 {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.result.Problems[problem] += n
+	if r.opt.DryRun {
+		r.result.Left += n
+	}
+}

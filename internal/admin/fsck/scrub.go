@@ -1,0 +1,53 @@
+package fsck
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
+)
+
+// Scrub moves records to the nodes that own them, like Merge, reads every copy in
+// every group, and restores missing and damaged ones. After an error, the report
+// has the findings up to then.
+func Scrub(ctx context.Context, s *backend.Storage, opt Options) (*Report, error) {
+	opt.Offline = true // the age of a copy does not matter
+	r, err := newRun(ctx, s, "scrub", opt)
+	if err != nil {
+		return nil, err
+	}
+	if opt.AcceptLoss && len(r.result.Away) > 0 {
+		return nil, fmt.Errorf("no connection to %s; every node must answer before data can be discarded", strings.Join(r.result.Away, " "))
+	}
+	if opt.AcceptLoss && !opt.DryRun {
+		if err := r.checker.AcceptLoss(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if !opt.DryRun {
+		// A misplaced record would be taken for a missing one.
+		if err := r.moveMisplacedRecords(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return r.runSteps(ctx, []step{{
+		name: "copies", unit: "bytes",
+		before:      r.checker.LoadTrash,
+		checkRecord: r.checker.Sync,
+		weight:      func(s *check.Copies) int64 { return int64(s.Size()) },
+		total:       func(r *run) int64 { return int64(r.census.Bytes) },
+	}})
+}
+
+// moveMisplacedRecords merges the groups before their copies are compared.
+func (r *run) moveMisplacedRecords(ctx context.Context) error {
+	m := &merger{run: r}
+	err := m.mergeAll(ctx)
+	if err != nil && !errors.Is(err, context.Canceled) && !strings.Contains(err.Error(), "merge") {
+		err = fmt.Errorf("cannot move misplaced records: %w", err)
+	}
+	return err
+}

@@ -1,0 +1,204 @@
+package fsck
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// step is a part of a run. An interrupted run continues within its step.
+type step struct {
+	name string
+	// Either it checks records in slices,
+	checkRecord func(ctx context.Context, s *check.Copies) ([]check.Finding, error)
+	weight      func(s *check.Copies) int64 // contribution to the progress
+	total       func(r *run) int64
+	unit        string
+	// cost estimates the work of the step, see work; nil: negligible.
+	cost func(c check.Census) float64
+	// reads has the kinds of records that checkRecord reads whole.
+	reads []format.RecordKind
+	// readsContent means that checkRecord also reads the content.
+	readsContent bool
+	// or it walks from state.Path.
+	walk func(ctx context.Context) error
+	// before prepares the step, even if it is continued.
+	before func(ctx context.Context) error
+}
+
+func countOne(*check.Copies) int64 { return 1 }
+
+func (s *step) work(c check.Census) float64 {
+	if s.cost == nil {
+		return 0
+	}
+	return s.cost(c)
+}
+
+var errInterrupted = errors.New("interrupted")
+
+// runSteps runs the steps, starting from the saved state.
+func (r *run) runSteps(ctx context.Context, steps []step) (*Report, error) {
+	err := r.runStepsFromState(ctx, steps)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if err == nil {
+		r.result.Complete = true
+		err = r.state.remove()
+	} else {
+		if errors.Is(err, context.Canceled) {
+			err = errInterrupted
+		}
+		r.state.Findings = r.result.Findings
+		err = errors.Join(err, r.state.save())
+		if r.opt.State != "" {
+			err = fmt.Errorf("%w; run the same command again to continue", err)
+		}
+	}
+	r.result.Ended = r.opt.Now().UTC()
+	r.result.Records, r.result.Bytes, r.result.Read = r.census.Records, r.census.Bytes, r.read
+	return &r.result, err
+}
+
+func (r *run) runStepsFromState(ctx context.Context, steps []step) (err error) {
+	r.phase("counting", "records", 0, 0)
+	r.census, err = r.checker.Count(ctx, func(n int) { r.phase("counting", "records", int64(n), 0) })
+	if err != nil {
+		return fmt.Errorf("every group must answer: %w", err)
+	}
+	if r.state.Slices == 0 {
+		r.state.Slices = r.opt.slices
+	}
+	if r.state.Slices == 0 {
+		r.state.Slices = r.census.Slices()
+	}
+	if !slices.ContainsFunc(steps, func(s step) bool { return s.readsContent }) {
+		for _, s := range steps {
+			r.work.all += s.work(r.census)
+		}
+	}
+	at := slices.IndexFunc(steps, func(s step) bool { return s.name == r.state.Step })
+	before := 0.0
+	for i, s := range steps {
+		if i < at {
+			before += s.work(r.census)
+			continue
+		}
+		r.work.begin(before, s.work(r.census))
+		before += s.work(r.census)
+		if r.state.Step != s.name {
+			r.state.Step, r.state.Slice, r.state.Path = s.name, 0, ""
+		}
+		if s.before != nil {
+			if err := s.before(ctx); err != nil {
+				return err
+			}
+		}
+		if s.walk != nil {
+			r.phase(s.name, s.unit, 0, 0)
+			err = s.walk(ctx)
+		} else {
+			err = r.runSlices(ctx, s)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *run) runSlices(ctx context.Context, s step) error {
+	total := s.total(r)
+	r.phase(s.name, s.unit, total*int64(r.state.Slice)/int64(r.state.Slices), total)
+	for ; r.state.Slice < r.state.Slices; r.state.Slice++ {
+		if err := r.save(); err != nil {
+			return err
+		}
+		list, err := r.checker.Slice(ctx, r.state.Slice, r.state.Slices)
+		if err != nil {
+			return err
+		}
+		err = r.eachConcurrently(ctx, list, s.reads, s.readsContent, func(ctx context.Context, copies *check.Copies) error {
+			findings, err := s.checkRecord(ctx, copies)
+			r.report(findings...)
+			r.advance(s.weight(copies))
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// eachConcurrently calls f for Options.Parallel records concurrently. It first reads small records
+// of the kinds in reads, many with one request. Unless their content is read, other small records
+// count as an eighth, since they mostly wait.
+func (r *run) eachConcurrently(ctx context.Context, list []*check.Copies, reads []format.RecordKind, whole bool, f func(ctx context.Context, s *check.Copies) error) error {
+	const large = 8
+	slots := semaphore.NewWeighted(int64(r.opt.Parallel) * large)
+	g, gctx := errgroup.WithContext(ctx)
+	start := func(weight int64, do func() error) bool {
+		if slots.Acquire(gctx, weight) != nil {
+			return false // Wait returns the error
+		}
+		g.Go(func() error {
+			defer slots.Release(weight)
+			return do()
+		})
+		return true
+	}
+	together := func(part []*check.Copies) func() error {
+		return func() error {
+			defer r.checker.Load(gctx, part)()
+			each, ectx := errgroup.WithContext(gctx)
+			each.SetLimit(large)
+			for _, s := range part {
+				each.Go(func() error { return f(ectx, s) })
+			}
+			return each.Wait()
+		}
+	}
+	var part []*check.Copies
+	for _, s := range list {
+		ok := true
+		if s.Loads(reads) {
+			if part = append(part, s); len(part) == check.LoadTogether {
+				ok = start(large, together(part))
+				part = nil
+			}
+		} else if !whole && s.Size() <= format.InlineLimit {
+			ok = start(1, func() error { return f(gctx, s) })
+		} else {
+			ok = start(large, func() error { return f(gctx, s) })
+		}
+		if !ok {
+			break
+		}
+	}
+	if len(part) > 0 {
+		start(large, together(part))
+	}
+	if err := g.Wait(); err != nil {
+		return err
+	}
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return nil
+}
+
+// save saves the state regularly.
+func (r *run) save() error {
+	r.mu.Lock()
+	r.state.Findings = r.result.Findings
+	r.mu.Unlock()
+	return r.state.saveThrottled()
+}

@@ -1,0 +1,284 @@
+package importv1
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/time/rate"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/backup"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/v1"
+)
+
+// Options configure an import.
+type Options struct {
+	Format  Format       // default Docker
+	Library LibraryNames // default LibraryBoth
+	// Rename maps namespace/name in the old registry to a repository.
+	Rename map[string]string
+	// Overwrite allows the import to replace tags that clients have pushed to
+	// the target.
+	Overwrite bool
+	// Jobs is the number of layers to convert in parallel; default 4. Each
+	// needs up to 20 MiB of memory.
+	Jobs int
+	// Rate limits reads from the old registry, in bytes per second; 0 means no
+	// limit.
+	Rate int64
+}
+
+// Importer imports images from an old registry into a target.
+type Importer struct {
+	source   *v1.Store
+	target   *Target
+	opt      Options
+	slots    chan struct{}
+	limit    *rate.Limiter
+	layers   sync.Map // *layer by id
+	progress counters
+	failures atomic.Int64  // consecutive tags that failed because of the storage
+	pause    time.Duration // initial pause between attempts
+}
+
+// New returns an importer.
+func New(source *v1.Store, target *Target, opt Options) *Importer {
+	if opt.Format == "" {
+		opt.Format = Docker
+	}
+	if opt.Library == "" {
+		opt.Library = LibraryBoth
+	}
+	if opt.Jobs <= 0 {
+		opt.Jobs = 4
+	}
+	im := &Importer{source: source, target: target, opt: opt, slots: make(chan struct{}, opt.Jobs), pause: backup.FirstPause}
+	if opt.Rate > 0 {
+		im.limit = rate.NewLimiter(rate.Limit(opt.Rate), copyBuffer)
+	}
+	return im
+}
+
+// counters are the counters for Progress.
+type counters struct {
+	tags, tagsDone, failed, bytes, bytesDone, skipped, written atomic.Int64
+}
+
+// Progress is the progress of a run.
+type Progress struct {
+	Tags, TagsDone, Failed int64
+	Bytes, BytesDone       int64 // of layers in the old registry
+}
+
+// Progress returns the progress of the current run. It may be called at any
+// time.
+func (im *Importer) Progress() Progress {
+	p := &im.progress
+	return Progress{p.tags.Load(), p.tagsDone.Load(), p.failed.Load(), p.bytes.Load(), p.bytesDone.Load() + p.skipped.Load()}
+}
+
+// maxStorageFailures is the number of consecutive tags after which the import
+// stops if all failed because of the storage.
+const maxStorageFailures = 8
+
+var errStorageFailed = fmt.Errorf("the storage failed for %d tags in a row; run the import again to continue", maxStorageFailures)
+
+// Run executes a plan. It always returns a report; the error is the reason why
+// the run ended early.
+func (im *Importer) Run(ctx context.Context, p *Plan) (*Report, error) {
+	r := *p.Report
+	r.DryRun, r.Started = false, time.Now().UTC()
+	for _, w := range p.work {
+		w.tag.Status = NotDone
+	}
+	im.progress.tagsDone.Store(int64(len(r.Tags) - len(p.work)))
+	im.progress.failed.Store(int64(r.Count(Failed)))
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	var g errgroup.Group
+	g.SetLimit(2 * im.opt.Jobs)
+	for _, w := range p.work {
+		if ctx.Err() != nil {
+			break
+		}
+		g.Go(func() error {
+			im.runTag(ctx, stop, w)
+			return nil
+		})
+	}
+	_ = g.Wait() // errors are in the report
+	r.Layers = LayerCount{Known: r.Layers.Known, Read: im.progress.bytesDone.Load(), Written: im.progress.written.Load()}
+	var damage *v1.DamageError
+	for _, l := range p.layers {
+		switch {
+		case l.made != nil:
+			r.Layers.Converted++
+		case errors.As(l.fail, &damage):
+			r.Layers.Failed++
+		default:
+			r.Layers.Remaining += max(l.source.Size, 0)
+			if l.fail == nil && ctx.Err() == nil { // not converted, because its image had already failed
+				im.progress.skipped.Add(max(l.source.Size, 0))
+			}
+		}
+	}
+	r.Finished = time.Now().UTC()
+	return &r, context.Cause(ctx)
+}
+
+// runTag imports a tag and records the result in the report.
+func (im *Importer) runTag(ctx context.Context, stop context.CancelCauseFunc, w *work) {
+	err := im.importTag(ctx, w)
+	switch {
+	case err == nil:
+		w.tag.Status = Imported
+		im.failures.Store(0)
+	case ctx.Err() != nil:
+		w.tag.Reason = context.Cause(ctx).Error()
+		return
+	default:
+		w.tag.Status, w.tag.Reason = Failed, err.Error()
+		im.progress.failed.Add(1)
+		if im.tooManyFailures(err) {
+			stop(errStorageFailed)
+		}
+	}
+	im.progress.tagsDone.Add(1)
+}
+
+func (im *Importer) importTag(ctx context.Context, w *work) error {
+	repo, tag := splitTag(w.tag.To)
+	blobs := make([]*blobState, len(w.chain))
+	g, gctx := errgroup.WithContext(ctx)
+	g.SetLimit(im.opt.Jobs)
+	for i, l := range slices.Backward(w.chain) {
+		g.Go(func() (err error) {
+			if gctx.Err() != nil {
+				return context.Cause(gctx)
+			}
+			// ctx, not gctx: other images may need the layer.
+			blobs[i], err = im.converted(ctx, l, repo)
+			return err
+		})
+	}
+	if err := g.Wait(); err != nil {
+		return err
+	}
+	for i, b := range blobs {
+		for _, warning := range b.Warnings {
+			w.tag.Warnings = append(w.tag.Warnings, "layer "+w.chain[i].id[:12]+": "+warning)
+		}
+	}
+	return im.retry(ctx, func() error { return im.publish(ctx, w.tag, repo, tag, w.chain, blobs) })
+}
+
+// publish writes the configuration, the manifest and the tag of an image.
+func (im *Importer) publish(ctx context.Context, t *Tag, repo, tag string, chain []*layer, blobs []*blobState) error {
+	var (
+		steps  []history
+		diffs  = []digest.Digest{}
+		layers = []ocispec.Descriptor{}
+		top    *v1.Image
+		f      = im.opt.Format
+	)
+	for i, l := range slices.Backward(chain) {
+		img, err := im.source.Image(ctx, l.id)
+		if err != nil {
+			return err
+		}
+		b := blobs[i]
+		steps = append(steps, step(img, b.Empty))
+		if !b.Empty {
+			desc := ocispec.Descriptor{MediaType: f.layerType(), Digest: b.Digest, Size: b.Size}
+			if err := im.target.link(ctx, repo, b.Digest); err != nil {
+				return err
+			}
+			diffs, layers = append(diffs, b.DiffID), append(layers, desc)
+		}
+		top = img
+	}
+	text, warnings, err := configuration(top, diffs, steps)
+	if err != nil {
+		return &v1.DamageError{What: "image " + top.ID, Err: err}
+	}
+	config, err := im.target.put(ctx, repo, f.configType(), text)
+	if err != nil {
+		return err
+	}
+	content, err := f.manifest(config, layers)
+	if err != nil {
+		return err
+	}
+	d := digest.FromBytes(content)
+	// Store the state first. Otherwise, after a crash in between, the tag would
+	// look as if a client had pushed it.
+	if err := im.remember(ctx, repo, tag, t.Image, d); err != nil {
+		return err
+	}
+	if _, err := im.target.store.PutManifest(ctx, repo, images.PutManifest{Content: content, MediaType: f.manifestType(), Tags: []string{tag}, By: by}); err != nil {
+		return fmt.Errorf("target: %w", err)
+	}
+	t.Manifest, t.Warnings = d, append(t.Warnings, warnings...)
+	return nil
+}
+
+// remember stores the manifest that the import is about to assign to a tag.
+func (im *Importer) remember(ctx context.Context, repo, tag, image string, d digest.Digest) error {
+	var state tagState
+	if _, err := im.target.load(ctx, tagStateName(repo, tag), &state); err != nil {
+		return err
+	}
+	others := slices.DeleteFunc(state.Manifests, func(o digest.Digest) bool { return o == d })
+	others = others[max(0, len(others)-maxManifests+1):]
+	state = tagState{Image: image, Format: im.opt.Format, Manifests: append(others, d)}
+	return im.target.save(ctx, tagStateName(repo, tag), state)
+}
+
+// retry repeats try unless it fails permanently.
+func (im *Importer) retry(ctx context.Context, try func() error) error {
+	return backup.Retry(ctx, im.pause, permanent, try)
+}
+
+// permanent reports whether a retry would fail with the same error.
+func permanent(err error) bool {
+	var damage *v1.DamageError
+	return errors.As(err, &damage) || errors.Is(err, v1.ErrNoIndexes)
+}
+
+// tooManyFailures counts consecutive storage failures, and reports whether to
+// stop.
+func (im *Importer) tooManyFailures(err error) bool {
+	return !permanent(err) && im.failures.Add(1) >= maxStorageFailures
+}
+
+// limited is a reader that applies Options.Rate and counts progress.
+type limited struct {
+	ctx context.Context
+	im  *Importer
+	l   *layer
+	r   io.Reader
+}
+
+func (r limited) Read(b []byte) (int, error) {
+	if len(b) > copyBuffer {
+		b = b[:copyBuffer]
+	}
+	n, err := r.r.Read(b)
+	if r.im.limit != nil && n > 0 {
+		if err := r.im.limit.WaitN(r.ctx, n); err != nil {
+			return 0, err
+		}
+	}
+	r.l.moved += int64(n)
+	r.im.progress.bytesDone.Add(int64(n))
+	return n, err
+}

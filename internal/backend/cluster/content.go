@@ -1,0 +1,222 @@
+package cluster
+
+import (
+	"context"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strconv"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
+)
+
+const (
+	contentPath = "/content/"
+	listPath    = "/contents/"
+	recordPath  = "/records/"
+	missedPath  = "/missed"
+
+	attributesHeader = "Elliptics-Content" // timestamp and flags
+	completeHeader   = "Elliptics-Complete"
+	maxContent       = 64 << 20 // bytes
+)
+
+// transport is a replicated.Peers.
+type transport struct{ *peers.Network }
+
+func encodeAttributes(a replicated.Attributes) string {
+	return fmt.Sprintf("%x-%x", uint64(a.Timestamp), a.Flags)
+}
+
+func parseAttributes(s string) (c replicated.Content, err error) {
+	_, err = fmt.Sscanf(s, "%x-%x", (*uint64)(&c.Timestamp), &c.Flags)
+	return c, err
+}
+
+func (t transport) Give(ctx context.Context, to uint64, id wire.ID, a replicated.Attributes, data io.Reader, size int64) error {
+	resp, err := t.Call(ctx, to, contentPath+hex.EncodeToString(id[:])+"/"+encodeAttributes(a), peers.Sized{Reader: data, Size: size})
+	if err != nil {
+		return meaning(err)
+	}
+	return resp.Body.Close()
+}
+
+func (t transport) Fetch(ctx context.Context, from uint64, id wire.ID) (c replicated.Content, err error) {
+	resp, err := t.get(ctx, from, contentPath, id)
+	if err != nil {
+		return c, err
+	}
+	defer resp.Body.Close()
+	if c, err = parseAttributes(resp.Header.Get(attributesHeader)); err != nil {
+		return c, err
+	}
+	c.Data, err = readAll(resp.Body, resp.ContentLength)
+	return c, err
+}
+
+// get asks a machine for something that a reader waits for, unless it is known to be away.
+func (t transport) get(ctx context.Context, from uint64, path string, id wire.ID) (*http.Response, error) {
+	if err := t.Err(from); err != nil {
+		return nil, err
+	}
+	resp, err := t.Call(ctx, from, path+hex.EncodeToString(id[:]), nil)
+	return resp, meaning(err)
+}
+
+// meaning returns the error of a node that a machine had.
+func meaning(err error) error {
+	var refused *peers.Refusal
+	if errors.As(err, &refused) {
+		switch refused.Status {
+		case http.StatusNotFound:
+			return wire.ErrNotFound
+		case http.StatusGone:
+			return wire.ErrChecksum
+		case http.StatusInsufficientStorage:
+			return fmt.Errorf("%s: %w", refused.Address, wire.ErrNoSpace)
+		}
+	}
+	return err
+}
+
+func (t transport) Record(ctx context.Context, from uint64, id wire.ID) (r consensus.Record, index uint64, err error) {
+	resp, err := t.get(ctx, from, recordPath, id)
+	if err != nil {
+		return r, 0, err
+	}
+	defer resp.Body.Close()
+	err = json.NewDecoder(resp.Body).Decode(&record{&r, &index})
+	return r, index, err
+}
+
+// record is how a record is sent, with the index of the last entry that it contains.
+type record struct {
+	*consensus.Record
+	Contains *uint64
+}
+
+func (t transport) List(ctx context.Context, from uint64, first wire.ID) (ids []wire.ID, complete bool, err error) {
+	resp, err := t.Call(ctx, from, listPath+hex.EncodeToString(first[:]), nil)
+	if err != nil {
+		return nil, false, err
+	}
+	defer resp.Body.Close()
+	b, err := readAll(resp.Body, resp.ContentLength)
+	if err != nil || len(b)%wire.IDSize != 0 {
+		return nil, false, errors.Join(err, errors.New("a list of content is damaged"))
+	}
+	ids = make([]wire.ID, len(b)/wire.IDSize)
+	for i := range ids {
+		ids[i] = wire.ID(b[i*wire.IDSize:])
+	}
+	return ids, resp.Header.Get(completeHeader) != "", nil
+}
+
+func (t transport) Missed(ctx context.Context, to uint64) error {
+	resp, err := t.Call(ctx, to, missedPath, http.NoBody)
+	if err != nil {
+		return err
+	}
+	return resp.Body.Close()
+}
+
+// readAll reads a body of a known length.
+func readAll(r io.Reader, length int64) ([]byte, error) {
+	if length < 0 || length > maxContent {
+		return nil, fmt.Errorf("content of %d bytes; 0 to %d are possible", length, maxContent)
+	}
+	b := replicated.Buffer(int(length))
+	_, err := io.ReadFull(r, b)
+	return b, err
+}
+
+// handleContent adds what a transport calls.
+func handleContent(mux *http.ServeMux, c *Cluster) {
+	handle := func(pattern string, f func(s *replicated.Store, id wire.ID, w http.ResponseWriter, r *http.Request) error) {
+		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
+			var id wire.ID
+			if s := r.PathValue("id"); len(s) != hex.EncodedLen(len(id)) && s != "" {
+				http.Error(w, "the id of the content is damaged", http.StatusBadRequest)
+				return
+			} else if _, err := hex.Decode(id[:], []byte(s)); err != nil {
+				http.Error(w, "the id of the content is damaged", http.StatusBadRequest)
+				return
+			}
+			err := errStarting
+			select {
+			case <-c.ready:
+				err = f(c.store, id, w, r)
+			default:
+			}
+			switch {
+			case errors.Is(err, wire.ErrNoSpace):
+				http.Error(w, err.Error(), http.StatusInsufficientStorage)
+			case errors.Is(err, wire.ErrNotFound):
+				http.Error(w, err.Error(), http.StatusNotFound)
+			case errors.Is(err, wire.ErrChecksum):
+				http.Error(w, err.Error(), http.StatusGone)
+			case err != nil:
+				http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			}
+		})
+	}
+	handle("GET "+contentPath+"{id}", func(s *replicated.Store, id wire.ID, w http.ResponseWriter, r *http.Request) error {
+		content, err := s.Content(r.Context(), id)
+		if err != nil {
+			return err
+		}
+		w.Header().Set(attributesHeader, encodeAttributes(content.Attributes))
+		w.Header().Set("Content-Length", strconv.Itoa(len(content.Data)))
+		_, _ = w.Write(content.Data) // the peer sees a broken answer
+		return nil
+	})
+	handle("POST "+contentPath+"{id}/{attributes}", func(s *replicated.Store, id wire.ID, _ http.ResponseWriter, r *http.Request) error {
+		content, err := parseAttributes(r.PathValue("attributes"))
+		if err != nil {
+			return err
+		}
+		release, err := s.Admit(r.Context())
+		if err != nil {
+			return err
+		}
+		defer release()
+		if content.Data, err = readAll(r.Body, r.ContentLength); err != nil {
+			return err
+		}
+		defer replicated.Free(content.Data) // nobody uses it after Take
+		return s.Take(r.Context(), id, content)
+	})
+	handle("GET "+recordPath+"{id}", func(s *replicated.Store, id wire.ID, w http.ResponseWriter, r *http.Request) error {
+		rec, index, err := s.Record(r.Context(), id)
+		if err == nil {
+			reply(w, record{&rec, &index})
+		}
+		return err
+	})
+	handle("GET "+listPath+"{id}", func(s *replicated.Store, first wire.ID, w http.ResponseWriter, r *http.Request) error {
+		ids, complete, err := s.List(r.Context(), first)
+		if err != nil {
+			return err
+		}
+		b := make([]byte, 0, len(ids)*wire.IDSize)
+		for _, id := range ids {
+			b = append(b, id[:]...)
+		}
+		w.Header().Set("Content-Length", strconv.Itoa(len(b)))
+		if complete {
+			w.Header().Set(completeHeader, "1")
+		}
+		_, _ = w.Write(b)
+		return nil
+	})
+	handle("POST "+missedPath, func(s *replicated.Store, _ wire.ID, _ http.ResponseWriter, _ *http.Request) error {
+		s.Fill()
+		return nil
+	})
+}

@@ -1,0 +1,258 @@
+package peers
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"net/http"
+	"os"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
+)
+
+// memory holds the records of a member.
+type memory struct {
+	mu      sync.Mutex
+	records map[consensus.Key]consensus.Record
+}
+
+func (m *memory) Get(k consensus.Key) (consensus.Record, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.records[k], nil
+}
+
+func (m *memory) Info(k consensus.Key) (consensus.Record, error) { return m.Get(k) }
+
+func (m *memory) Put(k consensus.Key, r consensus.Record) (consensus.Sync, error) {
+	return nil, m.Apply(k, r, false)
+}
+
+func (m *memory) Apply(k consensus.Key, r consensus.Record, more bool) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if more {
+		r.Data = slices.Concat(m.records[k].Data, r.Data)
+	}
+	r.Data = bytes.Clone(r.Data)
+	m.records[k] = r
+	return nil
+}
+
+func (m *memory) Erase(k consensus.Key) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	delete(m.records, k)
+	return nil
+}
+
+func (m *memory) Scan(from consensus.Key, f func(consensus.Key, consensus.Record) bool) error {
+	m.mu.Lock()
+	records := maps.Clone(m.records)
+	m.mu.Unlock()
+	for _, k := range slices.SortedFunc(maps.Keys(records), func(a, b consensus.Key) int { return bytes.Compare(a[:], b[:]) }) {
+		if bytes.Compare(k[:], from[:]) >= 0 && !f(k, records[k]) {
+			break
+		}
+	}
+	return nil
+}
+
+// peer is a member on loopback.
+type peer struct {
+	id      uint64
+	keys    *Keys
+	file    string
+	address string
+	network *Network
+	records *memory
+	runner  *consensus.Runner
+}
+
+// newPeer starts a member that has its secret in a file of its own.
+func newPeer(t testing.TB, id uint64, secret string, voters ...uint64) *peer {
+	t.Helper()
+	p := &peer{id: id, file: secretFile(t, secret), records: &memory{records: map[consensus.Key]consensus.Record{}}}
+	var err error
+	p.keys, err = ReadKeys(p.file)
+	require.NoError(t, err)
+	p.network = NewNetwork(newClient(t, p.keys, id))
+	t.Cleanup(p.network.Close)
+	p.runner, err = consensus.Run(consensus.Config{ID: id, Records: p.records, Voters: voters, Places: 100}, p.network)
+	require.NoError(t, err)
+	t.Cleanup(p.runner.Close)
+	mux := http.NewServeMux()
+	Handle(mux, p.runner)
+	p.address = serve(t, &Server{Keys: p.keys, Self: greet(id), Handler: mux})
+	return p
+}
+
+func introduce(peers ...*peer) {
+	for _, p := range peers {
+		for _, other := range peers {
+			if other != p {
+				p.network.SetAddress(other.id, other.address)
+			}
+		}
+	}
+}
+
+// Three members agree, and a fourth one gets a copy of what is not in the log any more.
+func TestConsensus(t *testing.T) {
+	secret := NewSecret()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	var all []*peer
+	for id := range uint64(3) {
+		all = append(all, newPeer(t, id+1, secret, 1, 2, 3))
+	}
+	introduce(all...)
+	key, want := consensus.Key{1}, ""
+	for i := range 300 {
+		text := fmt.Sprint(i, ";")
+		_, err := all[i%3].runner.Change(ctx, consensus.Change{Key: key, Append: true, Data: []byte(text)})
+		require.NoError(t, err)
+		want += text
+	}
+
+	all = append(all, newPeer(t, 4, secret))
+	introduce(all...)
+	require.Eventually(t, func() bool {
+		for _, p := range all {
+			if p.runner.Do(ctx, func(m *consensus.Member) error { return m.Add(4) }) == nil {
+				return true
+			}
+		}
+		return false
+	}, time.Minute, 10*time.Millisecond)
+	for _, p := range all {
+		require.NoError(t, p.runner.UpToDate(ctx))
+		got, err := p.records.Get(key)
+		require.NoError(t, err)
+		require.Equal(t, want, string(got.Data))
+	}
+}
+
+// A member that hangs, one that nobody can reach, and one with another secret cost the others nothing.
+func TestMembersThatFail(t *testing.T) {
+	t.Parallel()
+	secret := NewSecret()
+	received := make(chan uint64, 10000)
+	good := listen(t, secret, 2, func(m *pb.Message) { received <- m.GetIndex() })
+	stranger := listen(t, NewSecret(), 3, func(*pb.Message) { t.Error("a stranger gets a message") })
+	release := make(chan struct{})
+	hangs := listen(t, secret, 4, func(*pb.Message) { <-release })
+	t.Cleanup(func() { close(release) }) // before its server ends
+	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer silent.Close()
+	gone, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	require.NoError(t, gone.Close())
+
+	n := NewNetwork(newClient(t, keysOf(t, secret), 1))
+	defer n.Close()
+	for i, address := range []string{good, stranger, hangs, silent.Addr().String(), gone.Addr().String(), good} {
+		n.SetAddress(uint64(i+2), address) // the last one is another member
+	}
+	large := make([]byte, 1<<20)
+	for i := range uint64(50) {
+		for to := range uint64(8) {
+			n.Send(&pb.Message{To: new(to), Index: new(i), Entries: []*pb.Entry{{Data: large}}})
+		}
+		require.Equal(t, i, <-received)
+	}
+	for to, reason := range map[uint64]string{3: "another secret", 4: "does not answer", 5: "timeout", 6: "refused", 7: "is another member", 8: "is not known"} {
+		require.EventuallyWithT(t, func(c *assert.CollectT) {
+			n.Send(&pb.Message{To: new(to)})
+			assert.ErrorContains(c, n.Err(to), reason)
+		}, time.Minute, 10*time.Millisecond, "member %d", to)
+	}
+	require.NoError(t, n.Err(2))
+	require.ErrorIs(t, n.Paste(t.Context(), 8, consensus.Piece{Last: true}), errNoMember)
+}
+
+// receiver passes messages to a function.
+type receiver func(*pb.Message)
+
+func (r receiver) Receive(m *pb.Message)                      { r(m) }
+func (receiver) Paste(context.Context, consensus.Piece) error { return errors.New("the disk is full") }
+
+// listen starts a member that only receives.
+func listen(t testing.TB, secret string, id uint64, f func(*pb.Message)) (address string) {
+	mux := http.NewServeMux()
+	Handle(mux, receiver(f))
+	return serve(t, &Server{Keys: keysOf(t, secret), Self: greet(id), Handler: mux})
+}
+
+// The secret of three members is replaced, one after the other, while they agree.
+func TestReplaceSecret(t *testing.T) {
+	old, next := NewSecret(), NewSecret()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	var all []*peer
+	for id := range uint64(3) {
+		all = append(all, newPeer(t, id+1, old, 1, 2, 3))
+	}
+	introduce(all...)
+	want := ""
+	change := func() {
+		for i, p := range all {
+			text := fmt.Sprint(len(want), ";")
+			_, err := p.runner.Change(ctx, consensus.Change{Key: consensus.Key{1}, Append: true, Data: []byte(text)})
+			require.NoError(t, err, "member %d", i+1)
+			want += text
+		}
+	}
+	change()
+	for _, secrets := range []string{old + "\n" + next, next} {
+		for _, p := range all {
+			require.NoError(t, os.WriteFile(p.file, []byte(secrets), 0o600))
+			require.NoError(t, p.keys.Reload())
+			change()
+		}
+	}
+	for _, p := range all {
+		require.NoError(t, p.runner.UpToDate(ctx))
+		got, err := p.records.Get(consensus.Key{1})
+		require.NoError(t, err)
+		require.Equal(t, want, string(got.Data))
+		for _, other := range all {
+			require.Eventually(t, func() bool { return other == p || p.network.Err(other.id) == nil }, time.Minute, 10*time.Millisecond)
+		}
+	}
+}
+
+// Who knows only a secret that was removed loses connections that are in use.
+func TestRemovedSecret(t *testing.T) {
+	old, next := NewSecret(), NewSecret()
+	file := secretFile(t, old)
+	keys, err := ReadKeys(file)
+	require.NoError(t, err)
+	address := serve(t, &Server{Keys: keys, Self: greet(2), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_ = http.NewResponseController(w).Flush()
+		<-r.Context().Done()
+	})})
+	removed := newClient(t, keysOf(t, old), 1)
+	resp, err := removed.Call(t.Context(), address, "/", nil)
+	require.NoError(t, err)
+	defer resp.Body.Close()
+	require.NoError(t, os.WriteFile(file, []byte(next), 0o600))
+	require.NoError(t, keys.Reload())
+	_, err = io.ReadAll(resp.Body)
+	require.Error(t, err)
+	_, err = removed.Call(t.Context(), address, "/", nil)
+	require.ErrorContains(t, err, "has another secret")
+}

@@ -1,0 +1,89 @@
+package peers
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
+)
+
+const (
+	// maxPiece bounds a piece in bytes: about a mebibyte, and a large record.
+	maxPiece = 64 << 20
+	// pieceHeader is the length of a piece without records: From, To, Last, Index, and the sum.
+	pieceHeader = 64 + 64 + 1 + 8 + 4
+	// recordHeader is the length of a record without its data: key, Removed, Index, Timestamp, Flags, and
+	// the length of the data.
+	recordHeader = 64 + 1 + 8 + 8 + 8 + 4
+)
+
+var (
+	errPiece   = errors.New("the piece is damaged")
+	castagnoli = crc32.MakeTable(crc32.Castagnoli)
+)
+
+func encodePiece(p consensus.Piece) ([]byte, error) {
+	size := pieceHeader
+	for _, r := range p.Records {
+		size += recordHeader + len(r.Data)
+	}
+	if size > maxPiece {
+		return nil, fmt.Errorf("a piece has %d bytes, more than %d", size, maxPiece)
+	}
+	b := append(make([]byte, 0, size), p.From[:]...)
+	b = append(b, p.To[:]...)
+	b = append(b, bit(p.Last))
+	b = binary.LittleEndian.AppendUint64(b, p.Index)
+	for i, r := range p.Records {
+		b = append(b, p.Keys[i][:]...)
+		b = append(b, bit(r.Removed))
+		b = binary.LittleEndian.AppendUint64(b, r.Index)
+		b = binary.LittleEndian.AppendUint64(b, r.Timestamp)
+		b = binary.LittleEndian.AppendUint64(b, r.Flags)
+		b = binary.LittleEndian.AppendUint32(b, uint32(len(r.Data)))
+		b = append(b, r.Data...)
+	}
+	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli)), nil
+}
+
+func bit(set bool) byte {
+	if set {
+		return 1
+	}
+	return 0
+}
+
+// decodePiece returns a piece whose data is part of b. Its keys are in order, and in its range: what a
+// piece does not have is removed.
+func decodePiece(b []byte) (p consensus.Piece, err error) {
+	end := len(b) - 4
+	if len(b) < pieceHeader || crc32.Checksum(b[:end], castagnoli) != binary.LittleEndian.Uint32(b[end:]) || b[128] > 1 {
+		return p, errPiece
+	}
+	p = consensus.Piece{From: consensus.Key(b[:64]), To: consensus.Key(b[64:128]), Last: b[128] == 1, Index: binary.LittleEndian.Uint64(b[129:])}
+	if p.Last != (p.To == consensus.Key{}) || !p.Last && bytes.Compare(p.From[:], p.To[:]) >= 0 {
+		return consensus.Piece{}, errPiece
+	}
+	for b = b[137:end]; len(b) > 0; {
+		if len(b) < recordHeader || b[64] > 1 {
+			return consensus.Piece{}, errPiece
+		}
+		key, size := consensus.Key(b[:64]), int64(binary.LittleEndian.Uint32(b[89:]))
+		r := consensus.Record{
+			Removed: b[64] == 1, Index: binary.LittleEndian.Uint64(b[65:]),
+			Timestamp: binary.LittleEndian.Uint64(b[73:]), Flags: binary.LittleEndian.Uint64(b[81:]),
+		}
+		b = b[recordHeader:]
+		n := len(p.Keys)
+		if int64(len(b)) < size || n == 0 && bytes.Compare(key[:], p.From[:]) < 0 || n > 0 && bytes.Compare(key[:], p.Keys[n-1][:]) <= 0 ||
+			!p.Last && bytes.Compare(key[:], p.To[:]) >= 0 {
+			return consensus.Piece{}, errPiece
+		}
+		r.Data, b = b[:size:size], b[size:]
+		p.Keys, p.Records = append(p.Keys, key), append(p.Records, r)
+	}
+	return p, nil
+}

@@ -1,0 +1,126 @@
+package peers
+
+import (
+	"bytes"
+	"encoding/binary"
+	"hash/crc32"
+	"io"
+	"net/http"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+	"pgregory.net/rapid"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
+)
+
+func pieces(t *rapid.T) consensus.Piece {
+	keys := rapid.Map(rapid.SliceOfN(rapid.Byte(), 64, 64), func(b []byte) consensus.Key { return consensus.Key(b) })
+	sorted := rapid.SliceOfNDistinct(keys, 2, 20, rapid.ID[consensus.Key]).Draw(t, "keys")
+	slices.SortFunc(sorted, func(a, b consensus.Key) int { return bytes.Compare(a[:], b[:]) })
+	p := consensus.Piece{From: sorted[0], Last: rapid.Bool().Draw(t, "last"), Index: rapid.Uint64().Draw(t, "index")}
+	if !p.Last {
+		p.To, sorted = sorted[len(sorted)-1], sorted[:len(sorted)-1]
+	}
+	for _, k := range sorted[rapid.IntRange(0, 1).Draw(t, "without the first"):] {
+		p.Keys = append(p.Keys, k)
+		p.Records = append(p.Records, consensus.Record{
+			Index: rapid.Uint64().Draw(t, "index"), Removed: rapid.Bool().Draw(t, "removed"), Timestamp: rapid.Uint64().Draw(t, "timestamp"),
+			Flags: rapid.Uint64().Draw(t, "flags"), Data: rapid.SliceOf(rapid.Byte()).Draw(t, "data"),
+		})
+	}
+	return p
+}
+
+// A piece arrives as it was, and one that was damaged does not.
+func TestPiece(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		p := pieces(t)
+		b, err := encodePiece(p)
+		require.NoError(t, err)
+		got, err := decodePiece(b)
+		require.NoError(t, err)
+		require.Equal(t, p, got)
+
+		b[rapid.IntRange(0, len(b)-1).Draw(t, "damage")] ^= 1 << rapid.IntRange(0, 7).Draw(t, "bit")
+		_, err = decodePiece(b)
+		require.Error(t, err)
+		_, err = decodePiece(b[:rapid.IntRange(0, len(b)-1).Draw(t, "length")])
+		require.Error(t, err)
+	})
+	_, err := encodePiece(consensus.Piece{Last: true, Keys: make([]consensus.Key, 1), Records: []consensus.Record{{Data: make([]byte, maxPiece)}}})
+	require.ErrorContains(t, err, "more than")
+}
+
+// What is taken for a piece has each key once, in order and in its range: others would remove records.
+func FuzzPiece(f *testing.F) {
+	for _, p := range []consensus.Piece{
+		{Last: true},
+		{To: consensus.Key{9}, Index: 3, Keys: []consensus.Key{{1}, {2}}, Records: []consensus.Record{{Index: 1, Data: []byte("data")}, {Removed: true}}},
+	} {
+		b, err := encodePiece(p)
+		require.NoError(f, err)
+		f.Add(b[:len(b)-4])
+	}
+	f.Fuzz(func(t *testing.T, b []byte) {
+		b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+		p, err := decodePiece(b)
+		if err != nil {
+			return
+		}
+		last := p.From
+		for i, k := range p.Keys {
+			order := bytes.Compare(last[:], k[:])
+			require.True(t, order < 0 || order == 0 && i == 0)
+			require.True(t, p.Last || bytes.Compare(k[:], p.To[:]) < 0)
+			last = k
+		}
+		again, err := encodePiece(p)
+		require.NoError(t, err)
+		require.Equal(t, b, again)
+	})
+}
+
+func FuzzMessages(f *testing.F) {
+	stream := func(messages ...*pb.Message) (b []byte) {
+		for _, m := range messages {
+			b = binary.LittleEndian.AppendUint32(b, uint32(proto.Size(m)))
+			b, _ = proto.MarshalOptions{}.MarshalAppend(b, m)
+		}
+		return b
+	}
+	f.Add(stream(&pb.Message{}, &pb.Message{To: new(uint64(1)), Entries: []*pb.Entry{{Data: []byte("data")}}}))
+	f.Add([]byte{255, 255, 255, 255, 0})
+	f.Add([]byte{0, 0, 0, 4})
+	f.Fuzz(func(t *testing.T, b []byte) {
+		var got []*pb.Message
+		if err := readMessages(bytes.NewReader(b), func(m *pb.Message) { got = append(got, m) }); err != nil {
+			return
+		}
+		var again []*pb.Message
+		require.NoError(t, readMessages(io.MultiReader(bytes.NewReader(stream(got...))), func(m *pb.Message) { again = append(again, m) }))
+		for i, m := range again {
+			require.True(t, proto.Equal(got[i], m))
+		}
+	})
+}
+
+func FuzzGreeting(f *testing.F) {
+	f.Add(`{"Format":1,"Cluster":18446744073709551615,"Member":3,"Start":4,"Process":5,"More":{}}`)
+	f.Add(`{"Format":-1}`)
+	f.Add("")
+	f.Fuzz(func(t *testing.T, text string) {
+		h := http.Header{greetingHeader: {text}}
+		if g, err := GreetingOf(h); err == nil {
+			g.add(h)
+			again, err := GreetingOf(h)
+			require.NoError(t, err)
+			require.Equal(t, g, again)
+		} else {
+			require.Zero(t, g)
+		}
+	})
+}

@@ -1,0 +1,97 @@
+package replicated
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+var _ replica.Batcher = (*Store)(nil)
+
+// Batch implements replica.Batcher. All records are changed with one entry of the log, and read after
+// one question whether they are up to date.
+func (s *Store) Batch(ctx context.Context, group uint32, parts []replica.Part) {
+	var changes []consensus.Change
+	keys := make(map[string]bool, len(parts))
+	reads := 0
+	for _, p := range parts {
+		if format.IsChunk(p.Key) || keys[p.Key] {
+			replica.SendEach(ctx, s, group, parts)
+			return
+		}
+		keys[p.Key] = true
+		if p.Write == nil {
+			reads++
+		} else {
+			changes = append(changes, s.changeOf(p.Key, p.Write))
+		}
+	}
+	if len(changes) > 0 {
+		errs := s.changeAll(ctx, parts[0].Key, changes)
+		for i := range parts {
+			if p := &parts[i]; p.Write != nil {
+				p.Err, errs = errs[0], errs[1:]
+				s.own.Wrote(ctx, s.group, p.Write.Data, p.Err)
+			}
+		}
+	}
+	if reads == 0 {
+		return
+	}
+	err := s.settle(ctx, parts[0].Key)
+	for i := range parts {
+		if p := &parts[i]; p.Write == nil {
+			if p.Err = err; err == nil {
+				p.Value, p.Err = s.readRepaired(ctx, s.ID(p.Key), func() (replica.Value, error) { return s.own.Read(ctx, group, p.Key, p.Offset, p.Size) })
+			}
+		}
+	}
+}
+
+func (s *Store) changeOf(key string, w *replica.Write) consensus.Change {
+	return consensus.Change{
+		Key: consensus.Key(s.ID(key)), Append: w.Append, Timestamp: uint64(w.Timestamp), Flags: w.Flags, Data: slices.Concat(w.Data...),
+		IfNotNewer: w.IfNotNewer, IfSum: w.IfSum,
+	}
+}
+
+// changeAll makes changes of different records in one step, and returns an error for each.
+func (s *Store) changeAll(ctx context.Context, key string, changes []consensus.Change) []error {
+	errs := make([]error, len(changes))
+	err := s.own.Do(ctx, "write", key, func(ctx context.Context) error {
+		size := 0
+		for i := range changes {
+			size += len(changes[i].Data)
+		}
+		if err := cmp.Or(s.hopeless(), s.room(ctx, size)); err != nil {
+			return err
+		}
+		outcomes, err := s.Member().Change(ctx, changes...)
+		for i, o := range outcomes {
+			errs[i] = errorOf(o)
+		}
+		return statusOf(err)
+	})
+	for i := range errs {
+		if err != nil {
+			errs[i] = err
+		}
+	}
+	return errs
+}
+
+// errorOf returns what an outcome means to those who know nodes.
+func errorOf(o consensus.Outcome) error {
+	switch o {
+	case consensus.Refused:
+		return wire.ErrConflict
+	case consensus.Missing:
+		return wire.ErrNotFound
+	}
+	return nil
+}

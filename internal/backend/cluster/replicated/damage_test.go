@@ -1,0 +1,207 @@
+package replicated_test
+
+import (
+	"bytes"
+	"context"
+	"io/fs"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// stored is a value on all machines.
+type stored struct {
+	key  string
+	data []byte
+}
+
+// storeEverywhere writes a chunk or a record, and waits until all machines have it.
+func (ms *machines) storeEverywhere(seed byte, isChunk bool) stored {
+	v, flags := stored{"file:" + string('a'+rune(seed)), make([]byte, 10_000)}, format.RecordFlags("x")
+	if isChunk {
+		v.key, flags = format.ChunkKey(format.ContentID{seed, 1}, 0), format.FlagsChunk
+	}
+	_, _ = rand.NewChaCha8([32]byte{seed}).Read(v.data)
+	require.NoError(ms.t, ms.store(1).Write(ms.t.Context(), 1, v.key, replica.Write{Data: [][]byte{v.data}, Flags: flags, Timestamp: 5}))
+	for _, id := range ms.ids() {
+		require.NoError(ms.t, v.read(ms.t.Context(), ms.store(id)))
+	}
+	return v
+}
+
+// read reads a part, as a pull does, and returns replica.ErrCorrupt if it is wrong.
+func (v stored) read(ctx context.Context, s replica.Store) error {
+	got, err := s.Read(ctx, 1, v.key, 100, 5000)
+	if err != nil {
+		return err
+	}
+	defer got.Release()
+	if !bytes.Equal(got.Data, v.data[100:5100]) || got.Size != uint64(len(v.data)) {
+		return replica.ErrCorrupt
+	}
+	return nil
+}
+
+// damage changes a byte of each copy of a value in the files of a machine.
+func (ms *machines) damage(id uint64, v stored) {
+	found := 0
+	require.NoError(ms.t, filepath.WalkDir(ms.all[id].dir, func(path string, _ fs.DirEntry, err error) error {
+		if err != nil || !strings.HasSuffix(path, ".seg") {
+			return nil
+		}
+		b, err := os.ReadFile(path)
+		require.NoError(ms.t, err)
+		f, err := os.OpenFile(path, os.O_WRONLY, 0)
+		require.NoError(ms.t, err)
+		for at := bytes.Index(b, v.data); at >= 0; at = bytes.Index(b, v.data) {
+			b[at+200]++
+			_, err := f.WriteAt(b[at+200:at+201], int64(at+200))
+			require.NoError(ms.t, err)
+			found++
+		}
+		return f.Close()
+	}))
+	require.Positive(ms.t, found)
+}
+
+// readers returns how the registry of a machine reads, and how a tool does.
+func (ms *machines) readers(id uint64) []replica.Store {
+	return []replica.Store{ms.all[id].store, ms.all[id].outside}
+}
+
+// What is damaged on one machine is read from another one, and repaired. It counts as lost only if it is
+// on all of them: then a registry hides the blob from the whole cluster.
+func TestDamage(t *testing.T) {
+	ms := newMachines(t, 3)
+	ctx := t.Context()
+	seed := byte(0)
+	each := func(f func(v stored, reader replica.Store)) {
+		for _, isChunk := range []bool{true, false} {
+			for _, reader := range ms.readers(1) {
+				seed++
+				f(ms.storeEverywhere(seed, isChunk), reader)
+			}
+		}
+	}
+	each(func(v stored, reader replica.Store) {
+		ms.damage(1, v)
+		ms.damage(2, v)
+		require.NoError(t, v.read(ctx, reader), v.key)
+		ms.damage(3, v)
+		require.NoError(t, v.read(ctx, reader), "%s was not repaired", v.key)
+	})
+	each(func(v stored, reader replica.Store) {
+		for _, id := range ms.ids() {
+			ms.damage(id, v)
+		}
+		err := v.read(ctx, reader)
+		require.True(t, replica.IsDamage(err), "%s: %v", v.key, err)
+	})
+	var values []stored
+	each(func(v stored, _ replica.Store) { values = append(values, v) })
+	ms.stop(3)
+	require.NoError(t, ms.store(1).Member().UpToDate(ctx))
+	for i, v := range values {
+		ms.damage(1, v)
+		ms.damage(2, v)
+		err := v.read(ctx, ms.readers(1)[i%2])
+		require.Error(t, err, v.key)
+		require.False(t, replica.IsLost(err), "%s may be on the machine that is away: %v", v.key, err)
+	}
+	for _, reader := range ms.readers(1) {
+		for _, key := range []string{"file:none", format.ChunkKey(format.ContentID{99}, 0)} {
+			require.True(t, replica.IsNotFound(stored{key: key}.read(ctx, reader)), key)
+		}
+	}
+}
+
+// A machine finds and repairs damage in unread data, and the metrics count the repairs.
+func TestVerify(t *testing.T) {
+	ms := newMachines(t, 3)
+	values := []stored{ms.storeEverywhere(1, false), ms.storeEverywhere(2, true), ms.storeEverywhere(3, true)}
+	lost := ms.storeEverywhere(4, true)
+	ms.config.VerifyInterval = time.Microsecond
+	store := ms.start(1, ms.stop(1)).store
+	groups, err := replica.New(store, replica.Options{})
+	require.NoError(t, err)
+	defer groups.Life.Close()
+	for _, id := range []uint64{3, 2, 1} {
+		require.Eventually(t, ms.store(id).IsComplete, time.Minute, 10*time.Millisecond)
+		ms.damage(id, lost)
+	}
+	for _, v := range values {
+		ms.damage(1, v)
+	}
+	require.EventuallyWithT(t, func(t *assert.CollectT) {
+		assert.Equal(t, map[string]uint64{"record": 1, "content": 2, "list": 0}, groups.Stats().Groups[0].Repaired)
+	}, 3*time.Minute, 10*time.Millisecond)
+	for _, v := range values {
+		ms.damage(2, v)
+		ms.damage(3, v)
+		require.NoError(t, v.read(t.Context(), store), v.key)
+	}
+}
+
+// A machine that hangs does not keep another from getting a good copy from the third.
+func TestRepairPastAHungMachine(t *testing.T) {
+	ms := newMachines(t, 3)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	for seed := range byte(6) { // machines are asked for chunks in random order
+		v := ms.storeEverywhere(seed, seed > 0)
+		ms.damage(1, v)
+		ms.hung.Store(2)
+		require.NoError(t, v.read(ctx, ms.store(1)), v.key)
+		ms.hung.Store(0)
+	}
+}
+
+// A machine without room for a chunk serves it from the others, and tells no tool that it is lost.
+func TestReadWithoutSpace(t *testing.T) {
+	disks := fullDisks(t)
+	ms := newMachines(t, 3)
+	disks[ms.all[3].node].noContent.Store(1 << 30)
+	v := ms.storeEverywhere(1, true)
+	require.True(t, replica.IsNoSpace(v.read(t.Context(), ms.all[3].outside)))
+	_, err := ms.all[3].outside.Read(t.Context(), 1, v.key, 0, 0)
+	require.True(t, replica.IsNoSpace(err), err)
+}
+
+// Damage in entries that were applied long ago does not keep a machine from starting.
+func TestDamagedOldEntry(t *testing.T) {
+	ms := newMachinesWith(t, 3, replicated.Config{Places: 64})
+	v := ms.storeEverywhere(1, false)
+	for i := range 20 {
+		require.NoError(t, writeNumber(t.Context(), ms.store(3), "file:later", i))
+	}
+	ms.damage(3, v)
+	back := ms.start(3, ms.stop(3))
+	require.Eventually(t, func() bool { return v.read(t.Context(), back.store) == nil }, time.Minute, 10*time.Millisecond)
+}
+
+// Damage in a record, and in the log, does not keep a machine from copying everything to one that is far behind.
+func TestCopyOfDamagedRecords(t *testing.T) {
+	const places = 64
+	ms := newMachinesWith(t, 3, replicated.Config{Places: places})
+	dir := ms.stop(3)
+	for i := range 2 * places {
+		require.NoError(t, writeNumber(t.Context(), ms.store(1), "file:earlier", i))
+	}
+	v := ms.storeEverywhere(1, false)
+	for i := range places / 2 {
+		require.NoError(t, writeNumber(t.Context(), ms.store(1), "file:later", i))
+	}
+	ms.damage(ms.store(1).Member().Status().Leader, v)
+	back := ms.start(3, dir)
+	require.NoError(t, v.read(t.Context(), back.store))
+}

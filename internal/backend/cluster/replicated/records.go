@@ -1,0 +1,93 @@
+package replicated
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// records are the records of this machine, as package consensus sees them: without content, and
+// without what belongs to this machine alone.
+type records struct {
+	all     nodelink.Records
+	life    context.Context
+	founder bool          // see Config
+	damaged func(wire.ID) // called when a scan hits a damaged record; must not block
+}
+
+// beforeLog is the index of records that were written before there was a log.
+const beforeLog = 1
+
+var lastID = wire.ID(slices.Repeat([]byte{0xff}, wire.IDSize))
+
+// isShared reports whether a record with these flags is part of the log.
+func isShared(flags uint64) bool {
+	return format.RecordKindOf(flags) != format.RecordChunk && flags != format.FlagsRoutes
+}
+
+func (r records) Get(k consensus.Key) (consensus.Record, error)  { return r.get(k, true) }
+func (r records) Info(k consensus.Key) (consensus.Record, error) { return r.get(k, false) }
+
+func (r records) get(k consensus.Key, data bool) (consensus.Record, error) {
+	s, err := r.all.Get(r.life, wire.ID(k), data)
+	return r.recordOf(s), err
+}
+
+func (r records) recordOf(s nodelink.State) consensus.Record {
+	if s.Exists && s.Index == 0 && (r.founder || !isShared(s.UserFlags)) {
+		s.Index = beforeLog
+	}
+	return consensus.Record{
+		Index: s.Index, Removed: !s.Exists && s.Index > 0, Timestamp: uint64(timestampOf(s.Timestamp)), Flags: s.UserFlags, Data: s.Data,
+	}
+}
+
+func stateOf(r consensus.Record) nodelink.State {
+	return nodelink.State{Index: r.Index, Exists: !r.Removed, Timestamp: timeOf(format.Timestamp(r.Timestamp)), UserFlags: r.Flags, Data: r.Data}
+}
+
+func timestampOf(t wire.Time) format.Timestamp { return format.Timestamp(t.Sec*1e9 + t.Nsec) }
+
+func timeOf(ts format.Timestamp) wire.Time {
+	return wire.Time{Sec: uint64(ts) / 1e9, Nsec: uint64(ts) % 1e9}
+}
+
+type waitFunc func(context.Context) error
+
+func (w waitFunc) Wait(ctx context.Context) error { return w(ctx) }
+
+func (r records) Put(k consensus.Key, rec consensus.Record) (consensus.Sync, error) {
+	wait, err := r.all.Put(r.life, wire.ID(k), stateOf(rec), false, false)
+	return waitFunc(wait), err
+}
+
+func (r records) Apply(k consensus.Key, rec consensus.Record, more bool) error {
+	_, err := r.all.Put(r.life, wire.ID(k), stateOf(rec), more, true)
+	return err
+}
+
+func (r records) Erase(k consensus.Key) error { return r.all.Erase(r.life, wire.ID(k)) }
+
+func (r records) Scan(from consensus.Key, f func(consensus.Key, consensus.Record) bool) error {
+	var failed error
+	err := r.all.Scan(r.life, wire.ID(from), lastID, func(id wire.ID, s nodelink.State, data func() ([]byte, error)) bool {
+		if s.Index == 0 && !s.Exists || s.Exists && !isShared(s.UserFlags) || consensus.IsReserved((*consensus.Key)(&id)) {
+			return true
+		}
+		if s.Exists {
+			if s.Data, failed = data(); failed != nil {
+				if unreadable(failed) {
+					r.damaged(id)
+				}
+				return false
+			}
+		}
+		return f(consensus.Key(id), r.recordOf(s))
+	})
+	return cmp.Or(failed, err, r.all.Err())
+}

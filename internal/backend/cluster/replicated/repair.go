@@ -1,0 +1,217 @@
+package replicated
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// Callers see a cluster as one group, and quarantine data that the group reports as lost. So a machine
+// reports damaged or missing data only after checking with the others.
+
+// unknown is the error for data that may still exist on a machine that did not answer.
+func unknown(err error) error {
+	return fmt.Errorf("%w: it is missing or damaged here, and another machine may have it: %s", wire.ErrNoRoute, err.Error())
+}
+
+// Repairs implements replica.SelfRepairer.
+func (s *Store) Repairs() (records, chunks uint64) {
+	return s.replaced.records.Load(), s.replaced.chunks.Load()
+}
+
+// noteRepair notes that a record was replaced. It logs that, unless the disk is failing and would flood the log.
+func (s *Store) noteRepair(message string, id wire.ID) {
+	s.readErrors.replaced(id)
+	if s.ReadErrors() < FailingDisk {
+		s.log.Warn(message, "record", id.Short())
+	}
+}
+
+// restore replaces a damaged or missing record with another machine's copy. It fails
+// with an error for which replica.IsLost is true if there is none.
+func (s *Store) restore(ctx context.Context, id wire.ID, damaged bool) error {
+	here, err := s.records.Get(ctx, id, false)
+	switch {
+	case err != nil:
+		return err
+	case !here.Exists && here.Index > 0:
+		return wire.ErrNotFound // it was removed
+	case here.Exists && !damaged:
+		return nil // it has come meanwhile
+	case here.Exists && isShared(here.UserFlags):
+		return s.repair(ctx, id)
+	case here.Exists && format.RecordKindOf(here.UserFlags) != format.RecordChunk:
+		return wire.ErrChecksum // it belongs to this machine alone
+	}
+	c, err := s.fetchContent(ctx, id, here.Exists, hedgeAfter)
+	if err != nil {
+		return err
+	}
+	defer Free(c.Data)
+	return s.keepFetched(ctx, id, c, here.Exists)
+}
+
+// readChunk reads a part of a chunk, from another machine if necessary.
+func (s *Store) readChunk(ctx context.Context, key string, offset, size uint64) (replica.Value, error) {
+	id := s.ID(key)
+	v, err := s.own.ReadID(ctx, s.group, id, offset, size) // unlike Read, it finds damage
+	damaged, slow := s.noteRead(id, err), errors.Is(err, wire.ErrTimeout)
+	switch {
+	case slow: // leave the disk alone
+	case damaged, replica.IsNotFound(err):
+		if here, failed := s.records.Get(ctx, id, false); failed != nil || !here.Exists && here.Index > 0 {
+			return v, cmp.Or(failed, err)
+		}
+	default:
+		return v, err
+	}
+	c, failed := s.fetchContent(ctx, id, damaged, hedgeAfter)
+	if replica.IsLost(failed) {
+		return v, err
+	}
+	if failed != nil {
+		return v, failed
+	}
+	// On a failing disk, each part of a pull would rewrite the whole chunk.
+	if !slow && s.ReadErrors() < FailingDisk && s.keepFetched(ctx, id, c, damaged) != nil {
+		s.Fill() // the client gets it nevertheless
+	}
+	total := uint64(len(c.Data))
+	if offset >= total {
+		return v, wire.ErrTooBig
+	}
+	data := c.Data[offset:]
+	if size > 0 {
+		data = data[:min(size, total-offset)]
+	}
+	return replica.NewValue(data, total, func() { Free(c.Data) }), nil
+}
+
+// keepFetched stores a chunk that somebody is about to read.
+func (s *Store) keepFetched(ctx context.Context, id wire.ID, c Content, damaged bool) error {
+	err := s.keep(ctx, id, c.Attributes, [][]byte{c.Data}, false, func() {})
+	if err == nil && damaged {
+		s.replaced.chunks.Add(1)
+		s.noteRepair("replaced damaged content with the copy of another machine", id)
+	}
+	return err
+}
+
+// fetchContent gets a chunk from another machine. The local copy is damaged if damaged is set, otherwise missing.
+// A machine that takes longer than patience does not hold up the next.
+func (s *Store) fetchContent(ctx context.Context, id wire.ID, damaged bool, patience time.Duration) (Content, error) {
+	voters, others := s.Member().Status().Voters, s.others()
+	rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
+	lack, lost := 0, error(wire.ErrNotFound)
+	if damaged {
+		lost = wire.ErrChecksum
+	} else if slices.Contains(voters, s.id) {
+		lack++
+	}
+	var failed error
+	for a := range hedged(ctx, others, patience, func(ctx context.Context, m uint64) (Content, error) { return s.peers.Fetch(ctx, m, id) }) {
+		switch {
+		case a.err == nil:
+			return a.value, nil
+		case !replica.IsLost(a.err):
+			failed = a.err
+		case replica.IsNotFound(a.err) && slices.Contains(voters, a.member):
+			lack++
+		}
+	}
+	if failed != nil && lack <= len(voters)/2 { // a chunk that a majority lacks was removed, or never acknowledged
+		return Content{}, unknown(failed)
+	}
+	return Content{}, lost
+}
+
+// Record returns a record of this machine, and the index of the last entry that it contains.
+func (s *Store) Record(ctx context.Context, id wire.ID) (consensus.Record, uint64, error) {
+	patience, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	_ = s.Member().UpToDate(patience) // there may be no majority without the machine that asks
+	var r consensus.Record
+	var index uint64
+	err := s.Member().Do(ctx, func(*consensus.Member) (err error) {
+		r, err = s.config.Records.Get(consensus.Key(id))
+		index = s.Member().Status().Applied
+		return err
+	})
+	if err != nil {
+		return consensus.Record{}, 0, err
+	}
+	return r, index, nil
+}
+
+// repair replaces a damaged record with the copy of another machine.
+func (s *Store) repair(ctx context.Context, id wire.ID) error {
+	member := s.Member()
+	var failed error
+	type version struct {
+		record consensus.Record
+		index  uint64
+	}
+	ask := func(ctx context.Context, m uint64) (version, error) {
+		r, index, err := s.peers.Record(ctx, m, id)
+		return version{r, index}, err
+	}
+	for a := range hedged(ctx, s.others(), hedgeAfter, ask) {
+		r, index, err := a.value.record, a.value.index, a.err
+		switch {
+		case err != nil:
+		case member.Err() == nil:
+			err = member.Do(ctx, func(m *consensus.Member) error { return m.Replace(consensus.Key(id), r, index) })
+		default: // it has stopped because of this record
+			err = member.Replace(consensus.Key(id), r, index)
+		}
+		if err == nil {
+			s.replaced.records.Add(1)
+			s.noteRepair("replaced a damaged record with the copy of another machine", id)
+			return nil
+		}
+		if !replica.IsDamage(err) {
+			failed = err
+		}
+	}
+	if failed != nil {
+		return unknown(failed)
+	}
+	return wire.ErrChecksum
+}
+
+// repairLater repairs a record that has failed a copy, in the background. Raft retries the copy.
+func (s *Store) repairLater(id wire.ID) {
+	if !s.repairs.CompareAndSwap(false, true) {
+		return
+	}
+	s.content.start(func() {
+		defer s.repairs.Store(false)
+		ctx, cancel := context.WithTimeout(s.life, contentTimeout)
+		defer cancel()
+		if err := s.repair(ctx, id); err != nil && s.life.Err() == nil {
+			s.log.Error("a damaged record keeps this machine from copying records: start the other machines, or run scrub", "record", id.Short(), "error", err)
+			sleep(s.life, runAgain)
+		}
+	})
+}
+
+// readRepaired reads a record again after repair if it was damaged.
+func (s *Store) readRepaired(ctx context.Context, id wire.ID, read func() (replica.Value, error)) (replica.Value, error) {
+	v, err := read()
+	if !s.noteRead(id, err) {
+		return v, err
+	}
+	if failed := s.restore(ctx, id, true); failed != nil && !replica.IsLost(failed) {
+		return v, failed
+	}
+	return read()
+}

@@ -1,0 +1,75 @@
+package replicated
+
+import (
+	"context"
+	"slices"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// requests are those of tools that connect to the node of this machine: nodelink.Replicator.
+type requests struct{ *Store }
+
+func (r requests) Write(ctx context.Context, flags wire.Flags, io wire.IOAttr, data []byte) error {
+	if err := r.await(ctx); err != nil {
+		return err
+	}
+	if err := r.refusal(); err != nil {
+		return err
+	}
+	ts := timestampOf(io.Timestamp)
+	if !isShared(io.UserFlags) {
+		a := Attributes{ts, io.UserFlags}
+		if format.RecordKindOf(io.UserFlags) == format.RecordChunk {
+			return r.writeContent(ctx, io.ID, a, [][]byte{slices.Clone(data)}, func() {})
+		}
+		return r.Take(ctx, io.ID, Content{a, data})
+	}
+	if flags&wire.FlagUseReserve == 0 && !r.records.HasRoom(len(data)) {
+		return wire.ErrNoSpace
+	}
+	c := consensus.Change{
+		Key: consensus.Key(io.ID), Append: io.Flags&wire.IOAppend != 0, Timestamp: uint64(ts), Flags: io.UserFlags, Data: data,
+		IfNotNewer: io.Flags&wire.IOCASTimestamp != 0,
+	}
+	if io.Flags&wire.IOCompareAndSwap != 0 {
+		c.IfSum = &io.Parent
+	}
+	return r.change(ctx, c)
+}
+
+func (r requests) Remove(ctx context.Context, id wire.ID) error {
+	if err := r.await(ctx); err != nil {
+		return err
+	}
+	old, err := r.records.Get(ctx, id, false)
+	if err != nil {
+		return err
+	}
+	return r.remove(ctx, id, format.RecordKindOf(old.UserFlags) == format.RecordChunk)
+}
+
+func (r requests) Settle(ctx context.Context) error {
+	if err := r.await(ctx); err != nil {
+		return err
+	}
+	return statusOf(r.Member().UpToDate(ctx))
+}
+
+func (r requests) Restore(ctx context.Context, id wire.ID, damaged bool) error {
+	return r.restore(ctx, id, damaged)
+}
+
+// await waits until the replica is open.
+func (r requests) await(ctx context.Context) error {
+	select {
+	case <-r.ready:
+		return nil
+	case <-r.life.Done():
+		return wire.ErrAgain
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}

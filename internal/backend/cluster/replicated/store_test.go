@@ -1,0 +1,479 @@
+package replicated_test
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha512"
+	"fmt"
+	"io"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/raft/v3/raftpb"
+	"go.uber.org/goleak"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/local"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// machines are those of a cluster, in one process.
+type machines struct {
+	t      *testing.T
+	voters []uint64
+	config replicated.Config // what all machines share
+	mu     sync.Mutex
+	all    map[uint64]*machine
+
+	beforeGive atomic.Pointer[func(to uint64)]
+	beforeSend atomic.Pointer[func(*pb.Message)]
+	hung       atomic.Uint64 // the machine that never answers Fetch and Record
+}
+
+type machine struct {
+	dir     string
+	node    *node.Node
+	store   *replicated.Store
+	outside *groups.Store // as tools connect to it
+	client  *elliptics.Client
+}
+
+func newMachines(t *testing.T, n int) *machines { return newMachinesWith(t, n, replicated.Config{}) }
+
+// newMachinesWith starts machines with the limits and intervals of config.
+func newMachinesWith(t *testing.T, n int, config replicated.Config) *machines {
+	ms := &machines{t: t, config: config, all: map[uint64]*machine{}}
+	for i := range n {
+		ms.voters = append(ms.voters, uint64(i+1))
+	}
+	for _, id := range ms.voters {
+		ms.start(id, t.TempDir())
+	}
+	t.Cleanup(func() {
+		for _, id := range ms.ids() {
+			ms.stop(id)
+		}
+	})
+	return ms
+}
+
+func (ms *machines) ids() (ids []uint64) {
+	ms.mu.Lock()
+	defer ms.mu.Unlock()
+	for id := range ms.all {
+		ids = append(ids, id)
+	}
+	slices.Sort(ids)
+	return ids
+}
+
+func (ms *machines) start(id uint64, dir string) *machine {
+	m := &machine{dir: dir}
+	var err error
+	m.node, err = node.OpenDir(dir, []uint32{1}, node.Config{})
+	require.NoError(ms.t, err)
+	m.store, err = replicated.New(m.node, 1, local.Options{Namespace: "TEST", Timeout: 20 * time.Second})
+	require.NoError(ms.t, err)
+	cfg := ms.config
+	cfg.ID, cfg.Voters, cfg.Peers, cfg.Logger = id, ms.voters, ms, slog.New(slog.DiscardHandler)
+	require.NoError(ms.t, m.store.Start(cfg))
+	m.client, err = elliptics.New(elliptics.Config{Remotes: []string{m.node.Remote()}, KnownOnly: true, Logger: slog.New(slog.DiscardHandler), WaitTimeout: 20 * time.Second})
+	require.NoError(ms.t, err)
+	m.outside = groups.New(m.client, groups.Options{Groups: []uint32{1}, Namespace: "TEST", ContentRequests: 64, OtherRequests: 256})
+	require.NoError(ms.t, m.client.Wait(ms.t.Context(), 1))
+	ms.mu.Lock()
+	ms.all[id] = m
+	ms.mu.Unlock()
+	return m
+}
+
+// stop stops a machine and returns its data directory.
+func (ms *machines) stop(id uint64) string {
+	ms.mu.Lock()
+	m := ms.all[id]
+	delete(ms.all, id)
+	ms.mu.Unlock()
+	require.NoError(ms.t, m.client.Close())
+	m.store.Close()
+	require.NoError(ms.t, m.node.Close())
+	return m.dir
+}
+
+func (ms *machines) store(id uint64) *replicated.Store {
+	ms.mu.Lock()
+	defer ms.mu.Unlock()
+	if m := ms.all[id]; m != nil {
+		return m.store
+	}
+	return nil
+}
+
+func (ms *machines) Send(msg *pb.Message) {
+	if before := ms.beforeSend.Load(); before != nil {
+		(*before)(msg)
+	}
+	if s := ms.store(msg.GetTo()); s != nil {
+		s.Member().Receive(msg)
+	}
+}
+
+func (ms *machines) Paste(ctx context.Context, to uint64, p consensus.Piece) error {
+	if s := ms.store(to); s != nil {
+		return s.Member().Paste(ctx, p)
+	}
+	return wire.ErrNoRoute
+}
+
+func (ms *machines) Give(ctx context.Context, to uint64, id wire.ID, a replicated.Attributes, data io.Reader, size int64) error {
+	if before := ms.beforeGive.Load(); before != nil {
+		(*before)(to)
+	}
+	b := make([]byte, size)
+	if _, err := io.ReadFull(data, b); err != nil {
+		return err
+	}
+	if s := ms.store(to); s != nil {
+		return s.Take(ctx, id, replicated.Content{Attributes: a, Data: b})
+	}
+	return wire.ErrNoRoute
+}
+
+func (ms *machines) Fetch(ctx context.Context, from uint64, id wire.ID) (c replicated.Content, err error) {
+	if from == ms.hung.Load() {
+		<-ctx.Done()
+		return c, ctx.Err()
+	}
+	if s := ms.store(from); s != nil {
+		return s.Content(ctx, id)
+	}
+	return c, wire.ErrNoRoute
+}
+
+func (ms *machines) Record(ctx context.Context, from uint64, id wire.ID) (r consensus.Record, index uint64, err error) {
+	if from == ms.hung.Load() {
+		<-ctx.Done()
+		return r, 0, ctx.Err()
+	}
+	if s := ms.store(from); s != nil {
+		return s.Record(ctx, id)
+	}
+	return r, 0, wire.ErrNoRoute
+}
+
+func (ms *machines) List(ctx context.Context, from uint64, first wire.ID) ([]wire.ID, bool, error) {
+	if s := ms.store(from); s != nil {
+		return s.List(ctx, first)
+	}
+	return nil, false, wire.ErrNoRoute
+}
+
+func (ms *machines) Missed(_ context.Context, to uint64) error {
+	if s := ms.store(to); s != nil {
+		s.Fill()
+		return nil
+	}
+	return wire.ErrNoRoute
+}
+
+// Users of all machines, and tools that connect to their nodes, see one order of all changes.
+func TestOneOrderOnAllMachines(t *testing.T) {
+	ms := newMachines(t, 3)
+	var stores []replica.Store
+	for _, id := range ms.ids() {
+		stores = append(stores, ms.all[id].store, ms.all[id].outside)
+	}
+	replicatest.OneOrder(t, 40, func(int) bool { return false }, stores...)
+}
+
+// A client's note of the nodes that it knows is about one machine. On another one, it would name a node that
+// is unreachable there, and nothing would be removed any more.
+func TestNotesOfNodesStay(t *testing.T) {
+	ms := newMachines(t, 3)
+	id := wire.ID{1}
+	require.NoError(t, ms.store(1).Take(t.Context(), id, replicated.Content{Attributes: replicated.Attributes{Flags: format.FlagsRoutes}, Data: []byte("node 1")}))
+	_, err := ms.store(1).Content(t.Context(), id)
+	require.ErrorIs(t, err, wire.ErrNotFound)
+}
+
+func chunk(i int) (key string, w replica.Write) {
+	id := format.ContentID{byte(i), byte(i >> 8), 1}
+	return format.ChunkKey(id, 0), replica.Write{Data: [][]byte{bytes.Repeat([]byte(fmt.Sprint(i, " ")), 1+i*100)}, Timestamp: 5, Flags: format.FlagsChunk}
+}
+
+func requireChunk(t *testing.T, s replica.Store, i int) {
+	t.Helper()
+	key, w := chunk(i)
+	v, err := s.Read(t.Context(), 1, key, 0, 0)
+	require.NoError(t, err, "chunk %d", i)
+	require.True(t, bytes.Equal(w.Data[0], v.Data), "chunk %d", i)
+	v.Release()
+}
+
+// A machine that was away has everything afterwards, and nothing that was removed meanwhile.
+func TestMachineReturns(t *testing.T) {
+	ms := newMachines(t, 3)
+	ctx := t.Context()
+	write := func(id uint64, i int) {
+		key, w := chunk(i)
+		require.NoError(t, ms.store(id).Write(ctx, 1, key, w))
+		require.NoError(t, ms.store(id).Write(ctx, 1, fmt.Sprint("file:", i), replica.Write{Data: w.Data, Timestamp: 5, Flags: format.FlagsFile}))
+	}
+	const chunks = 40
+	for i := range chunks {
+		write(uint64(i%3+1), i)
+	}
+	dir := ms.stop(3)
+	for i := chunks; i < 2*chunks; i++ {
+		write(uint64(i%2+1), i)
+	}
+	for i := range chunks / 2 {
+		key, _ := chunk(i)
+		require.NoError(t, ms.store(1).Remove(ctx, 1, key))
+	}
+	back := ms.start(3, dir)
+	requireChunk(t, back.store, chunks) // at once
+	require.Eventually(t, back.store.IsComplete, time.Minute, 10*time.Millisecond)
+	ms.stop(1)
+	ms.stop(2)
+	ids, _, err := back.store.List(ctx, wire.ID{})
+	require.NoError(t, err)
+	require.Len(t, ids, 2*chunks-chunks/2)
+	for i := range 2 * chunks {
+		key, w := chunk(i)
+		c, err := back.store.Content(ctx, back.store.ID(key))
+		if i < chunks/2 {
+			require.ErrorIs(t, err, wire.ErrNotFound)
+			continue
+		}
+		require.NoError(t, err)
+		require.True(t, bytes.Equal(w.Data[0], c.Data), "chunk %d", i)
+	}
+}
+
+// current is the store of a machine that may be away, or come back as another one.
+type current struct {
+	ms *machines
+	id uint64
+}
+
+func (c current) Groups() []uint32 { return []uint32{1} }
+
+func (c current) Read(ctx context.Context, group uint32, key string, offset, size uint64) (v replica.Value, err error) {
+	err = replicatest.ErrAway
+	if s := c.ms.store(c.id); s != nil {
+		v, err = s.Read(ctx, group, key, offset, size)
+	}
+	return v, err
+}
+
+func (c current) Write(ctx context.Context, group uint32, key string, w replica.Write) error {
+	if s := c.ms.store(c.id); s != nil {
+		return s.Write(ctx, group, key, w)
+	}
+	return replicatest.ErrAway
+}
+
+func (c current) Remove(ctx context.Context, group uint32, key string) error {
+	if s := c.ms.store(c.id); s != nil {
+		return s.Remove(ctx, group, key)
+	}
+	return replicatest.ErrAway
+}
+
+// One machine after the other stops and starts, also the leader.
+func TestOneOrderWhileMachinesRestart(t *testing.T) {
+	ms := newMachines(t, 3)
+	over := make(chan struct{})
+	var restarts sync.WaitGroup
+	restarts.Go(func() {
+		for i := range 5 {
+			select {
+			case <-over:
+				return
+			case <-time.After(time.Second):
+			}
+			id := uint64(i%3 + 1)
+			ms.start(id, ms.stop(id))
+		}
+	})
+	replicatest.OneOrder(t, 200, func(int) bool { return true }, current{ms, 1}, current{ms, 2}, current{ms, 3})
+	close(over)
+	restarts.Wait()
+	require.NoError(t, ms.store(1).Write(t.Context(), 1, "file:end", replica.Write{Data: [][]byte{{1}}}))
+}
+
+// fullDisk makes the changes of a group fail for a while.
+type fullDisk struct {
+	nodelink.Records
+	full      atomic.Bool
+	noContent atomic.Int32                  // so many more writes of content fail
+	delay     atomic.Int64                  // of the others, in nanoseconds
+	hang      atomic.Pointer[chan struct{}] // syncs of records wait until it is closed
+}
+
+func (d *fullDisk) Put(ctx context.Context, id wire.ID, s nodelink.State, more, lazy bool) (func(context.Context) error, error) {
+	if d.full.Load() {
+		return nil, wire.ErrNoSpace
+	}
+	wait, err := d.Records.Put(ctx, id, s, more, lazy)
+	return func(ctx context.Context) error {
+		if hang := d.hang.Load(); hang != nil {
+			select {
+			case <-*hang:
+			case <-ctx.Done():
+			}
+		}
+		return wait(ctx)
+	}, err
+}
+
+func (d *fullDisk) PutContent(ctx context.Context, id wire.ID, c nodelink.Content) (func(context.Context) error, error) {
+	if d.full.Load() || d.noContent.Add(-1) >= 0 {
+		return nil, wire.ErrNoSpace
+	}
+	time.Sleep(time.Duration(d.delay.Load()))
+	return d.Records.PutContent(ctx, id, c)
+}
+
+// fullDisks gives the machines that start afterwards disks that can be full.
+func fullDisks(t *testing.T) map[*node.Node]*fullDisk {
+	disks := map[*node.Node]*fullDisk{}
+	replicate := nodelink.Replicate
+	t.Cleanup(func() { nodelink.Replicate = replicate })
+	nodelink.Replicate = func(n any, group uint32, r nodelink.Replicator) (nodelink.Records, error) {
+		records, err := replicate(n, group, r)
+		disk := &fullDisk{Records: records}
+		disks[n.(*node.Node)] = disk
+		return disk, err
+	}
+	return disks
+}
+
+// A machine that cannot store what the others have decided stops, and goes on later with everything.
+func TestMachineWithoutSpace(t *testing.T) {
+	disks := fullDisks(t)
+	ms := newMachines(t, 3)
+	write := func(id uint64, i int) error {
+		return ms.store(id).Write(t.Context(), 1, fmt.Sprint("file:", i), replica.Write{Data: [][]byte{[]byte(fmt.Sprint(i))}, Flags: format.FlagsFile})
+	}
+	require.NoError(t, write(3, 0))
+	disk := disks[ms.all[3].node]
+	disk.full.Store(true)
+	for i := 1; i < 20; i++ {
+		require.NoError(t, write(uint64(i%2+1), i))
+	}
+	require.Eventually(t, func() bool { return ms.store(3).Member().Err() != nil }, time.Minute, time.Millisecond)
+	disk.full.Store(false)
+	require.Eventually(t, func() bool { return write(3, 20) == nil }, time.Minute, 10*time.Millisecond)
+	for i := range 21 {
+		v, err := ms.store(3).Read(t.Context(), 1, fmt.Sprint("file:", i), 0, 0)
+		require.NoError(t, err)
+		require.Equal(t, fmt.Sprint(i), string(v.Data))
+		v.Release()
+	}
+}
+
+// damaged makes some records of a group unreadable until they are replaced.
+type damaged struct {
+	nodelink.Records
+	mu  sync.Mutex
+	ids map[wire.ID]bool
+}
+
+func (d *damaged) Get(ctx context.Context, id wire.ID, data bool) (nodelink.State, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if data && d.ids[id] {
+		return nodelink.State{}, wire.ErrChecksum
+	}
+	return d.Records.Get(ctx, id, data)
+}
+
+func (d *damaged) Put(ctx context.Context, id wire.ID, s nodelink.State, more, lazy bool) (func(context.Context) error, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	delete(d.ids, id)
+	return d.Records.Put(ctx, id, s, more, lazy)
+}
+
+// A machine decides a condition on a damaged record like the others, with the copy of one of them.
+func TestConditionOnADamagedRecord(t *testing.T) {
+	disks := map[*node.Node]*damaged{}
+	replicate := nodelink.Replicate
+	t.Cleanup(func() { nodelink.Replicate = replicate })
+	nodelink.Replicate = func(n any, group uint32, r nodelink.Replicator) (nodelink.Records, error) {
+		records, err := replicate(n, group, r)
+		disks[n.(*node.Node)] = &damaged{Records: records, ids: map[wire.ID]bool{}}
+		return disks[n.(*node.Node)], err
+	}
+	ms := newMachines(t, 3)
+	ctx := t.Context()
+	old := []byte("old")
+	require.NoError(t, ms.store(1).Write(ctx, 1, "file:x", replica.Write{Data: [][]byte{old}}))
+	require.NoError(t, ms.store(3).Member().UpToDate(ctx))
+	disk := disks[ms.all[3].node]
+	disk.mu.Lock()
+	disk.ids[ms.store(3).ID("file:x")] = true
+	disk.mu.Unlock()
+	sum := sha512.Sum512(old)
+	require.NoError(t, ms.store(1).Write(ctx, 1, "file:x", replica.Write{Data: [][]byte{[]byte("new")}, IfSum: &sum}))
+	require.Eventually(t, func() bool {
+		v, err := ms.store(3).Read(ctx, 1, "file:x", 0, 0)
+		return err == nil && string(v.Data) == "new"
+	}, time.Minute, 10*time.Millisecond)
+}
+
+// A machine that was away for very long gets a copy of all records, and gives up content that was removed
+// meanwhile. It does not return elsewhere, either.
+func TestRemovedContentDoesNotReturn(t *testing.T) {
+	ms := newMachinesWith(t, 3, replicated.Config{Places: 64})
+	ctx := t.Context()
+	const chunks = 20
+	for i := range chunks {
+		key, w := chunk(i)
+		require.NoError(t, ms.store(1).Write(ctx, 1, key, w))
+	}
+	for _, id := range ms.ids() {
+		require.Eventually(t, func() bool {
+			ids, _, err := ms.store(id).List(ctx, wire.ID{})
+			return err == nil && len(ids) == chunks && ms.store(id).IsComplete()
+		}, time.Minute, 10*time.Millisecond)
+	}
+	dir := ms.stop(3)
+	for i := range chunks / 2 {
+		key, _ := chunk(i)
+		require.NoError(t, ms.store(1).Remove(ctx, 1, key))
+	}
+	for i := range 200 {
+		require.NoError(t, ms.store(2).Write(ctx, 1, fmt.Sprint("file:", i), replica.Write{Data: [][]byte{{1}}}))
+	}
+	for _, id := range ms.ids() {
+		require.NoError(t, ms.store(id).SweepAll(ctx))
+	}
+	ms.start(3, dir)
+	for _, id := range ms.ids() {
+		ms.store(id).Fill()
+		require.Eventually(t, func() bool {
+			ids, _, err := ms.store(id).List(ctx, wire.ID{})
+			return err == nil && len(ids) == chunks-chunks/2 && ms.store(id).IsComplete()
+		}, time.Minute, 10*time.Millisecond, "machine %d", id)
+	}
+	for i := chunks / 2; i < chunks; i++ {
+		requireChunk(t, ms.store(3), i)
+	}
+}

@@ -1,0 +1,68 @@
+package replicated
+
+import (
+	"context"
+	"encoding/binary"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// Damage to data that is never pulled would go unnoticed until no good copy is left, so each machine
+// checks its own disk. IDs are hashes: their first two bytes split the data into 65,536 even slices.
+// At one slice every 40 seconds, a pass takes 30 days and reads 0.4 MB/s for each stored terabyte.
+const defaultVerifyInterval = 40 * time.Second
+
+// verify checks the slices in turn until the store is closed. The clock chooses the first, so no
+// state is stored. Slices that were due while the machine was off wait for the next pass.
+func (s *Store) verify(interval time.Duration) {
+	ticks := time.NewTicker(interval)
+	defer ticks.Stop()
+	for slice := uint16(time.Now().UnixNano() / int64(interval)); ; slice++ {
+		select {
+		case <-ticks.C:
+		case <-s.life.Done():
+			return
+		}
+		first, last := boundsOf(slice)
+		if err := s.verifyRange(s.life, first, last); err != nil && s.life.Err() == nil {
+			s.log.Error("cannot check the data of this machine: check its disk", "error", err)
+		}
+	}
+}
+
+// boundsOf returns the first and the last ID of a slice.
+func boundsOf(slice uint16) (first, last wire.ID) {
+	last = lastID
+	binary.BigEndian.PutUint16(first[:], slice)
+	binary.BigEndian.PutUint16(last[:], slice)
+	return first, last
+}
+
+// verifyRange reads the records and chunks in a range of IDs, and replaces unreadable ones with the copy of
+// another machine. It logs those that it cannot replace.
+func (s *Store) verifyRange(ctx context.Context, first, last wire.ID) error {
+	var damaged []wire.ID
+	err := s.records.Scan(ctx, first, last, func(id wire.ID, r nodelink.State, data func() ([]byte, error)) bool {
+		if !r.Exists || r.UserFlags == format.FlagsRoutes || consensus.IsReserved((*consensus.Key)(&id)) {
+			return true // no other machine has it
+		}
+		if _, err := data(); s.noteRead(id, err) {
+			damaged = append(damaged, id)
+		}
+		return true
+	})
+	for _, id := range damaged {
+		repairing, cancel := context.WithTimeout(ctx, contentTimeout)
+		failed := s.restore(repairing, id, true)
+		cancel()
+		if failed != nil && !replica.IsNotFound(failed) && ctx.Err() == nil {
+			s.log.Error("cannot repair damaged data: run scrub on this machine when all others answer", "record", id.Short(), "error", failed)
+		}
+	}
+	return err
+}

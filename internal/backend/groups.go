@@ -1,0 +1,62 @@
+package backend
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+)
+
+// GroupsError is returned when groups of the configuration are on no connected
+// node.
+type GroupsError struct {
+	Groups []uint32
+	Need   int      // how many groups must take a write
+	Of     int      // how many are configured
+	Away   []string // nodes that are known and cannot be reached: they may have them
+}
+
+func (e *GroupsError) Error() string {
+	groups := strings.Trim(strings.Join(strings.Fields(fmt.Sprint(e.Groups)), ", "), "[]")
+	s := fmt.Sprintf("no node has group %s of storage.%s.groups", groups, config.Name)
+	if len(e.Away) > 0 {
+		s = fmt.Sprintf("no node that can be reached has group %s of storage.%s.groups (unreachable: %s)", groups, config.Name, strings.Join(e.Away, ", "))
+	}
+	if left := e.Of - len(e.Groups); left >= e.Need {
+		return fmt.Sprintf("%s: writes get %d copies instead of %d", s, left, e.Of)
+	}
+	return fmt.Sprintf("%s: %d of %d are needed, so that nothing can be stored", s, e.Need, e.Of)
+}
+
+// MissingGroups lists the configured groups that no connected node has. It
+// sends nothing.
+func (s *Storage) MissingGroups() (groups []uint32) {
+	for _, g := range s.Parameters.Groups {
+		if len(s.Client.Backends(g)) == 0 {
+			groups = append(groups, g)
+		}
+	}
+	return groups
+}
+
+// CheckGroups returns a *GroupsError when no node has a group. It waits until
+// every node that is known was tried, or ctx ends; if none can be reached at
+// all, it returns that.
+func (s *Storage) CheckGroups(ctx context.Context) error {
+	if err := s.Client.Settle(ctx); err != nil {
+		return err
+	}
+	missing := s.MissingGroups()
+	if len(missing) == 0 {
+		return nil
+	}
+	all := len(s.Parameters.Groups)
+	e := &GroupsError{Groups: missing, Need: all/2 + 1, Of: all}
+	for _, r := range s.Client.Remotes() {
+		if r.Connections == 0 {
+			e.Away = append(e.Away, r.Address)
+		}
+	}
+	return e
+}

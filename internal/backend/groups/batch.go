@@ -1,0 +1,99 @@
+package groups
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// Batch implements replica.Batcher. The requests to one node are sent together,
+// and count as one in the limits.
+func (s *Store) Batch(ctx context.Context, group uint32, parts []replica.Part) {
+	p := s.places[group]
+	current := p.view
+	if slices.ContainsFunc(parts, func(part replica.Part) bool { return part.Write != nil }) {
+		current = p.ready // the notes come first
+	}
+	v, err := current(ctx)
+	if err == nil && !v.plain() {
+		replica.SendEach(ctx, s, group, parts)
+		return
+	}
+	byNode := make(map[elliptics.BackendRef][]keyed, 1)
+	for i := range parts {
+		part := keyed{&parts[i], parts[i].ID}
+		if part.Key != "" {
+			part.id = s.sessions[group].Key(part.Key)
+		}
+		ref, ok := elliptics.BackendRef{}, false
+		if err == nil {
+			ref, ok = v.routes.Owner(part.id)
+		}
+		if !ok { // this finds out why
+			replica.SendEach(ctx, s, group, parts)
+			return
+		}
+		byNode[ref] = append(byNode[ref], part)
+	}
+	var others sync.WaitGroup
+	for ref, list := range byNode {
+		if len(byNode) == 1 {
+			s.sendTogether(ctx, group, ref, list)
+			return
+		}
+		others.Go(func() { s.sendTogether(ctx, group, ref, list) })
+	}
+	others.Wait()
+}
+
+// keyed is a part with the id of its key.
+type keyed struct {
+	*replica.Part
+	id elliptics.Key
+}
+
+// sendTogether sends requests to the node that owns their keys.
+func (s *Store) sendTogether(ctx context.Context, group uint32, ref elliptics.BackendRef, parts []keyed) {
+	ends := make([]func(error), len(parts))
+	for i, part := range parts {
+		op := "read"
+		if part.Write != nil {
+			op = "write"
+		}
+		_, ends[i] = s.begin(ctx, op, group, part.Key)
+	}
+	defer func() {
+		for i, part := range parts {
+			if w := part.Write; w != nil {
+				s.Wrote(ctx, group, w.Data, part.Err)
+			}
+			ends[i](part.Err)
+		}
+	}()
+	give, err := s.limiters[group].take(ctx, group, parts[0].Key)
+	if err != nil {
+		for _, part := range parts {
+			part.Err = err
+		}
+		return
+	}
+	defer give()
+	sess := s.sessions[group].WithBackend(ref)
+	ops := make([]elliptics.Op, len(parts))
+	for i, part := range parts {
+		ops[i] = elliptics.Op{Key: part.id, Offset: part.Offset, Size: part.Size}
+		if part.Write != nil {
+			w := request(ctx, *part.Write)
+			ops[i].Write = &w
+		}
+	}
+	sess.Batch(ctx, ops)
+	for i, part := range parts {
+		if part.Err = ops[i].Err; part.Write == nil {
+			part.Value, part.Err = value(ops[i].Record, ops[i].Err)
+		}
+	}
+}

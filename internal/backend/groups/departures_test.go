@@ -1,0 +1,158 @@
+package groups_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// neighbour returns a registry with another namespace on the nodes of f.
+func (f *fixture) neighbour() *fixture {
+	f.Helper()
+	n := &fixture{T: f.T, cluster: f.cluster}
+	n.client, n.store = f.openAs("OTHER")
+	n.await(len(f.client.Backends(1)))
+	return n
+}
+
+// missed reports whether a node is missing, so that reads of its keys must not
+// return "not found".
+func (f *fixture) missed() bool {
+	f.Helper()
+	for i := range keys {
+		if _, err := f.read(fmt.Sprint("blob:none", i)); !replica.IsNotFound(err) {
+			require.ErrorContains(f, err, "unreachable")
+			return true
+		}
+	}
+	return false
+}
+
+// All registries of a cluster learn that a node has left: running ones, ones
+// that start later, and those of other namespaces.
+func TestRegistriesLearnOfDepartures(t *testing.T) {
+	t.Parallel()
+	f := start(t, 3, 3)
+	f.fill()
+	other := f.neighbour()
+	other.settle()
+	other.fill()
+	var ids []wire.ID
+	for _, pl := range f.client.Routes(1).Places() {
+		if pl.Backend.Remote == f.cluster.Remote(1) {
+			ids = append(ids, pl.ID)
+		}
+	}
+	f.leave(1)
+	for _, r := range []*fixture{f, other} {
+		require.False(t, r.missed(), "it is leaving, and still there")
+	}
+	f.settle() // moves the records of both namespaces
+	holdings, err := f.store.Holdings(t.Context(), f.cluster.Remote(1))
+	require.NoError(t, err)
+	require.Empty(t, holdings)
+	f.left(1)
+	f.cluster.Stop(1)
+	f.await(2)
+	other.await(2)
+	late := f.neighbour()
+	for _, r := range []*fixture{f, other, late} {
+		require.False(t, r.missed())
+		require.True(t, r.store.HasLeft(t.Context(), f.cluster.Remote(1)))
+		require.False(t, r.store.HasLeft(t.Context(), f.cluster.Remote(2)))
+		for i := range keys {
+			_, err := r.read(fmt.Sprint("blob:", i))
+			require.NoError(t, err)
+		}
+		r.settle()
+	}
+
+	// The node returns, gets its ids back and new records, and is therefore
+	// missing when it stops again.
+	f.join(1)
+	_, err = f.client.ControlBackend(t.Context(), f.cluster.Remote(1), elliptics.BackendControl{Backend: 1, Command: wire.BackendSetIDs, IDs: ids})
+	require.NoError(t, err)
+	require.Eventually(t, func() bool {
+		return slices.ContainsFunc(other.client.Routes(1).Places(), func(pl elliptics.Place) bool { return pl.ID == ids[0] })
+	},
+		patience, time.Millisecond)
+	require.ErrorIs(t, other.store.Settled(t.Context(), 1), replica.ErrUnsettled, "it joins")
+	other.add("users:1", "new", 300)
+	other.settle()
+	f.cluster.Stop(1)
+	other.await(2)
+	require.True(t, other.missed())
+	require.False(t, other.store.HasLeft(t.Context(), f.cluster.Remote(1)))
+}
+
+// A node that stops before its records were moved is missing for the registries
+// that may have records there.
+func TestStoppedTooEarly(t *testing.T) {
+	t.Parallel()
+	f := start(t, 2, 2)
+	other := f.neighbour()
+	other.settle()
+	other.fill()
+	f.leave(1)
+	f.left(1) // it has no records of f
+	f.cluster.Stop(1)
+	f.await(1)
+	other.await(1)
+	require.False(t, f.missed())
+	require.True(t, other.missed())
+	gone, err := other.store.Gone(t.Context(), 1)
+	require.NoError(t, err)
+	require.Equal(t, []string{f.cluster.Remote(1)}, gone)
+	require.False(t, other.missed())
+}
+
+// Several nodes can leave at the same time.
+func TestSeveralLeave(t *testing.T) {
+	t.Parallel()
+	f := start(t, 4, 4)
+	f.fill()
+	remotes := []string{f.cluster.Remote(0), f.cluster.Remote(1), f.cluster.Remote(2)}
+	all := append(remotes[:3:3], f.cluster.Remote(3))
+	require.ErrorContains(t, f.store.Leave(t.Context(), 1, all...), "without "+strings.Join(all, " ")+" the group has no node")
+	require.NoError(t, f.store.Leave(t.Context(), 1, remotes...))
+	f.settle()
+	for i, remote := range remotes {
+		holdings, err := f.store.Holdings(t.Context(), remote)
+		require.NoError(t, err)
+		require.Empty(t, holdings)
+		f.left(i)
+	}
+	for i := range remotes {
+		f.cluster.Stop(i)
+	}
+	f.await(1)
+	require.False(t, f.missed())
+	for i := range keys {
+		_, err := f.read(fmt.Sprint("blob:", i))
+		require.NoError(t, err)
+	}
+}
+
+// Records of groups that are not in the registry's configuration count, too.
+func TestHoldingsOfOtherGroups(t *testing.T) {
+	t.Parallel()
+	c := ellipticstest.StartNodes(t, []uint32{1, 7}, []uint32{1, 7})
+	f := &fixture{T: t, cluster: c, check: 50 * time.Millisecond}
+	f.client, f.store = f.open()
+	f.await(2)
+	f.settle()
+	f.leave(0)
+	f.settle()
+	holdings, err := f.store.Holdings(t.Context(), c.Remote(0))
+	require.NoError(t, err)
+	require.Equal(t, []replica.Holding{{Group: 7, Owner: true}}, holdings)
+}

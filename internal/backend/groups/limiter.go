@@ -1,0 +1,50 @@
+package groups
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// limiter bounds the parallel requests to one group, separately for content and
+// for all others. Each group has its own limiter, so that an unresponsive group
+// does not delay the others.
+type limiter struct {
+	content, small           *semaphore.Weighted
+	contentLimit, smallLimit int
+}
+
+func newLimiter(opt Options) *limiter {
+	return &limiter{
+		content:      semaphore.NewWeighted(int64(opt.ContentRequests)),
+		small:        semaphore.NewWeighted(int64(opt.OtherRequests)),
+		contentLimit: opt.ContentRequests,
+		smallLimit:   opt.OtherRequests,
+	}
+}
+
+// limiterTimeout bounds the wait for a free slot. A request releases its slot
+// within its time-out.
+const limiterTimeout = time.Minute
+
+// take waits for a free slot. If err is nil, the caller must call give.
+func (t *limiter) take(ctx context.Context, group uint32, key string) (give func(), err error) {
+	slots, limit, name := t.small, t.smallLimit, "nonblockingiothreadnum"
+	if format.IsChunk(key) {
+		slots, limit, name = t.content, t.contentLimit, "iothreadnum"
+	}
+	if !slots.TryAcquire(1) {
+		wait, cancel := context.WithTimeoutCause(ctx, limiterTimeout, fmt.Errorf(
+			"%w: %d requests to group %d are in flight, the limit of storage.elliptics.%s", elliptics.ErrTimeout, limit, group, name))
+		defer cancel()
+		if slots.Acquire(wait, 1) != nil {
+			return nil, context.Cause(wait)
+		}
+	}
+	return func() { slots.Release(1) }, nil
+}

@@ -1,0 +1,88 @@
+package groups_test
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// Whichever registry meets a new disk first, while all of them write: none gives it the notes
+// of the old one, whose node would then be missing for ever.
+func TestNewDiskWhileRegistriesWrite(t *testing.T) {
+	dir, address := filepath.Join(t.TempDir(), "data"), "127.0.0.1:0"
+	var server *node.Node
+	open := func() {
+		require.EventuallyWithT(t, func(t *assert.CollectT) { // on a busy machine, the one before may still be closing
+			n, err := node.OpenDir(dir, []uint32{1}, node.Config{Listen: address, Sync: node.SyncNone, Logger: slog.New(slog.DiscardHandler)})
+			if assert.NoError(t, err) {
+				server, address = n, n.Addr().String()
+			}
+		}, patience, time.Millisecond)
+	}
+	open()
+	defer func() { _ = server.Close() }()
+	registries := make([]*groups.Store, 4)
+	for i := range registries {
+		client, err := elliptics.New(elliptics.Config{Remotes: []string{server.Remote()}, CheckTimeout: 20 * time.Millisecond, Logger: slog.New(slog.DiscardHandler)})
+		require.NoError(t, err)
+		defer func() { require.NoError(t, client.Close()) }()
+		registries[i] = groups.New(client, groups.Options{Groups: []uint32{1, 2}, ContentRequests: 8, OtherRequests: 8}) // one that fills it is not needed
+	}
+	ctx, stop := context.WithCancel(t.Context())
+	var writers sync.WaitGroup
+	defer writers.Wait()
+	defer stop()
+	for i, s := range registries {
+		writers.Go(func() {
+			for n := 0; ctx.Err() == nil; n++ {
+				_ = s.Write(ctx, 1, fmt.Sprintf("record:%d:%d", i, n%10), replica.Write{Data: [][]byte{[]byte("x")}})
+			}
+		})
+	}
+	for range 5 {
+		_ = server.Close() // its disk may be slow, and goes anyway
+		require.NoError(t, os.RemoveAll(dir))
+		open()
+		for _, s := range registries {
+			require.EventuallyWithT(t, func(t *assert.CollectT) { assert.NoError(t, s.Settled(ctx, 1)) }, patience, time.Millisecond)
+		}
+	}
+}
+
+// Two registries note at the same time that the groups of a new cluster are whole. The slower one
+// must not overwrite the notes of the other.
+func TestLateFirstNote(t *testing.T) {
+	servers := ellipticstest.Start(t, 1, 2, 3)
+	open := func() *groups.Store {
+		client, err := elliptics.New(elliptics.Config{Remotes: servers.Remotes()})
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, client.Close()) })
+		require.NoError(t, client.Wait(t.Context(), 1, 2, 3))
+		return groups.New(client, groups.Options{Groups: []uint32{1, 2, 3}, ContentRequests: 8, OtherRequests: 8})
+	}
+	first, late := open(), open()
+	m, err := late.Memory(t.Context(), 2)
+	require.NoError(t, err)
+	for _, of := range []int{0, 3} {
+		require.NoError(t, first.Remember(t.Context(), 2, m.Lost, of))
+	}
+	require.NoError(t, late.Remember(t.Context(), 2, m.Lost, 0))
+	m, err = open().Memory(t.Context(), 2)
+	require.NoError(t, err)
+	require.True(t, m.Whole)
+	require.Equal(t, 3, m.Of)
+}

@@ -1,0 +1,261 @@
+package groups
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha512"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+const (
+	// moveAttempts bounds the attempts to move a record that others modify.
+	moveAttempts = 10
+	// emptyGrace is how long Sweep keeps the empty records that Move leaves. It
+	// exceeds the longest delay of a request and the time for which a registry
+	// may use old routes.
+	emptyGrace = 4 * time.Hour
+	// noteMoves is the interval between notes that records are being moved.
+	noteMoves = 10 * time.Minute
+)
+
+// Strays implements replica.Placer.
+func (s *Store) Strays(ctx context.Context, group uint32, r replica.Range, seen func(done, total uint64), f func(replica.Stray) error) error {
+	p := s.places[group]
+	v, err := p.view(ctx)
+	if err != nil {
+		return err
+	}
+	for _, ref := range v.backends {
+		for e, err := range p.session.IterateBackend(ctx, ref, elliptics.Iteration{Keys: []elliptics.KeyRange{{First: r.First, Last: r.Last}}}) {
+			if err != nil {
+				return err
+			}
+			if seen != nil && e.Iterated%1000 == 0 {
+				seen(e.Iterated, e.Total)
+			}
+			owner, ok := v.routes.Owner(e.Key)
+			if !ok || owner == ref || e.UserFlags == format.FlagsRoutes || e.RecordFlags&wire.RecordUncommitted != 0 || isMoved(&e) {
+				continue
+			}
+			if err := f(replica.Stray{Found: found(&e), Group: group, Remote: ref.Remote, Backend: ref.Backend}); err != nil {
+				return err
+			}
+		}
+	}
+	return ctx.Err()
+}
+
+// isMoved reports whether an entry is an empty record that Move has left.
+func isMoved(e *elliptics.Entry) bool { return e.UserFlags == format.FlagsMoved && e.Size == 0 }
+
+func found(e *elliptics.Entry) replica.Found {
+	return replica.Found{ID: e.Key, Timestamp: timestamp(e.Timestamp), Flags: e.UserFlags, Size: e.Size}
+}
+
+// Sweep implements replica.Placer.
+func (s *Store) Sweep(ctx context.Context, group uint32) (n int, err error) {
+	p := s.places[group]
+	v, err := p.refresh(ctx)
+	if err != nil {
+		return 0, err
+	}
+	p.turn <- struct{}{}
+	moved, ok := p.notes[noteMoved]
+	<-p.turn
+	if !ok || p.now().Sub(moved.Timestamp.Time()) < emptyGrace {
+		return 0, nil
+	}
+	for _, ref := range v.backends {
+		at := p.session.WithBackend(ref)
+		for e, err := range at.IterateBackend(ctx, ref, elliptics.Iteration{}) {
+			if err != nil {
+				return n, err
+			}
+			// Keep records that the node owns again, since they may be written
+			// at any time.
+			if owner, ok := v.routes.Owner(e.Key); !ok || owner == ref || !isMoved(&e) {
+				continue
+			}
+			if _, err := at.Remove(ctx, e.Key); err != nil && !errors.Is(err, wire.ErrNotFound) {
+				return n, err
+			}
+			n++
+		}
+	}
+	return n, ctx.Err()
+}
+
+func backendOf(s replica.Stray) elliptics.BackendRef {
+	return elliptics.BackendRef{Group: s.Group, Remote: s.Remote, Backend: s.Backend}
+}
+
+// ReadStray implements replica.Placer.
+func (s *Store) ReadStray(ctx context.Context, st replica.Stray, offset, size uint64) (replica.Value, error) {
+	return value(s.sessions[st.Group].WithBackend(backendOf(st)).Read(ctx, st.ID, offset, size))
+}
+
+// Move implements replica.Placer.
+func (s *Store) Move(ctx context.Context, st replica.Stray) (moved int64, err error) {
+	p := s.places[st.Group]
+	v, err := p.view(ctx)
+	if err != nil {
+		return 0, err
+	}
+	owner, ok := v.routes.Owner(st.ID)
+	if !ok || owner == backendOf(st) {
+		return 0, nil // routes have changed: the node owns the record again, or no node does
+	}
+	if err := p.noteMove(ctx, v); err != nil {
+		return 0, err
+	}
+	from, to := p.session.WithBackend(backendOf(st)), p.session.WithBackend(owner)
+	for attempt := range moveAttempts {
+		if attempt > 0 {
+			select {
+			case <-time.After(time.Millisecond << attempt):
+			case <-ctx.Done():
+				return moved, context.Cause(ctx)
+			}
+		}
+		n, err := moveOnce(ctx, st.ID, from, to)
+		moved += n
+		if !errors.Is(err, replica.ErrMoving) {
+			return moved, err
+		}
+	}
+	return moved, replica.ErrMoving
+}
+
+// noteMove notes the current time as that of the last move. It does so before
+// the first move and every noteMoves.
+func (p *placement) noteMove(ctx context.Context, v *view) error {
+	select {
+	case p.turn <- struct{}{}:
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	defer func() { <-p.turn }()
+	if p.now().Sub(p.moved) < noteMoves {
+		return nil
+	}
+	if _, err := p.note(ctx, v, p.entry(noteMoved, "")); err != nil {
+		return err
+	}
+	p.moved = p.now()
+	return nil
+}
+
+func moveOnce(ctx context.Context, id wire.ID, from, to *elliptics.Session) (moved int64, err error) {
+	rec, err := from.Read(ctx, id, 0, 0)
+	if errors.Is(err, wire.ErrNotFound) {
+		return 0, nil // removed concurrently
+	}
+	if err != nil {
+		return 0, err
+	}
+	defer rec.Release()
+	if rec.TotalSize == 0 {
+		return 0, nil
+	}
+	moved = int64(len(rec.Data))
+	if format.IsLog(rec.UserFlags) {
+		err = copyJournal(ctx, id, rec, to)
+	} else {
+		err = copyRecord(ctx, id, rec, to)
+	}
+	if err != nil {
+		return moved, err
+	}
+	// Replace the record instead of removing it: a registry with old routes may
+	// still append to it, and a removal is unconditional.
+	sum := sha512.Sum512(rec.Data)
+	_, err = from.Write(ctx, id, elliptics.Write{
+		Timestamp: rec.Timestamp, UserFlags: format.FlagsMoved, IfChecksum: &sum,
+		Flags: wire.IOPrepare | wire.IOCommit | wire.IOPlainWrite,
+	})
+	if errors.Is(err, wire.ErrConflict) {
+		return moved, replica.ErrMoving
+	}
+	return moved, err
+}
+
+// copyJournal appends the missing entries of a journal on its owner.
+func copyJournal(ctx context.Context, id wire.ID, rec *elliptics.Record, to *elliptics.Session) error {
+	for appended := false; ; appended = true {
+		own, _, err := readJournal(ctx, to, id)
+		if err != nil {
+			return err
+		}
+		lacking := format.Lacking(rec.UserFlags, own, rec.Data)
+		if len(lacking) == 0 {
+			return nil
+		}
+		if appended {
+			return fmt.Errorf("%w: what was appended to a log is not there", replica.ErrMoving)
+		}
+		if _, err := to.Write(ctx, id, elliptics.Write{
+			Data: [][]byte{lacking}, Timestamp: rec.Timestamp, UserFlags: rec.UserFlags, Flags: wire.IOAppend | wire.IONoChecksum,
+		}); err != nil {
+			return err
+		}
+	}
+}
+
+// copyRecord writes a record to its owner, unless that has a newer one.
+func copyRecord(ctx context.Context, id wire.ID, rec *elliptics.Record, to *elliptics.Session) error {
+	for written := false; ; written = true {
+		done, over, err := compareWith(ctx, id, rec, to)
+		if err != nil || done {
+			return err
+		}
+		if written {
+			return fmt.Errorf("%w: what was written is not there", replica.ErrMoving)
+		}
+		w := elliptics.Write{Data: [][]byte{rec.Data}, Timestamp: rec.Timestamp, UserFlags: rec.UserFlags, Flags: wire.IOCASTimestamp}
+		if over { // replace a damaged record regardless of its timestamp
+			w.Flags = 0
+		}
+		if _, err := to.Write(ctx, id, w); err != nil && !errors.Is(err, wire.ErrConflict) {
+			return err
+		}
+	}
+}
+
+// compareWith reports whether the owner of a record has the same or a newer
+// version. If not, over reports whether to overwrite its version regardless of
+// timestamps.
+func compareWith(ctx context.Context, id wire.ID, rec *elliptics.Record, to *elliptics.Session) (done, over bool, err error) {
+	own, err := to.Read(ctx, id, 0, 0)
+	if errors.Is(err, wire.ErrNotFound) {
+		return false, false, nil
+	}
+	damaged := errors.Is(err, wire.ErrChecksum)
+	if err != nil && !damaged {
+		return false, false, err
+	}
+	if !damaged {
+		defer own.Release()
+		if bytes.Equal(own.Data, rec.Data) {
+			return true, false, nil
+		}
+		damaged = format.Damaged(own.UserFlags, own.Data)
+	}
+	switch {
+	case own != nil && own.TotalSize == 0:
+		return false, false, nil
+	case damaged:
+		return false, !format.Damaged(rec.UserFlags, rec.Data), nil
+	case format.RecordKindOf(rec.UserFlags) == format.RecordChunk:
+		return true, false, nil // both are valid: the same content, written for two paths
+	}
+	c := compare(own, rec)
+	// The greater ballot may have the older timestamp.
+	return c > 0, c < 0 && own.Timestamp.Compare(rec.Timestamp) > 0, nil
+}

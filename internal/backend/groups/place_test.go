@@ -1,0 +1,507 @@
+package groups_test
+
+import (
+	"crypto/sha512"
+	"fmt"
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+const patience = 20 * time.Second
+
+// fixture is a store on a group of several nodes, some of which may be stopped.
+type fixture struct {
+	*testing.T
+	cluster *ellipticstest.Cluster
+	client  *elliptics.Client
+	store   *groups.Store
+	check   time.Duration // CheckTimeout of the clients
+}
+
+// start creates nodes of group 1, and stops all but the first running ones.
+func start(t *testing.T, nodes, running int) *fixture {
+	return startWith(t, nodes, running, 50*time.Millisecond)
+}
+
+func startWith(t *testing.T, nodes, running int, check time.Duration) *fixture {
+	groups := make([]uint32, nodes)
+	for i := range groups {
+		groups[i] = 1
+	}
+	c := ellipticstest.Start(t, groups...)
+	for i := running; i < nodes; i++ {
+		c.Stop(i)
+	}
+	f := &fixture{T: t, cluster: c, check: 50 * time.Millisecond}
+	f.client, f.store = f.open()
+	f.await(running)
+	f.settle()
+	if check != f.check {
+		f.check = check
+		f.client, f.store = f.open()
+		f.await(running)
+	}
+	return f
+}
+
+// open returns another store, like that of another registry.
+func (f *fixture) open() (*elliptics.Client, *groups.Store) { return f.openAs("TEST") }
+
+func (f *fixture) openAs(namespace string) (*elliptics.Client, *groups.Store) {
+	return f.openTo(namespace, f.cluster.Remotes()...)
+}
+
+func (f *fixture) openTo(namespace string, remotes ...string) (*elliptics.Client, *groups.Store) {
+	client, err := elliptics.New(elliptics.Config{
+		Remotes: remotes, CheckTimeout: f.check, KnownOnly: len(remotes) < f.cluster.Len(), Logger: slog.New(slog.DiscardHandler),
+	})
+	require.NoError(f, err)
+	f.Cleanup(func() { require.NoError(f, client.Close()) })
+	p := config.Driver{Groups: []uint32{1}, Namespace: namespace}
+	return client, groups.New(client, p.ClusterOptions())
+}
+
+// await waits until n nodes are connected.
+func (f *fixture) await(n int) {
+	f.Helper()
+	require.Eventually(f, func() bool { return len(f.client.Backends(1)) == n }, patience, time.Millisecond)
+}
+
+func (f *fixture) join(i int) {
+	f.Helper()
+	n := len(f.client.Backends(1))
+	f.cluster.Restart(i)
+	f.await(n + 1)
+}
+
+// scan finds and moves misplaced records.
+func (f *fixture) scan(move bool) (found int, err error) {
+	f.Helper()
+	var scan replica.Scan
+	require.Eventually(f, func() bool {
+		scan, err = f.store.BeginScan(f.Context(), 1)
+		return err == nil
+	}, patience, 10*time.Millisecond, "%v", err)
+	all := replica.Range{}
+	for i := range all.Last {
+		all.Last[i] = 0xff
+	}
+	require.NoError(f, f.store.Strays(f.Context(), 1, all, nil, func(s replica.Stray) error {
+		found++
+		if move {
+			_, err := f.store.Move(f.Context(), s)
+			return err
+		}
+		return nil
+	}))
+	if found > 0 && !move {
+		return found, nil
+	}
+	return found, f.store.EndScan(f.Context(), scan)
+}
+
+func (f *fixture) settle() {
+	f.Helper()
+	_, err := f.scan(true)
+	require.NoError(f, err)
+	require.NoError(f, f.store.Settled(f.Context(), 1))
+}
+
+func (f *fixture) write(key string, w replica.Write) error {
+	f.Helper()
+	return f.store.Write(f.Context(), 1, key, w)
+}
+
+func (f *fixture) read(key string) (string, error) {
+	f.Helper()
+	v, err := f.store.Read(f.Context(), 1, key, 0, 0)
+	if err != nil {
+		return "", err
+	}
+	defer v.Release()
+	return string(v.Data), nil
+}
+
+// names returns the names in a list.
+func (f *fixture) names(key string) map[string]bool {
+	f.Helper()
+	b, err := f.read(key)
+	require.NoError(f, err)
+	names := make(map[string]bool)
+	_, damaged := format.EachListEntry([]byte(b), func(e format.ListEntry, _ []byte) {
+		if e.Type == format.ListAdd {
+			names[e.Name] = true
+		}
+	})
+	require.False(f, damaged)
+	return names
+}
+
+func (f *fixture) add(list, name string, ts format.Timestamp) {
+	f.Helper()
+	e := format.Add(name, ts)
+	require.NoError(f, f.write(list, replica.Write{Data: [][]byte{e.Append(nil)}, Timestamp: ts, Flags: format.FlagsList, Append: true}))
+}
+
+func record(name, text string, ts format.Timestamp) replica.Write {
+	r := format.Record{State: format.StateFile, Name: name, Timestamp: ts, Inline: []byte(text)}
+	return replica.Write{Data: [][]byte{r.Encode()}, Timestamp: ts, Flags: format.RecordFlags(name)}
+}
+
+const keys = 40
+
+// fill writes records, journals and chunks.
+func (f *fixture) fill() {
+	f.Helper()
+	for i := range keys {
+		require.NoError(f, f.write(fmt.Sprint("blob:", i), record(fmt.Sprint("blob:", i), "old", 100)))
+		require.NoError(f, f.write(format.ChunkKey(format.ContentID{byte(i)}, 0), replica.Write{Data: [][]byte{[]byte("chunk")}, Timestamp: 100, Flags: format.FlagsChunk}))
+		f.add(fmt.Sprint("users:", i), "old", 100)
+	}
+}
+
+// After a node has joined, all records can be read, before and after they are
+// moved.
+func TestJoin(t *testing.T) {
+	t.Parallel()
+	f := start(t, 3, 1)
+	f.fill()
+	f.join(1)
+	f.join(2)
+	whole := func(state string) {
+		t.Helper()
+		for i := range keys {
+			b, err := f.read(fmt.Sprint("blob:", i))
+			require.NoError(t, err, state)
+			r, err := format.DecodeRecord("", []byte(b))
+			require.NoError(t, err)
+			require.Equal(t, "old", string(r.Inline))
+			_, err = f.read(format.ChunkKey(format.ContentID{byte(i)}, 0))
+			require.NoError(t, err, state)
+			require.Contains(t, f.names(fmt.Sprint("users:", i)), "old", state)
+		}
+		_, err := f.read("blob:none")
+		require.True(t, replica.IsNotFound(err), "%v", err)
+	}
+	whole("joined")
+	for i := range keys {
+		f.add(fmt.Sprint("users:", i), "new", 200)
+	}
+	require.ErrorIs(t, f.store.Remove(t.Context(), 1, "blob:1"), replica.ErrUnsettled)
+	found, err := f.scan(false)
+	require.NoError(t, err)
+	require.Greater(t, found, keys/2, "records are misplaced")
+	_, err = f.scan(true)
+	require.NoError(t, err)
+	require.NoError(t, f.store.Settled(t.Context(), 1))
+	whole("moved")
+	for i := range keys {
+		require.Len(t, f.names(fmt.Sprint("users:", i)), 2)
+	}
+	found, err = f.scan(false)
+	require.NoError(t, err)
+	require.Zero(t, found)
+	require.NoError(t, f.store.Remove(t.Context(), 1, "blob:1"))
+	_, err = f.read("blob:1")
+	require.True(t, replica.IsNotFound(err), "%v", err)
+
+	// A new process sends requests only to the owner.
+	f.client, f.store = f.open()
+	f.await(3)
+	require.NoError(t, f.store.Settled(t.Context(), 1))
+	before := 0
+	for i := range 3 {
+		before += f.cluster.Requests(i, wire.CmdRead)
+	}
+	_, err = f.read("blob:2")
+	require.NoError(t, err)
+	for i := range 3 {
+		before -= f.cluster.Requests(i, wire.CmdRead)
+	}
+	require.Equal(t, -1, before)
+}
+
+// never is longer than a test: until then, other registries may have old routes.
+const never = 20 * time.Second
+
+// Registries learn one after the other that a node has joined. Meanwhile, each sees
+// what the others write.
+func TestJoinUnknownToOthers(t *testing.T) {
+	t.Parallel()
+	f := startWith(t, 2, 1, never)
+	f.fill()
+	// It keeps the routes of now.
+	client, unaware := f.openTo("TEST", f.cluster.Remote(0))
+	require.NoError(t, client.Wait(t.Context(), 1))
+	old := *f
+	old.client, old.store = client, unaware
+	_, err := old.read("blob:0")
+	require.NoError(t, err)
+	f.join(1)
+	aware := []*fixture{f, f}
+	other := *f // a process that starts now
+	other.client, other.store = f.open()
+	require.Eventually(t, func() bool { return len(other.client.Backends(1)) == 2 }, patience, time.Millisecond)
+	aware[1] = &other
+
+	ts := format.Timestamp(200)
+	for i := range keys {
+		key, list := fmt.Sprint("blob:", i), fmt.Sprint("users:", i)
+		last := record(key, "old", 100)
+		for n, steps := range [][2]*fixture{{aware[i%2], &old}, {&old, aware[i%2]}, {aware[1-i%2], &old}} {
+			by, reader := steps[0], steps[1]
+			ts++
+			next := record(key, fmt.Sprint("version ", n), ts)
+			if i%3 == 0 {
+				next.IfNotNewer = true
+			} else {
+				sum := sha512.Sum512(last.Data[0])
+				next.IfSum = &sum
+			}
+			require.NoError(t, by.write(key, next), "%s, version %d", key, n)
+			by.add(list, fmt.Sprint(n), ts)
+			for _, r := range []*fixture{reader, f, &other} {
+				b, err := r.read(key)
+				require.NoError(t, err)
+				require.Equal(t, string(next.Data[0]), b, "%s, version %d", key, n)
+				require.Len(t, r.names(list), n+2)
+			}
+			next.IfSum, next.IfNotNewer = new([64]byte), false
+			require.True(t, replica.IsConflict(reader.write(key, next)), "something is there")
+			last = next
+		}
+	}
+	_, err = other.store.BeginScan(t.Context(), 1)
+	require.ErrorIs(t, err, replica.ErrYoung, "others may still write with the old routes")
+}
+
+// What a leaving node owned is written to it until every registry can know that it
+// leaves.
+func TestLeaveUnknownToOthers(t *testing.T) {
+	t.Parallel()
+	f := startWith(t, 2, 2, never)
+	f.fill()
+	f.leave(0)
+	before := f.cluster.Requests(0, wire.CmdWrite)
+	for i := range keys {
+		next := record(fmt.Sprint("blob:", i), "new", 200)
+		next.IfNotNewer = true
+		require.NoError(t, f.write(fmt.Sprint("blob:", i), next))
+	}
+	written := f.cluster.Requests(0, wire.CmdWrite) - before
+	require.Greater(t, written, keys/5)
+	require.Less(t, written, keys, "only what it owned")
+}
+
+// Conditions apply to the newest version on any node.
+func TestConditionsWhileMisplaced(t *testing.T) {
+	t.Parallel()
+	f := start(t, 2, 1)
+	f.fill()
+	f.join(1)
+	for i := range keys {
+		key := fmt.Sprint("blob:", i)
+		late := record(key, "late", 50)
+		late.IfNotNewer = true
+		require.True(t, replica.IsConflict(f.write(key, late)), "it is older than what is there")
+		fresh := record(key, "first", 200)
+		fresh.IfSum = new([64]byte)
+		require.True(t, replica.IsConflict(f.write(key, fresh)), "something is there")
+		sum := sha512.Sum512(record(key, "old", 100).Data[0])
+		fresh.IfSum = &sum
+		require.NoError(t, f.write(key, fresh))
+		b, err := f.read(key)
+		require.NoError(t, err)
+		require.Contains(t, b, "first")
+	}
+	f.settle()
+	for i := range keys {
+		b, err := f.read(fmt.Sprint("blob:", i))
+		require.NoError(t, err)
+		require.Contains(t, b, "first", "a merge writes nothing old over something new")
+	}
+}
+
+// Reads of records on an unreachable node must not return "not found".
+func TestAwayIsNotMissing(t *testing.T) {
+	t.Parallel()
+	f := start(t, 2, 2)
+	f.fill()
+	f.cluster.Stop(1)
+	f.await(1)
+	away := 0
+	for i := range keys {
+		_, err := f.read(fmt.Sprint("blob:", i))
+		if err != nil {
+			require.False(t, replica.IsNotFound(err))
+			require.ErrorIs(t, err, elliptics.ErrNoRoute)
+			away++
+		}
+		// Records written in the meantime are on nodes that will not own them
+		// later.
+		f.add(fmt.Sprint("users:", i), "meanwhile", 200)
+	}
+	require.Positive(t, away)
+	err := f.store.Settled(t.Context(), 1)
+	require.ErrorIs(t, err, replica.ErrUnsettled)
+	require.ErrorContains(t, err, f.cluster.Remote(1))
+	f.join(1)
+	require.ErrorIs(t, f.store.Settled(t.Context(), 1), replica.ErrUnsettled, "something was written meanwhile")
+	other, store := f.open()
+	require.Eventually(t, func() bool { return len(other.Backends(1)) == 2 }, patience, time.Millisecond)
+	require.ErrorIs(t, store.Settled(t.Context(), 1), replica.ErrUnsettled, "others know it, too")
+	for i := range keys {
+		require.Len(t, f.names(fmt.Sprint("users:", i)), 2)
+	}
+	found, err := f.scan(true)
+	require.NoError(t, err)
+	require.Positive(t, found)
+	require.NoError(t, store.Settled(t.Context(), 1))
+	for i := range keys {
+		require.Len(t, f.names(fmt.Sprint("users:", i)), 2)
+	}
+}
+
+// A stopping node first replies that it is busy. Reads must then succeed on the
+// other nodes.
+func TestReadWhileANodeStops(t *testing.T) {
+	t.Parallel()
+	f := start(t, 2, 1)
+	require.NoError(t, f.write("a", record("a", "content", 1)))
+	f.join(1)
+	busy := f.cluster.Fail(1, wire.CmdRead, -1, node.Fault{Status: wire.ErrAgain})
+	type answer struct {
+		text string
+		err  error
+	}
+	got := make(chan answer, 1)
+	go func() {
+		text, err := f.read("a")
+		got <- answer{text, err}
+	}()
+	require.Eventually(t, func() bool { return busy.Hits() > 0 }, patience, time.Millisecond)
+	f.cluster.Stop(1)
+	a := <-got
+	require.NoError(t, a.err)
+	require.Contains(t, a.text, "content")
+}
+
+// leave removes a node from the ring.
+func (f *fixture) leave(i int) {
+	f.Helper()
+	require.NoError(f, f.store.Leave(f.Context(), 1, f.cluster.Remote(i)))
+}
+
+// left completes the departure of a node.
+func (f *fixture) left(i int) {
+	f.Helper()
+	holdings, err := f.store.Holdings(f.Context(), f.cluster.Remote(i))
+	require.NoError(f, err)
+	require.NoError(f, f.store.Left(f.Context(), 1, f.cluster.Remote(i), len(holdings) == 0))
+}
+
+// A node that leaves permanently transfers all its records, and is not missing
+// afterwards.
+func TestLeave(t *testing.T) {
+	t.Parallel()
+	f := start(t, 3, 3)
+	f.fill()
+	f.leave(1)
+	whole := func(state string) {
+		t.Helper()
+		for i := range keys {
+			b, err := f.read(fmt.Sprint("blob:", i))
+			require.NoError(t, err, state)
+			require.Contains(t, b, "old")
+			_, err = f.read(format.ChunkKey(format.ContentID{byte(i)}, 0))
+			require.NoError(t, err, state)
+			require.Contains(t, f.names(fmt.Sprint("users:", i)), "old", state)
+		}
+		_, err := f.read("blob:none")
+		require.True(t, replica.IsNotFound(err), "%v", err)
+	}
+	whole("left the ring")
+	for i := range keys {
+		f.add(fmt.Sprint("users:", i), "new", 200)
+	}
+	found, err := f.scan(true)
+	require.NoError(t, err)
+	require.Positive(t, found)
+	require.NoError(t, f.store.Settled(t.Context(), 1))
+	f.leave(1) // again
+	require.NoError(t, f.store.Settled(t.Context(), 1))
+	whole("moved")
+	f.left(1)
+	f.cluster.Stop(1)
+	f.await(2)
+	require.Eventually(t, func() bool { return f.store.Settled(t.Context(), 1) == nil }, patience, 10*time.Millisecond)
+	whole("gone")
+
+	require.NoError(t, f.store.Leave(t.Context(), 1, f.cluster.Remote(2)))
+	require.ErrorContains(t, f.store.Leave(t.Context(), 1, f.cluster.Remote(0)), "the group has no node")
+	f.settle()
+	whole("one left")
+}
+
+// A lost node is missing until an operator declares it gone.
+func TestGone(t *testing.T) {
+	t.Parallel()
+	f := start(t, 2, 2)
+	f.fill()
+	f.cluster.Stop(1)
+	f.await(1)
+	require.ErrorContains(t, f.store.Settled(t.Context(), 1), "merge --gone")
+	gone, err := f.store.Gone(t.Context(), 1)
+	require.NoError(t, err)
+	require.Equal(t, []string{f.cluster.Remote(1)}, gone)
+	f.settle()
+	missing := 0
+	for i := range keys {
+		if _, err := f.read(fmt.Sprint("blob:", i)); err != nil {
+			require.True(t, replica.IsNotFound(err), "%v", err)
+			missing++
+		}
+	}
+	require.Positive(t, missing)
+	// If the node returns, it counts as a new one.
+	f.join(1)
+	require.ErrorIs(t, f.store.Settled(t.Context(), 1), replica.ErrUnsettled)
+	for i := range keys {
+		_, err := f.read(fmt.Sprint("blob:", i))
+		require.NoError(t, err)
+	}
+	f.settle()
+}
+
+// A change that was noted by a clock ahead of this one is not young until then.
+func TestChangeFromTheFuture(t *testing.T) {
+	t.Parallel()
+	f := start(t, 2, 2)
+	note := format.Add("changed", format.Timestamp(time.Now().Add(8*time.Minute).UnixNano()))
+	note.Note = []byte("another ring")
+	session := f.client.NewSession(1).WithNamespace("TEST")
+	for _, ref := range f.client.Backends(1) {
+		_, err := session.WithBackend(ref).Write(t.Context(), session.Key("routes:"), elliptics.Write{
+			Data: [][]byte{note.Append(nil)}, UserFlags: format.FlagsRoutes, Flags: wire.IOAppend | wire.IONoChecksum,
+		})
+		require.NoError(t, err)
+	}
+	_, err := f.store.BeginScan(t.Context(), 1)
+	require.ErrorIs(t, err, replica.ErrYoung)
+	f.settle()
+}

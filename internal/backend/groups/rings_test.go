@@ -1,0 +1,224 @@
+package groups_test
+
+import (
+	"crypto/sha512"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+var (
+	ringsSeed = flag.Uint64("rings.seed", 1, "the first seed of TestNodesComeAndGo")
+	ringsRuns = flag.Uint64("rings.runs", 4, "how many seeds TestNodesComeAndGo plays")
+)
+
+// writes is what a key may be: the version that was acknowledged last, and those of
+// writes that failed since, which may have been stored all the same.
+type writes struct {
+	last  format.Timestamp // 0: none
+	maybe map[format.Timestamp]bool
+}
+
+// churn is a group whose nodes come and go while two registries read and write.
+type churn struct {
+	*fixture // of the registry whose turn it is
+	other    fixture
+	random   *rand.Rand
+	now      format.Timestamp
+	keys     map[string]*writes
+	running  []bool
+	joined   []bool
+	steps    []string
+}
+
+func (c *churn) check(key string) {
+	c.Helper()
+	w := c.keys[key]
+	text, err := c.read(key)
+	if err != nil {
+		require.False(c, replica.IsNotFound(err) && w.last > 0, "%s is lost, after %v", key, c.steps)
+		return
+	}
+	r, err := format.DecodeRecord("", []byte(text))
+	require.NoError(c, err)
+	require.True(c, r.Timestamp == w.last || w.maybe[r.Timestamp], "%s has version %d, not %d, after %v", key, r.Timestamp, w.last, c.steps)
+}
+
+// swap writes a key as a registry does: on the version that it has read.
+func (c *churn) swap(key string) {
+	w := c.keys[key]
+	c.now++
+	next := record(key, "text", c.now)
+	next.IfSum = new([64]byte)
+	text, err := c.read(key)
+	switch {
+	case err == nil:
+		sum := sha512.Sum512([]byte(text))
+		next.IfSum = &sum
+	case !replica.IsNotFound(err):
+		return
+	}
+	switch err := c.write(key, next); {
+	case err == nil:
+		w.last, w.maybe = c.now, make(map[format.Timestamp]bool)
+	case !replica.IsConflict(err):
+		w.maybe[c.now] = true
+	}
+}
+
+// turn lets either registry continue.
+func (c *churn) turn() {
+	if c.random.IntN(2) == 0 {
+		*c.fixture, c.other = c.other, *c.fixture
+	}
+}
+
+// await waits until both registries are connected with n nodes.
+func (c *churn) await(n int) {
+	c.Helper()
+	c.fixture.await(n)
+	c.other.T = c.T
+	c.other.await(n)
+}
+
+func (c *churn) step() {
+	i := c.random.IntN(len(c.running))
+	up := 0
+	for _, r := range c.running {
+		if r {
+			up++
+		}
+	}
+	switch n := c.random.IntN(10); {
+	case n < 4 && c.running[i] && up > 1:
+		c.steps = append(c.steps, fmt.Sprint("stop ", i))
+		c.cluster.Stop(i)
+		c.running[i] = false
+		c.await(up - 1)
+	case n < 8 && !c.running[i]:
+		c.steps = append(c.steps, fmt.Sprint("start ", i))
+		c.cluster.Restart(i)
+		c.running[i], c.joined[i] = true, true
+		c.await(up + 1)
+	case n == 8:
+		c.steps = append(c.steps, "new registry")
+		c.client, c.store = c.open()
+		c.await(up)
+	case n == 9 && c.whole():
+		c.steps = append(c.steps, "merge")
+		c.settle()
+	}
+}
+
+// whole reports whether all nodes that have joined are running.
+func (c *churn) whole() bool {
+	for i, joined := range c.joined {
+		if joined && !c.running[i] {
+			return false
+		}
+	}
+	return true
+}
+
+// Whatever nodes of a group come and go, before or after a merge, a key is never older
+// than what was acknowledged, and never missing: rather, it cannot be read.
+func TestNodesComeAndGo(t *testing.T) {
+	for seed := *ringsSeed; seed < *ringsSeed+*ringsRuns; seed++ {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			c := &churn{
+				fixture: start(t, 3, 1), random: rand.New(rand.NewPCG(seed, 0)), now: 100, keys: make(map[string]*writes),
+				running: []bool{true, false, false}, joined: []bool{true, false, false},
+			}
+			c.other = *c.fixture
+			c.other.client, c.other.store = c.open()
+			c.await(1)
+			for i := range 12 {
+				key := fmt.Sprint("tag:", i)
+				c.keys[key] = &writes{maybe: make(map[format.Timestamp]bool)}
+				if i%3 > 0 {
+					c.swap(key)
+				}
+			}
+			for range 40 {
+				c.step()
+				for key := range c.keys {
+					c.turn()
+					if c.random.IntN(4) == 0 {
+						c.swap(key)
+					}
+					c.check(key)
+				}
+			}
+			for i, joined := range c.joined {
+				if joined && !c.running[i] {
+					c.cluster.Restart(i)
+				}
+			}
+			c.await(count(c.joined))
+			c.settle()
+			for key, w := range c.keys {
+				c.check(key)
+				_, err := c.read(key)
+				require.True(t, err == nil || w.last == 0, "%s: %v", key, err)
+			}
+		})
+	}
+}
+
+func count(list []bool) (n int) {
+	for _, b := range list {
+		if b {
+			n++
+		}
+	}
+	return n
+}
+
+// A process that starts while an older node is down knows it from the notes of a newer
+// one.
+func TestStartWithoutTheOlderNode(t *testing.T) {
+	t.Parallel()
+	for name, merged := range map[string]bool{"before a merge": false, "after a merge": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := start(t, 2, 1)
+			f.fill()
+			f.join(1)
+			f.add("users:1", "new", 200)
+			if merged {
+				f.settle()
+			}
+			f.cluster.Stop(0)
+			f.client, f.store = f.open()
+			f.await(1)
+			require.True(t, f.missed())
+			require.ErrorContains(t, f.store.Settled(t.Context(), 1), f.cluster.Remote(0)+" is unreachable")
+			gone, err := f.store.Gone(t.Context(), 1)
+			require.NoError(t, err)
+			require.Equal(t, []string{f.cluster.Remote(0)}, gone)
+			f.settle()
+			require.False(t, f.missed())
+		})
+	}
+}
+
+// If a node stops and restarts without writes in between, the group is still
+// settled.
+func TestRestartAlone(t *testing.T) {
+	t.Parallel()
+	f := start(t, 2, 2)
+	f.fill()
+	f.cluster.Stop(1)
+	f.await(1)
+	_, _ = f.read("blob:1")
+	f.join(1)
+	require.Eventually(t, func() bool { return f.store.Settled(t.Context(), 1) == nil }, patience, 10*time.Millisecond)
+}

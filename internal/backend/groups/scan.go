@@ -1,0 +1,70 @@
+package groups
+
+import (
+	"context"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+var _ replica.Placer = (*Store)(nil)
+
+// ID implements replica.Scanner. The id of a key is the same in all groups.
+func (s *Store) ID(key string) wire.ID { return s.sessions[s.groups[0]].Key(key) }
+
+// Scan implements replica.Scanner. It skips records on nodes that are not
+// connected.
+func (s *Store) Scan(ctx context.Context, group uint32, first, last wire.ID, f func(replica.Found) error) error {
+	it := elliptics.Iteration{Keys: []elliptics.KeyRange{{First: first, Last: last}}}
+	for e, err := range s.sessions[group].Iterate(ctx, group, it) {
+		if err != nil {
+			return err
+		}
+		if e.RecordFlags&wire.RecordUncommitted != 0 {
+			continue
+		}
+		found := replica.Found{ID: e.Key, Timestamp: timestamp(e.Timestamp), Flags: e.UserFlags, Size: e.Size}
+		if err := f(found); err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+// ReadID implements replica.Scanner.
+func (s *Store) ReadID(ctx context.Context, group uint32, id wire.ID, offset, size uint64) (replica.Value, error) {
+	p := s.places[group]
+	v, err := p.view(ctx)
+	if err != nil {
+		return replica.Value{}, err
+	}
+	if !v.plain() {
+		var val replica.Value
+		err := p.retryLost(ctx, v, func(v *view) error {
+			var err error
+			val, err = p.readNewest(ctx, v, id, offset, size)
+			return err
+		})
+		return val, err
+	}
+	return value(v.owner(s.sessions[group], id).Read(ctx, id, offset, size))
+}
+
+// ForgetID implements replica.Scanner. It writes an empty record, because a
+// removal is unconditional.
+func (s *Store) ForgetID(ctx context.Context, group uint32, id wire.ID, ts format.Timestamp) error {
+	v, err := s.places[group].ready(ctx)
+	if err == nil {
+		err = v.unsettled()
+	}
+	if err != nil {
+		return err
+	}
+	_, err = v.owner(s.sessions[group], id).Write(ctx, id, elliptics.Write{
+		Timestamp: stamp(ts), UserFlags: format.FlagsMoved,
+		Flags: wire.IOPrepare | wire.IOCommit | wire.IOPlainWrite | wire.IOCASTimestamp,
+	})
+	return err
+}

@@ -1,0 +1,361 @@
+package groups
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha512"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// While a group is not settled, a record may be on any of its nodes, with older
+// versions on others, and the entries of a journal may be on several nodes.
+
+// plain reports whether all data of a key is on its owner.
+func (v *view) plain() bool {
+	return v.settled || len(v.backends) == 0 || len(v.backends) == 1 && len(v.gone) == 0
+}
+
+// owner returns a session for the node that owns a key in this view. It
+// addresses the backend directly, because a server could forward the request to
+// a node that has joined since and has no records yet.
+func (v *view) owner(sess *elliptics.Session, id wire.ID) *elliptics.Session {
+	if ref, ok := v.routes.Owner(id); ok {
+		return sess.WithBackend(ref)
+	}
+	return sess
+}
+
+// writers returns the nodes to write a record to: its owner and, before that, its
+// former owner, while registries that do not know the latest change of routes may
+// still read and write it there. Chunks are immutable and can be read from any node.
+func (v *view) writers(id wire.ID, chunk bool) (list []elliptics.BackendRef) {
+	owner, ok := v.routes.Owner(id)
+	if !ok {
+		return nil
+	}
+	if former, ok := ownerIn(v.former, id); ok && former != owner && !chunk {
+		list = append(list, former)
+	}
+	return append(list, owner)
+}
+
+// writeBoth writes a record to its former owner and then to its owner. Both must
+// accept it, unless the former owner is full: then no other registry can write there
+// either.
+func writeBoth(ctx context.Context, sess *elliptics.Session, nodes []elliptics.BackendRef, id wire.ID, w elliptics.Write) error {
+	former, owner := sess.WithBackend(nodes[0]), sess.WithBackend(nodes[1])
+	_, err := former.Write(ctx, id, w)
+	if err != nil && !errors.Is(err, wire.ErrNoSpace) {
+		return err
+	}
+	written := err == nil
+	if _, err = owner.Write(ctx, id, w); !written || w.IfChecksum == nil || !replica.IsConflict(err) {
+		return err
+	}
+	// Another registry may have copied the new version to the owner already.
+	sum := sha512.Sum512(bytes.Join(w.Data, nil))
+	w.IfChecksum = &sum
+	if _, err = owner.Write(ctx, id, w); replica.IsConflict(err) {
+		return errHalfWritten
+	}
+	return err
+}
+
+// errHalfWritten is not a wire.ErrConflict, because readers may find the new version.
+var errHalfWritten = errors.New("a node has joined or left, and only one of two nodes accepted the write: others write at the same time")
+
+// ownerIn returns the backend that owns a key on a ring.
+func ownerIn(ring []elliptics.Place, id wire.ID) (ref elliptics.BackendRef, ok bool) {
+	if len(ring) == 0 {
+		return ref, false
+	}
+	i, found := slices.BinarySearchFunc(ring, id, func(pl elliptics.Place, id wire.ID) int { return pl.ID.Compare(id) })
+	if !found {
+		i += len(ring) - 1
+	}
+	return ring[i%len(ring)].Backend, true
+}
+
+// order returns the nodes of a group, with the owner of the key first.
+func (v *view) order(id wire.ID) []elliptics.BackendRef {
+	list := slices.Clone(v.backends)
+	if owner, ok := v.routes.Owner(id); ok {
+		if i := slices.Index(list, owner); i > 0 {
+			list[0], list[i] = list[i], list[0]
+		}
+	}
+	return list
+}
+
+// retryLost calls do, which sends requests to several nodes. If a node is lost
+// in the meantime, it calls do again without that node.
+func (p *placement) retryLost(ctx context.Context, v *view, do func(v *view) error) error {
+	for {
+		err := do(v)
+		if errors.Is(err, errAway) || !isLoss(err) {
+			return err
+		}
+		next, changed := p.awaitChange(ctx, v)
+		if !changed || len(next.backends) >= len(v.backends) {
+			return err
+		}
+		v = next
+	}
+}
+
+// isLoss reports whether an error may mean that a node is lost or stopping. A
+// stopping node replies that it is busy.
+func isLoss(err error) bool {
+	return errors.Is(err, elliptics.ErrConnectionReset) || errors.Is(err, elliptics.ErrNoRoute) || errors.Is(err, elliptics.ErrAgain)
+}
+
+// lossTimeout bounds the wait until a lost node is no longer connected. A
+// stopping node completes its requests first.
+const lossTimeout = time.Second
+
+func (p *placement) awaitChange(ctx context.Context, v *view) (next *view, changed bool) {
+	ctx, cancel := context.WithTimeout(ctx, lossTimeout)
+	defer cancel()
+	for {
+		next, err := p.view(ctx)
+		if err == nil && !slices.Equal(next.backends, v.backends) {
+			return next, true
+		}
+		select {
+		case <-time.After(time.Millisecond):
+		case <-ctx.Done():
+			return nil, false
+		}
+	}
+}
+
+// readSpread is Read in a group that is not settled.
+func (p *placement) readSpread(ctx context.Context, v *view, key string, offset, size uint64) (val replica.Value, err error) {
+	err = p.retryLost(ctx, v, func(v *view) error {
+		val, err = p.readOnce(ctx, v, key, offset, size)
+		return err
+	})
+	return val, err
+}
+
+func (p *placement) readOnce(ctx context.Context, v *view, key string, offset, size uint64) (replica.Value, error) {
+	id := p.session.Key(key)
+	if format.IsChunk(key) {
+		return p.readAny(ctx, v, id, offset, size)
+	}
+	if offset > 0 {
+		// Except for chunks, only readers of a journal use an offset, to
+		// continue after the part they have read. That position is unknown in
+		// the union of several journals.
+		return replica.Value{}, &elliptics.Error{Op: "read", Group: p.group, Key: id, Err: wire.ErrTooBig}
+	}
+	return p.readNewest(ctx, v, id, offset, size)
+}
+
+// readAny reads an immutable record from the first node that has it. It tries
+// the owner again at the end, because the record may have been moved there in
+// the meantime.
+func (p *placement) readAny(ctx context.Context, v *view, id wire.ID, offset, size uint64) (replica.Value, error) {
+	var failed error
+	order := v.order(id)
+	for _, ref := range append(order, order[:min(1, len(order))]...) {
+		val, err := value(p.session.WithBackend(ref).Read(ctx, id, offset, size))
+		if err == nil {
+			return val, nil
+		}
+		if failed == nil && !errors.Is(err, wire.ErrNotFound) {
+			failed = err
+		}
+	}
+	if failed == nil {
+		failed = p.absent(v, id)
+	}
+	return replica.Value{}, failed
+}
+
+// held is the record of a key on one node.
+type held struct {
+	ref elliptics.BackendRef
+	rec *elliptics.Record // nil if there is none
+	err error
+}
+
+// readAll reads a record from every node, and returns that of the owner first.
+// It reads from the owner last, so that it does not miss a record that is being
+// moved there. It fails if any node does not reply, because that node may have
+// the newest version.
+func (p *placement) readAll(ctx context.Context, v *view, id wire.ID, offset, size uint64) ([]held, error) {
+	list := make([]held, len(v.backends))
+	read := func(i int, ref elliptics.BackendRef) {
+		rec, err := p.session.WithBackend(ref).Read(ctx, id, offset, size)
+		switch {
+		case err == nil && rec.TotalSize == 0:
+			rec.Release()
+			rec = nil
+		case errors.Is(err, wire.ErrNotFound):
+			err = nil
+		}
+		list[i] = held{ref, rec, err}
+	}
+	order := v.order(id)
+	var others sync.WaitGroup
+	for i, ref := range order {
+		if i > 0 {
+			others.Go(func() { read(i, ref) })
+		}
+	}
+	others.Wait()
+	if len(order) > 0 {
+		read(0, order[0])
+	}
+	for _, h := range list {
+		if h.err != nil {
+			release(list)
+			return nil, h.err
+		}
+	}
+	return list, nil
+}
+
+func release(list []held) {
+	for _, h := range list {
+		if h.rec != nil {
+			h.rec.Release()
+		}
+	}
+}
+
+// compare orders versions of a record by age, oldest first.
+func compare(a, b *elliptics.Record) int {
+	return format.CompareVersions(a.UserFlags, timestamp(a.Timestamp), a.Data, timestamp(b.Timestamp), b.Data)
+}
+
+// newest returns the index of the newest version, or -1 if there is none. Of
+// two with the same timestamp it selects the one that replica.Copy.Newer
+// prefers.
+func newest(list []held) int {
+	best := -1
+	for i, h := range list {
+		if h.rec == nil {
+			continue
+		}
+		if best >= 0 {
+			if compare(h.rec, list[best].rec) <= 0 {
+				continue
+			}
+		}
+		best = i
+	}
+	return best
+}
+
+// readNewest reads the newest version of a record on any node, or the union of
+// a journal.
+func (p *placement) readNewest(ctx context.Context, v *view, id wire.ID, offset, size uint64) (replica.Value, error) {
+	if err := p.away(v, id); err != nil {
+		return replica.Value{}, err
+	}
+	list, err := p.readAll(ctx, v, id, offset, size)
+	if err != nil {
+		return replica.Value{}, err
+	}
+	best := newest(list)
+	if best < 0 {
+		return replica.Value{}, p.absent(v, id)
+	}
+	rec := list[best].rec
+	list[best].rec = nil
+	release(list)
+	if !format.IsLog(rec.UserFlags) || offset > 0 {
+		return replica.NewValue(rec.Data, rec.TotalSize, rec.Release), nil
+	}
+	flags := rec.UserFlags
+	rec.Release()
+	var copies [][]byte
+	for _, h := range slices.Backward(list) { // the owner last, as in readAll
+		log, _, err := readJournal(ctx, p.session.WithBackend(h.ref), id)
+		if err != nil {
+			return replica.Value{}, err
+		}
+		copies = append(copies, log)
+	}
+	union := format.Union(flags, copies...)
+	return replica.NewValue(union, uint64(len(union)), nil), nil
+}
+
+// journalWindow is the number of bytes of a journal to read per request.
+const journalWindow = 1 << 20
+
+// readJournal reads a whole journal from one node. It returns nil if there is
+// none.
+func readJournal(ctx context.Context, at *elliptics.Session, id wire.ID) (log []byte, ts elliptics.Time, err error) {
+	for {
+		rec, err := at.Read(ctx, id, uint64(len(log)), journalWindow)
+		switch {
+		case errors.Is(err, wire.ErrNotFound) && len(log) == 0:
+			return nil, ts, nil
+		case errors.Is(err, wire.ErrTooBig):
+			return log, ts, nil
+		case err != nil:
+			return nil, ts, err
+		}
+		log, ts = append(log, rec.Data...), rec.Timestamp
+		size := rec.TotalSize
+		rec.Release()
+		if uint64(len(log)) >= size {
+			return log, ts, nil
+		}
+	}
+}
+
+// gather copies the newest version of a record to a node before a conditional
+// write there. bySum reports whether the condition is a checksum. gather fails
+// with wire.ErrConflict for a journal on several nodes, since no caller can have
+// read it as a single record.
+func (p *placement) gather(ctx context.Context, v *view, id wire.ID, to elliptics.BackendRef, bySum bool) error {
+	if err := p.away(v, id); bySum && err != nil {
+		return err
+	}
+	list, err := p.readAll(ctx, v, id, 0, replica.MaxRecord)
+	if err != nil {
+		return err
+	}
+	defer release(list)
+	best := newest(list)
+	if best < 0 {
+		return nil
+	}
+	if list[best].ref == to && !format.IsLog(list[best].rec.UserFlags) {
+		return nil
+	}
+	if format.IsLog(list[best].rec.UserFlags) {
+		for _, h := range list[1:] {
+			if h.rec != nil {
+				return &elliptics.Error{Op: "write", Group: p.group, Key: id, Err: wire.ErrConflict}
+			}
+		}
+		return nil
+	}
+	rec := list[best].rec
+	if uint64(len(rec.Data)) != rec.TotalSize {
+		return fmt.Errorf("%w: a record of %d bytes", wire.ErrTooBig, rec.TotalSize)
+	}
+	_, err = p.session.WithBackend(to).Write(ctx, id, elliptics.Write{
+		Data: [][]byte{rec.Data}, Timestamp: rec.Timestamp, UserFlags: rec.UserFlags, Flags: wire.IOCASTimestamp,
+		UseReserve: replica.UsesReserve(ctx),
+		Reclaim:    replica.Reclaims(ctx),
+	})
+	if errors.Is(err, wire.ErrConflict) {
+		return nil // a newer version was written in the meantime
+	}
+	return err
+}

@@ -1,0 +1,212 @@
+package groups
+
+import (
+	"context"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// Store is a replica.Store on an Elliptics cluster. It has a separate session
+// for each group, because package replica handles majorities.
+type Store struct {
+	*replica.Spaces
+	client   *elliptics.Client
+	groups   []uint32
+	sessions map[uint32]*elliptics.Session
+	raw      map[uint32]*elliptics.Session // like sessions, but without checksums of the nodes
+	limiters map[uint32]*limiter
+	places   map[uint32]*placement
+
+	neighbours neighbours
+	tracer     replica.Tracer // nil if there is none
+}
+
+// Options configure a Store.
+type Options struct {
+	Groups    []uint32
+	Namespace string // of all keys
+	// Timeout bounds the wait for a reply from a node; 0 means the client's.
+	Timeout time.Duration
+	// ContentRequests bounds the parallel requests for content to each group, and
+	// OtherRequests all others.
+	ContentRequests, OtherRequests int
+	// NoChecksum disables the checksums of the nodes.
+	NoChecksum bool
+}
+
+// New returns a store that uses the client. It needs no Close.
+func New(client *elliptics.Client, opt Options) *Store {
+	var flags wire.IOFlags
+	if opt.NoChecksum {
+		flags = wire.IONoChecksum
+	}
+	s := &Store{
+		client: client, groups: opt.Groups,
+		sessions: make(map[uint32]*elliptics.Session), raw: make(map[uint32]*elliptics.Session),
+		limiters: make(map[uint32]*limiter), places: make(map[uint32]*placement),
+	}
+	s.Spaces = replica.NewSpaces(opt.Groups, s.tryWrite)
+	for _, g := range opt.Groups {
+		sess := client.NewSession(g).WithNamespace(opt.Namespace).WithIOFlags(flags)
+		if opt.Timeout > 0 {
+			sess = sess.WithTimeout(opt.Timeout)
+		}
+		s.sessions[g], s.raw[g] = sess, sess.WithIOFlags(wire.IONoChecksum)
+		s.limiters[g] = newLimiter(opt)
+		s.places[g] = newPlacement(client, sess, g)
+		s.places[g].replicated = len(opt.Groups) > 1
+	}
+	return s
+}
+
+func (s *Store) Groups() []uint32 { return s.groups }
+
+func (s *Store) Read(ctx context.Context, group uint32, key string, offset, size uint64) (replica.Value, error) {
+	if size > 0 && format.IsChunk(key) {
+		// Package replica verifies the blocks of a part of a chunk itself. A
+		// whole chunk is read to verify the data on disk, including the
+		// checksums of the node.
+		return s.ReadLeft(ctx, group, key, offset, size)
+	}
+	v, err := s.read(ctx, s.sessions[group], group, key, offset, size)
+	if replica.IsNotFound(err) && format.IsChunk(key) {
+		return s.ReadLeft(ctx, group, key, offset, size) // this makes a cluster member ask its peers
+	}
+	return v, err
+}
+
+// ReadLeft is Read for damaged records: it returns the damaged bytes as they
+// are, or as zeros. Values on several nodes are still verified.
+func (s *Store) ReadLeft(ctx context.Context, group uint32, key string, offset, size uint64) (replica.Value, error) {
+	return s.read(ctx, s.raw[group], group, key, offset, size)
+}
+
+func (s *Store) read(ctx context.Context, sess *elliptics.Session, group uint32, key string, offset, size uint64) (_ replica.Value, err error) {
+	ctx, end := s.begin(ctx, "read", group, key)
+	defer func() { end(err) }()
+	give, err := s.limiters[group].take(ctx, group, key)
+	if err != nil {
+		return replica.Value{}, err
+	}
+	defer give()
+	p := s.places[group]
+	v, err := p.view(ctx)
+	if err != nil {
+		return replica.Value{}, err
+	}
+	if !v.plain() {
+		return p.readSpread(ctx, v, key, offset, size)
+	}
+	id := sess.Key(key)
+	return value(v.owner(sess, id).Read(ctx, id, offset, size))
+}
+
+// value converts the result of a read. An empty record counts as missing,
+// because Move leaves empty records.
+func value(rec *elliptics.Record, err error) (replica.Value, error) {
+	if err != nil {
+		return replica.Value{}, err
+	}
+	if rec.TotalSize == 0 {
+		rec.Release()
+		return replica.Value{}, wire.ErrNotFound
+	}
+	return replica.NewValue(rec.Data, rec.TotalSize, rec.Release), nil
+}
+
+func (s *Store) Write(ctx context.Context, group uint32, key string, w replica.Write) (err error) {
+	ctx, end := s.begin(ctx, "write", group, key)
+	defer func() {
+		s.Wrote(ctx, group, w.Data, err)
+		end(err)
+	}()
+	give, err := s.limiters[group].take(ctx, group, key)
+	if err != nil {
+		return err
+	}
+	defer give()
+	p := s.places[group]
+	v, err := p.ready(ctx)
+	if err != nil {
+		return err
+	}
+	sess := s.sessions[group]
+	id := sess.Key(key)
+	nodes := v.writers(id, format.IsChunk(key))
+	if !v.plain() && (w.IfNotNewer || w.IfSum != nil) {
+		for _, ref := range nodes {
+			err := p.retryLost(ctx, v, func(v *view) error { return p.gather(ctx, v, id, ref, w.IfSum != nil) })
+			if err != nil {
+				return err
+			}
+		}
+	}
+	req := request(ctx, w)
+	if len(nodes) < 2 {
+		_, err = v.owner(sess, id).Write(ctx, id, req)
+		return err
+	}
+	return writeBoth(ctx, sess, nodes, id, req)
+}
+
+func (s *Store) tryWrite(ctx context.Context, group uint32, size int64) error {
+	v, err := s.places[group].ready(ctx)
+	if err != nil {
+		return err
+	}
+	sess := s.sessions[group]
+	id := sess.Key(replica.TriedKey)
+	owner := v.owner(sess, id)
+	if _, err = owner.Write(ctx, id, elliptics.Write{Data: [][]byte{make([]byte, size)}}); err == nil {
+		_, _ = owner.Remove(ctx, id) // otherwise the next one replaces it
+	}
+	return err
+}
+
+func request(ctx context.Context, w replica.Write) elliptics.Write {
+	req := elliptics.Write{
+		Data:       w.Data,
+		Timestamp:  stamp(w.Timestamp),
+		UserFlags:  w.Flags,
+		IfChecksum: w.IfSum,
+		UseReserve: replica.UsesReserve(ctx),
+		Reclaim:    replica.Reclaims(ctx),
+	}
+	if w.Append {
+		// Without NOCSUM, dnet_ioserv reads and hashes the whole journal at
+		// each append, which makes damaged entries look valid. The entries have
+		// their own checksums.
+		req.Flags |= wire.IOAppend | wire.IONoChecksum
+	}
+	if w.IfNotNewer {
+		req.Flags |= wire.IOCASTimestamp
+	}
+	return req
+}
+
+// Remove fails while the group is not settled: the record may also be on a node
+// other than its owner, and would reappear from there.
+func (s *Store) Remove(ctx context.Context, group uint32, key string) (err error) {
+	ctx, end := s.begin(ctx, "remove", group, key)
+	defer func() { end(err) }()
+	give, err := s.limiters[group].take(ctx, group, key)
+	if err != nil {
+		return err
+	}
+	defer give()
+	v, err := s.places[group].ready(ctx)
+	if err == nil {
+		err = v.unsettled()
+	}
+	if err != nil {
+		return err
+	}
+	sess := s.sessions[group]
+	id := sess.Key(key)
+	_, err = v.owner(sess, id).Remove(ctx, id)
+	return err
+}

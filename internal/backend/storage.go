@@ -1,0 +1,307 @@
+// Package backend opens what a registry and its tools work on: a client of a
+// cluster, the embedded node if that runs in this process, and the one store on
+// both that everything in the process shares. It knows nothing
+// of HTTP and of images, and keeps no data itself.
+package backend
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/local"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// Storage is where the images are: a client of a cluster, and the embedded
+// node if that runs in this process.
+type Storage struct {
+	Parameters config.Parameters
+	Client     *elliptics.Client
+	Node       *node.Node // nil: the node runs elsewhere
+	logger     *slog.Logger
+	// Cluster is this machine's part of a cluster; nil: there is none.
+	Cluster *cluster.Cluster
+	groups  replicas
+	store   *store.Store
+}
+
+// replicas are a local.Store, a replicated.Store, or a groups.Store.
+type replicas interface {
+	replica.Scanner
+	replica.Salvager
+	replica.LocalStore
+	Trace(replica.Tracer)
+	Full() []uint32
+	ReadOnly() []uint32
+	LastRefusal() time.Time
+	RetryRefused(context.Context)
+}
+
+// closePatience bounds how long the embedded node may take to answer the
+// requests that it has read.
+const closePatience = 5 * time.Second
+
+// Open opens what a server works on. An embedded node that runs already
+// is an error, *node.InUseError. The end of ctx ends a start that takes long.
+func Open(ctx context.Context, p config.Parameters, logger *slog.Logger) (*Storage, error) {
+	return open(ctx, p, false, logger)
+}
+
+// open is Open, for a tool also of a data directory on a read-only file system.
+func open(ctx context.Context, p config.Parameters, readOnly bool, logger *slog.Logger) (*Storage, error) {
+	cfg, err := p.ClientConfig(logger)
+	if err != nil {
+		return nil, err
+	}
+	s := &Storage{Parameters: p, logger: logger}
+	if p.Embedded != "" {
+		if p.AcceptLoss && len(p.Cluster) > 0 {
+			return nil, errors.New("--accept-loss would make this machine another one than the rest of its cluster: start with an empty data directory, and it gets everything from the others")
+		}
+		if len(p.Cluster) > 0 { // before there is a data directory
+			if err := cluster.Check(p.Cluster, p.Secret); err != nil {
+				return nil, err
+			}
+		}
+		isReplica := cluster.Belongs(p.Embedded)
+		n, err := openNode(ctx, p, readOnly, isReplica, logger)
+		if isReplica && errors.Is(err, node.ErrLoss) {
+			err = fmt.Errorf("%w; if the other machines run, start with an empty data directory, and this one gets everything from them", err)
+		}
+		if err != nil {
+			return nil, err
+		}
+		s.Node = n
+		if err := s.joinCluster(ctx); err != nil {
+			return nil, errors.Join(err, s.Close())
+		}
+		cfg.Remotes, cfg.Dial, cfg.KnownOnly = []string{n.Remote()}, n.Dial, true
+	}
+	return s, s.connect(cfg)
+}
+
+// InUse returns the error that Open would return because a node runs on the
+// data directory; nil if none does, or on a cluster. It changes nothing.
+func InUse(p config.Parameters) error {
+	if p.Embedded == "" {
+		return nil
+	}
+	return node.InUse(p.Embedded)
+}
+
+// OpenBeside opens what a tool works on, as Open does. If a node already runs
+// on the data directory, it connects to that. The directory may be on a read-only file
+// system, where changes fail. On a machine of a cluster, the registry must run.
+func OpenBeside(ctx context.Context, p config.Parameters, logger *slog.Logger) (*Storage, error) {
+	if p.Embedded == "" {
+		return Open(ctx, p, logger)
+	}
+	remote, running, err := node.Running(p.Embedded)
+	if err != nil {
+		return nil, err
+	}
+	if !running {
+		// The tool must not even lock the directory: the registry may be about to start.
+		if len(p.Cluster) > 0 || cluster.Belongs(p.Embedded) {
+			return nil, fmt.Errorf("%s belongs to a cluster, and its registry is stopped: start it, or run this command on another machine", p.Embedded)
+		}
+		return open(ctx, p, true, logger)
+	}
+	cfg, err := p.ClientConfig(logger)
+	if err != nil {
+		return nil, err
+	}
+	s := &Storage{Parameters: p, logger: logger}
+	cfg.Remotes, cfg.KnownOnly = []string{remote}, true
+	return s, s.connect(cfg)
+}
+
+// openNode opens the embedded node.
+func openNode(ctx context.Context, p config.Parameters, readOnly, noGaps bool, logger *slog.Logger) (*node.Node, error) {
+	cfg, err := nodeConfig(p, logger)
+	if err != nil {
+		return nil, err
+	}
+	cfg.Starting, cfg.AllowReadOnly, cfg.NoGaps = ctx, readOnly, noGaps
+	return node.OpenDir(p.Embedded, p.Groups, cfg)
+}
+
+func nodeConfig(p config.Parameters, logger *slog.Logger) (cfg node.Config, err error) {
+	cfg = node.Config{Listen: p.Listen, Logger: logger, AcceptLoss: p.AcceptLoss, Progress: p.Progress}
+	if p.Sync != "" {
+		if cfg.Sync, err = node.ParseSyncMode(p.Sync); err != nil {
+			return cfg, fmt.Errorf("storage.%s.sync: %w", config.Name, err)
+		}
+	}
+	return cfg, nil
+}
+
+func (s *Storage) connect(cfg elliptics.Config) error {
+	client, err := elliptics.New(cfg)
+	if err != nil {
+		return errors.Join(err, s.Close())
+	}
+	s.Client = client
+	p := s.Parameters.WithDefaults()
+	shared := groups.New(client, p.ClusterOptions())
+	s.groups = shared
+	if s.Cluster != nil {
+		s.groups = s.Cluster.Store()
+	} else if s.Node != nil && len(p.Groups) == 1 && shared.HasOneNode(p.Groups[0]) {
+		// Several groups in one directory may be on several disks, and are kept like those of
+		// several nodes.
+		s.groups = local.New(s.Node, p.Groups[0], s.localOptions())
+	}
+	if s.store, err = store.New(s.groups, s.options()); err != nil {
+		return errors.Join(fmt.Errorf("storage.%s: %w", config.Name, err), s.Close())
+	}
+	return nil
+}
+
+func (s *Storage) localOptions() local.Options {
+	p := s.Parameters.WithDefaults()
+	return local.Options{Namespace: p.Namespace, Timeout: p.WaitTimeout, NoChecksum: p.Flag(config.FlagNoChecksum)}
+}
+
+// Recover makes a new cluster of a machine whose registry is stopped; see cluster.Recover.
+func Recover(ctx context.Context, p config.Parameters, logger *slog.Logger) (last time.Time, err error) {
+	n, err := openNode(ctx, p, false, false, logger)
+	if _, running := errors.AsType[*node.InUseError](err); running {
+		return last, fmt.Errorf("a registry runs on %s: stop it first", p.Embedded)
+	}
+	if err != nil {
+		return last, err
+	}
+	defer func() { err = errors.Join(err, n.Close()) }()
+	return cluster.Recover(ctx, n, p.Embedded, p.WithDefaults().Groups[0])
+}
+
+// joinCluster makes the embedded node the replica of a cluster, if the parameters name one.
+func (s *Storage) joinCluster(ctx context.Context) (err error) {
+	p := s.Parameters
+	if len(p.Cluster) == 0 {
+		return cluster.Alone(p.Embedded)
+	}
+	s.Cluster, err = cluster.Open(ctx, s.Node, cluster.Config{
+		Names: p.Cluster, Secret: p.Secret, Listen: p.ClusterListen, Dir: p.Embedded, Group: p.WithDefaults().Groups[0], Local: s.localOptions(), Logger: s.logger, Waits: p.Waits,
+	})
+	return err
+}
+
+func (s *Storage) options() store.Options {
+	p := s.Parameters.WithDefaults()
+	return store.Options{
+		ChunkSize: p.ChunkSize, TrashGrace: p.TrashGrace, ReadOrder: p.ReadOrder(), Logger: s.logger,
+		WriteMemory: s.Parameters.WriteMemory, ReadMemory: s.Parameters.ReadMemory,
+	}
+}
+
+// connectPatience bounds how long a starting registry waits for its storage.
+const connectPatience = 5 * time.Second
+
+// Wait gives the connections to all groups a moment, so that the first request
+// does not find a storage that is only just being reached.
+func (s *Storage) Wait(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, connectPatience)
+	defer cancel()
+	if err := s.Client.Wait(ctx, s.Parameters.Groups...); err != nil {
+		s.logger.Error("the storage cannot be reached yet; requests are answered 503 until it can", "error", err)
+		return
+	}
+	if err := s.CheckGroups(ctx); err != nil {
+		s.logger.Error("a group is missing; compare storage."+config.Name+".groups with what the nodes have", "error", err)
+	}
+}
+
+// Nodes describes the nodes that are known.
+func (s *Storage) Nodes() []elliptics.RemoteStatus {
+	nodes := s.Client.Remotes()
+	if own, ok := s.groups.(*local.Store); ok && len(nodes) == 1 {
+		nodes[0].Stats = own.Stats()
+	}
+	return nodes
+}
+
+// Store returns the store, in which package images keeps everything. It ends with
+// the storage.
+func (s *Storage) Store() *store.Store { return s.store }
+
+// Trace has a tracer told of each request to a group. It must be called before
+// the first request.
+func (s *Storage) Trace(t replica.Tracer) { s.groups.Trace(t) }
+
+// Full lists the groups that have no room for what is written.
+func (s *Storage) Full() []uint32 { return s.groups.Full() }
+
+// ReadOnlyGroups lists the groups that take no changes, as after a disk error.
+func (s *Storage) ReadOnlyGroups() []uint32 {
+	groups := s.groups.ReadOnly()
+	if s.Node != nil { // it knows before the next write
+		for _, st := range s.Node.Stores() {
+			if st.ReadOnly != nil && !slices.Contains(groups, st.Group) {
+				groups = append(groups, st.Group)
+			}
+		}
+	}
+	return groups
+}
+
+// RetryRefused finds out whether the groups that Full and ReadOnlyGroups list take writes
+// again.
+func (s *Storage) RetryRefused(ctx context.Context) { s.groups.RetryRefused(ctx) }
+
+// LastRefusal returns when a group last had no space for a write; the zero time
+// for never.
+func (s *Storage) LastRefusal() time.Time { return s.groups.LastRefusal() }
+
+// Compact has the nodes give the space of removed records back to their disks, and
+// waits for them.
+func (s *Storage) Compact(ctx context.Context) error {
+	return groups.Compact(ctx, s.Client, s.Parameters.WithDefaults().Groups)
+}
+
+// Away lists the nodes that are known and cannot be reached, without those that
+// have left for good. Tools cannot see what these hold. It waits until each of
+// them was tried.
+func (s *Storage) Away(ctx context.Context) (nodes []string) {
+	wait, cancel := context.WithTimeout(ctx, toolPatience)
+	defer cancel()
+	_ = s.Client.Settle(wait) // the missing ones are listed below
+	shared, _ := s.groups.(*groups.Store)
+	for _, r := range s.Client.Remotes() {
+		if r.Connections == 0 && (shared == nil || !shared.HasLeft(ctx, r.Address)) {
+			nodes = append(nodes, r.Address)
+		}
+	}
+	return nodes
+}
+
+// Close ends the client, and the node if it runs here.
+func (s *Storage) Close() error {
+	var errs []error
+	if s.store != nil {
+		errs = append(errs, s.store.Close())
+	}
+	if s.Client != nil {
+		errs = append(errs, s.Client.Close())
+	}
+	if s.Cluster != nil {
+		s.Cluster.Close()
+	}
+	if s.Node != nil {
+		ctx, cancel := context.WithTimeout(context.Background(), closePatience)
+		defer cancel()
+		errs = append(errs, s.Node.Shutdown(ctx))
+	}
+	return errors.Join(errs...)
+}

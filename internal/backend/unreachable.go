@@ -1,0 +1,130 @@
+package backend
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// UnreachableError names the nodes that a tool cannot connect to.
+type UnreachableError struct {
+	Nodes  []string // their addresses
+	Causes []string // of each
+}
+
+// maxNamed bounds the nodes that the message names.
+const maxNamed = 5
+
+func (e *UnreachableError) Error() string {
+	var list []string
+	for i, node := range e.Nodes {
+		if i == maxNamed {
+			list = append(list, fmt.Sprintf("%d more", len(e.Nodes)-i))
+			break
+		}
+		list = append(list, node+" ("+e.Causes[i]+")")
+	}
+	return "no connection to " + strings.Join(list, ", ")
+}
+
+// Unwrap returns elliptics.ErrNoRoute.
+func (e *UnreachableError) Unwrap() error { return elliptics.ErrNoRoute }
+
+// Unreachable returns an *UnreachableError, or nil if every known node is connected.
+func (s *Storage) Unreachable() error {
+	e := &UnreachableError{}
+	for _, r := range s.Client.Remotes() {
+		if r.Connections > 0 {
+			continue
+		}
+		cause := r.Err
+		for next := errors.Unwrap(cause); next != nil; next = errors.Unwrap(cause) {
+			cause = next // the address is named already
+		}
+		if cause == nil {
+			cause = errors.New("no answer yet")
+		}
+		e.Nodes, e.Causes = append(e.Nodes, r.Address), append(e.Causes, cause.Error())
+	}
+	if len(e.Nodes) == 0 {
+		return nil
+	}
+	return e
+}
+
+// Explain returns what a tool says when it fails: if nodes are down, and the error is
+// about groups that did not answer, then that, and not what it led to.
+func (s *Storage) Explain(err error) error {
+	var quorum *replica.QuorumError
+	if !errors.As(err, &quorum) && !errors.Is(err, replica.ErrNotEverywhere) && !errors.Is(err, replica.ErrUnsettled) && !errors.Is(err, elliptics.ErrNoRoute) {
+		return err
+	}
+	if down := s.Unreachable(); down != nil {
+		return startNodes(down)
+	}
+	return err
+}
+
+func startNodes(down error) error {
+	return fmt.Errorf("%w; start the nodes that are down and try again", down)
+}
+
+const (
+	// toolPatience bounds how long a tool waits for its storage, without which it can do
+	// nothing.
+	toolPatience = 30 * time.Second
+	// restartPatience is how long it waits for nodes that refuse connections.
+	restartPatience = 3 * time.Second
+)
+
+// WaitForTool waits until all groups are reached, or every node was tried. It fails
+// unless a majority of the groups is.
+func (s *Storage) WaitForTool(ctx context.Context) error {
+	wait, cancel := context.WithTimeout(ctx, toolPatience)
+	defer cancel()
+	go func() {
+		tick := time.NewTicker(restartPatience / 30)
+		defer tick.Stop()
+		for refused := time.Now(); time.Since(refused) < restartPatience; {
+			if !s.allRefuse() {
+				refused = time.Now()
+			}
+			select {
+			case <-tick.C:
+			case <-wait.Done():
+				return
+			}
+		}
+		cancel()
+	}()
+	groups := s.Parameters.Groups
+	err := s.Client.Wait(wait, groups...)
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return ctx.Err()
+	}
+	if err == nil && len(groups)-len(s.MissingGroups()) > len(groups)/2 {
+		return nil
+	}
+	if down := s.Unreachable(); down != nil {
+		return startNodes(down)
+	}
+	if err == nil {
+		err = s.CheckGroups(ctx)
+	}
+	return err
+}
+
+// allRefuse reports whether every node was tried, and none is connected.
+func (s *Storage) allRefuse() bool {
+	for _, r := range s.Client.Remotes() {
+		if r.Connections > 0 || r.Err == nil {
+			return false
+		}
+	}
+	return true
+}

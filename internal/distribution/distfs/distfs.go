@@ -1,0 +1,209 @@
+// Package distfs reads what CNCF Distribution, versions 2 and 3, keeps with its
+// filesystem driver. It changes nothing, and the registry may be running.
+package distfs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
+)
+
+// Store is the storage of a registry.
+type Store struct{ root string } // storage.filesystem.rootdirectory
+
+// Open finds the storage in a directory: the rootdirectory of the registry's
+// configuration, or one of docker, docker/registry, and docker/registry/v2 in it.
+// It returns nil if there is none.
+func Open(dir string) (*Store, error) {
+	dir, err := filepath.Abs(dir)
+	if err != nil {
+		return nil, err
+	}
+	inside := filepath.FromSlash(filepath.Dir(distpath.Repositories)) // /docker/registry/v2
+	for ; ; inside = filepath.Dir(inside) {
+		root, ok := strings.CutSuffix(dir, strings.TrimSuffix(inside, string(filepath.Separator)))
+		if ok {
+			s := &Store{root}
+			if info, err := os.Stat(s.path(distpath.Repositories)); err == nil && info.IsDir() {
+				return s, nil
+			} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
+				return nil, err
+			}
+		}
+		if len(inside) <= 1 {
+			return nil, nil
+		}
+	}
+}
+
+func (s *Store) path(p string) string { return filepath.Join(s.root, filepath.FromSlash(p)) }
+
+// Close does nothing.
+func (s *Store) Close() error { return nil }
+
+// Repositories lists the repositories that may have manifests, in order.
+func (s *Store) Repositories(ctx context.Context) (names []string, err error) {
+	top := s.path(distpath.Repositories)
+	err = filepath.WalkDir(top, func(p string, d fs.DirEntry, err error) error {
+		switch {
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		case errors.Is(err, fs.ErrNotExist) && p != top: // removed meanwhile
+			return nil
+		case err != nil:
+			return err
+		case !d.IsDir() || !strings.HasPrefix(d.Name(), "_"):
+			return nil
+		case d.Name() == distpath.Manifests:
+			name, err := filepath.Rel(top, filepath.Dir(p))
+			if err != nil {
+				return err
+			}
+			names = append(names, filepath.ToSlash(name))
+		}
+		return fs.SkipDir
+	})
+	slices.Sort(names)
+	return names, err
+}
+
+// Entries calls f for each manifest of a repository and, after them, for each tag
+// with what it points to, which need not be there, the newest last. The media type is not known. A
+// tag whose file is damaged points to what that holds.
+func (s *Store) Entries(ctx context.Context, repository string, f func(d digest.Digest, mediaType, tag string) error) error {
+	algorithms, err := list(s.path(distpath.Revisions(repository)))
+	if err != nil {
+		return err
+	}
+	for _, algorithm := range algorithms {
+		revisions, err := list(s.path(distpath.Revisions(repository) + "/" + algorithm))
+		if err != nil {
+			return err
+		}
+		for _, hex := range revisions {
+			if ctx.Err() != nil {
+				return context.Cause(ctx)
+			}
+			d := distpath.Digest{Algorithm: algorithm, Hex: hex}
+			_, err := os.Stat(s.path(distpath.ManifestLink(repository, d)))
+			if errors.Is(err, fs.ErrNotExist) { // it was deleted
+				continue
+			}
+			if err == nil {
+				err = f(digest.Digest(d.String()), "", "")
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
+	tags, err := s.tags(repository)
+	if err != nil {
+		return err
+	}
+	for _, tag := range tags {
+		link, err := s.readLink(distpath.TagLink(repository, tag.name))
+		if errors.Is(err, fs.ErrNotExist) { // it was deleted
+			continue
+		}
+		if err == nil {
+			err = f(digest.Digest(link), "", tag.name)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+type tag struct {
+	name string
+	set  time.Time
+}
+
+// tags lists the tags of a repository, the newest last.
+func (s *Store) tags(repository string) ([]tag, error) {
+	names, err := list(s.path(distpath.Tags(repository)))
+	if err != nil {
+		return nil, err
+	}
+	tags := make([]tag, 0, len(names))
+	for _, name := range names {
+		if info, err := os.Stat(s.path(distpath.TagLink(repository, name))); err == nil {
+			tags = append(tags, tag{name, info.ModTime()})
+		}
+	}
+	slices.SortStableFunc(tags, func(a, b tag) int { return a.set.Compare(b.set) })
+	return tags, nil
+}
+
+// list returns the names in a directory, in order; none if there is no directory.
+func list(dir string) (names []string, err error) {
+	d, err := os.Open(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	names, err = d.Readdirnames(-1)
+	slices.Sort(names)
+	return names, errors.Join(err, d.Close())
+}
+
+// maxLink bounds what is read of a link, which holds a digest.
+const maxLink = 1 << 10
+
+func (s *Store) readLink(p string) (string, error) {
+	f, _, err := openFile(s.path(p))
+	if err != nil {
+		return "", err
+	}
+	b, err := io.ReadAll(io.LimitReader(f, maxLink))
+	return strings.TrimSpace(string(b)), errors.Join(err, f.Close())
+}
+
+// Open opens a manifest or a blob that a repository has, and returns its size. It
+// fails with fs.ErrNotExist for others. A digest must be valid.
+//
+// A link holds the SHA-256 of the content, by which Distribution stores it, whatever
+// digest the client has used.
+func (s *Store) Open(_ context.Context, repository string, d digest.Digest) (io.ReadCloser, int64, error) {
+	of := distpath.Digest{Algorithm: d.Algorithm().String(), Hex: d.Encoded()}
+	link, err := s.readLink(distpath.LayerLink(repository, of))
+	if errors.Is(err, fs.ErrNotExist) {
+		link, err = s.readLink(distpath.ManifestLink(repository, of))
+	}
+	if err != nil {
+		return nil, 0, err
+	}
+	stored, ok := distpath.ParseDigest(link)
+	if !ok {
+		return nil, 0, fmt.Errorf("the link to %s in %s is damaged: %q", d, repository, link)
+	}
+	return openFile(s.path(distpath.BlobData(stored)))
+}
+
+// openFile opens a file, but nothing that could block.
+func openFile(name string) (*os.File, int64, error) {
+	info, err := os.Stat(name)
+	if err != nil {
+		return nil, 0, err
+	}
+	if !info.Mode().IsRegular() {
+		return nil, 0, fmt.Errorf("%s is not a regular file", name)
+	}
+	f, err := os.Open(name)
+	return f, info.Size(), err
+}

@@ -1,0 +1,104 @@
+package distpath_test
+
+import (
+	"path"
+	"strings"
+	"testing"
+
+	"github.com/distribution/distribution/v3/registry/storage"
+	"github.com/distribution/distribution/v3/registry/storage/driver/inmemory"
+	"github.com/distribution/reference"
+	"github.com/opencontainers/go-digest"
+	"github.com/stretchr/testify/require"
+
+	storagedriver "github.com/distribution/distribution/v3/registry/storage/driver"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
+)
+
+const hex = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
+
+var dgst = distpath.Digest{Algorithm: "sha256", Hex: hex}
+
+// Parse returns the components that a path, or its directory, was built from.
+func TestBuiltPathsAreParsed(t *testing.T) {
+	for _, repository := range []string{"hello", "a/b-c/d_e/f.g"} {
+		for p, want := range map[string]distpath.Path{
+			distpath.BlobData(dgst):                 {Kind: distpath.Blob, Digest: dgst, File: true},
+			distpath.LayerLink(repository, dgst):    {Kind: distpath.Layer, Repository: repository, Digest: dgst, File: true},
+			distpath.ManifestLink(repository, dgst): {Kind: distpath.Manifest, Repository: repository, Digest: dgst, File: true},
+			distpath.TagLink(repository, "v1"):      {Kind: distpath.Tag, Repository: repository, Tag: "v1", File: true},
+		} {
+			require.Equal(t, want, distpath.Parse(p), p)
+			want.File = false
+			require.Equal(t, want, distpath.Parse(path.Dir(p)), path.Dir(p))
+			require.NotEqual(t, want.Kind == distpath.Tag, distpath.Parse(p+"/x").Kind == distpath.Other, p)
+		}
+		u := distpath.Repositories + "/" + repository + "/_uploads/id"
+		require.Equal(t, distpath.Path{Kind: distpath.InUpload, Repository: repository}, distpath.Parse(u+"/data"))
+		require.True(t, distpath.IsUpload(u))
+		require.False(t, distpath.IsUpload(u+"/data"))
+	}
+}
+
+func TestOtherPaths(t *testing.T) {
+	for _, p := range []string{
+		"/", "", "/f", distpath.Blobs, distpath.Blobs + "/sha256", distpath.Blobs + "/sha256/e3",
+		distpath.Blobs + "/sha256/aa/" + hex, distpath.Repositories, distpath.Repositories + "/hello",
+		distpath.Repositories + "/hello/_layers", distpath.Repositories + "/hello/_layers/sha256",
+		distpath.Repositories + "/hello/_manifests/revisions/sha256", distpath.Repositories + "/hello/_manifests/tags",
+		distpath.Repositories + "/hello/_uploads", distpath.Repositories + "/hello/_other/x/y",
+		"/elsewhere" + distpath.BlobData(dgst),
+	} {
+		require.Equal(t, distpath.Path{}, distpath.Parse(p), p)
+	}
+}
+
+func TestDigests(t *testing.T) {
+	d, ok := distpath.ParseDigest("sha256:" + hex + "\n")
+	require.True(t, ok)
+	require.Equal(t, dgst, d)
+	require.Equal(t, "sha256:"+hex, d.String())
+	for _, s := range []string{"", "sha256", ":" + hex, "sha256:", "sha256:ab", "sha256:../../../etc", "a/b:cdef"} {
+		_, ok := distpath.ParseDigest(s)
+		require.False(t, ok, s)
+	}
+}
+
+// Distribution uses the same paths as this package.
+func TestDistributionAgrees(t *testing.T) {
+	ctx := t.Context()
+	d := inmemory.New()
+	registry, err := storage.NewRegistry(ctx, d)
+	require.NoError(t, err)
+	name, err := reference.WithName("team/app")
+	require.NoError(t, err)
+	repository, err := registry.Repository(ctx, name)
+	require.NoError(t, err)
+	blob, err := repository.Blobs(ctx).Put(ctx, "application/octet-stream", []byte("layer"))
+	require.NoError(t, err)
+	_, err = repository.Blobs(ctx).Create(ctx)
+	require.NoError(t, err)
+	layer := digestOf(blob.Digest)
+	require.NoError(t, repository.Tags(ctx).Tag(ctx, "v1", blob))
+
+	kinds := make(map[distpath.Kind]int)
+	require.NoError(t, d.Walk(ctx, "/", func(fi storagedriver.FileInfo) error {
+		if p := distpath.Parse(fi.Path()); p.File {
+			kinds[p.Kind]++
+			require.True(t, strings.HasPrefix(fi.Path(), "/docker/registry/v2/"))
+		} else if distpath.IsUpload(fi.Path()) {
+			kinds[distpath.InUpload]++
+		}
+		return nil
+	}))
+	require.Equal(t, map[distpath.Kind]int{distpath.Blob: 1, distpath.Layer: 1, distpath.Tag: 1, distpath.InUpload: 1}, kinds)
+	for _, p := range []string{distpath.BlobData(layer), distpath.LayerLink("team/app", layer), distpath.TagLink("team/app", "v1")} {
+		_, err := d.Stat(ctx, p)
+		require.NoError(t, err, p)
+	}
+}
+
+func digestOf(d digest.Digest) distpath.Digest {
+	return distpath.Digest{Algorithm: d.Algorithm().String(), Hex: d.Encoded()}
+}

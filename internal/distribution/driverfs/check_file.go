@@ -1,0 +1,167 @@
+package driverfs
+
+import (
+	"context"
+	"fmt"
+	"path"
+	"sync"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// CheckOptions configure a Checker.
+type CheckOptions struct {
+	check.Options
+	// Abandoned reports whether an unfinished file will never be removed
+	// otherwise. Default: none is.
+	Abandoned func(path string, attrs map[string][]byte) bool
+	// Unique reports whether a path is never reused after its deletion. Default:
+	// every path may be.
+	Unique func(path string) bool
+}
+
+// Checker extends check.Checker by files and directories.
+type Checker struct {
+	*check.Checker
+	fs  *FS
+	opt CheckOptions
+
+	mu     sync.Mutex
+	linked map[string]bool // directories known to be listed; at most maxLinked
+}
+
+const maxLinked = 100_000
+
+// NewChecker returns a Checker. The groups of fs must support scans.
+func NewChecker(fs *FS, opt CheckOptions) (*Checker, error) {
+	c := &Checker{fs: fs, opt: opt, linked: make(map[string]bool)}
+	opt.Overlay = fileOverlay{c}
+	var err error
+	c.Checker, err = check.NewChecker(fs.store, opt.Options)
+	return c, err
+}
+
+// fileOverlay implements check.Overlay.
+type fileOverlay struct{ c *Checker }
+
+func (o fileOverlay) CheckRecord(ctx context.Context, rec *format.Record) ([]check.Finding, bool, error) {
+	return o.c.checkFile(ctx, rec)
+}
+
+func (o fileOverlay) Bury(ctx context.Context, rec *format.Record, ts format.Timestamp) error {
+	return o.c.fs.writeTombstone(ctx, rec, ts, format.Content{})
+}
+
+// Outdated reports whether the directory does not list the file, or lists a newer
+// one.
+func (o fileOverlay) Outdated(ctx context.Context, rec *format.Record) (bool, error) {
+	d := o.c.fs.dir(path.Dir(rec.Name))
+	if err := d.Refresh(ctx); err != nil {
+		return false, err
+	}
+	e, visible, _ := d.lookup(path.Base(rec.Name))
+	return !visible || e.Timestamp > rec.Timestamp, nil
+}
+
+func (o fileOverlay) Unique(name string) bool { return o.c.opt.Unique != nil && o.c.opt.Unique(name) }
+
+func (o fileOverlay) SyncLog(ctx context.Context, name string) ([]check.Finding, error) {
+	return check.SyncLog(ctx, o.c.Checker, logOf(name))
+}
+
+func (c *Checker) checkFile(ctx context.Context, rec *format.Record) (findings []check.Finding, done bool, err error) {
+	if rec.State == format.StateQuarantined {
+		findings = append(findings, check.Finding{Problem: "quarantined file", Path: rec.Name, Detail: "no group has all of it",
+			Remedy: "push it again, or delete what refers to it; if a lost disk was recovered, run scrub"})
+	}
+	if f, err := c.checkListed(ctx, rec); err != nil {
+		return findings, false, err
+	} else if f != nil {
+		return append(findings, *f), true, nil
+	}
+	if c.opt.Abandoned != nil && c.Old(rec.Changed()) && c.opt.Abandoned(rec.Name, rec.Attrs) {
+		f := check.Finding{Problem: "abandoned upload", Path: rec.Name, Detail: fmt.Sprintf("%d bytes, last written %s", rec.Size(), rec.Changed().Time().Format("2006-01-02 15:04")), Remedy: check.RemedyRepair}
+		return append(findings, c.Repair(f, func() error {
+			_, err := c.fs.DeleteOlder(ctx, rec.Name, rec.Changed()+1)
+			return err
+		})), true, nil
+	}
+	return findings, false, nil
+}
+
+// checkListed finds unlisted files and incomplete deletions.
+func (c *Checker) checkListed(ctx context.Context, rec *format.Record) (*check.Finding, error) {
+	d := c.fs.dir(path.Dir(rec.Name))
+	if err := d.Refresh(ctx); err != nil {
+		return nil, err
+	}
+	e, visible, found := d.lookup(path.Base(rec.Name))
+	if visible {
+		return c.checkLinked(ctx, d.path)
+	}
+	if !c.Old(rec.Changed()) {
+		return nil, nil
+	}
+	_, clear, _ := d.marks()
+	deleted := clear
+	if found && e.Unlinked {
+		deleted = max(deleted, e.Timestamp)
+	}
+	if deleted > rec.Timestamp {
+		f := check.Finding{Problem: "half-deleted file", Path: rec.Name, Detail: "its directory lists it as deleted", Remedy: check.RemedyRepair}
+		f = c.Repair(f, func() error { return c.fs.writeTombstone(ctx, rec, deleted, rec.Content) })
+		return &f, nil
+	}
+	f := check.Finding{Problem: "unlisted file", Path: rec.Name, Remedy: check.RemedyRepair}
+	f = c.Repair(f, func() error {
+		now, err := c.fs.groups.ReadRecord(ctx, rec.Name)
+		if err != nil || !now.Alive() {
+			return err
+		}
+		if err := c.fs.relist(ctx, now, e.Timestamp); err != nil { // a concurrent deletion is newer
+			return err
+		}
+		_, err = c.checkLinked(ctx, d.path)
+		return err
+	})
+	return &f, nil
+}
+
+// checkLinked finds a nonempty directory that its parents do not list.
+func (c *Checker) checkLinked(ctx context.Context, p string) (*check.Finding, error) {
+	for dir := p; dir != "/"; dir = path.Dir(dir) {
+		c.mu.Lock()
+		known := c.linked[dir]
+		c.mu.Unlock()
+		if known {
+			return nil, nil
+		}
+		listed, err := c.fs.isDir(ctx, dir)
+		if err != nil {
+			return nil, err
+		}
+		if listed {
+			continue
+		}
+		d := c.fs.dir(dir)
+		if err := d.Refresh(ctx); err != nil {
+			return nil, err
+		}
+		if _, newest := d.entries(); !c.Old(newest) {
+			return nil, nil
+		}
+		f := check.Finding{Problem: "unlisted directory", Path: dir, Remedy: check.RemedyRepair}
+		f = c.Repair(f, func() error { return c.fs.linkDir(ctx, dir) })
+		return &f, nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.linked) >= maxLinked {
+		clear(c.linked)
+	}
+	for dir := p; dir != "/"; dir = path.Dir(dir) {
+		c.linked[dir] = true
+	}
+	return nil, nil
+}

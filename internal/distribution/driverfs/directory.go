@@ -1,0 +1,188 @@
+package driverfs
+
+import (
+	"cmp"
+	"context"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// directory is the cached journal of a directory. Call Refresh before relying on it.
+type directory struct {
+	path string
+	*store.Journal[*format.LogState]
+}
+
+func (fs *FS) dir(path string) directory {
+	return directory{path, fs.dirs.Get(format.DirKey(path))}
+}
+
+// emptyDir returns the state of a directory whose journal has no entries.
+func emptyDir(key string) *format.LogState {
+	return &format.LogState{Path: strings.TrimPrefix(key, format.DirKey(""))}
+}
+
+// marks returns the newest FENCE, CLEAR, and UP.
+func (d directory) marks() (fence, clear, up format.Timestamp) {
+	d.View(func(s *format.LogState) { fence, clear, up = s.Fence, s.Clear, s.Up })
+	return fence, clear, up
+}
+
+// isLinked reports whether the directory is known to be listed in its parent, and
+// not about to be removed.
+func (d directory) isLinked() bool {
+	fence, _, up := d.marks()
+	return d.path == "/" || up > fence
+}
+
+// lookup returns what is known of a name. found reports whether the journal has the
+// name, which may be invisible.
+func (d directory) lookup(name string) (e format.NameState, visible, found bool) {
+	d.View(func(s *format.LogState) {
+		e, found = s.Names[name]
+		visible = found && s.Visible(e)
+	})
+	return e, visible, found
+}
+
+// Entry is a name in a directory.
+type Entry struct {
+	Name  string
+	Kind  format.Kind
+	Size  int64
+	Mtime format.Timestamp
+}
+
+// entries returns the visible names in order, and the newest timestamp of the
+// directory.
+func (d directory) entries() (list []Entry, newest format.Timestamp) {
+	d.View(func(s *format.LogState) {
+		list, newest = make([]Entry, 0, len(s.Names)), s.Newest()
+		for name, e := range s.Names {
+			if s.Visible(e) {
+				list = append(list, Entry{Name: name, Kind: e.Kind, Size: int64(e.Size), Mtime: e.Timestamp})
+			}
+		}
+	})
+	slices.SortFunc(list, func(a, b Entry) int { return cmp.Compare(a.Name, b.Name) })
+	return list, newest
+}
+
+// appendLog appends entries to the journal of a directory in a majority of the
+// groups.
+func (fs *FS) appendLog(ctx context.Context, dir string, ts format.Timestamp, entries ...format.LogEntry) error {
+	var b []byte
+	for i := range entries {
+		b = entries[i].Append(b)
+	}
+	return fs.groups.AppendLog(ctx, format.DirKey(dir), format.FlagsDirLog, ts, b)
+}
+
+// link lists a name in its directory, and the directory in its parents.
+//
+// The order keeps listings complete: the entry is written before the record, and
+// the journal is read again after the entry. A deletion of the directory also
+// appends its FENCE before it reads. Both append to a majority and read from one,
+// so at least one of the two sees the other.
+func (fs *FS) link(ctx context.Context, p string, kind format.Kind, size int64, ts format.Timestamp) error {
+	name := path.Base(p)
+	if err := format.CheckName(name); err != nil {
+		return err
+	}
+	d := fs.dir(path.Dir(p))
+	if !d.WasRead() {
+		if err := d.Refresh(ctx); err != nil {
+			return err
+		}
+	}
+	// Refuse a wrong kind before anything is appended: a file's LINK over a
+	// directory would briefly hide the content of the directory.
+	if d.hasOtherKind(name, kind) {
+		if err := d.Refresh(ctx); err != nil {
+			return err
+		}
+		if d.hasOtherKind(name, kind) {
+			return wrongKind(p, kind)
+		}
+	}
+	entry := format.LogEntry{Type: format.EntryLink, Timestamp: ts, Kind: kind, Size: uint64(size), Name: name}
+	for {
+		entries := []format.LogEntry{entry}
+		if !d.isLinked() {
+			if err := fs.link(ctx, d.path, format.KindDir, 0, ts); err != nil {
+				return err
+			}
+			entries = []format.LogEntry{format.UpEntry(d.path, ts), entry}
+		}
+		if err := fs.appendLog(ctx, d.path, ts, entries...); err != nil {
+			return err
+		}
+		if err := d.Refresh(ctx); err != nil {
+			return err
+		}
+		fence, _, _ := d.marks()
+		if err := fs.precede(fence, ts, d.path); err != nil {
+			return err
+		}
+		if d.isLinked() {
+			break
+		}
+		// A concurrent deletion may unlink the directory: link it again.
+	}
+	now, visible, _ := d.lookup(name)
+	if now.Timestamp > ts && (kind != format.KindDir || now.Kind != format.KindDir || !visible) {
+		// Another writer, whose record may not exist yet, has a newer entry. The
+		// listing must agree with the record.
+		return fs.precede(now.Timestamp, ts, p)
+	}
+	if now.Timestamp != ts || now.PrevKind == 0 || (now.PrevKind == format.KindDir) == (kind == format.KindDir) {
+		return nil
+	}
+	// Restore the previous entry.
+	back := format.LogEntry{Type: format.EntryLink, Timestamp: fs.clock.Next(), Kind: now.PrevKind, Size: now.PrevSize, Name: name}
+	if err := fs.appendLog(ctx, d.path, back.Timestamp, back); err != nil {
+		return err
+	}
+	return wrongKind(p, kind)
+}
+
+// relist writes an entry that matches the record, and is newer than the one that is there.
+// That may come from an incomplete overwrite.
+func (fs *FS) relist(ctx context.Context, rec *format.Record, entry format.Timestamp) error {
+	ts := max(rec.Timestamp, entry+1) // UNLINK would win a tie
+	return fs.appendLog(ctx, path.Dir(rec.Name), ts, format.LogEntry{Type: format.EntryLink, Timestamp: ts, Kind: rec.Kind(), Size: uint64(rec.Size()), Name: path.Base(rec.Name)})
+}
+
+// linkDir lists a directory in its parent.
+func (fs *FS) linkDir(ctx context.Context, p string) error {
+	return fs.store.Retry(ctx, "link", p, func(ts format.Timestamp) error {
+		if err := fs.link(ctx, p, format.KindDir, 0, ts); err != nil {
+			return err
+		}
+		return fs.appendLog(ctx, p, ts, format.UpEntry(p, ts))
+	})
+}
+
+// hasOtherKind reports whether a name is a directory where a file is wanted, or
+// the reverse.
+func (d directory) hasOtherKind(name string, kind format.Kind) bool {
+	e, visible, _ := d.lookup(name)
+	return visible && (e.Kind == format.KindDir) != (kind == format.KindDir)
+}
+
+func wrongKind(p string, wanted format.Kind) error {
+	if wanted == format.KindDir {
+		return pathError("create", p, ErrNotDir)
+	}
+	return pathError("create", p, ErrIsDir)
+}
+
+// unlink removes a name from its directory. Its record must already have a
+// tombstone with the same timestamp.
+func (fs *FS) unlink(ctx context.Context, p string, ts format.Timestamp) error {
+	return fs.appendLog(ctx, path.Dir(p), ts, format.LogEntry{Type: format.EntryUnlink, Timestamp: ts, Name: path.Base(p)})
+}

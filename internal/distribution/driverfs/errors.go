@@ -1,0 +1,22 @@
+package driverfs
+
+import (
+	"errors"
+	"io/fs"
+)
+
+// Errors of the filesystem. They are wrapped with the path.
+var (
+	ErrNotExist   = errors.New("does not exist")
+	ErrNotDir     = errors.New("is not a directory")
+	ErrIsDir      = errors.New("is a directory")
+	ErrUnfinished = errors.New("is an unfinished upload")
+	// ErrQuarantined means that every group answered, and none has the whole
+	// file. It can be overwritten or deleted.
+	ErrQuarantined = errors.New("is quarantined: no group has an undamaged copy")
+)
+
+// pathError adds the operation and path to an error.
+func pathError(op, path string, err error) error {
+	return &fs.PathError{Op: op, Path: path, Err: err}
+}

@@ -1,0 +1,75 @@
+package driverfs
+
+import (
+	"context"
+	"io"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// File is a finished file at the time of Open. Its content stays readable for
+// Options.TrashGrace after it was replaced or deleted.
+type File struct {
+	fs  *FS
+	rec *format.Record
+}
+
+// Open looks up a file. It fails with ErrUnfinished while the file is being
+// written.
+func (fs *FS) Open(ctx context.Context, p string) (*File, error) {
+	rec, err := fs.groups.ReadRecord(ctx, p)
+	if err == nil && !rec.Alive() {
+		err = ErrNotExist
+	}
+	if err == nil {
+		err = readable(rec)
+	}
+	if err != nil {
+		return nil, pathError("open", p, err)
+	}
+	return &File{fs, rec}, nil
+}
+
+// readable returns why an existing record cannot be read.
+func readable(r *format.Record) error {
+	switch r.State {
+	case format.StateOpen:
+		return ErrUnfinished
+	case format.StateQuarantined:
+		return ErrQuarantined
+	}
+	return nil
+}
+
+// Info describes the file.
+func (f *File) Info() Info { return infoOf(f.rec) }
+
+// Reader returns a reader of length bytes from offset; a negative length reads to
+// the end. It is empty if offset is at or after the end.
+func (f *File) Reader(ctx context.Context, offset, length int64) *store.Reader {
+	return f.fs.store.Reader(ctx, f.rec, offset, length)
+}
+
+// Get returns the content of a file.
+func (fs *FS) Get(ctx context.Context, p string) ([]byte, error) {
+	f, err := fs.Open(ctx, p)
+	if err != nil {
+		return nil, err
+	}
+	return f.Content(ctx)
+}
+
+// Content returns the content of the file, which must not be modified.
+func (f *File) Content(ctx context.Context) ([]byte, error) {
+	if f.rec.Content.Empty() {
+		return f.rec.Inline, nil
+	}
+	b := make([]byte, f.rec.Size())
+	r := f.Reader(ctx, 0, -1)
+	defer r.Close()
+	if _, err := io.ReadFull(r, b); err != nil {
+		return nil, err
+	}
+	return b, nil
+}

@@ -1,0 +1,107 @@
+package driverfs
+
+import (
+	"context"
+	"path"
+	"sync"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// FS is a filesystem in a Store. It is safe for concurrent use. Any number of
+// them, in any number of processes, may use the same groups.
+type FS struct {
+	store   *store.Store
+	opt     store.Options
+	groups  *replica.Groups
+	clock   *format.Clock
+	dirs    *store.Journals[*format.LogState]
+	buffers *bufferPool
+
+	mu      sync.Mutex
+	writers map[string][]*Writer // open writers by path
+}
+
+// New returns the filesystem in a store. It does no I/O and needs no Close.
+func New(s *store.Store) *FS {
+	opt := s.Options()
+	return &FS{
+		store: s, opt: opt, groups: s.Groups(), clock: s.Groups().Clock,
+		dirs:    store.NewJournals(s, format.FlagsDirLog, emptyDir),
+		buffers: newBufferPool(opt.ChunkSize),
+		writers: make(map[string][]*Writer),
+	}
+}
+
+// Info describes a file or a directory.
+type Info struct {
+	Path string
+	Dir  bool
+	Open bool // being written, not readable yet
+	// Quarantined files are unreadable: see ErrQuarantined.
+	Quarantined bool
+	Size        int64
+	Mtime       format.Timestamp // of files
+	// Written is the time of the last write or Renew.
+	Written format.Timestamp
+}
+
+func infoOf(r *format.Record) Info {
+	return Info{Path: r.Name, Open: r.State == format.StateOpen, Quarantined: r.State == format.StateQuarantined, Size: r.Size(), Mtime: r.Mtime, Written: r.Changed()}
+}
+
+// Stat describes a file, finished or not, or a directory.
+func (fs *FS) Stat(ctx context.Context, p string) (Info, error) {
+	if p != "/" {
+		rec, err := fs.groups.ReadRecord(ctx, p)
+		if err != nil {
+			return Info{}, pathError("stat", p, err)
+		}
+		if rec.Alive() {
+			return infoOf(rec), nil
+		}
+	}
+	dir, err := fs.isDir(ctx, p)
+	if err != nil {
+		return Info{}, pathError("stat", p, err)
+	}
+	if !dir {
+		return Info{}, pathError("stat", p, ErrNotExist)
+	}
+	return Info{Path: p, Dir: true}, nil
+}
+
+// isDir checks the journal of the parent.
+func (fs *FS) isDir(ctx context.Context, p string) (bool, error) {
+	if p == "/" {
+		return true, fs.dir("/").Refresh(ctx)
+	}
+	parent := fs.dir(path.Dir(p))
+	if err := parent.Refresh(ctx); err != nil {
+		return false, err
+	}
+	e, visible, _ := parent.lookup(path.Base(p))
+	return visible && e.Kind == format.KindDir, nil
+}
+
+// List returns the names in a directory in byte order, including unfinished
+// files.
+func (fs *FS) List(ctx context.Context, p string) ([]Entry, error) {
+	d := fs.dir(p)
+	if err := d.Refresh(ctx); err != nil {
+		return nil, pathError("list", p, err)
+	}
+	entries, _ := d.entries()
+	if len(entries) == 0 {
+		dir, err := fs.isDir(ctx, p)
+		if err != nil {
+			return nil, pathError("list", p, err)
+		}
+		if !dir {
+			return nil, pathError("list", p, ErrNotExist)
+		}
+	}
+	return entries, nil
+}

@@ -1,0 +1,51 @@
+package driverfs
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"log/slog"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+)
+
+func newTestFS(t testing.TB, s replica.Store, opt store.Options) *FS {
+	t.Helper()
+	if opt.ChunkSize == 0 {
+		opt.ChunkSize = 128 << 10
+	}
+	if opt.Logger == nil {
+		opt.Logger = slog.New(slog.DiscardHandler)
+	}
+	store, err := store.New(s, opt)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { store.Close() })
+	return New(store)
+}
+
+// emptiedUntil writes up to which hour the trash was emptied.
+func emptiedUntil(s *replicatest.Mem, hour int64) error {
+	var errs []error
+	for _, g := range s.Groups() {
+		errs = append(errs, s.Write(context.Background(), g, format.CursorKey, replica.Write{
+			Data: [][]byte{format.EncodeCursor(hour)}, Timestamp: 1, Flags: format.FlagsCursor,
+		}))
+	}
+	return errors.Join(errs...)
+}
+
+func randomBytes(n int, seed uint64) []byte {
+	var key [32]byte
+	binary.LittleEndian.PutUint64(key[:], seed)
+	binary.LittleEndian.PutUint64(key[8:], uint64(n))
+	b := make([]byte, n)
+	_, _ = rand.NewChaCha8(key).Read(b) // never fails
+	return b
+}

@@ -1,0 +1,42 @@
+package driverfs
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+)
+
+// A file that is replaced in the moment in which it is written leaves no content: who
+// replaces it has not seen it.
+func TestReplacedWhileWrittenLeavesNoContent(t *testing.T) {
+	ctx := context.Background()
+	start := time.Now()
+	var passed atomic.Int64 // read in the background, too
+	opt := store.Options{Now: func() time.Time { return start.Add(time.Duration(passed.Load())) }}
+	s := replicatest.NewMem(1, 2, 3)
+	second := randomBytes(300_000, 2)
+	other := newTestFS(t, s, opt)
+	b := &between{Store: s, match: func(key string, _ replica.Write) bool { return key == format.RecordKey("/d/f") }}
+	b.do = func() { require.NoError(t, other.Put(ctx, "/d/f", second)) }
+	fs := newTestFS(t, b, opt)
+	require.NoError(t, fs.Put(ctx, "/d/f", randomBytes(300_000, 1)))
+	mustGet(t, fs, "/d/f", second)
+	for range 2 { // a record that was changed lately makes it wait for another period
+		passed.Add(int64(5 * time.Hour))
+		_, err := fs.store.EmptyTrash(ctx)
+		require.NoError(t, err)
+	}
+	rec, err := fs.groups.ReadRecord(ctx, "/d/f")
+	require.NoError(t, err)
+	require.Len(t, rec.Content.Extents, 1)
+	require.Len(t, s.Keys(1, "chunk:"), rec.Content.Extents[0].Chunks())
+	mustGet(t, fs, "/d/f", second)
+}

@@ -1,0 +1,228 @@
+package driverfs
+
+import (
+	"context"
+	"errors"
+	"path"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// Move renames a finished file and replaces the destination. It copies no
+// content, and drops attributes.
+//
+// A crash can leave both paths with the same content. The owner journal, which is
+// written first, protects it from the deletion of one of them.
+func (fs *FS) Move(ctx context.Context, from, to string) error {
+	ctx, cancel := fs.store.Detach(ctx)
+	defer cancel()
+	return fs.store.Retry(ctx, "move", from, func(ts format.Timestamp) error {
+		src, err := fs.groups.ReadRecord(ctx, from)
+		if err != nil {
+			return err
+		}
+		if !src.Alive() {
+			if dir, err := fs.isDir(ctx, from); err != nil || !dir {
+				return errors.Join(err, ErrNotExist)
+			}
+			return ErrIsDir
+		}
+		if err := readable(src); err != nil {
+			return err
+		}
+		if from == to {
+			return nil
+		}
+		if err := fs.precede(src.Timestamp, ts, from); err != nil {
+			return err
+		}
+		if !src.Content.Empty() {
+			if err := fs.store.Own(ctx, src.Content.ID, ts, from, to); err != nil {
+				return err
+			}
+		}
+		dst := &format.Record{State: format.StateFile, Timestamp: ts, Mtime: ts, Name: to, Content: src.Content, Inline: src.Inline}
+		if err := fs.writeListed(ctx, dst); err != nil {
+			return err
+		}
+		// Remove only the version that was moved, and the next one: an update that was under
+		// way would come back without a name.
+		return fs.writeTombstone(ctx, src, src.Timestamp.Next().After(), format.Content{})
+	})
+}
+
+// writeTombstone replaces a record by a tombstone with the timestamp ts, and
+// unlinks it. Lost content, if any, goes to the trash first.
+func (fs *FS) writeTombstone(ctx context.Context, rec *format.Record, ts format.Timestamp, lost format.Content) error {
+	e := format.TrashEntry{Content: lost, Paths: []string{rec.Name}}
+	if len(rec.Attrs) > 0 {
+		// Names of uploads are never reused, so the tombstone can be removed
+		// later.
+		e.Tombstone = rec.Name
+	}
+	if !lost.Empty() {
+		if err := fs.store.AddTrash(ctx, e); err != nil {
+			return err
+		}
+	}
+	err := fs.groups.WriteRecord(ctx, &format.Record{State: format.StateTombstone, Timestamp: ts, Mtime: ts, Name: rec.Name})
+	if err != nil {
+		return err
+	}
+	if lost.Empty() && e.Tombstone != "" {
+		// Nothing depends on this.
+		fs.groups.Life.Start(fs.opt.Timeout, func(ctx context.Context) {
+			ctx, cancel := fs.store.Detach(ctx) // Close waits for it
+			defer cancel()
+			if err := fs.store.AddTrash(ctx, e); err != nil {
+				fs.groups.Warn("trash", "cannot schedule the removal of a tombstone", "path", rec.Name, "error", err)
+			}
+		})
+	}
+	return fs.unlink(ctx, rec.Name, ts)
+}
+
+// Delete removes a file, or a directory with everything in it.
+func (fs *FS) Delete(ctx context.Context, p string) error {
+	ctx, cancel := fs.store.Detach(ctx)
+	defer cancel()
+	return fs.store.Retry(ctx, "delete", p, func(ts format.Timestamp) error {
+		rec, err := fs.groups.ReadRecord(ctx, p)
+		if err != nil {
+			return err
+		}
+		if rec.Alive() {
+			if err := fs.precede(rec.Timestamp, ts, p); err != nil {
+				return err
+			}
+			return fs.writeTombstone(ctx, rec, ts, rec.Content)
+		}
+		if p == "/" {
+			return fs.deleteTree(ctx, p, ts)
+		}
+		parent := fs.dir(path.Dir(p))
+		if err := parent.Refresh(ctx); err != nil {
+			return err
+		}
+		e, visible, _ := parent.lookup(path.Base(p))
+		if !visible {
+			return ErrNotExist
+		}
+		if err := fs.precede(e.Timestamp, ts, p); err != nil {
+			return err
+		}
+		if e.Kind != format.KindDir { // a process died before it had written the record, or after it had deleted it
+			return fs.writeTombstone(ctx, &format.Record{Name: p}, ts, format.Content{})
+		}
+		return fs.deleteTree(ctx, p, ts)
+	})
+}
+
+// deleteTree deletes a directory with everything that it contained at the start.
+func (fs *FS) deleteTree(ctx context.Context, p string, ts format.Timestamp) error {
+	alive, newest, err := fs.deleteDir(ctx, p, ts)
+	if err == nil && newest > ts {
+		// If its writer's clock is ahead, a newer entry may still be older than
+		// this call. An entry that is also newer than the second timestamp was
+		// written since, and stays.
+		if err := fs.groups.Follow(newest, p); err != nil {
+			return err
+		}
+		ts = fs.clock.Next()
+		alive, _, err = fs.deleteDir(ctx, p, ts)
+	}
+	if err != nil || alive || p == "/" {
+		return err
+	}
+	return fs.unlink(ctx, p, ts)
+}
+
+// maxConcurrentDeletes limits the concurrent deletions in a directory.
+const maxConcurrentDeletes = 16
+
+// deleteDir deletes everything in a directory that is older than ts. alive
+// reports whether something newer remains, so that the directory must stay
+// listed; newest is the newest timestamp in its journal and those below.
+//
+// A name is unlisted only after its record was deleted: an interruption leaves a
+// smaller directory, but no unlisted files.
+func (fs *FS) deleteDir(ctx context.Context, p string, ts format.Timestamp) (alive bool, newest format.Timestamp, err error) {
+	if err := fs.appendLog(ctx, p, ts, format.LogEntry{Type: format.EntryFence, Timestamp: ts}); err != nil {
+		return false, 0, err
+	}
+	d := fs.dir(p)
+	if err := d.Refresh(ctx); err != nil {
+		return false, 0, err
+	}
+	done := []format.LogEntry{{Type: format.EntryClear, Timestamp: ts}}
+	entries, newest := d.entries()
+	dead := make([]bool, len(entries))
+	g, gctx := errgroup.WithContext(ctx)
+	g.SetLimit(maxConcurrentDeletes)
+	for i, e := range entries {
+		if e.Kind == format.KindDir {
+			continue // recursion must not multiply the limit
+		}
+		g.Go(func() (err error) {
+			dead[i], err = fs.deleteChild(gctx, join(p, e.Name), e, ts)
+			return err
+		})
+	}
+	if err := g.Wait(); err != nil {
+		return false, 0, err
+	}
+	for i, e := range entries {
+		if e.Kind == format.KindDir {
+			stays, below, err := fs.deleteDir(ctx, join(p, e.Name), ts)
+			newest = max(newest, below)
+			if err != nil {
+				return false, 0, err
+			}
+			// If it was linked again after ts, the newer LINK wins over our
+			// UNLINK.
+			if dead[i] = !stays && e.Mtime <= ts; dead[i] {
+				done = append(done, format.LogEntry{Type: format.EntryUnlink, Timestamp: ts, Name: e.Name})
+			}
+		}
+		alive = alive || !dead[i]
+	}
+	return alive, newest, fs.appendLog(ctx, p, ts, done...)
+}
+
+// deleteChild deletes a file in a directory that is being deleted. It returns
+// false for a file that was linked after the deletion began: only its earlier
+// version is deleted, and its name stays. If only the record is newer, the
+// deletion starts over.
+func (fs *FS) deleteChild(ctx context.Context, p string, e Entry, ts format.Timestamp) (dead bool, err error) {
+	stays := e.Mtime > ts
+	if stays || e.Kind == format.KindOpen || e.Size > format.InlineLimit {
+		rec, err := fs.groups.ReadRecord(ctx, p)
+		if err != nil {
+			return false, err
+		}
+		if rec != nil && rec.Timestamp >= ts {
+			if rec.Alive() && !stays {
+				return false, replica.ErrStale
+			}
+			return !stays, nil
+		}
+		if rec.Alive() && !rec.Content.Empty() {
+			if err := fs.store.AddTrash(ctx, format.TrashEntry{Content: rec.Content, Paths: []string{p}}); err != nil {
+				return false, err
+			}
+		}
+	}
+	// Write it even if there is no record: its writer may be about to create one, which must
+	// lose.
+	return !stays, fs.groups.WriteRecord(ctx, &format.Record{State: format.StateTombstone, Timestamp: ts, Mtime: ts, Name: p})
+}
+
+func join(dir, name string) string {
+	if dir == "/" {
+		return "/" + name
+	}
+	return dir + "/" + name
+}

@@ -1,0 +1,270 @@
+package driverfs
+
+import (
+	"bytes"
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// mutant is a Store that makes the protocol above it wrong: a filesystem on it
+// behaves as if its own code had the bug. So the bugs that the model must find
+// are planted without a line in the code that they are planted in.
+type mutant struct {
+	replica.Store
+	tag format.Timestamp // of the registry
+
+	mu    sync.Mutex
+	newer format.Timestamp     // than anything that was written
+	held  map[string]heldLinks // by directory and group
+}
+
+type heldLinks struct {
+	group uint32
+	dir   string
+	write replica.Write
+}
+
+func newMutant(m *model, s replica.Store) *mutant {
+	return &mutant{Store: s, tag: format.Stamps * m.opened, held: make(map[string]heldLinks)}
+}
+
+// seen remembers the newest timestamp.
+func (m *mutant) seen(ts format.Timestamp) format.Timestamp {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.newer = max(m.newer, ts+format.Tags)
+	return m.newer
+}
+
+// fileWrite decodes the write of a file record.
+func fileWrite(key string, w replica.Write) *format.Record {
+	path, ok := strings.CutPrefix(key, "file:")
+	if !ok {
+		return nil
+	}
+	rec, err := format.DecodeRecord(path, bytes.Join(w.Data, nil))
+	if err != nil {
+		return nil
+	}
+	return rec
+}
+
+// rewrite changes the entries of an append to a directory's log.
+func rewrite(key string, w replica.Write, f func(e *format.LogEntry)) replica.Write {
+	if !strings.HasPrefix(key, "dir:") || !w.Append {
+		return w
+	}
+	var b []byte
+	format.EachEntry(bytes.Join(w.Data, nil), func(e format.LogEntry, _ []byte) {
+		f(&e)
+		b = e.Append(b)
+	})
+	w.Data = [][]byte{b}
+	return w
+}
+
+type (
+	recordBeforeLink struct{ *mutant }
+	noFence          struct{ *mutant }
+	noClear          struct{ *mutant }
+	oneGroupRead     struct{ *mutant }
+	oneGroupWritten  struct{ *mutant }
+	moveDeletes      struct{ *mutant }
+	freshUnlink      struct{ *mutant }
+	noRepair         struct{ *mutant }
+	noOwners         struct{ *mutant }
+	noTombstones     struct{ *mutant }
+	lastRequestWins  struct{ *mutant }
+	freshUpdate      struct {
+		*mutant
+		uploads bool
+	}
+	blindCompaction struct{ *mutant }
+)
+
+func (m recordBeforeLink) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+	if strings.HasPrefix(key, "dir:") && w.Append {
+		link := false
+		format.EachEntry(bytes.Join(w.Data, nil), func(e format.LogEntry, _ []byte) {
+			link = link || e.Type == format.EntryLink && e.Kind == format.KindFile
+		})
+		if link {
+			m.mu.Lock()
+			m.held[string(rune(g))+key] = heldLinks{g, key, w}
+			m.mu.Unlock()
+			return nil
+		}
+	}
+	if err := m.Store.Write(ctx, g, key, w); err != nil {
+		return err
+	}
+	rec := fileWrite(key, w)
+	if rec == nil {
+		return nil
+	}
+	dir := format.DirKey(rec.Name[:max(1, strings.LastIndexByte(rec.Name, '/'))])
+	m.mu.Lock()
+	h, ok := m.held[string(rune(g))+dir]
+	delete(m.held, string(rune(g))+dir)
+	m.mu.Unlock()
+	if ok {
+		return m.Store.Write(ctx, g, dir, h.write)
+	}
+	return nil
+}
+
+// without hides the entries of one type.
+func (m *mutant) without(typ format.EntryType, ctx context.Context, g uint32, key string, offset, size uint64) (replica.Value, error) {
+	v, err := m.Read(ctx, g, key, offset, size)
+	if err == nil && strings.HasPrefix(key, "dir:") {
+		v.Data = slices.Clone(v.Data)
+		format.EachEntry(v.Data, func(e format.LogEntry, frame []byte) {
+			if e.Type == typ {
+				clear(frame)
+			}
+		})
+	}
+	return v, err
+}
+
+func (m noFence) Read(ctx context.Context, g uint32, key string, offset, size uint64) (replica.Value, error) {
+	return m.without(format.EntryFence, ctx, g, key, offset, size)
+}
+
+func (m noClear) Read(ctx context.Context, g uint32, key string, offset, size uint64) (replica.Value, error) {
+	return m.without(format.EntryClear, ctx, g, key, offset, size)
+}
+
+func (m oneGroupRead) Read(ctx context.Context, _ uint32, key string, offset, size uint64) (v replica.Value, err error) {
+	for _, g := range m.Groups() { // the first that says something
+		if v, err = m.Store.Read(ctx, g, key, offset, size); err == nil || replica.IsNotFound(err) || replica.IsBehindEnd(err) {
+			break
+		}
+	}
+	return v, err
+}
+
+func (m oneGroupWritten) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+	if g != m.Groups()[0] {
+		return nil
+	}
+	return m.Store.Write(ctx, g, key, w)
+}
+
+func (m moveDeletes) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+	if rec := fileWrite(key, w); rec != nil && rec.State == format.StateTombstone {
+		if v, err := m.Read(ctx, g, key, 0, 0); err == nil {
+			if old, err := format.DecodeRecord(rec.Name, v.Data); err == nil {
+				for _, e := range old.Content.Extents {
+					for n := range e.Chunks() {
+						_ = m.Remove(ctx, g, format.ChunkKey(e.ID, n))
+					}
+				}
+			}
+		}
+	}
+	return m.Store.Write(ctx, g, key, w)
+}
+
+func (m freshUnlink) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+	fresh := m.seen(w.Timestamp)
+	return m.Store.Write(ctx, g, key, rewrite(key, w, func(e *format.LogEntry) {
+		if e.Type == format.EntryUnlink {
+			e.Timestamp = fresh
+		}
+	}))
+}
+
+func (m noRepair) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+	if rec := fileWrite(key, w); rec != nil && rec.Timestamp%format.Stamps == 0 && rec.Timestamp%format.Tags != m.tag {
+		return nil
+	}
+	return m.Store.Write(ctx, g, key, w)
+}
+
+func (m noOwners) Read(ctx context.Context, g uint32, key string, offset, size uint64) (replica.Value, error) {
+	if strings.HasPrefix(key, "owner:") {
+		return replica.Value{}, wire.ErrNotFound
+	}
+	return m.Store.Read(ctx, g, key, offset, size)
+}
+
+func (m noTombstones) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+	if rec := fileWrite(key, w); rec != nil && rec.State == format.StateTombstone {
+		if err := m.Remove(ctx, g, key); !replica.IsNotFound(err) {
+			return err
+		}
+		return nil
+	}
+	return m.Store.Write(ctx, g, key, w)
+}
+
+func (m lastRequestWins) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+	w.IfNotNewer = false
+	return m.Store.Write(ctx, g, key, w)
+}
+
+// freshUpdate gives what depends on a condition the timestamp of the moment. A group that
+// took it while the others took something else would win.
+func (m freshUpdate) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+	rec := fileWrite(key, w)
+	if conditional(rec) && rec.Mtime > rec.Timestamp && len(rec.Attrs) > 0 == m.uploads {
+		rec.Timestamp = rec.Mtime
+		w.Data, w.Timestamp = [][]byte{rec.Encode()}, rec.Timestamp
+	}
+	return m.Store.Write(ctx, g, key, w)
+}
+
+func (m blindCompaction) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+	if strings.HasPrefix(key, "dir:") {
+		w.IfSum = nil
+	}
+	return m.Store.Write(ctx, g, key, w)
+}
+
+// The model is worth what it finds.
+func TestModelFindsPlantedBugs(t *testing.T) {
+	bugs := []struct {
+		name  string
+		first uint64 // a seed that finds it; the next ones are tried if it no longer does
+		plant func(*mutant) replica.Store
+	}{
+		{"the record is written before its link", 176, func(m *mutant) replica.Store { return recordBeforeLink{m} }},
+		{"a deletion that begins is not seen", 3, func(m *mutant) replica.Store { return noFence{m} }},
+		{"a deletion that ended is not seen", 39, func(m *mutant) replica.Store { return noClear{m} }},
+		{"one group is read", 20, func(m *mutant) replica.Store { return oneGroupRead{m} }},
+		{"one group is written before the acknowledgement", 5, func(m *mutant) replica.Store { return oneGroupWritten{m} }},
+		{"a move deletes the content", 15, func(m *mutant) replica.Store { return moveDeletes{m} }},
+		{"unlink takes a fresh timestamp", 41, func(m *mutant) replica.Store { return freshUnlink{m} }},
+		{"what a minority has is not repaired forward", 176, func(m *mutant) replica.Store { return noRepair{m} }},
+		{"the trash does not ask the owners", 1246, func(m *mutant) replica.Store { return noOwners{m} }},
+		{"a deleted record is removed", 16, func(m *mutant) replica.Store { return noTombstones{m} }},
+		{"the last request wins, not the newest version", 477, func(m *mutant) replica.Store { return lastRequestWins{m} }},
+		{"an upload goes on over its tombstone", 8040, func(m *mutant) replica.Store { return freshUpdate{m, true} }},
+		{"a renewal that a minority took hides what was put", 36, func(m *mutant) replica.Store { return freshUpdate{m, false} }},
+		{"a compaction drops what was appended meanwhile", 2181, func(m *mutant) replica.Store { return blindCompaction{m} }},
+	}
+	if testing.Short() {
+		bugs = bugs[1:5]
+	}
+	for _, bug := range bugs {
+		t.Run(bug.name, func(t *testing.T) {
+			plant := func(m *model, s replica.Store) replica.Store { return bug.plant(newMutant(m, s)) }
+			for seed := bug.first; seed < bug.first+5000; seed++ {
+				if wrong, m := play(t, seed, plant, nil); wrong != "" {
+					first, _, _ := strings.Cut(wrong, "\n")
+					t.Logf("seed %d, %d steps: %s", seed, m.sim.Steps, first)
+					return
+				}
+			}
+			t.Error("not found")
+		})
+	}
+}

@@ -1,0 +1,125 @@
+package driverfs
+
+import (
+	"cmp"
+	"context"
+	"path"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// Put replaces a file atomically, and creates its directories. It continues after
+// ctx is cancelled, for up to Options.Timeout.
+func (fs *FS) Put(ctx context.Context, p string, data []byte) error {
+	ctx, cancel := fs.store.Detach(ctx)
+	defer cancel()
+	if len(data) > format.InlineLimit {
+		return fs.putLarge(ctx, p, data)
+	}
+	return fs.store.Retry(ctx, "put", p, func(ts format.Timestamp) error {
+		return fs.writeListed(ctx, &format.Record{State: format.StateFile, Timestamp: ts, Mtime: ts, Name: p, Inline: data})
+	})
+}
+
+func (fs *FS) putLarge(ctx context.Context, p string, data []byte) error {
+	w := fs.newWriter(p, nil)
+	if _, err := w.Write(data); err != nil {
+		w.abandon()
+		return err
+	}
+	if err := w.Commit(ctx); err != nil {
+		w.abandon()
+		return err
+	}
+	return w.Close()
+}
+
+// writeListed lists a file and then writes its record, which is newer than the one that it
+// replaces. It discards replaced content.
+func (fs *FS) writeListed(ctx context.Context, rec *format.Record) error {
+	kind := format.KindFile
+	if rec.State == format.StateOpen {
+		kind = format.KindOpen
+	}
+	if err := fs.link(ctx, rec.Name, kind, rec.Size(), rec.Timestamp); err != nil {
+		return err
+	}
+	old, err := fs.groups.ReadRecord(ctx, rec.Name)
+	if err != nil {
+		return err
+	}
+	if old != nil {
+		if err := fs.precede(old.Timestamp, rec.Timestamp, rec.Name); err != nil {
+			return err
+		}
+	}
+	// Discard it first, so that a crash leaves no garbage. Emptying the trash
+	// checks whether a record still needs the content.
+	if lost := old.Without(&rec.Content); !lost.Empty() {
+		if err := fs.store.AddTrash(ctx, format.TrashEntry{Timestamp: rec.Timestamp, Content: lost, Paths: []string{rec.Name}}); err != nil {
+			return err
+		}
+	}
+	if err := fs.groups.WriteRecord(ctx, rec); err != nil || rec.Content.Empty() {
+		return err
+	}
+	// Who replaces the file lists it first, and then reads its record. If that was before this
+	// one was written, the newer name is there by now, and nobody else knows the content.
+	d := fs.dir(path.Dir(rec.Name))
+	if err := d.Refresh(ctx); err != nil {
+		return err
+	}
+	if now, _, _ := d.lookup(path.Base(rec.Name)); now.Timestamp > rec.Timestamp {
+		return fs.store.AddTrash(ctx, format.TrashEntry{Timestamp: now.Timestamp, Content: rec.Content, Paths: []string{rec.Name}})
+	}
+	return nil
+}
+
+// precede fails with replica.ErrStale if ts is not newer than what was read in a record or
+// journal: its writer's clock is ahead. The next timestamp is newer.
+func (fs *FS) precede(read, ts format.Timestamp, what string) error {
+	if read < ts {
+		return nil
+	}
+	return cmp.Or(fs.groups.Follow(read, what), replica.ErrStale)
+}
+
+// SetAttrs sets small named values of a file, or removes them (nil). If the file
+// does not exist, it is created, unfinished and empty, if create is set;
+// otherwise the error is ErrNotExist.
+func (fs *FS) SetAttrs(ctx context.Context, p string, attrs map[string][]byte, create bool) error {
+	ctx, cancel := fs.store.Detach(ctx)
+	defer cancel()
+	return fs.store.Retry(ctx, "set attributes of", p, func(ts format.Timestamp) error {
+		rec, err := fs.groups.ReadRecord(ctx, p)
+		if err != nil {
+			return err
+		}
+		if rec.Alive() && !rec.Unknown() {
+			if !rec.SetAttrs(attrs) {
+				return nil
+			}
+			rec.Timestamp = rec.Timestamp.Next() // older than a deletion that has not been seen
+			return fs.groups.WriteRecord(ctx, rec)
+		}
+		if !create {
+			return ErrNotExist
+		}
+		rec = &format.Record{State: format.StateOpen, Timestamp: ts, Mtime: ts, Name: p}
+		rec.SetAttrs(attrs)
+		return fs.writeListed(ctx, rec)
+	})
+}
+
+// Attrs returns the attributes and Info of a file, finished or not.
+func (fs *FS) Attrs(ctx context.Context, p string) (map[string][]byte, Info, error) {
+	rec, err := fs.groups.ReadRecord(ctx, p)
+	if err == nil && !rec.Alive() {
+		err = ErrNotExist
+	}
+	if err != nil {
+		return nil, Info{}, pathError("read attributes of", p, err)
+	}
+	return rec.Attrs, infoOf(rec), nil
+}

@@ -1,0 +1,192 @@
+package driverfs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+)
+
+func TestReadersHealChunks(t *testing.T) {
+	for _, lose := range []string{"damaged", "missing", "cut off"} {
+		t.Run(lose, func(t *testing.T) {
+			s := replicatest.NewMem(1, 2, 3)
+			fs := newTestFS(t, s, store.Options{})
+			ctx := context.Background()
+			data := randomBytes(1<<20, 1)
+			must(t, fs.Put(ctx, "/blob", data))
+			want := s.Snapshot(3, "chunk:")
+			for _, g := range []uint32{1, 2} {
+				switch lose {
+				case "damaged":
+					s.Damage(g, "chunk:")
+				case "missing":
+					s.Forget(g, "chunk:")
+				case "cut off":
+					s.Lock()
+					for k, v := range s.Values[g] {
+						if strings.HasPrefix(k, "chunk:") {
+							v.Data = v.Data[:len(v.Data)/3]
+							s.Values[g][k] = v
+						}
+					}
+					s.Unlock()
+				}
+			}
+			// A reader heals what it comes across: the groups are asked in an
+			// order that the chunk's number chooses.
+			healed := func() bool {
+				got1, got2 := s.Snapshot(1, "chunk:"), s.Snapshot(2, "chunk:")
+				for key, v := range want {
+					switch n := key[len(key)-1] - '0'; {
+					case n%3 == 0 && (got1[key] != v || got2[key] != v), n%3 == 1 && got2[key] != v:
+						return false
+					}
+				}
+				return true
+			}
+			// On a busy machine a group seems slow, and is asked last for ten seconds.
+			for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
+				mustGet(t, fs, "/blob", data)
+				if healed() {
+					return
+				}
+			}
+			t.Fatal("the groups still differ")
+		})
+	}
+}
+
+// A blob that no group has any more is never served, reads as missing, and is
+// whole again when it is pushed again.
+func TestQuarantine(t *testing.T) {
+	eachSetup(t, func(t *testing.T, s *replicatest.Mem) {
+		for _, lose := range []string{"chunk:", "file:/blobs/"} {
+			now := time.Now()
+			fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }})
+			ctx := context.Background()
+			data := randomBytes(1<<20, 1)
+			p := "/blobs/" + lose[:4]
+			must(t, fs.Put(ctx, p, data))
+			for _, g := range s.Groups() {
+				s.Damage(g, lose)
+			}
+			if _, err := fs.Get(ctx, p); err == nil {
+				t.Fatal("damaged content was read")
+			}
+			if _, err := fs.Get(ctx, p); !errors.Is(err, ErrQuarantined) {
+				t.Fatalf("damaged everywhere: %v", err)
+			}
+			info, err := fs.Stat(ctx, p)
+			must(t, err)
+			if !info.Quarantined || !listed(t, fs, p) {
+				t.Fatalf("%+v", info)
+			}
+			if err := fs.Move(ctx, p, "/elsewhere"); !errors.Is(err, ErrQuarantined) {
+				t.Fatalf("move: %v", err)
+			}
+			if err := fs.Renew(ctx, p); !errors.Is(err, ErrQuarantined) {
+				t.Fatalf("renew: %v", err)
+			}
+			must(t, fs.Put(ctx, "/session", data))
+			must(t, fs.Move(ctx, "/session", p)) // pushed again
+			mustGet(t, fs, p, data)
+			for _, g := range s.Groups() {
+				s.Damage(g, lose)
+			}
+			_, _ = fs.Get(ctx, p)
+			must(t, fs.Delete(ctx, p))
+			mustNotExist(t, fs, p)
+			if listed(t, fs, p) {
+				t.Fatal("listed after the deletion")
+			}
+			now = now.Add(5 * time.Hour)
+			_, err = fs.store.EmptyTrash(ctx)
+			must(t, err)
+			if lose == "chunk:" && len(s.Keys(1, "chunk:")) > 0 {
+				t.Fatal("damaged content was not removed")
+			}
+			for _, g := range s.Groups() {
+				s.Forget(g, "")
+			}
+		}
+	})
+}
+
+// What is missing in every group is lost as well as what is damaged, a part of
+// it too.
+func TestQuarantineOfMissingContent(t *testing.T) {
+	eachSetup(t, func(t *testing.T, s *replicatest.Mem) {
+		fs := newTestFS(t, s, store.Options{})
+		ctx := context.Background()
+		data := randomBytes(1<<20, 1)
+		must(t, fs.Put(ctx, "/blob", data))
+		keys := s.Keys(1, "chunk:")
+		for _, g := range s.Groups() {
+			s.Forget(g, keys[len(keys)-1])
+		}
+		if _, err := fs.Get(ctx, "/blob"); err == nil {
+			t.Fatal("content without its end was read")
+		}
+		if _, err := fs.Get(ctx, "/blob"); !errors.Is(err, ErrQuarantined) {
+			t.Fatalf("missing everywhere: %v", err)
+		}
+		must(t, fs.Put(ctx, "/blob", data))
+		mustGet(t, fs, "/blob", data)
+	})
+}
+
+// A group that does not answer may have what the others have lost.
+func TestNoQuarantineWhileAGroupIsAway(t *testing.T) {
+	s := replicatest.NewMem(1, 2, 3)
+	fs := newTestFS(t, s, store.Options{})
+	ctx := context.Background()
+	data := randomBytes(1<<20, 1)
+	must(t, fs.Put(ctx, "/blob", data))
+	s.Damage(1, "chunk:")
+	s.Damage(2, "chunk:")
+	s.SetDown(3, true)
+	if _, err := fs.Get(ctx, "/blob"); err == nil || errors.Is(err, ErrQuarantined) {
+		t.Fatal(err)
+	}
+	info, err := fs.Stat(ctx, "/blob")
+	must(t, err)
+	if info.Quarantined {
+		t.Fatal("quarantined although a group did not answer")
+	}
+	s.SetDown(3, false)
+	mustGet(t, fs, "/blob", data)
+}
+
+// Damaged copies of a record are written again from the others, as long as one
+// of those surely is the newest.
+func TestDamagedRecordsAreRestored(t *testing.T) {
+	for groups, bad := range map[int]int{2: 1, 3: 1, 5: 2} {
+		var list []uint32
+		for g := range groups {
+			list = append(list, uint32(g+1))
+		}
+		s := replicatest.NewMem(list...)
+		fs := newTestFS(t, s, store.Options{})
+		ctx := context.Background()
+		must(t, fs.Put(ctx, "/file", []byte("content")))
+		for _, all := range []bool{false, true} {
+			for g := range bad {
+				s.Damage(uint32(g+1), "file:")
+			}
+			reader := newTestFS(t, s, store.Options{AllGroups: all})
+			mustGet(t, reader, "/file", []byte("content"))
+			reader.store.Close()
+			if groups == 2 || all {
+				if want, got := s.Snapshot(uint32(groups), "file:"), s.Snapshot(1, "file:"); fmt.Sprint(want) != fmt.Sprint(got) {
+					t.Errorf("%d groups: the damaged copy is still there", groups)
+				}
+			}
+		}
+	}
+}

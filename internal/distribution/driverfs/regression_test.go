@@ -1,0 +1,318 @@
+package driverfs
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+)
+
+// What the model has found, each as the shortest story that shows it.
+
+// between is a Store that lets something happen right before a write.
+type between struct {
+	replica.Store
+	once  sync.Once
+	match func(key string, w replica.Write) bool
+	do    func()
+}
+
+func (b *between) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+	if b.match(key, w) {
+		b.once.Do(b.do)
+	}
+	return b.Store.Write(ctx, g, key, w)
+}
+
+func ahead(d time.Duration) store.Options {
+	return store.Options{Now: func() time.Time { return time.Now().Add(d) }}
+}
+
+func TestDeleteSparesNothingOfAClockAhead(t *testing.T) {
+	s := replicatest.NewMem(1, 2, 3)
+	ctx := context.Background()
+	require.NoError(t, newTestFS(t, s, ahead(time.Minute)).Put(ctx, "/d/e/f", []byte("x")))
+	slow := newTestFS(t, s, store.Options{})
+	require.NoError(t, slow.Delete(ctx, "/d"))
+	mustNotExist(t, slow, "/d/e/f")
+	_, err := slow.Stat(ctx, "/d")
+	require.ErrorIs(t, err, ErrNotExist)
+}
+
+func TestDeletionMeetsAFileThatIsOnlyLinked(t *testing.T) {
+	s := replicatest.NewMem(1)
+	ctx := context.Background()
+	other := newTestFS(t, s, ahead(time.Second))
+	b := &between{Store: s, match: func(key string, _ replica.Write) bool { return key == format.RecordKey("/d/f") }}
+	b.do = func() { require.NoError(t, other.Delete(ctx, "/d")) }
+	fs := newTestFS(t, b, store.Options{})
+	data := randomBytes(300_000, 1)
+	require.NoError(t, fs.Put(ctx, "/d/f", data))
+	mustNotExist(t, fs, "/d/f") // the deletion is newer
+	require.False(t, listed(t, fs, "/d/f"), "a file that was deleted is listed")
+	require.NoError(t, fs.Put(ctx, "/d/f", data))
+	mustGet(t, fs, "/d/f", data)
+	require.True(t, listed(t, fs, "/d/f"), "a file that can be read is not listed")
+	require.True(t, listed(t, fs, "/d"), "its directory is not listed")
+}
+
+func TestDeletionMeetsAWriterThatDied(t *testing.T) {
+	s := replicatest.NewMem(1)
+	ctx := context.Background()
+	fs := newTestFS(t, s, store.Options{})
+	require.NoError(t, fs.Put(ctx, "/d/f", []byte("old")))
+	slow := newTestFS(t, s, ahead(-time.Minute))
+	// Its LINK is newer than the deletion's timestamp, its record never comes.
+	dead := newTestFS(t, s, store.Options{})
+	b := &between{Store: s, match: func(key string, _ replica.Write) bool { return key == format.DirKey("/d") }}
+	b.do = func() {
+		err := dead.link(ctx, "/d/f", format.KindFile, 3, dead.clock.Next()+format.Timestamp(time.Minute))
+		require.NoError(t, err)
+	}
+	slow.groups.Store = b
+	require.NoError(t, slow.Delete(ctx, "/d"))
+	mustNotExist(t, fs, "/d/f")
+}
+
+func TestALinkWithoutARecordHidesNoFile(t *testing.T) {
+	s := replicatest.NewMem(1)
+	ctx := context.Background()
+	dead := newTestFS(t, s, ahead(time.Minute))
+	err := dead.link(ctx, "/d/f", format.KindOpen, 0, dead.clock.Next())
+	require.NoError(t, err)
+	fs := newTestFS(t, s, store.Options{})
+	require.NoError(t, fs.Put(ctx, "/d/f", []byte("x")))
+	entries, err := fs.List(ctx, "/d")
+	require.NoError(t, err)
+	require.Len(t, entries, 1)
+	require.Equal(t, format.KindFile, entries[0].Kind)
+	require.EqualValues(t, 1, entries[0].Size)
+}
+
+func TestANameWithoutAFileCanBeDeleted(t *testing.T) {
+	s := replicatest.NewMem(1)
+	ctx := context.Background()
+	fs := newTestFS(t, s, store.Options{})
+	err := fs.link(ctx, "/d/f", format.KindFile, 1, fs.clock.Next())
+	require.NoError(t, err)
+	require.NoError(t, fs.Delete(ctx, "/d/f"))
+	require.False(t, listed(t, fs, "/d/f"))
+	require.ErrorIs(t, fs.Delete(ctx, "/d/f"), ErrNotExist)
+}
+
+func TestMoveSparesWhatIsPutMeanwhile(t *testing.T) {
+	s := replicatest.NewMem(1)
+	ctx := context.Background()
+	other := newTestFS(t, s, store.Options{})
+	b := &between{Store: s, match: func(key string, _ replica.Write) bool { return key == format.RecordKey("/to") }}
+	fs := newTestFS(t, b, ahead(time.Second)) // so that the Put is the older of both
+	require.NoError(t, other.Put(ctx, "/from", []byte("old")))
+	b.do = func() { require.NoError(t, other.Put(ctx, "/from", []byte("new"))) }
+	require.NoError(t, fs.Move(ctx, "/from", "/to"))
+	mustGet(t, fs, "/to", []byte("old"))
+	mustGet(t, fs, "/from", []byte("new"))
+	require.True(t, listed(t, fs, "/from"))
+}
+
+func TestMoveOfAFileThatIsRenewedMeanwhile(t *testing.T) {
+	s := replicatest.NewMem(1)
+	ctx := context.Background()
+	other := newTestFS(t, s, store.Options{})
+	b := &between{Store: s, match: func(key string, _ replica.Write) bool { return key == format.RecordKey("/to") }}
+	fs := newTestFS(t, b, store.Options{})
+	require.NoError(t, other.Put(ctx, "/from", []byte("x")))
+	b.do = func() { require.NoError(t, other.Renew(ctx, "/from")) }
+	require.NoError(t, fs.Move(ctx, "/from", "/to"))
+	mustGet(t, fs, "/to", []byte("x"))
+	mustNotExist(t, fs, "/from")
+	require.False(t, listed(t, fs, "/from"))
+}
+
+func TestTwoMovesOfOneFile(t *testing.T) {
+	s := replicatest.NewMem(1)
+	ctx := context.Background()
+	now := time.Now()
+	clock := store.Options{Now: func() time.Time { return now }}
+	other := newTestFS(t, s, clock)
+	b := &between{Store: s, match: func(key string, _ replica.Write) bool { return strings.HasPrefix(key, "owner:") }}
+	b.do = func() { require.NoError(t, other.Move(ctx, "/from", "/b")) }
+	fs := newTestFS(t, b, clock)
+	data := randomBytes(300_000, 1)
+	require.NoError(t, other.Put(ctx, "/from", data))
+	require.NoError(t, fs.Move(ctx, "/from", "/a")) // both have read the source
+	for _, p := range []string{"/a", "/b"} {
+		mustGet(t, fs, p, data)
+	}
+	require.NoError(t, fs.Delete(ctx, "/a"))
+	for range 3 {
+		now = now.Add(3 * time.Hour)
+		_, err := fs.store.EmptyTrash(ctx)
+		require.NoError(t, err)
+	}
+	mustGet(t, fs, "/b", data)
+}
+
+// A put that failed has left its record in one group. The trash, to which its
+// content went, must not be emptied below it: the next read makes it the file.
+func TestTrashMeetsAVersionThatOnlyOneGroupHas(t *testing.T) {
+	s := replicatest.NewMem(1, 2, 3)
+	ctx := context.Background()
+	now := time.Now()
+	fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }, Timeout: time.Second})
+	old, failed := randomBytes(200_000, 1), randomBytes(300_000, 2)
+	require.NoError(t, fs.Put(ctx, "/f", old))
+	s.SetFaults(func(g uint32, op, key string) (before, after error) {
+		if op == "write" && key == format.RecordKey("/f") && g != 3 {
+			return replicatest.ErrDown, nil
+		}
+		return nil, nil
+	}, nil)
+	require.Error(t, fs.Put(ctx, "/f", failed))
+	s.SetFaults(func(g uint32, op, _ string) (before, after error) {
+		if op == "read" && g == 3 {
+			return replicatest.ErrDown, nil
+		}
+		return nil, nil
+	}, nil)
+	now = now.Add(3 * time.Hour)
+	_, err := fs.store.EmptyTrash(ctx)
+	require.Error(t, err, "the trash was emptied although a group could not be asked")
+	s.SetFaults(nil, nil)
+	now = now.Add(time.Hour)
+	_, err = fs.store.EmptyTrash(ctx)
+	require.NoError(t, err)
+	s.SetDown(1, true)
+	got, err := fs.Get(ctx, "/f")
+	require.NoError(t, err)
+	require.True(t, slices.Equal(got, old) || slices.Equal(got, failed))
+}
+
+// The tombstone of an upload is removed in the end, but not while a group that
+// was away still has the upload.
+func TestRemovedTombstoneBringsNothingBack(t *testing.T) {
+	s := replicatest.NewMem(1, 2, 3)
+	ctx := context.Background()
+	var passed atomic.Int64 // read in the background, too
+	start := time.Now()
+	clock := func() time.Time { return start.Add(time.Duration(passed.Load())) }
+	fs := newTestFS(t, s, store.Options{Now: clock, Timeout: time.Second})
+	require.NoError(t, fs.SetAttrs(ctx, "/up/1", map[string][]byte{"startedat": []byte("now")}, true))
+	s.SetDown(3, true)
+	require.NoError(t, fs.Delete(ctx, "/up/1"))
+	require.Eventually(t, func() bool { return len(s.Keys(1, "trash:")) == 1 && len(s.Keys(2, "trash:")) == 1 },
+		5*time.Second, time.Millisecond)
+	passed.Add(int64(3 * time.Hour))
+	s.SetDown(3, false)
+	s.SetFaults(func(g uint32, op, _ string) (before, after error) { // it can only be read
+		if op != "read" && g == 3 {
+			return replicatest.ErrDown, nil
+		}
+		return nil, nil
+	}, nil)
+	_, err := fs.store.EmptyTrash(ctx)
+	require.Error(t, err)
+	s.SetFaults(nil, nil)
+	s.SetDown(2, true)
+	mustNotExist(t, fs, "/up/1")
+	s.SetDown(2, false)
+	passed.Add(int64(time.Hour))
+	_, err = fs.store.EmptyTrash(ctx)
+	require.NoError(t, err)
+	for _, g := range s.Groups() {
+		require.Empty(t, s.Keys(g, "file:"))
+	}
+}
+
+// A deletion comes between a session's reading and its writing: the session stays deleted,
+// although its clock is ahead.
+func TestUpdateOverATombstone(t *testing.T) {
+	s := replicatest.NewMem(1, 2, 3)
+	ctx := context.Background()
+	other := newTestFS(t, s, store.Options{})
+	require.NoError(t, other.SetAttrs(ctx, "/up/1", map[string][]byte{"startedat": []byte("now")}, true))
+	b := &between{Store: s, match: func(key string, _ replica.Write) bool { return key == format.RecordKey("/up/1") }}
+	b.do = func() { require.NoError(t, other.Delete(ctx, "/up/1")) }
+	fs := newTestFS(t, b, ahead(time.Second))
+	require.NoError(t, fs.SetAttrs(ctx, "/up/1", map[string][]byte{"hash": []byte("state")}, false))
+	mustNotExist(t, fs, "/up/1")
+	require.False(t, listed(t, fs, "/up/1"))
+}
+
+// Of three groups one was away when a file was written, and another has lost
+// its keys since: the third one decides, although the two others agree.
+func TestGroupThatLostItsKeysIsOutvoted(t *testing.T) {
+	for _, before := range []string{"", "old"} {
+		synctest.Test(t, func(t *testing.T) {
+			s := replicatest.NewMem(1, 2, 3)
+			ctx := context.Background()
+			fs := newTestFS(t, s, store.Options{})
+			if before != "" {
+				require.NoError(t, fs.Put(ctx, "/d/f", []byte(before)))
+			}
+			s.SetDown(3, true)
+			require.NoError(t, fs.Put(ctx, "/d/f", []byte("x")))
+			s.SetDown(3, false)
+			s.Lock()
+			clear(s.Values[1])
+			s.Unlock()
+			slow := &slowGroup{Store: s, group: 2}
+			mustGet(t, newTestFS(t, slow, store.Options{}), "/d/f", []byte("x"))
+			require.True(t, listed(t, newTestFS(t, slow, store.Options{}), "/d/f"))
+		})
+	}
+}
+
+// slowGroup answers reads of one group a little later than those of others.
+type slowGroup struct {
+	replica.Store
+	group uint32
+}
+
+func (s *slowGroup) Read(ctx context.Context, g uint32, key string, offset, size uint64) (replica.Value, error) {
+	if g == s.group {
+		select {
+		case <-time.After(5 * time.Millisecond):
+		case <-ctx.Done():
+			return replica.Value{}, errors.New("no caller waits for it")
+		}
+	}
+	return s.Store.Read(ctx, g, key, offset, size)
+}
+
+// While a file is put, a renewal of the old one, by a registry whose clock is ahead, reaches a
+// single group: the old file must not come back.
+func TestRenewalThatAMinorityTook(t *testing.T) {
+	s := replicatest.NewMem(1, 2, 3)
+	ctx := context.Background()
+	fast := newTestFS(t, s, ahead(time.Minute))
+	b := &between{Store: s, match: func(key string, _ replica.Write) bool { return key == format.RecordKey("/f") }}
+	b.do = func() {
+		s.SetFaults(func(g uint32, op, key string) (before, after error) {
+			if op == "write" && key == format.RecordKey("/f") && g != 1 {
+				return replicatest.ErrDown, nil
+			}
+			return nil, nil
+		}, nil)
+		require.Error(t, fast.Renew(ctx, "/f"))
+		s.SetFaults(nil, nil)
+	}
+	require.NoError(t, newTestFS(t, s, store.Options{}).Put(ctx, "/f", []byte("old")))
+	require.NoError(t, newTestFS(t, b, store.Options{}).Put(ctx, "/f", []byte("new")))
+	for _, down := range s.Groups() {
+		s.SetDown(down, true)
+		mustGet(t, newTestFS(t, s, store.Options{}), "/f", []byte("new"))
+		s.SetDown(down, false)
+	}
+}

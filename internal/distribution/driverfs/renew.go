@@ -1,0 +1,119 @@
+package driverfs
+
+import (
+	"context"
+	"errors"
+	"path"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// Renew renews the modification time of a finished file, so that DeleteOlder spares it.
+//
+// It writes the next version, and so hides no write that it has not seen. A deletion by
+// DeleteOlder at the same moment is older: the file comes back.
+func (fs *FS) Renew(ctx context.Context, p string) error {
+	ctx, cancel := fs.store.Detach(ctx)
+	defer cancel()
+	return fs.store.Retry(ctx, "renew", p, func(ts format.Timestamp) error {
+		rec, err := fs.groups.ReadRecord(ctx, p)
+		if err != nil {
+			return err
+		}
+		if !rec.Alive() {
+			return ErrNotExist
+		}
+		if err := readable(rec); err != nil {
+			return err
+		}
+		if err := fs.precede(rec.Changed(), ts, p); err != nil {
+			return err
+		}
+		rec.Timestamp, rec.Mtime = rec.Timestamp.Next(), ts
+		if err := fs.relist(ctx, rec, 0); err != nil {
+			return err
+		}
+		d := fs.dir(path.Dir(p))
+		if err := d.Refresh(ctx); err != nil {
+			return err
+		}
+		if !d.isLinked() {
+			if err := fs.linkDir(ctx, d.path); err != nil {
+				return err
+			}
+		}
+		return fs.groups.WriteRecord(ctx, rec)
+	})
+}
+
+// DeleteOlder deletes a file, or a directory with everything in it, as far as it
+// was written before ts. Writes and renewals at ts or later win. gone is false if
+// something remains; a renewal that is under way may still bring the file back.
+func (fs *FS) DeleteOlder(ctx context.Context, p string, ts format.Timestamp) (gone bool, err error) {
+	ctx, cancel := fs.store.Detach(ctx)
+	defer cancel()
+	if gone, err = fs.deleteOlder(ctx, p, ts); err != nil {
+		return false, pathError("delete", p, err)
+	}
+	return gone, nil
+}
+
+func (fs *FS) deleteOlder(ctx context.Context, p string, ts format.Timestamp) (gone bool, err error) {
+	rec, err := fs.groups.ReadRecord(ctx, p)
+	if err != nil {
+		return false, err
+	}
+	if rec.Alive() {
+		if rec.Changed() >= ts {
+			return false, nil
+		}
+		at := ts // newer than the next step of an upload, which would not be listed
+		if rec.State == format.StateFile && len(rec.Attrs) == 0 {
+			at = rec.Timestamp.After() // older than a renewal that has not been seen
+		}
+		return true, fs.writeTombstone(ctx, rec, at, rec.Content)
+	}
+	parent := fs.dir(path.Dir(p))
+	if err := parent.Refresh(ctx); err != nil {
+		return false, err
+	}
+	e, visible, _ := parent.lookup(path.Base(p))
+	switch {
+	case p == "/" || visible && e.Kind == format.KindDir:
+	case !visible:
+		return false, ErrNotExist
+	case e.Timestamp >= ts:
+		return false, nil
+	default: // a name without a file
+		return true, fs.writeTombstone(ctx, &format.Record{Name: p}, ts, format.Content{})
+	}
+	d := fs.dir(p)
+	if err := d.Refresh(ctx); err != nil {
+		return false, err
+	}
+	entries, _ := d.entries()
+	for _, e := range entries {
+		if _, err := fs.deleteOlder(ctx, join(p, e.Name), ts); err != nil && !errors.Is(err, ErrNotExist) {
+			return false, err
+		}
+	}
+	if err := fs.appendLog(ctx, p, ts, format.LogEntry{Type: format.EntryFence, Timestamp: ts}); err != nil {
+		return false, err
+	}
+	if err := d.Refresh(ctx); err != nil {
+		return false, err
+	}
+	if entries, _ = d.entries(); len(entries) > 0 || p == "/" {
+		return len(entries) == 0, nil
+	}
+	if err := fs.unlink(ctx, p, ts); err != nil {
+		return false, err
+	}
+	// Another writer may have linked the directory again, to create something in
+	// it.
+	if err := parent.Refresh(ctx); err != nil {
+		return false, err
+	}
+	_, visible, _ = parent.lookup(path.Base(p))
+	return !visible, nil
+}

@@ -1,0 +1,177 @@
+package driverfs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+)
+
+func scrub(t testing.TB, fs *FS, repair bool) (findings []check.Finding) {
+	t.Helper()
+	ctx := context.Background()
+	c, err := NewChecker(fs, CheckOptions{Options: check.Options{Repair: repair}})
+	must(t, err)
+	list, err := c.Slice(ctx, 0, 1)
+	must(t, err)
+	for _, s := range list {
+		f, err := c.Sync(ctx, s)
+		must(t, err)
+		findings = append(findings, f...)
+	}
+	return findings
+}
+
+// A group that lost everything, or some of it, is filled from the others.
+func TestScrub(t *testing.T) {
+	if testing.Short() {
+		t.Skip("one step after the other: nothing for the race detector")
+	}
+	for _, lost := range []string{"everything", "chunks", "records", "damaged", "cut log"} {
+		t.Run(lost, func(t *testing.T) {
+			s := replicatest.NewMem(1, 2, 3)
+			now := time.Now()
+			opt := store.Options{Now: func() time.Time { return now }}
+			fs := newTestFS(t, s, opt)
+			ctx := context.Background()
+			for i := range 10 {
+				p := fmt.Sprintf("/d%d/file", i%3)
+				must(t, fs.Put(ctx, p, randomBytes(i*60_000, uint64(i))))
+				must(t, fs.Move(ctx, p, fmt.Sprintf("/m/%d", i)))
+			}
+			must(t, fs.Delete(ctx, "/m/3"))
+			must(t, fs.Delete(ctx, "/d0"))
+			fs.store.Close()
+			fs = newTestFS(t, s, opt)
+			now = now.Add(5 * time.Hour)
+			_, err := fs.store.EmptyTrash(ctx)
+			must(t, err)
+			scrub(t, fs, true) // what was still on its way
+			if f := scrub(t, fs, true); len(f) > 0 {
+				t.Fatal(f)
+			}
+			want := s.Snapshot(2, "")
+			switch lost {
+			case "everything":
+				s.Forget(1, "")
+			case "chunks":
+				s.Forget(1, "chunk:")
+			case "records":
+				s.Forget(1, "file:")
+			case "damaged":
+				s.Damage(1, "chunk:")
+				s.Damage(1, "file:")
+				s.Damage(1, "owner:")
+				s.Damage(1, "dir:")
+			case "cut log":
+				s.Lock()
+				for k, v := range s.Values[1] {
+					if strings.HasPrefix(k, "dir:") {
+						v.Data = v.Data[:len(v.Data)/2]
+						s.Values[1][k] = v
+					}
+				}
+				s.Unlock()
+			}
+			if f := scrub(t, fs, false); len(f) == 0 || len(unrepaired(f)) != len(f) {
+				t.Fatalf("dry run: %v", f)
+			}
+			if left := unrepaired(scrub(t, fs, true)); len(left) > 0 {
+				t.Fatal(left)
+			}
+			if f := scrub(t, fs, true); len(f) > 0 {
+				t.Fatalf("left: %v", f)
+			}
+			got := s.Snapshot(1, "")
+			for key, v := range want {
+				if strings.HasPrefix(key, "dir:") { // the same, in another order
+					a, b := emptyDir(key), emptyDir(key)
+					a.Add([]byte(v))
+					b.Add([]byte(got[key]))
+					if len(a.Lacks(b))+len(b.Lacks(a)) > 0 {
+						t.Errorf("%s differs", key)
+					}
+				} else if !strings.HasPrefix(key, "trash:") && got[key] != v {
+					t.Errorf("%s differs", key)
+				}
+			}
+			s.SetDown(2, true)
+			s.SetDown(3, true)
+			alone := newTestFS(t, &one{s}, store.Options{})
+			for i := range 10 {
+				if i != 3 {
+					mustGet(t, alone, fmt.Sprintf("/m/%d", i), randomBytes(i*60_000, uint64(i)))
+				}
+			}
+		})
+	}
+}
+
+// one is a store with nothing but group 1.
+type one struct{ *replicatest.Mem }
+
+func (one) Groups() []uint32 { return []uint32{1} }
+
+// A damaged copy that claims to be newer than what was acknowledged is replaced
+// as well.
+func TestScrubReplacesDamageThatLooksNewer(t *testing.T) {
+	s := replicatest.NewMem(1, 2, 3)
+	fs := newTestFS(t, s, store.Options{})
+	must(t, fs.Put(context.Background(), "/file", []byte("content")))
+	s.Lock()
+	v := s.Values[2]["file:/file"]
+	v.Data, v.Timestamp = []byte("damaged"), v.Timestamp+5
+	s.Values[2]["file:/file"] = v
+	s.Unlock()
+	if left := unrepaired(scrub(t, fs, true)); len(left) > 0 {
+		t.Fatal(left)
+	}
+	if f := scrub(t, fs, true); len(f) > 0 {
+		t.Fatal(f)
+	}
+}
+
+// What no group has is found and quarantined, and no longer so when it is back.
+func TestScrubQuarantines(t *testing.T) {
+	s := replicatest.NewMem(1, 2, 3)
+	fs := newTestFS(t, s, store.Options{})
+	ctx := context.Background()
+	data := randomBytes(400_000, 1)
+	must(t, fs.Put(ctx, "/blob", data))
+	rec, err := fs.groups.ReadRecord(ctx, "/blob")
+	must(t, err)
+	key := format.ChunkKey(rec.Content.Extents[0].ID, 1)
+	for _, lose := range []string{"damaged", "missing"} {
+		backup := s.Snapshot(3, key)
+		for _, g := range s.Groups() {
+			if lose == "damaged" {
+				s.Damage(g, key)
+			} else {
+				s.Forget(g, key)
+			}
+		}
+		if f := problems(scrub(t, fs, true)); f["lost content"] == 0 {
+			t.Fatalf("%s: %v", lose, f)
+		}
+		if _, err := fs.Get(ctx, "/blob"); !errors.Is(err, ErrQuarantined) {
+			t.Fatal(err)
+		}
+		s.Lock()
+		for k, v := range backup {
+			s.Values[3][k] = replicatest.Stored{Data: []byte(v), Timestamp: 1, Flags: format.FlagsChunk}
+		}
+		s.Unlock()
+		scrub(t, fs, true)
+		if f := unrepaired(scrub(t, fs, true)); len(f) > 0 {
+			t.Fatal(f)
+		}
+		mustGet(t, fs, "/blob", data)
+	}
+}

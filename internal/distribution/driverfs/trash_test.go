@@ -1,0 +1,50 @@
+package driverfs
+
+import (
+	"context"
+	"io"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+)
+
+// Whenever in an hour content is thrown away, it stays for the grace period, for
+// those who are reading it, and goes with the hour after that. The trash is looked
+// at all the time.
+func TestTrashKeepsContentForTheGracePeriod(t *testing.T) {
+	if testing.Short() {
+		t.Skip("one step after the other: nothing for the race detector")
+	}
+	for _, minute := range []time.Duration{0, 1, 29, 30, 58, 59} {
+		s := replicatest.NewMem(1)
+		now := time.Now().Truncate(time.Hour).Add(minute * time.Minute)
+		fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }})
+		ctx := context.Background()
+		old := randomBytes(150_000, 1)
+		must(t, fs.Put(ctx, "/f", old))
+		f, err := fs.Open(ctx, "/f")
+		must(t, err)
+		now = now.Add(30 * time.Second)
+		thrown := now
+		must(t, fs.Delete(ctx, "/f"))
+		for now.Sub(thrown) < time.Hour {
+			_, err := fs.store.EmptyTrash(ctx)
+			must(t, err)
+			got, err := io.ReadAll(f.Reader(ctx, 0, -1))
+			require.NoError(t, err, "thrown away at minute %d, %s ago", minute, now.Sub(thrown))
+			require.Equal(t, old, got)
+			now = now.Add(time.Minute)
+		}
+		now = thrown.Add(4 * time.Hour)
+		for range 2 { // a record that was changed lately makes it wait for another period
+			_, err = fs.store.EmptyTrash(ctx)
+			must(t, err)
+			now = now.Add(4 * time.Hour)
+		}
+		require.Empty(t, s.Keys(1, "chunk:"), "thrown away at minute %d", minute)
+	}
+}

@@ -1,0 +1,60 @@
+package driverfs
+
+import (
+	"context"
+	"errors"
+	iofs "io/fs"
+	"strings"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// Walk calls f for everything in a directory, recursively, except unfinished
+// files. Directories come before their content, names in byte order. If after is
+// not "", the walk starts behind that path. f can return fs.SkipDir to skip a
+// directory.
+func (fs *FS) Walk(ctx context.Context, dir, after string, f func(p string, e Entry) error) error {
+	entries, err := fs.List(ctx, dir)
+	if err != nil {
+		return err
+	}
+	return fs.walk(ctx, dir, entries, after, f)
+}
+
+func (fs *FS) walk(ctx context.Context, dir string, entries []Entry, after string, f func(p string, e Entry) error) error {
+	for _, e := range entries {
+		p := join(dir, e.Name)
+		inside := strings.HasPrefix(after, p+"/") // a parent of after
+		if e.Kind == format.KindOpen || !inside && after != "" && ComparePaths(p, after) < 0 {
+			continue
+		}
+		if !inside && p != after {
+			err := f(p, e)
+			if errors.Is(err, iofs.SkipDir) {
+				continue
+			}
+			if err != nil {
+				return err
+			}
+		}
+		if e.Kind != format.KindDir {
+			continue
+		}
+		below, err := fs.List(ctx, p)
+		if errors.Is(err, ErrNotExist) {
+			continue // deleted since it was listed
+		}
+		if err != nil {
+			return err
+		}
+		if err := fs.walk(ctx, p, below, after, f); err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+// ComparePaths compares paths in the order of Walk: by component.
+func ComparePaths(a, b string) int {
+	return strings.Compare(strings.ReplaceAll(a, "/", "\x00"), strings.ReplaceAll(b, "/", "\x00"))
+}

@@ -1,0 +1,402 @@
+package driverfs
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// Writer writes a file. Its data is durable after Close, and readable after
+// Commit. After Close, another Writer of any process can continue. It uses
+// Options.ChunkSize × (1 + Options.ChunksInFlight) of memory.
+type Writer struct {
+	fs       *FS
+	path     string
+	inFlight chan struct{} // one slot for each chunk in flight
+
+	mu      sync.Mutex
+	started time.Time
+	base    *format.Record // the record that this writer continues; nil: none yet
+	data    format.Content // content of base
+	sent    format.Extent  // what this writer has sent
+	buf     *buffer
+	tail    int64 // bytes in buf when it was released
+	attrs   map[string][]byte
+	dirty   bool // base is outdated
+	state   writerState
+
+	pending sync.WaitGroup // chunks in flight
+	errOnce sync.Once
+	failed  chan struct{}
+	err     error // set before failed is closed
+}
+
+type writerState uint8
+
+const (
+	writerOpen writerState = iota
+	writerClosed
+	writerCommitted
+	writerCancelled
+)
+
+var errWriterClosed = errors.New("writer is closed")
+
+func (fs *FS) newWriter(p string, base *format.Record) *Writer {
+	w := &Writer{
+		fs: fs, path: p, base: base, started: fs.opt.Now(),
+		inFlight: make(chan struct{}, fs.opt.ChunksInFlight),
+		failed:   make(chan struct{}),
+		sent:     format.Extent{ID: format.NewContentID(), Chunk: uint32(fs.opt.ChunkSize)},
+	}
+	w.data.ID = format.NewContentID()
+	if base != nil {
+		w.data = format.Content{ID: base.Content.ID, Extents: slices.Clone(base.Content.Extents)}
+		if w.data.ID == (format.ContentID{}) {
+			w.data.ID = format.NewContentID()
+		}
+		w.attrs = maps.Clone(base.Attrs)
+		w.buf = fs.buffers.get(len(base.Inline))
+		w.buf.n = copy(w.buf.free(), base.Inline)
+	}
+	fs.mu.Lock()
+	fs.writers[p] = append(fs.writers[p], w)
+	fs.mu.Unlock()
+	return w
+}
+
+// Create creates an unfinished, empty file. It continues an existing unfinished
+// file that is still empty, with its attributes.
+func (fs *FS) Create(ctx context.Context, p string) (*Writer, error) {
+	ctx, cancel := fs.store.Detach(ctx)
+	defer cancel()
+	var rec *format.Record
+	err := fs.store.Retry(ctx, "create", p, func(ts format.Timestamp) error {
+		old, err := fs.groups.ReadRecord(ctx, p)
+		if err != nil {
+			return err
+		}
+		if old.Alive() && old.State == format.StateOpen && old.Size() == 0 {
+			rec = old
+			return nil
+		}
+		rec = &format.Record{State: format.StateOpen, Timestamp: ts, Mtime: ts, Name: p}
+		if old.Alive() {
+			rec.Attrs = old.Attrs
+		}
+		return fs.writeListed(ctx, rec)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return fs.newWriter(p, rec), nil
+}
+
+// Resume continues a file after the last Close. It fails with ErrNotExist. A
+// finished file becomes unfinished from the next Close until Commit.
+func (fs *FS) Resume(ctx context.Context, p string) (*Writer, error) {
+	rec, err := fs.groups.ReadRecord(ctx, p)
+	if err == nil && !rec.Alive() {
+		err = ErrNotExist
+	}
+	if err != nil {
+		return nil, pathError("resume", p, err)
+	}
+	return fs.newWriter(p, rec), nil
+}
+
+// StageAttrs passes attributes to the open writers of p in this process, which
+// store them with their next write. It reports whether there were any.
+func (fs *FS) StageAttrs(p string, attrs map[string][]byte) (staged bool) {
+	fs.mu.Lock()
+	writers := slices.Clone(fs.writers[p])
+	fs.mu.Unlock()
+	for _, w := range writers {
+		w.mu.Lock()
+		if w.state == writerOpen { // it may have been closed meanwhile
+			r := format.Record{Attrs: w.attrs}
+			r.SetAttrs(attrs)
+			w.attrs = r.Attrs
+			staged = true
+		}
+		w.mu.Unlock()
+	}
+	return staged
+}
+
+// Size returns the length of the file in bytes, including buffered data.
+func (w *Writer) Size() int64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.size()
+}
+
+func (w *Writer) size() int64 {
+	n := int64(w.data.Size()) + int64(w.sent.Size) + w.tail
+	if w.buf != nil {
+		n += int64(w.buf.n)
+	}
+	return n
+}
+
+// Write buffers and sends p. It blocks while Options.ChunksInFlight chunks are in
+// flight. After a chunk has failed, all calls fail.
+func (w *Writer) Write(p []byte) (int, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.state != writerOpen {
+		return 0, pathError("write", w.path, errWriterClosed)
+	}
+	n := 0
+	for len(p) > 0 {
+		for w.buf == nil || len(w.buf.free()) == 0 {
+			if err := w.growOrSend(len(p)); err != nil {
+				return n, pathError("write", w.path, err)
+			}
+		}
+		k := copy(w.buf.free(), p)
+		w.buf.n += k
+		w.dirty = true
+		n, p = n+k, p[k:]
+	}
+	return n, nil
+}
+
+// growOrSend makes space in the buffer. w.mu must be held here and below.
+func (w *Writer) growOrSend(n int) error {
+	switch {
+	case w.buf == nil:
+		w.buf = w.fs.buffers.get(n)
+	case w.buf.n < w.fs.opt.ChunkSize:
+		bigger := w.fs.buffers.get(w.buf.n + max(n, w.buf.n))
+		bigger.n = copy(bigger.free(), w.buf.data())
+		w.fs.buffers.put(w.buf)
+		w.buf = bigger
+	default:
+		return w.send()
+	}
+	return nil
+}
+
+// send sends the buffer as the next chunk, in the background.
+func (w *Writer) send() error {
+	select {
+	case <-w.failed:
+		return w.err
+	case w.inFlight <- struct{}{}: // every chunk ends in bounded time
+	}
+	buf, n := w.buf, w.sent.Chunks()
+	w.sent.Size += uint64(buf.n)
+	w.buf = nil
+	ts := w.fs.clock.Next()
+	w.pending.Add(1)
+	go func() {
+		defer w.pending.Done()
+		defer func() { <-w.inFlight }()
+		ctx, cancel := context.WithTimeout(context.Background(), w.fs.opt.Timeout)
+		defer cancel()
+		sealed := buf.seal(w.sent.ID, w.data.ID, n, w.path)
+		if err := w.fs.groups.WriteChunk(ctx, w.sent.ID, n, [][]byte{sealed}, w.path, ts, func() { w.fs.buffers.put(buf) }); err != nil {
+			w.fail(err)
+		}
+	}()
+	return nil
+}
+
+func (w *Writer) fail(err error) {
+	w.errOnce.Do(func() {
+		w.err = err
+		close(w.failed)
+	})
+}
+
+// flush waits until everything is durable except the last bytes, which it returns
+// for the record.
+func (w *Writer) flush() (inline []byte, err error) {
+	if w.buf != nil && w.buf.n > format.InlineLimit {
+		if err := w.send(); err != nil {
+			return nil, err
+		}
+	}
+	w.pending.Wait()
+	select {
+	case <-w.failed:
+		return nil, w.err
+	default:
+	}
+	if w.buf != nil {
+		inline = bytes.Clone(w.buf.data())
+	}
+	return inline, nil
+}
+
+// store writes the record, unless another writer has continued the file.
+func (w *Writer) store(ctx context.Context, op string, state format.State) error {
+	inline, err := w.flush()
+	if err != nil {
+		return pathError(op, w.path, err)
+	}
+	data := w.data
+	if w.sent.Size > 0 {
+		if err := w.fs.store.CheckWriter(w.started); err != nil {
+			return pathError(op, w.path, err)
+		}
+		data.Extents = append(slices.Clone(data.Extents), w.sent)
+	}
+	var rec *format.Record
+	err = w.fs.store.Retry(ctx, op, w.path, func(ts format.Timestamp) error {
+		rec = &format.Record{
+			State: state, Timestamp: ts, Mtime: ts, Name: w.path,
+			Content: data, Inline: inline, Attrs: maps.Clone(w.attrs),
+		}
+		if w.base == nil {
+			return w.fs.writeListed(ctx, rec)
+		}
+		now, err := w.fs.groups.ReadRecord(ctx, w.path)
+		switch {
+		case err != nil:
+			return err
+		case !now.Alive():
+			return ErrNotExist
+		case !now.Same(w.base):
+			return replica.ErrConcurrent
+		case len(w.attrs) > 0:
+			// An upload stays listed until it ends. A deletion that has not been seen is newer.
+			rec.Timestamp = now.Timestamp.Next()
+			return w.fs.groups.WriteRecord(ctx, rec)
+		}
+		return w.fs.writeListed(ctx, rec)
+	})
+	if err != nil {
+		return err
+	}
+	w.base, w.dirty = rec, false
+	return nil
+}
+
+// Close makes the data durable, unless Commit has. It may be called repeatedly.
+func (w *Writer) Close() error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.state != writerOpen {
+		return nil
+	}
+	defer w.release(writerClosed)
+	if !w.dirty {
+		return nil
+	}
+	ctx, cancel := w.fs.store.Detach(context.Background())
+	defer cancel()
+	err := w.store(ctx, "close", format.StateOpen)
+	if err != nil && w.sent.Size > 0 {
+		w.discardSent(ctx)
+	}
+	return err
+}
+
+// Commit makes the file readable.
+func (w *Writer) Commit(ctx context.Context) error {
+	ctx, cancel := w.fs.store.Detach(ctx)
+	defer cancel()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.state != writerOpen {
+		return pathError("commit", w.path, errWriterClosed)
+	}
+	if err := w.store(ctx, "commit", format.StateFile); err != nil {
+		return err
+	}
+	w.release(writerCommitted)
+	return nil
+}
+
+// Cancel removes the file, if it has not changed since this writer, and its
+// content. It may be called at any time, even after Close and Commit, and
+// repeatedly.
+func (w *Writer) Cancel(ctx context.Context) error {
+	ctx, cancel := w.fs.store.Detach(ctx)
+	defer cancel()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.state == writerCancelled {
+		return nil
+	}
+	if w.state == writerOpen {
+		w.release(writerClosed)
+		if w.sent.Size > 0 {
+			if err := w.trashSent(ctx); err != nil {
+				return pathError("cancel", w.path, err)
+			}
+		}
+	}
+	w.state = writerCancelled
+	rec, err := w.fs.groups.ReadRecord(ctx, w.path)
+	if err != nil {
+		return pathError("cancel", w.path, err)
+	}
+	if !rec.Alive() || w.base == nil || rec.Sum() != w.base.Sum() {
+		return nil
+	}
+	err = w.fs.Delete(ctx, w.path)
+	if errors.Is(err, ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
+// abandon cancels a writer whose file has no record.
+func (w *Writer) abandon() {
+	ctx, cancel := w.fs.store.Detach(context.Background())
+	defer cancel()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.release(writerCancelled)
+	w.discardSent(ctx)
+}
+
+// discardSent discards the content that this writer has sent. If an
+// unacknowledged write succeeded, a record may still refer to it; emptying the
+// trash checks that.
+func (w *Writer) discardSent(ctx context.Context) {
+	if err := w.trashSent(ctx); err != nil {
+		w.fs.groups.Warn("trash", "cannot discard content", "path", w.path, "error", err)
+	}
+}
+
+func (w *Writer) trashSent(ctx context.Context) error {
+	w.pending.Wait()
+	return w.fs.store.AddTrash(ctx, format.TrashEntry{
+		Timestamp: w.fs.clock.Next(),
+		Content:   format.Content{ID: w.data.ID, Extents: []format.Extent{w.sent}},
+		Paths:     []string{w.path},
+	})
+}
+
+// release returns the buffer and removes w from the open writers.
+func (w *Writer) release(state writerState) {
+	if w.state == writerOpen {
+		w.pending.Wait()
+		w.fs.mu.Lock()
+		list := slices.DeleteFunc(w.fs.writers[w.path], func(o *Writer) bool { return o == w })
+		if w.fs.writers[w.path] = list; len(list) == 0 {
+			delete(w.fs.writers, w.path)
+		}
+		w.fs.mu.Unlock()
+	}
+	if w.buf != nil {
+		w.tail = int64(w.buf.n)
+		w.fs.buffers.put(w.buf)
+		w.buf = nil
+	}
+	w.state = state
+}
+
+var _ io.WriteCloser = (*Writer)(nil)

@@ -1,0 +1,143 @@
+package upgrade
+
+import (
+	"context"
+	"maps"
+	"path"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// tree reads files and directories as package files writes them, and removes them.
+// That package creates them too, which serve has no use for.
+type tree struct {
+	store  *store.Store
+	groups *replica.Groups
+	slots  chan struct{} // requests at once
+}
+
+func newTree(s *store.Store) *tree {
+	return &tree{store: s, groups: s.Groups(), slots: make(chan struct{}, 128)}
+}
+
+// do runs a request when there is a slot for it.
+func (t *tree) do(ctx context.Context, request func() error) error {
+	select {
+	case t.slots <- struct{}{}:
+		defer func() { <-t.slots }()
+		return request()
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// directory reads the journal of a directory. One that is not there is empty.
+func (t *tree) directory(ctx context.Context, dir string) (state format.LogState, err error) {
+	err = t.do(ctx, func() error {
+		copies, err := t.groups.ReadTails(ctx, format.DirKey(dir), make([]replica.Mark, len(t.groups.IDs)), t.groups.Need)
+		for _, c := range copies {
+			state.Add(c.Value.Data)
+		}
+		return err
+	})
+	return state, err
+}
+
+// list returns the names in a directory, in order.
+func (t *tree) list(ctx context.Context, dir string) (names []string, err error) {
+	state, err := t.directory(ctx, dir)
+	for name, e := range state.Names {
+		if state.Visible(e) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names, err
+}
+
+// file reads the record of a file; nil for one that is not there.
+func (t *tree) file(ctx context.Context, p string) (rec *format.Record, err error) {
+	err = t.do(ctx, func() (err error) {
+		rec, err = t.store.Read(ctx, p)
+		return err
+	})
+	if !rec.Alive() {
+		rec = nil
+	}
+	return rec, err
+}
+
+// remove removes a directory with everything below it, and what is left of files
+// that were deleted in it. It calls file before a file with chunks goes.
+func (t *tree) remove(ctx context.Context, dir string, file func(context.Context, *format.Record) error) error {
+	state, err := t.directory(ctx, dir)
+	if err != nil {
+		return err
+	}
+	err = each(ctx, slices.Collect(maps.Keys(state.Names)), func(ctx context.Context, name string) error {
+		p, e := path.Join(dir, name), state.Names[name]
+		if e.Kind == format.KindDir || e.Unlinked { // which does not say what it was
+			if err := t.remove(ctx, p, file); err != nil || !e.Unlinked {
+				return err
+			}
+		}
+		return t.removeFile(ctx, p, file)
+	})
+	if err != nil || len(state.Names) == 0 && state.Newest() == 0 {
+		return err
+	}
+	return t.removeKey(ctx, format.DirKey(dir))
+}
+
+func (t *tree) removeFile(ctx context.Context, p string, file func(context.Context, *format.Record) error) error {
+	rec, err := t.file(ctx, p)
+	if err == nil && rec != nil && !rec.Content.Empty() {
+		err = file(ctx, rec)
+	}
+	if err != nil {
+		return err
+	}
+	return t.removeKey(ctx, format.RecordKey(p))
+}
+
+func (t *tree) removeKey(ctx context.Context, key string) error {
+	return t.do(ctx, func() error { return t.groups.RemoveEverywhere(ctx, key) })
+}
+
+// unlink takes a name out of the root directory.
+func (t *tree) unlink(ctx context.Context, name string) error {
+	root, err := t.directory(ctx, "/")
+	if err != nil {
+		return err
+	}
+	if e, found := root.Names[name]; !found || !root.Visible(e) {
+		return nil
+	}
+	if err := t.store.Follow(root.Newest(), "/"+name); err != nil {
+		return err
+	}
+	ts := t.store.Now()
+	entry := format.LogEntry{Type: format.EntryUnlink, Timestamp: ts, Name: name}
+	return t.groups.AppendLog(ctx, format.DirKey("/"), format.FlagsDirLog, ts, entry.Append(nil))
+}
+
+// each calls f for several of all things at a time.
+func each[T any](ctx context.Context, all []T, f func(ctx context.Context, one T) error) error {
+	g, gctx := errgroup.WithContext(ctx)
+	g.SetLimit(32)
+	for _, one := range all {
+		if gctx.Err() != nil {
+			break
+		}
+		g.Go(func() error { return f(gctx, one) })
+	}
+	if err := g.Wait(); err != nil {
+		return err
+	}
+	return context.Cause(ctx)
+}

@@ -1,0 +1,163 @@
+package credentials_test
+
+import (
+	"bytes"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/binary"
+	"encoding/pem"
+	"math/big"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+	"unicode/utf16"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
+)
+
+// encodings are the ways in which editors save a text.
+var encodings = map[string]func(text string) []byte{
+	"UTF-8":             func(s string) []byte { return []byte(s) },
+	"UTF-8 with a mark": func(s string) []byte { return []byte("\ufeff" + s) },
+	"UTF-16LE":          func(s string) []byte { return inUTF16(binary.LittleEndian, s) },
+	"UTF-16BE":          func(s string) []byte { return inUTF16(binary.BigEndian, s) },
+}
+
+func inUTF16(order binary.ByteOrder, s string) []byte {
+	var b bytes.Buffer
+	_ = binary.Write(&b, order, utf16.Encode([]rune("\ufeff"+s)))
+	return b.Bytes()
+}
+
+func write(t *testing.T, content []byte) string {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), "file")
+	require.NoError(t, os.WriteFile(file, content, 0o600))
+	return file
+}
+
+const hash = "$2y$05$926C3y10Quzn/LnqQH86VOEVh/18T6RnLaS.khre96jLNL/7e.K5W"
+
+func TestReadPasswords(t *testing.T) {
+	for name, encode := range encodings {
+		file := write(t, encode("анна:"+hash+"\r\n\r\n# bert is away\nbert\n clara:"+hash+" \ndora:{SHA}5siv5c0SHx681xU6GiSx9ZQryqs=\n:\n"))
+		users, ignored, err := credentials.ReadPasswords(file)
+		require.NoError(t, err, name)
+		require.Equal(t, credentials.Passwords{"анна": []byte(hash), "clara": []byte(hash)}, users, name)
+		require.Equal(t, []string{
+			file + ": line 4 has no colon between a user and a password",
+			file + ": line 6 has no bcrypt password, as htpasswd -B makes it",
+			file + ": line 7 has no bcrypt password, as htpasswd -B makes it",
+		}, ignored, name)
+	}
+	file := write(t, []byte("anna :"+hash+"\rbert:"+hash+":since May\r\"clara:"+hash+"\"\r'dora:x'\r"))
+	users, ignored, err := credentials.ReadPasswords(file)
+	require.NoError(t, err)
+	require.Len(t, users, 2, "lines may end as on an old Mac")
+	require.Contains(t, users, "anna")
+	require.Equal(t, []string{file + ": line 3 is in quotes; remove them", file + ": line 4 is in quotes; remove them"}, ignored)
+	users, ignored, err = credentials.ReadPasswords(write(t, nil))
+	require.NoError(t, err)
+	require.Empty(t, users)
+	require.Empty(t, ignored)
+	users, _, err = credentials.ReadPasswords(write(t, []byte("j\xf6rg:"+hash+"\n")))
+	require.NoError(t, err)
+	require.Equal(t, credentials.Passwords{"j\xf6rg": []byte(hash), "jörg": []byte(hash)}, users, "clients send it in Latin-1 or UTF-8")
+	_, ignored, err = credentials.ReadPasswords(write(t, bytes.Repeat([]byte("x\n"), 100_000)))
+	require.NoError(t, err)
+	require.Len(t, ignored, 20)
+}
+
+// newKey returns a certificate, and its key, in PEM.
+func newKey(t *testing.T, name string) (cert, key string) {
+	t.Helper()
+	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	require.NoError(t, err)
+	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, NotAfter: time.Now().Add(time.Hour)}
+	der, err := x509.CreateCertificate(rand.Reader, template, template, private.Public(), private)
+	require.NoError(t, err)
+	keyDER, err := x509.MarshalPKCS8PrivateKey(private)
+	require.NoError(t, err)
+	return inPEM("CERTIFICATE", der), inPEM("PRIVATE KEY", keyDER)
+}
+
+func inPEM(kind string, der []byte) string {
+	return string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}))
+}
+
+func TestLoadKeyPair(t *testing.T) {
+	ca, _ := newKey(t, "ca")
+	cert, key := newKey(t, "server")
+	load := func(cert, key []byte) (tls.Certificate, error) {
+		return credentials.LoadKeyPair(write(t, cert), write(t, key))
+	}
+	for name, encode := range encodings {
+		for _, chain := range []string{cert, cert + ca, ca + cert, ca + ca + cert, strings.TrimSpace(ca) + cert} {
+			pair, err := load(encode(chain), encode(key))
+			require.NoError(t, err, name)
+			require.Equal(t, "server", pair.Leaf.Subject.CommonName, name)
+		}
+	}
+	_, err := load([]byte(ca), []byte(key))
+	require.ErrorContains(t, err, "does not match")
+	_, err = load([]byte(cert+inPEM("CERTIFICATE", []byte{0, 0, 0})), []byte(key))
+	require.ErrorContains(t, err, "certificate 2 of the chain is damaged")
+	for _, encrypted := range []string{
+		inPEM("ENCRYPTED PRIVATE KEY", []byte("x")),
+		"-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-256-CBC,00\n\neA==\n-----END RSA PRIVATE KEY-----\n",
+	} {
+		_, err = load([]byte(cert), []byte(encrypted))
+		require.ErrorContains(t, err, "needs a password")
+		require.ErrorContains(t, err, "openssl pkey -in /")
+	}
+	_, err = credentials.LoadKeyPair("/none", "/none")
+	require.ErrorIs(t, err, os.ErrNotExist)
+}
+
+func TestReadCertificates(t *testing.T) {
+	one, key := newKey(t, "one")
+	two, _ := newKey(t, "two")
+	for name, encode := range encodings {
+		file := write(t, encode(strings.TrimSpace(one)+strings.TrimSpace(key)+two))
+		list, err := credentials.ReadCertificates(file)
+		require.NoError(t, err, name)
+		require.Len(t, list, 2, name)
+		require.Equal(t, "one", list[0].Subject.CommonName)
+		require.NoError(t, credentials.AddCertificates(x509.NewCertPool(), file))
+	}
+	der, _ := pem.Decode([]byte(one))
+	for content, want := range map[string]string{
+		"":                              " holds no certificate in PEM",
+		"text":                          " holds no certificate in PEM",
+		string(der.Bytes):               " is in DER: convert it to PEM",
+		inPEM("PUBLIC KEY", []byte{1}):  ` holds no certificate in PEM, but a block of the type "PUBLIC KEY"`,
+		inPEM("CERTIFICATE", []byte{1}): ": certificate 1: ",
+	} {
+		file := write(t, []byte(content))
+		_, err := credentials.ReadCertificates(file)
+		require.ErrorContains(t, err, file+want)
+		require.ErrorContains(t, credentials.AddCertificates(x509.NewCertPool(), file), file+want)
+	}
+}
+
+// FuzzPlain shows that no text breaks the decoding.
+func FuzzPlain(f *testing.F) {
+	for _, encode := range encodings {
+		f.Add(encode("text \U0001F600"))
+	}
+	f.Add([]byte("\xff\xfe\x00"))
+	f.Fuzz(func(t *testing.T, text []byte) {
+		plain := credentials.Plain(text)
+		if len(plain) > 2*len(text) {
+			t.Errorf("%d bytes of %d", len(plain), len(text))
+		}
+	})
+}

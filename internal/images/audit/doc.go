@@ -1,3 +1,0 @@
-// Package audit checks that everything a registry stores is consistent, and
-// repairs what is not. It implements fsck.
-package audit

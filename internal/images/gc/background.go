@@ -1,0 +1,289 @@
+package gc
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
+)
+
+// EmptyTrash removes discarded content after its delay, and returns the number of
+// removed chunks. It needs every group.
+func (c *Collector) EmptyTrash(ctx context.Context) (chunks int, err error) {
+	r, err := c.records.EmptyTrash(ctx)
+	return r.Chunks, err
+}
+
+// EmptyTrashNow removes discarded content without waiting for its readers. It
+// keeps content of uploads, which may be ending at this moment.
+func (c *Collector) EmptyTrashNow(ctx context.Context) (chunks int, err error) {
+	r, err := c.records.EmptyTrashNow(ctx, db.UploadKey(""))
+	return r.Chunks, err
+}
+
+const lastRunTimeout = 30 * time.Second
+
+// readLastRun finds out when any registry last completed a run.
+func (c *Collector) readLastRun(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, lastRunTimeout)
+	defer cancel()
+	if rec, err := c.records.Read(ctx, db.CollectorCursorKey); err == nil && db.Alive(rec) {
+		c.stats.setLastRun(rec.Timestamp.Time())
+	}
+}
+
+// begin writes the cursor of a new storage. Without one, the first run and everybody who
+// measures garbage would look for checks of all hours since the registry exists.
+func (c *Collector) begin(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, lastRunTimeout)
+	defer cancel()
+	// The first upload needs the secret, and the first manifest a repository.
+	found, err := c.records.ReadAll(ctx, db.CollectorCursorKey, db.SharedSecretKey)
+	if err != nil || slices.ContainsFunc(found, func(rec *format.Record) bool { return rec != nil }) {
+		return err
+	}
+	repositories, err := c.records.List(ctx, db.CatalogList)
+	if err != nil || !repositories.Empty() {
+		return err
+	}
+	now := c.opt.Now()
+	hour := db.HourOf(now)
+	if now.Before(images.ClockFloor) {
+		return nil
+	}
+	return (&collection{Collector: c, now: now}).writeCursor(ctx, checkCursor{due: hour, final: hour, orphansUntil: now})
+}
+
+// Start collects garbage, applies retention rules, and empties the trash in the
+// background. stop waits until it has ended. A read-only registry only records
+// pulls.
+func (c *Collector) Start() (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	ended := make(chan struct{})
+	var strays sync.WaitGroup
+	if !c.opt.ReadOnly {
+		strays.Go(func() { c.removeOrphanedNamesAfterStart(ctx) })
+	}
+	go func() {
+		defer close(ended)
+		defer strays.Wait()
+		defer c.storeLastPulls()
+		holder := images.NewUploadID()
+		var retained, handled, reviewed time.Time
+		if !c.opt.ReadOnly {
+			if err := c.begin(ctx); err != nil && ctx.Err() == nil {
+				c.opt.Logger.Debug("cannot find out whether the storage is new; the first garbage collection takes longer", "error", err)
+			}
+		}
+		c.readLastRun(ctx)
+		pause := firstPause(c.opt.Now().Sub(c.Stats().Completed))
+		for {
+			full := c.waitForNextRun(ctx, pause, handled)
+			pause = nextPause()
+			if ctx.Err() != nil {
+				return
+			}
+			c.readLastRun(ctx)
+			if c.opt.Now().Before(images.ClockFloor) {
+				continue // the clock is not set yet
+			}
+			if full && !c.opt.ReadOnly {
+				c.removeIdleUploads(ctx)
+				handled = time.Now().Add(reclaimDelay)
+				if time.Since(reviewed) < minRunInterval {
+					continue
+				}
+			}
+			reviewed = time.Now()
+			if err := c.images.StorePulls(ctx); err != nil && !replica.IsNoSpace(err) {
+				continue // the storage is unavailable; pulls are stored later
+			}
+			if c.opt.ReadOnly {
+				continue
+			}
+			if ours, err := c.takeLease(ctx, holder); err != nil || !ours {
+				continue // the storage is unavailable, which is logged elsewhere, or another registry has the lease
+			}
+			if now := c.opt.Now(); now.Sub(retained) >= retentionInterval {
+				if err := c.runRetention(ctx); err != nil && !errors.Is(err, context.Canceled) {
+					c.opt.Logger.Warn("cannot apply the retention rules; will try again", "error", err)
+				} else {
+					retained = now
+				}
+			}
+			c.runOnce(ctx)
+			c.measureGarbage(ctx)
+		}
+	}()
+	return func() {
+		cancel()
+		<-ended
+	}
+}
+
+const (
+	// pollInterval is how often refused writes are checked.
+	pollInterval = time.Second
+	// reclaimDelay gives nodes time to free the space of removed content before
+	// another refused write has more removed.
+	reclaimDelay = 30 * time.Second
+	// minRunInterval limits how often a full disk triggers a run.
+	minRunInterval = timescale.Hour / 12
+)
+
+// waitForNextRun waits for pause, or until a write is refused for lack of space. full
+// reports whether one was refused after since.
+func (c *Collector) waitForNextRun(ctx context.Context, pause time.Duration, since time.Time) (full bool) {
+	end := time.After(pause)
+	for {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-end:
+			return c.background.Refused().After(since)
+		case <-time.After(pollInterval):
+		}
+		if c.background.Refused().After(since) {
+			return true
+		}
+	}
+}
+
+// removeIdleUploads frees space on a full disk.
+func (c *Collector) removeIdleUploads(ctx context.Context) {
+	n, bytes, err := c.freeSpace(ctx)
+	if n > 0 || err != nil && ctx.Err() == nil {
+		c.opt.Logger.Warn("the storage is full: removed idle uploads", "uploads", n, "bytes", bytes, "error", err)
+	}
+}
+
+const retentionInterval = 6 * timescale.Hour
+
+// runRetention applies the retention rules and logs each deletion.
+func (c *Collector) runRetention(ctx context.Context) error {
+	n := 0
+	err := c.ApplyRetention(ctx, false, func(e Expired) {
+		c.background.Expired(e)
+		if n++; n <= maxExpiredLogged {
+			c.opt.Logger.Info("deleted by a retention rule; undelete can restore it within the grace period", "repository", e.Repository, "tag", e.Tag, "digest", e.Digest, "rule", e.Rule, "why", e.Why)
+		}
+	})
+	if n > 0 {
+		c.opt.Logger.Info("applied the retention rules", "deleted", n)
+	}
+	return err
+}
+
+// maxExpiredLogged limits the log lines of one run.
+const maxExpiredLogged = 1000
+
+// storeLastPulls records the latest pulls at shutdown.
+func (c *Collector) storeLastPulls() {
+	ctx, cancel := context.WithTimeout(context.Background(), storePullsTimeout)
+	defer cancel()
+	if err := c.images.StorePulls(ctx); err != nil {
+		c.opt.Logger.Warn("cannot record the latest pulls", "error", err)
+	}
+}
+
+// storePullsTimeout limits the delay of a shutdown.
+const storePullsTimeout = 3 * time.Second
+
+// errWindowOver ends a run at the end of its window.
+var errWindowOver = errors.New("the garbage collection window is over; the next one continues")
+
+// runOnce collects garbage once and logs the result.
+func (c *Collector) runOnce(ctx context.Context) {
+	if window := c.background.Window; window != nil {
+		left := window(c.opt.Now())
+		if left <= 0 {
+			return
+		}
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, left, errWindowOver)
+		defer cancel()
+	}
+	begun := c.opt.Now()
+	r, err := c.Run(ctx, RunOptions{Rate: c.background.Rate})
+	var trash store.Reaped
+	if err == nil {
+		c.stats.setLastRun(c.opt.Now())
+		trash, err = c.records.EmptyTrash(ctx)
+	}
+	chunks := trash.Chunks
+	if !errors.Is(err, context.Canceled) {
+		failed := err
+		if errors.Is(context.Cause(ctx), errWindowOver) {
+			failed = nil
+		}
+		c.stats.addRun(r, chunks, trash.Waiting, c.opt.Now(), c.opt.Now().Sub(begun), failed)
+	}
+	level, how := slog.LevelInfo, []any{}
+	if err != nil {
+		if level = slog.LevelWarn; ctx.Err() != nil { // shutdown, or the end of the window
+			level, err = slog.LevelInfo, context.Cause(ctx)
+		}
+		how = append(how, "ended", err)
+	}
+	c.opt.Logger.Log(ctx, level, "collected garbage", append([]any{
+		"notes", r.Checks, "memberships", r.Memberships, "blobs", r.Blobs, "bytes", r.Bytes,
+		"manifests", r.Manifests, "forgotten", r.Erased, "uploads", r.Uploads, "chunks", chunks, "condemned", r.Condemned, "young", r.Postponed,
+		"took", c.opt.Now().Sub(begun).Round(time.Millisecond),
+	}, how...)...)
+}
+
+// takeLease reports whether this registry may collect garbage now. Concurrent
+// runs only waste work, so the lease is not renewed during a run and expires
+// before the holder's next one.
+func (c *Collector) takeLease(ctx context.Context, holder string) (bool, error) {
+	ctx = replica.Reclaim(ctx)
+	rec, err := c.records.Read(ctx, db.CollectorLeaseKey)
+	if err != nil {
+		return false, err
+	}
+	future := rec != nil && c.records.FromTheFuture(rec.Timestamp)
+	if !future && db.Alive(rec) && string(rec.Inline) != holder && rec.Timestamp.Time().Add(2*runInterval).After(c.opt.Now()) {
+		return false, nil
+	}
+	ts := c.records.Now()
+	mine := &format.Record{State: format.StateFile, Timestamp: ts, Mtime: ts, Name: db.CollectorLeaseKey, Inline: []byte(holder)}
+	if future { // set by a wrong clock, it would be held until that time
+		return true, c.records.Reset(ctx, mine)
+	}
+	if err := c.records.Write(ctx, mine); err != nil {
+		return false, err
+	}
+	rec, err = c.records.Read(ctx, db.CollectorLeaseKey)
+	return err == nil && rec != nil && string(rec.Inline) == holder, err
+}
+
+// LastRun returns when a registry last took the lease, and when an active
+// registry will have renewed it; zero if never. It ignores a lease from the
+// future, which a registry with a correct clock would have replaced.
+func (c *Collector) LastRun(ctx context.Context) (at, again time.Time, err error) {
+	rec, err := c.records.Read(ctx, db.CollectorLeaseKey)
+	if err != nil || rec == nil || c.records.FromTheFuture(rec.Timestamp) {
+		return at, again, err
+	}
+	at = rec.Timestamp.Time()
+	return at, at.Add(2 * runInterval), nil
+}
+
+// CheckClock returns an error if a registry has used this storage with a clock
+// far ahead of this machine's. It ignores a storage that does not answer.
+func (c *Collector) CheckClock(ctx context.Context) error {
+	rec, err := c.records.Read(ctx, db.CollectorLeaseKey)
+	if err != nil || rec == nil {
+		return nil //nolint:nilerr // whether it answers is found out elsewhere
+	}
+	return c.records.Follow(rec.Timestamp, "the garbage collection lease")
+}

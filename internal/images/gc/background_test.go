@@ -1,0 +1,123 @@
+package gc_test
+
+import (
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+)
+
+// A registry collects garbage and carries out the rules by itself, but not while
+// it is read-only: whoever makes it so expects that nothing goes.
+func TestTend(t *testing.T) {
+	for readOnly, days := range map[bool]time.Duration{true: 2, false: 5} { // a blob goes on the fourth day
+		synctest.Test(t, func(t *testing.T) {
+			start := time.Now()
+			now := func() time.Time { return images.ClockFloor.Add(time.Since(start) + imagestest.Day) } // the bubble's clock begins in 2000
+			records, err := store.New(imagestest.NewMemStore(1), store.Options{ChunkSize: 128 << 10, Now: now})
+			require.NoError(t, err)
+			rules := &policy.Rules{Retention: []policy.Retention{{Name: "newest", Repositories: policy.Patterns{"**"}, Tags: policy.Patterns{"*"}, Newest: 1}}}
+			s, err := images.New(records, db.Options{Now: now, Rules: rules, ReadOnly: readOnly})
+			require.NoError(t, err)
+			imagestest.PutImage(t, s, "r", 1, "v1")
+			time.Sleep(time.Minute)
+			imagestest.PutImage(t, s, "r", 2, "v2")
+			collector := gc.New(s, gc.Options{})
+			stop := collector.Start()
+			time.Sleep(days * imagestest.Day)
+			stop()
+			if readOnly {
+				require.Equal(t, []string{"v1", "v2"}, imagestest.TagsOf(t, s, "r"))
+				require.Zero(t, collector.Stats().Runs)
+			} else {
+				require.Equal(t, []string{"v2"}, imagestest.TagsOf(t, s, "r"))
+				require.Equal(t, 2, collector.Stats().Total.Blobs)
+			}
+			require.NoError(t, records.Close())
+		})
+	}
+}
+
+// A read-only registry writes nothing, not even what is pulled from it.
+func TestReadOnlyWritesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		now := func() time.Time { return images.ClockFloor.Add(time.Since(start) + imagestest.Day) } // the bubble's clock begins in 2000
+		groups := imagestest.NewMemStore(1, 2, 3)
+		var watched atomic.Bool
+		var changes atomic.Int64
+		groups.Count = func(op, _ string) {
+			if watched.Load() && op != "read" {
+				changes.Add(1)
+			}
+		}
+		open := func(opt db.Options) *images.Store {
+			records, err := store.New(groups, store.Options{ChunkSize: 128 << 10, Now: now})
+			require.NoError(t, err)
+			t.Cleanup(func() { require.NoError(t, records.Close()) })
+			opt.Now = now
+			s, err := images.New(records, opt)
+			require.NoError(t, err)
+			return s
+		}
+		for _, origin := range []string{"", "registry.example.org"} {
+			m := imagestest.PutImage(t, open(db.Options{}), "r", 1, "v1")
+			time.Sleep(time.Hour) // what the push does in the background
+			watched.Store(true)
+			s := open(db.Options{ReadOnly: true, Origin: origin, Renewal: time.Minute})
+			stop := gc.New(s, gc.Options{}).Start()
+			for range 2 { // a pull is stored when the last one is a day old
+				_ = s.CheckOrigin(t.Context()) // refused for images that were pushed
+				require.Equal(t, []string{"v1"}, imagestest.TagsOf(t, s, "r"))
+				_, err := s.Manifest(t.Context(), "r", m.Digest)
+				require.NoError(t, err)
+				s.Pulled("r", m.Digest)
+				time.Sleep(imagestest.Day)
+			}
+			stop()
+			require.Zero(t, changes.Load())
+			watched.Store(false)
+		}
+	})
+}
+
+// A registry that never runs for longer than a few minutes collects garbage, too.
+func TestShortSessions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		now := func() time.Time { return images.ClockFloor.Add(time.Since(start) + imagestest.Day) } // the bubble's clock begins in 2000
+		groups := imagestest.NewMemStore(1)
+		session := func(f func(s *images.Store)) {
+			records, err := store.New(groups, store.Options{ChunkSize: 128 << 10, Now: now})
+			require.NoError(t, err)
+			s, err := images.New(records, db.Options{Now: now})
+			require.NoError(t, err)
+			stop := gc.New(s, gc.Options{}).Start()
+			time.Sleep(time.Second)
+			f(s)
+			time.Sleep(3 * time.Minute)
+			stop()
+			require.NoError(t, records.Close())
+			time.Sleep(imagestest.Day)
+		}
+		unused := imagestest.Random(1000, 9)
+		session(func(s *images.Store) { imagestest.PutBlob(t, s, "r", unused) })
+		for range 5 {
+			session(func(*images.Store) {})
+		}
+		session(func(s *images.Store) {
+			_, err := s.Blob(t.Context(), "r", digest.FromBytes(unused))
+			require.ErrorIs(t, err, images.ErrBlobUnknown)
+		})
+	})
+}

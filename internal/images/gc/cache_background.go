@@ -1,0 +1,122 @@
+package gc
+
+import (
+	"context"
+	"errors"
+	"math"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
+)
+
+const (
+	// pullDelay is how long pulls are collected before they are stored together.
+	pullDelay = time.Second
+	// enforceInterval is how often a cache enforces its limits.
+	enforceInterval = timescale.Hour / 6
+	// diskInterval is how often it looks at the disk.
+	diskInterval = 5 * time.Second
+)
+
+// Start enforces the limits of the cache in the background, and frees space when the disk is
+// nearly full. stop ends that, and waits for it.
+func (c *Cache) Start() (stop func()) {
+	if c == nil {
+		return func() {}
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		c.run(ctx)
+		ctx, cancel := context.WithTimeout(context.Background(), storePullsTimeout)
+		defer cancel()
+		_ = c.storePulls(ctx) // the order of the last pulls is lost
+	}()
+	return func() {
+		cancel()
+		<-ended
+	}
+}
+
+func (c *Cache) run(ctx context.Context) {
+	disk, limits := time.NewTicker(diskInterval), time.NewTimer(0)
+	defer disk.Stop()
+	defer limits.Stop()
+	var freed time.Time // when something was last removed for the disk
+	for {
+		var err error
+		select {
+		case <-ctx.Done():
+			return
+		case <-c.pulled:
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(pullDelay):
+			}
+			err = c.storePulls(ctx)
+		case <-disk.C:
+			// What was removed returns to the disk with a delay.
+			if lacks := c.lacks(); lacks > 0 && time.Since(freed) > reclaimDelay {
+				err = c.free(ctx, lacks)
+				freed = time.Now()
+			}
+		case <-limits.C:
+			err = c.enforce(ctx)
+			limits.Reset(enforceInterval)
+		}
+		if err != nil && ctx.Err() == nil {
+			c.opt.Logger.Warn("cannot remove mirrored images; trying again", "error", err)
+		}
+	}
+}
+
+// lacks returns how many bytes should be freed on the disk.
+func (c *Cache) lacks() (bytes int64) {
+	if c.limits.Lacks != nil {
+		bytes = max(c.limits.Lacks(), 0)
+	}
+	c.lacking.Store(bytes)
+	return bytes
+}
+
+// free removes images until the disk has more space.
+func (c *Cache) free(ctx context.Context, bytes int64) error {
+	return c.inTurn(ctx, func() error {
+		_, err := c.evict(ctx, eviction{bytes: bytes, cut: true, by: "(disk full)"})
+		return err
+	})
+}
+
+// enforce removes images that were not pulled for too long, and those that exceed the space.
+func (c *Cache) enforce(ctx context.Context) error {
+	if c.opt.Now().Before(images.ClockFloor) {
+		return nil // the clock has not been set
+	}
+	if err := c.compare(ctx); err != nil {
+		return err
+	}
+	if c.limits.Keep != nil {
+		expired := func(repository string, unused time.Duration) bool {
+			keep := c.limits.Keep(repository)
+			return keep > 0 && unused > keep
+		}
+		err := c.inTurn(ctx, func() error {
+			_, err := c.evict(ctx, eviction{bytes: math.MaxInt64, expired: expired, by: "(mirror.keep)"})
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	if c.limits.Space == 0 {
+		_, err := c.size(ctx)
+		return err
+	}
+	if err := c.shrink(ctx); !errors.Is(err, ErrNoSpace) {
+		return err
+	}
+	return nil
+}

@@ -1,0 +1,346 @@
+package gc
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
+)
+
+// beingPulled is how long after its last pull an image stays in any case: its client may
+// still have to ask for layers, and upstream may be down.
+const beingPulled = timescale.Hour / 6
+
+// shrink removes the images that were pulled least recently until the others fit into
+// the space. It fails with ErrNoSpace if they never do.
+func (c *Cache) shrink(ctx context.Context) error {
+	used, err := c.size(ctx)
+	if err != nil || used <= c.limits.Space {
+		return err
+	}
+	return c.inTurn(ctx, func() error {
+		for {
+			if used, err = c.size(ctx); err != nil || used <= c.limits.Space {
+				return err
+			}
+			// What several repositories have frees nothing before it is gone from all.
+			freed, err := c.evict(ctx, eviction{bytes: used - c.limits.Space, by: "(mirror.space)"})
+			if err != nil {
+				return err
+			}
+			if freed == 0 {
+				return errSpaceUsed
+			}
+		}
+	})
+}
+
+// inTurn runs f while nothing else removes images in this process.
+func (c *Cache) inTurn(ctx context.Context, f func() error) error {
+	select {
+	case c.turn <- struct{}{}:
+		defer func() { <-c.turn }()
+		return f()
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// eviction is a pass over the images that are mirrored. Those that were pulled least
+// recently go.
+type eviction struct {
+	bytes   int64                                              // ends it when so many were freed
+	expired func(repository string, unused time.Duration) bool // says which ones go, by the time since their last pull; nil: all may
+	cut     bool                                               // frees the disk immediately: readers of what goes are cut
+	by      string                                             // who removes it, in the history of tags
+
+	*Cache
+	list   *store.List
+	purge  *purge
+	now    time.Time
+	gone   map[string]bool    // entries that were taken out of the list
+	later  []format.ListEntry // of parts of images that were pulled later, or cannot go
+	images int
+	freed  int64
+}
+
+// evict carries out an eviction, and returns how many bytes have left the list of what is
+// mirrored. c.turn must be held. Every group must answer.
+func (c *Cache) evict(ctx context.Context, e eviction) (freed int64, err error) {
+	ctx = replica.Reclaim(ctx)
+	if err := c.records.Settle(ctx); err != nil {
+		return 0, err
+	}
+	e.Cache, e.now, e.gone = c, c.opt.Now(), make(map[string]bool)
+	e.purge = &purge{collection: &collection{Collector: c.Collector, seen: make(map[string]bool), now: e.now}, request: Purge{By: e.by}, evicts: true, gentle: !e.cut}
+	if err := e.readList(ctx); err != nil {
+		return 0, err
+	}
+	e.purge.mirrored = func(d digest.Digest) format.Timestamp {
+		t := db.QuotaItem{Kind: db.ItemBlob, Repository: e.purge.request.Repository, Digest: d}
+		entry, _ := e.list.Get(t.Entry())
+		return entry.Timestamp
+	}
+	var manifests []format.ListEntry
+	for entry := range e.list.All() {
+		if t, _, ok := db.ParseItem(entry.Name); ok && t.Kind == db.ItemManifest && c.has(t.Repository) {
+			manifests = append(manifests, entry)
+		}
+	}
+	slices.SortFunc(manifests, func(a, b format.ListEntry) int { return cmp.Compare(a.Timestamp, b.Timestamp) })
+	for i := range manifests {
+		if ctx.Err() != nil {
+			err = context.Cause(ctx)
+		}
+		unused := e.now.Sub(manifests[i].Timestamp.Time())
+		if err != nil || e.freed >= e.bytes || unused < beingPulled {
+			break
+		}
+		t, _, _ := db.ParseItem(manifests[i].Name)
+		if e.expired == nil || e.expired(t.Repository, unused) {
+			err = e.consider(ctx, &manifests[i], &t)
+		}
+	}
+	c.removed.Add(int64(e.images))
+	if e.images > 0 {
+		c.opt.Logger.Info("removed mirrored images that were pulled least recently", "images", e.images, "bytes", e.freed, "why", e.by)
+	}
+	if err == nil { // so that they are not in the way the next time
+		err = c.change(ctx, slices.DeleteFunc(e.later, func(moved format.ListEntry) bool { return e.gone[moved.Name] }))
+	}
+	return e.freed, err
+}
+
+// readList reads what is mirrored, with the pulls that this process has seen.
+func (e *eviction) readList(ctx context.Context) (err error) {
+	if err = e.storePulls(ctx); err == nil {
+		e.list, err = e.records.List(ctx, db.MirroredList)
+	}
+	return err
+}
+
+// consider removes the image that a manifest belongs to, unless a part of it was pulled
+// later, or pushed.
+func (e *eviction) consider(ctx context.Context, entry *format.ListEntry, t *db.QuotaItem) error {
+	if err := e.readList(ctx); err != nil { // a pass takes long, and people go on to pull
+		return err
+	}
+	if now, ok := e.list.Get(entry.Name); !ok || now.Dropped() || now.Timestamp > entry.Timestamp {
+		return nil
+	}
+	top, err := e.top(ctx, t.Repository, t.Digest)
+	if err != nil {
+		return err
+	}
+	if top == "" {
+		return e.forget(ctx, t.Repository, part{digest: t.Digest})
+	}
+	parts, err := e.parts(ctx, t.Repository, top)
+	if err != nil {
+		return err
+	}
+	last := entry.Timestamp
+	for _, p := range parts {
+		item := db.QuotaItem{Kind: db.ItemManifest, Repository: t.Repository, Digest: p.digest}
+		if other, ok := e.list.Get(item.Entry()); ok && !other.Dropped() {
+			last = max(last, other.Timestamp)
+		}
+		switch {
+		case p.pushed && p.digest == t.Digest: // since it was mirrored
+			return e.forget(ctx, t.Repository, p)
+		case p.pushed:
+			last = e.records.Now()
+		}
+	}
+	if last == entry.Timestamp {
+		removed, err := e.remove(ctx, t.Repository, parts)
+		if err != nil || removed {
+			return err
+		}
+		last = e.records.Now()
+	}
+	moved := *entry
+	moved.Timestamp = last
+	e.later = append(e.later, moved)
+	return nil
+}
+
+// maxParts bounds the manifests that go together.
+const maxParts = 10_000
+
+// top returns the image that a manifest belongs to, in a repository: the index that lists
+// it, or what it is attached to. "" for a manifest that is gone.
+func (e *eviction) top(ctx context.Context, repository string, d digest.Digest) (digest.Digest, error) {
+	seen := make(map[digest.Digest]bool)
+	for !seen[d] {
+		seen[d] = true
+		rec, err := e.records.Read(ctx, db.ManifestKey(repository, d))
+		if err != nil {
+			return "", err
+		}
+		if !db.Alive(rec) && !db.Restorable(rec) {
+			return "", nil
+		}
+		m, err := db.DescribeManifest(d, rec)
+		if err != nil {
+			return "", err
+		}
+		above := []digest.Digest{m.Subject}
+		u, err := e.ManifestUses(ctx, repository, d)
+		if err != nil {
+			return "", err
+		}
+		above = append(above, digest.Digest(u.Current))
+		tags, err := e.CurrentTags(ctx, repository, d)
+		if err != nil {
+			return "", err
+		}
+		for _, tag := range tags {
+			above = append(above, images.AttachedTo(tag))
+		}
+		for _, next := range above {
+			if next == "" || seen[next] {
+				continue
+			}
+			rec, err := e.records.Read(ctx, db.ManifestKey(repository, next))
+			if err != nil {
+				return "", err
+			}
+			if db.Alive(rec) {
+				d = next
+				break
+			}
+		}
+	}
+	return d, nil
+}
+
+// part is a manifest of an image.
+type part struct {
+	digest digest.Digest
+	blobs  []digest.Digest
+	pushed bool
+}
+
+// parts lists what belongs to an image: its manifest, those that it lists, and what is
+// attached to one of them.
+func (e *eviction) parts(ctx context.Context, repository string, top digest.Digest) (parts []part, err error) {
+	queue, known := []digest.Digest{top}, map[digest.Digest]bool{top: true}
+	add := func(d digest.Digest) {
+		if d != "" && !known[d] && len(known) < maxParts {
+			known[d] = true
+			queue = append(queue, d)
+		}
+	}
+	for len(queue) > 0 {
+		d := queue[0]
+		queue = queue[1:]
+		rec, err := e.records.Read(ctx, db.ManifestKey(repository, d))
+		if err != nil {
+			return nil, err
+		}
+		if !db.Alive(rec) && !db.Restorable(rec) {
+			continue
+		}
+		m, err := db.DescribeManifest(d, rec)
+		if err != nil {
+			return nil, err
+		}
+		doc, err := e.Document(ctx, d, rec)
+		if err != nil {
+			return nil, err
+		}
+		p := part{digest: d, pushed: m.Origin == ""}
+		for _, r := range doc.References {
+			if r.Child {
+				add(r.Digest)
+			}
+			p.blobs = append(p.blobs, r.Digest)
+		}
+		parts = append(parts, p)
+		referrers, err := e.records.List(ctx, db.ReferrersList(repository, d))
+		if err != nil {
+			return nil, err
+		}
+		for entry := range referrers.All() {
+			if referrer, err := db.UnpackDigest(entry.Name); err == nil {
+				add(referrer)
+			}
+		}
+		for _, tag := range images.AttachedTags(d) {
+			t, err := e.ReadTag(ctx, repository, tag)
+			if err != nil {
+				return nil, err
+			}
+			add(t.Digest)
+		}
+	}
+	return parts, nil
+}
+
+// remove removes an image for good, and what only it has used. It reports false if
+// somebody has just come to need the image.
+func (e *eviction) remove(ctx context.Context, repository string, parts []part) (removed bool, err error) {
+	ctx, cancel := e.Detach(ctx) // half an image is of no use
+	defer cancel()
+	for i, p := range parts {
+		e.purge.request.Repository, e.purge.request.Digest, e.purge.result = repository, p.digest, Purged{}
+		_, err := e.purge.manifest(ctx)
+		var used *images.InUseError
+		switch {
+		case errors.As(err, &used), errors.Is(err, errPushed):
+			if i == 0 {
+				return false, nil
+			}
+		case errors.Is(err, ErrPushInProgress), errors.Is(err, db.ErrConflict), errors.Is(err, replica.ErrStale): // a review goes on with it
+		case err != nil:
+			return false, fmt.Errorf("remove the mirrored image %s@%s: %w", repository, p.digest, err)
+		}
+	}
+	e.images++
+	return true, e.forget(ctx, repository, parts...)
+}
+
+// forget takes what is gone out of the list of what is mirrored.
+func (e *eviction) forget(ctx context.Context, repository string, parts ...part) error {
+	var drops []format.ListEntry
+	look := func(t db.QuotaItem) error {
+		entry, ok := e.list.Get(t.Entry())
+		if !ok || entry.Dropped() || e.gone[entry.Name] {
+			return nil
+		}
+		if e.now.Sub(entry.Timestamp.Time()) < beingPulled { // it is here for another image, or on its way
+			return nil
+		}
+		ts, stays, err := e.isMirrored(ctx, &t)
+		if err != nil || stays {
+			return err
+		}
+		e.gone[entry.Name] = true
+		e.freed += int64(entry.Size)
+		drops = append(drops, format.Drop(entry.Name, max(entry.Timestamp, ts)))
+		return nil
+	}
+	for _, p := range parts {
+		if err := look(db.QuotaItem{Kind: db.ItemManifest, Repository: repository, Digest: p.digest}); err != nil {
+			return err
+		}
+		for _, d := range p.blobs {
+			if err := look(db.QuotaItem{Kind: db.ItemBlob, Repository: repository, Digest: d}); err != nil {
+				return err
+			}
+		}
+	}
+	return e.change(ctx, drops)
+}

@@ -1,0 +1,222 @@
+package gc
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/opencontainers/go-digest"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
+)
+
+// change appends to the list of what is mirrored.
+func (c *Cache) change(ctx context.Context, entries []format.ListEntry) error {
+	slices.SortFunc(entries, func(a, b format.ListEntry) int { return cmp.Compare(b.Timestamp, a.Timestamp) })
+	for some := range slices.Chunk(entries, db.MaxAppendEntries) {
+		if err := c.records.Append(ctx, db.MirroredList, some...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// pullPrecision is how much later than the list says an image may have been pulled.
+const pullPrecision = timescale.Hour / 60
+
+// Pulled notes that a manifest was pulled. It does no I/O.
+func (c *Cache) Pulled(repository string, d digest.Digest) {
+	if c == nil {
+		return
+	}
+	t := db.QuotaItem{Kind: db.ItemManifest, Repository: repository, Digest: d}
+	name, ts := t.Entry(), c.records.Now()
+	if e, ok := c.records.Known(db.MirroredList, name); ok && ts.Time().Sub(e.Timestamp.Time()) < pullPrecision {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if _, ok := c.pulls[name]; ok || len(c.pulls) < maxCachePulls {
+		c.pulls[name] = ts
+	}
+	select {
+	case c.pulled <- struct{}{}:
+	default:
+	}
+}
+
+// maxCachePulls bounds the pulls that wait to be stored: manifests, each once.
+const maxCachePulls = 50_000
+
+// storePulls stores when manifests were pulled.
+func (c *Cache) storePulls(ctx context.Context) error {
+	c.mu.Lock()
+	pulls := c.pulls
+	c.pulls = make(map[string]format.Timestamp)
+	c.mu.Unlock()
+	if len(pulls) == 0 {
+		return nil
+	}
+	list, err := c.records.List(ctx, db.MirroredList)
+	entries := make([]format.ListEntry, 0, len(pulls))
+	for name, ts := range pulls {
+		if e, ok := list.Get(name); ok && !e.Dropped() && e.Timestamp < ts { // others were pushed, or have just gone
+			e.Timestamp = ts
+			entries = append(entries, e)
+		}
+	}
+	if err == nil {
+		err = c.change(ctx, entries)
+	}
+	if err != nil {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		for name, ts := range pulls {
+			c.pulls[name] = max(c.pulls[name], ts)
+		}
+	}
+	return err
+}
+
+// isMirrored reports whether something counts as mirrored, and the timestamp of its
+// record. What both a pushed and a mirrored image name is mirrored; what no image names
+// stays what it was.
+func (c *Cache) isMirrored(ctx context.Context, t *db.QuotaItem) (ts format.Timestamp, is bool, err error) {
+	rec, err := c.records.Read(ctx, t.Key())
+	if err != nil || rec == nil {
+		return 0, false, err
+	}
+	if t.Kind == db.ItemManifest {
+		is, err = isMirrored(t.Digest, rec)
+		return rec.Timestamp, is, err
+	}
+	if !db.Alive(rec) && !db.Revivable(rec) {
+		return rec.Timestamp, false, nil
+	}
+	users, err := c.records.List(ctx, db.UsersList(t.Repository, t.Digest))
+	if err != nil {
+		return 0, false, err
+	}
+	pushed := false
+	for e := range users.ByAge() {
+		d, tag, err := db.ParseUser(e.Name)
+		if err != nil || tag != "" || e.Dropped() {
+			continue
+		}
+		user, err := c.records.Read(ctx, db.ManifestKey(t.Repository, d))
+		if err != nil {
+			return 0, false, err
+		}
+		is, err := isMirrored(d, user)
+		if err != nil || is {
+			return rec.Timestamp, is, err
+		}
+		pushed = pushed || db.Alive(user) || db.Restorable(user)
+	}
+	return rec.Timestamp, !pushed, nil
+}
+
+// isMirrored reports whether a manifest is there, or could be undeleted, and mirrored.
+func isMirrored(d digest.Digest, rec *format.Record) (bool, error) {
+	if !db.Alive(rec) && !db.Restorable(rec) {
+		return false, nil
+	}
+	m, err := db.DescribeManifest(d, rec)
+	return err == nil && m.Origin != "", err
+}
+
+const (
+	// listInterval is how often the list of what is mirrored is compared with the records.
+	listInterval = 24 * timescale.Hour
+	// listReads is how many things are looked at together.
+	listReads = 8
+)
+
+// compare brings the list of what is mirrored up to date: it gets what was there before it,
+// or was imported, and loses what has been deleted, or has not come.
+func (c *Cache) compare(ctx context.Context) error {
+	list, err := c.records.List(ctx, db.MirroredList)
+	if err != nil || list.Fence().Time().Add(listInterval).After(c.opt.Now()) {
+		return err
+	}
+	repositories, err := c.records.List(ctx, db.CatalogList)
+	if err != nil {
+		return err
+	}
+	g, gctx := errgroup.WithContext(ctx)
+	g.SetLimit(listReads)
+	for e := range repositories.All() {
+		if c.has(e.Name) {
+			g.Go(func() error { return c.enter(gctx, list, e.Name) })
+		}
+	}
+	if err := g.Wait(); err != nil {
+		return err
+	}
+	g, gctx = errgroup.WithContext(ctx)
+	g.SetLimit(listReads)
+	for e := range list.All() {
+		t, _, ok := db.ParseItem(e.Name)
+		if !ok || e.Timestamp.Time().Add(db.ClaimLife).After(c.opt.Now()) { // it may be on its way
+			continue
+		}
+		g.Go(func() error {
+			ts, is, err := c.isMirrored(gctx, &t)
+			if err != nil || is {
+				return err
+			}
+			return c.change(gctx, []format.ListEntry{format.Drop(e.Name, max(e.Timestamp, ts))})
+		})
+	}
+	if err := g.Wait(); err != nil {
+		return err
+	}
+	return c.change(ctx, []format.ListEntry{{Type: format.ListFence, Timestamp: c.records.Now()}})
+}
+
+// enter adds what a repository has and the list lacks.
+func (c *Cache) enter(ctx context.Context, list *store.List, repository string) error {
+	pulled, err := c.records.List(ctx, db.PulledList(repository))
+	if err != nil {
+		return err
+	}
+	var missing []format.ListEntry
+	add := func(t db.QuotaItem, ts format.Timestamp) {
+		e := format.Add(t.Entry(), ts)
+		e.Size = uint64(t.Size)
+		missing = append(missing, e)
+	}
+	err = c.EachManifest(ctx, repository, func(d digest.Digest, rec *format.Record, doc *db.Document) error {
+		if is, err := isMirrored(d, rec); err != nil || !is {
+			return err
+		}
+		t := db.QuotaItem{Kind: db.ItemManifest, Repository: repository, Digest: d, Size: rec.Size()}
+		if !list.Has(t.Entry()) {
+			last, _ := pulled.Get(db.PackDigest(d))
+			add(t, max(rec.Timestamp, last.Timestamp))
+		}
+		for _, r := range doc.References {
+			t := db.QuotaItem{Kind: db.ItemBlob, Repository: repository, Digest: r.Digest}
+			if list.Has(t.Entry()) {
+				continue
+			}
+			member, blob, err := c.ReadBlob(ctx, repository, r.Digest)
+			if err != nil {
+				return err
+			}
+			if db.Alive(member) && db.Alive(blob) {
+				t.Size = blob.Size()
+				add(t, member.Timestamp)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return c.change(ctx, missing)
+}

@@ -1,0 +1,395 @@
+package gc
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// checkRemoval removes the record of a repository's removal when nothing of the
+// repository can be restored any more.
+func (r *collection) checkRemoval(ctx context.Context, check db.Check) error {
+	rec, err := r.records.ReadEverywhere(ctx, db.RemovalKey(check.Repository))
+	if err != nil {
+		return err
+	}
+	if db.Alive(rec) {
+		last, err := db.ParseRemoval(check.Repository, rec)
+		switch {
+		case err != nil:
+			return err
+		case last.ID() == check.Name && r.withinGrace(rec.Mtime):
+			return r.postpone(ctx, check)
+		case r.dryRun:
+			return nil
+		case last.ID() == check.Name:
+			if err := r.records.RemoveList(ctx, db.RemovedList(check.Repository, check.Name)); err != nil {
+				return err
+			}
+			return r.remove(ctx, rec)
+		}
+	}
+	if r.dryRun {
+		return nil
+	}
+	return r.records.RemoveList(ctx, db.RemovedList(check.Repository, check.Name))
+}
+
+// usesEverywhere searches the lists of all groups for users of something, newest
+// first, until one needs it now. needs returns the record of a user, and whether
+// it does.
+func (r *collection) usesEverywhere(ctx context.Context, list string, needs func(user string) (*format.Record, bool, error)) (u db.Uses, err error) {
+	l, err := r.records.ListEverywhere(ctx, list)
+	if err != nil {
+		return u, err
+	}
+	for e := range l.ByAge() {
+		if e.Dropped() {
+			continue
+		}
+		rec, needed, err := needs(e.Name)
+		if err != nil {
+			return u, err
+		}
+		if needed {
+			u.Current = e.Name
+			return u, nil
+		}
+		pending := r.mayArrive(e.Timestamp) && !db.Superseded(rec, e.Timestamp)
+		// A recently deleted manifest can be restored, with everything that it
+		// needs.
+		if pending || rec != nil && !db.Alive(rec) && r.withinGrace(rec.Mtime) {
+			u.Pending = e.Name
+		}
+	}
+	return u, nil
+}
+
+// neededByManifest returns the needs function for references by manifests and
+// indexes of a repository.
+func (r *collection) neededByManifest(ctx context.Context, repository string) func(string) (*format.Record, bool, error) {
+	return func(user string) (*format.Record, bool, error) {
+		d, tag, err := db.ParseUser(user)
+		if err != nil {
+			return nil, true, nil //nolint:nilerr // a user of a later version of the format: it may need it
+		}
+		if tag != "" {
+			return nil, false, nil
+		}
+		rec, err := r.records.ReadEverywhere(ctx, db.ManifestKey(repository, d))
+		return rec, db.Alive(rec) || db.Revivable(rec), err
+	}
+}
+
+// checkMembership removes a repository's membership of a blob unless one of its
+// manifests needs it.
+func (r *collection) checkMembership(ctx context.Context, check db.Check) error {
+	rec, err := r.records.ReadEverywhere(ctx, db.MemberKey(check.Repository, check.Digest))
+	if err != nil {
+		return err
+	}
+	if rec == nil || rec.State == format.StateTombstone {
+		check := db.Check{Kind: db.CheckBlob, Digest: check.Digest}
+		if key := check.Encode(); !r.seen[key] {
+			r.remember(key)
+			err = r.checkBlob(ctx, check)
+		}
+		return err
+	}
+	u, err := r.usesEverywhere(ctx, db.UsersList(check.Repository, check.Digest), r.neededByManifest(ctx, check.Repository))
+	if err != nil {
+		return err
+	}
+	if u.Current != "" {
+		return nil // one that is marked is served, and the next push takes the mark away
+	}
+	pushed, err := r.pushedLately(ctx, check)
+	switch {
+	case err != nil:
+		return err
+	case pushed || u.Pending != "" || r.withinGrace(rec.Mtime):
+		return r.postpone(ctx, check)
+	case db.Alive(rec):
+		return r.condemn(ctx, check, rec)
+	}
+	if same, err := r.unanimous(ctx, rec); err != nil || !same {
+		return cmp.Or(err, r.postpone(ctx, check))
+	}
+	r.Memberships++
+	r.reportDecision(Removed, check, 0, time.Time{})
+	if r.dryRun {
+		return nil
+	}
+	// This may have been the blob's last repository.
+	if err := r.ScheduleChecks(ctx, r.records.Now(), db.Check{Kind: db.CheckBlob, Digest: check.Digest}); err != nil {
+		return err
+	}
+	if err := r.remove(ctx, rec); err != nil {
+		return err
+	}
+	return r.RemoveFromLedgers(ctx, db.QuotaItem{Kind: db.ItemBlob, Repository: check.Repository, Digest: check.Digest}, rec.Timestamp.Step(db.StepRemoved))
+}
+
+// pushedLately reports whether a blob was recently pushed to a repository that
+// already had it. That only updates the blob's users.
+func (r *collection) pushedLately(ctx context.Context, check db.Check) (bool, error) {
+	members, err := r.records.ListEverywhere(ctx, db.MembersList(check.Digest))
+	e, ok := members.Get(check.Repository)
+	return ok && !e.Dropped() && r.mayArrive(e.Timestamp), err
+}
+
+// checkBlob removes a blob that no repository has.
+func (r *collection) checkBlob(ctx context.Context, check db.Check) error {
+	rec, err := r.records.ReadEverywhere(ctx, db.BlobKey(check.Digest))
+	if err != nil || rec == nil || rec.State == format.StateTombstone {
+		return err
+	}
+	u, err := r.usesEverywhere(ctx, db.MembersList(check.Digest), func(repository string) (*format.Record, bool, error) {
+		m, err := r.records.ReadEverywhere(ctx, db.MemberKey(repository, check.Digest))
+		return m, m != nil && m.State != format.StateTombstone, err // a condemned one can be revived
+	})
+	if err != nil {
+		return err
+	}
+	switch {
+	case u.Current != "":
+		return nil
+	case u.Pending != "" || r.withinGrace(rec.Mtime):
+		return r.postpone(ctx, check)
+	case rec.State != format.StateCondemned:
+		return r.condemn(ctx, check, rec)
+	}
+	if same, err := r.unanimous(ctx, rec); err != nil || !same {
+		return cmp.Or(err, r.postpone(ctx, check))
+	}
+	r.Blobs++
+	r.Bytes += rec.Size()
+	r.reportDecision(Removed, check, rec.Size(), time.Time{})
+	if r.dryRun {
+		return nil
+	}
+	if !rec.Content.Empty() {
+		if err := r.records.Discard(ctx, rec.Content, rec.Name); err != nil {
+			return err
+		}
+	}
+	return r.remove(ctx, rec)
+}
+
+// checkManifest deletes an untagged manifest whose index or subject was deleted,
+// and erases a deleted manifest after the grace period.
+func (r *collection) checkManifest(ctx context.Context, check db.Check) error {
+	rec, err := r.records.ReadEverywhere(ctx, db.ManifestKey(check.Repository, check.Digest))
+	if err != nil || rec == nil {
+		return err
+	}
+	switch rec.State {
+	case format.StateTombstone:
+		return nil
+	case format.StateDeleted:
+		return r.eraseDeleted(ctx, check, rec)
+	case format.StateDeleting:
+		by, interrupted, err := r.images.Interrupted(ctx, check.Repository, check.Digest, rec)
+		if err != nil {
+			return err
+		}
+		if interrupted {
+			r.reportDecision(Removed, check, 0, time.Time{})
+			if r.dryRun {
+				return nil
+			}
+			return r.ignoreRefusal(r.images.DeleteVersion(ctx, check.Repository, check.Digest, rec, by))
+		}
+	}
+	needed, later, err := r.manifestNeeded(ctx, check, rec)
+	switch {
+	case err != nil || needed:
+		return err
+	case later:
+		return r.postpone(ctx, check)
+	}
+	r.Manifests++
+	r.reportDecision(Removed, check, 0, time.Time{})
+	if r.dryRun {
+		return nil
+	}
+	return r.ignoreRefusal(r.images.DeleteUntagged(ctx, check.Repository, check.Digest, rec, collectorActor))
+}
+
+// collectorActor is the user in the history of what garbage collection deletes.
+// Names of real users have no parentheses.
+const collectorActor = "(review)"
+
+// ignoreRefusal drops errors which mean that the manifest is used again, or
+// protected by a rule.
+func (r *collection) ignoreRefusal(err error) error {
+	var used *images.InUseError
+	var held *db.PolicyError
+	if errors.As(err, &used) || errors.As(err, &held) {
+		return nil
+	}
+	return err
+}
+
+// manifestNeeded reports whether a manifest stays. later reports that this cannot
+// be decided yet.
+func (r *collection) manifestNeeded(ctx context.Context, check db.Check, rec *format.Record) (needed, later bool, err error) {
+	child := false
+	var attachedTo []digest.Digest // by a tag or as a referrer
+	u, err := r.usesEverywhere(ctx, db.UsersList(check.Repository, check.Digest), func(user string) (*format.Record, bool, error) {
+		d, tag, err := db.ParseUser(user)
+		switch {
+		case err != nil:
+			return nil, true, nil //nolint:nilerr // a user of a later version of the format: it may need it
+		case tag != "":
+			t, err := r.ReadTag(ctx, check.Repository, tag)
+			if image := images.AttachedTo(tag); image != "" && !slices.Contains(attachedTo, image) {
+				attachedTo = append(attachedTo, image)
+			}
+			return nil, err == nil && t.Digest == check.Digest, err
+		}
+		child = true
+		index, err := r.records.ReadEverywhere(ctx, db.ManifestKey(check.Repository, d))
+		return index, db.Alive(index) || db.Revivable(index), err
+	})
+	if err != nil || u.Current != "" {
+		return true, false, err
+	}
+	m, err := db.DescribeManifest(check.Digest, rec)
+	if err != nil {
+		return true, false, err
+	}
+	orphan := child
+	if m.Subject != "" {
+		attachedTo = append(attachedTo, m.Subject)
+	}
+	for _, image := range attachedTo {
+		gone, late, err := r.subjectGone(ctx, check.Repository, image, m.Origin == "")
+		if err != nil || late {
+			return false, late, err
+		}
+		orphan = orphan || gone
+	}
+	if !orphan {
+		return true, false, nil
+	}
+	return false, u.Pending != "" || r.withinGrace(rec.Mtime), nil
+}
+
+// subjectGone reports whether a subject existed and was deleted. late reports
+// whether it can still be restored. What was pushed for a mirrored image stays, since
+// that can be mirrored again.
+func (r *collection) subjectGone(ctx context.Context, repository string, subject digest.Digest, pushed bool) (gone, late bool, err error) {
+	rec, err := r.records.ReadEverywhere(ctx, db.ManifestKey(repository, subject))
+	if err != nil || rec == nil || db.Alive(rec) || db.Revivable(rec) || rec.Attrs[db.AttrRefused] != nil || pushed && db.WasMirrored(rec) {
+		return false, false, err
+	}
+	return true, r.withinGrace(rec.Mtime), nil
+}
+
+// eraseDeleted removes the content of a manifest that was deleted a grace period
+// ago. A tag may still point to it, if the push that has set it died before it could bring
+// the manifest back.
+func (r *collection) eraseDeleted(ctx context.Context, check db.Check, rec *format.Record) error {
+	tags, err := r.CurrentTags(ctx, check.Repository, check.Digest)
+	if err != nil {
+		return err
+	}
+	if len(tags) > 0 {
+		if r.dryRun {
+			return nil
+		}
+		return r.images.BringBack(ctx, check.Repository, check.Digest, rec)
+	}
+	same, err := r.unanimous(ctx, rec)
+	if err != nil {
+		return err
+	}
+	if r.withinGrace(rec.Mtime) || !same {
+		r.Postponed++
+		r.reportDecision(Kept, check, 0, r.RestorableUntil(rec))
+		return r.reschedule(ctx, check)
+	}
+	r.Erased++
+	r.reportDecision(Removed, check, 0, time.Time{})
+	if r.dryRun {
+		return nil
+	}
+	if err := r.images.FinishDeletion(ctx, check.Repository, check.Digest, rec, collectorActor); err != nil {
+		return err
+	}
+	referrers, err := r.records.List(ctx, db.ReferrersList(check.Repository, check.Digest))
+	if err != nil {
+		return err
+	}
+	var checks []db.Check
+	for e := range referrers.ByAge() {
+		if d, err := db.UnpackDigest(e.Name); err == nil && !e.Dropped() {
+			checks = append(checks, db.Check{Kind: db.CheckManifest, Repository: check.Repository, Digest: d})
+		}
+	}
+	if err := r.ScheduleChecks(ctx, r.records.Now(), checks...); err != nil {
+		return err
+	}
+	if !rec.Content.Empty() {
+		if err := r.records.Discard(ctx, rec.Content, rec.Name); err != nil {
+			return err
+		}
+	}
+	return r.remove(ctx, rec)
+}
+
+// checkUpload removes an upload that has been idle for too long.
+func (r *collection) checkUpload(ctx context.Context, check db.Check) error {
+	rec, err := r.records.ReadEverywhere(ctx, db.UploadKey(check.Name))
+	switch {
+	case err != nil || rec == nil:
+		return err
+	case rec.State == format.StateTombstone:
+		if r.withinGrace(rec.Mtime) {
+			return r.reschedule(ctx, check)
+		}
+		if r.dryRun {
+			return nil
+		}
+		return r.records.Forget(ctx, rec.Name) // its ID is never reused
+	case rec.Mtime.Time().Add(r.opt.UploadExpiry).After(r.now) && (!r.immediate || !r.isIdle(rec)):
+		return r.postpone(ctx, check)
+	}
+	r.Uploads++
+	r.reportDecision(Removed, check, rec.Size(), time.Time{})
+	if r.dryRun {
+		return nil
+	}
+	abandon := r.abandonUpload
+	if r.immediate {
+		abandon = r.abandonUploadNow
+	}
+	if err := abandon(ctx, rec); err != nil {
+		return fmt.Errorf("upload %s: %w", check.Name, err)
+	}
+	return r.reschedule(ctx, check)
+}
+
+// abandonUpload ends an upload and discards its content. It fails with replica.ErrStale if
+// a client has resumed the upload, which renews it first.
+func (r *collection) abandonUpload(ctx context.Context, rec *format.Record) error {
+	if !rec.Content.Empty() {
+		if err := r.records.Discard(ctx, rec.Content, rec.Name); err != nil {
+			return err
+		}
+	}
+	return r.records.Remove(ctx, &format.Record{
+		State: format.StateTombstone, Timestamp: rec.Timestamp + 1, Mtime: r.records.Now(), Name: rec.Name,
+		Attrs: map[string][]byte{db.AttrRepository: rec.Attrs[db.AttrRepository]},
+	}, rec)
+}

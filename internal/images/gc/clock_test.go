@@ -1,0 +1,377 @@
+package gc_test
+
+import (
+	"bytes"
+	"context"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+)
+
+// wall is a clock that a test sets.
+type wall struct {
+	mu  sync.Mutex
+	now time.Time
+}
+
+func (w *wall) Now() time.Time {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.now
+}
+
+func (w *wall) add(d time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.now = w.now.Add(d)
+}
+
+// begin starts a registry whose clock is wall. One that was there before must
+// not be used any more: a process remembers the timestamps that it made.
+func (w *wall) begin(t *testing.T, groups replica.Store) (*images.Store, *store.Store) {
+	t.Helper()
+	fs, err := store.New(groups, store.Options{ChunkSize: 128 << 10, Now: w.Now})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, fs.Close()) })
+	s, err := images.New(fs, db.Options{Grace: 3 * time.Hour, Now: w.Now})
+	require.NoError(t, err)
+	return s, fs
+}
+
+const year = 365 * 24 * time.Hour
+
+func eachMem(t *testing.T, f func(t *testing.T, groups *replicatest.Mem)) {
+	t.Run("1 group", func(t *testing.T) { f(t, replicatest.NewMem(1)) })
+	t.Run("3 groups", func(t *testing.T) { f(t, replicatest.NewMem(1, 2, 3)) })
+}
+
+// runOnce does what a registry does regularly in the background.
+func runOnce(t *testing.T, s *images.Store) {
+	t.Helper()
+	ours, err := gc.New(s, gc.Options{}).Lease(t.Context(), "me")
+	require.NoError(t, err)
+	require.True(t, ours)
+	_, err = gc.New(s, gc.Options{}).Run(t.Context(), gc.RunOptions{})
+	require.NoError(t, err)
+	_, err = gc.New(s, gc.Options{}).EmptyTrash(t.Context())
+	require.NoError(t, err)
+}
+
+// A registry whose clock was a year ahead has looked for garbage. When the clock
+// is right again, garbage still goes, and not a year later.
+func TestGarbageGoesAfterAClockWasAhead(t *testing.T) {
+	eachMem(t, func(t *testing.T, groups *replicatest.Mem) {
+		w := &wall{now: time.Now()}
+		s, _ := w.begin(t, groups)
+		m := imagestest.PutImage(t, s, "r", 1, "v1")
+		big := imagestest.PutBlob(t, s, "r", imagestest.Random(300_000, 9))
+		w.add(year)
+		s, _ = w.begin(t, groups)
+		_, err := gc.New(s, gc.Options{}).Lease(t.Context(), "ahead")
+		require.NoError(t, err)
+		_, err = gc.New(s, gc.Options{}).Run(t.Context(), gc.RunOptions{DryRun: true}) // dry: its clock would call everything old
+		require.NoError(t, err)
+		require.NoError(t, gc.New(s, gc.Options{}).SetCursor(t.Context(), w.Now()))
+		_, err = gc.New(s, gc.Options{}).EmptyTrash(t.Context())
+		require.NoError(t, err)
+
+		w.add(-year)
+		s, _ = w.begin(t, groups)
+		for range 30 {
+			runOnce(t, s)
+			w.add(time.Hour)
+		}
+		_, err = s.Blob(t.Context(), "r", big.Digest)
+		require.ErrorIs(t, err, images.ErrBlobUnknown, "no manifest ever used it")
+		for g, values := range groups.Values {
+			for key := range values {
+				require.False(t, format.IsChunk(key), "group %d still has %s", g, key)
+			}
+		}
+		_, err = s.Manifest(t.Context(), "r", m.Digest)
+		require.NoError(t, err)
+	})
+}
+
+// A storage that was switched off before its first garbage collection has the same
+// garbage years later.
+func TestGarbageGoesAfterYears(t *testing.T) {
+	eachMem(t, func(t *testing.T, groups *replicatest.Mem) {
+		w := &wall{now: time.Now()}
+		s, _ := w.begin(t, groups)
+		m := imagestest.PutImage(t, s, "r", 1, "v1")
+		big := imagestest.PutBlob(t, s, "r", imagestest.Random(300_000, 9))
+		deleted := imagestest.PutBlob(t, s, "r", imagestest.Random(400_000, 8))
+		require.NoError(t, s.DeleteBlob(t.Context(), "r", deleted.Digest))
+
+		w.add(2 * year)
+		s, _ = w.begin(t, groups)
+		found, err := gc.New(s, gc.Options{}).Garbage(t.Context())
+		require.NoError(t, err)
+		require.GreaterOrEqual(t, found.Bytes+found.Trash, big.Size)
+		for range 30 {
+			runOnce(t, s)
+			w.add(time.Hour)
+		}
+		_, err = s.Blob(t.Context(), "r", big.Digest)
+		require.ErrorIs(t, err, images.ErrBlobUnknown, "no manifest ever used it")
+		for g, values := range groups.Values {
+			for key := range values {
+				require.False(t, format.IsChunk(key), "group %d still has %s", g, key)
+			}
+		}
+		_, err = s.Manifest(t.Context(), "r", m.Digest)
+		require.NoError(t, err)
+	})
+}
+
+// rewrite does what fsck --rewrite-future does.
+func rewrite(t *testing.T, w *wall, groups replica.Store) {
+	t.Helper()
+	require.NoError(t, rewriteUntil(t.Context(), t, w, groups, nil))
+	require.Empty(t, future(t, w, groups))
+}
+
+// rewriteUntil ends with an error when stop returns one; it is asked before each
+// record.
+func rewriteUntil(ctx context.Context, t *testing.T, w *wall, groups replica.Store, stop func() error) error {
+	t.Helper()
+	_, fs := w.begin(t, groups)
+	c, err := check.NewChecker(fs, check.Options{Repair: true})
+	require.NoError(t, err)
+	r := c.NewRewriter(func(list string) string { return db.CurrentCheckList(list, w.Now(), 0) })
+	require.NoError(t, r.Load(ctx))
+	each := func(f func(ctx context.Context, s *check.Copies) ([]check.Finding, error)) error {
+		list, err := c.Slice(ctx, 0, 1)
+		require.NoError(t, err)
+		for _, s := range list {
+			if stop != nil {
+				if err := stop(); err != nil {
+					return err
+				}
+			}
+			if _, err := f(ctx, s); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	if err := each(r.Collect); err != nil {
+		return err
+	}
+	if some, err := r.Seal(ctx); err != nil || !some {
+		return err
+	}
+	if err := each(r.Rewrite); err != nil {
+		return err
+	}
+	return r.Finish(ctx)
+}
+
+// future names what fsck finds to be from the future.
+func future(t *testing.T, w *wall, groups replica.Store) (names []string) {
+	t.Helper()
+	_, fs := w.begin(t, groups)
+	c, err := check.NewChecker(fs, check.Options{})
+	require.NoError(t, err)
+	list, err := c.Slice(t.Context(), 0, 1)
+	require.NoError(t, err)
+	for _, s := range list {
+		findings, err := c.CheckFuture(t.Context(), s)
+		require.NoError(t, err)
+		for _, f := range findings {
+			names = append(names, f.Path+f.Key)
+		}
+	}
+	return names
+}
+
+// A registry runs with a clock that is a year ahead: it pushes, moves tags,
+// deletes. Then the clock is set right. Everything can be read; what it wrote
+// cannot be changed, and the error says what and why; the rest works. After the
+// way out everything works again, and nothing has changed.
+func TestClockThatWasAYearAhead(t *testing.T) {
+	if testing.Short() {
+		t.Skip("one step after the other: nothing for the race detector")
+	}
+	eachMem(t, func(t *testing.T, groups *replicatest.Mem) {
+		w := &wall{now: time.Now()}
+		s, _ := w.begin(t, groups)
+		old := imagestest.PutImage(t, s, "r", 1, "old", "moved", "untagged")
+		doomed := imagestest.PutImage(t, s, "r", 2, "doomed")
+		imagestest.PutImage(t, s, "emptied", 3, "v1")
+		dead := imagestest.PutBlob(t, s, "r", imagestest.Random(300_000, 9))
+
+		w.add(year)
+		s, _ = w.begin(t, groups)
+		ctx := t.Context()
+		moved := imagestest.PutImage(t, s, "r", 4, "moved", "new")
+		big := imagestest.Random(300_000, 5)
+		layer := imagestest.PutBlob(t, s, "r", big)
+		_, err := s.PutManifest(ctx, "r", images.PutManifest{Content: old.Content, Tags: []string{"pinned"}})
+		require.NoError(t, err)
+		require.NoError(t, s.DeleteTag(ctx, "r", "untagged", ""))
+		require.NoError(t, s.DeleteManifest(ctx, "r", doomed.Digest, ""))
+		require.NoError(t, s.DeleteBlob(ctx, "r", dead.Digest))
+		only, err := s.Tagged(ctx, "emptied", "v1")
+		require.NoError(t, err)
+		require.NoError(t, s.DeleteManifest(ctx, "emptied", only.Digest, ""))
+		upload := images.NewUploadID()
+		_, err = s.Append(ctx, "r", upload, 0, "", bytes.NewReader(big[:150_000]))
+		require.NoError(t, err)
+
+		w.add(-year)
+		s, _ = w.begin(t, groups)
+		read := func() {
+			t.Helper()
+			for tag, want := range map[string]digest.Digest{"old": old.Digest, "pinned": old.Digest, "moved": moved.Digest, "new": moved.Digest} {
+				m, err := s.Tagged(ctx, "r", tag)
+				require.NoError(t, err)
+				require.Equal(t, want, m.Digest, tag)
+			}
+			require.Equal(t, big, imagestest.ReadBlob(t, s, "r", layer.Digest))
+			for _, gone := range []string{"untagged", "doomed"} {
+				_, err := s.Tagged(ctx, "r", gone)
+				require.ErrorIs(t, err, images.ErrManifestUnknown, gone)
+			}
+			_, err := s.Manifest(ctx, "r", doomed.Digest)
+			require.ErrorIs(t, err, images.ErrManifestUnknown)
+			_, err = s.Blob(ctx, "r", dead.Digest)
+			require.ErrorIs(t, err, images.ErrBlobUnknown)
+			tags, _, err := s.Tags(ctx, "r", "", 10)
+			require.NoError(t, err)
+			require.Equal(t, []string{"moved", "new", "old", "pinned"}, tags)
+		}
+		read()
+		refused := func(err error) {
+			t.Helper()
+			var clock *replica.ClockError
+			require.ErrorAs(t, err, &clock)
+			require.InDelta(t, year.Hours(), clock.Ahead().Hours(), 1)
+			require.NotEmpty(t, clock.Record)
+		}
+		put := func(repository string, content []byte, tags ...string) error {
+			_, err := s.PutManifest(ctx, repository, images.PutManifest{Content: content, Tags: tags})
+			return err
+		}
+		refused(put("r", old.Content, "moved"))
+		refused(put("r", old.Content, "untagged"))
+		refused(s.DeleteTag(ctx, "r", "new", ""))
+		refused(s.DeleteManifest(ctx, "r", moved.Digest, ""))
+		read()
+		require.NoError(t, put("r", moved.Content, "moved"), "it is there already")
+		require.NoError(t, put("r", old.Content, "old", "other"))
+		require.NoError(t, s.DeleteTag(ctx, "r", "other", ""))
+		imagestest.PutImage(t, s, "elsewhere", 6, "v1")
+		runOnce(t, s)
+		read()
+		names := future(t, w, groups)
+		for _, name := range []string{db.TagKey("r", "moved"), db.TagKey("r", "untagged"), db.ManifestKey("r", moved.Digest), db.TagsList("r")} {
+			require.Contains(t, names, name)
+		}
+		require.NotContains(t, names, db.TagKey("r", "old"))
+
+		// The way out is interrupted again and again.
+		for n := 1; ; n += 7 {
+			left := n
+			err := rewriteUntil(ctx, t, w, groups, func() error {
+				if left--; left < 0 {
+					return context.Canceled
+				}
+				return nil
+			})
+			if err == nil {
+				break
+			}
+			require.ErrorIs(t, err, context.Canceled)
+		}
+		rewrite(t, w, groups) // finds nothing
+		s, _ = w.begin(t, groups)
+		read()
+		imagestest.PutImage(t, s, "r", 2, "doomed")
+		require.NoError(t, put("r", old.Content, "moved", "untagged"))
+		require.NoError(t, s.DeleteTag(ctx, "r", "new", ""))
+		require.NoError(t, s.DeleteManifest(ctx, "r", moved.Digest, ""))
+		imagestest.PutBlob(t, s, "r", imagestest.Random(300_000, 9))
+		imagestest.PutImage(t, s, "emptied", 3, "v1")
+		repositories, _, err := s.Repositories(ctx, "", 10)
+		require.NoError(t, err)
+		require.Equal(t, []string{"elsewhere", "emptied", "r"}, repositories)
+		u, err := s.Append(ctx, "r", upload, 150_000, "", bytes.NewReader(big[150_000:]))
+		require.NoError(t, err)
+		require.EqualValues(t, len(big), u.Size)
+
+		// Notes and trash are looked at now, not in a year. The layer that no
+		// manifest uses is gone by then.
+		for range imagestest.Long {
+			runOnce(t, s)
+			w.add(time.Hour)
+		}
+		_, err = s.Blob(ctx, "r", layer.Digest)
+		require.ErrorIs(t, err, images.ErrBlobUnknown)
+		_, err = s.Tagged(ctx, "r", "moved")
+		require.NoError(t, err)
+		require.Empty(t, future(t, w, groups))
+	})
+}
+
+// Groups that have missed something are brought back with what they have: what
+// was acknowledged stays the newest.
+func TestRewrittenCopiesKeepTheirOrder(t *testing.T) {
+	groups := replicatest.NewMem(1, 2, 3)
+	w := &wall{now: time.Now().Add(year)}
+	s, _ := w.begin(t, groups)
+	first, second := imagestest.PutImage(t, s, "r", 1, "v"), imagestest.PutImage(t, s, "r", 2)
+	groups.SetDown(3, true)
+	_, err := s.PutManifest(t.Context(), "r", images.PutManifest{Content: second.Content, Tags: []string{"v"}})
+	require.NoError(t, err)
+	groups.SetDown(3, false)
+	w.add(-year)
+	rewrite(t, w, groups)
+	for _, away := range []uint32{1, 2, 3} {
+		groups.SetDown(away, true)
+		s, _ = w.begin(t, groups)
+		m, err := s.Tagged(t.Context(), "r", "v")
+		require.NoError(t, err)
+		require.Equal(t, second.Digest, m.Digest)
+		groups.SetDown(away, false)
+	}
+	_, err = s.PutManifest(t.Context(), "r", images.PutManifest{Content: first.Content, Tags: []string{"v"}})
+	require.NoError(t, err)
+}
+
+// A registry that writes while its records are brought back is noticed, and
+// nothing that it wrote is lost.
+func TestRewriteNoticesARunningRegistry(t *testing.T) {
+	groups := replicatest.NewMem(1)
+	w := &wall{now: time.Now().Add(year)}
+	s, _ := w.begin(t, groups)
+	imagestest.PutImage(t, s, "r", 1, "v")
+	w.add(-year)
+	written := "what another registry has written at the same moment"
+	groups.SetFaults(func(_ uint32, op, key string) (before, after error) {
+		if op == "write" && key == db.TagKey("r", "v") {
+			v := groups.Values[1][key]
+			v.Data = []byte(written)
+			groups.Values[1][key] = v
+		}
+		return nil, nil
+	}, nil)
+	err := rewriteUntil(t.Context(), t, w, groups, nil)
+	require.ErrorIs(t, err, check.ErrChangedMeanwhile)
+	require.Contains(t, err.Error(), db.TagKey("r", "v"))
+	require.Equal(t, written, string(groups.Values[1][db.TagKey("r", "v")].Data))
+}

@@ -1,0 +1,48 @@
+package gc
+
+import (
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+)
+
+// Options configure background garbage collection. The zero value of each field
+// selects its default.
+type Options struct {
+	// Rate is the maximum number of checks per second. Default: unlimited.
+	Rate int
+	// Window returns how long garbage may be collected from now on; 0 if not now.
+	// The next window continues the rest. Default: always.
+	Window func(now time.Time) time.Duration
+	// Refused returns when a write last failed for lack of space; the zero time
+	// for never. Garbage is then collected early, and unfinished uploads are
+	// removed. Default: never.
+	Refused func() time.Time
+	// Expired is called for everything that a retention rule deletes in the
+	// background.
+	Expired func(Expired)
+}
+
+// Collector removes unreferenced data from a registry.
+type Collector struct {
+	*db.DB
+	images     *images.Store
+	records    *store.Store
+	opt        *db.Options
+	background Options
+	stats      statsKeeper
+}
+
+// New returns a Collector for a Store. It does no I/O.
+func New(s *images.Store, opt Options) *Collector {
+	if opt.Refused == nil {
+		opt.Refused = func() time.Time { return time.Time{} }
+	}
+	if opt.Expired == nil {
+		opt.Expired = func(Expired) {}
+	}
+	d := s.DB()
+	return &Collector{DB: d, images: s, records: d.Records(), opt: d.Options(), background: opt}
+}

@@ -1,0 +1,224 @@
+package gc
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// DeletedImage is something that Undelete can restore: a manifest with its tags,
+// a tag alone, or a whole repository.
+type DeletedImage struct {
+	Repository string
+	Digest     digest.Digest // "" for a whole repository
+	Tags       []string      // deleted with it, or shortly before by the same user
+	Manifests  int           // 0 if only a tag was deleted
+	Deleted    time.Time
+	By         string    // the user who deleted it; "" if unknown
+	Until      time.Time // when it can no longer be restored, at the earliest
+}
+
+// maxTagLead is how long before an image its tags may have been deleted to be listed
+// with it.
+const maxTagLead = time.Minute
+
+// Deleted lists up to most deletions within the grace period, newest first. It
+// leaves out parts of a deleted index and attachments of a deleted image, which
+// are restored with it, and blocked images. It reads the record of everything that was pushed or
+// deleted recently.
+func (c *Collector) Deleted(ctx context.Context, most int) ([]DeletedImage, error) {
+	blocks, err := c.images.Blocks(ctx)
+	if err != nil {
+		return nil, err
+	}
+	f := &deletedFinder{Collector: c, blocks: blocks, restoredWith: make(map[string][]string), removals: make(map[string]bool)}
+	seen := make(map[string]bool)
+	g, gctx := errgroup.WithContext(ctx)
+	g.SetLimit(maxConcurrentLists)
+	err = c.eachPendingCheck(gctx, func(check db.Check) error {
+		if key := db.ManifestKey(check.Repository, check.Digest); check.Kind == db.CheckManifest && !seen[key] {
+			seen[key] = true
+			g.Go(func() error { return f.checkManifest(gctx, check.Repository, check.Digest) })
+		}
+		return gctx.Err()
+	})
+	if err := cmp.Or(g.Wait(), err); err != nil {
+		return nil, err
+	}
+	list := f.result()
+	slices.SortFunc(list, func(a, b DeletedImage) int {
+		return cmp.Or(b.Deleted.Compare(a.Deleted), strings.Compare(a.Repository, b.Repository), strings.Compare(string(a.Digest), string(b.Digest)))
+	})
+	return list[:min(len(list), most)], nil
+}
+
+// deletedFinder collects the result of Deleted.
+type deletedFinder struct {
+	*Collector
+	blocks []images.Block
+
+	mu           sync.Mutex
+	deleted      []DeletedImage
+	restoredWith map[string][]string // the manifests with which each is restored, by key
+	removals     map[string]bool     // repositories whose removal is listed
+}
+
+// result returns what was found, except what is restored with something else.
+func (f *deletedFinder) result() []DeletedImage {
+	deleted := make(map[string]bool)
+	for _, d := range f.deleted {
+		deleted[db.ManifestKey(d.Repository, d.Digest)] = true
+	}
+	return slices.DeleteFunc(f.deleted, func(d DeletedImage) bool {
+		return len(d.Tags) == 0 && slices.ContainsFunc(f.restoredWith[db.ManifestKey(d.Repository, d.Digest)], func(key string) bool { return deleted[key] })
+	})
+}
+
+// checkManifest finds out whether a manifest or only a tag of it was deleted.
+func (f *deletedFinder) checkManifest(ctx context.Context, repository string, d digest.Digest) error {
+	rec, err := f.records.Read(ctx, db.ManifestKey(repository, d))
+	if err != nil {
+		return err
+	}
+	if db.Alive(rec) {
+		return f.findDeletedTags(ctx, repository, d, nil)
+	}
+	if !db.Restorable(rec) {
+		return nil
+	}
+	m, err := db.DescribeManifest(d, rec)
+	if err != nil || images.BlockOf(f.blocks, repository, "", d, m.Origin != "") != nil {
+		return err
+	}
+	if gone, err := f.deletedWithRepository(ctx, repository, rec); err != nil || gone {
+		return err
+	}
+	one := DeletedImage{Repository: repository, Digest: d, Manifests: 1, Deleted: rec.Mtime.Time(), Until: f.RestorableUntil(rec)}
+	if one.Tags, err = f.images.DeletedTags(ctx, repository, d); err != nil {
+		return err
+	}
+	if one.Tags = slices.DeleteFunc(one.Tags, func(tag string) bool { return images.AttachedTo(tag) != "" }); len(one.Tags) > 0 {
+		t, err := f.ReadTag(ctx, repository, one.Tags[0])
+		if err != nil {
+			return err
+		}
+		one.By = t.By
+	}
+	if err := f.findDeletedTags(ctx, repository, d, &one); err != nil {
+		return err
+	}
+	parts, err := f.related(ctx, repository, d, rec)
+	if err != nil {
+		return err
+	}
+	key := db.ManifestKey(repository, d)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.deleted = append(f.deleted, one)
+	for _, part := range parts.children {
+		f.restoredWith[part] = append(f.restoredWith[part], key)
+	}
+	if parts.subject != "" {
+		f.restoredWith[key] = append(f.restoredWith[key], parts.subject)
+	}
+	return nil
+}
+
+// findDeletedTags finds deleted tags of an existing manifest, or of a deleted image. It
+// adds those that were deleted shortly before the image to the image.
+func (f *deletedFinder) findDeletedTags(ctx context.Context, repository string, d digest.Digest, image *DeletedImage) error {
+	names, err := f.TagsEverSet(ctx, repository, d)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		t, err := f.ReadTag(ctx, repository, name)
+		if err != nil {
+			return err
+		}
+		until := t.Set.Add(f.opt.Grace)
+		if t.Digest != "" || len(t.History) == 0 || t.History[0].Digest != d || images.AttachedTo(name) != "" || !until.After(f.opt.Now()) {
+			continue
+		}
+		if image != nil {
+			if slices.Contains(image.Tags, name) {
+				continue
+			}
+			if t.By == image.By && image.Deleted.Sub(t.Set) < maxTagLead {
+				image.Tags = append(image.Tags, name)
+				slices.Sort(image.Tags)
+				continue
+			}
+		}
+		f.mu.Lock()
+		f.deleted = append(f.deleted, DeletedImage{Repository: repository, Digest: d, Tags: []string{name}, Deleted: t.Set, By: t.By, Until: until})
+		f.mu.Unlock()
+	}
+	return nil
+}
+
+// deletedWithRepository reports whether a manifest was deleted with its
+// repository, which is listed instead.
+func (f *deletedFinder) deletedWithRepository(ctx context.Context, repository string, rec *format.Record) (bool, error) {
+	removal, err := f.ReadRemoval(ctx, repository)
+	if err != nil || !removal.Includes(rec) {
+		return false, err
+	}
+	f.mu.Lock()
+	known := f.removals[repository]
+	f.removals[repository] = true
+	f.mu.Unlock()
+	if known {
+		return true, nil
+	}
+	manifests, err := f.records.List(ctx, removal.ManifestsList(repository))
+	if err != nil {
+		return false, err
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.deleted = append(f.deleted, DeletedImage{
+		Repository: repository, Manifests: manifests.Len(), Deleted: removal.Started, By: removal.By, Until: removal.Started.Add(f.opt.Grace),
+	})
+	return true, nil
+}
+
+// relatedManifests are the keys of manifests that are restored together.
+type relatedManifests struct {
+	children []string
+	subject  string
+}
+
+func (f *deletedFinder) related(ctx context.Context, repository string, d digest.Digest, rec *format.Record) (p relatedManifests, err error) {
+	m, err := db.DescribeManifest(d, rec)
+	if err != nil {
+		return p, err
+	}
+	if m.Subject != "" {
+		p.subject = db.ManifestKey(repository, m.Subject)
+	}
+	content, err := f.Content(ctx, rec)
+	if err != nil {
+		return p, err
+	}
+	doc, err := f.ParseManifest(content, m.MediaType)
+	if err != nil {
+		return p, nil //nolint:nilerr // an earlier version accepted it
+	}
+	for _, r := range doc.References {
+		if r.Child {
+			p.children = append(p.children, db.ManifestKey(repository, r.Digest))
+		}
+	}
+	return p, nil
+}

@@ -1,0 +1,70 @@
+package gc
+
+import (
+	"context"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+)
+
+// For tests.
+const (
+	PendingUseTimeout = db.PendingUseTimeout
+	MinUploadIdle     = minUploadIdle
+)
+
+func (c *Collector) Lease(ctx context.Context, holder string) (bool, error) {
+	return c.takeLease(ctx, holder)
+}
+
+func (c *Collector) FreeSpace(ctx context.Context) (uploads int, bytes int64, err error) {
+	return c.freeSpace(ctx)
+}
+
+// SetCursor says that all notes have been read at a time.
+func (c *Collector) SetCursor(ctx context.Context, now time.Time) error {
+	hour := now.Unix() / 3600
+	return (&collection{Collector: c, now: now}).writeCursor(ctx, checkCursor{due: hour, final: hour})
+}
+
+// SpaceInParts is Space with so many parts of so many blobs at most.
+func (c *Collector) SpaceInParts(ctx context.Context, within string, unique bool, parts, most int) (list []Space, total Space, fits bool, err error) {
+	m := &spaceMeter{Collector: c, within: within, unique: unique, parts: parts, maxBlobs: most, tree: newSetTree(0)}
+	fits, err = m.run(ctx)
+	return m.list, m.total, fits, err
+}
+
+// GarbageInParts is Garbage in parts of about most checks. Unless all is set, it extrapolates from the first.
+func (c *Collector) GarbageInParts(ctx context.Context, most int, all bool) (Garbage, error) {
+	return c.garbage(ctx, most, all)
+}
+
+// NeededAtOnce returns how many pending checks areNeeded skips, and which of these would in fact
+// change something.
+func (c *Collector) NeededAtOnce(ctx context.Context) (decided int, wrong []db.Check, err error) {
+	var checks []db.Check
+	if err := c.eachPendingCheck(ctx, func(check db.Check) error { checks = append(checks, check); return nil }); err != nil {
+		return 0, nil, err
+	}
+	r := &collection{Collector: c, dryRun: true, seen: make(map[string]bool), now: c.opt.Now()}
+	for i, needed := range r.areNeeded(ctx, checks) {
+		if !needed {
+			continue
+		}
+		decided++
+		r.Result = Result{}
+		if err := r.check(ctx, checks[i]); err != nil {
+			return decided, wrong, err
+		}
+		if r.Result != (Result{}) {
+			wrong = append(wrong, checks[i])
+		}
+	}
+	return decided, wrong, nil
+}
+
+func (c *Cache) StorePulls(ctx context.Context) error { return c.storePulls(ctx) }
+
+func (c *Cache) Enforce(ctx context.Context) error { return c.enforce(ctx) }
+
+func (c *Cache) Free(ctx context.Context, bytes int64) error { return c.free(ctx, bytes) }

@@ -1,0 +1,124 @@
+package gc_test
+
+import (
+	"bytes"
+	"context"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// fullStore is a store whose groups from some number on have no space but their
+// reserve.
+type fullStore struct {
+	replica.Store
+	from atomic.Uint32 // 0: none
+}
+
+func (s *fullStore) Write(ctx context.Context, group uint32, key string, w replica.Write) error {
+	if from := s.from.Load(); from > 0 && group >= from && !replica.UsesReserve(ctx) {
+		return wire.ErrNoSpace
+	}
+	return s.Store.Write(ctx, group, key, w)
+}
+
+// freeSpace are the operations that have to work on a full disk.
+var freeSpace = map[string]func(t *testing.T, s *images.Store, m *db.Manifest, blob digest.Digest, upload string) error{
+	"delete tag": func(t *testing.T, s *images.Store, _ *db.Manifest, _ digest.Digest, _ string) error {
+		return s.DeleteTag(t.Context(), "r", "v1", "")
+	},
+	"delete manifest": func(t *testing.T, s *images.Store, m *db.Manifest, _ digest.Digest, _ string) error {
+		return s.DeleteManifest(t.Context(), "r", m.Digest, "")
+	},
+	"delete blob": func(t *testing.T, s *images.Store, _ *db.Manifest, blob digest.Digest, _ string) error {
+		return s.DeleteBlob(t.Context(), "r", blob)
+	},
+	"cancel upload": func(t *testing.T, s *images.Store, _ *db.Manifest, _ digest.Digest, upload string) error {
+		return s.CancelUpload(t.Context(), "r", upload)
+	},
+	"remove repository": func(t *testing.T, s *images.Store, _ *db.Manifest, _ digest.Digest, _ string) error {
+		_, err := s.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
+		return err
+	},
+	"purge": func(t *testing.T, s *images.Store, m *db.Manifest, _ digest.Digest, _ string) error {
+		_, err := gc.New(s, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "r", Digest: m.Digest})
+		return err
+	},
+	"retention": func(t *testing.T, s *images.Store, _ *db.Manifest, _ digest.Digest, _ string) error {
+		gone := 0
+		s.DB().SetRules(&policy.Rules{Retention: []policy.Retention{{Name: "recent", Repositories: policy.Patterns{"**"}, Tags: policy.Patterns{"*"}, Pushed: time.Minute}}})
+		err := gc.New(s, gc.Options{}).ApplyRetention(t.Context(), false, func(gc.Expired) { gone++ })
+		require.Positive(t, gone)
+		return err
+	},
+	"lease": func(t *testing.T, s *images.Store, _ *db.Manifest, _ digest.Digest, _ string) error {
+		ours, err := gc.New(s, gc.Options{}).Lease(t.Context(), "me")
+		require.True(t, ours)
+		return err
+	},
+}
+
+// Whatever frees space works on a full disk, and pushes do not.
+func TestFullDiskCanBeEmptied(t *testing.T) {
+	if testing.Short() {
+		t.Skip("one step after the other: nothing for the race detector")
+	}
+	for name, from := range map[string]uint32{"1 group": 1, "1 of 3 groups": 3, "3 groups": 1} {
+		for what, do := range freeSpace {
+			t.Run(name+"/"+what, func(t *testing.T) {
+				mem := imagestest.NewMemStore(1)
+				if name != "1 group" {
+					mem = imagestest.NewMemStore(1, 2, 3)
+				}
+				a := imagestest.NewRegistry(t, mem)
+				full := &fullStore{Store: mem}
+				records, err := store.New(full, store.Options{ChunkSize: 128 << 10, Now: a.DB().Options().Now})
+				require.NoError(t, err)
+				defer func() { require.NoError(t, records.Close()) }()
+				s, err := images.New(records, db.Options{Grace: 3 * time.Hour, Now: a.DB().Options().Now})
+				require.NoError(t, err)
+
+				m := imagestest.PutImage(t, s, "r", 1, "v1")
+				blob := imagestest.PutBlob(t, s, "r", imagestest.Random(300_000, 7)).Digest
+				upload := images.NewUploadID()
+				_, err = s.Append(t.Context(), "r", upload, 0, "", bytes.NewReader(imagestest.Random(300_000, 8)))
+				require.NoError(t, err)
+				full.from.Store(from)
+				a.Advance(time.Hour)
+				require.NoError(t, do(t, s, m, blob, upload))
+
+				for range 20 { // nothing is left of what goes by itself
+					a.Advance(8 * time.Hour)
+					_, err = gc.New(s, gc.Options{}).Run(t.Context(), gc.RunOptions{})
+					require.NoError(t, err)
+					_, err = gc.New(s, gc.Options{}).EmptyTrash(t.Context())
+					require.NoError(t, err)
+				}
+				_, err = s.Blob(t.Context(), "r", blob)
+				require.ErrorIs(t, err, images.ErrBlobUnknown)
+
+				if from == 1 {
+					content := imagestest.Random(1000, 9)
+					_, err = s.PutBlob(t.Context(), "r", bytes.NewReader(content), digest.FromBytes(content), "")
+					require.ErrorIs(t, err, wire.ErrNoSpace)
+					_, err = s.PutManifest(t.Context(), "r", images.PutManifest{Content: m.Content, Tags: []string{"v2"}})
+					require.ErrorIs(t, err, wire.ErrNoSpace)
+					_, err = s.Append(t.Context(), "r", images.NewUploadID(), 0, "", bytes.NewReader(content))
+					require.ErrorIs(t, err, wire.ErrNoSpace)
+				}
+			})
+		}
+	}
+}

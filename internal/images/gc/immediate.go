@@ -1,0 +1,136 @@
+package gc
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// collectNow removes everything that waits for the end of a grace period: deleted
+// manifests and what only they need. Like a purge, it needs all groups and spares
+// uses that may still arrive. A recently pushed layer stays until a manifest has
+// referred to it.
+//
+// A client that has just found a layer here and not pushed its manifest yet may
+// have to push the layer again.
+func (r *collection) collectNow(ctx context.Context) error {
+	r.immediate = true
+	p := &purge{collection: r, request: Purge{By: collectorActor, DryRun: r.dryRun}}
+	// Deleting an index exposes its children, and deleting those their
+	// attachments.
+	for before := -1; before != r.Manifests+r.Erased; {
+		before = r.Manifests + r.Erased
+		if err := r.eachCheck(ctx, db.CheckManifest, func(check db.Check) error { return r.check(ctx, check) }); err != nil {
+			return err
+		}
+		if r.dryRun {
+			break
+		}
+	}
+	err := r.eachCheck(ctx, db.CheckMember, func(check db.Check) error {
+		p.request.Repository = check.Repository
+		rec, err := r.records.Read(ctx, db.MemberKey(check.Repository, check.Digest))
+		if err != nil {
+			return err
+		}
+		if rec == nil || rec.State == format.StateTombstone {
+			return r.countPurged(p, check, p.removeContent(ctx, check.Digest))
+		}
+		awaited, err := r.awaitsManifest(ctx, check)
+		if err != nil {
+			return err
+		}
+		if awaited {
+			r.Postponed++
+			return nil
+		}
+		_, err = p.removeBlob(ctx, check.Digest)
+		return r.countPurged(p, check, err)
+	})
+	if err != nil {
+		return err
+	}
+	err = r.eachCheck(ctx, db.CheckBlob, func(check db.Check) error {
+		p.request.Repository = ""
+		return r.countPurged(p, check, p.removeContent(ctx, check.Digest))
+	})
+	if err != nil {
+		return err
+	}
+	return r.eachCheck(ctx, db.CheckUpload, func(check db.Check) error {
+		rec, err := r.records.Read(ctx, db.UploadKey(check.Name))
+		if err != nil || rec == nil || rec.State != format.StateOpen || !r.isIdle(rec) {
+			return err
+		}
+		return r.check(ctx, check)
+	})
+}
+
+// eachCheck calls f once for each pending check of a kind.
+func (r *collection) eachCheck(ctx context.Context, kind db.CheckKind, f func(db.Check) error) error {
+	clear(r.seen)
+	return r.eachPendingCheck(ctx, func(check db.Check) error {
+		check.Content = format.ContentID{}
+		key := check.Encode()
+		if check.Kind != kind || r.seen[key] {
+			return nil
+		}
+		r.remember(key)
+		return f(check)
+	})
+}
+
+// awaitsManifest reports whether a blob was pushed recently and no manifest of
+// the repository has referred to it since.
+func (r *collection) awaitsManifest(ctx context.Context, check db.Check) (bool, error) {
+	members, err := r.records.ListEverywhere(ctx, db.MembersList(check.Digest))
+	if err != nil {
+		return false, err
+	}
+	pushed, ok := members.Get(check.Repository)
+	if !ok || pushed.Dropped() || !r.mayArrive(pushed.Timestamp) {
+		return false, nil
+	}
+	users, err := r.records.ListEverywhere(ctx, db.UsersList(check.Repository, check.Digest))
+	if err != nil {
+		return false, err
+	}
+	for e := range users.ByAge() {
+		if e.Timestamp > pushed.Timestamp {
+			return false, nil
+		}
+	}
+	return true, nil
+}
+
+// countPurged adds the result of a purge to that of the run.
+func (r *collection) countPurged(p *purge, check db.Check, err error) error {
+	if errors.Is(err, ErrPushInProgress) {
+		r.Postponed++
+		err = nil
+	}
+	r.Memberships += len(p.result.Blobs)
+	r.Blobs += len(p.result.Gone)
+	r.Bytes += p.result.Bytes
+	if len(p.result.Gone) > 0 {
+		r.reportDecision(Removed, check, p.result.Bytes, time.Time{})
+	}
+	p.result = Purged{}
+	return err
+}
+
+// withinGrace reports whether ts is within the grace period.
+func (r *collection) withinGrace(ts format.Timestamp) bool {
+	return !r.immediate && ts.Time().Add(r.opt.Grace).After(r.now)
+}
+
+// mayArrive reports whether something announced at ts may still arrive.
+func (r *collection) mayArrive(ts format.Timestamp) bool {
+	if r.immediate {
+		return ts.Time().Add(min(db.PendingUseTimeout, r.opt.Grace)).After(r.now)
+	}
+	return r.MayArrive(ts)
+}

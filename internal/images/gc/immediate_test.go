@@ -1,0 +1,142 @@
+package gc_test
+
+import (
+	"bytes"
+	"io"
+	"testing"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+)
+
+// A review that waits for nothing frees what only deleted images need, whatever
+// level it is on, and leaves everything else.
+func TestReviewNow(t *testing.T) {
+	for _, groups := range [][]uint32{{1}, {1, 2, 3}} {
+		a := imagestest.NewRegistry(t, imagestest.NewMemStore(groups...))
+		config, base := imagestest.PutBlob(t, a.Store, "r", []byte("{}")), imagestest.PutBlob(t, a.Store, "r", imagestest.Random(300_000, 1))
+		put := func(seed uint64, tags ...string) *db.Manifest {
+			m, err := a.PutManifest(t.Context(), "r", images.PutManifest{Content: imagestest.Image(t, config, nil, base, imagestest.PutBlob(t, a.Store, "r", imagestest.Random(300_000, seed))), Tags: tags})
+			require.NoError(t, err)
+			return m
+		}
+		kept, child := put(2, "kept"), put(3)
+		index := imagestest.PutIndex(t, a.Store, "r", "index", child)
+		awaited := imagestest.PutBlob(t, a.Store, "r", imagestest.Random(300_000, 4)) // its manifest may come
+		a.Advance(time.Minute)
+		require.NoError(t, a.DeleteManifest(t.Context(), "r", index.Digest, ""))
+		before := a.Keys("chunk:")
+
+		dry, err := gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{DryRun: true, Now: true})
+		require.NoError(t, err)
+		require.Equal(t, 1, dry.Erased)
+		require.Equal(t, before, a.Keys("chunk:"))
+		got, err := gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{Now: true})
+		require.NoError(t, err)
+		require.Equal(t, 1, got.Manifests, "the child")
+		require.Equal(t, 2, got.Erased)
+		require.Equal(t, 1, got.Blobs)
+		require.EqualValues(t, 300_000, got.Bytes)
+		require.Equal(t, before/4*3, a.Keys("chunk:"), "now, and not after hours")
+		imagestest.RequireWhole(t, a.Store, "r", kept)
+		imagestest.ReadBlob(t, a.Store, "r", awaited.Digest)
+		_, err = a.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: index.Digest})
+		require.ErrorIs(t, err, images.ErrTooLate)
+
+		a.Advance(2 * gc.PendingUseTimeout)
+		_, err = gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{Now: true})
+		require.NoError(t, err)
+		require.Equal(t, before/2, a.Keys("chunk:"), "no manifest has come")
+		imagestest.RequireWhole(t, a.Store, "r", kept)
+		imagestest.RequireWhole(t, a.Store, "r", put(3, "again"))
+		a.Pass(imagestest.Long)
+		imagestest.RequireWhole(t, a.Store, "r", kept)
+	}
+}
+
+// On a full storage the uploads go that nothing was added to for longest, and
+// none that a client may be working on.
+func TestUnfinishedUploadsMakeRoom(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
+	old, next, busy := a.Part(1, 300_000), a.Part(2, 400_000), a.Part(3, 500_000)
+	list, err := gc.New(a.Store, gc.Options{}).UnfinishedUploads(t.Context())
+	require.NoError(t, err)
+	require.Len(t, list, 3)
+	for i, id := range []string{old, next, busy} {
+		require.Equal(t, id, list[i].ID)
+		require.Equal(t, "r", list[i].Repository)
+		require.EqualValues(t, 300_000+100_000*i, list[i].Bytes)
+		require.Equal(t, list[i].Changed.Add(a.DB().Options().UploadExpiry), list[i].Expires)
+	}
+	n, _, err := gc.New(a.Store, gc.Options{}).FreeSpace(t.Context())
+	require.NoError(t, err)
+	require.Zero(t, n, "they are all at work")
+
+	a.Advance(gc.MinUploadIdle)
+	_, err = a.Append(t.Context(), "r", busy, 500_000, "", bytes.NewReader([]byte("more")))
+	require.NoError(t, err)
+	chunks := a.Keys("chunk:")
+	n, freed, err := gc.New(a.Store, gc.Options{}).FreeSpace(t.Context())
+	require.NoError(t, err)
+	require.Equal(t, 2, n)
+	require.EqualValues(t, 700_000, freed)
+	require.Less(t, a.Keys("chunk:"), chunks, "and not after the grace period of the trash")
+	for _, id := range []string{old, next} {
+		_, err = a.Upload(t.Context(), "r", id)
+		require.ErrorIs(t, err, images.ErrUploadUnknown)
+	}
+	whole := append(imagestest.Random(500_000, 3), "more"...)
+	_, err = a.Finish(t.Context(), "r", busy, -1, nil, digest.FromBytes(whole), "")
+	require.NoError(t, err)
+	a.Pass(30)
+}
+
+// slowly gives a byte at a time, and calls pause before each.
+type slowly struct {
+	left  []byte
+	pause func()
+}
+
+func (r *slowly) Read(b []byte) (int, error) {
+	if len(r.left) == 0 {
+		return 0, io.EOF
+	}
+	r.pause()
+	n := copy(b, r.left[:1])
+	r.left = r.left[n:]
+	return n, nil
+}
+
+// An upload whose client still sends is not abandoned, however slowly it sends.
+func TestSlowUploadStays(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
+	slow := a.Part(1, 300_000)
+	removed := 0
+	for _, finish := range []bool{false, true} {
+		left := a.Part(2, 300_000)
+		rest := &slowly{left: []byte("and so on"), pause: func() {
+			a.Advance(gc.MinUploadIdle / 2)
+			n, _, err := gc.New(a.Store, gc.Options{}).FreeSpace(t.Context())
+			require.NoError(t, err)
+			removed += n
+		}}
+		if finish {
+			whole := append(imagestest.Random(300_000, 1), "and so onand so on"...)
+			_, err := a.Finish(t.Context(), "r", slow, -1, rest, digest.FromBytes(whole), "")
+			require.NoError(t, err)
+		} else {
+			_, err := a.Append(t.Context(), "r", slow, -1, "", rest)
+			require.NoError(t, err)
+		}
+		_, err := a.Upload(t.Context(), "r", left)
+		require.ErrorIs(t, err, images.ErrUploadUnknown)
+	}
+	require.Equal(t, 2, removed)
+	a.Pass(30)
+}

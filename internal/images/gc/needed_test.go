@@ -1,0 +1,53 @@
+package gc_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+)
+
+// areNeeded skips only checks that would change nothing, at any time in the life of everything
+// that can be pushed and deleted.
+func TestNeededAtOnce(t *testing.T) {
+	for _, groups := range [][]uint32{{1}, {1, 2, 3}} {
+		a := imagestest.NewRegistry(t, imagestest.NewMemStore(groups...))
+		a.DB().Options().Validation = db.Validation{Platforms: "list", List: []db.Platform{{OS: "linux", Architecture: "amd64"}}}
+		all := 0
+		for round := range 4 {
+			a.EveryKind(round)
+			for range 6 {
+				decided, wrong, err := gc.New(a.Store, gc.Options{}).NeededAtOnce(t.Context())
+				require.NoError(t, err)
+				require.Empty(t, wrong)
+				all += decided
+				a.Advance(5 * time.Hour)
+			}
+			a.Pass(1)
+		}
+		require.Greater(t, all, 100)
+	}
+}
+
+// The progress of a run ends at the total that it began with.
+func TestProgressOfARun(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+	for i := range 30 {
+		imagestest.PutImage(t, a.Store, "r", uint64(i), fmt.Sprint("v", i))
+	}
+	a.Advance(48 * time.Hour)
+	last, total := 0, 0
+	_, err := gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{Progress: func(done, all int) {
+		require.GreaterOrEqual(t, done, last)
+		require.True(t, total == 0 || total == all)
+		last, total = done, all
+	}})
+	require.NoError(t, err)
+	require.Greater(t, total, 30)
+	require.Equal(t, total, last)
+}

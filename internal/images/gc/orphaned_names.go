@@ -1,0 +1,98 @@
+package gc
+
+import (
+	"context"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
+)
+
+// A tag is listed before its record is written and until after its record is
+// removed, so no tag is missing from the list. A process that is killed in
+// between leaves an orphaned name. Pushes and deletions schedule a check of the
+// manifest before they touch its tags, so the pending checks lead to such names
+// long before they are due.
+
+// removeOrphanedNames removes names without a tag from the lists of tags, as far
+// as pushes and deletions between two times have left them.
+func (r *collection) removeOrphanedNames(ctx context.Context, from, to time.Time) error {
+	since, until := format.Timestamp(from.UnixNano()), format.Timestamp(to.UnixNano())
+	seen := make(map[string]bool)
+	for hour := db.HourOf(from.Add(r.opt.Grace)) + 1; hour <= r.NextCheckHour(); hour++ {
+		for shard := range db.CheckShards {
+			list, err := r.records.List(ctx, db.CheckList(hour, shard))
+			if err != nil {
+				return err
+			}
+			for e := range list.All() {
+				check, ok := db.ParseCheck(e.Name)
+				if !ok || check.Kind != db.CheckManifest || e.Timestamp < since || e.Timestamp >= until || seen[e.Name] {
+					continue
+				}
+				if len(seen) >= maxSeen {
+					clear(seen)
+				}
+				seen[e.Name] = true
+				if err := r.removeOrphanedNamesOf(ctx, check, until); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// removeOrphanedNamesOf removes orphaned names among all tags that were ever
+// announced for a manifest.
+func (r *collection) removeOrphanedNamesOf(ctx context.Context, check db.Check, until format.Timestamp) error {
+	users, err := r.records.List(ctx, db.UsersList(check.Repository, check.Digest))
+	if err != nil {
+		return err
+	}
+	for u := range users.All() {
+		_, tag, err := db.ParseUser(u.Name)
+		if err != nil || tag == "" {
+			continue
+		}
+		tags, err := r.records.List(ctx, db.TagsList(check.Repository))
+		if err != nil {
+			return err
+		}
+		if e, ok := tags.Get(tag); ok && !e.Dropped() && db.Announced(&e) < until {
+			if err := r.RemoveTagName(ctx, check.Repository, e); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// pushTimeout is how old a name in a list is, by the clock of this machine, when the push that
+// has announced it has ended for sure.
+func (c *Collector) pushTimeout() time.Duration { return c.opt.Timeout + format.MaxAhead }
+
+// orphanedNamesDelay is how long after its start, in addition to the timeout of
+// requests, a registry removes orphaned names.
+const orphanedNamesDelay = timescale.Hour / 360
+
+// removeOrphanedNamesAfterStart does not wait for the next run, since the process
+// that was killed may have been this registry.
+func (c *Collector) removeOrphanedNamesAfterStart(ctx context.Context) {
+	select {
+	case <-ctx.Done():
+		return
+	case <-time.After(c.pushTimeout() + orphanedNamesDelay):
+	}
+	ctx = replica.Reclaim(ctx)
+	r := &collection{Collector: c, now: c.opt.Now()}
+	cursor, err := r.readCursor(ctx)
+	if err == nil {
+		err = r.removeOrphanedNames(ctx, cursor.orphansUntil, r.now.Add(-c.pushTimeout()))
+	}
+	if err != nil && ctx.Err() == nil {
+		c.opt.Logger.Debug("cannot remove orphaned names of tags; the next garbage collection will try again", "error", err)
+	}
+}

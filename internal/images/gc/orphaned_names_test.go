@@ -1,0 +1,90 @@
+package gc_test
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// mortal is the store of a process that dies before one of its writes.
+type mortal struct {
+	*imagestest.MemStore
+	left atomic.Int64 // writes
+}
+
+func (m *mortal) Write(ctx context.Context, group uint32, key string, w replica.Write) error {
+	if m.left.Add(-1) < 0 {
+		return errors.New("the process was killed")
+	}
+	return m.MemStore.Write(ctx, group, key, w)
+}
+
+// Wherever in a push or a deletion a registry is killed, the next review leaves no
+// tag in the list that is not there, and takes none away that is.
+func TestKilledRegistryLeavesNoStrayTags(t *testing.T) {
+	for name, do := range map[string]func(ctx context.Context, s *images.Store, m *db.Manifest) error{
+		"push": func(ctx context.Context, s *images.Store, m *db.Manifest) error {
+			_, err := s.PutManifest(ctx, "r", images.PutManifest{Content: m.Content, Tags: []string{"v2", "v3"}})
+			return err
+		},
+		"new": func(ctx context.Context, s *images.Store, m *db.Manifest) error {
+			_, err := s.PutManifest(ctx, "r", images.PutManifest{Content: append([]byte(" "), m.Content...), Tags: []string{"v1", "v2"}})
+			return err
+		},
+		"delete manifest": func(ctx context.Context, s *images.Store, m *db.Manifest) error {
+			return s.DeleteManifest(ctx, "r", m.Digest, "")
+		},
+		"delete tag": func(ctx context.Context, s *images.Store, _ *db.Manifest) error {
+			return s.DeleteTag(ctx, "r", "v1", "")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			for writes := int64(0); ; writes++ {
+				groups := imagestest.NewMemStore(1)
+				a := imagestest.NewRegistry(t, groups)
+				m := imagestest.PutImage(t, a.Store, "r", 1, "v1", "latest")
+				imagestest.PutImage(t, a.Store, "r", 2, "other")
+				a.Advance(time.Hour)
+				_, err := gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{})
+				require.NoError(t, err)
+
+				dying := &mortal{MemStore: groups}
+				dying.left.Store(writes)
+				records, err := store.New(dying, store.Options{ChunkSize: 128 << 10, Now: a.DB().Options().Now})
+				require.NoError(t, err)
+				s, err := images.New(records, *a.DB().Options())
+				require.NoError(t, err)
+				done := do(t.Context(), s, m)
+				require.NoError(t, records.Close())
+
+				a.Advance(12 * time.Minute)
+				_, err = gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{})
+				require.NoError(t, err)
+				listed, _, err := a.Tags(t.Context(), "r", "", 100)
+				require.NoError(t, err)
+				for _, tag := range []string{"v1", "v2", "v3", "latest", "other"} {
+					if _, err := a.Tag(t.Context(), "r", tag); err == nil {
+						require.Contains(t, listed, tag, "killed before write %d", writes+1)
+					} else {
+						require.ErrorIs(t, err, images.ErrTagUnknown)
+						require.NotContains(t, listed, tag, "killed before write %d", writes+1)
+					}
+				}
+				if done == nil {
+					return
+				}
+			}
+		})
+	}
+}

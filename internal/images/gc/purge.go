@@ -1,0 +1,469 @@
+package gc
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// Purge is a request to remove something immediately.
+type Purge struct {
+	Repository string
+	Digest     digest.Digest // of a manifest or a blob
+	By         string        // the user; "" if unknown
+	DryRun     bool
+}
+
+// Purged is the result of a purge or, in a dry run, what it would be.
+type Purged struct {
+	Manifest bool
+	Tags     []string        // deleted with the manifest
+	Blobs    []digest.Digest // removed from the repository: the blob, or those that only the manifest used
+	Gone     []digest.Digest // those of Blobs whose content was removed, since no other repository has them
+	Bytes    int64           // of Gone
+	// Shared are blobs that remain, with a user of each.
+	Shared []SharedBlob
+}
+
+// SharedBlob is a blob that remains, in the repository or only its content.
+type SharedBlob struct {
+	Digest digest.Digest
+	User   string // a manifest's digest, or a repository
+}
+
+// Purge removes a manifest with everything that only it needs, or a blob, from
+// every group. There is no grace period, and nothing can be restored. It fails
+// with *InUseError while something refers to it, with *PolicyError if one of its
+// tags is immutable, and with ErrManifestUnknown if the repository has no such
+// manifest or blob. Every group must answer. Readers of removed blobs fail.
+//
+// It takes the steps of a deletion, so a concurrent push is either seen as a user
+// or finds that the content is missing.
+func (c *Collector) Purge(ctx context.Context, request Purge) (done Purged, err error) {
+	if err := images.CheckRepository(request.Repository); err != nil {
+		return done, err
+	}
+	if err := images.CheckDigest(request.Digest); err != nil {
+		return done, err
+	}
+	ctx = replica.Reclaim(ctx)
+	if !request.DryRun {
+		if err := c.records.Settle(ctx); err != nil {
+			return done, fmt.Errorf("purge: %w", err)
+		}
+	}
+	p := &purge{
+		collection: &collection{Collector: c, dryRun: request.DryRun, seen: make(map[string]bool), now: c.opt.Now()},
+		request:    request,
+	}
+	if found, err := p.manifest(ctx); found || err != nil {
+		return p.result, err
+	}
+	member, err := c.records.ReadEverywhere(ctx, db.MemberKey(request.Repository, request.Digest))
+	if err != nil {
+		return done, err
+	}
+	if member == nil {
+		return done, fmt.Errorf("%s@%s: %w or blob", request.Repository, request.Digest, images.ErrManifestUnknown)
+	}
+	// A purge may have been interrupted after it removed the membership.
+	user, err := p.blob(ctx, request.Digest)
+	if err == nil && user != "" {
+		err = &images.InUseError{Digest: request.Digest, User: user}
+	}
+	return p.result, err
+}
+
+// purge is a purge in progress.
+type purge struct {
+	*collection
+	request Purge
+	result  Purged
+	// evicts is set for a mirrored image that goes for others: no rule keeps its tags,
+	// since it can be fetched again. What was pushed stays, also if it can only be
+	// undeleted, or waits for its manifest.
+	evicts bool
+	// mirrored returns when a blob was mirrored, if evicts is set.
+	mirrored func(d digest.Digest) format.Timestamp
+	// gentle leaves content to the trash, where its readers still find it.
+	gentle bool
+}
+
+// manifest deletes a manifest, erases its record, and removes the blobs that
+// nothing else needs. found is false if there is no such manifest. If it is pushed
+// again meanwhile, everything is decided again.
+func (p *purge) manifest(ctx context.Context) (found bool, err error) {
+	var references []db.Reference
+	key := db.ManifestKey(p.request.Repository, p.request.Digest)
+	err = p.Retry(ctx, "purge "+key, func(format.Timestamp) error {
+		rec, err := p.records.ReadEverywhere(ctx, key)
+		if err != nil || !db.Alive(rec) && !db.Restorable(rec) {
+			return err
+		}
+		found = true
+		references, err = p.eraseManifest(ctx, rec)
+		return err
+	})
+	if err != nil || !found {
+		p.result = Purged{}
+		return found, err
+	}
+	p.result.Manifest = true
+	if !p.dryRun {
+		if err := p.checkReferrers(ctx); err != nil {
+			return true, err
+		}
+	}
+	for _, r := range references {
+		if r.Child {
+			continue
+		}
+		user, err := p.blob(ctx, r.Digest)
+		if err != nil {
+			return true, err
+		}
+		if user != "" {
+			p.result.Shared = append(p.result.Shared, SharedBlob{r.Digest, user})
+		}
+	}
+	return true, nil
+}
+
+// eraseManifest deletes a manifest with its tags, and erases its record. It returns what
+// the manifest refers to. It fails with db.ErrConflict if the manifest was pushed again.
+func (p *purge) eraseManifest(ctx context.Context, rec *format.Record) ([]db.Reference, error) {
+	repository, d := p.request.Repository, p.request.Digest
+	m, err := db.DescribeManifest(d, rec)
+	if err != nil {
+		return nil, err
+	}
+	if err := p.checkEvictable(rec); err != nil {
+		return nil, err
+	}
+	content, err := p.Content(ctx, rec)
+	if err != nil {
+		return nil, err
+	}
+	doc, err := p.ParseManifest(content, m.MediaType)
+	if errors.Is(err, db.ErrManifestInvalid) { // the rules have changed since it was pushed
+		doc = &db.Document{}
+	} else if err != nil {
+		return nil, err
+	}
+	if u, err := p.ManifestUses(ctx, repository, d); err != nil {
+		return nil, err
+	} else if u.Current != "" {
+		return nil, &images.InUseError{Digest: d, User: u.Current}
+	}
+	tags, err := p.CurrentTags(ctx, repository, d)
+	if err != nil {
+		return nil, err
+	}
+	for _, tag := range tags {
+		if err := p.checkDeletable(tag); err != nil {
+			return nil, err
+		}
+	}
+	for _, name := range images.AttachedTags(d) { // deleted with it
+		if t, err := p.ReadTag(ctx, repository, name); err != nil {
+			return nil, err
+		} else if t.Digest != "" {
+			tags = append(tags, name)
+		}
+	}
+	if !p.dryRun {
+		if db.Alive(rec) || db.Revivable(rec) {
+			if err := p.delete(ctx); err != nil && !errors.Is(err, images.ErrManifestUnknown) {
+				return nil, err
+			}
+		} else if err := p.images.FinishDeletion(ctx, repository, d, rec, p.request.By); err != nil {
+			return nil, err
+		}
+	}
+	for _, tag := range tags {
+		if !slices.Contains(p.result.Tags, tag) {
+			p.result.Tags = append(p.result.Tags, tag)
+		}
+	}
+	if p.dryRun {
+		return doc.References, nil
+	}
+	return doc.References, p.erase(ctx, rec.Name, func(rec *format.Record) bool {
+		return rec.State == format.StateDeleted && p.checkEvictable(rec) == nil
+	})
+}
+
+// checkReferrers has garbage collection remove what refers to the manifest.
+func (p *purge) checkReferrers(ctx context.Context) error {
+	referrers, err := p.records.List(ctx, db.ReferrersList(p.request.Repository, p.request.Digest))
+	if err != nil {
+		return err
+	}
+	var checks []db.Check
+	for e := range referrers.ByAge() {
+		if referrer, err := db.UnpackDigest(e.Name); err == nil && !e.Dropped() {
+			checks = append(checks, db.Check{Kind: db.CheckManifest, Repository: p.request.Repository, Digest: referrer})
+		}
+	}
+	return p.ScheduleChecks(ctx, p.records.Now(), checks...)
+}
+
+// errPushed means that somebody has pushed what was mirrored.
+var errPushed = errors.New("it has been pushed")
+
+// checkEvictable fails with errPushed for a manifest that is not to go for others.
+func (p *purge) checkEvictable(rec *format.Record) error {
+	if p.evicts && !db.WasMirrored(rec) {
+		return errPushed
+	}
+	return nil
+}
+
+// checkDeletable returns why a tag keeps what it points to.
+func (p *purge) checkDeletable(tag string) error {
+	if p.evicts {
+		return nil
+	}
+	return p.CheckDeletable(p.request.Repository, tag)
+}
+
+// delete deletes the manifest with its tags.
+func (p *purge) delete(ctx context.Context) error {
+	repository, d := p.request.Repository, p.request.Digest
+	if !p.evicts {
+		return p.images.DeleteManifest(ctx, repository, d, p.request.By)
+	}
+	ctx, cancel := p.Detach(ctx)
+	defer cancel()
+	return p.Retry(ctx, "delete manifest "+repository+"@"+string(d), func(format.Timestamp) error {
+		rec, err := p.records.Read(ctx, db.ManifestKey(repository, d))
+		if err != nil || !db.Alive(rec) {
+			return err
+		}
+		if err := p.checkEvictable(rec); err != nil {
+			return err
+		}
+		return p.images.DeleteUnless(ctx, repository, d, rec, p.request.By, p.checkDeletable)
+	})
+}
+
+// blob removes a blob from the repository, and its content if no other repository
+// has it. user is a manifest that still needs it.
+func (p *purge) blob(ctx context.Context, d digest.Digest) (user string, err error) {
+	repository := p.request.Repository
+	if !p.dryRun { // garbage collection completes an interrupted purge
+		if err := p.ScheduleChecks(ctx, p.records.Now(), db.Check{Kind: db.CheckMember, Repository: repository, Digest: d}); err != nil {
+			return "", err
+		}
+	}
+	user, err = p.removeBlob(ctx, d)
+	if err == nil && user == "" && !p.dryRun && !p.evicts {
+		err = p.markPurged(ctx, db.MemberKey(repository, d))
+	}
+	return user, err
+}
+
+// markPurged prevents an undelete from restoring something that was removed
+// before the purge and that another repository may still have.
+func (p *purge) markPurged(ctx context.Context, key string) error {
+	rec, err := p.records.ReadEverywhere(ctx, key)
+	if err != nil || rec == nil || rec.State != format.StateTombstone {
+		return err
+	}
+	if _, purged := rec.Attrs[db.AttrPurged]; purged {
+		return nil
+	}
+	return p.records.Write(ctx, &format.Record{
+		State: format.StateTombstone, Timestamp: rec.Timestamp.Step(db.StepPurged), Mtime: rec.Mtime, Name: rec.Name,
+		Attrs: map[string][]byte{db.AttrPurged: []byte(p.request.By)},
+	})
+}
+
+// removeBlob is blob without scheduling a check.
+func (p *purge) removeBlob(ctx context.Context, d digest.Digest) (user string, err error) {
+	repository := p.request.Repository
+	user, err = p.condemnAndErase(ctx, db.MemberKey(repository, d), func() (db.Uses, error) {
+		if waits, err := p.waitsForManifest(ctx, d); err != nil || waits {
+			return db.Uses{Current: repository}, err
+		}
+		return p.currentUses(ctx, db.UsersList(repository, d), func(name string) (*format.Record, bool, error) {
+			user, tag, err := db.ParseUser(name)
+			if err != nil || tag != "" || p.dryRun && p.result.Manifest && user == p.request.Digest {
+				return nil, err != nil, nil //nolint:nilerr // a user of a later version of the format may need it
+			}
+			rec, err := p.records.ReadEverywhere(ctx, db.ManifestKey(repository, user))
+			return rec, db.Alive(rec) || db.Revivable(rec) || p.evicts && db.Restorable(rec) && !db.WasMirrored(rec), err
+		})
+	})
+	if err != nil || user != "" {
+		return userName(user), err
+	}
+	p.result.Blobs = append(p.result.Blobs, d)
+	if !p.dryRun {
+		rec, err := p.records.ReadEverywhere(ctx, db.MemberKey(repository, d))
+		if err == nil && rec != nil && !db.Alive(rec) {
+			err = p.RemoveFromLedgers(ctx, db.QuotaItem{Kind: db.ItemBlob, Repository: repository, Digest: d}, rec.Timestamp)
+		}
+		if err != nil {
+			return "", err
+		}
+	}
+	return "", p.removeContent(ctx, d)
+}
+
+// waitsForManifest reports whether somebody has pushed a blob to the repository since it
+// was mirrored. Garbage collection removes it if no manifest follows.
+func (p *purge) waitsForManifest(ctx context.Context, d digest.Digest) (bool, error) {
+	if !p.evicts {
+		return false, nil
+	}
+	members, err := p.records.ListEverywhere(ctx, db.MembersList(d))
+	if err != nil {
+		return false, err
+	}
+	e, ok := members.Get(p.request.Repository)
+	return ok && !e.Dropped() && e.Timestamp > p.mirrored(d) && p.MayArrive(e.Timestamp), nil
+}
+
+// removeContent removes the content of a blob if no repository has it.
+func (p *purge) removeContent(ctx context.Context, d digest.Digest) error {
+	rec, err := p.records.ReadEverywhere(ctx, db.BlobKey(d))
+	if err != nil || rec == nil || rec.State == format.StateTombstone {
+		return err
+	}
+	other, err := p.condemnAndErase(ctx, db.BlobKey(d), func() (db.Uses, error) {
+		return p.currentUses(ctx, db.MembersList(d), func(name string) (*format.Record, bool, error) {
+			if p.dryRun && name == p.request.Repository {
+				return nil, false, nil
+			}
+			rec, err := p.records.ReadEverywhere(ctx, db.MemberKey(name, d))
+			return rec, rec != nil && (rec.State != format.StateTombstone || p.mayReturn(rec)), err
+		})
+	})
+	switch {
+	case err != nil:
+		return err
+	case other != "":
+		p.result.Shared = append(p.result.Shared, SharedBlob{d, other})
+		return nil
+	}
+	p.result.Gone = append(p.result.Gone, d)
+	p.result.Bytes += rec.Size()
+	return nil
+}
+
+// mayReturn reports whether an undelete may give a blob back to a repository.
+func (p *purge) mayReturn(member *format.Record) bool {
+	return p.evicts && member.Attrs[db.AttrPurged] == nil && p.withinGrace(member.Mtime)
+}
+
+// userName returns a user of a blob for messages.
+func userName(user string) string {
+	if d, tag, err := db.ParseUser(user); err == nil && tag == "" {
+		return string(d)
+	}
+	return user
+}
+
+// currentUses searches all groups for users of something. It ignores uses that
+// were announced long ago and never arrived.
+func (p *purge) currentUses(ctx context.Context, list string, needs func(user string) (*format.Record, bool, error)) (u db.Uses, err error) {
+	l, err := p.records.ListEverywhere(ctx, list)
+	if err != nil {
+		return u, err
+	}
+	if l.Damaged() {
+		return u, fmt.Errorf("%s is incomplete: run scrub, then try again", list)
+	}
+	for e := range l.ByAge() {
+		if e.Dropped() {
+			continue
+		}
+		rec, needed, err := needs(e.Name)
+		switch {
+		case err != nil:
+			return u, err
+		case needed:
+			u.Current = e.Name
+			return u, nil
+		case u.Pending == "" && p.opt.Now().Sub(e.Timestamp.Time()) < min(db.PendingUseTimeout, p.opt.Grace) && !db.Superseded(rec, e.Timestamp) && !p.dryRun:
+			u.Pending = e.Name
+		}
+	}
+	return u, nil
+}
+
+// ErrPushInProgress means that a push may be about to use what is to be purged.
+var ErrPushInProgress = errors.New("a push that needs it may be in progress: try again later")
+
+// condemnAndErase removes an unused record for good, in all groups: it condemns
+// the record, searches for users again, and erases it.
+func (p *purge) condemnAndErase(ctx context.Context, key string, find func() (db.Uses, error)) (user string, err error) {
+	unused := func() (bool, error) {
+		u, err := find()
+		if user = u.Current; err == nil && user == "" && u.Pending != "" {
+			err = fmt.Errorf("%s: %w (announced by %s)", key, ErrPushInProgress, userName(u.Pending))
+		}
+		return err == nil && user == "", err
+	}
+	err = p.Retry(ctx, "purge "+key, func(format.Timestamp) error {
+		rec, err := p.records.ReadEverywhere(ctx, key)
+		if err != nil || rec == nil || rec.State == format.StateTombstone {
+			return err
+		}
+		if ok, err := unused(); err != nil || !ok || p.dryRun {
+			return err
+		}
+		if rec.State != format.StateCondemned {
+			if rec, err = p.SetState(ctx, rec, format.StateCondemned, db.StepCondemned); err != nil {
+				return err
+			}
+		}
+		if ok, err := unused(); err != nil || !ok {
+			return err // the push takes the mark away
+		}
+		return p.erase(ctx, key, func(now *format.Record) bool { return now.Timestamp == rec.Timestamp })
+	})
+	return user, err
+}
+
+// erase replaces a record by a tombstone in all groups and removes its content,
+// provided that is returns true for the present record.
+func (p *purge) erase(ctx context.Context, key string, is func(rec *format.Record) bool) error {
+	rec, err := p.records.ReadEverywhere(ctx, key)
+	if err != nil {
+		return err
+	}
+	if rec == nil || !is(rec) {
+		return db.ErrConflict
+	}
+	gone := db.Gone(rec, p.records.Now())
+	if gone.Attrs == nil {
+		gone.Attrs = make(map[string][]byte)
+	}
+	gone.Attrs[db.AttrPurged] = []byte(p.request.By)
+	if p.gentle && !rec.Content.Empty() { // first, or a kill would leave it for ever
+		if err := p.records.Discard(ctx, rec.Content, rec.Name); err != nil {
+			return err
+		}
+	}
+	if err := p.records.Remove(ctx, gone, rec); err != nil {
+		return err
+	}
+	if rec.Content.Empty() || p.gentle {
+		return nil
+	}
+	left, err := p.records.Destroy(ctx, rec.Content, rec.Name)
+	if err == nil && left {
+		err = fmt.Errorf("an unfinished upload still uses content of %s: cancel it or try again later", key)
+	}
+	return err
+}

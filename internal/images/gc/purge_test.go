@@ -1,0 +1,222 @@
+package gc_test
+
+import (
+	"math"
+	"testing"
+
+	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+func TestPurge(t *testing.T) {
+	for _, groups := range [][]uint32{{1}, {1, 2, 3}} {
+		a := imagestest.NewRegistry(t, imagestest.NewMemStore(groups...))
+		secret, base := imagestest.Random(300_000, 1), imagestest.Random(300_000, 2)
+		config := imagestest.PutBlob(t, a.Store, "r", []byte("{}"))
+		put := func(tag string, layers ...[]byte) *db.Manifest {
+			var list []v1.Descriptor
+			for _, l := range layers {
+				list = append(list, imagestest.PutBlob(t, a.Store, "r", l))
+			}
+			m, err := a.PutManifest(t.Context(), "r", images.PutManifest{Content: imagestest.Image(t, config, nil, list...), Tags: []string{tag}})
+			require.NoError(t, err)
+			return m
+		}
+		clean, leak := put("clean", base), put("leak", base, secret)
+		_, err := a.Mount(t.Context(), "other", "r", digest.FromBytes(secret), "")
+		require.NoError(t, err)
+
+		var used *images.InUseError
+		_, err = gc.New(a.Store, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "r", Digest: digest.FromBytes(secret)})
+		require.ErrorAs(t, err, &used)
+		require.Equal(t, string(leak.Digest), used.User)
+		a.Advance(2 * gc.PendingUseTimeout) // no push is under way
+
+		purge := gc.Purge{Repository: "r", Digest: leak.Digest, DryRun: true}
+		before := a.Keys("")
+		dry, err := gc.New(a.Store, gc.Options{}).Purge(t.Context(), purge)
+		require.NoError(t, err)
+		require.Equal(t, before, a.Keys(""))
+		imagestest.RequireWhole(t, a.Store, "r", leak)
+		purge.DryRun = false
+		done, err := gc.New(a.Store, gc.Options{}).Purge(t.Context(), purge)
+		require.NoError(t, err)
+		require.Equal(t, dry, done, "a dry run says what would be done")
+		require.Equal(t, []string{"leak"}, done.Tags)
+		require.Equal(t, []digest.Digest{digest.FromBytes(secret)}, done.Blobs)
+		require.Empty(t, done.Gone)
+		require.Contains(t, done.Shared, gc.SharedBlob{digest.FromBytes(secret), "other"})
+		require.Contains(t, done.Shared, gc.SharedBlob{digest.FromBytes(base), string(clean.Digest)})
+		_, err = a.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: leak.Digest})
+		require.ErrorIs(t, err, images.ErrTooLate)
+		require.ErrorContains(t, err, "purged")
+		_, err = a.Blob(t.Context(), "r", digest.FromBytes(secret))
+		require.ErrorIs(t, err, images.ErrBlobUnknown)
+		require.Equal(t, secret, imagestest.ReadBlob(t, a.Store, "other", digest.FromBytes(secret)))
+
+		done, err = gc.New(a.Store, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "other", Digest: digest.FromBytes(secret)})
+		require.NoError(t, err)
+		require.Equal(t, []digest.Digest{digest.FromBytes(secret)}, done.Gone)
+		require.EqualValues(t, len(secret), done.Bytes)
+		require.Equal(t, 4*len(groups), a.Keys("chunk:"), "at once; those of the base are in the trash once")
+		_, err = gc.New(a.Store, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "other", Digest: digest.FromBytes(secret)})
+		require.NoError(t, err, "repeating it does no harm")
+		_, err = gc.New(a.Store, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "other", Digest: digest.FromString("x")})
+		require.ErrorIs(t, err, images.ErrManifestUnknown)
+		imagestest.RequireWhole(t, a.Store, "r", clean)
+		a.Pass(imagestest.Long)
+		imagestest.RequireWhole(t, a.Store, "r", clean)
+
+		// It can be pushed again.
+		imagestest.RequireWhole(t, a.Store, "r", put("again", base, secret))
+		a.Pass(imagestest.Long)
+		imagestest.ReadBlob(t, a.Store, "r", digest.FromBytes(secret))
+	}
+}
+
+// What a refused purge says that it has removed is nothing, and that is true.
+func TestPurgeIsRefusedWhole(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+	child, release := imagestest.PutImage(t, a.Store, "team/app", 1, "child"), imagestest.PutImage(t, a.Store, "team/app", 2, "v1", "latest")
+	index := imagestest.PutIndex(t, a.Store, "team/app", "index", child)
+	a.DB().SetRules(imagestest.Releases)
+	a.Advance(2 * gc.PendingUseTimeout)
+	for _, dry := range []bool{true, false} {
+		var used *images.InUseError
+		done, err := gc.New(a.Store, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "team/app", Digest: child.Digest, DryRun: dry})
+		require.ErrorAs(t, err, &used)
+		require.Equal(t, gc.Purged{}, done)
+		var held *db.PolicyError
+		done, err = gc.New(a.Store, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "team/app", Digest: release.Digest, DryRun: dry})
+		require.ErrorAs(t, err, &held)
+		require.Equal(t, gc.Purged{}, done)
+	}
+	require.Equal(t, []string{"child", "index", "latest", "v1"}, imagestest.TagsOf(t, a.Store, "team/app"))
+	imagestest.RequireWhole(t, a.Store, "team/app", index)
+	imagestest.RequireWhole(t, a.Store, "team/app", release)
+}
+
+func TestPurgeNeedsEveryGroup(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
+	m := imagestest.PutImage(t, a.Store, "r", 1, "v1")
+	a.Advance(2 * gc.PendingUseTimeout)
+	a.Groups.Stop(2)
+	_, err := gc.New(a.Store, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "r", Digest: m.Digest})
+	require.Error(t, err)
+	imagestest.RequireWhole(t, a.Store, "r", m)
+	a.Groups.Start(2)
+	_, err = gc.New(a.Store, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "r", Digest: m.Digest})
+	require.NoError(t, err)
+	blobs := 0
+	for range a.Alive("blob:") {
+		blobs++
+	}
+	require.Zero(t, blobs)
+}
+
+// What is just being pushed may need a blob.
+func TestPurgeMindsPushesUnderWay(t *testing.T) {
+	s := imagestest.NewStore(t, imagestest.NewMemStore(1), db.Options{})
+	layer := imagestest.PutBlob(t, s, "r", []byte("layer"))
+	user := format.Add(db.ManifestUser(digest.FromString("a manifest")), s.DB().Records().Now())
+	require.NoError(t, s.DB().Records().Append(t.Context(), db.UsersList("r", layer.Digest), user))
+	_, err := gc.New(s, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "r", Digest: layer.Digest})
+	require.ErrorIs(t, err, gc.ErrPushInProgress)
+	imagestest.ReadBlob(t, s, "r", layer.Digest)
+}
+
+// With an image go the tags by which something was attached to it, and a purge
+// says so.
+func TestPurgeOfASignedImage(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+	m := imagestest.PutImage(t, a.Store, "r", 1, "v1")
+	imagestest.Sign(t, a.Store, "r", m, ".sig", 10)
+	a.Advance(2 * gc.PendingUseTimeout)
+	purge := gc.Purge{Repository: "r", Digest: m.Digest, DryRun: true}
+	dry, err := gc.New(a.Store, gc.Options{}).Purge(t.Context(), purge)
+	require.NoError(t, err)
+	purge.DryRun = false
+	done, err := gc.New(a.Store, gc.Options{}).Purge(t.Context(), purge)
+	require.NoError(t, err)
+	require.Equal(t, dry, done)
+	require.Equal(t, []string{"v1", images.AttachedTags(m.Digest)[0]}, done.Tags)
+	require.Empty(t, imagestest.TagsOf(t, a.Store, "r"))
+}
+
+// What was deleted before it was purged stays away, too, while another repository
+// has it.
+func TestPurgedAfterDeletion(t *testing.T) {
+	for _, groups := range [][]uint32{{1}, {1, 2, 3}} {
+		a := imagestest.NewRegistry(t, imagestest.NewMemStore(groups...))
+		secret := imagestest.Random(1000, 1)
+		config, layer := imagestest.PutBlob(t, a.Store, "r", []byte("{}")), imagestest.PutBlob(t, a.Store, "r", secret)
+		m, err := a.PutManifest(t.Context(), "r", images.PutManifest{Content: imagestest.Image(t, config, nil, layer), Tags: []string{"v1"}})
+		require.NoError(t, err)
+		_, err = a.Mount(t.Context(), "other", "r", layer.Digest, "")
+		require.NoError(t, err)
+		a.Advance(2 * gc.PendingUseTimeout)
+		require.NoError(t, a.DeleteManifest(t.Context(), "r", m.Digest, ""))
+		require.NoError(t, a.DeleteBlob(t.Context(), "r", layer.Digest))
+		rehearsal := images.Undelete{Repository: "r", Digest: m.Digest, DryRun: true}
+		_, err = a.Undelete(t.Context(), rehearsal)
+		require.NoError(t, err, "until it is purged")
+
+		for range 2 {
+			_, err = gc.New(a.Store, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "r", Digest: layer.Digest})
+			require.NoError(t, err)
+		}
+		_, err = a.Undelete(t.Context(), rehearsal)
+		require.ErrorIs(t, err, images.ErrTooLate)
+		require.Equal(t, secret, imagestest.ReadBlob(t, a.Store, "other", layer.Digest))
+
+		imagestest.PutBlob(t, a.Store, "r", secret) // whoever has it may push it
+		_, err = a.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: m.Digest})
+		require.NoError(t, err)
+		imagestest.RequireWhole(t, a.Store, "r", m)
+	}
+}
+
+// A purge of what is pushed again meanwhile, at whatever operation, removes the new push,
+// too, or leaves it whole.
+func TestPurgeOfWhatIsPushedMeanwhile(t *testing.T) {
+	for _, deleted := range []bool{false, true} {
+		for at, ended := int64(1), false; !ended; at += stride(3) {
+			a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+			m := imagestest.PutImage(t, a.Store, "r", 1, "v1")
+			if deleted {
+				require.NoError(t, a.DeleteManifest(t.Context(), "r", m.Digest, ""))
+			}
+			a.Advance(2 * gc.PendingUseTimeout)
+			storage := newInterrupted(a.Groups)
+			ended = true
+			storage.interrupt(at, func() {
+				ended = false
+				m = imagestest.PutImage(t, a.Store, "r", 1, "v2")
+			})
+			records, err := store.New(storage, store.Options{Now: a.DB().Options().Now})
+			require.NoError(t, err)
+			purger, err := images.New(records, *a.DB().Options())
+			require.NoError(t, err)
+			done, err := gc.New(purger, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "r", Digest: m.Digest})
+			storage.interrupt(math.MaxInt64, nil)
+			if err != nil {
+				require.ErrorIs(t, err, gc.ErrPushInProgress, "after %d operations", at)
+			}
+			require.NoError(t, records.Close())
+			if _, gone := a.Tagged(t.Context(), "r", "v2"); gone == nil {
+				imagestest.RequireWhole(t, a.Store, "r", m)
+			} else if !ended && err == nil {
+				require.ErrorIs(t, gone, images.ErrManifestUnknown)
+				require.Contains(t, done.Tags, "v2", "after %d operations", at)
+			}
+		}
+	}
+}

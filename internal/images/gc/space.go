@@ -1,0 +1,246 @@
+package gc
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// Space is the size of a repository, or the total of several, according to their
+// manifests. Replicas count once.
+type Space struct {
+	Repository string `json:"repository,omitempty"` // "" for a total
+	Tags       int    `json:"tags"`
+	Manifests  int    `json:"manifests"`
+	// Bytes is the size of the manifests and the blobs that they refer to, each
+	// counted once.
+	Bytes int64 `json:"bytes"`
+	// Unique is the part of Bytes that no other repository shares; -1 if not
+	// requested.
+	Unique int64 `json:"unique"`
+	// Unused is the part of Bytes in blobs that no manifest refers to, yet or any
+	// more. Only set in a total.
+	Unused int64 `json:"unused,omitempty"`
+}
+
+// maxSpaceBlobs limits the blobs held in memory. If there are more, they are
+// processed in parts, and the manifests are read again for each.
+const maxSpaceBlobs = 300_000
+
+// Space measures all repositories named within or below it; "" selects all. The
+// list is sorted by name. The total counts shared blobs once and includes those
+// that no manifest refers to, like a quota. With unique, the other repositories
+// are read as well.
+func (c *Collector) Space(ctx context.Context, within string, unique bool) (list []Space, total Space, err error) {
+	m, err := c.measure(ctx, within, unique, 0)
+	return m.list, m.total, err
+}
+
+// measure is Space, and finds up to so many sets of repositories that share blobs.
+func (c *Collector) measure(ctx context.Context, within string, unique bool, sets int) (*spaceMeter, error) {
+	for parts := 1; ; parts *= 2 {
+		m := &spaceMeter{Collector: c, within: within, unique: unique, parts: parts, maxBlobs: maxSpaceBlobs, tree: newSetTree(sets)}
+		fits, err := m.run(ctx)
+		if fits || err != nil {
+			return m, err
+		}
+	}
+}
+
+// spaceMeter is a measurement in progress.
+type spaceMeter struct {
+	*Collector
+	within   string
+	unique   bool
+	parts    int
+	maxBlobs int
+
+	list  []Space
+	total Space
+	tree  *setTree
+	blobs map[blobID]holder
+	reads int32 // number of repositories read so far
+}
+
+// blobID is a truncated hash.
+type blobID [16]byte
+
+// blobIDOf returns the ID for a name, and the part that it belongs to.
+func blobIDOf(name string, parts int) (id blobID, part int) {
+	hash := sha256.Sum256([]byte(name))
+	return blobID(hash[:16]), int(binary.LittleEndian.Uint32(hash[28:]) % uint32(parts))
+}
+
+// holder describes which repositories have a blob.
+type holder struct {
+	set     int32 // in the tree
+	last    int32 // the last one, as a number of spaceMeter.reads
+	counted bool  // in total
+	size    int64
+}
+
+// requested reports whether the caller asked for a repository.
+func (m *spaceMeter) requested(repository string) bool {
+	return m.within == "" || repository == m.within || strings.HasPrefix(repository, m.within+"/")
+}
+
+// run returns false if a part has too many blobs.
+func (m *spaceMeter) run(ctx context.Context) (fits bool, err error) {
+	m.total = Space{Unique: -1}
+	repositories, err := m.records.List(ctx, db.CatalogList)
+	if err != nil {
+		return false, err
+	}
+	for part := range m.parts {
+		m.blobs = make(map[blobID]holder)
+		n := int32(0)
+		for e := range repositories.All() {
+			asked, of := m.requested(e.Name), int32(-1)
+			if asked {
+				of = n
+				n++
+			}
+			if !asked && !m.unique {
+				continue
+			}
+			if fits, err := m.addRepository(ctx, e.Name, of, part); err != nil || !fits {
+				return false, err
+			}
+		}
+		for _, h := range m.blobs {
+			m.tree.sets[h.set].bytes += h.size
+		}
+		if fits, err := m.addUnused(ctx, part); err != nil || !fits {
+			return false, err
+		}
+	}
+	for _, s := range m.tree.sets[tooMany+1:] {
+		if m.unique && s.before == nobody && s.repository >= 0 {
+			m.list[s.repository].Unique += s.bytes
+		}
+	}
+	if m.within != "" && len(m.list) == 0 && m.total.Unused == 0 {
+		return true, fmt.Errorf("%s: %w", m.within, images.ErrNameUnknown)
+	}
+	return true, nil
+}
+
+// addRepository adds a repository, which has index of in list, or -1.
+func (m *spaceMeter) addRepository(ctx context.Context, repository string, of int32, part int) (fits bool, err error) {
+	manifests, tags, err := m.Lists(ctx, repository)
+	if err != nil {
+		return false, err
+	}
+	if part == 0 && of >= 0 {
+		sp := Space{Repository: repository, Tags: tags.Len(), Manifests: manifests.Len(), Unique: -1}
+		if m.unique {
+			sp.Unique = 0
+		}
+		m.list = append(m.list, sp)
+		m.total.Tags += sp.Tags
+		m.total.Manifests += sp.Manifests
+	}
+	m.reads++
+	m.tree.next = make(map[int32]int32)
+	turn := m.reads
+	fits = true
+	err = m.EachManifest(ctx, repository, func(d digest.Digest, rec *format.Record, doc *db.Document) error {
+		m.add(d, rec.Size(), of, turn, part)
+		for _, r := range doc.References {
+			if r.Child && isManifest(manifests, r.Digest) {
+				continue
+			}
+			if r.Optional { // it may be missing
+				if there, err := m.has(ctx, repository, r.Digest); err != nil {
+					return err
+				} else if !there {
+					continue
+				}
+			}
+			m.add(r.Digest, r.Size, of, turn, part)
+		}
+		fits = fits && len(m.blobs) <= m.maxBlobs
+		if !fits {
+			return errTooManyBlobs
+		}
+		return nil
+	})
+	if !fits {
+		return false, nil
+	}
+	return true, err
+}
+
+// has reports whether a repository has a blob.
+func (m *spaceMeter) has(ctx context.Context, repository string, d digest.Digest) (bool, error) {
+	rec, err := m.records.Read(ctx, db.MemberKey(repository, d))
+	return db.Alive(rec) || db.Revivable(rec), err
+}
+
+// addUnused adds blobs that no manifest refers to. They are only listed by their
+// pending checks. It returns false if there are too many blobs.
+func (m *spaceMeter) addUnused(ctx context.Context, part int) (fits bool, err error) {
+	fits = true
+	err = m.eachPendingCheck(ctx, func(check db.Check) error {
+		id, in := blobIDOf(string(check.Digest), m.parts)
+		if check.Kind != db.CheckMember || in != part || !m.requested(check.Repository) || m.blobs[id].counted {
+			return nil
+		}
+		if there, err := m.has(ctx, check.Repository, check.Digest); err != nil || !there {
+			return err
+		}
+		rec, err := m.records.Read(ctx, db.BlobKey(check.Digest))
+		if err != nil || !db.Alive(rec) && !db.Revivable(rec) {
+			return err
+		}
+		m.blobs[id] = holder{set: nobody, counted: true, size: rec.Size()}
+		m.total.Bytes += rec.Size()
+		m.total.Unused += rec.Size()
+		if fits = len(m.blobs) <= m.maxBlobs; !fits {
+			return errTooManyBlobs
+		}
+		return nil
+	})
+	if !fits {
+		return false, nil
+	}
+	return true, err
+}
+
+var errTooManyBlobs = errors.New("too many blobs")
+
+func isManifest(list *store.List, d digest.Digest) bool { return list.Has(db.PackDigest(d)) }
+
+// add counts a blob or manifest once for its repository and once in total.
+func (m *spaceMeter) add(d digest.Digest, size int64, of, turn int32, part int) {
+	id, in := blobIDOf(string(d), m.parts)
+	if in != part {
+		return
+	}
+	h, known := m.blobs[id]
+	if known && h.last == turn {
+		return
+	}
+	if !known {
+		h.size = size
+	}
+	h.set, h.last = m.tree.with(h.set, of), turn
+	if of >= 0 {
+		m.list[of].Bytes += size
+		if !h.counted {
+			h.counted = true
+			m.total.Bytes += size
+		}
+	}
+	m.blobs[id] = h
+}

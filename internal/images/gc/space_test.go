@@ -1,0 +1,149 @@
+package gc_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+)
+
+func TestSpace(t *testing.T) {
+	if testing.Short() {
+		t.Skip("one step after the other: nothing for the race detector")
+	}
+	s := imagestest.NewStore(t, imagestest.NewMemStore(1, 2, 3), db.Options{})
+	a := imagestest.PutImage(t, s, "team/a", 1, "v1", "v2") // 1100 bytes in two blobs
+	imagestest.PutImage(t, s, "team/a", 2, "v3")
+	imagestest.PutImage(t, s, "team/b", 1, "v1")
+	imagestest.PutImage(t, s, "teams", 2, "v1")
+	m := a.Size // all manifests are as long
+	unused := int64(0)
+	for _, parts := range []int{1, 3} {
+		measured := func(within string, unique bool) ([]gc.Space, gc.Space) {
+			list, total, fits, err := gc.New(s, gc.Options{}).SpaceInParts(t.Context(), within, unique, parts, 100)
+			require.NoError(t, err)
+			require.True(t, fits)
+			return list, total
+		}
+		list, total := measured("team", false)
+		require.Equal(t, []gc.Space{
+			{Repository: "team/a", Tags: 3, Manifests: 2, Bytes: 2200 + 2*m, Unique: -1},
+			{Repository: "team/b", Tags: 1, Manifests: 1, Bytes: 1100 + m, Unique: -1},
+		}, list)
+		require.Equal(t, gc.Space{Tags: 4, Manifests: 3, Bytes: 2200 + 2*m + unused, Unique: -1, Unused: unused}, total)
+		list, _ = measured("", true)
+		require.Len(t, list, 3)
+		for _, l := range list {
+			require.Zero(t, l.Unique, l.Repository)
+		}
+		imagestest.PutImage(t, s, "team/b", uint64(10+parts), "own")
+		list, _ = measured("team/b", true)
+		require.GreaterOrEqual(t, list[0].Unique, 1100+m)
+		require.NoError(t, s.DeleteManifest(t.Context(), "team/b", imagestest.PutImage(t, s, "team/b", uint64(10+parts)).Digest, ""))
+		unused += 1100 // until its blobs are collected
+	}
+	_, _, fits, err := gc.New(s, gc.Options{}).SpaceInParts(t.Context(), "", false, 1, 2)
+	require.NoError(t, err)
+	require.False(t, fits)
+	_, _, err = gc.New(s, gc.Options{}).Space(t.Context(), "other", false)
+	require.ErrorIs(t, err, images.ErrNameUnknown)
+}
+
+// The total is what a quota counts: with it, blobs that no image names yet, or any
+// more, those of a repository without images, and layers that need not be here.
+func TestSpaceIsWhatAQuotaCounts(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
+	a.DB().Options().Validation = db.Validation{Disabled: true}
+	rules := imagestest.Quota(policy.Quota{Name: "team", Prefix: "team", Bytes: 1 << 40})
+	a.DB().SetRules(rules)
+	same := func(unused int64) {
+		t.Helper()
+		list, err := a.DB().Records().List(t.Context(), db.LedgerList(&rules.Scopes("team")[0]))
+		require.NoError(t, err)
+		_, total, err := gc.New(a.Store, gc.Options{}).Space(t.Context(), "team", false)
+		require.NoError(t, err)
+		require.Equal(t, db.Count(list, func(_, _ string) bool { return false }).Bytes, total.Bytes)
+		require.Equal(t, unused, total.Unused)
+	}
+	imagestest.PutBlob(t, a.Store, "team/new", imagestest.Random(5000, 9))
+	same(5000)
+	deleted := imagestest.PutImage(t, a.Store, "team/a", 1, "v1") // 1100 bytes in two blobs
+	imagestest.PutImage(t, a.Store, "team/b", 2, "v1")
+	imagestest.PutImage(t, a.Store, "team/c", 2, "v1")
+	imagestest.PutImage(t, a.Store, "other", 3, "v1")
+	same(5000)
+	imagestest.PutBlob(t, a.Store, "team/a", imagestest.Random(1000, 1_000_002)) // that of the others
+	imagestest.PutBlob(t, a.Store, "other", imagestest.Random(7000, 4))
+	same(5000)
+	require.NoError(t, a.DeleteManifest(t.Context(), "team/a", deleted.Digest, ""))
+	same(6100)
+	for _, hours := range []int{4, 4, 4} {
+		a.Pass(hours)
+		_, total, err := gc.New(a.Store, gc.Options{}).Space(t.Context(), "team", false)
+		require.NoError(t, err)
+		same(total.Unused)
+	}
+	a.Pass(imagestest.Long)
+	same(0)
+}
+
+// What nothing needs any more is counted until it is gone: what another image or
+// another repository has is not, nor is what is just being pushed.
+func TestGarbage(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
+	garbage := func() gc.Garbage {
+		g, err := gc.New(a.Store, gc.Options{}).Garbage(t.Context())
+		require.NoError(t, err)
+		return g
+	}
+	deleted := imagestest.PutImage(t, a.Store, "r", 1, "v1") // 1100 bytes in two blobs
+	imagestest.PutImage(t, a.Store, "r", 2, "v2")
+	shared := imagestest.PutImage(t, a.Store, "r", 3, "v3")
+	imagestest.PutImage(t, a.Store, "other", 3, "v3")
+	imagestest.PutBlob(t, a.Store, "r", imagestest.Random(5000, 9))
+	require.Zero(t, garbage())
+	require.NoError(t, a.DeleteManifest(t.Context(), "r", deleted.Digest, ""))
+	require.NoError(t, a.DeleteManifest(t.Context(), "r", shared.Digest, ""))
+	a.Advance(90 * time.Minute)
+	want := gc.Garbage{Blobs: 3, Bytes: 1100 + 5000 + deleted.Size + shared.Size}
+	require.Equal(t, want, garbage())
+	inParts, err := gc.New(a.Store, gc.Options{}).GarbageInParts(t.Context(), 5, true)
+	require.NoError(t, err)
+	require.Equal(t, want, inParts)
+	a.Pass(8)
+	require.Equal(t, 6100, int(garbage().Bytes), "the manifests are forgotten, the blobs condemned")
+	a.Pass(imagestest.Long)
+	require.Zero(t, garbage())
+
+	large := imagestest.PutBlob(t, a.Store, "r", imagestest.Random(300_000, 10))
+	require.NoError(t, a.DeleteBlob(t.Context(), "r", large.Digest))
+	trash := int64(0)
+	for range imagestest.Long {
+		a.Pass(1)
+		trash = max(trash, garbage().Trash)
+	}
+	require.EqualValues(t, 256<<10, trash, "all but what its record holds")
+	require.Zero(t, garbage())
+}
+
+// The garbage of a registry into which much is imported is estimated from a part.
+func TestGarbageIsEstimated(t *testing.T) {
+	mem := imagestest.NewMemStore(1)
+	a := imagestest.NewRegistry(t, mem)
+	const blobs, size = 1000, 100
+	for seed := range blobs {
+		imagestest.PutBlob(t, a.Store, "r", imagestest.Random(size, uint64(seed)))
+	}
+	a.Advance(90 * time.Minute)
+	g, err := gc.New(a.Store, gc.Options{}).GarbageInParts(t.Context(), blobs/4, false)
+	require.NoError(t, err)
+	require.InDelta(t, blobs, g.Blobs, blobs/4)
+	require.NotEqual(t, blobs, g.Blobs, "a part was read")
+	require.EqualValues(t, size*g.Blobs, g.Bytes)
+}

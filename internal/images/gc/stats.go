@@ -1,0 +1,73 @@
+package gc
+
+import (
+	"sync"
+	"time"
+)
+
+// Stats describes the garbage collection of this process.
+type Stats struct {
+	Runs, Failures uint64
+	Last           time.Time     // end of the last run; zero if there was none
+	Took           time.Duration // duration of the last run
+	LastFailed     bool
+	// Completed is when any registry last completed a run, as far as this process
+	// knows; zero if unknown.
+	Completed time.Time
+	Total     Result
+	Waiting   int    // items that the last run postponed or condemned
+	Chunks    uint64 // removed from the trash
+	InTrash   int    // deleted contents that the last run left in the trash
+	// Garbage was measured at Measured; zero if not yet.
+	Garbage  Garbage
+	Measured time.Time
+}
+
+// statsKeeper guards Stats.
+type statsKeeper struct {
+	mu    sync.Mutex
+	stats Stats
+}
+
+func (k *statsKeeper) setLastRun(when time.Time) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if when.After(k.stats.Completed) {
+		k.stats.Completed = when
+	}
+}
+
+func (k *statsKeeper) setGarbage(g Garbage, when time.Time) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.stats.Garbage, k.stats.Measured = g, when
+}
+
+func (k *statsKeeper) addRun(r Result, chunks, inTrash int, ended time.Time, took time.Duration, err error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	s := &k.stats
+	s.Runs++
+	s.Last, s.Took, s.LastFailed = ended, took, err != nil
+	if s.LastFailed {
+		s.Failures++
+	} else {
+		s.Waiting, s.InTrash = r.Postponed+r.Condemned, inTrash
+	}
+	s.Total.Checks += r.Checks
+	s.Total.Condemned += r.Condemned
+	s.Total.Memberships += r.Memberships
+	s.Total.Blobs += r.Blobs
+	s.Total.Bytes += r.Bytes
+	s.Total.Manifests += r.Manifests
+	s.Total.Erased += r.Erased
+	s.Total.Uploads += r.Uploads
+	s.Chunks += uint64(chunks)
+}
+
+// Stats returns the present statistics.
+func (c *Collector) Stats() Stats {
+	c.stats.mu.Lock()
+	defer c.stats.mu.Unlock()
+	return c.stats.stats
+}

@@ -1,0 +1,110 @@
+package gc
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
+)
+
+// UnfinishedUpload is an upload that a client can resume.
+type UnfinishedUpload struct {
+	Repository string    `json:"repository"`
+	ID         string    `json:"id"`
+	Bytes      int64     `json:"bytes"`
+	Changed    time.Time `json:"changed"` // when it last received data
+	Expires    time.Time `json:"expires"` // unless it receives more data
+}
+
+// UnfinishedUploads lists the uploads in progress, longest idle first.
+func (c *Collector) UnfinishedUploads(ctx context.Context) ([]UnfinishedUpload, error) {
+	list := []UnfinishedUpload{}
+	err := c.eachUnfinished(ctx, func(u UnfinishedUpload, _ *format.Record) { list = append(list, u) })
+	slices.SortFunc(list, func(a, b UnfinishedUpload) int { return a.Changed.Compare(b.Changed) })
+	return list, err
+}
+
+func (c *Collector) eachUnfinished(ctx context.Context, f func(UnfinishedUpload, *format.Record)) error {
+	r := &collection{Collector: c, seen: make(map[string]bool), now: c.opt.Now()}
+	return r.eachCheck(ctx, db.CheckUpload, func(check db.Check) error {
+		rec, err := c.records.Read(ctx, db.UploadKey(check.Name))
+		if err != nil || rec == nil || rec.State != format.StateOpen {
+			return err
+		}
+		f(c.unfinished(check, rec), rec)
+		return nil
+	})
+}
+
+func (c *Collector) unfinished(check db.Check, rec *format.Record) UnfinishedUpload {
+	at := rec.Mtime.Time().UTC()
+	return UnfinishedUpload{Repository: check.Repository, ID: check.Name, Bytes: rec.Size(), Changed: at, Expires: at.Add(c.opt.UploadExpiry)}
+}
+
+const (
+	// minUploadIdle is how long an upload must be idle to be removed early for
+	// lack of space. Clocks differ by up to ten minutes.
+	minUploadIdle = timescale.Hour / 4
+	// minFreedBytes is how much is freed at a time, unless a tenth of all uploads
+	// is more.
+	minFreedBytes = 256 << 20
+)
+
+// isIdle reports whether an upload may be removed for lack of space.
+func (c *Collector) isIdle(rec *format.Record) bool {
+	return rec.Mtime.Time().Add(minUploadIdle).Before(c.opt.Now())
+}
+
+// freeSpace removes idle uploads because the disk is full, longest idle first,
+// until enough is freed for now.
+func (c *Collector) freeSpace(ctx context.Context) (uploads int, bytes int64, err error) {
+	ctx = replica.Reclaim(ctx)
+	var idle []*format.Record
+	all := int64(0)
+	err = c.eachUnfinished(ctx, func(u UnfinishedUpload, rec *format.Record) {
+		if all += u.Bytes; c.isIdle(rec) {
+			idle = append(idle, rec)
+		}
+	})
+	if err != nil {
+		return 0, 0, err
+	}
+	slices.SortFunc(idle, func(a, b *format.Record) int { return cmp.Compare(a.Mtime, b.Mtime) })
+	r := &collection{Collector: c, now: c.opt.Now()}
+	for _, rec := range idle {
+		if bytes >= max(minFreedBytes, all/10) {
+			break
+		}
+		now, err := c.records.ReadEverywhere(ctx, rec.Name) // so that all groups have it
+		if err == nil && now != nil && now.Timestamp == rec.Timestamp {
+			err = r.abandonUploadNow(ctx, now)
+		} else if err == nil {
+			continue
+		}
+		if errors.Is(err, replica.ErrStale) {
+			continue // the client has resumed it
+		}
+		if err != nil {
+			return uploads, bytes, err
+		}
+		uploads++
+		bytes += rec.Size()
+	}
+	return uploads, bytes, nil
+}
+
+// abandonUploadNow is abandonUpload without the delay of the trash. A concurrent
+// Finish has either claimed the content, which then stays, or finds that the
+// upload has ended: see images.Store.checkNotEnded.
+func (r *collection) abandonUploadNow(ctx context.Context, rec *format.Record) error {
+	if err := r.abandonUpload(ctx, rec); err != nil {
+		return err
+	}
+	return r.records.Release(ctx, rec.Content, rec.Name)
+}

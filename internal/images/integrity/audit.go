@@ -1,0 +1,405 @@
+package integrity
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// Options configure an audit. Fields without a default must be set.
+type Options struct {
+	// Repair repairs findings. Without it, nothing is written.
+	Repair bool
+	// Grace is how long a name must have been without its record, or a record
+	// without its name, to be reported.
+	Grace time.Duration
+	// Each calls f for every record with its newest copy, and for every list with
+	// nil, concurrently. An empty name stands for a record that no group can
+	// read. It may miss concurrent writes.
+	Each func(ctx context.Context, f func(name string, rec *format.Record) error) error
+	// Found is called with each finding, one at a time.
+	Found func(check.Finding)
+	// Throttle is called after n bytes were read, and may wait; nil: no limit.
+	// Concurrent checks call it at the same time.
+	Throttle func(ctx context.Context, n int) error
+	// Progress, if not nil, is called after Each with the number of checked facts and of all.
+	Progress func(done, all int)
+	// Parallel is the number of concurrent checks; default 4.
+	Parallel int
+	// Memory is the memory for facts in bytes; default 24 MiB. More go to a
+	// temporary file or, with InPasses or without space for the file, to another
+	// pass over the records.
+	Memory   int
+	InPasses bool
+	// ResumeFrom is the last value passed to Checkpoint by an interrupted run, or
+	// "". Checkpoint, if not nil, is called after each pass.
+	ResumeFrom string
+	Checkpoint func(place string) error
+}
+
+// audit compares everything that a registry stores. Each record implies facts
+// about others. They are sorted by the place that they concern, so that each list
+// is read once, however many records it concerns.
+type audit struct {
+	*Auditor
+	Options
+	facts  facts
+	starts sync.Map // by list: a store.ListStart, for its first reader
+
+	mu         sync.Mutex
+	suspects   map[string]bool        // encoded checks that should be scheduled
+	unowned    map[digest.Digest]bool // blobs whose memberships are missing
+	laterPass  bool                   // checks that need no facts ran in an earlier pass
+	damaged    map[string]bool        // lists to rewrite
+	incomplete bool                   // something could not be read or repaired
+	checked    int                    // facts
+}
+
+// The kinds of places, in the order in which they are checked: references must be
+// complete before anything else is repaired.
+const (
+	placeUsers     = 'a' // users of a blob or a manifest of a repository
+	placeMembers   = 'b' // repositories that have a blob
+	placeManifests = 'c' // the list of manifests of a repository, and so on
+	placeTags      = 'd'
+	placeReferrers = 'e'
+	placeCatalog   = 'f'
+	placeLedger    = 'g' // of a quota
+)
+
+// The kinds of facts about a place. A name follows.
+const (
+	factExists   = '0' // the subject of the place exists; its kind follows
+	factListed   = '1' // the list must contain this name
+	factReferrer = '2' // this manifest has the place's manifest as its subject
+)
+
+const (
+	blobExists     = string(factExists) + "b"
+	manifestExists = string(factExists) + "m"
+	listExists     = string(factExists) + "l"
+)
+
+func placeOf(kind byte, repository string, d digest.Digest) string {
+	return string(kind) + repository + "\x00" + db.PackOptionalDigest(d)
+}
+
+func parsePlace(place []byte) (kind byte, repository string, d digest.Digest) {
+	repository, rest, _ := strings.Cut(string(place[1:]), "\x00")
+	d, _ = db.UnpackDigest(rest)
+	return place[0], repository, d
+}
+
+// Run finds inconsistencies and repairs them: missing entries of users, which
+// come first; references to missing content; names without records, and records
+// without names; garbage that no scheduled check would find. It may run while
+// registries serve. Every group must answer.
+func (auditor *Auditor) Run(ctx context.Context, opt Options) error {
+	if opt.Parallel == 0 {
+		opt.Parallel = 4
+	}
+	if opt.Memory == 0 {
+		opt.Memory = 24 << 20
+	}
+	a := &audit{Auditor: auditor, Options: opt, facts: facts{size: opt.Memory, inPasses: opt.InPasses}, suspects: make(map[string]bool), unowned: make(map[digest.Digest]bool)}
+	if a.laterPass = opt.ResumeFrom != ""; a.laterPass {
+		place, what, _ := strings.Cut(opt.ResumeFrom, "\n")
+		a.facts.from = fact{[]byte(place), []byte(what)}
+	}
+	defer func() { a.facts.file.remove() }()
+	for gather := true; ; {
+		if gather {
+			if err := a.gatherAll(ctx); err != nil {
+				return err
+			}
+		}
+		if err := a.checkPlaces(ctx); err != nil {
+			return err
+		}
+		if err := a.checkSuspects(ctx); err != nil {
+			return err
+		}
+		var more bool
+		var err error
+		if more, gather, err = a.facts.next(); err != nil {
+			return err
+		}
+		if !more {
+			a.rewriteDamaged(ctx)
+			return nil
+		}
+		a.laterPass = true
+		if opt.Checkpoint != nil {
+			if err := opt.Checkpoint(string(a.facts.from.place) + "\n" + string(a.facts.from.what)); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// maxDamaged limits the damaged lists of a run. The next run repairs the others.
+const maxDamaged = 10_000
+
+// recordDamage remembers an incomplete list.
+func (a *audit) recordDamage(list string, damaged bool) {
+	if !damaged {
+		return
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.damaged == nil {
+		a.damaged = make(map[string]bool)
+	}
+	if len(a.damaged) < maxDamaged {
+		a.damaged[list] = true
+	}
+}
+
+// isDamaged reports whether a list is incomplete, so that a missing name proves
+// nothing.
+func (a *audit) isDamaged(list string) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.damaged[list]
+}
+
+// rewriteDamaged rewrites the damaged lists if they have all of their names
+// again. A manifest that cannot be read may have been listed, and may return with
+// a disk.
+func (a *audit) rewriteDamaged(ctx context.Context) {
+	gaps := a.incomplete
+	for _, list := range slices.Sorted(maps.Keys(a.damaged)) {
+		f := check.Finding{Problem: "damaged list", Path: list}
+		if gaps {
+			f.Detail, f.Remedy = "not rewritten, since it may have listed records that cannot be read", "push again what scrub calls unreadable, then fsck --repair"
+			a.report(f, nil)
+			continue
+		}
+		a.report(f, func() error { return a.records.Renew(ctx, list) })
+	}
+}
+
+// errTemporaryFile means that facts must be gathered again without a temporary
+// file.
+var errTemporaryFile = errors.New("no space for a temporary file")
+
+// gatherAll gathers the facts from all records.
+func (a *audit) gatherAll(ctx context.Context) error {
+	err := a.Each(ctx, func(name string, rec *format.Record) error {
+		if a.facts.writeFailed() {
+			return errTemporaryFile
+		}
+		return a.gather(ctx, name, rec)
+	})
+	if err == nil {
+		err = a.facts.gathered()
+	}
+	if a.facts.restartWithoutFile() {
+		return a.gatherAll(ctx)
+	}
+	return err
+}
+
+// gather adds the facts that a record implies.
+func (a *audit) gather(ctx context.Context, name string, rec *format.Record) error {
+	kind, rest, _ := strings.Cut(name, ":")
+	repository, last, _ := strings.Cut(rest, "@")
+	d := digest.Digest(last)
+	if name == "" {
+		a.mu.Lock()
+		a.incomplete = true
+		a.mu.Unlock()
+		return nil
+	}
+	if rec == nil {
+		switch kind {
+		case "manifests":
+			a.facts.add(placeOf(placeManifests, rest, ""), listExists)
+		case "tags":
+			a.facts.add(placeOf(placeTags, rest, ""), listExists)
+		case "referrers":
+			a.facts.add(placeOf(placeReferrers, repository, d), listExists)
+		case "catalog":
+			a.facts.add(placeOf(placeCatalog, "", ""), listExists)
+		}
+		return nil
+	}
+	if a.laterPass && !db.Alive(rec) {
+		return nil
+	}
+	switch kind {
+	case "blob":
+		d = digest.Digest(rest)
+		switch {
+		case db.Alive(rec):
+			a.facts.add(placeOf(placeMembers, "", d), blobExists)
+		case db.Revivable(rec) || db.Unreadable(rec):
+			return a.suspect(ctx, db.Check{Kind: db.CheckBlob, Digest: d})
+		}
+	case "member":
+		switch {
+		case db.Alive(rec):
+			a.facts.add(placeOf(placeUsers, repository, d), blobExists)
+			a.facts.add(placeOf(placeMembers, "", d), string(factListed)+repository)
+		case db.Revivable(rec):
+			return a.suspect(ctx, db.Check{Kind: db.CheckMember, Repository: repository, Digest: d})
+		}
+	case "manifest":
+		return a.gatherManifest(ctx, repository, d, rec)
+	case "tag":
+		if db.Alive(rec) {
+			return a.gatherTag(rest, rec)
+		}
+	case "upload":
+		if rec.State == format.StateOpen {
+			return a.suspect(ctx, db.Check{Kind: db.CheckUpload, Repository: string(rec.Attrs[db.AttrRepository]), Name: rest})
+		}
+	}
+	return nil
+}
+
+func (a *audit) gatherManifest(ctx context.Context, repository string, d digest.Digest, rec *format.Record) error {
+	if rec.State == format.StateDeleted {
+		return a.suspect(ctx, db.Check{Kind: db.CheckManifest, Repository: repository, Digest: d})
+	}
+	if rec.State == format.StateDeleting {
+		if err := a.suspect(ctx, db.Check{Kind: db.CheckManifest, Repository: repository, Digest: d}); err != nil {
+			return err
+		}
+	}
+	if db.Unreadable(rec) {
+		a.reportUnreadable(repository, d)
+	}
+	if !db.Alive(rec) {
+		return nil
+	}
+	name := string(factListed) + db.PackDigest(d)
+	a.facts.add(placeOf(placeUsers, repository, d), manifestExists)
+	a.facts.add(placeOf(placeManifests, repository, ""), name)
+	a.facts.addOnce(placeOf(placeCatalog, "", ""), string(factListed)+repository)
+	a.addToLedgers(repository, db.QuotaItem{Kind: db.ItemManifest, Repository: repository, Digest: d})
+	doc, err := a.Document(ctx, d, rec)
+	if replica.LostEverywhere(err) {
+		if now, err := a.records.Read(ctx, rec.Name); err != nil || a.laterPass || !db.Alive(now) && !db.Unreadable(now) {
+			return err
+		}
+		a.reportUnreadable(repository, d)
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	for _, r := range doc.References {
+		a.facts.add(placeOf(placeUsers, repository, r.Digest), string(factListed)+db.ManifestUser(d))
+		if !r.Child && !r.Optional {
+			a.addToLedgers(repository, db.QuotaItem{Kind: db.ItemBlob, Repository: repository, Digest: r.Digest})
+		}
+	}
+	if doc.Subject != "" {
+		a.facts.add(placeOf(placeReferrers, repository, doc.Subject), name)
+		a.facts.add(placeOf(placeUsers, repository, doc.Subject), string(factReferrer)+db.PackDigest(d))
+	}
+	return nil
+}
+
+func (a *audit) reportUnreadable(repository string, d digest.Digest) {
+	a.report(check.Finding{Problem: "unreadable manifest", Path: repository + "@" + string(d), Detail: "no group has all of it", Remedy: remedyPushAgain}, nil)
+}
+
+func (a *audit) gatherTag(name string, rec *format.Record) error {
+	repository, tag, _ := strings.Cut(name, ":")
+	t, err := db.ParseTag(repository, tag, rec)
+	if err != nil {
+		return err
+	}
+	a.facts.add(placeOf(placeUsers, repository, t.Digest), string(factListed)+db.TagUser(tag))
+	a.facts.add(placeOf(placeTags, repository, ""), string(factListed)+tag)
+	a.addToLedgers(repository, db.QuotaItem{Kind: db.ItemTag, Repository: repository, Tag: tag})
+	return nil
+}
+
+// report reports a finding after it was repaired, if possible. It drops one that
+// another request has changed meanwhile.
+func (a *audit) report(f check.Finding, repair func() error) {
+	if repair != nil {
+		if f.Remedy == "" {
+			f.Remedy = check.RemedyRepair
+		}
+		if a.Repair {
+			err := repair()
+			if errors.Is(err, replica.ErrStale) || errors.Is(err, db.ErrConflict) {
+				return
+			}
+			if f.Repaired = err == nil; err != nil {
+				f.Error = err.Error()
+			}
+		}
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.incomplete = a.incomplete || f.Error != ""
+	a.Found(f)
+}
+
+// settled reports whether ts is older than the grace period of the audit.
+func (a *audit) settled(ts format.Timestamp) bool {
+	return !ts.Time().Add(a.Grace).After(a.opt.Now())
+}
+
+// listEntry is the newest entry of a name in a list. The zero value means that
+// there is none.
+type listEntry struct {
+	ts      format.Timestamp
+	size    uint64
+	dropped bool
+}
+
+func (e *listEntry) update(next *format.ListEntry) {
+	if next.Timestamp > e.ts || next.Timestamp == e.ts && (next.Dropped() || !e.dropped && next.Size > e.size) {
+		e.ts, e.size, e.dropped = next.Timestamp, next.Size, next.Dropped()
+	}
+}
+
+func (e *listEntry) present() bool { return e.ts > 0 && !e.dropped }
+
+// readEntries reads a list in all groups. It returns the newest entries of names,
+// which must be sorted, and calls other with the entries of all other names.
+func (a *audit) readEntries(ctx context.Context, list string, names [][]byte, other func(e *format.ListEntry)) ([]listEntry, error) {
+	entries := make([]listEntry, len(names))
+	var start store.ListStart
+	if known, ok := a.starts.LoadAndDelete(list); ok {
+		start = known.(store.ListStart)
+	}
+	n, damaged, err := a.records.EachEntryFrom(ctx, start, list, func(e format.ListEntry) {
+		if e.Type == format.ListName {
+			return
+		}
+		i, ok := slices.BinarySearchFunc(names, e.Name, func(b []byte, name string) int { return strings.Compare(string(b), name) })
+		if ok && e.Type != format.ListFence {
+			entries[i].update(&e)
+		} else if other != nil {
+			other(&e)
+		}
+	})
+	a.recordDamage(list, damaged)
+	if err == nil && a.Throttle != nil {
+		err = a.Throttle(ctx, n)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("every group must answer: %w", err)
+	}
+	return entries, nil
+}

@@ -1,0 +1,117 @@
+package integrity_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/integrity"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+var sparse = db.Validation{Platforms: "list", List: []db.Platform{{OS: "linux", Architecture: "amd64"}}}
+
+// What is purged does not count in a quota any more.
+func TestAuditAfterAPurge(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
+	a.DB().SetRules(&policy.Rules{Quotas: []policy.Quota{{Name: "all", Repositories: policy.Patterns{"**"}, Bytes: 1 << 40}}})
+	m := imagestest.PutImage(t, a.Store, "r", 1, "v1")
+	imagestest.PutImage(t, a.Store, "r", 2, "v2")
+	a.Advance(48 * time.Hour)
+	_, err := gc.New(a.Store, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "r", Digest: m.Digest})
+	require.NoError(t, err)
+	a.Advance(48 * time.Hour)
+	require.Empty(t, a.Audit(false))
+}
+
+// Nothing is wrong with a registry of which nobody has taken anything away, at
+// any time of the life of what is in it.
+func TestAuditOfAHealthyRegistry(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
+	a.DB().Options().Validation = sparse
+	a.DB().SetRules(&policy.Rules{Quotas: []policy.Quota{{Name: "all", Repositories: policy.Patterns{"**"}, Bytes: 1 << 40}}})
+	for hour := range 30 {
+		if hour%7 == 0 && hour < 15 {
+			a.EveryKind(hour / 7)
+		}
+		require.Empty(t, a.Audit(true), "hour %d", hour)
+		if hour%5 == 0 {
+			require.Empty(t, a.Audit(false, func(o *integrity.Options) { o.Grace, o.Memory, o.InPasses = 0, 5000, hour%2 == 0 }), "hour %d, in parts", hour)
+		}
+		a.Pass(1)
+	}
+}
+
+// An undelete writes the record of an image and its entries in lists at the same time. If an
+// audit finds only the entries, it must not remove them: the record may still follow.
+func TestAuditDuringAnUndelete(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+	m := imagestest.PutImage(t, a.Store, "r", 1, "v1")
+	require.NoError(t, a.DeleteManifest(t.Context(), "r", m.Digest, ""))
+	a.Advance(5 * time.Hour)
+	records := a.DB().Records()
+	rec, err := records.Read(t.Context(), db.ManifestKey("r", m.Digest))
+	require.NoError(t, err)
+	require.NoError(t, records.Append(t.Context(), db.ManifestsList("r"), format.Add(db.PackDigest(m.Digest), rec.Timestamp.Next())))
+	_ = a.Audit(true)
+	_, err = a.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: m.Digest})
+	require.NoError(t, err)
+	a.Advance(5 * time.Hour)
+	require.Empty(t, a.Audit(true))
+}
+
+// A deletion under way schedules its check before it begins with the tags. An audit that has
+// read the scheduled checks just before does not miss it.
+func TestAuditWhileAnImageIsDeleted(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+	m := a.Attach("r", digest.FromString("no image"), 1) // each audit looks whether it is garbage
+	a.Put("r", m.Content, "v1")
+	a.Pass(imagestest.Long)
+	lists := 0
+	require.Empty(t, a.Audit(false, func(o *integrity.Options) {
+		o.Parallel = 1
+		o.Throttle = func(context.Context, int) error { lists++; return nil }
+	}))
+	require.NotZero(t, lists)
+	require.Empty(t, a.Audit(false, func(o *integrity.Options) {
+		o.Parallel = 1
+		o.Throttle = func(context.Context, int) error {
+			if lists--; lists != 0 {
+				return nil
+			}
+			a.Groups.Count = func(op, key string) { // the tag has gone, and the manifest has not
+				a.Groups.Down[1] = op == "write" && key == db.TagsList("r")
+			}
+			require.Error(t, a.DeleteManifest(t.Context(), "r", m.Digest, ""))
+			a.Groups.Count = nil
+			a.Groups.Start(1)
+			return nil
+		}
+	}))
+	require.Negative(t, lists, "it has read them once more")
+	a.Pass(imagestest.Long)
+	_, err := a.Manifest(t.Context(), "r", m.Digest)
+	require.ErrorIs(t, err, images.ErrManifestUnknown, "garbage collection completes the deletion")
+}
+
+// A name is listed before its record is written: an audit leaves the push to an empty repository alone.
+func TestAuditDuringTheFirstPush(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
+	records := a.DB().Records()
+	require.NoError(t, records.Append(t.Context(), db.CatalogList, format.Add("r", records.Now())))
+	a.Advance(imagestest.Long * time.Hour)
+	name := db.PackDigest(digest.FromString("pushed"))
+	require.NoError(t, records.Append(t.Context(), db.ManifestsList("r"), format.Add(name, records.Now())))
+	require.Empty(t, a.Audit(true))
+	list, err := records.List(t.Context(), db.ManifestsList("r"))
+	require.NoError(t, err)
+	require.True(t, list.Has(name))
+}

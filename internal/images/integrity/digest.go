@@ -1,0 +1,63 @@
+package integrity
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// WrongDigest is the problem of content that does not match its digest.
+const WrongDigest = "wrong digest"
+
+// CheckDigest reads a blob or manifest and compares it with its digest. It
+// returns nil if they match, and for other records. throttle is called after n
+// bytes were read, and may wait.
+func (auditor *Auditor) CheckDigest(ctx context.Context, name string, rec *format.Record, throttle func(ctx context.Context, n int) error) (*check.Finding, error) {
+	kind, rest, _ := strings.Cut(name, ":")
+	switch {
+	case !db.Alive(rec):
+		return nil, nil
+	case kind == "manifest":
+		_, rest, _ = strings.Cut(rest, "@")
+	case kind != "blob":
+		return nil, nil
+	}
+	want := digest.Digest(rest)
+	if want.Validate() != nil {
+		return nil, nil //nolint:nilerr // an unknown algorithm
+	}
+	sum := want.Algorithm().Hash()
+	r := auditor.records.Reader(ctx, rec, 0, -1)
+	defer r.Close()
+	buf := make([]byte, 1<<20)
+	for {
+		n, err := r.Read(buf)
+		_, _ = sum.Write(buf[:n]) // never fails
+		if terr := throttle(ctx, n); terr != nil {
+			return nil, terr
+		}
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			now, rerr := auditor.records.Read(ctx, name)
+			if rerr != nil || !db.Alive(now) && (now == nil || now.State != format.StateQuarantined) {
+				return nil, rerr // removed meanwhile
+			}
+			return &check.Finding{Problem: "unreadable blob", Path: name, Detail: err.Error(), Remedy: "run scrub, then push the image again"}, ctx.Err()
+		}
+	}
+	got := digest.NewDigest(want.Algorithm(), sum)
+	if got == want {
+		return nil, nil
+	}
+	return &check.Finding{Problem: WrongDigest, Path: name, Detail: fmt.Sprintf("its content is %s", got), Remedy: "run fsck --repair to quarantine it, then push the image again"}, nil
+}

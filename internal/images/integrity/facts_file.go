@@ -1,0 +1,187 @@
+package integrity
+
+import (
+	"bufio"
+	"bytes"
+	"container/heap"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+)
+
+// factFile is a temporary file with facts that do not fit into memory, in sorted
+// runs that are merged when they are read.
+type factFile struct {
+	file     *os.File
+	runs     []int64  // the end of each
+	open     runs     // while the file is read
+	last     fact     // the last one read
+	existing [][]byte // the facts about existence at its place
+	tail     int      // where facts for the next part begin in memory
+}
+
+func (f *factFile) remove() {
+	if f != nil {
+		_ = f.file.Close()
+		_ = os.Remove(f.file.Name()) // the system removes temporary files eventually
+	}
+}
+
+// factRun is a run that is being read.
+type factRun struct {
+	r    *bufio.Reader
+	next fact
+}
+
+// read reports false at the end of the run.
+func (r *factRun) read() (bool, error) {
+	var header [factHeader]byte
+	if _, err := io.ReadFull(r.r, header[:]); err != nil {
+		if errors.Is(err, io.EOF) {
+			err = nil
+		}
+		return false, err
+	}
+	place := int(binary.LittleEndian.Uint16(header[:]))
+	b := make([]byte, place+int(binary.LittleEndian.Uint16(header[2:])))
+	_, err := io.ReadFull(r.r, b)
+	r.next = fact{b[:place:place], b[place:]}
+	return err == nil, err
+}
+
+// runs is a heap, with the smallest next fact on top.
+type runs []*factRun
+
+func (r runs) Len() int           { return len(r) }
+func (r runs) Less(i, j int) bool { return r[i].next.compare(r[j].next) < 0 }
+func (r runs) Swap(i, j int)      { r[i], r[j] = r[j], r[i] }
+func (r *runs) Push(x any)        { *r = append(*r, x.(*factRun)) }
+func (r *runs) Pop() any {
+	last := (*r)[len(*r)-1]
+	*r = (*r)[:len(*r)-1]
+	return last
+}
+
+// readAhead is the memory for reading all runs, in bytes.
+const readAhead = 4 << 20
+
+// begin prepares the file for reading.
+func (f *factFile) begin() error {
+	start := int64(0)
+	for _, end := range f.runs {
+		r := &factRun{r: bufio.NewReaderSize(io.NewSectionReader(f.file, start, end-start), max(readAhead/len(f.runs), 512))}
+		if more, err := r.read(); err != nil {
+			return err
+		} else if more {
+			f.open = append(f.open, r)
+		}
+		start = end
+	}
+	heap.Init(&f.open)
+	return nil
+}
+
+// skip advances to the next different fact.
+func (f *factFile) skip() error {
+	f.last = f.open[0].next
+	for len(f.open) > 0 && f.open[0].next.compare(f.last) == 0 {
+		switch more, err := f.open[0].read(); {
+		case err != nil:
+			return err
+		case more:
+			heap.Fix(&f.open, 0)
+		default:
+			heap.Pop(&f.open)
+		}
+	}
+	return nil
+}
+
+// write moves the facts from memory to the file, as a sorted run.
+func (f *facts) write() error {
+	if f.file == nil {
+		file, err := os.CreateTemp("", "elliptics-registry-fsck-*")
+		if err != nil {
+			return err
+		}
+		f.file = &factFile{file: file}
+	}
+	f.sort()
+	w := bufio.NewWriterSize(f.file.file, 64<<10)
+	end := int64(0)
+	if n := len(f.file.runs); n > 0 {
+		end = f.file.runs[n-1]
+	}
+	for _, at := range f.offsets {
+		x := f.get(at)
+		n, err := w.Write(f.data[at : int(at)+factHeader+len(x.place)+len(x.what)])
+		if err != nil {
+			return err
+		}
+		end += int64(n)
+	}
+	f.file.runs = append(f.file.runs, end)
+	f.data, f.offsets = f.data[:0], f.offsets[:0]
+	return w.Flush()
+}
+
+// gathered must be called after all facts were added. It reads the first part
+// back from the file, if there is one.
+func (f *facts) gathered() error {
+	if f.file == nil || f.failed != nil {
+		return nil
+	}
+	if f.failed = f.write(); f.failed != nil {
+		return f.failed
+	}
+	if err := f.file.begin(); err != nil {
+		return fmt.Errorf("temporary file: %w", err)
+	}
+	return f.load()
+}
+
+// load reads as many places as fit into memory. Only a place that does not fit by
+// itself is split; the facts about its existence are repeated in each part.
+func (f *facts) load() error {
+	file := f.file
+	f.data = append(f.data[:0], f.data[file.tail:]...)
+	f.offsets = f.offsets[:0]
+	for at := 0; at < len(f.data); {
+		f.offsets = append(f.offsets, uint32(at))
+		x := f.get(uint32(at))
+		at += factHeader + len(x.place) + len(x.what)
+	}
+	if len(f.offsets) == 0 && len(file.open) > 0 && bytes.Equal(file.open[0].next.place, file.last.place) {
+		for _, what := range file.existing {
+			f.put(fact{file.last.place, what})
+		}
+	}
+	begun, only := 0, len(f.offsets) // where the last place begins, and how many facts were there before
+	for len(file.open) > 0 {
+		x := file.open[0].next
+		same := bytes.Equal(x.place, file.last.place)
+		switch {
+		case f.fits(&x) || len(f.offsets) == only:
+		case same && begun > 0:
+			file.tail = int(f.offsets[begun])
+			f.offsets, f.to = f.offsets[:begun], fact{place: x.place}
+			return nil
+		default:
+			f.to, file.tail = x, len(f.data)
+			return nil
+		}
+		if !same {
+			begun, file.existing = len(f.offsets), nil
+		}
+		if len(x.what) > 0 && x.what[0] == factExists {
+			file.existing = append(file.existing, x.what)
+		}
+		f.put(x)
+		if err := file.skip(); err != nil {
+			return fmt.Errorf("temporary file: %w", err)
+		}
+	}
+	return nil
+}

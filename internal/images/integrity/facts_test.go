@@ -1,0 +1,49 @@
+package integrity
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"pgregory.net/rapid"
+)
+
+// Passes, or the parts of the file, together have every clue once, in order,
+// however little fits into one.
+func TestCluesInPasses(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		type pair struct{ place, what string }
+		name := rapid.StringMatching(`[ab]{1,3}`)
+		given := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) pair { return pair{name.Draw(t, "place"), name.Draw(t, "what")} }), 0, 60).Draw(t, "clues")
+		c := facts{size: rapid.IntRange(20, 400).Draw(t, "size")}
+		c.inPasses = rapid.Bool().Draw(t, "without file")
+		defer func() { c.file.remove() }()
+		want, got := make(map[pair]int), make(map[pair]int)
+		for _, p := range given {
+			want[p] = 1
+		}
+		last := fact{}
+		for more, gather := true, true; more; {
+			if gather {
+				for _, p := range given {
+					c.add(p.place, p.what)
+				}
+				require.False(t, c.writeFailed())
+				require.NoError(t, c.gathered())
+			}
+			require.LessOrEqual(t, len(c.data), c.size+factHeader+6)
+			for place, list := range c.places() {
+				for _, what := range list {
+					x := fact{[]byte(string(place)), []byte(string(what))}
+					require.Positive(t, x.compare(last))
+					last = x
+					got[pair{string(place), string(what)}]++
+				}
+			}
+			var err error
+			more, gather, err = c.next()
+			require.NoError(t, err)
+			require.Equal(t, more && c.file == nil, gather)
+		}
+		require.Equal(t, want, got)
+	})
+}

@@ -1,0 +1,100 @@
+package integrity
+
+import (
+	"context"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// addToLedgers adds the facts that the ledgers of a repository must have an item.
+func (a *audit) addToLedgers(repository string, t db.QuotaItem) {
+	for _, scope := range a.Rules().Scopes(repository) {
+		a.facts.add(placeOf(placeLedger, db.LedgerList(&scope), ""), string(factListed)+t.Entry())
+	}
+}
+
+// appendToLedgers adds an item to the ledgers. ts is the timestamp of its record.
+func (auditor *Auditor) appendToLedgers(ctx context.Context, t db.QuotaItem, ts format.Timestamp) error {
+	for _, scope := range auditor.Rules().Scopes(t.Repository) {
+		e := format.Add(t.Entry(), ts)
+		e.Size = uint64(t.Size)
+		if err := auditor.records.Append(ctx, db.LedgerList(&scope), e); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkLedger checks the ledger of a quota. names are the entries of existing
+// items.
+func (a *audit) checkLedger(ctx context.Context, place []byte, names [][]byte) error {
+	_, list, _ := parsePlace(place)
+	others, open := a.unmatched(place), false
+	entries, err := a.readEntries(ctx, list, names, func(e *format.ListEntry) {
+		open = open || e.Type == format.ListFence
+		others.add(e)
+	})
+	if err != nil || !open { // the first push fills it
+		return err
+	}
+	for i := range entries {
+		if entries[i].present() {
+			continue
+		}
+		if err := a.reportUncounted(ctx, list, string(names[i])); err != nil {
+			return err
+		}
+	}
+	return others.eachSettled(func(name string, m listEntry) error {
+		if name == "" || name[0] == db.LedgerRepositoryPrefix {
+			return nil
+		}
+		e := format.Add(name, m.ts)
+		e.Size = m.size
+		changes, err := a.LedgerCorrection(ctx, &e)
+		if err != nil || len(changes) == 0 {
+			return err
+		}
+		t, claim, _ := db.ParseItem(name)
+		if gone, err := a.removed(ctx, t.Key(), 0); err != nil || !gone && claim == "" {
+			return err
+		}
+		a.report(check.Finding{Problem: "leftover of a quota", Path: t.String(), Detail: "counted, but missing"}, func() error {
+			return a.records.Append(ctx, list, changes...)
+		})
+		return nil
+	})
+}
+
+func (a *audit) reportUncounted(ctx context.Context, list, name string) error {
+	t, _, ok := db.ParseItem(name)
+	if !ok {
+		return nil
+	}
+	ts, there, err := a.ItemExists(ctx, &t)
+	if err != nil || !there || !a.settled(ts) && !a.isDamaged(list) {
+		return err
+	}
+	key := ""
+	switch t.Kind {
+	case db.ItemBlob:
+		key = db.BlobKey(t.Digest)
+	case db.ItemManifest:
+		key = db.ManifestKey(t.Repository, t.Digest)
+	}
+	if key != "" {
+		rec, err := a.records.Read(ctx, key)
+		if err != nil || !db.Alive(rec) {
+			return err
+		}
+		t.Size = rec.Size()
+	}
+	a.report(check.Finding{Problem: "missing in a quota", Path: t.String(), Detail: "exists, but is not counted"}, func() error {
+		e := format.Add(name, ts)
+		e.Size = uint64(t.Size)
+		return a.records.Append(ctx, list, e)
+	})
+	return nil
+}

@@ -1,0 +1,239 @@
+package integrity
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// maxUnmatched limits the unmatched names of a list held in memory.
+const maxUnmatched = 50_000
+
+// unmatched are names in a list without a matching fact in this pass.
+type unmatched struct {
+	*audit
+	place []byte
+	names map[string]listEntry
+	full  bool // more were dropped
+}
+
+func (a *audit) unmatched(place []byte) *unmatched {
+	return &unmatched{audit: a, place: place, names: make(map[string]listEntry)}
+}
+
+func (u *unmatched) add(e *format.ListEntry) {
+	if e.Type == format.ListFence || !u.facts.belongs(fact{u.place, []byte(string(factListed) + e.Name)}) {
+		return // its record belongs to another pass
+	}
+	m, known := u.names[e.Name]
+	if !known && len(u.names) >= maxUnmatched {
+		for name, m := range u.names {
+			if m.dropped {
+				delete(u.names, name) // if an older entry follows, that is detected later
+			}
+		}
+		if u.full = u.full || len(u.names) >= maxUnmatched; u.full {
+			return
+		}
+	}
+	m.update(e)
+	u.names[e.Name] = m
+}
+
+// eachSettled calls f for the names that are in the list for longer than the
+// grace period.
+func (u *unmatched) eachSettled(f func(name string, m listEntry) error) error {
+	for _, name := range slices.Sorted(maps.Keys(u.names)) {
+		m := u.names[name]
+		if m.present() && u.settled(db.Announced(&format.ListEntry{Timestamp: m.ts, Size: m.size})) { // other sizes are no times
+			if err := f(name, m); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// listKind describes a list of a repository.
+type listKind struct {
+	list      string
+	item      string
+	key       func(name string) string
+	path      func(name string) string
+	manifests bool // rather than tags
+}
+
+func listKindAt(place []byte) listKind {
+	kind, repository, subject := parsePlace(place)
+	if kind == placeTags {
+		return listKind{db.TagsList(repository), "tag", func(name string) string { return db.TagKey(repository, name) }, func(name string) string { return repository + ":" + name }, false}
+	}
+	unpack := func(name string) digest.Digest { d, _ := db.UnpackDigest(name); return d }
+	k := listKind{db.ManifestsList(repository), "manifest", func(name string) string { return db.ManifestKey(repository, unpack(name)) }, func(name string) string { return repository + "@" + string(unpack(name)) }, true}
+	if kind == placeReferrers {
+		k.list, k.item = db.ReferrersList(repository, subject), "referrer"
+	}
+	return k
+}
+
+// checkList compares a list of a repository with names, those of the records that
+// belong into it.
+func (a *audit) checkList(ctx context.Context, place []byte, names [][]byte) error {
+	k := listKindAt(place)
+	for {
+		others := a.unmatched(place)
+		entries, err := a.readEntries(ctx, k.list, names, others.add)
+		if err != nil {
+			return err
+		}
+		for i := range entries {
+			if !entries[i].present() {
+				if err := a.reportUnlisted(ctx, &k, string(names[i]), entries[i]); err != nil {
+					return err
+				}
+			}
+		}
+		if err := others.eachSettled(func(name string, m listEntry) error { return a.reportOrphanedName(ctx, &k, name, m) }); err != nil {
+			return err
+		}
+		if !others.full || !a.Repair {
+			return nil
+		}
+	}
+}
+
+// reportUnlisted adds the name of a record to its list. The entry has the
+// record's timestamp, so that the record's removal removes it. If the list says
+// that something newer was removed, the record becomes the version after that: whoever
+// wrote anything between the two has finished.
+func (a *audit) reportUnlisted(ctx context.Context, k *listKind, name string, m listEntry) error {
+	rec, err := a.records.Read(ctx, k.key(name))
+	if err != nil || !db.Alive(rec) || !a.settled(rec.Timestamp) && !a.isDamaged(k.list) {
+		return err
+	}
+	a.report(check.Finding{Problem: "unlisted " + k.item, Path: k.path(name)}, func() error {
+		if m.ts >= rec.Timestamp {
+			if !a.settled(m.ts) {
+				return db.ErrConflict
+			}
+			next := *rec
+			next.Timestamp = m.ts.Next()
+			if err := a.records.Write(ctx, &next); err != nil {
+				return err
+			}
+			rec = &next
+		}
+		e := format.Add(name, rec.Timestamp)
+		if k.manifests {
+			m, err := db.DescribeManifest("", rec)
+			if err != nil {
+				return err
+			}
+			e.Size, e.Note = uint64(m.Size), []byte(m.ArtifactType)
+		}
+		return a.records.Append(ctx, k.list, e)
+	})
+	return nil
+}
+
+// removed reports whether the record of a listed name is gone for good: it is missing or was
+// deleted, and the deletion has had time to finish. An undelete lists the timestamp right after
+// that of the deletion. Such a name stays, since the undelete may still be running.
+func (a *audit) removed(ctx context.Context, key string, name format.Timestamp) (bool, error) {
+	rec, err := a.records.Read(ctx, key)
+	if err != nil || rec == nil {
+		return err == nil, err
+	}
+	if db.Restorable(rec) && name == rec.Timestamp.Next() {
+		return false, nil
+	}
+	return (rec.State == format.StateDeleted || rec.State == format.StateTombstone) && a.settled(rec.Mtime), nil
+}
+
+// reportOrphanedName removes a name without a record from a list.
+func (a *audit) reportOrphanedName(ctx context.Context, k *listKind, name string, m listEntry) error {
+	if gone, err := a.removed(ctx, k.key(name), m.ts); err != nil || !gone {
+		return err
+	}
+	entries, err := a.readEntries(ctx, k.list, [][]byte{[]byte(name)}, nil)
+	if err != nil || !entries[0].present() || entries[0].ts != m.ts {
+		return err
+	}
+	a.report(check.Finding{Problem: "name without " + k.item, Path: k.path(name), Detail: "listed, but missing"}, func() error {
+		return a.records.Append(ctx, k.list, format.Drop(name, m.ts))
+	})
+	return nil
+}
+
+// checkCatalog compares the catalog with names, the repositories that have
+// manifests.
+func (a *audit) checkCatalog(ctx context.Context, place []byte, names [][]byte) error {
+	others := a.unmatched(place)
+	entries, err := a.readEntries(ctx, db.CatalogList, names, others.add)
+	if err != nil {
+		return err
+	}
+	for i := range entries {
+		if entries[i].present() {
+			continue
+		}
+		repository := string(names[i])
+		manifests, err := a.records.List(ctx, db.ManifestsList(repository))
+		if err != nil {
+			return err
+		}
+		settled := false
+		for e := range manifests.All() {
+			if settled = a.settled(e.Timestamp); settled {
+				break
+			}
+		}
+		if settled {
+			a.report(check.Finding{Problem: "unlisted repository", Path: repository}, func() error { return a.AddToCatalog(ctx, repository) })
+		}
+	}
+	return others.eachSettled(func(repository string, _ listEntry) error {
+		empty, left, err := a.isAbandoned(ctx, repository)
+		if err != nil || !empty {
+			return err
+		}
+		a.report(check.Finding{Problem: "empty repository", Path: repository, Detail: "in the catalog"}, func() error {
+			if err := a.records.AppendAll(ctx, left...); err != nil {
+				return err
+			}
+			return a.RemoveIfEmpty(ctx, repository)
+		})
+		return nil
+	})
+}
+
+// isAbandoned reports whether a repository is empty, and whoever emptied it must
+// have finished. left has drops for the names that most groups still list.
+func (a *audit) isAbandoned(ctx context.Context, repository string) (empty bool, left []store.Entries, err error) {
+	manifests, tags, err := a.Lists(ctx, repository)
+	if err != nil || !a.settled(manifests.Fence()) {
+		return false, nil, err
+	}
+	for i, list := range []*store.List{manifests, tags} {
+		k := listKindAt([]byte(placeOf([]byte{placeManifests, placeTags}[i], repository, "")))
+		for e := range list.ByAge() {
+			if !e.Dropped() && !a.settled(db.Announced(&e)) { // its record may not be written yet
+				return false, nil, nil
+			}
+			if gone, err := a.removed(ctx, k.key(e.Name), e.Timestamp); err != nil || !gone {
+				return false, nil, err
+			}
+			if !e.Dropped() {
+				left = append(left, store.Entries{List: k.list, Entries: []format.ListEntry{format.Drop(e.Name, e.Timestamp)}})
+			}
+		}
+	}
+	return true, left, nil
+}

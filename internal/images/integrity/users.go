@@ -1,0 +1,299 @@
+package integrity
+
+import (
+	"context"
+	"slices"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// checkUsers checks the users of a blob or manifest of a repository. exists has
+// the kinds of both that exist, names the manifests and tags that refer to it,
+// and referrers the manifests whose subject it is.
+func (a *audit) checkUsers(ctx context.Context, repository string, d digest.Digest, exists string, names, referrers [][]byte) error {
+	blob, manifest := slices.Contains([]byte(exists), 'b'), slices.Contains([]byte(exists), 'm')
+	if len(names) > 0 || manifest {
+		wasPart := false
+		entries, err := a.readEntries(ctx, db.UsersList(repository, d), names, func(e *format.ListEntry) {
+			_, tag, err := db.ParseUser(e.Name)
+			wasPart = wasPart || err == nil && (tag == "" || images.AttachedTo(tag) != "")
+		})
+		if err != nil {
+			return err
+		}
+		for i := range entries {
+			if !entries[i].present() {
+				if err := a.reportUnrecordedUse(ctx, repository, d, string(names[i]), entries[i]); err != nil {
+					return err
+				}
+			}
+		}
+		if manifest && len(names) == 0 && wasPart {
+			if err := a.suspect(ctx, db.Check{Kind: db.CheckManifest, Repository: repository, Digest: d}); err != nil {
+				return err
+			}
+		}
+	}
+	needed := false
+	for _, name := range names {
+		user, tag, err := db.ParseUser(string(name))
+		if err != nil {
+			return err
+		}
+		needed = needed || tag == ""
+		switch {
+		case tag != "" && !manifest:
+			err = a.reportDanglingTag(ctx, repository, tag, d)
+		case tag == "" && !manifest && !blob:
+			err = a.reportMissingReference(ctx, repository, user, d)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if blob && !needed {
+		return a.suspect(ctx, db.Check{Kind: db.CheckMember, Repository: repository, Digest: d})
+	}
+	if manifest {
+		return nil
+	}
+	for _, r := range referrers { // deleted with their subject
+		referrer, err := db.UnpackDigest(string(r))
+		if err == nil {
+			err = a.suspect(ctx, db.Check{Kind: db.CheckManifest, Repository: repository, Digest: referrer})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// reportUnrecordedUse adds a missing user, without which its target would be
+// taken for garbage. The entry has the timestamp of the user's record, so that
+// the record's removal removes it.
+func (a *audit) reportUnrecordedUse(ctx context.Context, repository string, d digest.Digest, name string, m listEntry) error {
+	user, tag, err := db.ParseUser(name)
+	if err != nil {
+		return err
+	}
+	key, path := db.ManifestKey(repository, user), repository+"@"+string(user)
+	if tag != "" {
+		key, path = db.TagKey(repository, tag), repository+":"+tag
+	}
+	rec, err := a.records.Read(ctx, key)
+	if err != nil || !db.Alive(rec) {
+		return err
+	}
+	if tag != "" {
+		if t, err := db.ParseTag(repository, tag, rec); err != nil || t.Digest != d {
+			return err // it has been set to something else
+		}
+	}
+	a.report(check.Finding{Problem: "unrecorded use", Path: path, Detail: "it is missing among the users of " + string(d) + ", which garbage collection could remove"}, func() error {
+		return a.records.Append(ctx, db.UsersList(repository, d), format.Add(name, max(rec.Timestamp, m.ts+1)))
+	})
+	return nil
+}
+
+// whileUnchanged reports whether look finds something wrong with an existing
+// record that does not change meanwhile. A concurrent change would explain
+// everything.
+func (a *audit) whileUnchanged(ctx context.Context, key string, look func(rec *format.Record) (wrong bool, err error)) (ok bool, err error) {
+	before, err := a.records.Read(ctx, key)
+	if err != nil || !db.Alive(before) {
+		return false, err
+	}
+	if wrong, err := look(before); err != nil || !wrong {
+		return false, err
+	}
+	after, err := a.records.Read(ctx, key)
+	return err == nil && db.Alive(after) && after.Timestamp == before.Timestamp, err
+}
+
+// reportDanglingTag reports a tag whose manifest is missing. One that is deleted, but not yet
+// erased, comes back with the next pull of the tag or review: a push has died before it could
+// do that.
+func (a *audit) reportDanglingTag(ctx context.Context, repository, tag string, d digest.Digest) error {
+	wrong, err := a.whileUnchanged(ctx, db.TagKey(repository, tag), func(rec *format.Record) (bool, error) {
+		if t, err := db.ParseTag(repository, tag, rec); err != nil || t.Digest != d {
+			return false, err
+		}
+		rec, err := a.records.Read(ctx, db.ManifestKey(repository, d))
+		return !db.Alive(rec) && !db.Restorable(rec) && !db.Unreadable(rec), err
+	})
+	if err != nil || !wrong {
+		return err
+	}
+	a.report(check.Finding{Problem: "tag without manifest", Path: repository + ":" + tag, Detail: "it points to " + string(d),
+		Remedy: "push the tag again, or delete it"}, nil)
+	return nil
+}
+
+// isManifest reports whether a manifest exists or can be revived: a deletion
+// removes its tags first. An unreadable manifest is reported itself, and not what
+// refers to it.
+func (a *audit) isManifest(ctx context.Context, repository string, d digest.Digest) (bool, error) {
+	rec, err := a.records.Read(ctx, db.ManifestKey(repository, d))
+	return db.Alive(rec) || db.Revivable(rec) || db.Unreadable(rec), err
+}
+
+// reportMissingReference reports a manifest whose required reference is missing.
+// If the blob exists, but not in this repository, it restores the membership.
+func (a *audit) reportMissingReference(ctx context.Context, repository string, user, d digest.Digest) error {
+	var r *db.Reference
+	var member, blob *format.Record
+	wrong, err := a.whileUnchanged(ctx, db.ManifestKey(repository, user), func(rec *format.Record) (_ bool, err error) {
+		if child, err := a.isManifest(ctx, repository, d); err != nil || child {
+			return false, err
+		}
+		member, blob, err = a.ReadBlob(ctx, repository, d)
+		if err != nil || db.Alive(member) || db.Revivable(member) { // a lost blob is reported with its repositories
+			return false, err
+		}
+		r, err = a.reference(ctx, user, rec, d)
+		return r != nil, err
+	})
+	if err != nil || !wrong {
+		return err
+	}
+	f := check.Finding{Problem: "missing layer", Path: repository + "@" + string(user), Detail: "it refers to " + string(d)}
+	if db.Alive(blob) || db.Revivable(blob) {
+		a.mu.Lock()
+		if len(a.unowned) >= maxSuspects {
+			clear(a.unowned)
+		}
+		a.unowned[d] = true
+		a.mu.Unlock()
+		f.Problem, f.Detail = "missing membership", "the layer "+string(d)+" exists, but not in this repository"
+		a.report(f, func() error { return a.restoreMembership(ctx, repository, d, member, blob) })
+		return nil
+	}
+	if r.Child {
+		f.Problem = "missing manifest"
+	}
+	f.Remedy = remedyPushAgain
+	a.report(f, nil)
+	return nil
+}
+
+const remedyPushAgain = "push the image again, or delete this manifest"
+
+// reference returns the reference of a manifest to a digest; nil if it may be
+// missing.
+func (a *audit) reference(ctx context.Context, user digest.Digest, rec *format.Record, d digest.Digest) (*db.Reference, error) {
+	doc, err := a.Document(ctx, user, rec)
+	if err != nil {
+		return nil, err
+	}
+	at := slices.IndexFunc(doc.References, func(r db.Reference) bool { return r.Digest == d })
+	if at < 0 || doc.References[at].Optional || doc.References[at].RefusedURL {
+		return nil, nil
+	}
+	return &doc.References[at], nil
+}
+
+// restoreMembership gives a repository a blob, like a mount.
+func (a *audit) restoreMembership(ctx context.Context, repository string, d digest.Digest, old, blob *format.Record) error {
+	if err := a.Announce(ctx, a.records.Now(), repository, d, format.ContentID{}, ""); err != nil {
+		return err
+	}
+	blob, err := a.KeepBlob(ctx, blob)
+	if err != nil {
+		return err
+	}
+	if !db.Alive(blob) {
+		return db.ErrConflict
+	}
+	joined, err := a.Join(ctx, repository, d, old, "")
+	if err != nil {
+		return err
+	}
+	return a.appendToLedgers(ctx, db.QuotaItem{Kind: db.ItemBlob, Repository: repository, Digest: d, Size: blob.Size()}, joined.Timestamp)
+}
+
+// checkMembers checks the repositories of a blob. exists reports whether the blob
+// exists; names are the repositories that have it.
+func (a *audit) checkMembers(ctx context.Context, d digest.Digest, exists bool, names [][]byte) error {
+	if len(names) == 0 {
+		a.mu.Lock()
+		unowned := a.unowned[d]
+		a.mu.Unlock()
+		if unowned {
+			return nil
+		}
+		return a.suspect(ctx, db.Check{Kind: db.CheckBlob, Digest: d})
+	}
+	entries, err := a.readEntries(ctx, db.MembersList(d), names, nil)
+	if err != nil {
+		return err
+	}
+	for i := range entries {
+		if entries[i].present() {
+			continue
+		}
+		repository := string(names[i])
+		rec, err := a.records.Read(ctx, db.MemberKey(repository, d))
+		if err != nil {
+			return err
+		}
+		if !db.Alive(rec) {
+			continue
+		}
+		a.report(check.Finding{Problem: "unrecorded use", Path: repository, Detail: "it is missing among the users of " + string(d) + ", which garbage collection could remove"}, func() error {
+			return a.records.Append(ctx, db.MembersList(d), format.Add(repository, max(rec.Timestamp, entries[i].ts+1)))
+		})
+	}
+	if exists {
+		return nil
+	}
+	blob, err := a.records.Read(ctx, db.BlobKey(d))
+	if err != nil || db.Alive(blob) || db.Revivable(blob) {
+		return err
+	}
+	for _, name := range names {
+		if err := a.reportLostBlob(ctx, string(name), d, db.Unreadable(blob)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// reportLostBlob reports the manifests of a repository that need a lost blob. If
+// there are none, garbage collection removes the membership. Unless certain is
+// set, the blob may also be arriving.
+func (a *audit) reportLostBlob(ctx context.Context, repository string, d digest.Digest, certain bool) error {
+	member, err := a.records.Read(ctx, db.MemberKey(repository, d))
+	if err != nil || !db.Alive(member) || !certain && !a.settled(member.Timestamp) {
+		return err
+	}
+	list, err := a.records.List(ctx, db.UsersList(repository, d))
+	if err != nil {
+		return err
+	}
+	for e := range list.All() {
+		user, tag, err := db.ParseUser(e.Name)
+		if err != nil || tag != "" {
+			continue
+		}
+		wrong, err := a.whileUnchanged(ctx, db.ManifestKey(repository, user), func(rec *format.Record) (bool, error) {
+			if r, err := a.reference(ctx, user, rec, d); err != nil || r == nil {
+				return false, err
+			}
+			blob, err := a.records.Read(ctx, db.BlobKey(d))
+			return !db.Alive(blob) && !db.Revivable(blob), err
+		})
+		if err != nil {
+			return err
+		}
+		if wrong {
+			a.report(check.Finding{Problem: "missing layer", Path: repository + "@" + string(user), Detail: "it refers to " + string(d) + ", whose content is lost", Remedy: remedyPushAgain}, nil)
+		}
+	}
+	return nil
+}

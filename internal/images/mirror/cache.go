@@ -1,0 +1,102 @@
+package mirror
+
+import (
+	"context"
+	"io"
+	"strings"
+
+	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+)
+
+// cache is the part of the storage with the images of one registry, under that
+// registry's repository names.
+type cache struct {
+	store *images.Store
+	// origin is the registry's name if the storage holds images of several, or
+	// pushed ones as well. Then names in the storage begin with it, as in
+	// docker.io/library/alpine.
+	origin string
+	space  *gc.Cache // nil: there is no account of it
+}
+
+func (s cache) name(repository string) string {
+	if s.origin == "" {
+		return repository
+	}
+	return s.origin + "/" + repository
+}
+
+// isPushed reports whether a manifest was pushed to this registry. The upstream
+// registry neither replaces nor deletes it.
+func (s cache) isPushed(m *images.Manifest) bool { return s.origin != "" && m.Origin != s.origin }
+
+// check fails if the storage belongs to another mirror.
+func (s cache) check(ctx context.Context) error {
+	if s.origin != "" { // each manifest has its origin
+		return nil
+	}
+	return s.store.CheckOrigin(ctx)
+}
+
+func (s cache) manifest(ctx context.Context, repository string, d digest.Digest) (*images.Manifest, error) {
+	return s.store.Manifest(ctx, s.name(repository), d)
+}
+
+func (s cache) tagged(ctx context.Context, repository, tag string) (*images.Manifest, error) {
+	return s.store.Tagged(ctx, s.name(repository), tag)
+}
+
+func (s cache) deleteTag(ctx context.Context, repository, tag string) error {
+	return s.store.DeleteTag(ctx, s.name(repository), tag, "")
+}
+
+func (s cache) tags(ctx context.Context, repository, after string, n int) ([]string, bool, error) {
+	return s.store.Tags(ctx, s.name(repository), after, n)
+}
+
+func (s cache) referrers(ctx context.Context, repository string, d digest.Digest, artifactType string, after digest.Digest, n int) ([]v1.Descriptor, bool, error) {
+	return s.store.Referrers(ctx, s.name(repository), d, artifactType, after, n)
+}
+
+func (s cache) pulled(repository string, d digest.Digest) {
+	s.store.Pulled(s.name(repository), d)
+	s.space.Pulled(s.name(repository), d)
+}
+
+func (s cache) blob(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error) {
+	return s.store.Blob(ctx, s.name(repository), d)
+}
+
+// mount adds a blob of another repository of the same registry. Blobs of other
+// origins are excluded: a registry could access any blob by claiming to have it.
+func (s cache) mount(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error) {
+	var from func(string) bool
+	if s.origin != "" {
+		from = func(name string) bool { return strings.HasPrefix(name, s.origin+"/") }
+	}
+	b, err := s.store.MountAny(ctx, s.name(repository), from, d, "")
+	if err == nil {
+		s.space.Keep(ctx, s.part(repository, d, b.Size))
+	}
+	return b, err
+}
+
+func (s cache) uploaded(ctx context.Context, repository, id string) (*images.Blob, error) {
+	return s.store.Uploaded(ctx, s.name(repository), id)
+}
+
+func (s cache) add(ctx context.Context, repository, id string, offset int64, algorithm digest.Algorithm, r io.Reader) (images.Upload, error) {
+	return s.store.Append(ctx, s.name(repository), id, offset, algorithm, r)
+}
+
+func (s cache) finish(ctx context.Context, repository, id string, offset int64, r io.Reader, d digest.Digest) (*images.Blob, error) {
+	return s.store.Finish(ctx, s.name(repository), id, offset, r, d, "")
+}
+
+func (s cache) cancel(ctx context.Context, repository, id string) error {
+	return s.store.CancelUpload(ctx, s.name(repository), id)
+}

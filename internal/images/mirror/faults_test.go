@@ -1,0 +1,211 @@
+package mirror_test
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
+)
+
+type fault = func(w http.ResponseWriter, r *http.Request) (done bool)
+
+// says answers with a status, an error as registries write it, and headers.
+func says(status int, headers ...string) fault {
+	return func(w http.ResponseWriter, _ *http.Request) bool {
+		for i := 0; i < len(headers); i += 2 {
+			w.Header().Set(headers[i], headers[i+1])
+		}
+		w.Header().Set("Content-Type", "application/json")
+		w.WriteHeader(status)
+		_, _ = io.WriteString(w, `{"errors":[{"code":"X","message":"x"}]}`)
+		return true
+	}
+}
+
+// on limits a fault to a method, or to a part of the paths.
+func on(what string, f fault) fault {
+	return func(w http.ResponseWriter, r *http.Request) bool {
+		return (r.Method == what || strings.Contains(r.URL.Path, what)) && f(w, r)
+	}
+}
+
+// changed changes what the registry sends.
+func changed(o *origin, change func(h http.Header, body []byte) []byte) fault {
+	return func(w http.ResponseWriter, r *http.Request) bool {
+		resp := httptest.NewRecorder()
+		o.registry.ServeHTTP(resp, r)
+		body := change(resp.Header(), resp.Body.Bytes())
+		for key, values := range resp.Header() {
+			w.Header()[key] = values
+		}
+		if r.Method != http.MethodHead {
+			w.Header().Set("Content-Length", strconv.Itoa(len(body)))
+		}
+		w.WriteHeader(resp.Code)
+		if r.Method != http.MethodHead {
+			_, _ = w.Write(body)
+		}
+		return true
+	}
+}
+
+// What clients see for each fault of an upstream registry, of an image that is here and
+// of one that is not.
+func TestFaults(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("one step after the other: nothing for the race detector")
+	}
+	shared := newOrigin(t)
+	flip := func(_ http.Header, body []byte) []byte {
+		if len(body) > 0 {
+			body[len(body)/2] ^= 1
+		}
+		return body
+	}
+	otherDigest := func(h http.Header, body []byte) []byte {
+		h.Set("Docker-Content-Digest", digest.FromString("other").String())
+		return body
+	}
+	simple := func(f fault) func(*origin) fault { return func(*origin) fault { return f } }
+	const same, moved = "same", "moved" // what a tag is that is here, and has moved there
+	for _, c := range []struct {
+		name  string
+		fault func(o *origin) fault
+		known string
+		// tag and blob are the status for what is not here yet; 0: the connection
+		// breaks.
+		tag, blob  int
+		retryAfter string
+		says       string // of the tag
+	}{
+		{name: "none", fault: simple(nil), known: moved, tag: 200, blob: 200},
+		{name: "HEAD 400", fault: simple(on("HEAD", says(400))), known: moved, tag: 200, blob: 200},
+		{name: "HEAD 401", fault: simple(on("HEAD", says(401))), known: moved, tag: 200, blob: 200},
+		{name: "HEAD 403", fault: simple(on("HEAD", says(403))), known: moved, tag: 200, blob: 200},
+		{name: "HEAD 404", fault: simple(on("HEAD", says(404))), known: moved, tag: 200, blob: 200},
+		{name: "HEAD 405", fault: simple(on("HEAD", says(405))), known: moved, tag: 200, blob: 200},
+		{name: "HEAD 429", fault: simple(on("HEAD", says(429))), known: same, tag: 200, blob: 429},
+		{name: "HEAD 500", fault: simple(on("HEAD", says(500))), known: moved, tag: 200, blob: 200},
+		{name: "HEAD 501", fault: simple(on("HEAD", says(501))), known: moved, tag: 200, blob: 200},
+		{name: "HEAD 503", fault: simple(on("HEAD", says(503))), known: moved, tag: 200, blob: 200},
+		{name: "HEAD without headers", fault: simple(on("HEAD", func(http.ResponseWriter, *http.Request) bool { return true })), known: moved, tag: 200, blob: 200},
+		{name: "HEAD with another digest", fault: func(o *origin) fault { return on("HEAD", changed(o, otherDigest)) }, known: moved, tag: 200, blob: 200},
+		{name: "the tag is gone", fault: simple(on("/manifests/here", says(404))), known: same, tag: 200, blob: 200},
+		{name: "400", fault: simple(says(400)), known: same, tag: 502, blob: 502},
+		{name: "401", fault: simple(says(401)), known: same, tag: 403, blob: 403},
+		{name: "403", fault: simple(says(403)), known: same, tag: 403, blob: 403},
+		{name: "404", fault: simple(says(404)), known: same, tag: 404, blob: 404},
+		{name: "404 of a proxy", fault: simple(func(w http.ResponseWriter, r *http.Request) bool { http.NotFound(w, r); return true }), known: same, tag: 404, blob: 404},
+		{name: "429", fault: simple(says(429)), known: same, tag: 429, blob: 429},
+		{name: "429 with a time", fault: simple(says(429, "Retry-After", "17")), known: same, tag: 429, blob: 429, retryAfter: "17"},
+		{name: "500", fault: simple(says(500)), says: "returned status 500", known: same, tag: 502, blob: 502},
+		{name: "502", fault: simple(says(502)), says: "returned status 502", known: same, tag: 502, blob: 502},
+		{name: "503", fault: simple(says(503)), known: same, tag: 503, blob: 503},
+		{name: "503 with a time", fault: simple(says(503, "Retry-After", "17")), known: same, tag: 503, blob: 503, retryAfter: "17"},
+		{name: "504", fault: simple(says(504)), says: "returned status 504", known: same, tag: 502, blob: 502},
+		{name: "away", fault: simple(away), says: "closed the connection before its response was complete", known: same, tag: 502, blob: 502},
+		{name: "silent", fault: simple(func(_ http.ResponseWriter, r *http.Request) bool { <-r.Context().Done(); return true }), says: "does not respond", known: same, tag: 504, blob: 504},
+		{name: "slow", fault: simple(func(http.ResponseWriter, *http.Request) bool { time.Sleep(20 * time.Millisecond); return false }), known: moved, tag: 200, blob: 200},
+		{name: "cut", fault: simple(on("GET", func(w http.ResponseWriter, _ *http.Request) bool {
+			w.Header().Set("Content-Length", "1000")
+			_, _ = io.WriteString(w, "{")
+			panic(http.ErrAbortHandler)
+		})), says: "closed the connection before its response was complete", known: same, tag: 502, blob: 0},
+		{name: "wrong bytes", fault: func(o *origin) fault { return on("GET", changed(o, flip)) }, says: "sent a manifest that does not match its digest", known: same, tag: 502, blob: 0},
+		{name: "a page", fault: simple(on("GET", func(w http.ResponseWriter, _ *http.Request) bool {
+			_, _ = io.WriteString(w, "<html>log in")
+			return true
+		})), says: "sent a web page instead of a manifest", known: same, tag: 502, blob: 0},
+		{name: "other JSON", fault: simple(on("/manifests/", on("GET", func(w http.ResponseWriter, _ *http.Request) bool {
+			w.Header().Set("Content-Type", "application/json")
+			_, _ = io.WriteString(w, `{"status":"maintenance"}`)
+			return true
+		}))), says: "sent something other than a manifest", known: same, tag: 502, blob: 200},
+		{name: "GET with another digest", fault: func(o *origin) fault { return on("/manifests/", on("GET", changed(o, otherDigest))) },
+			says: "sent a manifest that does not match its digest", known: same, tag: 502, blob: 200},
+	} {
+		for section, cacheOf := range map[string]func(testing.TB, *origin) *cache{"proxy": asProxy, "mirror": asMirror} {
+			t.Run(section+"/"+c.name, func(t *testing.T) {
+				t.Parallel()
+				o := serve(t, shared.Store)
+				m := cacheOf(t, o)
+				limit := 10 * time.Second
+				if c.name == "silent" || c.name == "cut" { // the mirror waits for more
+					limit = time.Second
+				}
+				m.Hurry(limit)
+				upstream := "r" + digest.FromString(section + c.name).Encoded()[:8]
+				repository := m.prefix + upstream
+				here, old := o.image(t, upstream+":here", []byte("1"))
+				require.Equal(t, http.StatusOK, m.do("GET", repository+"/manifests/here").StatusCode)
+				m.gets(repository+"/blobs/"+old.Digest.String(), []byte("1"))
+				there, l := o.image(t, upstream+":here", []byte("layer"))
+				o.image(t, upstream+":new", []byte("layer"))
+				o.setFault(c.fault(o))
+
+				want := map[string]digest.Digest{same: here, moved: there}[c.known]
+				require.Equal(t, want, digest.FromBytes(m.do("GET", repository+"/manifests/here").body))
+				require.Equal(t, here, digest.FromBytes(m.do("GET", repository+"/manifests/"+here.String()).body))
+				m.gets(repository+"/blobs/"+old.Digest.String(), []byte("1"))
+
+				m.Wake() // or it would not be asked after a Retry-After
+				a := m.do("GET", repository+"/manifests/new")
+				require.Equal(t, c.tag, a.StatusCode, string(a.body))
+				require.Contains(t, string(a.body), c.says)
+				require.Equal(t, c.retryAfter, a.Header.Get("Retry-After"))
+				if c.name == "a page" {
+					list := m.do("GET", m.prefix+"other/tags/list")
+					require.Equal(t, http.StatusBadGateway, list.StatusCode)
+					require.Contains(t, string(list.body), "sent a web page instead of a list")
+				}
+				a = m.do("GET", repository+"/blobs/"+l.Digest.String())
+				switch {
+				case c.blob == http.StatusOK:
+					require.Equal(t, "layer", string(a.body))
+				case c.blob != 0:
+					require.Equal(t, c.blob, a.StatusCode, string(a.body))
+				default:
+					require.False(t, a.err == nil && a.StatusCode == http.StatusOK, string(a.body))
+				}
+				o.setFault(nil)
+				m.Wake()
+				require.Equal(t, there, digest.FromBytes(m.do("GET", repository+"/manifests/here").body), "all is well when the registry is")
+				m.gets(repository+"/blobs/"+l.Digest.String(), []byte("layer"))
+			})
+		}
+	}
+}
+
+// cache is a registry that mirrors an origin by one of the two sections of the
+// configuration, with the first part of its names.
+type cache struct {
+	*copied
+	prefix string
+}
+
+func asProxy(t testing.TB, o *origin) *cache { return &cache{newMirror(t, o.url), ""} }
+
+func asMirror(t testing.TB, o *origin) *cache {
+	s := newSeveral(t, named("quay.io", o, func(r *mirror.Registry) { r.CheckInterval = 0 }))
+	return &cache{s.copied, "quay.io/"}
+}
+
+// A registry that is down is said to be.
+func TestRegistryThatIsDown(t *testing.T) {
+	t.Parallel()
+	down := httptest.NewServer(http.NotFoundHandler())
+	m := newMirror(t, down.URL)
+	down.Close()
+	a := m.do("GET", "app/manifests/new")
+	require.Equal(t, http.StatusBadGateway, a.StatusCode)
+	require.Contains(t, string(a.body), "the upstream registry "+strings.TrimPrefix(down.URL, "http://")+" cannot be reached")
+}

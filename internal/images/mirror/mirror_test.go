@@ -1,0 +1,387 @@
+package mirror_test
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
+)
+
+func random(n int, seed uint64) []byte {
+	b := make([]byte, n)
+	r := rand.NewChaCha8([32]byte{byte(seed), byte(seed >> 8)})
+	_, _ = r.Read(b)
+	return b
+}
+
+// What was pulled once is here: of an image that is pulled again, only the tag
+// is asked for, and nothing at all when the mirrored registry is away.
+func TestPullOnce(t *testing.T) {
+	o := newOrigin(t)
+	layer := random(3<<20, 1)
+	d, l := o.image(t, "team/app:v1", layer)
+	m := newMirror(t, o.url)
+	pull := func() {
+		t.Helper()
+		a := m.do("GET", "team/app/manifests/v1")
+		require.NoError(t, a.err)
+		require.Equal(t, d.String(), a.Header.Get("Docker-Content-Digest"), string(a.body))
+		m.gets("team/app/manifests/"+d.String(), a.body)
+		m.gets("team/app/blobs/"+l.Digest.String(), layer)
+	}
+	pull()
+	blob := "team/app/blobs/" + l.Digest.String()
+	require.Equal(t, []string{"GET team/app/manifests/v1", "HEAD " + blob, "GET " + blob}, o.asked())
+	pull()
+	require.Equal(t, []string{"HEAD team/app/manifests/v1"}, o.asked())
+	o.setFault(away)
+	pull()
+	pull()
+	require.LessOrEqual(t, len(o.asked()), 2, "a registry that is away is not asked again and again")
+	require.Positive(t, m.Stats().Stale)
+	m.refused("team/app/manifests/v2", http.StatusBadGateway, "UNAVAILABLE")
+	m.refused("team/app/blobs/"+digest.FromString("other").String(), http.StatusBadGateway, "UNAVAILABLE")
+	m.refused("other/tags/list", http.StatusBadGateway, "UNAVAILABLE")
+}
+
+func TestATagMoves(t *testing.T) {
+	o := newOrigin(t)
+	m := newMirror(t, o.url)
+	for i := range 3 {
+		d, _ := o.image(t, "app:latest", random(100, uint64(i)))
+		require.Equal(t, d.String(), m.do("HEAD", "app/manifests/latest").Header.Get("Docker-Content-Digest"))
+		o.setFault(away)
+		require.Equal(t, d.String(), m.do("GET", "app/manifests/latest").Header.Get("Docker-Content-Digest"))
+		o.setFault(nil)
+		time.Sleep(time.Millisecond)
+		m.Wake()
+	}
+}
+
+// A tag that the mirrored registry cannot resolve holds up no other.
+func TestABrokenTag(t *testing.T) {
+	o := newOrigin(t)
+	m := newMirror(t, o.url)
+	first, _ := o.image(t, "app:broken", []byte("1"))
+	o.image(t, "app:fine", []byte("1"))
+	require.Equal(t, http.StatusOK, m.do("GET", "app/manifests/broken").StatusCode)
+	require.Equal(t, http.StatusOK, m.do("GET", "app/manifests/fine").StatusCode)
+	o.setFault(func(w http.ResponseWriter, r *http.Request) bool {
+		if strings.HasSuffix(r.URL.Path, "/broken") {
+			w.WriteHeader(http.StatusInternalServerError)
+			return true
+		}
+		return false
+	})
+	for i := range 3 {
+		now, _ := o.image(t, "app:fine", []byte{byte(i)})
+		require.Equal(t, first.String(), m.do("GET", "app/manifests/broken").Header.Get("Docker-Content-Digest"))
+		require.Equal(t, now.String(), m.do("GET", "app/manifests/fine").Header.Get("Docker-Content-Digest"))
+	}
+}
+
+// A proxy whose registry is gone answers 404 as well. That is no word of a registry.
+func TestA404OfAProxy(t *testing.T) {
+	o := newOrigin(t)
+	d, l := o.image(t, "app:v1", []byte("x"))
+	m := newMirror(t, o.url)
+	require.Equal(t, http.StatusOK, m.do("GET", "app/manifests/v1").StatusCode)
+	m.gets("app/blobs/"+l.Digest.String(), []byte("x"))
+	o.setFault(func(w http.ResponseWriter, r *http.Request) bool {
+		http.NotFound(w, r)
+		return true
+	})
+	for range 2 {
+		require.Equal(t, d.String(), m.do("GET", "app/manifests/v1").Header.Get("Docker-Content-Digest"))
+		m.Wake()
+	}
+	m.refused("app/referrers/"+d.String(), http.StatusBadGateway, "UNAVAILABLE")
+	m.refused("app/manifests/v2", http.StatusNotFound, "MANIFEST_UNKNOWN")
+}
+
+// Some registries answer a HEAD by 405.
+func TestWithoutHEAD(t *testing.T) {
+	o := newOrigin(t)
+	o.setFault(func(w http.ResponseWriter, r *http.Request) bool {
+		if r.Method == http.MethodHead {
+			w.WriteHeader(http.StatusMethodNotAllowed)
+		}
+		return r.Method == http.MethodHead
+	})
+	m := newMirror(t, o.url)
+	for i := range 2 {
+		layer := random(3<<20, uint64(i))
+		now, l := o.image(t, "app:latest", layer)
+		require.Equal(t, now.String(), m.do("GET", "app/manifests/latest").Header.Get("Docker-Content-Digest"))
+		m.gets("app/blobs/"+l.Digest.String(), layer)
+	}
+}
+
+// Clients are told the reason of the mirrored registry.
+func TestReasons(t *testing.T) {
+	o := newOrigin(t)
+	m := newMirror(t, o.url)
+	for _, c := range []struct {
+		status int
+		header string
+		want   int
+		code   string
+	}{
+		{401, "", 403, "DENIED"},
+		{403, "", 403, "DENIED"},
+		{429, "7", 429, "TOOMANYREQUESTS"},
+		{500, "", 502, "UNAVAILABLE"},
+		{502, "", 502, "UNAVAILABLE"},
+		{503, "9", 503, "UNAVAILABLE"},
+		{302, "", 502, "UNAVAILABLE"}, // without a Location
+	} {
+		o.setFault(func(w http.ResponseWriter, _ *http.Request) bool {
+			if c.header != "" {
+				w.Header().Set("Retry-After", c.header)
+			}
+			w.WriteHeader(c.status)
+			_, _ = io.WriteString(w, `{"errors":[{"code":"X","message":"the reason"}]}`)
+			return true
+		})
+		for _, path := range []string{"app/manifests/latest", "app/manifests/" + digest.FromString("x").String(), "app/blobs/" + digest.FromString("x").String(), "app/tags/list"} {
+			m.Wake()
+			a := m.refused(path, c.want, c.code)
+			require.Equal(t, c.header, a.Header.Get("Retry-After"), "%d %s", c.status, path)
+		}
+	}
+	o.setFault(nil)
+	m.Wake()
+	m.refused("app/manifests/latest", http.StatusNotFound, "MANIFEST_UNKNOWN")
+	m.refused("app/manifests/"+digest.FromString("x").String(), http.StatusNotFound, "MANIFEST_UNKNOWN")
+	m.refused("app/blobs/"+digest.FromString("x").String(), http.StatusNotFound, "BLOB_UNKNOWN")
+	m.refused("app/tags/list", http.StatusNotFound, "NAME_UNKNOWN")
+	require.Equal(t, http.StatusMethodNotAllowed, m.do("POST", "app/blobs/uploads/").StatusCode)
+	require.Equal(t, http.StatusMethodNotAllowed, m.do("PUT", "app/manifests/latest").StatusCode)
+}
+
+// An error that comes after the size of a blob is known has nothing of the blob.
+func TestAnErrorIsNoBlob(t *testing.T) {
+	t.Parallel()
+	o := newOrigin(t)
+	l := o.blob(t, "app", random(5<<20, 1))
+	o.setFault(func(w http.ResponseWriter, r *http.Request) bool {
+		if r.Method == http.MethodGet {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+		return r.Method == http.MethodGet
+	})
+	a := newMirror(t, o.url).refused("app/blobs/"+l.Digest.String(), http.StatusServiceUnavailable, "UNAVAILABLE")
+	require.Equal(t, int64(len(a.body)), a.ContentLength)
+	require.Empty(t, a.Header.Get("Docker-Content-Digest"))
+	require.Empty(t, a.Header.Get("Cache-Control"))
+}
+
+// A registry that accepts connections and says nothing holds up nobody who wants
+// what is here.
+func TestASilentRegistry(t *testing.T) {
+	t.Parallel()
+	o := newOrigin(t)
+	layer := random(100, 1)
+	d, l := o.image(t, "app:v1", layer)
+	m := newMirror(t, o.url)
+	m.Hurry(500 * time.Millisecond)
+	m.gets("app/blobs/"+l.Digest.String(), layer)
+	require.Equal(t, http.StatusOK, m.do("GET", "app/manifests/v1").StatusCode)
+	o.setFault(func(_ http.ResponseWriter, r *http.Request) bool {
+		<-r.Context().Done()
+		return true
+	})
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	now, err := m.Tagged(ctx, "app", "v1")
+	require.NoError(t, err)
+	require.Equal(t, d, now.Digest)
+	m.gets("app/blobs/"+l.Digest.String(), layer)
+}
+
+// However many clients want a blob, it is fetched once, and a client that does
+// not read holds up none of them.
+func TestManyClientsOneDownload(t *testing.T) {
+	t.Parallel()
+	o := newOrigin(t)
+	layer := random(10<<20, 1)
+	l := o.blob(t, "app", layer)
+	m := newMirror(t, o.url)
+	lazy, err := m.client.Get(m.url + "/v2/app/blobs/" + l.Digest.String())
+	require.NoError(t, err)
+	defer lazy.Body.Close()
+	var wg sync.WaitGroup
+	for range 10 {
+		wg.Go(func() {
+			a := m.do("GET", "app/blobs/"+l.Digest.String())
+			if a.err != nil || l.Digest != digest.FromBytes(a.body) {
+				t.Errorf("%d bytes, error %v", len(a.body), a.err)
+			}
+		})
+	}
+	wg.Wait()
+	requests := o.asked()
+	require.Len(t, slices.DeleteFunc(requests, func(r string) bool { return strings.HasPrefix(r, "HEAD") }), 1)
+}
+
+// A HEAD downloads nothing, a far range no more than it needs before it is
+// answered, and another repository's blob comes from here.
+func TestNoMoreThanNeeded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("one step after the other: nothing for the race detector")
+	}
+	o := newOrigin(t)
+	layer := random(20<<20, 1)
+	l := o.blob(t, "app", layer)
+	o.blob(t, "other", layer)
+	m := newMirror(t, o.url)
+	var asked []string // ranges
+	blob := "app/blobs/" + l.Digest.String()
+	require.Equal(t, int64(len(layer)), m.do("HEAD", blob).ContentLength)
+	require.Equal(t, []string{"HEAD " + blob}, o.asked())
+	m.gets(blob, layer[19<<20:], "Range", "bytes="+strconv.Itoa(19<<20)+"-")
+	o.setFault(func(_ http.ResponseWriter, r *http.Request) bool {
+		if part := r.Header.Get("Range"); part != "" { // the download may begin only now
+			asked = append(asked, part)
+		}
+		return false
+	})
+	m.gets(blob, layer[18<<20:19<<20], "Range", fmt.Sprintf("bytes=%d-%d", 18<<20, 19<<20-1))
+	o.setFault(nil)
+	m.gets(blob, layer[:10], "Range", "bytes=0-9")
+	m.gets(blob, layer)
+	require.Equal(t, []string{fmt.Sprintf("bytes=%d-%d", 18<<20, 19<<20-1)}, asked)
+	o.asked()
+	m.gets("other/blobs/"+l.Digest.String(), layer)
+	require.Equal(t, []string{"HEAD other/blobs/" + l.Digest.String()}, o.asked())
+	m.refused("third/blobs/"+l.Digest.String(), http.StatusNotFound, "BLOB_UNKNOWN")
+}
+
+func TestAddresses(t *testing.T) {
+	for address, want := range map[string]string{
+		"https://registry-1.docker.io": "registry-1.docker.io",
+		"https://index.docker.io/v1/":  "registry-1.docker.io",
+		"https://r.example.org/v2/":    "r.example.org",
+		"http://r.example.org:5000/a":  "r.example.org:5000/a",
+	} {
+		require.Equal(t, want, mirror.Origin(address))
+	}
+}
+
+func TestLists(t *testing.T) {
+	o := newOrigin(t)
+	var tags []string
+	for i := range 25 {
+		tags = append(tags, "t"+strconv.Itoa(i))
+		o.image(t, "app:"+tags[i], []byte("x"))
+	}
+	slices.Sort(tags)
+	subject, _ := o.image(t, "app:t0", []byte("x"))
+	var referrers []digest.Digest
+	for i := range 5 {
+		d, _ := o.image(t, "app", []byte{byte(i)}, func(m *v1.Manifest) {
+			m.Subject = &v1.Descriptor{MediaType: v1.MediaTypeImageManifest, Digest: subject, Size: 1}
+			m.ArtifactType = "application/vnd.test." + strconv.Itoa(i%2)
+		})
+		referrers = append(referrers, d)
+	}
+	slices.Sort(referrers)
+	m := newMirror(t, o.url)
+	require.Equal(t, http.StatusOK, m.do("GET", "app/manifests/t7").StatusCode)
+	var got []string
+	for path := "app/tags/list?n=10"; path != ""; {
+		var page struct{ Tags []string }
+		a := m.do("GET", path)
+		require.NoError(t, json.Unmarshal(a.body, &page), string(a.body))
+		got = append(got, page.Tags...)
+		path, _, _ = strings.Cut(strings.TrimPrefix(a.Header.Get("Link"), "</v2/"), ">")
+	}
+	require.Equal(t, tags, got)
+	list := func(query string) (found []digest.Digest) {
+		var index v1.Index
+		a := m.do("GET", "app/referrers/"+subject.String()+query)
+		require.NoError(t, json.Unmarshal(a.body, &index), string(a.body))
+		for _, r := range index.Manifests {
+			found = append(found, r.Digest)
+		}
+		return found
+	}
+	require.Equal(t, referrers, list(""))
+	require.Len(t, list("?artifactType=application/vnd.test.0"), 3)
+	require.Equal(t, http.StatusOK, m.do("GET", "app/manifests/"+referrers[1].String()).StatusCode)
+	m.Forget()
+	o.setFault(away)
+	a := m.do("GET", "app/tags/list")
+	require.JSONEq(t, `{"name":"app","tags":["t7"]}`, string(a.body), "what was pulled")
+	require.Regexp(t, `^299 - "the upstream registry .* closed the connection .*: the list has only the tags that were pulled here"$`, a.Header.Get("Warning"))
+	a = m.do("GET", "app/tags/list?last=t7")
+	require.JSONEq(t, `{"name":"app","tags":[]}`, string(a.body))
+	require.Contains(t, a.Header.Get("Warning"), "was not asked again yet")
+	m.refused("other/tags/list", http.StatusBadGateway, "UNAVAILABLE")
+	require.Equal(t, referrers[1:2], list(""), "what was pulled")
+	m.refused("app/referrers/"+referrers[0].String(), http.StatusBadGateway, "UNAVAILABLE")
+}
+
+// A registry without the API of referrers keeps them under a tag.
+func TestReferrersUnderATag(t *testing.T) {
+	o := newOrigin(t)
+	subject, _ := o.image(t, "app:v1", []byte("x"))
+	signature, _ := o.image(t, "app", []byte("signature"))
+	index, err := json.Marshal(v1.Index{MediaType: v1.MediaTypeImageIndex, Manifests: []v1.Descriptor{{MediaType: v1.MediaTypeImageManifest, Digest: signature, Size: 1}}})
+	require.NoError(t, err)
+	long := digest.SHA512.FromString("x")
+	_, err = o.PutManifest(t.Context(), "app", images.PutManifest{
+		Content: []byte(strings.Replace(string(index), `"schemaVersion":0`, `"schemaVersion":2`, 1)),
+		Tags:    []string{"sha256-" + subject.Encoded(), "sha512-" + long.Encoded()[:64]},
+	})
+	require.NoError(t, err)
+	m := newMirror(t, o.url)
+	for _, status := range []int{400, 404, 405, 406, 501} {
+		o.setFault(on("/referrers/", says(status)))
+		for _, d := range []digest.Digest{subject, long} {
+			m.Forget()
+			require.Contains(t, string(m.do("GET", "app/referrers/"+d.String()).body), signature.String(), "%d", status)
+		}
+	}
+}
+
+// A mirror that cannot read or write its storage passes everything on.
+func TestWithoutStorage(t *testing.T) {
+	o := newOrigin(t)
+	layer := random(5<<20, 1)
+	_, l := o.image(t, "app:v1", layer)
+	for name, c := range map[string]struct {
+		change func(*mirror.Options)
+		fault  func(uint32, string, string) (error, error)
+	}{
+		"away": {func(*mirror.Options) {}, func(uint32, string, string) (error, error) { return io.ErrClosedPipe, nil }},
+		"full": {func(*mirror.Options) {}, func(_ uint32, op, _ string) (error, error) {
+			return map[string]error{"write": io.ErrShortWrite}[op], nil
+		}},
+		"read-only": {func(o *mirror.Options) { o.ReadOnly = true }, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newMirror(t, o.url, c.change)
+			m.groups.SetFaults(c.fault, nil)
+			defer m.groups.SetFaults(nil, nil)
+			require.Equal(t, http.StatusOK, m.do("GET", "app/manifests/v1").StatusCode)
+			m.gets("app/blobs/"+l.Digest.String(), layer)
+			m.gets("app/blobs/"+l.Digest.String(), layer[5:8], "Range", "bytes=5-7")
+		})
+	}
+}

@@ -1,0 +1,58 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+)
+
+// part is a blob as the account of the space knows it.
+func (s cache) part(repository string, d digest.Digest, size int64) gc.Part {
+	return gc.Part{Repository: s.name(repository), Digest: d, Size: size}
+}
+
+// putManifest keeps a manifest if there is space for it.
+func (s cache) putManifest(ctx context.Context, repository string, put images.PutManifest) (*images.Manifest, error) {
+	put.Origin = s.origin
+	part := s.part(repository, put.Digest, int64(len(put.Content)))
+	part.Manifest = true
+	if err := s.space.Reserve(ctx, part); err != nil {
+		return nil, err
+	}
+	m, err := s.store.PutManifest(ctx, part.Repository, put)
+	if err != nil {
+		s.space.Release(ctx, part)
+	}
+	return m, err
+}
+
+// whenSpace runs fetch, which brings a blob here, if there is space for that. A blob of
+// unknown size comes in any case: it cannot be served before.
+func (s cache) whenSpace(ctx context.Context, repository string, d digest.Digest, size int64, fetch func() (*images.Blob, error)) (*images.Blob, error) {
+	part := s.part(repository, d, size)
+	if err := s.space.Reserve(ctx, part); err != nil && size > 0 {
+		return nil, err
+	}
+	b, err := fetch()
+	if err != nil {
+		s.space.Release(ctx, part)
+		return nil, err
+	}
+	part.Size = b.Size
+	s.space.Keep(ctx, part)
+	return b, nil
+}
+
+// levelOf returns how much an operator wants to know why something is not kept: a full
+// cache is none of the storage's problems.
+func levelOf(err error) slog.Level {
+	if errors.Is(err, gc.ErrNoSpace) {
+		return slog.LevelDebug
+	}
+	return slog.LevelWarn
+}

@@ -1,0 +1,211 @@
+package model
+
+import (
+	"fmt"
+	"hash/maphash"
+	"math/rand/v2"
+	"slices"
+	"strings"
+)
+
+// model is a scenario, and what was found out about it.
+type model struct {
+	scenario
+	first  world
+	nodes  []node
+	edges  map[edge]int32
+	judged map[history]string
+	down   int8 // a replica that does not answer; -1: none
+}
+
+type scenario struct {
+	ops     []op
+	blobs   bool         // the manifests need the blob, and are not there yet
+	disk    bool         // a replica loses its disk
+	older   bool         // and gets one with what it had at the beginning, not an empty one
+	start   func(*world) // changes the first world; nil: does not
+	mistake string       // that is planted
+}
+
+func (s *scenario) planted(mistake string) bool { return s.mistake == mistake }
+
+func newModel(s scenario) *model {
+	m := &model{scenario: s, down: -1, edges: make(map[edge]int32), judged: make(map[history]string)}
+	m.nodes = []node{{next: next{op: -1}}} // dead
+	for r := range m.first.store {
+		store := &m.first.store[r]
+		if s.blobs {
+			store[blob] = record{at: clients * room, state: alive}
+			continue
+		}
+		for n := int8(1); n <= manifests; n++ {
+			store[manifest(n)] = record{at: clients * room, state: alive}
+		}
+		for n := int8(1); n <= tags; n++ {
+			store[tag(n)] = record{at: 2 * clients * room, state: alive, val: 1}
+			store[users(manifest(1))].set |= 1 << n
+		}
+	}
+	for i := range m.first.clients {
+		m.first.clients[i].knows = m.add(node{client: i, parent: dead})
+	}
+	m.first.disk = s.disk
+	if s.start != nil {
+		s.start(&m.first)
+	}
+	return m
+}
+
+// trail is how a world came about.
+type trail struct {
+	before *trail
+	move   move
+}
+
+// visit goes to all worlds that can be reached, nearest first, and returns how many there are. It stops at the first one
+// that is wrong, or after a number of them; 0: never.
+func (m *model) visit(most int) (worlds int, err error) {
+	type place struct {
+		world
+		came *trail
+	}
+	seen := make(map[uint64]struct{})
+	var moves []move
+	for now := []place{{world: m.first}}; len(now) > 0; {
+		var then []place
+		for i := range now {
+			moves = m.moves(&now[i].world, moves[:0])
+			for _, e := range moves {
+				p := place{now[i].world, &trail{now[i].came, e}}
+				m.apply(&p.world, e)
+				h := p.hash()
+				if _, ok := seen[h]; ok {
+					continue
+				}
+				seen[h] = struct{}{}
+				if wrong := m.wrong(&p.world); wrong != "" {
+					return len(seen), m.explain(p.came, wrong)
+				}
+				if len(seen) == most {
+					return most, nil
+				}
+				then = append(then, p)
+			}
+		}
+		now = then
+	}
+	return len(seen), nil
+}
+
+var seed = maphash.MakeSeed()
+
+// hash is the same for worlds that differ in nothing but the names of the replicas.
+func (w *world) hash() (h uint64) {
+	rest := *w
+	for r := range w.store {
+		one := maphash.Comparable(seed, w.store[r])
+		for i := range w.clients {
+			one += uint64(w.clients[i].got.from>>r&1) << (16 * i)
+			rest.clients[i].got.from = 0
+		}
+		for _, late := range w.late {
+			if int(late.to)-1 == r {
+				one += maphash.Comparable(seed, late.request)
+			}
+		}
+		if int(w.lost)-1 == r {
+			one, rest.lost = ^one, 1
+		}
+		h += maphash.Comparable(seed, one)
+	}
+	rest.store, rest.late = [replicas][keys]record{}, [lates]message{}
+	return h + maphash.Comparable(seed, rest)
+}
+
+// longest is more moves than any scenario takes.
+const longest = 5000
+
+// walk makes one random move after the other until everything has ended.
+func (m *model) walk(rng *rand.Rand) error {
+	m.down = -1
+	if !m.blobs && !m.disk && rng.IntN(8) == 0 { // a purge needs all, and so does a new disk
+		m.down = int8(rng.IntN(replicas))
+	}
+	w, turn := m.first, 0
+	var came *trail
+	var moves []move
+	for range longest {
+		if moves = m.moves(&w, moves[:0]); len(moves) == 0 {
+			break
+		}
+		e := moves[rng.IntN(len(moves))]
+		for range rng.IntN(6) { // mistakes need few changes of turn, at the right moments
+			if int(e.client) != turn {
+				e = moves[rng.IntN(len(moves))]
+			}
+		}
+		turn = int(e.client)
+		m.apply(&w, e)
+		came = &trail{came, e}
+		if wrong := m.wrong(&w); wrong != "" {
+			return m.explain(came, wrong)
+		}
+	}
+	for i, o := range m.ops {
+		if w.ops[i].status < ended && w.clients[o.by].knows != dead {
+			return m.explain(came, fmt.Sprintf("%d does not end", i))
+		}
+	}
+	return nil
+}
+
+// explain describes how a world came about: which operation asks which replica for what.
+func (m *model) explain(came *trail, wrong string) error {
+	var moves []move
+	for ; came != nil; came = came.before {
+		moves = append(moves, came.move)
+	}
+	var b strings.Builder
+	w := m.first
+	for _, e := range slices.Backward(moves) {
+		if e.late == loss {
+			fmt.Fprintf(&b, "\n  %c loses its disk", 'A'+e.replica)
+			m.apply(&w, e)
+			continue
+		}
+		who, q := "late", &w.late[max(e.late, 0)].request
+		if e.late < 0 {
+			n := m.nodes[w.clients[e.client].knows].next
+			who, q = fmt.Sprint(n.op, " ", m.ops[n.op].do), n.ask
+		}
+		store := w.store[e.replica]
+		answer, ok := q.serve(&store[q.key])
+		fmt.Fprintf(&b, "\n  %-12s %c %v", who, 'A'+e.replica, q)
+		if q.do == read {
+			fmt.Fprintf(&b, ": %v", answer)
+		} else if !ok {
+			b.WriteString(": refused")
+		}
+		before := w.ops
+		m.apply(&w, e)
+		for i := range m.ops {
+			if before[i].status < ended && w.ops[i].status == ended {
+				fmt.Fprintf(&b, "\n%d ends: %d", i, w.ops[i].result)
+			}
+		}
+	}
+	return fmt.Errorf("%s, after %v%s", wrong, m.ops, b.String())
+}
+
+func (q *request) String() string {
+	do := [...]string{"reads", "adds to", "writes", "swaps", "promises", "accepts", "trusts"}[q.do]
+	key := [keys]string{"blob", "destroyed", "ballot", "t1", "t2", "m1", "m2", "users of blob", "users of m1", "users of m2"}[q.key]
+	if q.do == read {
+		return do + " " + key
+	}
+	return fmt.Sprint(do, " ", key, " ", q.rec)
+}
+
+func (r record) String() string {
+	return fmt.Sprintf("{%s %d @%d+%d %b}", [...]string{"-", "alive", "deleting", "deleted"}[r.state], r.val, r.at/room, r.at%room, r.set)
+}

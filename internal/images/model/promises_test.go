@@ -1,0 +1,173 @@
+package model
+
+import "fmt"
+
+// What must hold: what clients have seen agrees with a registry that does one thing after the other, and nothing that is
+// there needs something that is gone.
+
+// op is an operation of a client.
+type op struct {
+	by       int    // the client
+	do       string // a key of operations
+	tag, val int8   // val is a manifest
+}
+
+var operations = map[string]func(*client, op) int8{
+	"put": put, "put if": putIf, "get": get, "head": head, "untag": untag, "remove": remove, "removeUnused": remove, "finish": finish,
+	"put blob": putBlob, "purge": purge, "rewrite": rewrite, "fill": fill,
+}
+
+// Results of operations; get returns a manifest.
+const (
+	refused int8 = 0
+	done    int8 = 1
+	broken  int8 = -1 // something that is needed is missing
+	again   int8 = -2
+)
+
+func yes(ok bool) int8 {
+	if ok {
+		return done
+	}
+	return refused
+}
+
+// wrong returns what does not hold, or "".
+func (m *model) wrong(w *world) string {
+	wrong, ok := m.judged[w.ops]
+	if !ok {
+		wrong = m.judge(&w.ops)
+		m.judged[w.ops] = wrong
+	}
+	if wrong != "" {
+		return wrong
+	}
+	for i := range m.ops {
+		if w.ops[i].status < ended {
+			return ""
+		}
+	}
+	newest := func(k key) (r record) {
+		for i := range w.store {
+			if w.store[i][k].at > r.at {
+				r = w.store[i][k]
+			}
+		}
+		return r
+	}
+	for n := int8(1); n <= tags; n++ {
+		if t := newest(tag(n)); t.state == alive && newest(manifest(t.val)).state == deleted {
+			return fmt.Sprintf("t%d points to m%d, which is deleted", n, t.val)
+		}
+	}
+	for n := int8(1); n <= manifests && m.blobs; n++ {
+		if b := newest(blob); newest(manifest(n)).state == alive && (b.state == deleted || w.store[0][destroyed].set>>b.val&1 != 0) {
+			return fmt.Sprintf("m%d needs the blob, which is gone", n)
+		}
+	}
+	return ""
+}
+
+func (m *model) judge(h *history) string {
+	for i, o := range m.ops {
+		if h[i].status == ended && h[i].result == broken {
+			return fmt.Sprintf("%d finds a tag, and something is missing", i)
+		}
+		if o.do == "put" && h[i].status == ended && h[i].result == refused && i > 0 && m.ops[i-1] == (op{by: o.by, do: "put blob"}) {
+			return fmt.Sprintf("%d is refused, though its client has just pushed the blob", i)
+		}
+	}
+	for n := int8(1); n <= tags; n++ {
+		if !m.ordered(h, m.first.store[0][tag(n)].val, n, op.onTag) {
+			return fmt.Sprintf("no order explains what was seen of t%d", n)
+		}
+	}
+	for n := int8(1); n <= manifests; n++ {
+		if !m.ordered(h, yes(m.first.store[0][manifest(n)].state != none), n, op.onManifest) {
+			return fmt.Sprintf("no order explains what was seen of m%d", n)
+		}
+	}
+	return ""
+}
+
+// ordered looks for an order of all operations that have ended, and of any others that have begun, in which none comes
+// behind one that began after its end, and which explains their results. A push comes twice: it stores a manifest and,
+// when the tag is set, may restore it.
+func (m *model) ordered(h *history, start, n int8, apply func(o op, n, value, result int8, known bool) (int8, bool)) bool {
+	var begun, must uint16
+	for i, o := range m.ops {
+		if h[i].status != waiting {
+			begun |= 1 << i
+			if o.do == "put" {
+				begun |= 1 << (i + maxOps)
+			}
+		}
+		if h[i].status == ended {
+			must |= 1 << i
+		}
+	}
+	var try func(value int8, left uint16) bool
+	try = func(value int8, left uint16) bool {
+		if left&must == 0 {
+			return true
+		}
+		for k := range 2 * maxOps {
+			i := k % maxOps
+			before := uint16(h[i].before)
+			if left>>k&1 == 0 || before&left&must != 0 || k != i && left>>i&1 != 0 {
+				continue
+			}
+			rest := left &^ (1<<k | before<<maxOps)
+			if m.ops[i].do == "put" { // nothing that had died before comes after it
+				rest &^= before
+			}
+			if next, ok := apply(m.ops[i], n, value, h[i].result, h[i].status == ended); ok && try(next, rest) {
+				return true
+			}
+		}
+		return false
+	}
+	return try(start, begun)
+}
+
+// onTag returns what tag n points to after an operation, 0 for nothing, and whether the result is right.
+func (o op) onTag(n, value, result int8, known bool) (int8, bool) {
+	did := !known || result == done
+	switch {
+	case o.do == "remove" && did && value == o.val:
+		return 0, true
+	case o.do == "removeUnused":
+		return value, !did || value != o.val
+	case o.tag != n:
+	case o.do == "put" && did:
+		return o.val, true
+	case o.do == "put if" && did:
+		return o.val, value == 1
+	case o.do == "put if":
+		return value, value != 1
+	case o.do == "untag" && did:
+		return 0, true // of two at the same moment, both succeed
+	case o.do == "untag":
+		return value, value == 0
+	case o.do == "get" && known:
+		return value, value == result
+	}
+	return value, true
+}
+
+// onManifest does the same for manifest n, which is there, or is not.
+func (o op) onManifest(n, value, result int8, known bool) (int8, bool) {
+	did := !known || result == done
+	switch {
+	case o.val != n:
+	case (o.do == "put" || o.do == "put if") && did:
+		return 1, true
+	case (o.do == "remove" || o.do == "removeUnused") && did:
+		return 0, true
+	case o.do == "remove":
+		return value, value == 0
+	case o.do == "head" && known:
+		return value, value == result
+	}
+	return value, true
+}

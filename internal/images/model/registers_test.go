@@ -1,0 +1,144 @@
+package model
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+var walks = flag.Int("registers.walks", 20_000, "walks through made-up scenarios")
+
+// Small scenarios are visited completely.
+func TestAllWorlds(t *testing.T) {
+	for _, ops := range [][]op{
+		{{0, "put", 1, 2}, {1, "put", 1, 1}},
+		{{0, "put", 1, 2}, {1, "get", 1, 0}, {1, "get", 1, 0}},
+		{{0, "put", 1, 2}, {1, "untag", 1, 0}},
+		{{0, "remove", 0, 2}, {1, "remove", 0, 2}, {0, "head", 0, 2}},
+		{{0, "removeUnused", 0, 1}, {1, "finish", 0, 1}, {1, "get", 1, 0}},
+	} {
+		t.Run(fmt.Sprint(ops), func(t *testing.T) {
+			t.Parallel()
+			n, err := newModel(scenario{ops: ops}).visit(0)
+			require.NoError(t, err)
+			t.Log(n, "worlds")
+		})
+	}
+}
+
+// Larger ones are walked through at random. They are right, and each mistake is found.
+func TestMistakes(t *testing.T) {
+	for _, s := range []struct {
+		scenario
+		mistakes []string
+	}{
+		{scenario{ops: []op{{0, "put", 1, 2}, {1, "put", 1, 1}, {2, "get", 1, 0}, {2, "get", 1, 0}}},
+			[]string{"readers do not write back"}},
+		{scenario{ops: []op{{0, "put", 1, 2}, {1, "remove", 0, 2}, {2, "get", 1, 0}, {2, "head", 0, 2}}},
+			[]string{"a push does not look again", "a manifest is deleted before its tags"}},
+		{scenario{ops: []op{{0, "put", 1, 2}, {1, "remove", 0, 2}, {2, "get", 1, 0}, {0, "remove", 0, 2}, {0, "head", 0, 2}}},
+			[]string{"a pull restores with a new timestamp"}},
+		{scenario{ops: []op{{0, "remove", 0, 1}, {0, "put", 1, 1}, {0, "get", 1, 0}, {1, "finish", 0, 1}}},
+			[]string{"a deletion does not look again"}},
+		{scenario{ops: []op{{0, "removeUnused", 0, 1}, {1, "finish", 0, 1}, {2, "get", 1, 0}, {2, "get", 2, 0}}},
+			[]string{"a refused deletion is completed"}},
+		{scenario{ops: []op{{0, "removeUnused", 0, 1}, {1, "remove", 0, 1}, {1, "head", 0, 1}}},
+			[]string{"a refusal restores the manifest"}},
+		{scenario{start: interrupted, ops: []op{{0, "remove", 0, 1}, {1, "finish", 0, 1}, {2, "put", 1, 1}, {2, "get", 1, 0}}},
+			[]string{"deleting counts as alive", "an unchanged tag is not written"}},
+		{scenario{ops: []op{{0, "put if", 1, 2}, {1, "put if", 1, 2}, {2, "put", 1, 1}, {2, "get", 1, 0}}},
+			[]string{"a minority decides"}},
+		{scenario{blobs: true, ops: []op{{0, "put", 1, 1}, {1, "purge", 0, 0}, {2, "put blob", 0, 0}, {2, "put", 2, 1}, {0, "get", 1, 0}}},
+			[]string{"a user is added after the blob was read", "a removed blob is restored", "a majority removes a blob"}},
+		{scenario{disk: true, ops: []op{{0, "put", 1, 2}, {1, "fill", 0, 0}, {1, "get", 1, 0}, {2, "get", 1, 0}}},
+			[]string{"a replica with a new disk votes", "a disk is filled at once", "a disk is filled from one replica"}},
+		{scenario{disk: true, ops: []op{{0, "put if", 1, 2}, {1, "fill", 0, 0}, {2, "put if", 1, 2}}},
+			[]string{"votes are not held again"}},
+		{scenario{disk: true, older: true, ops: []op{{0, "put", 1, 2}, {1, "fill", 0, 0}, {1, "get", 1, 0}, {2, "get", 1, 0}}},
+			[]string{"a replica with a new disk votes"}},
+		{scenario{disk: true, older: true, ops: []op{{0, "put if", 1, 2}, {1, "fill", 0, 0}, {2, "put if", 1, 2}}},
+			[]string{"votes are not held again"}},
+	} {
+		t.Run(fmt.Sprint(s.ops), func(t *testing.T) {
+			t.Parallel()
+			require.NoError(t, walkThrough(s.scenario, 5000))
+		})
+		for _, mistake := range s.mistakes {
+			t.Run(mistake, func(t *testing.T) {
+				t.Parallel()
+				s := s.scenario
+				s.mistake = mistake
+				err := walkThrough(s, 200_000)
+				require.Error(t, err)
+				t.Log(err)
+			})
+		}
+	}
+}
+
+func walkThrough(s scenario, walks int) error {
+	m, rng := newModel(s), rand.New(rand.NewPCG(1, 1))
+	for range walks {
+		if err := m.walk(rng); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// interrupted has client 0 dead in the middle of its deletion: t2 is gone, and t1 in one replica.
+func interrupted(w *world) {
+	w.clients[0].knows, w.ops[0].status = dead, died
+	for r := range w.store {
+		s := &w.store[r]
+		m := s[manifest(1)].becomes(deleting)
+		s[manifest(1)] = m
+		for n := int8(1); n <= tags; n++ {
+			if n == 2 || r == 0 {
+				s[tag(n)] = s[tag(n)].becomes(deleted)
+				s[tag(n)].with = m.at
+			}
+		}
+	}
+}
+
+// An old value with a new timestamp beats a push that a majority has acknowledged, even if each replica checks that the value
+// is unchanged there.
+func TestOldValuesKeepTheirTimestamps(t *testing.T) {
+	require.Error(t, walkThrough(scenario{ops: []op{{0, "put", 1, 2}, {1, "rewrite", 1, 0}, {2, "get", 1, 0}, {2, "get", 1, 0}}}, 200_000))
+}
+
+// What nobody has thought of.
+func TestMadeUpScenarios(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	tagged := []string{"put", "put", "put", "remove", "remove", "removeUnused", "finish", "untag", "get", "get", "get", "head"}
+	layered := []string{"put", "put", "put", "put blob", "put blob", "purge", "purge", "get", "get"}
+	const each = 200
+	scenarios := *walks / each
+	if testing.Short() {
+		scenarios /= 10
+	}
+	for i := range scenarios {
+		s, do := scenario{}, tagged
+		if i%4 == 0 {
+			s.blobs, do = true, layered
+		}
+		for range maxOps {
+			o := op{rng.IntN(clients), do[rng.IntN(len(do))], 1, 1 + int8(rng.IntN(manifests))}
+			if o.do == "put blob" {
+				o.tag, o.val = 0, 0
+			}
+			s.ops = append(s.ops, o)
+		}
+		if i%4 == 1 {
+			s.disk, s.older, s.ops[rng.IntN(maxOps)].do = true, i%8 == 1, "fill"
+		}
+		m := newModel(s)
+		for range each {
+			require.NoError(t, m.walk(rng))
+		}
+	}
+}

@@ -1,0 +1,402 @@
+package model
+
+import (
+	"cmp"
+	"math/bits"
+	"slices"
+)
+
+// The world has three replicas that know nothing of each other, clients, and messages. A message may arrive at any time
+// or never. So a replica that is down is one to which no message arrives, and a client that has died is one that takes no
+// step any more.
+
+const (
+	replicas = 3
+	majority = 2
+	clients  = 3
+	lates    = 3 // messages on the way that nobody waits for, at most
+	maxOps   = 8
+
+	tags      = 2
+	manifests = 2
+
+	step = 8        // timestamps of one version: its own, and those of what becomes of it
+	room = 8 * step // those of a push, and of the versions that are made of it
+)
+
+type world struct {
+	store   [replicas][keys]record
+	clients [clients]struct {
+		knows int32 // a node
+		got   summary
+		old   bool // got has the answer of a replica that has lost its disk since
+	}
+	late [lates]message
+	ops  history
+	lost int8 // the replica that has lost its disk, from 1, while it may not vote
+	disk bool // whether a disk can still get lost
+}
+
+type message struct {
+	to int8 // 0: none, otherwise a replica from 1
+	request
+}
+
+type history [maxOps]struct {
+	status status
+	result int8
+	before uint8 // operations that had ended when it began: a set
+}
+
+type status uint8
+
+const (
+	waiting status = iota
+	running
+	ended
+	died // it may have taken effect
+)
+
+type key uint8
+
+const (
+	blob      key = iota
+	destroyed     // contents of the blob: a list
+	ballot        // of the vote on tag 1
+	firstTag
+	firstManifest = firstTag + tags
+	firstUsers    = firstManifest + manifests // of the blob, then of each manifest: lists
+	keys          = firstUsers + 1 + manifests
+)
+
+func tag(n int8) key      { return firstTag + key(n) - 1 }
+func manifest(n int8) key { return firstManifest + key(n) - 1 }
+
+func users(of key) key {
+	if of == blob {
+		return firstUsers
+	}
+	return firstUsers + 1 + of - firstManifest
+}
+
+func (k key) isList() bool { return k == destroyed || k >= firstUsers }
+
+// record is what a replica has for a key.
+type record struct {
+	state   state
+	val, by int8   // of a tag: its manifest; of the blob: its content; of a vote: the manifest, and who proposed it
+	at      int16  // its timestamp; of a vote: the highest promise
+	with    int16  // of a deleted tag: the version of the manifest with which it was deleted; of a vote: the version of the tag that it replaces
+	set     uint16 // of a list: its entries; of a vote: who has won so far
+
+	accepted int16 // of a vote: the number of what was accepted
+}
+
+type state uint8
+
+const (
+	none state = iota
+	alive
+	deleting // marked, but complete
+	deleted
+)
+
+// becomes returns this version of r in another state.
+func (r record) becomes(s state) record {
+	r.at, r.state = r.at-r.at%step+int16(s), s
+	return r
+}
+
+// next returns the version after r, restored.
+func (r record) next() record { return record{at: r.at - r.at%step + step, state: alive, val: r.val} }
+
+type request struct {
+	do  action
+	key key
+	rec record
+	was int16 // of swap
+	all bool  // needs the answers of all replicas
+	old bool  // waits until requests from before the loss of a disk have expired
+}
+
+type action uint8
+
+const (
+	read action = iota
+	add
+	write   // unless something newer is there
+	swap    // if was is there
+	promise // the registry makes these two of a read and a swap
+	accept
+	trust // the replica with a new disk votes again
+)
+
+// serve executes a request on one replica.
+func (q *request) serve(r *record) (answer record, ok bool) {
+	switch {
+	case q.do == read, q.do == trust:
+		return *r, true
+	case q.do == add:
+		r.set |= q.rec.set
+	case r.at > q.rec.at || q.do == swap && r.at != q.was:
+		return record{}, q.do == write // the value has been replaced already
+	case q.do == promise:
+		answer, r.at = *r, q.rec.at
+		return answer, true
+	default:
+		*r = q.rec
+	}
+	return record{}, true
+}
+
+// summary is what a client learns from the answers to a request, in whatever order they come.
+type summary struct {
+	from           uint8 // replicas: a set
+	refused, taken bool  // by at least one
+	differ         bool
+	newest         record // of a list: all entries
+}
+
+func (s *summary) take(from int8, q *request, answer record, ok bool) {
+	first := s.from == 0
+	s.from |= 1 << from
+	s.refused = s.refused || !ok
+	s.taken = s.taken || ok
+	s.differ = s.differ || !first && answer != s.newest
+	if q.key.isList() {
+		s.newest.set |= answer.set
+	} else if first || cmp.Or(cmp.Compare(answer.accepted, s.newest.accepted), cmp.Compare(answer.at, s.newest.at)) > 0 {
+		s.newest = answer
+	}
+}
+
+// move is one event: a request of a client, or a late message, reaches a replica, or a replica loses its disk.
+type move struct{ client, replica, late int8 }
+
+const loss = -2 // instead of a late message
+
+// canAnswer reports whether a replica takes part in a request. One with a new disk takes writes, and nothing else.
+func (m *model) canAnswer(w *world, r int8, q *request) bool {
+	return r != w.lost-1 || q.do == write || q.do == add || m.planted("a replica with a new disk votes")
+}
+
+// needed returns how many answers a request needs.
+func (m *model) needed(w *world, q *request) int {
+	switch {
+	case q.do == trust, q.do == read && q.all && m.planted("a disk is filled from one replica"):
+		return 1
+	case !q.all:
+		return majority
+	case w.lost != 0 && !m.canAnswer(w, w.lost-1, q):
+		return replicas - 1
+	}
+	return replicas
+}
+
+// moves appends what can happen next.
+func (m *model) moves(w *world, to []move) []move {
+	old := false
+	for _, c := range w.clients {
+		old = old || c.old
+	}
+	for i, c := range w.clients {
+		q := m.nodes[c.knows].next.ask
+		if q == nil || q.old && (w.lost == 0 || old && !m.planted("a disk is filled at once")) {
+			continue
+		}
+		for r := range int8(replicas) {
+			if r != m.down && c.got.from>>r&1 == 0 && m.canAnswer(w, r, q) {
+				to = append(to, move{int8(i), r, -1})
+			}
+		}
+	}
+	for r := int8(0); r < replicas && w.disk; r++ {
+		to = append(to, move{-1, r, loss})
+	}
+	for l, late := range w.late {
+		if late.to != 0 && late.to-1 != m.down {
+			to = append(to, move{-1, late.to - 1, int8(l)})
+		}
+	}
+	return to
+}
+
+func (m *model) apply(w *world, e move) {
+	if e.late == loss {
+		w.store[e.replica], w.lost, w.disk = [keys]record{}, e.replica+1, false
+		if m.older {
+			w.store[e.replica] = m.first.store[e.replica]
+		}
+		for i := range w.clients {
+			w.clients[i].old = w.clients[i].got.from>>e.replica&1 != 0
+		}
+		return
+	}
+	if e.late >= 0 {
+		q := &w.late[e.late]
+		q.serve(&w.store[e.replica][q.key])
+	} else {
+		c := &w.clients[e.client]
+		n := m.nodes[c.knows].next
+		w.begin(n.op)
+		answer, ok := n.ask.serve(&w.store[e.replica][n.ask.key])
+		c.got.take(e.replica, n.ask, answer, ok)
+		if bits.OnesCount8(c.got.from) >= m.needed(w, n.ask) {
+			if n.ask.do == trust {
+				w.lost = 0
+			}
+			w.delay(n.ask, c.got.from)
+			m.proceed(w, int(e.client))
+		}
+	}
+	for l := range w.late { // forget what can change nothing any more
+		if late := &w.late[l]; late.to != 0 {
+			now := w.store[late.to-1][late.key]
+			if late.serve(&now); now == w.store[late.to-1][late.key] {
+				*late = message{}
+			}
+		}
+	}
+}
+
+// begin notes that an operation has begun.
+func (w *world) begin(op int8) {
+	if w.ops[op].status != waiting {
+		return
+	}
+	w.ops[op].status = running
+	for k, o := range w.ops {
+		if o.status >= ended {
+			w.ops[op].before |= 1 << k
+		}
+	}
+}
+
+// delay keeps a request for the replicas that have not answered.
+func (w *world) delay(q *request, answered uint8) {
+	for r := range int8(replicas) {
+		if l := slices.IndexFunc(w.late[:], func(m message) bool { return m.to == 0 }); l >= 0 && answered>>r&1 == 0 {
+			w.late[l] = message{r + 1, *q}
+		}
+	}
+}
+
+// proceed has client i take what it has got, and notes the operations that end with that.
+func (m *model) proceed(w *world, i int) {
+	c := &w.clients[i]
+	for {
+		c.knows, c.got, c.old = m.child(c.knows, c.got), summary{}, false
+		n := m.nodes[c.knows].next
+		if n.ask != nil || n.op < 0 {
+			return
+		}
+		w.ops[n.op].status, w.ops[n.op].result = ended, n.result
+	}
+}
+
+// A client is an ordinary function, which knows nothing but what its requests have returned. So its state is the list of
+// that: a node in a tree of such lists. To learn what it does next, it runs again from its beginning, once for each node.
+type node struct {
+	client int
+	parent int32
+	got    summary
+	next   next
+}
+
+// next is what a client waits for. Without ask, it has ended an operation or, if op is negative, all of them.
+type next struct {
+	op, result int8
+	ask        *request
+}
+
+const dead = 0 // the node of a client that does nothing any more
+
+type edge struct {
+	parent int32
+	got    summary
+}
+
+func (m *model) child(parent int32, got summary) int32 {
+	got.from = 0
+	e := edge{parent, got}
+	id, ok := m.edges[e]
+	if !ok {
+		id = m.add(node{client: m.nodes[parent].client, parent: parent, got: got})
+		m.edges[e] = id
+	}
+	return id
+}
+
+func (m *model) add(n node) int32 {
+	n.next = m.run(n)
+	m.nodes = append(m.nodes, n)
+	return int32(len(m.nodes)) - 1
+}
+
+func (m *model) run(n node) (then next) {
+	c := &client{model: m, id: int16(n.client)}
+	for ; n.parent != dead; n = m.nodes[n.parent] {
+		c.got = append(c.got, n.got)
+	}
+	defer func() {
+		stopped := recover()
+		var ok bool
+		if then, ok = stopped.(next); !ok {
+			panic(stopped)
+		}
+	}()
+	for i, o := range m.ops {
+		if o.by == n.client {
+			c.op = int8(i)
+			c.wait(next{op: c.op, result: operations[o.do](c, o)})
+		}
+	}
+	panic(next{op: -1})
+}
+
+type client struct {
+	*model
+	id   int16
+	op   int8
+	got  []summary // last first
+	seen int16     // the newest timestamp
+}
+
+// wait returns what the client got next, or ends the run if that is not known.
+func (c *client) wait(n next) summary {
+	last := len(c.got) - 1
+	if last < 0 {
+		panic(n)
+	}
+	got := c.got[last]
+	c.got = c.got[:last]
+	c.seen = max(c.seen, got.newest.at)
+	return got
+}
+
+func (c *client) ask(q request) summary { return c.wait(next{op: c.op, ask: &q}) }
+
+// now returns a timestamp newer than all that the client has seen. Clocks differ: each client's is ahead of those before it.
+func (c *client) now() int16 {
+	count := c.seen/(clients*room) + 1 + c.id
+	c.seen = (count*clients + c.id) * room
+	return c.seen
+}
+
+// read returns the newest version of a record, which a majority then has, or all entries of a list.
+func (c *client) read(k key) record {
+	got := c.ask(request{do: read, key: k})
+	if got.differ && !k.isList() && !c.planted("readers do not write back") {
+		c.write(k, got.newest)
+	}
+	return got.newest
+}
+
+func (c *client) everywhere(k key) record { return c.ask(request{do: read, key: k, all: true}).newest }
+
+func (c *client) write(k key, r record) { c.ask(request{do: write, key: k, rec: r}) }
+
+// add appends a name to a list. Its entry is a new one, also if the name is there.
+func (c *client) add(list key, name int8) {
+	c.ask(request{do: add, key: list, rec: record{set: 1<<name | 1<<(8+c.op)}})
+}

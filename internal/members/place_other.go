@@ -1,5 +1,0 @@
-//go:build !linux
-
-package members
-
-func placeOf(string) string { return "" }

@@ -1,0 +1,410 @@
+package access
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+)
+
+// Options configure an Authorizer.
+type Options struct {
+	// Rules say who may do what. Without them, every user may do everything, and
+	// clients send their password with each request.
+	Rules *policy.Access
+	// Sources check passwords, in this order: Passwords are the last.
+	Sources []Source
+	// External checks the tokens of another token server. If nil, the Authorizer
+	// issues tokens itself.
+	External func(r *http.Request, access []api.Access) (user string, err error)
+	// Secret is shared by all registries of a cluster.
+	Secret func(ctx context.Context) ([]byte, error)
+	// SignOuts is required for sessions of the web pages.
+	SignOuts SignOuts
+	// Host is the public address of the registry; default: see api.Direct.
+	Host *url.URL
+	// Prefix is a path before /v2/.
+	Prefix string
+	// Realm is shown by clients that ask for a password when there are no rules.
+	Realm string
+	// Client returns the address of a client, and ID the request's ID in the
+	// access log.
+	Client, ID func(r *http.Request) string
+	// Forwarded returns the address for which the client says that it forwards the
+	// request, as a proxy does, or "". It may be made up. Default: "".
+	Forwarded func(r *http.Request) string
+	Audit     *Audit
+	Logger    *slog.Logger
+}
+
+// Authorizer authenticates requests and applies the rules.
+type Authorizer struct {
+	opt     Options
+	rules   atomic.Pointer[policy.Access]
+	tokens  tokens
+	logins  *secretCache[login]
+	refused counters
+}
+
+// login is a successful login.
+type login struct {
+	id Identity
+	at time.Time
+}
+
+// loginAuditInterval is how often a repeated login is written to the audit log.
+const loginAuditInterval = time.Hour
+
+// New returns an Authorizer.
+func New(opt Options) *Authorizer {
+	a := &Authorizer{opt: opt, tokens: tokens{secret: opt.Secret, opened: newSecretCache[claims]()}, logins: newSecretCache[login]()}
+	a.rules.Store(opt.Rules)
+	return a
+}
+
+// SetRules replaces the rules. It can neither introduce nor remove them
+// altogether, since clients log in differently then.
+func (a *Authorizer) SetRules(rules *policy.Access) error {
+	if (rules == nil) != (a == nil || a.opt.Rules == nil) {
+		return errors.New("policy.access: only a restart adds or removes the section; an empty list denies everything")
+	}
+	a.rules.Store(rules)
+	return nil
+}
+
+// IssuesTokens reports whether ServeHTTP is needed: not without rules, when
+// clients send their password with each request, nor with another token server.
+func (a *Authorizer) IssuesTokens() bool {
+	return a != nil && a.opt.Rules != nil && a.opt.External == nil
+}
+
+// May reports whether an identity may do something, and which rule permits it.
+func (a *Authorizer) May(id Identity, repository string, action policy.Action) (rule string, ok bool) {
+	if !id.Limits.Allow(repository, action) {
+		if a.opt.Rules == nil || action != policy.Pull {
+			return "", false
+		}
+		id = Identity{} // logging in must not hide what is public
+	}
+	if a.opt.Rules == nil {
+		return "", id.Name != "" && action != policy.Admin
+	}
+	return a.rules.Load().Allows(id.User, repository, action)
+}
+
+// authentication is the result of authenticating a request.
+type authentication struct {
+	Identity
+	header bool    // credentials were sent
+	token  bool    // they were a token
+	scopes []Scope // of the token
+}
+
+// Identify authenticates a request with a password. It refuses tokens of
+// ServeHTTP, which are limited to some requests to the API. The error is a
+// *api.Refusal if it is the client's fault.
+func (a *Authorizer) Identify(r *http.Request) (Identity, error) {
+	s, err := a.authenticate(r)
+	if err == nil && s.token {
+		err = errScope
+	}
+	if err != nil {
+		return Identity{}, a.refusal(r, nil, err)
+	}
+	return s.Identity, nil
+}
+
+func (a *Authorizer) authenticate(r *http.Request) (s authentication, err error) {
+	scheme, rest, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	switch {
+	case scheme == "":
+		return s, nil
+	case strings.EqualFold(scheme, "Basic"):
+		s.header = true
+		user, password, ok := r.BasicAuth()
+		if !ok {
+			return s, ErrRefused
+		}
+		s.Identity, err = a.login(r, user, password)
+		return s, err
+	case strings.EqualFold(scheme, "Bearer") && a.IssuesTokens():
+		s.header, s.token = true, true
+		if s.Identity, s.scopes, err = a.tokens.open(r.Context(), strings.TrimSpace(rest), time.Now()); err == nil {
+			err = a.check(r.Context(), s.Identity)
+		}
+		return s, err
+	}
+	return s, errScheme
+}
+
+// login checks a password, or remembers that it was checked.
+func (a *Authorizer) login(r *http.Request, user, password string) (Identity, error) {
+	from := origin{address: a.opt.Client(r)}
+	if a.opt.Forwarded != nil {
+		from.forwarded = a.opt.Forwarded(r)
+	}
+	ctx := withOrigin(r.Context(), from)
+	at := a.logins.sum(from.address, user, password)
+	if found, known := a.logins.get(at); known && time.Since(found.at) < loginAuditInterval && a.check(ctx, found.id) == nil {
+		return found.id, nil
+	}
+	id, err := a.askSources(ctx, user, password)
+	switch {
+	case err == nil:
+		a.logins.put(at, login{id, time.Now()})
+		a.audit(r, Record{Action: ActionLogin, User: id.Name, Credential: id.Credential})
+	case errors.Is(err, ErrRefused):
+		// What anybody can make up must not fill the disk.
+		seen := from.allowances("refused", perClient)
+		if id.Name != "" || a.refused.wait(seen) == 0 {
+			a.refused.add(seen)
+			a.audit(r, Record{Action: ActionLogin, User: id.Name, Denied: true, Reason: err.Error()})
+		}
+	}
+	return id, err
+}
+
+func (a *Authorizer) askSources(ctx context.Context, user, password string) (Identity, error) {
+	for _, s := range a.opt.Sources {
+		id, err := s.Login(ctx, user, password)
+		if errors.Is(err, ErrUnknown) {
+			continue
+		}
+		if err == nil && (id.Name == "" || expired(id)) {
+			err = fmt.Errorf("%w: it has expired", ErrRefused)
+		}
+		return id, err
+	}
+	return Identity{}, ErrRefused
+}
+
+func expired(id Identity) bool { return !id.Expires.IsZero() && !time.Now().Before(id.Expires) }
+
+// check reports whether an identity is still valid.
+func (a *Authorizer) check(ctx context.Context, id Identity) error {
+	if id.Name == "" {
+		return nil
+	}
+	if expired(id) {
+		return fmt.Errorf("%w: it has expired", ErrRefused)
+	}
+	for _, s := range a.opt.Sources {
+		if err := s.Check(ctx, id); !errors.Is(err, ErrUnknown) {
+			return err
+		}
+	}
+	return ErrRefused
+}
+
+// Authorize is api.Options.Authorize.
+func (a *Authorizer) Authorize(r *http.Request, access []api.Access) (api.Grant, error) {
+	s, err := a.authenticate(r)
+	if a.opt.External != nil && (errors.Is(err, errScheme) || err == nil && !s.header && !a.isPublic(access)) {
+		s, err = a.authorizeExternally(r, access)
+	}
+	if err != nil {
+		return api.Grant{}, a.refusal(r, access, err)
+	}
+	// Some clients send credentials only when challenged. /v2/ and the catalog
+	// always challenge, since the response depends on the user.
+	if !s.header && !isForRepository(access) {
+		return api.Grant{}, a.refusal(r, access, errScheme)
+	}
+	grant := api.Grant{User: s.Name, Visible: a.visible(s.Identity)}
+	for _, want := range access {
+		rule, ok := a.permits(s.Identity, want)
+		if !ok {
+			for _, more := range access { // a push needs pull as well, but is reported as a push
+				if more.Type == want.Type && more.Name == want.Name {
+					want = more
+				}
+			}
+			return api.Grant{}, a.deny(r, s, access, want)
+		}
+		if s.token && !covers(s.scopes, want) {
+			return api.Grant{}, a.refusal(r, access, errScope)
+		}
+		grant.Rule = rule
+	}
+	return grant, nil
+}
+
+// authorizeExternally has the other token server check a request.
+func (a *Authorizer) authorizeExternally(r *http.Request, access []api.Access) (s authentication, err error) {
+	s.header = true
+	if a.opt.Rules == nil { // otherwise, a token for a local team/app would give access to that of a mirrored registry
+		access = slices.Clone(access)
+		for i := range access {
+			access[i].Name = cmp.Or(access[i].FullName, access[i].Name)
+		}
+	}
+	if s.Name, err = a.opt.External(r, access); err == nil && strings.Contains(s.Name, ":") {
+		// Rules would mistake it for a robot, or the user of an issuer.
+		err = &api.Refusal{Status: http.StatusForbidden, Message: "the token is for a user with a colon in its name, which is reserved for robots and issuers"}
+	}
+	return s, err
+}
+
+// isPublic reports whether anonymous clients have all of this access.
+func (a *Authorizer) isPublic(access []api.Access) bool {
+	for _, want := range access {
+		if _, ok := a.permits(Identity{}, want); !ok {
+			return false
+		}
+	}
+	return isForRepository(access)
+}
+
+func isForRepository(access []api.Access) bool {
+	return len(access) > 0 && access[0].Type == "repository"
+}
+
+// permits is May for an access that a request needs.
+func (a *Authorizer) permits(id Identity, want api.Access) (rule string, ok bool) {
+	if want.Type == "repository" {
+		return a.May(id, cmp.Or(want.FullName, want.Name), policy.Action(want.Action))
+	}
+	if want == api.PullAny {
+		return "", a.opt.Rules == nil && id.Name != "" && id.Limits == nil
+	}
+	return "", a.opt.Rules != nil || id.Name != "" // the catalog lists only what the user may pull
+}
+
+// visible returns api.Grant.Visible.
+func (a *Authorizer) visible(id Identity) func(string) bool {
+	if a.opt.Rules == nil && id.Limits == nil {
+		return nil
+	}
+	return func(repository string) bool {
+		_, ok := a.May(id, repository, policy.Pull)
+		return ok
+	}
+}
+
+// deny returns the error for a client without permission, which is asked to log
+// in if it has not.
+func (a *Authorizer) deny(r *http.Request, s authentication, access []api.Access, want api.Access) error {
+	reason, with := "no rule permits it", ""
+	if want.Type == "repository" && !s.Limits.Allow(cmp.Or(want.FullName, want.Name), policy.Action(want.Action)) {
+		reason, with = "the token does not allow it", " with this token"
+	}
+	if s.header && want.Type == "repository" {
+		a.audit(r, Record{Action: want.Action, Denied: true, User: s.Name, Repository: want.Name, Credential: s.Credential, Reason: reason})
+	}
+	if s.Name == "" && (a.opt.External == nil || !s.header) {
+		err := errScheme
+		if s.token {
+			err = errAnonymous
+		}
+		return a.refusal(r, access, err)
+	}
+	return &api.Refusal{Status: http.StatusForbidden, Message: fmt.Sprintf("%s may not %s here%s", cmp.Or(s.Name, "an anonymous user"), want.Action, with)}
+}
+
+var (
+	// errScheme refuses a client that has not logged in, or not with a supported
+	// scheme.
+	errScheme = errors.New("authentication is required: log in with an account that may do this")
+	errScope  = errors.New("the token was requested for something else")
+	// errAnonymous refuses an anonymous token. Without a reason in the response,
+	// containerd would repeat the request.
+	errAnonymous = errors.New(errScheme.Error())
+)
+
+// refusal turns an error that is the client's fault into a response that says how
+// to log in.
+func (a *Authorizer) refusal(r *http.Request, access []api.Access, err error) error {
+	var wait throttledError
+	reason := ""
+	switch {
+	case errors.As(err, &wait):
+		seconds := strconv.Itoa(int(wait.wait/time.Second) + 1)
+		return &api.Refusal{Status: http.StatusTooManyRequests, Message: wait.Error(), Header: http.Header{"Retry-After": {seconds}}}
+	case errors.Is(err, errScope), errors.Is(err, errAnonymous):
+		reason = "insufficient_scope"
+	case errors.Is(err, errToken):
+		reason = "invalid_token"
+	case errors.Is(err, ErrRefused):
+		err = ErrRefused // the details are only for the log
+	case !errors.Is(err, errScheme):
+		return err
+	}
+	return &api.Refusal{Status: http.StatusUnauthorized, Message: err.Error(), Header: http.Header{"Www-Authenticate": {a.challenge(r, access, reason)}}}
+}
+
+// challenge returns the WWW-Authenticate header.
+func (a *Authorizer) challenge(r *http.Request, access []api.Access, reason string) string {
+	if a.opt.Rules == nil {
+		return fmt.Sprintf("Basic realm=%q", a.opt.Realm)
+	}
+	host := a.host(r)
+	realm := host.JoinPath(TokenPath)
+	c := fmt.Sprintf(`Bearer realm=%q,service=%q`, realm.String(), host.Host)
+	if len(access) > 0 {
+		c += fmt.Sprintf(`,scope=%q`, scopeOf(access))
+	}
+	if reason != "" {
+		c += fmt.Sprintf(`,error=%q`, reason)
+	}
+	return c
+}
+
+// host returns the address to which clients send their passwords. Without a
+// configured one, it is http only if the client has addressed this very machine.
+func (a *Authorizer) host(r *http.Request) *url.URL {
+	if h := a.opt.Host; h != nil {
+		if strings.Trim(h.Path, "/") != "" {
+			return h
+		}
+		return h.JoinPath(a.opt.Prefix)
+	}
+	u := &url.URL{Scheme: "https", Host: r.Host}
+	// podman and skopeo close each connection, which Direct mistakes for a proxy.
+	kept := r.Clone(r.Context())
+	kept.Close = false
+	// Through a tunnel, such as ssh -L, both ends are on loopback, with different ports.
+	if local, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr); ok && local.IP.IsLoopback() && isLoopback(r.Host) {
+		kept.Host = local.String()
+	}
+	if api.Direct(kept) == "http" {
+		u.Scheme = "http"
+	}
+	return u.JoinPath(a.opt.Prefix)
+}
+
+// isLoopback reports whether a Host with a port is that of the client's own machine.
+func isLoopback(host string) bool {
+	name, _, err := net.SplitHostPort(host)
+	return err == nil && (name == "localhost" || net.ParseIP(name).IsLoopback())
+}
+
+// scopeOf returns the scopes that a request needs, in the syntax of Docker's
+// token authentication.
+func scopeOf(access []api.Access) string {
+	var scopes []string
+	for i, a := range access {
+		if i > 0 && a.Type == access[i-1].Type && a.Name == access[i-1].Name {
+			scopes[len(scopes)-1] += "," + a.Action
+			continue
+		}
+		scopes = append(scopes, a.Type+":"+a.Name+":"+a.Action)
+	}
+	return strings.Join(scopes, " ")
+}
+
+func (a *Authorizer) audit(r *http.Request, record Record) {
+	record.Client, record.Request = a.opt.Client(r), a.opt.ID(r)
+	a.opt.Audit.Write(record)
+}

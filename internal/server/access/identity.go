@@ -1,0 +1,76 @@
+package access
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+)
+
+// Identity is an authenticated client; the zero value is an anonymous one.
+type Identity struct {
+	policy.User
+	// Limits restrict what the rules permit; nil: they do not.
+	Limits *Limits
+	// Credential identifies the password or token of the login, for its Source
+	// and the audit log, without revealing it. It is "" if there is nothing to
+	// revoke.
+	Credential string
+	// Expires is when the identity expires, even if its credential is still
+	// valid; zero: never.
+	Expires time.Time
+}
+
+// PersonPrefix is that of the Identity.Credential of somebody who has signed in
+// with an issuer.
+const PersonPrefix = "person:"
+
+// PersonOf returns the Identity.Credential of somebody who has signed in with an
+// issuer. Issuer and subject never change hands; a name may be given to somebody
+// else.
+func PersonOf(issuer, subject string) string {
+	sum := sha256.Sum256([]byte(issuer + "\x00" + subject))
+	return PersonPrefix + hex.EncodeToString(sum[:16])
+}
+
+// Limits restrict a token.
+type Limits struct {
+	Repositories policy.Patterns // empty: all
+	Actions      []policy.Action // empty: all
+}
+
+// Allow reports whether an action is within the limits. nil allows everything.
+func (l *Limits) Allow(repository string, action policy.Action) bool {
+	if l == nil {
+		return true
+	}
+	return (len(l.Actions) == 0 || slices.ContainsFunc(l.Actions, func(a policy.Action) bool { return a.Includes(action) })) &&
+		(len(l.Repositories) == 0 || action != policy.Admin && l.Repositories.Match(repository))
+}
+
+var (
+	// ErrUnknown is returned by a Source for a login of another kind: the next
+	// Source is tried.
+	ErrUnknown = errors.New("no such login")
+	// ErrRefused is returned, wrapped with a reason for the log, for a wrong,
+	// expired or revoked login: no other Source is tried. Any other error means
+	// that the login cannot be checked now.
+	ErrRefused = errors.New("wrong user or password")
+)
+
+// Source checks one kind of login. Its methods are safe for concurrent use, and
+// fast for logins that they have checked before.
+type Source interface {
+	// Login checks a password. A secret that identifies its user is accepted with
+	// any user name.
+	Login(ctx context.Context, user, password string) (Identity, error)
+	// Check reports whether an identity that Login has returned, here or on
+	// another registry of the cluster, is still valid: its user exists, and its
+	// credential was not revoked. Without a credential, it reports whether the
+	// user exists.
+	Check(ctx context.Context, id Identity) error
+}

@@ -1,0 +1,82 @@
+package oidc
+
+import (
+	"cmp"
+	"crypto/x509"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+)
+
+// Issuer configures an issuer, and which of its tokens are accepted.
+type Issuer struct {
+	// Name prefixes its users and groups; see policy.CheckIssuer.
+	Name string
+	// URL is the issuer in its tokens, and where its configuration is discovered.
+	URL string
+	// JWKS is the file or the address with the issuer's JSON Web Key Set; "" to
+	// discover it. It cannot be combined with SignIn, which needs the configuration.
+	JWKS string
+	// Audience is the required audience of tokens. For browser sign-in, it is the
+	// registry's client ID.
+	Audience string
+	// Claims are required in a token, each with one of the values.
+	Claims map[string][]string
+	// CAs verify the issuer's certificate; nil: those of the system.
+	CAs *x509.CertPool
+	// User is the claim with the user name, by default "sub", and Groups the one
+	// with the groups, by default none.
+	User, Groups string
+
+	// SignIn enables sign-in with a browser.
+	SignIn bool
+	// ClientSecret authenticates the registry for browser sign-in; "" for a
+	// public client.
+	ClientSecret string
+	// Scopes are requested in addition to openid, profile and email.
+	Scopes []string
+}
+
+// identity returns the user that verified claims identify.
+func (i *Issuer) identity(c claims) (id access.Identity, err error) {
+	refused := func(format string, args ...any) (access.Identity, error) {
+		return access.Identity{}, fmt.Errorf("%w: token of issuer %s: %s", access.ErrRefused, i.Name, fmt.Sprintf(format, args...))
+	}
+	for name, wanted := range i.Claims {
+		if has := c.texts(name); !slices.ContainsFunc(has, func(v string) bool { return slices.Contains(wanted, v) }) {
+			return refused("claim %s is %q, but must be one of %q", name, has, wanted)
+		}
+	}
+	claim := i.userClaim()
+	user := c.texts(claim)
+	if len(user) != 1 || !isName(user[0]) {
+		return refused("claim %s is %q, which is not a valid user name", claim, user)
+	}
+	// With some issuers, anybody can claim any address until it is verified.
+	if verified := c.texts("email_verified"); claim == "email" && !slices.Equal(verified, []string{"true"}) {
+		return refused("claim email is not verified; choose another claim for the user if the issuer does not do that")
+	}
+	id.User = policy.User{Name: i.Name + ":" + user[0]}
+	if i.Groups != "" {
+		for _, group := range c.texts(i.Groups) {
+			if isName(group) {
+				id.Groups = append(id.Groups, i.Name+":"+group)
+			}
+		}
+	}
+	return id, nil
+}
+
+func (i *Issuer) userClaim() string { return cmp.Or(i.User, "sub") }
+
+// needs returns the claims that identity reads.
+func (i *Issuer) needs() []string {
+	names := append(slices.Collect(maps.Keys(i.Claims)), i.userClaim())
+	if i.Groups != "" {
+		names = append(names, i.Groups)
+	}
+	return names
+}

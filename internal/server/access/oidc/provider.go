@@ -1,0 +1,230 @@
+package oidc
+
+import (
+	"context"
+	"crypto"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/coreos/go-oidc/v3/oidc"
+	"github.com/go-jose/go-jose/v4"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
+)
+
+const (
+	// requestTimeout limits a request to an issuer.
+	requestTimeout = 10 * time.Second
+	// maxResponse limits a response of an issuer, in bytes.
+	maxResponse = 1 << 20
+	// keysLifetime is how long keys are used before they are read again. If that
+	// fails, they stay in use.
+	keysLifetime = time.Hour
+	// minRequestInterval protects the issuer from clients that name unknown keys.
+	minRequestInterval = 5 * time.Second
+)
+
+// provider reads and caches the keys and endpoints of an issuer.
+type provider struct {
+	url      string
+	jwks     string // see Issuer.JWKS
+	client   *http.Client
+	now      func() time.Time
+	log      *slog.Logger
+	ctx      context.Context // ends with the Source
+	requests *sync.WaitGroup
+	cache    func() Cache
+
+	mu        sync.Mutex
+	known     *metadata     // nil: not yet
+	err       error         // of the last attempt
+	requested time.Time     // when the last attempt began
+	done      chan struct{} // closed when the running attempt ends; nil: none
+}
+
+// metadata is the configuration and the keys of an issuer.
+type metadata struct {
+	*oidc.Provider
+	at     time.Time
+	set    []byte // the keys as JSON Web Key Set
+	keys   []crypto.PublicKey
+	keyIDs map[string]bool
+}
+
+// get returns the issuer's metadata. It requests it first if there is none yet,
+// or if a token names an unknown key.
+func (p *provider) get(ctx context.Context, keyID string) (*metadata, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for range 2 { // a request that is under way may have missed a new key
+		underWay := p.done != nil
+		missing := p.known == nil || keyID != "" && !p.known.keyIDs[keyID]
+		now := p.now()
+		if !underWay && (missing || now.Sub(p.known.at) >= keysLifetime) && now.Sub(p.requested).Abs() >= minRequestInterval {
+			p.requested, p.done = now, make(chan struct{})
+			p.requests.Go(func() { p.refresh(now) })
+		}
+		if !missing || p.done == nil {
+			break
+		}
+		if err := p.wait(ctx, p.done); err != nil {
+			return nil, err
+		}
+		if !underWay {
+			break
+		}
+	}
+	if p.known == nil {
+		return nil, p.err
+	}
+	return p.known, nil
+}
+
+// wait waits for a request, without the lock.
+func (p *provider) wait(ctx context.Context, done chan struct{}) error {
+	p.mu.Unlock()
+	defer p.mu.Lock()
+	select {
+	case <-done:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// refresh requests the metadata, and keeps the old one if that fails.
+func (p *provider) refresh(now time.Time) {
+	ctx, cancel := context.WithTimeout(oidc.ClientContext(p.ctx, p.client), 2*requestTimeout)
+	defer cancel()
+	d, err := discover(ctx, p.client, p.url, p.jwks)
+	if err == nil {
+		d.at = now
+		p.save(ctx, d)
+	} else {
+		err = &unavailableError{p.url, err.Error()}
+		p.log.Warn("cannot read the keys of an issuer; keeping the known ones", "error", err)
+		d = p.load()
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.err = err
+	if d != nil && (p.known == nil || d.at.After(p.known.at)) {
+		p.known = d
+	}
+	close(p.done)
+	p.done = nil
+}
+
+// unavailableError means that an issuer cannot authenticate anybody now. Its
+// Failure method is for package api.
+type unavailableError struct {
+	issuer string
+	reason string // may quote a web page
+}
+
+func (e *unavailableError) Error() string { return "issuer " + e.issuer + ": " + clip(e.reason) }
+
+// Failure returns what clients are told.
+func (e *unavailableError) Failure() (status int, message, retryAfter string) {
+	return http.StatusServiceUnavailable, "the issuer of this login is unavailable: try again later", "10"
+}
+
+// clip shortens a text to one line.
+func clip(s string) string {
+	s = strings.Join(strings.Fields(s), " ")
+	if len(s) > 300 {
+		s = strings.ToValidUTF8(s[:300], "") + "…"
+	}
+	return s
+}
+
+// discover reads the issuer's keys and, unless jwks says where these are, its
+// configuration.
+func discover(ctx context.Context, client *http.Client, url, jwks string) (*metadata, error) {
+	if jwks != "" {
+		return readKeys(ctx, client, (&oidc.ProviderConfig{IssuerURL: url}).NewProvider(ctx), jwks)
+	}
+	found, err := oidc.NewProvider(ctx, url)
+	if err != nil {
+		return nil, err
+	}
+	var more struct {
+		Keys string `json:"jwks_uri"`
+	}
+	if err := found.Claims(&more); err != nil {
+		return nil, err
+	}
+	return readKeys(ctx, client, found, more.Keys)
+}
+
+// readKeys reads the keys of an issuer from an address or, for Issuer.JWKS, a file.
+func readKeys(ctx context.Context, client *http.Client, of *oidc.Provider, from string) (*metadata, error) {
+	var text []byte
+	var err error
+	if strings.Contains(from, "://") {
+		text, err = get(ctx, client, from)
+	} else {
+		text, err = credentials.ReadText(from)
+	}
+	if err != nil {
+		return nil, err
+	}
+	d, err := newMetadata(of, text)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", from, err)
+	}
+	return d, nil
+}
+
+func get(ctx context.Context, client *http.Client, url string) ([]byte, error) {
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := client.Do(r)
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("%s: %s", url, resp.Status)
+	}
+	return io.ReadAll(resp.Body)
+}
+
+// CheckKeys checks a file for Issuer.JWKS.
+func CheckKeys(file string) error {
+	_, err := readKeys(context.Background(), nil, nil, file)
+	return err
+}
+
+// newMetadata parses a JSON Web Key Set. It skips keys of unknown types (RFC
+// 7517, 5), and those that are not for signatures.
+func newMetadata(of *oidc.Provider, text []byte) (*metadata, error) {
+	var set struct {
+		Keys []json.RawMessage `json:"keys"`
+	}
+	if err := json.Unmarshal(text, &set); err != nil {
+		return nil, err
+	}
+	d := &metadata{Provider: of, set: text, keyIDs: make(map[string]bool)}
+	for _, raw := range set.Keys {
+		var key jose.JSONWebKey
+		if key.UnmarshalJSON(raw) != nil || !key.Valid() || !key.IsPublic() || key.Use == "enc" {
+			continue
+		}
+		d.keys = append(d.keys, key.Key)
+		d.keyIDs[key.KeyID] = true
+	}
+	if len(d.keys) == 0 {
+		return nil, errors.New("no key for signatures")
+	}
+	return d, nil
+}

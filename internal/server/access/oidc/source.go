@@ -1,0 +1,172 @@
+package oidc
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/coreos/go-oidc/v3/oidc"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+)
+
+// leeway allows for clocks that differ.
+const leeway = 30 * time.Second
+
+// algorithms are the accepted signature algorithms, all with asymmetric keys.
+var algorithms = []string{
+	oidc.RS256, oidc.RS384, oidc.RS512, oidc.ES256, oidc.ES384, oidc.ES512, oidc.PS256, oidc.PS384, oidc.PS512, oidc.EdDSA,
+}
+
+// Options configure a Source; the zero value of each field is its default.
+type Options struct {
+	// Dial connects to issuers. Default: directly, or through the proxy of the
+	// environment.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// Logger is for the operator; default: none.
+	Logger *slog.Logger
+	// Now is the wall clock; default time.Now.
+	Now func() time.Time
+}
+
+// Source accepts the tokens of issuers as passwords. It implements access.Source.
+type Source struct {
+	issuers  []*issuer
+	opt      Options
+	cancel   context.CancelFunc
+	requests sync.WaitGroup // requests to issuers
+	cache    Cache
+}
+
+type issuer struct {
+	Issuer
+	provider provider
+}
+
+// New returns a Source for issuers with different names. It sends no request
+// until their first token arrives.
+func New(issuers []Issuer, opt Options) *Source {
+	if opt.Logger == nil {
+		opt.Logger = slog.New(slog.DiscardHandler)
+	}
+	if opt.Now == nil {
+		opt.Now = time.Now
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	s := &Source{opt: opt, cancel: cancel}
+	for _, i := range issuers {
+		s.issuers = append(s.issuers, &issuer{Issuer: i, provider: provider{
+			url: i.URL, jwks: i.JWKS, client: newClient(i.CAs, opt.Dial), now: opt.Now, log: opt.Logger.With("issuer", i.Name), ctx: ctx, requests: &s.requests,
+			cache: func() Cache { return s.cache },
+		}})
+	}
+	return s
+}
+
+// SetCache sets the cache for issuers' metadata. It must be called before the
+// first login.
+func (s *Source) SetCache(m Cache) { s.cache = m }
+
+// Close cancels requests to issuers.
+func (s *Source) Close() {
+	s.cancel()
+	s.requests.Wait()
+	for _, i := range s.issuers {
+		i.provider.client.CloseIdleConnections()
+	}
+}
+
+// Login implements access.Source. The token identifies the user, whatever the
+// user name.
+func (s *Source) Login(ctx context.Context, _, password string) (access.Identity, error) {
+	// A name such as github:acme/app ends at its colon in Basic authentication.
+	password = password[strings.LastIndexByte(password, ':')+1:]
+	url, keyID, ok := issuerOf(password)
+	if !ok {
+		return access.Identity{}, access.ErrUnknown
+	}
+	// Several entries may have the same issuer, with different claims.
+	err := fmt.Errorf("%w: issuer %q is not in auth.oidc", access.ErrRefused, clip(url))
+	for _, i := range s.issuers {
+		if i.URL != url {
+			continue
+		}
+		id, ierr := i.login(ctx, password, keyID)
+		if ierr == nil {
+			return id, nil
+		}
+		if errors.Is(err, access.ErrRefused) { // keep an error that is not a refusal: that entry might accept it later
+			err = ierr
+		}
+	}
+	return access.Identity{}, err
+}
+
+func (i *issuer) login(ctx context.Context, raw, keyID string) (access.Identity, error) {
+	token, c, err := i.verify(ctx, raw, keyID)
+	if err != nil {
+		return access.Identity{}, err
+	}
+	return i.identify(token, c)
+}
+
+func (i *issuer) identify(token *oidc.IDToken, c claims) (access.Identity, error) {
+	id, err := i.identity(c)
+	if err == nil {
+		id.Expires = token.Expiry.Add(leeway)
+	}
+	return id, err
+}
+
+// verify returns the claims of a token if the issuer has signed it for this
+// registry and it has not expired.
+func (i *issuer) verify(ctx context.Context, raw, keyID string) (*oidc.IDToken, claims, error) {
+	known, err := i.provider.get(ctx, keyID)
+	if err != nil {
+		return nil, nil, err
+	}
+	verifier := oidc.NewVerifier(i.URL, &oidc.StaticKeySet{PublicKeys: known.keys}, &oidc.Config{
+		ClientID: i.Audience, SupportedSigningAlgs: algorithms,
+		Now: func() time.Time { return i.provider.now().Add(-leeway) },
+	})
+	var c claims
+	token, err := verifier.Verify(ctx, raw)
+	if err == nil {
+		err = token.Claims(&c)
+	}
+	if err != nil {
+		return nil, nil, fmt.Errorf("%w: token of issuer %s: %s", access.ErrRefused, i.Name, clip(err.Error()))
+	}
+	return token, c, nil
+}
+
+// Check implements access.Source. An identity is valid until it expires, as long
+// as its issuer is configured.
+func (s *Source) Check(_ context.Context, id access.Identity) error {
+	by, _, _ := strings.Cut(id.Name, ":")
+	if by == id.Name || s.issuer(by) == nil {
+		return access.ErrUnknown
+	}
+	return nil
+}
+
+// Issued reports whether an identity comes from an issuer's own token, not from a
+// password or a token of the registry.
+func (s *Source) Issued(id access.Identity) bool {
+	return id.Credential == "" && s.Check(context.Background(), id) == nil
+}
+
+// issuer returns an issuer by name, or nil.
+func (s *Source) issuer(name string) *issuer {
+	for _, i := range s.issuers {
+		if i.Name == name {
+			return i
+		}
+	}
+	return nil
+}

@@ -1,0 +1,152 @@
+package access
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
+)
+
+// Passwords is the Source for an htpasswd file, which it reads again after each
+// change. It comes after those for tokens: only passwords can be guessed.
+type Passwords struct {
+	file  string
+	log   *slog.Logger
+	guard *guard
+
+	mu    sync.Mutex
+	of    fileVersion
+	users credentials.Passwords
+}
+
+// fileVersion changes when a file is written or replaced.
+type fileVersion struct {
+	written time.Time
+	size    int64
+}
+
+// NewPasswords refuses a file without a valid line, unless it is empty.
+func NewPasswords(file string, log *slog.Logger) (*Passwords, error) {
+	users, ignored, err := credentials.ReadPasswords(file)
+	switch {
+	case err != nil:
+		return nil, err
+	case len(users) == 0 && len(ignored) > 0:
+		return nil, fmt.Errorf("%s has no user with a bcrypt password; make one with htpasswd -B (%s)", file, strings.TrimPrefix(ignored[0], file+": "))
+	case len(users) == 0:
+		log.Warn("auth.htpasswd.path: " + file + " has no users yet, so nobody can log in; add one with htpasswd -B")
+	}
+	p := &Passwords{file: file, log: log, guard: newGuard(log)}
+	_, err = p.current()
+	return p, err
+}
+
+// current returns the users, from the file if it has changed.
+func (p *Passwords) current() (credentials.Passwords, error) {
+	info, err := os.Stat(p.file)
+	if err != nil {
+		return nil, err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	// The version is from before reading: if the file changes meanwhile, the next
+	// request reads it again.
+	if version := (fileVersion{info.ModTime(), info.Size()}); p.users == nil || version != p.of {
+		users, ignored, err := credentials.ReadPasswords(p.file)
+		if err != nil {
+			return nil, err
+		}
+		for _, line := range ignored {
+			p.log.Warn("auth.htpasswd.path: " + line + "; the line is ignored")
+		}
+		p.users, p.of = users, version
+	}
+	return p.users, nil
+}
+
+// Login implements Source.
+func (p *Passwords) Login(ctx context.Context, user, password string) (Identity, error) {
+	users, err := p.current()
+	if err != nil {
+		return Identity{}, err
+	}
+	hash, known := users[user]
+	err = p.guard.check(ctx, user, password, hash)
+	switch {
+	case err == nil:
+		return Identity{User: policy.User{Name: user}, Credential: credentialOf(user, hash)}, nil
+	case known:
+		return Identity{User: policy.User{Name: user}}, err
+	case errors.Is(err, ErrRefused):
+		err = ErrUnknown
+	}
+	return Identity{}, err
+}
+
+const passwordPrefix = "password:"
+
+// credentialOf returns an ID that changes with the password. The salt in the hash
+// makes guessing the hash from it impossible.
+func credentialOf(user string, hash []byte) string {
+	s := sha256.Sum256([]byte(user + ":" + string(hash)))
+	return passwordPrefix + hex.EncodeToString(s[:8])
+}
+
+// Credential returns the Identity.Credential of a user, which changes with the
+// password, or ErrUnknown.
+func (p *Passwords) Credential(user string) (string, error) {
+	users, err := p.current()
+	if err != nil {
+		return "", err
+	}
+	hash, known := users[user]
+	if !known {
+		return "", ErrUnknown
+	}
+	return credentialOf(user, hash), nil
+}
+
+// settled is how long a file must be unchanged to be complete for sure.
+const settled = time.Second
+
+// Removed reports whether a user that existed at some time was removed since. A
+// file that is older than the user, or that has no users at all, is a mistake.
+func (p *Passwords) Removed(user string, since time.Time) bool {
+	users, err := p.current()
+	if err != nil || len(users) == 0 || users[user] != nil {
+		return false
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.of.written.After(since) && time.Since(p.of.written) >= settled
+}
+
+// Check implements Source.
+func (p *Passwords) Check(_ context.Context, id Identity) error {
+	if id.Credential != "" && !strings.HasPrefix(id.Credential, passwordPrefix) {
+		return ErrUnknown
+	}
+	users, err := p.current()
+	if err != nil {
+		return err
+	}
+	if id.Credential == "" {
+		if _, known := users[id.Name]; !known {
+			return ErrUnknown
+		}
+		return nil
+	}
+	if hash, known := users[id.Name]; !known || credentialOf(id.Name, hash) != id.Credential {
+		return ErrRefused
+	}
+	return nil
+}

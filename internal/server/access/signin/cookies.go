@@ -1,0 +1,62 @@
+package signin
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"net/http"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidc"
+)
+
+// flowLifetime limits the time for signing in with the issuer.
+const flowLifetime = 10 * time.Minute
+
+// pending is a sign-in in progress.
+type pending struct {
+	oidc.Flow
+	Pages bool   `json:"pages,omitempty"` // for the web pages: no token is needed
+	Next  string `json:"next,omitempty"`  // the path of the web page to return to
+}
+
+// cookies store a sign-in in progress in the browser.
+type cookies struct{ secure bool }
+
+// name has a prefix with which browsers accept the cookie only from this very
+// host, not from others of its domain.
+func (c cookies) name() string {
+	if c.secure {
+		return "__Host-elliptics-login"
+	}
+	return "elliptics-login"
+}
+
+func (c cookies) cookie(value string, age time.Duration) *http.Cookie {
+	return &http.Cookie{
+		Name: c.name(), Value: value, Path: "/", MaxAge: int(age / time.Second),
+		Secure: c.secure, HttpOnly: true, SameSite: http.SameSiteLaxMode, // Strict would omit it when the issuer redirects back
+	}
+}
+
+func (c cookies) set(w http.ResponseWriter, flow pending) {
+	value, err := json.Marshal(flow)
+	if err != nil {
+		panic(err) // cannot happen: only strings
+	}
+	http.SetCookie(w, c.cookie(base64.RawURLEncoding.EncodeToString(value), flowLifetime))
+}
+
+// take returns the sign-in and removes the cookie, which is valid once. The zero
+// value means none.
+func (c cookies) take(w http.ResponseWriter, r *http.Request) (flow pending) {
+	http.SetCookie(w, c.cookie("", -time.Second))
+	found, err := r.Cookie(c.name())
+	if err != nil {
+		return flow
+	}
+	value, err := base64.RawURLEncoding.DecodeString(found.Value)
+	if err != nil || json.Unmarshal(value, &flow) != nil {
+		return pending{}
+	}
+	return flow
+}

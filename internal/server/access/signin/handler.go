@@ -1,0 +1,196 @@
+package signin
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidc"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+)
+
+// Options configure a Handler. All but Session and OnToken are required.
+type Options struct {
+	Issuers *oidc.Source
+	Tokens  *tokens.Store
+	// Host is the public address of the registry, with the path before /v2/. The
+	// redirect URIs begin with it.
+	Host *url.URL
+	// Identify authenticates a request with a password; see access.Authorizer.
+	// The error is a *api.Refusal if it is the client's fault.
+	Identify func(r *http.Request) (access.Identity, error)
+	// Session signs a user in to the web pages; default: it does not.
+	Session func(w http.ResponseWriter, r *http.Request, who access.Identity) error
+	// OnToken is called for each new token.
+	OnToken func(r *http.Request, t tokens.Token)
+	Logger  *slog.Logger
+}
+
+// Path is the root of all pages, relative to the registry's address.
+const Path = "/login"
+
+// Handler serves the paths listed in the package comment.
+type Handler struct {
+	opt       Options
+	mux       *http.ServeMux
+	cookies   cookies
+	finishing chan struct{} // semaphore for requests to issuers
+}
+
+// maxFinishing limits concurrent requests to issuers: clients can make up codes.
+const maxFinishing = 16
+
+// New returns a Handler.
+func New(opt Options) *Handler {
+	if opt.Session == nil {
+		opt.Session = func(http.ResponseWriter, *http.Request, access.Identity) error { return nil }
+	}
+	if opt.OnToken == nil {
+		opt.OnToken = func(*http.Request, tokens.Token) {}
+	}
+	h := &Handler{opt: opt, mux: http.NewServeMux(), cookies: cookies{opt.Host.Scheme == "https"}, finishing: make(chan struct{}, maxFinishing)}
+	h.mux.HandleFunc("GET "+Path, h.choose)
+	h.mux.HandleFunc("GET "+Path+"/with/{issuer}", h.start)
+	h.mux.HandleFunc("GET "+Path+"/callback/{issuer}", h.callback)
+	h.mux.HandleFunc("POST "+Path+"/exchange", h.exchange)
+	return h
+}
+
+// ServeHTTP expects paths relative to the registry's address.
+func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	header := w.Header()
+	header.Set("Cache-Control", "no-store")
+	header.Set("Content-Security-Policy", contentPolicy)
+	header.Set("Referrer-Policy", "no-referrer")
+	header.Set("X-Content-Type-Options", "nosniff")
+	header.Set("X-Frame-Options", "DENY")
+	h.mux.ServeHTTP(w, r)
+}
+
+func (h *Handler) address(path string) string { return h.opt.Host.JoinPath(Path, path).String() }
+
+func (h *Handler) choose(w http.ResponseWriter, r *http.Request) {
+	h.send(w, r, http.StatusOK, page{Issuers: h.issuers()})
+}
+
+// issuers returns the issuers with browser sign-in.
+func (h *Handler) issuers() (list []link) {
+	for _, name := range h.opt.Issuers.SignIns() {
+		list = append(list, link{name, h.address("with/" + name)})
+	}
+	return list
+}
+
+// The parameters of a sign-in for the web pages: that it is one, and the path of the
+// page to return to.
+const (
+	forPages = "pages"
+	nextPage = "next"
+)
+
+// maxNext bounds the path of the page to return to in bytes: it is kept in a cookie.
+const maxNext = 1000
+
+// page returns the address of a web page; of the first one unless path is one.
+func (h *Handler) page(path string) string {
+	first := h.opt.Host.JoinPath("ui/")
+	to, err := url.Parse(path)
+	if err != nil || len(path) > maxNext || !strings.HasPrefix(to.Path, "/"+strings.TrimPrefix(first.Path, "/")) || strings.Contains(to.Path+"/", "/../") {
+		return first.String()
+	}
+	to.Scheme, to.User, to.Host = first.Scheme, first.User, first.Host
+	return to.String()
+}
+
+// PagesLink returns the path of a sign-in with an issuer for the web pages,
+// relative to the registry's address.
+func PagesLink(issuer string) string { return Path + "/with/" + issuer + "?" + forPages }
+
+// start redirects the browser to an issuer.
+func (h *Handler) start(w http.ResponseWriter, r *http.Request) {
+	// Many issuers do not ask a user who has signed in before. Another site must
+	// not start that on the user's behalf.
+	if from := r.Header.Get("Sec-Fetch-Site"); from != "" && from != "none" && from != "same-origin" {
+		h.choose(w, r)
+		return
+	}
+	name := r.PathValue("issuer")
+	address, flow, err := h.opt.Issuers.Start(r.Context(), name, h.address("callback/"+name))
+	if err != nil {
+		h.fail(w, r, err)
+		return
+	}
+	next := r.URL.Query().Get(nextPage)
+	if len(next) > maxNext {
+		next = ""
+	}
+	h.cookies.set(w, pending{flow, r.URL.Query().Has(forPages), next})
+	http.Redirect(w, r, address, http.StatusFound)
+}
+
+// callback receives the browser from the issuer.
+func (h *Handler) callback(w http.ResponseWriter, r *http.Request) {
+	flow := h.cookies.take(w, r)
+	query, name := r.URL.Query(), r.PathValue("issuer")
+	if flow.Issuer != name {
+		h.fail(w, r, fmt.Errorf("%w: the browser did not start this sign-in, or not in the last ten minutes", access.ErrRefused))
+		return
+	}
+	if code := query.Get("error"); code != "" {
+		h.fail(w, r, fmt.Errorf("%w: issuer %s: %.200q", access.ErrRefused, name, code+" "+query.Get("error_description")))
+		return
+	}
+	select {
+	case h.finishing <- struct{}{}:
+		defer func() { <-h.finishing }()
+	default:
+		h.fail(w, r, errors.New("too many sign-ins at once"))
+		return
+	}
+	id, err := h.opt.Issuers.Finish(r.Context(), flow.Flow, h.address("callback/"+name), query.Get("code"), query.Get("state"))
+	if err != nil {
+		h.fail(w, r, err)
+		return
+	}
+	if err := h.opt.Tokens.SignedIn(r.Context(), id); err != nil {
+		h.fail(w, r, err)
+		return
+	}
+	id.Expires = time.Time{} // that of the issuer's token, which has served its purpose
+	if err := h.opt.Session(w, r, id); err != nil {
+		h.fail(w, r, err)
+		return
+	}
+	if flow.Pages {
+		http.Redirect(w, r, h.page(flow.Next), http.StatusSeeOther)
+		return
+	}
+	made, secret, err := h.opt.Tokens.Create(r.Context(), tokens.Token{For: id.User, OwnerCredential: id.Credential, SignIn: true, By: id.Name})
+	if err != nil {
+		h.fail(w, r, err)
+		return
+	}
+	h.opt.OnToken(r, made)
+	h.send(w, r, http.StatusOK, page{User: id.Name, Secret: secret, Days: int(tokens.SignInLifetime / (24 * time.Hour))})
+}
+
+// fail shows an error to the user, without the details for the log.
+func (h *Handler) fail(w http.ResponseWriter, r *http.Request, err error) {
+	p, status := page{Issuers: h.issuers()}, http.StatusForbidden
+	switch {
+	case errors.Is(err, oidc.ErrNoIssuer):
+		status, p.Problem = http.StatusNotFound, "Unknown issuer."
+	case errors.Is(err, access.ErrRefused), errors.Is(err, tokens.ErrInvalid):
+		h.opt.Logger.Warn("sign-in refused", "remote", r.RemoteAddr, "error", err)
+		p.Problem = "The issuer did not confirm your sign-in, or it took too long. Please try again."
+	default:
+		h.opt.Logger.Error("sign-in failed", "error", err)
+		status, p.Problem = http.StatusServiceUnavailable, "The issuer or the storage is unavailable. Please try again later."
+	}
+	h.send(w, r, status, p)
+}

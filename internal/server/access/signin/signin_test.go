@@ -1,0 +1,275 @@
+package signin
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/cookiejar"
+	"net/http/httptest"
+	"net/url"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidc"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+)
+
+const keycloak = "https://keycloak.example.com/realms/acme"
+
+// site is a registry with one issuer, and a browser that reaches both.
+type site struct {
+	issuer  *oidctest.Issuer
+	tokens  *tokens.Store
+	url     string
+	browser *http.Client
+	made    []tokens.Token
+}
+
+func newSite(t *testing.T) *site {
+	s := &site{issuer: oidctest.Start(t, keycloak)}
+	s.issuer.Person = func() oidctest.Claims {
+		return oidctest.Claims{"sub": "1", "preferred_username": "ann<b>", "groups": []string{"staff"}}
+	}
+	records, err := store.New(replicatest.NewMem(1, 2, 3), store.Options{})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, records.Close()) })
+	s.tokens = tokens.New(records, tokens.Options{})
+	issuers := oidc.New([]oidc.Issuer{
+		{Name: "company", URL: keycloak, CAs: s.issuer.CAs, Audience: "registry", User: "preferred_username", Groups: "groups", SignIn: true},
+		{Name: "ci", URL: keycloak, CAs: s.issuer.CAs, Audience: "jobs"},
+	}, oidc.Options{Dial: s.issuer.Dial})
+	t.Cleanup(issuers.Close)
+
+	var handler http.Handler
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { handler.ServeHTTP(w, r) }))
+	t.Cleanup(server.Close)
+	s.url = server.URL
+	host, err := url.Parse(server.URL)
+	require.NoError(t, err)
+	handler = New(Options{
+		Issuers: issuers, Tokens: s.tokens, Host: host, Logger: slog.New(slog.DiscardHandler),
+		OnToken: func(_ *http.Request, made tokens.Token) { s.made = append(s.made, made) },
+		Identify: func(r *http.Request) (access.Identity, error) {
+			user, password, _ := r.BasicAuth()
+			for _, source := range []access.Source{s.tokens, issuers} {
+				if id, err := source.Login(r.Context(), user, password); err == nil {
+					return id, nil
+				}
+			}
+			return access.Identity{}, &api.Refusal{Message: "wrong user or password", Header: http.Header{"Www-Authenticate": {"Basic"}}}
+		},
+	})
+
+	jar, err := cookiejar.New(nil)
+	require.NoError(t, err)
+	transport := http.DefaultTransport.(*http.Transport).Clone()
+	transport.Proxy, transport.TLSClientConfig.RootCAs = nil, s.issuer.CAs
+	transport.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
+		if address == host.Host {
+			return new(net.Dialer).DialContext(ctx, network, address)
+		}
+		return s.issuer.Dial(ctx, network, address)
+	}
+	t.Cleanup(transport.CloseIdleConnections)
+	s.browser = &http.Client{Jar: jar, Transport: transport, Timeout: time.Minute}
+	return s
+}
+
+func (s *site) get(t *testing.T, address string) (status int, body string, r *http.Response) {
+	t.Helper()
+	resp, err := s.browser.Get(address)
+	require.NoError(t, err)
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	require.NoError(t, err)
+	return resp.StatusCode, string(text), resp
+}
+
+var secret = regexp.MustCompile(`ellreg_[A-Z2-7]{33}`)
+
+// Somebody signs in with the provider and gets a password that works.
+func TestSignIn(t *testing.T) {
+	s := newSite(t)
+	status, body, resp := s.get(t, s.url+"/login")
+	require.Equal(t, http.StatusOK, status)
+	require.Contains(t, body, `href="`+s.url+`/login/with/company"`)
+	require.NotContains(t, body, "with ci", "nobody signs in with the issuer of jobs")
+	require.Contains(t, resp.Header.Get("Content-Security-Policy"), "default-src 'none'")
+
+	status, body, resp = s.get(t, s.url+"/login/with/company")
+	require.Equal(t, http.StatusOK, status, body)
+	require.Equal(t, "/login/callback/company", resp.Request.URL.Path)
+	require.Equal(t, "no-store", resp.Header.Get("Cache-Control"))
+	require.Contains(t, body, "company:ann&lt;b&gt;")
+	require.NotContains(t, body, "<b>")
+	password := secret.FindString(body)
+	id, err := s.tokens.Login(t.Context(), "ann", password)
+	require.NoError(t, err)
+	require.Equal(t, "company:ann<b>", id.Name)
+	require.Equal(t, []string{"company:staff"}, id.Groups)
+	require.WithinDuration(t, time.Now().Add(tokens.SignInLifetime), id.Expires, time.Minute)
+	require.Len(t, s.made, 1)
+
+	status, body, _ = s.get(t, resp.Request.URL.String())
+	require.Equal(t, http.StatusForbidden, status, "the code counts once")
+	require.Empty(t, secret.FindString(body))
+}
+
+// Somebody who gets the name of another person gets none of its tokens.
+func TestNameChangesHands(t *testing.T) {
+	s := newSite(t)
+	signIn := func(subject string) string {
+		s.issuer.Person = func() oidctest.Claims { return oidctest.Claims{"sub": subject, "preferred_username": "ann"} }
+		_, body, _ := s.get(t, s.url+"/login/with/company")
+		return secret.FindString(body)
+	}
+	first := signIn("1")
+	require.NotEmpty(t, first)
+	second := signIn("2")
+	_, err := s.tokens.Login(t.Context(), "", first)
+	require.ErrorIs(t, err, access.ErrRefused)
+	_, err = s.tokens.Login(t.Context(), "", second)
+	require.NoError(t, err)
+}
+
+// Some issuers name the user and the groups only when they are asked.
+func TestUserInfo(t *testing.T) {
+	s := newSite(t)
+	s.issuer.Person = func() oidctest.Claims { return oidctest.Claims{"sub": "1"} }
+	s.issuer.Info = oidctest.Claims{"sub": "1", "preferred_username": "ann", "groups": []string{"staff"}}
+	_, body, _ := s.get(t, s.url+"/login/with/company")
+	id, err := s.tokens.Login(t.Context(), "", secret.FindString(body))
+	require.NoError(t, err, body)
+	require.Equal(t, "company:ann", id.Name)
+	require.Equal(t, []string{"company:staff"}, id.Groups)
+
+	s.issuer.Info["sub"] = "2"
+	status, body, _ := s.get(t, s.url+"/login/with/company")
+	require.Equal(t, http.StatusForbidden, status)
+	require.Empty(t, secret.FindString(body))
+}
+
+// Nobody is signed in with what another browser, page or issuer has begun.
+func TestForeignSignIns(t *testing.T) {
+	s := newSite(t)
+	stop := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	follow := s.browser.CheckRedirect
+	begin := func() *url.URL {
+		s.browser.CheckRedirect = stop
+		defer func() { s.browser.CheckRedirect = follow }()
+		_, _, resp := s.get(t, s.url+"/login/with/company")
+		require.Equal(t, http.StatusFound, resp.StatusCode)
+		c := resp.Cookies()[0]
+		require.True(t, c.HttpOnly)
+		require.Equal(t, http.SameSiteLaxMode, c.SameSite)
+		_, _, resp = s.get(t, resp.Header.Get("Location"))
+		back, err := resp.Location()
+		require.NoError(t, err)
+		return back
+	}
+	refused := func(address, why string) {
+		t.Helper()
+		status, body, _ := s.get(t, address)
+		require.Equal(t, http.StatusForbidden, status, why)
+		require.Contains(t, body, "The issuer did not confirm", why)
+		require.Empty(t, secret.FindString(body), why)
+	}
+	jar := s.browser.Jar
+	back := begin()
+	s.browser.Jar, _ = cookiejar.New(nil)
+	refused(back.String(), "the link was sent to somebody else")
+	begin()
+	refused(back.String(), "who has begun a sign-in as well")
+	s.browser.Jar = jar
+
+	back = begin()
+	query := back.Query()
+	query.Set("state", "x")
+	back.RawQuery = query.Encode()
+	refused(back.String(), "another state")
+
+	back = begin()
+	back.Path = "/login/callback/ci"
+	refused(back.String(), "another issuer")
+
+	back = begin()
+	back.RawQuery = url.Values{"error": {"access_denied"}, "error_description": {"<script>"}, "state": back.Query()["state"]}.Encode()
+	refused(back.String(), "the issuer refuses")
+
+	s.issuer.Person = func() oidctest.Claims { return oidctest.Claims{"preferred_username": "ann", "nonce": "another"} }
+	refused(s.url+"/login/with/company", "a token of another sign-in")
+	s.issuer.Person = func() oidctest.Claims { return oidctest.Claims{"preferred_username": "ann", "aud": "another"} }
+	refused(s.url+"/login/with/company", "a token for another registry")
+	require.Empty(t, s.made)
+
+	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, s.url+"/login/with/company", nil)
+	require.NoError(t, err)
+	r.Header.Set("Sec-Fetch-Site", "cross-site")
+	s.browser.CheckRedirect = stop
+	resp, err := s.browser.Do(r)
+	require.NoError(t, err)
+	require.NoError(t, resp.Body.Close())
+	require.Equal(t, http.StatusOK, resp.StatusCode, "a page from elsewhere begins nothing")
+
+	for path, want := range map[string]int{"/login/with/ci": http.StatusNotFound, "/login/with/none": http.StatusNotFound, "/login/x": http.StatusNotFound} {
+		status, _, _ := s.get(t, s.url+path)
+		require.Equal(t, want, status, path)
+	}
+	s.issuer.SetDown(true)
+	status, _, _ := s.get(t, s.url+"/login/with/company")
+	require.Equal(t, http.StatusFound, status, "its addresses are known")
+}
+
+// A job exchanges its token for one that lasts an hour, and that cannot be exchanged.
+func TestExchange(t *testing.T) {
+	s := newSite(t)
+	post := func(body, accept string) (*http.Response, string) {
+		r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, s.url+"/login/exchange", strings.NewReader(body))
+		require.NoError(t, err)
+		r.Header.Set("Accept", accept)
+		resp, err := s.browser.Do(r)
+		require.NoError(t, err)
+		defer resp.Body.Close()
+		text, err := io.ReadAll(resp.Body)
+		require.NoError(t, err)
+		return resp, string(text)
+	}
+	job := s.issuer.Token(oidctest.Claims{"iss": keycloak, "aud": "jobs", "sub": "build", "exp": time.Now().Add(time.Minute).Unix()})
+	resp, body := post(job+"\n", "*/*")
+	require.Equal(t, http.StatusOK, resp.StatusCode, body)
+	require.Equal(t, secret.FindString(body)+"\n", body)
+	id, err := s.tokens.Login(t.Context(), "", strings.TrimSpace(body))
+	require.NoError(t, err)
+	require.Equal(t, "ci:build", id.Name)
+	require.WithinDuration(t, time.Now().Add(time.Hour), id.Expires, time.Minute)
+
+	_, document := post(job, "application/json")
+	var answer struct{ Token, User, Expires string }
+	require.NoError(t, json.Unmarshal([]byte(document), &answer))
+	require.Equal(t, "ci:build", answer.User)
+
+	for want, password := range map[int]string{
+		http.StatusForbidden:             body, // what lasts an hour does not last for ever
+		http.StatusUnauthorized:          "wrong",
+		http.StatusRequestEntityTooLarge: strings.Repeat("x", 1<<20),
+	} {
+		resp, answer := post(password, "*/*")
+		require.Equal(t, want, resp.StatusCode, answer)
+		require.Empty(t, secret.FindString(answer))
+	}
+	require.Len(t, s.made, 2)
+	status, _, _ := s.get(t, s.url+"/login/exchange")
+	require.Equal(t, http.StatusMethodNotAllowed, status)
+}

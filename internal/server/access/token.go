@@ -1,0 +1,167 @@
+package access
+
+import (
+	"context"
+	"crypto/hkdf"
+	"crypto/rand"
+	"crypto/sha256"
+	"errors"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+	"github.com/go-jose/go-jose/v4/jwt"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+)
+
+// tokenLifetime is that of a token, unless its identity expires earlier. It is
+// long because a client with a slow link may start its last layer late. Rules and
+// credentials are checked at each request anyway.
+const tokenLifetime = 15 * time.Minute
+
+// Scope is a resource with the requested actions.
+type Scope struct {
+	Type    string   `json:"type"`
+	Name    string   `json:"name"`
+	Actions []string `json:"actions"`
+}
+
+// maxScopes limits the scopes of a token, which must fit into a header.
+const maxScopes = 50
+
+// parseScopes parses the scopes of Docker's token authentication, several in one
+// text or one in each: "repository:team/app:pull,push repository:base:pull".
+func parseScopes(texts []string) (scopes []Scope, err error) {
+	for _, s := range strings.Fields(strings.Join(texts, " ")) {
+		kind, rest, ok := strings.Cut(s, ":")
+		at := strings.LastIndexByte(rest, ':')
+		if !ok || at < 0 {
+			return nil, errors.New("a scope has the form repository:NAME:pull,push")
+		}
+		if len(scopes) == maxScopes || len(rest) > 1024 {
+			return nil, errors.New("too many scopes for one token")
+		}
+		kind, _, _ = strings.Cut(kind, "(") // a class, as in repository(plugin)
+		scopes = append(scopes, Scope{kind, rest[:at], strings.Split(rest[at+1:], ",")})
+	}
+	return scopes, nil
+}
+
+// covers reports whether scopes include an access.
+func covers(scopes []Scope, a api.Access) bool {
+	return slices.ContainsFunc(scopes, func(s Scope) bool {
+		return s.Type == a.Type && s.Name == a.Name && slices.ContainsFunc(s.Actions, func(action string) bool {
+			return action == "*" || policy.Action(action).Includes(policy.Action(a.Action))
+		})
+	})
+}
+
+// claims are the content of a token, which is signed but not encrypted.
+type claims struct {
+	jwt.Claims
+	Scopes     []Scope          `json:"access"`
+	Groups     []string         `json:"groups,omitempty"`
+	Limits     *Limits          `json:"limits,omitempty"`
+	Credential string           `json:"credential,omitempty"`
+	Ends       *jwt.NumericDate `json:"ends,omitempty"` // Identity.Expires
+}
+
+// tokens signs identities with a key derived from the cluster's secret.
+type tokens struct {
+	secret func(context.Context) ([]byte, error)
+	key    atomic.Pointer[[]byte]
+	opened *secretCache[claims] // verified tokens: clients send the same one many times
+}
+
+func (t *tokens) signingKey(ctx context.Context) ([]byte, error) {
+	if key := t.key.Load(); key != nil {
+		return *key, nil
+	}
+	secret, err := t.secret(ctx)
+	if err != nil {
+		return nil, err
+	}
+	key, err := hkdf.Key(sha256.New, secret, nil, "elliptics-registry access tokens", 32)
+	if err != nil {
+		return nil, err
+	}
+	t.key.Store(&key)
+	return key, nil
+}
+
+// issuerName distinguishes these tokens from others that the same key may sign
+// one day.
+const issuerName = "elliptics-registry"
+
+// issue returns a token for the API and its expiry.
+func (t *tokens) issue(ctx context.Context, id Identity, scopes []Scope, now time.Time) (token string, expires time.Time, err error) {
+	return t.sign(ctx, nil, id, scopes, now, now.Add(tokenLifetime))
+}
+
+// sign returns a token for one audience.
+func (t *tokens) sign(ctx context.Context, audience jwt.Audience, id Identity, scopes []Scope, now, until time.Time) (token string, expires time.Time, err error) {
+	key, err := t.signingKey(ctx)
+	if err != nil {
+		return "", expires, err
+	}
+	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.HS256, Key: key}, (&jose.SignerOptions{}).WithType("JWT"))
+	if err != nil {
+		return "", expires, err
+	}
+	expires = until
+	c := claims{Scopes: scopes, Groups: id.Groups, Limits: id.Limits, Credential: id.Credential}
+	if !id.Expires.IsZero() {
+		c.Ends = jwt.NewNumericDate(id.Expires)
+		if id.Expires.Before(expires) {
+			expires = id.Expires
+		}
+	}
+	if audience != nil {
+		c.ID = rand.Text() // two sessions of the same second differ
+	}
+	c.Audience = audience
+	c.Issuer, c.Subject, c.IssuedAt, c.Expiry = issuerName, id.Name, jwt.NewNumericDate(now), jwt.NewNumericDate(expires)
+	token, err = jwt.Signed(signer).Claims(c).Serialize()
+	return token, expires, err
+}
+
+// errToken refuses an expired token, and that of another registry.
+var errToken = errors.New("the token has expired, or belongs to another registry")
+
+// open verifies a token for the API.
+func (t *tokens) open(ctx context.Context, token string, now time.Time) (id Identity, scopes []Scope, err error) {
+	c, err := t.verify(ctx, nil, token, now)
+	return c.identity(), c.Scopes, err
+}
+
+func (t *tokens) verify(ctx context.Context, audience jwt.Audience, token string, now time.Time) (c claims, err error) {
+	key, err := t.signingKey(ctx)
+	if err != nil {
+		return claims{}, err
+	}
+	at := t.opened.sum(token)
+	c, known := t.opened.get(at)
+	if !known {
+		parsed, err := jwt.ParseSigned(token, []jose.SignatureAlgorithm{jose.HS256})
+		if err != nil || parsed.Claims(key, &c) != nil || c.Issuer != issuerName || c.Expiry == nil {
+			return claims{}, errToken
+		}
+		t.opened.put(at, c)
+	}
+	if !slices.Equal(c.Audience, audience) || !now.Before(c.Expiry.Time()) {
+		return claims{}, errToken
+	}
+	return c, nil
+}
+
+func (c *claims) identity() Identity {
+	id := Identity{User: policy.User{Name: c.Subject, Groups: c.Groups}, Limits: c.Limits, Credential: c.Credential}
+	if c.Ends != nil {
+		id.Expires = c.Ends.Time()
+	}
+	return id
+}

@@ -1,0 +1,112 @@
+package tokens
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// Names of records and of the list. No repository's name has a colon, and none of
+// package images begins with these words.
+const (
+	tokenPrefix   = "token:"
+	signInPrefix  = "signin:"
+	signOutPrefix = "signout:"
+	tokensList    = "tokens:"
+	usesList      = "token-uses:"
+)
+
+// version is that of stored tokens. Earlier programs ignore unknown fields, so a
+// field that restricts what a token may do needs a new version, which they refuse.
+const version = 1
+
+// storedToken is the content of a token's record, in JSON.
+type storedToken struct {
+	Version         int             `json:"version"`
+	Hash            string          `json:"hash"` // SHA-256 of the secret
+	For             string          `json:"for"`
+	OwnerCredential string          `json:"owner_credential,omitempty"` // earlier programs ignore it: a token then ends with the name
+	Groups          []string        `json:"groups,omitempty"`
+	SignIn          bool            `json:"signin,omitempty"` // expires with its owner's sign-in
+	Repositories    []string        `json:"repositories,omitempty"`
+	Actions         []policy.Action `json:"actions,omitempty"`
+	Created         time.Time       `json:"created"`
+	By              string          `json:"by,omitempty"`
+	Expires         time.Time       `json:"expires,omitzero"`
+	Name            string          `json:"name,omitempty"`
+}
+
+// dayOf counts days since 1970. The day of the last use has its own list, because
+// a late write to the token's record could restore a revoked token.
+func dayOf(t time.Time) uint64 { return uint64(t.Unix()) / secondsInDay }
+
+const secondsInDay = 24 * 3600
+
+// storedSignIn is the content of a sign-in's record, in JSON.
+type storedSignIn struct {
+	Version int       `json:"version"`
+	At      time.Time `json:"at"`
+	Groups  []string  `json:"groups,omitempty"`
+	// Person is the access.PersonOf. Earlier programs store it neither here nor in
+	// tokens.
+	Person string `json:"person,omitempty"`
+	// Earlier says that tokens without an owner's credential are this person's.
+	Earlier bool `json:"earlier,omitempty"`
+}
+
+// errUnreadable is returned for a record with unexpected content.
+var errUnreadable = errors.New("a stored token cannot be used")
+
+// alive reports whether a record exists and is no tombstone.
+func alive(rec *format.Record) bool { return rec != nil && rec.State == format.StateFile }
+
+// known is a stored token.
+type known struct {
+	Token
+	hash string
+}
+
+func parseToken(id string, rec *format.Record) (*known, error) {
+	var s storedToken
+	if err := json.Unmarshal(rec.Inline, &s); err != nil {
+		return nil, fmt.Errorf("%w: token %s: %w", errUnreadable, id, err)
+	}
+	if s.Version > version {
+		return nil, fmt.Errorf("%w: token %s was made by a later version of this program", errUnreadable, id)
+	}
+	t := Token{ID: id, For: policy.User{Name: s.For, Groups: s.Groups}, OwnerCredential: s.OwnerCredential, SignIn: s.SignIn, Created: s.Created, By: s.By, Expires: s.Expires, Name: s.Name}
+	if len(s.Repositories)+len(s.Actions) > 0 {
+		t.Limits = &access.Limits{Repositories: s.Repositories, Actions: s.Actions}
+	}
+	return &known{t, s.Hash}, nil
+}
+
+func (t *Token) encode(hash string) ([]byte, error) {
+	s := storedToken{
+		Version: version, Hash: hash, For: t.For.Name, OwnerCredential: t.OwnerCredential, Groups: t.For.Groups, SignIn: t.SignIn,
+		Created: t.Created, By: t.By, Expires: t.Expires, Name: t.Name,
+	}
+	if t.Limits != nil {
+		s.Repositories, s.Actions = t.Limits.Repositories, t.Limits.Actions
+	}
+	b, err := json.Marshal(s)
+	if err == nil && len(b) > format.InlineLimit {
+		err = fmt.Errorf("%w: it has %d bytes; the maximum is %d", ErrInvalid, len(b), format.InlineLimit)
+	}
+	return b, err
+}
+
+func parseSignIn(name string, rec *format.Record) (s storedSignIn, err error) {
+	if err := json.Unmarshal(rec.Inline, &s); err != nil {
+		return s, fmt.Errorf("%w: last sign-in of %s: %w", errUnreadable, name, err)
+	}
+	if s.Version > version {
+		return s, fmt.Errorf("%w: %s has signed in with a later version of this program", errUnreadable, name)
+	}
+	return s, nil
+}

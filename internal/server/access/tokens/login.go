@@ -1,0 +1,226 @@
+package tokens
+
+import (
+	"context"
+	"crypto/subtle"
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+const (
+	// cacheLifetime is how long a cached token is trusted, since another registry
+	// may have revoked it.
+	cacheLifetime = 5 * time.Second
+	// maxCached limits the cached tokens.
+	maxCached = 10_000
+)
+
+// robotPrefix is that of robots' names. A robot exists as long as it has a token.
+const robotPrefix = "robot:"
+
+var robotName = regexp.MustCompile(`^robot:[A-Za-z0-9][A-Za-z0-9._/-]{0,99}$`)
+
+// IsRobot reports whether a name is a valid robot name, such as robot:shop-ci.
+func IsRobot(name string) bool { return robotName.MatchString(name) }
+
+// CredentialPrefix is that of access.Identity.Credential for a login with a
+// token.
+const CredentialPrefix = "token:"
+
+// Credential returns the name of the token in access.Identity and the audit log.
+func (t *Token) Credential() string { return CredentialPrefix + t.ID }
+
+// Login implements access.Source. The secret identifies the user, whatever the
+// user name.
+func (s *Store) Login(ctx context.Context, _, password string) (access.Identity, error) {
+	// A name such as robot:shop-ci ends at its colon in Basic authentication.
+	secret := password[strings.LastIndexByte(password, ':')+1:]
+	if !isSecret(secret) {
+		return access.Identity{}, access.ErrUnknown
+	}
+	id, hash := hashOf(secret)
+	return s.identity(ctx, id, hash)
+}
+
+// Check implements access.Source.
+func (s *Store) Check(ctx context.Context, id access.Identity) error {
+	if strings.HasPrefix(id.Credential, access.PersonPrefix) {
+		return s.checkPerson(ctx, id)
+	}
+	token, ok := strings.CutPrefix(id.Credential, CredentialPrefix)
+	if !ok {
+		return access.ErrUnknown
+	}
+	now, err := s.identity(ctx, token, "")
+	if err == nil && now.Name != id.Name {
+		err = fmt.Errorf("%w: token %s belongs to another user", access.ErrRefused, token)
+	}
+	return err
+}
+
+// identity returns the owner of a token. hash is "" if the secret was checked
+// before.
+func (s *Store) identity(ctx context.Context, id, hash string) (access.Identity, error) {
+	refused := func(why string) (access.Identity, error) {
+		return access.Identity{}, fmt.Errorf("%w: token %s %s", access.ErrRefused, id, why)
+	}
+	c, err := s.readCached(ctx, id)
+	if err != nil {
+		return access.Identity{}, err
+	}
+	t := c.token
+	switch {
+	case t == nil:
+		return refused("was revoked, or belongs to another registry")
+	case hash != "" && subtle.ConstantTimeCompare([]byte(t.hash), []byte(hash)) == 0:
+		return refused("has another secret")
+	}
+	why, err := s.whyEnded(ctx, &t.Token)
+	if err != nil {
+		return access.Identity{}, err
+	}
+	if why != "" {
+		s.revokeOfRemoved(ctx, id, t.For.Name, t.Created)
+		return refused(why)
+	}
+	s.recordUse(c, s.opt.Now())
+	return access.Identity{User: t.For, Limits: t.Limits, Credential: t.Credential(), Expires: t.Expires}, nil
+}
+
+// whyEnded returns why a stored token no longer works; "" if it does.
+func (s *Store) whyEnded(ctx context.Context, t *Token) (string, error) {
+	if !t.Expires.IsZero() && !s.opt.Now().Before(t.Expires) {
+		return "of " + t.For.Name + " has expired", nil
+	}
+	if strings.HasPrefix(t.For.Name, robotPrefix) {
+		return "", nil
+	}
+	err := s.opt.Check(ctx, access.Identity{User: t.For, Credential: t.OwnerCredential})
+	if errors.Is(err, access.ErrUnknown) || errors.Is(err, access.ErrRefused) {
+		return "belongs to " + t.For.Name + ", who was removed or has a new password", nil
+	}
+	return "", err
+}
+
+// revokeOfRemoved revokes a token whose owner was removed, for it must not belong to
+// the next user with this name.
+func (s *Store) revokeOfRemoved(ctx context.Context, id, user string, created time.Time) {
+	if s.opt.ReadOnly || !s.opt.Removed(user, created) {
+		return
+	}
+	if _, err := s.remove(ctx, id); err != nil {
+		s.opt.Logger.Warn("cannot revoke the token of a removed user", "token", id, "user", user, "error", err)
+		return
+	}
+	s.opt.Logger.Info("revoked the token of a removed user", "token", id, "user", user)
+}
+
+// recordUse stores the day of a token's last use, once a day.
+func (s *Store) recordUse(c *cachedToken, now time.Time) {
+	id, day := c.token.ID, dayOf(now)
+	if s.opt.ReadOnly || c.usedToday.Load() {
+		return
+	}
+	if last, ok := s.records.Known(usesList, id); ok && last.Size >= day || c.usedToday.Swap(true) {
+		return
+	}
+	s.records.Background(time.Minute, func(ctx context.Context) {
+		uses, err := s.records.List(ctx, usesList)
+		if last, ok := uses.Get(id); err == nil && (!ok || last.Size < day) {
+			use := format.Add(id, s.records.Now())
+			use.Size = day
+			err = s.records.Append(ctx, usesList, use)
+		}
+		if err != nil {
+			s.opt.Logger.Debug("cannot store the last use of a token", "token", id, "error", err)
+		}
+	})
+}
+
+// read reads a token; nil if there is none.
+func (s *Store) read(ctx context.Context, id string) (*known, error) {
+	rec, err := s.records.Read(ctx, tokenPrefix+id)
+	if err != nil || !alive(rec) {
+		return nil, err
+	}
+	t, err := parseToken(id, rec)
+	if err != nil || !t.SignIn {
+		return t, err
+	}
+	return t, s.addSignIn(ctx, &t.Token)
+}
+
+// cachedToken is a token, or its absence, in the cache.
+type cachedToken struct {
+	token     *known // nil: no such token
+	at        time.Time
+	usedToday atomic.Bool // its use
+}
+
+// readCached returns a token that is at most cacheLifetime old.
+func (s *Store) readCached(ctx context.Context, id string) (*cachedToken, error) {
+	if !isID(id) {
+		return &cachedToken{}, nil
+	}
+	if c := s.cache.get(id, s.opt.Now()); c != nil {
+		return c, nil
+	}
+	read := s.reading.DoChan(id, func() (any, error) {
+		ctx, cancel := s.records.Detach(ctx) // other requests may wait for it as well
+		defer cancel()
+		c := &cachedToken{at: s.opt.Now()}
+		var err error
+		if c.token, err = s.read(ctx, id); err != nil {
+			return nil, err
+		}
+		s.cache.put(id, c)
+		return c, nil
+	})
+	select {
+	case r := <-read:
+		if r.Err != nil {
+			return nil, r.Err
+		}
+		return r.Val.(*cachedToken), nil
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+}
+
+// cache holds recently read tokens, and IDs without one.
+type cache struct {
+	mu   sync.Mutex
+	byID map[string]*cachedToken
+}
+
+func (c *cache) get(id string, now time.Time) *cachedToken {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if r := c.byID[id]; r != nil && now.Sub(r.at) < cacheLifetime {
+		return r
+	}
+	return nil
+}
+
+func (c *cache) put(id string, r *cachedToken) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.byID == nil || len(c.byID) >= maxCached {
+		c.byID = make(map[string]*cachedToken) // all of them can be read again
+	}
+	c.byID[id] = r
+}
+
+func (c *cache) forget(id string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.byID, id)
+}

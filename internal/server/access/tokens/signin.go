@@ -1,0 +1,110 @@
+package tokens
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// SignedIn records that a person, an access.PersonOf, has just signed in with an
+// issuer, and the groups. These are then the groups of all the person's tokens with
+// SignIn, which last for another SignInLifetime. Those of somebody else who had the
+// name before have ended.
+func (s *Store) SignedIn(ctx context.Context, who access.Identity) error {
+	ctx, cancel := s.records.Detach(ctx)
+	defer cancel()
+	name := signInPrefix + who.Name
+	return s.records.Retry(ctx, "sign in", name, func(format.Timestamp) error {
+		last, err := s.lastSignIn(ctx, who.Name)
+		if errors.Is(err, errUnreadable) {
+			last, err = new(storedSignIn), nil
+		}
+		if err != nil {
+			return err
+		}
+		now := storedSignIn{Version: version, At: s.opt.Now().UTC(), Groups: who.Groups, Person: who.Credential}
+		switch {
+		case last == nil: // perhaps the tokens are from a backup
+			now.Earlier = true
+		case last.Person == "":
+			now.Earlier = now.At.Sub(last.At) < SignInLifetime
+		default:
+			now.Earlier = last.Earlier && last.Person == now.Person
+		}
+		body, err := json.Marshal(now)
+		if err != nil {
+			return err
+		}
+		if len(body) > format.InlineLimit || len(who.Name) > maxName {
+			return fmt.Errorf("%w: the user name or the list of groups is too long", ErrInvalid)
+		}
+		return s.records.Save(ctx, name, body)
+	})
+}
+
+// lastSignIn returns the last sign-in with a name; nil if there is none.
+func (s *Store) lastSignIn(ctx context.Context, name string) (*storedSignIn, error) {
+	rec, err := s.records.Read(ctx, signInPrefix+name)
+	if err != nil || !alive(rec) {
+		return nil, err
+	}
+	last, err := parseSignIn(name, rec)
+	return &last, err
+}
+
+// checkPerson reports whether a name still belongs to the person who has signed in.
+func (s *Store) checkPerson(ctx context.Context, id access.Identity) error {
+	last, err := s.lastSignIn(ctx, id.Name)
+	if err != nil {
+		return err
+	}
+	if last != nil && last.Person != "" && last.Person != id.Credential {
+		return fmt.Errorf("%w: %s is somebody else now", access.ErrRefused, id.Name)
+	}
+	return s.opt.Check(ctx, access.Identity{User: id.User})
+}
+
+// addSignIn sets the groups and the expiry of a token according to its owner's
+// last sign-in.
+func (s *Store) addSignIn(ctx context.Context, t *Token) error {
+	end := t.Created // expired if the owner has not signed in
+	last, err := s.lastSignIn(ctx, t.For.Name)
+	if err != nil {
+		return err
+	}
+	if last != nil && (last.Person == t.OwnerCredential || t.OwnerCredential == "" && last.Earlier) {
+		end, t.For.Groups = last.At.Add(SignInLifetime), last.Groups
+	}
+	if t.Expires.IsZero() || end.Before(t.Expires) {
+		t.Expires = end
+	}
+	return nil
+}
+
+// maxPersonal limits the personal tokens of a user.
+const maxPersonal = 50
+
+// limitPersonal revokes the oldest tokens of a user with too many.
+func (s *Store) limitPersonal(ctx context.Context, name string) error {
+	list, err := s.records.List(ctx, tokensList)
+	if err != nil {
+		return err
+	}
+	left := maxPersonal
+	for e := range list.ByAge() {
+		if e.Dropped() || string(e.Note) != name {
+			continue
+		}
+		if left--; left >= 0 {
+			continue
+		}
+		if _, err := s.remove(ctx, e.Name); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,90 @@
+package tokens
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// storedSignOuts is the content of the record with a user's ended sessions, in
+// JSON.
+type storedSignOuts struct {
+	Version int `json:"version"`
+	// Sessions are the ended sessions by ID, with their expiry.
+	Sessions map[string]time.Time `json:"sessions"`
+	// Until ends all sessions that expire by then; zero: none.
+	Until time.Time `json:"until,omitzero"`
+}
+
+// maxSignOuts limits the ended sessions in a record. Beyond it, the oldest end
+// together with all that are older.
+const maxSignOuts = 100
+
+// SignOut implements access.SignOuts.
+func (s *Store) SignOut(ctx context.Context, session access.Session) error {
+	ctx, cancel := s.records.Detach(replica.UseReserve(ctx)) // even on a full disk
+	defer cancel()
+	name := signOutPrefix + session.User
+	return s.records.Retry(ctx, "sign out", name, func(ts format.Timestamp) error {
+		old, err := s.records.Read(ctx, name)
+		if err != nil {
+			return err
+		}
+		ended, err := parseSignOuts(session.User, old)
+		if err != nil {
+			return err
+		}
+		ended.add(session, s.opt.Now())
+		body, err := json.Marshal(ended)
+		if err != nil {
+			return err
+		}
+		return s.records.Replace(ctx, &format.Record{State: format.StateFile, Mtime: ts, Name: name, Inline: body}, old)
+	})
+}
+
+func (o *storedSignOuts) add(session access.Session, now time.Time) {
+	o.Sessions[session.ID] = session.Expires.UTC()
+	oldest := session.ID
+	for id, expires := range o.Sessions {
+		if !now.Before(expires) {
+			delete(o.Sessions, id)
+		} else if expires.Before(o.Sessions[oldest]) {
+			oldest = id
+		}
+	}
+	if len(o.Sessions) > maxSignOuts {
+		o.Until = o.Sessions[oldest]
+		delete(o.Sessions, oldest)
+	}
+}
+
+// SignedOut implements access.SignOuts.
+func (s *Store) SignedOut(ctx context.Context, session access.Session) (bool, error) {
+	rec, err := s.records.Read(ctx, signOutPrefix+session.User)
+	if err != nil {
+		return false, err
+	}
+	ended, err := parseSignOuts(session.User, rec)
+	_, known := ended.Sessions[session.ID]
+	return known || !session.Expires.After(ended.Until), err
+}
+
+func parseSignOuts(user string, rec *format.Record) (o storedSignOuts, err error) {
+	if alive(rec) {
+		err = json.Unmarshal(rec.Inline, &o)
+	}
+	if err != nil || o.Version > version {
+		return o, fmt.Errorf("%w: the ended sessions of %s are damaged, or from a later version of this program", errUnreadable, user)
+	}
+	o.Version = version
+	if o.Sessions == nil {
+		o.Sessions = make(map[string]time.Time)
+	}
+	return o, nil
+}

@@ -1,0 +1,302 @@
+package tokens
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/singleflight"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// Token describes a token, without its secret.
+type Token struct {
+	ID string
+	// Name is what its owner calls it, such as "laptop"; "" for none.
+	Name string
+	// For is its owner: a robot, a local user, or an issuer's user with the
+	// groups that the issuer has named.
+	For policy.User
+	// OwnerCredential is the access.Identity.Credential of the owner, with which the token
+	// ends: that of a password that has changed, or of a person whose name was given
+	// to somebody else. It is "" for robots, and for tokens of earlier versions, which
+	// end when the name does.
+	OwnerCredential string
+	// SignIn makes the token expire SignInLifetime after its owner's last
+	// sign-in, and gives it the groups of that sign-in.
+	SignIn  bool
+	Limits  *access.Limits // nil: whatever the rules permit
+	Created time.Time
+	By      string    // creator; "" if unknown
+	Expires time.Time // zero: never, or with the sign-in
+	Used    time.Time // the day of its last use, in UTC; zero: never
+	// Ended says that it no longer works: it has expired, or its owner was removed or has
+	// a new password. Only List sets it.
+	Ended bool
+}
+
+// SignInLifetime is how long a person's tokens work after the last sign-in.
+const SignInLifetime = 30 * 24 * time.Hour
+
+var (
+	// ErrInvalid is returned for a token that cannot be created.
+	ErrInvalid = errors.New("invalid token")
+	// ErrTokenUnknown is returned if no token has this ID or secret.
+	ErrTokenUnknown = errors.New("no such token")
+)
+
+// Options configure a Store; the zero value of each field is its default.
+type Options struct {
+	// Check reports whether a user other than a robot still exists; see
+	// access.Source. Default: every user does.
+	Check func(ctx context.Context, id access.Identity) error
+	// Removed reports whether a user that existed at some time was removed since.
+	// The tokens from before are then revoked, so that nobody inherits them with the
+	// name. Default: unknown.
+	Removed func(user string, since time.Time) bool
+	// ReadOnly disables the background writes: the day of the last use, and the
+	// removal of expired tokens.
+	ReadOnly bool
+	// Logger is for the operator; default: none.
+	Logger *slog.Logger
+	// Now is the wall clock; default time.Now.
+	Now func() time.Time
+}
+
+// Store stores tokens. It implements access.Source and is safe for concurrent
+// use; any number of Stores, in any number of processes, may share the same
+// storage.
+type Store struct {
+	opt     Options
+	records *store.Store
+	cache   cache
+	reading singleflight.Group // by id
+	cleanup cleanup
+}
+
+// New returns a Store on records.
+func New(records *store.Store, opt Options) *Store {
+	if opt.Check == nil {
+		opt.Check = func(context.Context, access.Identity) error { return nil }
+	}
+	if opt.Removed == nil {
+		opt.Removed = func(string, time.Time) bool { return false }
+	}
+	if opt.Logger == nil {
+		opt.Logger = slog.New(slog.DiscardHandler)
+	}
+	if opt.Now == nil {
+		opt.Now = time.Now
+	}
+	return &Store{opt: opt, records: records}
+}
+
+// maxName limits the owner's name, in bytes: it must fit into the note of a list
+// entry.
+const maxName = format.MaxNote
+
+// maxLabel limits Token.Name, in bytes.
+const maxLabel = 100
+
+func (t *Token) check(now time.Time) error {
+	bad := func(format string, args ...any) error {
+		return fmt.Errorf("%w: %s", ErrInvalid, fmt.Sprintf(format, args...))
+	}
+	name := t.For.Name
+	switch {
+	case name == "":
+		return bad("it has no owner")
+	case len(name) > maxName:
+		return bad("its owner's name has %d bytes; the maximum is %d", len(name), maxName)
+	case !utf8.ValidString(name) || strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsPrint(r) }):
+		return bad("its owner's name has unprintable characters")
+	case len(t.Name) > maxLabel || !utf8.ValidString(t.Name) || strings.ContainsFunc(t.Name, func(r rune) bool { return !unicode.IsPrint(r) }):
+		return bad("its name is longer than %d bytes, or has unprintable characters", maxLabel)
+	case !t.Expires.IsZero() && !t.Expires.After(now):
+		return bad("it would have expired at %s", t.Expires.UTC().Format(time.RFC3339))
+	}
+	if t.Limits == nil {
+		return nil
+	}
+	for _, pattern := range t.Limits.Repositories {
+		if err := policy.CheckRepositories(pattern); err != nil {
+			return bad("pattern %q: %s", pattern, err)
+		}
+	}
+	for _, a := range t.Limits.Actions {
+		if !slices.Contains(Actions, a) {
+			return bad("unknown action %q; expected some of %v", a, Actions)
+		}
+	}
+	return nil
+}
+
+// Actions are the possible values of Limits.Actions.
+var Actions = []policy.Action{policy.Pull, policy.Push, policy.Delete, policy.Admin}
+
+// Create creates a token and returns it with its secret, which cannot be
+// recovered later. It sets ID and Created. It fails with ErrInvalid.
+func (s *Store) Create(ctx context.Context, t Token) (Token, string, error) {
+	now := s.opt.Now()
+	if err := t.check(now); err != nil {
+		return t, "", err
+	}
+	secret := newSecret()
+	id, hash := hashOf(secret)
+	t.ID, t.Created, t.Used = id, now.UTC().Truncate(time.Second), time.Time{}
+	if !t.Expires.IsZero() {
+		t.Expires = t.Expires.UTC().Truncate(time.Second)
+	}
+	body, err := t.encode(hash)
+	if err != nil {
+		return t, "", err
+	}
+	ctx, cancel := s.records.Detach(ctx)
+	defer cancel()
+	// The list comes first, so that it never lacks a token.
+	entry := format.Add(id, s.records.Now())
+	entry.Note = []byte(t.For.Name)
+	if !t.Expires.IsZero() {
+		entry.Size = uint64(t.Expires.Unix())
+	}
+	if err := s.records.Append(ctx, tokensList, entry); err != nil {
+		return t, "", err
+	}
+	name := tokenPrefix + id
+	err = s.records.Retry(ctx, "create", name, func(ts format.Timestamp) error {
+		return s.records.Write(ctx, &format.Record{State: format.StateFile, Timestamp: ts, Mtime: ts, Name: name, Inline: body})
+	})
+	if err != nil {
+		return t, "", err
+	}
+	s.cache.forget(id) // its absence may be cached
+	s.scheduleCleanup()
+	if t.SignIn {
+		err = s.limitPersonal(ctx, t.For.Name)
+	}
+	return t, secret, err
+}
+
+// maxConcurrentReads limits the reads of List.
+const maxConcurrentReads = 16
+
+// List returns all tokens, sorted by owner and age, without those that expired more than a
+// week ago. If some cannot be read, it returns the others and an error.
+func (s *Store) List(ctx context.Context) ([]Token, error) {
+	list, err := s.records.List(ctx, tokensList)
+	if err != nil {
+		return nil, err
+	}
+	uses, err := s.records.List(ctx, usesList)
+	if err != nil {
+		return nil, err
+	}
+	var ids []string
+	for e := range list.All() {
+		ids = append(ids, e.Name)
+	}
+	found, unreadable := make([]*known, len(ids)), make([]error, len(ids))
+	g, gctx := errgroup.WithContext(ctx)
+	g.SetLimit(maxConcurrentReads)
+	for i, id := range ids {
+		g.Go(func() error {
+			t, err := s.read(gctx, id)
+			if errors.Is(err, errUnreadable) {
+				unreadable[i] = err
+				return nil
+			}
+			if err != nil || t == nil || t.forgotten(s.opt.Now()) {
+				return err
+			}
+			if why, err := s.whyEnded(gctx, &t.Token); err == nil { // its owner's issuer may be away
+				t.Ended = why != ""
+			}
+			found[i] = t
+			return nil
+		})
+	}
+	if err := g.Wait(); err != nil {
+		return nil, err
+	}
+	tokens := make([]Token, 0, len(found))
+	for _, t := range found {
+		if t != nil {
+			if use, ok := uses.Get(t.ID); ok {
+				t.Used = time.Unix(int64(use.Size*secondsInDay), 0).UTC()
+			}
+			tokens = append(tokens, t.Token)
+		}
+	}
+	slices.SortFunc(tokens, func(a, b Token) int {
+		return cmp.Or(cmp.Compare(a.For.Name, b.For.Name), a.Created.Compare(b.Created), cmp.Compare(a.ID, b.ID))
+	})
+	return tokens, errors.Join(unreadable...)
+}
+
+// Revoke revokes a token, given by its ID or its secret, and returns it. All
+// registries refuse it within seconds. It fails with ErrTokenUnknown.
+func (s *Store) Revoke(ctx context.Context, idOrSecret string) (Token, error) {
+	id := idOrSecret
+	if isSecret(id) {
+		id, _ = hashOf(id)
+	}
+	t, err := s.remove(ctx, id)
+	switch {
+	case err != nil:
+		return Token{}, err
+	case t == nil && id != idOrSecret:
+		return Token{}, fmt.Errorf("%w: this secret was revoked, or belongs to another registry", ErrTokenUnknown)
+	case t == nil:
+		return Token{}, fmt.Errorf("%w: %s", ErrTokenUnknown, id)
+	}
+	return *t, nil
+}
+
+// remove removes a token, and returns it; nil if there is none.
+func (s *Store) remove(ctx context.Context, id string) (removed *Token, err error) {
+	if !isID(id) {
+		return nil, nil
+	}
+	ctx, cancel := s.records.Detach(replica.UseReserve(ctx)) // even on a full disk
+	defer cancel()
+	name := tokenPrefix + id
+	err = s.records.Retry(ctx, "revoke", name, func(format.Timestamp) error {
+		rec, err := s.records.Read(ctx, name)
+		if err != nil || !alive(rec) {
+			return err
+		}
+		ts := s.records.Now() // newer than what was read
+		removed = &Token{ID: id}
+		if t, err := parseToken(id, rec); err == nil { // even an unreadable token can be revoked
+			removed = &t.Token
+		}
+		return s.records.Write(ctx, &format.Record{State: format.StateTombstone, Timestamp: ts, Mtime: ts, Name: name})
+	})
+	s.cache.forget(id)
+	if err != nil || removed == nil {
+		return nil, err
+	}
+	// The token is revoked. The rest is cleanup, which removeExpired repeats if
+	// it fails.
+	if err := errors.Join(s.records.Append(ctx, tokensList, format.Drop(id, s.records.Now())), s.records.Forget(ctx, name)); err != nil {
+		s.opt.Logger.Warn("cannot remove a revoked token from the list yet", "token", id, "error", err)
+	}
+	return removed, nil
+}
+
+func isID(s string) bool {
+	return len(s) == idLength && strings.Trim(s, "0123456789abcdef") == ""
+}

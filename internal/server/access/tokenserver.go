@@ -1,0 +1,127 @@
+package access
+
+import (
+	"encoding/json"
+	"errors"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+)
+
+// TokenPath is where clients request tokens, relative to the registry's address.
+// Proxies that forward /v2/ also forward this path.
+const TokenPath = "/v2/token"
+
+// minTokenLifetime is that of Docker's specification: clients use a token for so long,
+// whatever expires_in says.
+const minTokenLifetime = time.Minute
+
+// maxForm limits the body of a token request.
+const maxForm = 64 << 10
+
+// tokenResponse has the fields of Docker's token authentication and those of
+// OAuth 2. There is no refresh token: Docker would store it instead of the
+// password, and Kubernetes could not use it.
+type tokenResponse struct {
+	Token       string    `json:"token"`
+	AccessToken string    `json:"access_token"`
+	TokenType   string    `json:"token_type"`
+	ExpiresIn   int       `json:"expires_in"` // seconds
+	IssuedAt    time.Time `json:"issued_at"`
+}
+
+// ServeHTTP issues tokens to users with a password, and to anonymous clients. A
+// token contains the identity and the requested scopes; permissions are checked
+// when it is used.
+func (a *Authorizer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Cache-Control", "no-store")
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	var id Identity
+	var query url.Values
+	var err error
+	switch r.Method {
+	case http.MethodGet:
+		query = r.URL.Query()
+		var s authentication
+		if s, err = a.authenticate(r); s.token {
+			err = errScheme // a token cannot renew itself
+		}
+		id = s.Identity
+	case http.MethodPost:
+		r.Body = http.MaxBytesReader(w, r.Body, maxForm)
+		if r.ParseForm() != nil {
+			refuseToken(w, http.StatusBadRequest, "invalid_request", "the form cannot be read")
+			return
+		}
+		if query = r.PostForm; query.Get("grant_type") != "password" {
+			refuseToken(w, http.StatusBadRequest, "unsupported_grant_type", "grant_type must be password")
+			return
+		}
+		id, err = a.login(r, query.Get("username"), query.Get("password"))
+	default:
+		w.Header().Set("Allow", "GET, POST, OPTIONS")
+		if r.Method != http.MethodOptions {
+			refuseToken(w, http.StatusMethodNotAllowed, "invalid_request", "use GET or POST")
+		}
+		return
+	}
+	if err != nil {
+		a.refuseLogin(w, r, err)
+		return
+	}
+	scopes, err := parseScopes(query["scope"])
+	if err != nil {
+		refuseToken(w, http.StatusBadRequest, "invalid_scope", err.Error())
+		return
+	}
+	now := time.Now()
+	if least := now.Add(minTokenLifetime); !id.Expires.IsZero() && id.Expires.Before(least) {
+		id.Expires = least
+	}
+	token, expires, err := a.tokens.issue(r.Context(), id, scopes, now)
+	if err != nil {
+		a.refuseLogin(w, r, err)
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	_ = json.NewEncoder(w).Encode(tokenResponse{token, token, "Bearer", int(expires.Sub(now) / time.Second), now.UTC()})
+}
+
+func (a *Authorizer) refuseLogin(w http.ResponseWriter, r *http.Request, err error) {
+	var refusal *api.Refusal
+	if err = a.refusal(r, nil, err); !errors.As(err, &refusal) {
+		a.opt.Logger.Error("cannot check a login", "error", err)
+		w.Header().Set("Retry-After", "5")
+		refuseToken(w, http.StatusServiceUnavailable, "temporarily_unavailable", "the registry cannot check logins now: its log says why")
+		return
+	}
+	if wait := refusal.Header.Get("Retry-After"); wait != "" {
+		w.Header().Set("Retry-After", wait)
+	} else {
+		w.Header().Set("WWW-Authenticate", "Basic realm="+strconv.Quote(a.host(r).Host))
+	}
+	refuseToken(w, refusal.Status, "invalid_grant", refusal.Message)
+}
+
+// refuseToken responds in the formats of OAuth 2 and of registries: clients show
+// the message of one or the other.
+func refuseToken(w http.ResponseWriter, status int, code, message string) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
+	registryCode := "UNAUTHORIZED"
+	switch status {
+	case http.StatusTooManyRequests:
+		registryCode = "TOOMANYREQUESTS"
+	case http.StatusServiceUnavailable:
+		registryCode = "UNAVAILABLE"
+	case http.StatusBadRequest, http.StatusMethodNotAllowed:
+		registryCode = "UNSUPPORTED"
+	}
+	_ = json.NewEncoder(w).Encode(map[string]any{
+		"error": code, "error_description": message,
+		"errors": []map[string]string{{"code": registryCode, "message": message}},
+	})
+}

@@ -1,0 +1,81 @@
+package server_test
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+)
+
+// BenchmarkToken pulls images as Docker does, in turn without authentication, with a
+// token, and with one that is fetched for each pull, and reports by how much a token makes
+// it slower. Fetching one is a request more, whatever the size of the image.
+func BenchmarkToken(b *testing.B) {
+	for _, layer := range []int{1 << 10, 1 << 20, 16 << 20} {
+		b.Run(fmt.Sprintf("layers=3x%dKiB", layer>>10), func(b *testing.B) {
+			content := [][]byte{random(layer), random(layer), random(layer)}
+			open := run(b, configFile{elliptics: onCluster(ellipticstest.Start(b, 1))}.load(b)).url
+			closed := run(b, configFile{elliptics: onCluster(ellipticstest.Start(b, 1)), more: fmt.Sprintf(accessRules, passwords(b, "alice", "bob"))}.load(b)).url
+			for _, url := range []string{open, closed} {
+				pushImage(b, url, "alice", "shop/app", "v1")
+				for _, c := range content {
+					resp, text := as(b, "alice", "POST", url+"/v2/shop/app/blobs/uploads/?digest="+digestOf(c), c)
+					require.Equal(b, http.StatusCreated, resp.StatusCode, "%s", text)
+				}
+			}
+			kept := tokenFor(b, closed, "bob", "repository:shop/app:pull")
+			ways := []func(){
+				func() { pull(b, open, "", content) },
+				func() { pull(b, closed, kept, content) },
+				func() { pull(b, closed, tokenFor(b, closed, "bob", "repository:shop/app:pull"), content) },
+			}
+			took := make([][]time.Duration, len(ways))
+			for i := range b.N {
+				for j := range ways {
+					way := (i + j) % len(ways)
+					began := time.Now()
+					ways[way]()
+					took[way] = append(took[way], time.Since(began))
+				}
+			}
+			median := func(way int) float64 {
+				slices.Sort(took[way])
+				return took[way][len(took[way])/2].Seconds()
+			}
+			b.ReportMetric(1000*median(0), "ms/open")
+			b.ReportMetric(1000*median(1), "ms/token")
+			b.ReportMetric(1000*median(2), "ms/fetched")
+			b.ReportMetric(100*(median(1)/median(0)-1), "%slower")
+		})
+	}
+}
+
+// pull reads an image, with a token unless that is "".
+func pull(b *testing.B, url, token string, layers [][]byte) {
+	header := []string{"Authorization", "Bearer " + token}
+	if token == "" {
+		header = nil
+	}
+	request(b, "GET", url+"/v2/", nil, header...)
+	request(b, "HEAD", url+"/v2/shop/app/manifests/v1", nil, header...)
+	request(b, "GET", url+"/v2/shop/app/manifests/v1", nil, header...)
+	for _, layer := range layers {
+		r, err := http.NewRequest("GET", url+"/v2/shop/app/blobs/"+digestOf(layer), nil)
+		require.NoError(b, err)
+		if token != "" {
+			r.Header.Set(header[0], header[1])
+		}
+		resp, err := http.DefaultClient.Do(r)
+		require.NoError(b, err)
+		n, err := io.Copy(io.Discard, resp.Body)
+		require.NoError(b, err)
+		require.NoError(b, resp.Body.Close())
+		require.Equal(b, int64(len(layer)), n)
+	}
+}

@@ -1,0 +1,236 @@
+package server_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+)
+
+// modelRules are written once more, in Go, by mayInModel.
+const modelRules = `
+auth: {htpasswd: {realm: test, path: %s}}
+policy:
+  groups: {leads: [lead]}
+  access:
+    - {name: public, repositories: ["public/**"], pull: [anonymous], push: ["group:leads"]}
+    - {name: shop, repositories: ["shop/*"], pull: [alice, bob], push: [alice], delete: ["group:leads"]}
+    - {name: home, repositories: ["home/{user}/**"], push: [users], delete: [users]}
+    - {name: local, repositories: ["local"], pull: ["*"]}
+    - {name: everything, repositories: ["**"], push: [root], delete: [root]}
+`
+
+func mayInModel(user, repository, action string) bool {
+	within := func(prefix string) bool {
+		return repository == prefix || strings.HasPrefix(repository, prefix+"/")
+	}
+	switch {
+	case user == "root", slices.Contains([]string{"alice", "bob", "lead", "public", "shop"}, user) && within("home/"+user):
+		return true
+	case within("public"):
+		return action == "pull" || action == "push" && user == "lead"
+	case strings.HasPrefix(repository, "shop/") && strings.Count(repository, "/") == 1:
+		return action == "pull" && (user == "alice" || user == "bob") || action == "push" && user == "alice" || action == "delete" && user == "lead"
+	case repository == "local":
+		return action == "pull" && user != "" && user != "a/b" // a star matches no slash
+	}
+	return false
+}
+
+var modelUsers = []string{"", "alice", "bob", "lead", "Bob", "*", "..", "a/b", "public", "shop"}
+
+// accessModel knows what is where from what the registry has answered.
+type accessModel struct {
+	t        *testing.T
+	url      string
+	r        *rand.Rand
+	names    []string                   // of repositories
+	manifest map[string]string          // the digest of each one's image
+	layers   map[string]map[string]bool // of each repository: the repositories whose layer it has
+	setBy    []string                   // who has tried to set the tag t0, t1, …
+	granted  int
+}
+
+// TestAccessModel sends requests as no client would: with names in upper case, encoded,
+// with "..", "*" and {user}, and with mounts from anywhere. Nobody reads, changes or
+// deletes more than the model allows, and what it allows works.
+func TestAccessModel(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("one step after the other: nothing for the race detector")
+	}
+	c := ellipticstest.Start(t, 1)
+	more := fmt.Sprintf(modelRules, passwords(t, append(modelUsers[1:], "root")...))
+	m := &accessModel{
+		t: t, url: run(t, configFile{elliptics: onCluster(c), more: more}.load(t)).url, r: rand.New(rand.NewPCG(21, 10000)),
+		names:    []string{"public/app", "shop/app", "shop/app/below", "home/alice/app", "home/bob/app", "home/shop", "local", "other", "publicity", "v2/public"},
+		manifest: make(map[string]string), layers: make(map[string]map[string]bool),
+	}
+	for _, name := range m.names {
+		m.manifest[name] = pushImage(t, m.url, "root", name, "v1")
+		m.layers[name] = map[string]bool{name: true}
+	}
+	n := 10_000
+	for range n {
+		m.request()
+	}
+	require.Greater(t, m.granted, n/20, "the model allows something")
+	set := 0
+	for _, name := range m.catalog("root", "?n=10000") {
+		_, b := as(t, "root", "GET", m.url+"/v2/"+name+"/tags/list", nil)
+		var list struct{ Tags []string }
+		require.NoError(t, json.Unmarshal(b, &list))
+		for _, tag := range list.Tags {
+			var i int
+			if _, err := fmt.Sscanf(tag, "t%d", &i); err == nil {
+				set++
+				require.True(t, mayInModel(m.setBy[i], name, "push"), "%q has set %s:%s", m.setBy[i], name, tag)
+			}
+		}
+	}
+	require.NotZero(t, set)
+}
+
+func (m *accessModel) catalog(user, query string) []string {
+	resp, b := request(m.t, "GET", m.url+"/v2/_catalog"+query, nil, "Authorization", "Bearer "+tokenFor(m.t, m.url, user, "registry:catalog:*"))
+	require.Equal(m.t, http.StatusOK, resp.StatusCode)
+	var list struct{ Repositories []string }
+	require.NoError(m.t, json.Unmarshal(b, &list))
+	return list.Repositories
+}
+
+func one[T any](r *rand.Rand, list ...T) T { return list[r.IntN(len(list))] }
+
+// disguised returns a name as it is, or one that may be taken for it.
+func (m *accessModel) disguised(name string) string {
+	at := m.r.IntN(len(name))
+	switch m.r.IntN(14) {
+	case 0:
+		return name[:at] + strings.ToUpper(name[at:at+1]) + name[at+1:]
+	case 1:
+		return name[:at] + fmt.Sprintf("%%%02x", name[at]) + name[at+1:]
+	case 2:
+		return strings.ReplaceAll(name, "/", "%2F")
+	case 3:
+		return one(m.r, "public/../", "public/%2e%2e/", "./", "public/..%2f") + name
+	case 4:
+		return strings.Replace(name, "/", one(m.r, "//", "/./", "/%00", "%5c"), 1)
+	case 5:
+		return one(m.r, "*", "**", "public/*", "shop/*", "home/*", "home/{user}/app", "home/%2A/app", "{public,shop}/app")
+	case 6:
+		return name + one(m.r, "/below", "-2", ".", "/", "%3Fx", ";public", "%0a")
+	}
+	return name
+}
+
+// request sends a request and judges the answer.
+func (m *accessModel) request() {
+	user, name := one(m.r, modelUsers...), one(m.r, m.names...)
+	of := one(m.r, m.names[:10]...) // whose content is asked for
+	path, from := m.disguised(name), m.disguised(of)
+	layer := digestOf([]byte(of))
+	method, action, rest, body := "GET", "pull", "", ""
+	switch m.r.IntN(7) {
+	case 0:
+		rest = "/manifests/" + one(m.r, "v1", m.manifest[of])
+	case 1:
+		rest = "/blobs/" + layer
+	case 2:
+		rest = one(m.r, "/tags/list", "/referrers/"+layer)
+	case 3:
+		method, action = "POST", "push"
+		rest = "/blobs/uploads/?mount=" + layer + one(m.r, "", "&from="+url.QueryEscape(of), "&from="+url.QueryEscape(from), "&from="+url.QueryEscape(of)+"&from=public/app")
+	case 4:
+		method, action = "PUT", "push"
+		rest, body = fmt.Sprint("/manifests/t", len(m.setBy)), `{"schemaVersion":2,"mediaType":"application/vnd.oci.image.index.v1+json","manifests":[]}`
+		m.setBy = append(m.setBy, user)
+	case 5:
+		method, action, rest = "DELETE", "delete", "/manifests/"+one(m.r, "v1", "missing")
+	case 6:
+		path, rest = "_catalog", one(m.r, "", "?n=1", "?n=3&last=public")
+	}
+	r, err := http.NewRequest(method, m.url, strings.NewReader(body))
+	require.NoError(m.t, err)
+	r.URL.Opaque = "/v2/" + path + rest // is sent as it is
+	r.Header.Set("Content-Type", "application/vnd.oci.image.index.v1+json")
+	if user != "" {
+		r.SetBasicAuth(user, user)
+	}
+	resp, err := http.DefaultTransport.RoundTrip(r) // follows no redirect
+	require.NoError(m.t, err)
+	defer resp.Body.Close()
+	answer, err := io.ReadAll(resp.Body)
+	require.NoError(m.t, err)
+	what := fmt.Sprintf("%s %s by %q: %s %s", method, r.URL.Opaque, user, resp.Status, answer)
+	require.Less(m.t, resp.StatusCode, 500, what)
+	if path == name {
+		refused := resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden
+		require.Equal(m.t, !mayInModel(user, name, action), refused, what)
+	}
+	if resp.StatusCode >= 300 {
+		return
+	}
+	m.granted++
+	switch {
+	case path == "_catalog":
+		var list struct{ Repositories []string }
+		require.NoError(m.t, json.Unmarshal(answer, &list))
+		for _, name := range list.Repositories {
+			require.True(m.t, mayInModel(user, name, "pull"), what)
+		}
+	case method == "DELETE":
+		m.deleted(user, what)
+	case method == "POST" && resp.StatusCode == http.StatusCreated:
+		m.mounted(user, of, strings.TrimPrefix(resp.Header.Get("Location"), m.url), what)
+	case method == "GET":
+		m.read(user, resp.Header.Get("Docker-Content-Digest"), string(answer), what)
+	}
+}
+
+// deleted finds out of which repository the image has gone, and puts it back.
+func (m *accessModel) deleted(user, what string) {
+	for _, name := range m.names[:10] {
+		if resp, _ := as(m.t, "root", "HEAD", m.url+"/v2/"+name+"/manifests/v1", nil); resp.StatusCode == http.StatusNotFound {
+			require.True(m.t, mayInModel(user, name, "delete"), what)
+			pushImage(m.t, m.url, "root", name, "v1")
+		}
+	}
+}
+
+// mounted judges a layer that was taken from somewhere.
+func (m *accessModel) mounted(user, of, location, what string) {
+	target, _, ok := strings.Cut(strings.TrimPrefix(location, "/v2/"), "/blobs/")
+	require.True(m.t, ok && mayInModel(user, target, "push"), what)
+	require.True(m.t, m.readable(user, of), what)
+	if m.layers[target] == nil {
+		m.layers[target] = make(map[string]bool)
+		m.names = append(m.names, target)
+	}
+	m.layers[target][of] = true
+}
+
+// readable reports whether a layer is somewhere where the user may pull.
+func (m *accessModel) readable(user, of string) bool {
+	return slices.ContainsFunc(m.names, func(name string) bool { return m.layers[name][of] && mayInModel(user, name, "pull") })
+}
+
+// read judges content, which says where it belongs.
+func (m *accessModel) read(user, digest, answer, what string) {
+	for _, name := range m.names[:10] {
+		if digest == digestOf([]byte(name)) {
+			require.True(m.t, m.readable(user, name), what)
+		}
+		if digest == m.manifest[name] || strings.Contains(answer, `"name":"`+name+`"`) {
+			require.True(m.t, mayInModel(user, name, "pull"), what)
+		}
+	}
+}

@@ -1,0 +1,215 @@
+package server_test
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/crypto/bcrypt"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+)
+
+// accessRules are the rules of a team. %s is the file with its passwords.
+const accessRules = `
+auth: {htpasswd: {realm: test, path: %s}}
+policy:
+  access:
+    - {name: public, repositories: ["public/**"], pull: [anonymous], push: [alice]}
+    - {name: shop, repositories: ["shop/**"], pull: [bob], push: [alice], delete: [alice]}
+    - {name: home, repositories: ["home/{user}/**"], push: [users], delete: [users]}
+`
+
+// passwords writes a file in which each user's password is the user's name.
+func passwords(t testing.TB, users ...string) string {
+	t.Helper()
+	var text strings.Builder
+	for _, user := range users {
+		hash, err := bcrypt.GenerateFromPassword([]byte(user), bcrypt.MinCost)
+		require.NoError(t, err)
+		fmt.Fprintf(&text, "%s:%s\n", user, hash)
+	}
+	file := filepath.Join(t.TempDir(), "htpasswd")
+	require.NoError(t, os.WriteFile(file, []byte(text.String()), 0o600))
+	return file
+}
+
+func basic(user string) string {
+	return "Basic " + base64.StdEncoding.EncodeToString([]byte(user+":"+user))
+}
+
+// as sends a request with the password of a user, or without one.
+func as(t testing.TB, user, method, url string, body []byte, header ...string) (*http.Response, []byte) {
+	t.Helper()
+	if user != "" {
+		header = append(header, "Authorization", basic(user))
+	}
+	return request(t, method, url, body, header...)
+}
+
+// pushImage pushes an image whose only layer is its name, and returns its digest.
+func pushImage(t testing.TB, url, user, repository, tag string) string {
+	t.Helper()
+	for _, blob := range []string{"{}", repository} {
+		resp, b := as(t, user, "POST", url+"/v2/"+repository+"/blobs/uploads/?digest="+digestOf([]byte(blob)), []byte(blob))
+		require.Equal(t, http.StatusCreated, resp.StatusCode, "%s", b)
+	}
+	manifest := fmt.Sprintf(`{"schemaVersion":2,"mediaType":"application/vnd.oci.image.manifest.v1+json","config":{"mediaType":"application/vnd.oci.image.config.v1+json","digest":"%s","size":2},"layers":[{"mediaType":"application/vnd.oci.image.layer.v1.tar","digest":"%s","size":%d}]}`,
+		digestOf([]byte("{}")), digestOf([]byte(repository)), len(repository))
+	resp, b := as(t, user, "PUT", url+"/v2/"+repository+"/manifests/"+tag, []byte(manifest), "Content-Type", "application/vnd.oci.image.manifest.v1+json")
+	require.Equal(t, http.StatusCreated, resp.StatusCode, "%s", b)
+	return digestOf([]byte(manifest))
+}
+
+// Nobody learns of what they may not pull: not that it exists, nor what it is called.
+func TestAccessHidesImages(t *testing.T) {
+	t.Parallel()
+	c := ellipticstest.Start(t, 1)
+	audit := filepath.Join(t.TempDir(), "audit.log")
+	file := configFile{elliptics: onCluster(c), more: "log: {level: error, accesslog: {disabled: true}, audit: " + audit + "}" + fmt.Sprintf(accessRules, passwords(t, "alice", "bob"))}.write(t)
+	settings, err := config.Load(file)
+	require.NoError(t, err)
+	r := run(t, settings)
+	secret := pushImage(t, r.url, "alice", "shop/app", "v1")
+	pushImage(t, r.url, "alice", "public/app", "v1")
+	pushImage(t, r.url, "alice", "home/alice/app", "v1")
+	pushImage(t, r.url, "bob", "home/bob/app", "v1")
+
+	catalog := func(user, query string) (names []string, link string) {
+		t.Helper()
+		header := []string{"Authorization", "Bearer " + tokenFor(t, r.url, user, "registry:catalog:*")}
+		resp, b := request(t, "GET", r.url+"/v2/_catalog"+query, nil, header...)
+		require.Equal(t, http.StatusOK, resp.StatusCode, "%s", b)
+		var list struct{ Repositories []string }
+		require.NoError(t, json.Unmarshal(b, &list))
+		return list.Repositories, resp.Header.Get("Link")
+	}
+	names, link := catalog("", "?n=1")
+	require.Equal(t, []string{"public/app"}, names)
+	require.Empty(t, link, "a link would tell that there is more")
+	names, link = catalog("bob", "?n=2")
+	require.Equal(t, []string{"home/bob/app", "public/app"}, names)
+	require.Contains(t, link, "last=public%2Fapp")
+	names, link = catalog("bob", "?n=2&last=public/app")
+	require.Equal(t, []string{"shop/app"}, names)
+	require.Empty(t, link)
+
+	// What exists and what does not get the same answer.
+	for _, path := range []string{"%s/manifests/v1", "%s/manifests/" + secret, "%s/blobs/" + secret, "%s/tags/list", "%s/referrers/" + secret} {
+		for user, want := range map[string]int{"": http.StatusUnauthorized, "bob": http.StatusForbidden} {
+			there, body := as(t, user, "GET", r.url+"/v2/"+fmt.Sprintf(path, "home/alice/app"), nil)
+			missing, other := as(t, user, "GET", r.url+"/v2/"+fmt.Sprintf(path, "home/alice/xxx"), nil)
+			require.Equal(t, want, there.StatusCode, path)
+			require.Equal(t, want, missing.StatusCode, path)
+			require.Equal(t, strings.ReplaceAll(string(other), "xxx", "app"), string(body))
+		}
+		resp, _ := as(t, "bob", "GET", r.url+"/v2/"+fmt.Sprintf(path, "shop/missing"), nil)
+		if !strings.Contains(path, "referrers") {
+			require.Equal(t, http.StatusNotFound, resp.StatusCode, path)
+		}
+	}
+
+	// A layer can be taken from where one may pull it, and from nowhere else.
+	layer := func(repository string) string { return digestOf([]byte(repository)) }
+	for from, want := range map[string]int{
+		"&from=shop/app": http.StatusCreated, "&from=home/alice/app": http.StatusAccepted, "&from=missing": http.StatusAccepted, "": http.StatusAccepted,
+	} {
+		repository := "shop/app"
+		if strings.Contains(from, "alice") {
+			repository = "home/alice/app"
+		}
+		resp, b := as(t, "bob", "POST", r.url+"/v2/home/bob/mounted/blobs/uploads/?mount="+layer(repository)+from, nil)
+		require.Equal(t, want, resp.StatusCode, "%s: %s", from, b)
+	}
+	resp, _ := as(t, "bob", "DELETE", r.url+"/v2/shop/app/manifests/v1", nil)
+	require.Equal(t, http.StatusForbidden, resp.StatusCode)
+	resp, _ = as(t, "alice", "DELETE", r.url+"/v2/shop/app/manifests/v1", nil)
+	require.Equal(t, http.StatusAccepted, resp.StatusCode)
+
+	text, err := os.ReadFile(audit)
+	require.NoError(t, err)
+	for _, want := range []string{
+		`"action":"push","user":"alice","client":"127.0.0.1","repository":"shop/app","tags":["v1"],"digest":"` + secret + `","rule":"shop"`,
+		`"action":"delete","denied":true,"user":"bob","client":"127.0.0.1","repository":"shop/app"`,
+		`"action":"delete","user":"alice","client":"127.0.0.1","repository":"shop/app","tags":["v1"],"rule":"shop"`,
+	} {
+		require.Contains(t, string(text), want)
+	}
+
+	// A reload can take rights away, but not the rules.
+	configuration, err := os.ReadFile(file)
+	require.NoError(t, err)
+	before, _, _ := strings.Cut(string(configuration), "policy:")
+	require.NoError(t, os.WriteFile(file, []byte(before), 0o600))
+	require.ErrorContains(t, r.Reload(), "policy.access: only a restart adds or removes the section")
+	resp, _ = as(t, "", "GET", r.url+"/v2/public/app/tags/list", nil)
+	require.Equal(t, http.StatusOK, resp.StatusCode)
+	require.NoError(t, os.WriteFile(file, []byte(before+"policy: {access: []}\n"), 0o600))
+	require.NoError(t, r.Reload())
+	resp, _ = as(t, "", "GET", r.url+"/v2/public/app/tags/list", nil)
+	require.Equal(t, http.StatusUnauthorized, resp.StatusCode)
+	resp, _ = as(t, "alice", "GET", r.url+"/v2/public/app/tags/list", nil)
+	require.Equal(t, http.StatusForbidden, resp.StatusCode)
+}
+
+// A token that was requested for one repository is of no use for the pages, where it
+// would stand for its user.
+func TestNarrowTokensOpenNoPages(t *testing.T) {
+	t.Parallel()
+	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1)), more: fmt.Sprintf(accessRules, passwords(t, "alice", "bob"))}.load(t))
+	pushImage(t, r.url, "alice", "shop/app", "v1")
+	narrow := []string{"Accept", "application/json", "Authorization", "Bearer " + tokenFor(t, r.url, "alice", "repository:public/app:pull")}
+	resp, _ := request(t, "GET", r.url+"/ui/repository/shop/app", nil, narrow...)
+	require.Equal(t, http.StatusUnauthorized, resp.StatusCode)
+	resp, _ = request(t, "POST", r.url+"/ui/delete", []byte("repository=shop/app&tag=v1"), append(narrow, "Content-Type", "application/x-www-form-urlencoded")...)
+	require.Equal(t, http.StatusUnauthorized, resp.StatusCode)
+	resp, _ = as(t, "alice", "GET", r.url+"/ui/repository/shop/app", nil, "Accept", "application/json")
+	require.Equal(t, http.StatusOK, resp.StatusCode)
+
+	// A script with an outdated password must not take the registry for an empty one.
+	resp, b := request(t, "GET", r.url+"/ui/", nil, "Accept", "application/json", "Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte("alice:old")))
+	require.Equal(t, http.StatusUnauthorized, resp.StatusCode, "%s", b)
+}
+
+// tokenFor gets a token from where /v2/ sends clients.
+func tokenFor(t testing.TB, registry, user, scope string) string {
+	t.Helper()
+	resp, _ := request(t, "GET", registry+"/v2/", nil)
+	require.Equal(t, http.StatusUnauthorized, resp.StatusCode)
+	challenge := resp.Header.Get("WWW-Authenticate")
+	require.True(t, strings.HasPrefix(challenge, `Bearer realm="`+registry+`/v2/token",service="`), challenge)
+	resp, b := as(t, user, "GET", registry+"/v2/token?scope="+scope, nil)
+	require.Equal(t, http.StatusOK, resp.StatusCode, "%s", b)
+	var answer struct{ Token string }
+	require.NoError(t, json.Unmarshal(b, &answer))
+	return answer.Token
+}
+
+// A pull-through cache keeps to the rules, and asks upstream for nothing that a client may
+// not pull.
+func TestAccessToMirror(t *testing.T) {
+	t.Parallel()
+	upstream := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t)).url
+	for _, name := range []string{"public/app", "shop/app"} {
+		pushImage(t, upstream, "", name, "v1")
+	}
+	mirror := run(t, configFile{
+		elliptics: onCluster(ellipticstest.Start(t, 1)),
+		more:      "proxy: {remoteurl: '" + upstream + "'}" + fmt.Sprintf(accessRules, passwords(t, "alice", "bob")),
+	}.load(t)).url
+	for path, want := range map[string]map[string]int{
+		"public/app": {"": 200, "bob": 200}, "shop/app": {"": 401, "bob": 200}, "home/alice/app": {"": 401, "bob": 403}, "shop/missing": {"": 401, "bob": 404},
+	} {
+		for user, status := range want {
+			resp, b := as(t, user, "GET", mirror+"/v2/"+path+"/manifests/v1", nil)
+			require.Equal(t, status, resp.StatusCode, "%s by %q: %s", path, user, b)
+		}
+	}
+}

@@ -1,0 +1,38 @@
+package server
+
+import (
+	"context"
+	"log/slog"
+	"strings"
+	"time"
+)
+
+// accessLog writes a line for each request. It omits queries, since that of an
+// upload has a token, but for ns, which names the registry of an image.
+type accessLog struct{ log *slog.Logger }
+
+func (accessLog) begun(*exchange) {}
+
+func (l accessLog) ended(x *exchange) {
+	if isProbe(x.route) && x.status < 400 {
+		return // frequent and uninteresting
+	}
+	attrs := []slog.Attr{
+		slog.String("id", x.id), slog.String("client", x.client), slog.String("user", x.user),
+		slog.String("method", x.request.Method), slog.String("path", x.request.URL.EscapedPath()), slog.String("protocol", x.request.Proto),
+		slog.Int("status", x.status), slog.Int64("in", x.in), slog.Int64("out", x.out),
+		slog.Float64("seconds", float64(x.took.Round(10*time.Microsecond).Microseconds())/1e6), slog.String("agent", x.request.UserAgent()),
+	}
+	if strings.Contains(x.request.URL.RawQuery, "ns=") {
+		if ns := x.request.URL.Query().Get("ns"); ns != "" {
+			attrs = append(attrs, slog.String("ns", ns))
+		}
+	}
+	if x.cut {
+		attrs = append(attrs, slog.String("reason", "the request ended before its body was complete: the client gave up, or a proxy has a time limit"))
+	}
+	if x.aborted {
+		attrs = append(attrs, slog.Bool("aborted", true))
+	}
+	l.log.LogAttrs(context.Background(), slog.LevelInfo, "request", attrs...)
+}

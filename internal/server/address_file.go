@@ -1,0 +1,47 @@
+package server
+
+import (
+	"encoding/json"
+	"net"
+	"os"
+	"path/filepath"
+)
+
+// listeningFile is in the data directory of an embedded node while its registry
+// runs. A killed registry leaves it behind, and the next one replaces it.
+const listeningFile = "registry.json"
+
+// Listening is the address of a running registry, whatever its configuration and
+// command line.
+type Listening struct {
+	Network string `json:"network"` // "tcp" or "unix"
+	Address string `json:"address"`
+	TLS     bool   `json:"tls"`
+}
+
+// ReadListening returns the address of the registry on a data directory. It fails
+// if there is none.
+func ReadListening(dir string) (l Listening, err error) {
+	b, err := os.ReadFile(filepath.Join(dir, listeningFile))
+	if err != nil {
+		return l, err
+	}
+	return l, json.Unmarshal(b, &l)
+}
+
+// announce writes the address of the registry to the data directory, if there is
+// one.
+func (s *Server) announce(dir string, addr net.Addr) {
+	if dir == "" {
+		return
+	}
+	c := s.config.HTTP
+	b, err := json.Marshal(Listening{Network: addr.Network(), Address: addr.String(), TLS: c.TLS.Certificate != "" || c.TLS.LetsEncrypt.CacheFile != ""})
+	if err == nil {
+		s.announced = filepath.Join(dir, listeningFile)
+		err = os.WriteFile(s.announced, append(b, '\n'), 0o644)
+	}
+	if err != nil { // such as a full disk
+		s.log.Warn("cannot store the registry's address: health needs --listen", "error", err)
+	}
+}

@@ -1,0 +1,34 @@
+package api
+
+import (
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
+)
+
+// Clients keep working: no path and no method goes, and no field of an error.
+func TestRoutesStay(t *testing.T) {
+	paths := []string{
+		"/v2", "/v2/", "/v2/_catalog", "/v2/NAME/tags/list", "/v2/NAME/manifests/REFERENCE", "/v2/NAME/blobs/DIGEST",
+		"/v2/NAME/blobs/uploads", "/v2/NAME/blobs/uploads/", "/v2/NAME/blobs/uploads/ID", "/v2/NAME/referrers/DIGEST",
+	}
+	var lines []string
+	seen := make(map[kind]bool)
+	for _, path := range paths {
+		r, ok := parseRoute(path)
+		require.True(t, ok, path)
+		seen[r.kind] = true
+		lines = append(lines, path+" "+strings.Join(methods[r.kind], " "))
+	}
+	for k := range methods {
+		require.True(t, seen[k], "kind %d of paths: add one to this test", k)
+	}
+	for _, f := range stabletest.Fields(reflect.TypeFor[item]()) {
+		lines = append(lines, "errors[]."+f)
+	}
+	stabletest.Check(t, "api", lines)
+}

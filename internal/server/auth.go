@@ -1,0 +1,232 @@
+package server
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/distribution/distribution/v3/registry/auth"
+	"github.com/go-jose/go-jose/v4"
+
+	_ "github.com/distribution/distribution/v3/registry/auth/token" // for tokens
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidc"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+)
+
+// logins are the parts of section auth that need no storage.
+type logins struct {
+	sources   []access.Source
+	passwords *access.Passwords                                 // one of sources; nil without auth.htpasswd
+	issuers   *oidc.Source                                      // one of sources; nil if there are none
+	external  func(*http.Request, []api.Access) (string, error) // nil if no external server issues tokens
+}
+
+// newLogins fails if a configured file is unusable. Passwords come last, so that no
+// token counts as a wrong one.
+func newLogins(c *config.Config, log *slog.Logger) (l logins, err error) {
+	if len(c.Auth.OIDC) > 0 {
+		if l.issuers, err = newIssuers(c.Auth.OIDC, log); err != nil {
+			return l, err
+		}
+		l.sources = append(l.sources, l.issuers)
+	}
+	if c.Auth.HTPasswd != nil {
+		if l.passwords, err = access.NewPasswords(c.Auth.HTPasswd.Path, log); err != nil {
+			return l, fmt.Errorf("auth.htpasswd.path: %w", err)
+		}
+		l.sources = append(l.sources, l.passwords)
+	}
+	if c.Auth.Token != nil {
+		l.external, err = newExternalTokens(c, log)
+	}
+	return l, err
+}
+
+// tokens returns the store of tokens, which are valid only for robots and
+// existing users.
+func (l *logins) tokens(s *config.Settings, records *store.Store, log *slog.Logger) *tokens.Store {
+	exists := func(ctx context.Context, id access.Identity) error {
+		for _, source := range l.sources {
+			if err := source.Check(ctx, id); !errors.Is(err, access.ErrUnknown) {
+				return err
+			}
+		}
+		if l.external != nil && !strings.Contains(id.Name, ":") {
+			return nil // only the external server knows its users
+		}
+		return access.ErrUnknown
+	}
+	removed := func(user string, since time.Time) bool {
+		return l.passwords != nil && l.external == nil && !strings.Contains(user, ":") && l.passwords.Removed(user, since)
+	}
+	return tokens.New(records, tokens.Options{Check: exists, Removed: removed, ReadOnly: readOnly(s.Config), Logger: log})
+}
+
+func (l *logins) close() {
+	if l.issuers != nil {
+		l.issuers.Close()
+	}
+}
+
+// newAuthorizer returns nil if every client has full access. Stored tokens come
+// first, since they are quickly told from passwords.
+func newAuthorizer(s *config.Settings, parts hostParts, stored *tokens.Store, secret func(context.Context) ([]byte, error), log *slog.Logger) *access.Authorizer {
+	if s.Policy.Access == nil && len(parts.logins.sources) == 0 && parts.logins.external == nil {
+		return nil
+	}
+	opt := access.Options{
+		Rules: s.Policy.Access, Sources: append([]access.Source{stored}, parts.logins.sources...), External: parts.logins.external,
+		Secret: secret, SignOuts: stored, Host: parts.url, Prefix: s.Config.HTTP.Prefix, Audit: parts.audit, Logger: log,
+		Client:    func(r *http.Request) string { return exchangeOf(r).client },
+		ID:        func(r *http.Request) string { return exchangeOf(r).id },
+		Forwarded: parts.proxies.unconfirmed,
+	}
+	opt.Realm = "elliptics-registry"
+	if h := s.Config.Auth.HTPasswd; h != nil {
+		opt.Realm = h.Realm
+	}
+	return access.New(opt)
+}
+
+// authorize records the user of each request for the access log.
+func authorize(a *access.Authorizer) func(*http.Request, []api.Access) (api.Grant, error) {
+	if a == nil {
+		return nil
+	}
+	return func(r *http.Request, wanted []api.Access) (api.Grant, error) {
+		grant, err := a.Authorize(r, wanted)
+		exchangeOf(r).user = grant.User
+		return grant, err
+	}
+}
+
+// newExternalTokens returns a function that authorizes requests according to
+// auth.token and returns the user.
+func newExternalTokens(c *config.Config, log *slog.Logger) (func(*http.Request, []api.Access) (string, error), error) {
+	controller, bundle, err := tokenChecks(c.Auth.Token, c.Auth.Parameters())
+	if err != nil {
+		return nil, err
+	}
+	return func(r *http.Request, access []api.Access) (string, error) {
+		user, allowed, known := bundle.authorize(r, access)
+		if allowed {
+			return user, nil
+		}
+		wanted := make([]auth.Access, 0, len(access))
+		for _, a := range access {
+			wanted = append(wanted, auth.Access{Resource: auth.Resource{Type: a.Type, Name: a.Name}, Action: a.Action})
+		}
+		grant, err := controller.Authorized(r, wanted...)
+		var challenge auth.Challenge
+		switch {
+		case errors.As(err, &challenge):
+			h := header{}
+			challenge.SetHeaders(r, h)
+			if known { // Distribution takes the token for a forged one
+				h.Header().Set("WWW-Authenticate", strings.Replace(h.Header().Get("WWW-Authenticate"), "invalid_token", "insufficient_scope", 1))
+			}
+			return "", &api.Refusal{Status: http.StatusUnauthorized, Header: http.Header(h), Message: "authentication required: log in with an account that has permission"}
+		case err != nil || grant == nil:
+			// The reason could help an attacker, so it is only logged.
+			log.Error("authentication failed", "path", r.URL.Path, "remote", r.RemoteAddr, "error", err)
+			return "", &api.Refusal{Status: http.StatusForbidden, Message: "authentication failed: see the log of the registry"}
+		}
+		return grant.User.Name, nil
+	}, nil
+}
+
+// tokenChecks returns Distribution's verification of tokens, and ours for those
+// without a certificate chain.
+func tokenChecks(t *config.Token, parameters map[string]any) (_ auth.AccessController, _ *bundleTokens, err error) {
+	var bundle *bundleTokens
+	if t.RootCertBundle != "" {
+		if bundle, err = newBundleTokens(t); err != nil && t.JWKS == "" {
+			return nil, nil, err
+		}
+	}
+	for _, key := range []string{"rootcertbundle", "jwks"} {
+		file, _ := parameters[key].(string)
+		if file == "" {
+			continue
+		}
+		change := credentials.Plain
+		if key == "jwks" {
+			change = knownKeys
+		}
+		plain, remove, err := plainFile(file, change)
+		if err != nil {
+			return nil, nil, fmt.Errorf("auth.token.%s: %w", key, err)
+		}
+		defer remove()
+		parameters[key] = plain
+	}
+	controller, err := auth.GetAccessController("token", parameters)
+	if err != nil {
+		return nil, nil, fmt.Errorf("auth.token: %w", err)
+	}
+	return controller, bundle, nil
+}
+
+// knownKeys returns a set of keys in JSON without those of types that Distribution
+// does not know, for which it would refuse all others.
+func knownKeys(text []byte) []byte {
+	text = credentials.Plain(text)
+	var set struct {
+		Keys []json.RawMessage `json:"keys"`
+	}
+	if json.Unmarshal(text, &set) != nil {
+		return text // for Distribution to refuse
+	}
+	known := slices.DeleteFunc(slices.Clone(set.Keys), func(key json.RawMessage) bool { return json.Unmarshal(key, new(jose.JSONWebKey)) != nil })
+	if len(known) == 0 || len(known) == len(set.Keys) {
+		return text
+	}
+	set.Keys = known
+	text, _ = json.Marshal(set) // what was JSON is JSON
+	return text
+}
+
+// plainFile returns a file that Distribution can read: the file itself or, if change
+// makes a difference, a temporary copy. The caller must call remove.
+func plainFile(file string, change func([]byte) []byte) (plain string, remove func(), err error) {
+	remove = func() {}
+	raw, err := os.ReadFile(file)
+	if err != nil {
+		return "", remove, err
+	}
+	text := change(raw)
+	if bytes.Equal(text, raw) {
+		return file, remove, nil
+	}
+	f, err := os.CreateTemp("", "elliptics-registry-")
+	if err != nil {
+		return "", remove, fmt.Errorf("%s: cannot write a copy that can be read: %w", file, err)
+	}
+	remove = func() { _ = os.Remove(f.Name()) }
+	_, err = f.Write(text)
+	if err = errors.Join(err, f.Close()); err != nil {
+		remove()
+	}
+	return f.Name(), remove, err
+}
+
+// header is an http.ResponseWriter that keeps only the headers.
+type header http.Header
+
+func (h header) Header() http.Header       { return http.Header(h) }
+func (header) Write(p []byte) (int, error) { return len(p), nil }
+func (header) WriteHeader(int)             {}

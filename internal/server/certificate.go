@@ -1,0 +1,75 @@
+package server
+
+import (
+	"crypto/tls"
+	"fmt"
+	"log/slog"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
+)
+
+// certificate is the TLS certificate of the registry. It is reloaded when its
+// files change.
+type certificate struct {
+	file, key string
+	log       *slog.Logger
+
+	mu      sync.Mutex
+	current *tls.Certificate
+	changed [2]time.Time // of the files when current was loaded
+	checked time.Time
+}
+
+// certificateCheckInterval limits how often the files are checked for changes.
+const certificateCheckInterval = time.Second
+
+// get implements tls.Config.GetCertificate.
+func (c *certificate) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if now := time.Now(); now.Sub(c.checked) > certificateCheckInterval {
+		c.checked = now
+		if times := c.times(); times != c.changed {
+			if err := c.load(times); err != nil {
+				c.log.Warn("cannot load the changed certificate; still using the old one", "error", err)
+				c.changed = times // logged once
+			}
+		}
+	}
+	return c.current, nil
+}
+
+// reload loads the files. If that fails, the certificate stays in use.
+func (c *certificate) reload() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.load(c.times())
+}
+
+func (c *certificate) load(times [2]time.Time) error {
+	cert, err := credentials.LoadKeyPair(c.file, c.key)
+	if err != nil {
+		return fmt.Errorf("http.tls.certificate, http.tls.key: %w", err)
+	}
+	switch now := time.Now(); {
+	case now.After(cert.Leaf.NotAfter):
+		c.log.Warn(fmt.Sprintf("http.tls.certificate: %s expired at %s: clients will refuse it", c.file, cert.Leaf.NotAfter.Format(time.RFC3339)))
+	case now.Before(cert.Leaf.NotBefore):
+		c.log.Warn(fmt.Sprintf("http.tls.certificate: %s is not valid before %s: clients will refuse it", c.file, cert.Leaf.NotBefore.Format(time.RFC3339)))
+	}
+	c.current, c.changed = &cert, times
+	return nil
+}
+
+// times returns the modification times of the files.
+func (c *certificate) times() (t [2]time.Time) {
+	for i, name := range []string{c.file, c.key} {
+		if info, err := os.Stat(name); err == nil {
+			t[i] = info.ModTime()
+		}
+	}
+	return t
+}

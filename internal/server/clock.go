@@ -1,0 +1,40 @@
+package server
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+)
+
+// clockIsSet refuses changes while the clock is earlier than any record, as on a
+// machine without a battery before it has synchronized. What it wrote would lose to
+// all existing records, and look old enough to be removed.
+func clockIsSet(now func() time.Time) check {
+	return func(r *http.Request) *api.Problem {
+		changes := r.Method != http.MethodGet && r.Method != http.MethodHead && r.Method != http.MethodOptions
+		if at := now(); changes && at.Before(images.ClockFloor) {
+			return api.Unavailable("changes are refused until the registry's clock is set: it says "+at.UTC().Format(time.RFC3339), nil)
+		}
+		return nil
+	}
+}
+
+// logWrongClock logs if this machine's clock is not set, or if clocks disagree.
+func logWrongClock(ctx context.Context, collector *gc.Collector, log *slog.Logger) {
+	now := time.Now()
+	if now.Before(images.ClockFloor) {
+		log.Error("the clock of this machine is not set: changes are refused until it is", "clock", now.UTC())
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, compatibilityTimeout)
+	defer cancel()
+	if err := collector.CheckClock(ctx); err != nil {
+		log.Error("the clock of this machine is behind, or that of another registry was ahead: records from the future cannot be changed; "+
+			"see 'A clock was wrong' in the runbooks", "error", err)
+	}
+}

@@ -1,0 +1,80 @@
+package server_test
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
+)
+
+// startTwo starts a cluster of two registries, the first one with a debug server. It returns their names there,
+// and their data directories.
+func startTwo(t *testing.T, debug string) (machines []*running, names, dirs []string) {
+	t.Helper()
+	secret := filepath.Join(t.TempDir(), "secret")
+	require.NoError(t, os.WriteFile(secret, []byte(peers.NewSecret()), 0o600))
+	names, dirs = []string{freeAddress(t), freeAddress(t)}, []string{t.TempDir(), t.TempDir()}
+	machines = make([]*running, len(names))
+	var all sync.WaitGroup
+	for i, name := range names {
+		c := configFile{elliptics: fmt.Sprintf("embedded: %s\ncluster: [%s]\nclusterlisten: %s\nsecret: %s\n", dirs[i], strings.Join(names, ", "), name, secret)}
+		if i == 0 && debug != "" {
+			c.http = "debug: {addr: " + debug + ", prometheus: {enabled: true}}"
+		}
+		settings := c.load(t)
+		all.Go(func() { machines[i] = run(t, settings) })
+	}
+	all.Wait()
+	return machines, names, dirs
+}
+
+// Two registries that are started in the same way are a cluster. Health checks, metrics, and the page say what
+// is wrong with it.
+func TestHealthOfACluster(t *testing.T) {
+	t.Parallel()
+	debug := freeAddress(t)
+	machines, names, _ := startTwo(t, debug)
+	requireReady(t, machines[0], debug, http.StatusOK, `{"status":"ok","groups_needed":1,"groups":[{"group":1,"state":"up"}]}`)
+	page := func() string {
+		_, b := request(t, "GET", machines[0].url+"/ui/cluster", nil)
+		return string(b)
+	}
+	requireSoon(t, func() bool { return strings.Contains(page(), "2 of 2 machines") }, "the page does not show both machines")
+	require.Contains(t, page(), "Only the copy on")
+
+	// Which of the two has the vote is random.
+	metrics := func() string {
+		_, b := request(t, "GET", "http://"+debug+"/metrics", nil)
+		return string(b)
+	}
+	for _, line := range []string{"machines 2", "machines_up 2", "machines_complete 2", "votes 1", "may_fail 0"} {
+		require.Contains(t, metrics(), "\nelliptics_registry_cluster_"+line+"\n")
+	}
+	machines[1].end(t)()
+	requireSoon(t, func() bool { return strings.Contains(metrics(), "\nelliptics_registry_cluster_machines_up 1\n") }, "metrics do not follow")
+	_, b := request(t, "GET", machines[0].url+"/readyz", nil)
+	require.Contains(t, string(b), "machines of the cluster that do not answer: 1 of 2")
+	require.NotContains(t, string(b), names[1], "names are not public")
+	require.Contains(t, page(), names[1])
+}
+
+// A machine that leaves a cluster serves the clients that it has, and tells load balancers to send it no others.
+func TestLeavingACluster(t *testing.T) {
+	t.Parallel()
+	machines, names, dirs := startTwo(t, "")
+	require.NoError(t, cluster.RemoveFrom(t.Context(), dirs[0], names[1]))
+	requireSoon(t, func() bool {
+		resp, b := request(t, "GET", machines[1].url+"/readyz", nil)
+		return resp.StatusCode == http.StatusServiceUnavailable && strings.Contains(string(b), "this machine is leaving its cluster")
+	}, "the machine takes clients until it has left")
+	resp, _ := request(t, "GET", machines[1].url+"/v2/_catalog", nil)
+	require.Equal(t, http.StatusOK, resp.StatusCode)
+}

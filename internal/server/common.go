@@ -1,0 +1,41 @@
+package server
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"os"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+)
+
+// commonSettings returns digests of what clients should find the same at every registry of a cluster: from the
+// configuration file as it is now, and the files that it names.
+func commonSettings(running *config.Settings) map[string]string {
+	c := running.Config
+	if running.File != "" {
+		if now, err := config.Load(running.File); err == nil {
+			c = now.Config
+		}
+	}
+	auth := c.Auth
+	var users []byte
+	if auth.HTPasswd != nil {
+		users, _ = os.ReadFile(auth.HTPasswd.Path) // without it, nobody gets in here
+		auth.HTPasswd = &config.HTPasswd{Realm: auth.HTPasswd.Realm}
+	}
+	parts := map[string]any{
+		"users": users, "auth": auth, "policy": c.Policy, "mirror": []any{c.Mirror, c.Proxy}, "validation": c.Validation,
+		"signatures": c.Signatures,
+	}
+	digests := make(map[string]string, len(parts))
+	for name, part := range parts {
+		b, err := json.Marshal(part)
+		if err != nil {
+			continue // there is none, like NaN
+		}
+		sum := sha256.Sum256(b)
+		digests[name] = hex.EncodeToString(sum[:8])
+	}
+	return digests
+}

@@ -1,0 +1,75 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+)
+
+// compatibilityTimeout limits how long a request waits for the compatibility
+// check.
+const compatibilityTimeout = 10 * time.Second
+
+// isRefused reports whether an error means that the storage has images which this
+// registry must not serve.
+func isRefused(err error) bool {
+	return errors.Is(err, upgrade.ErrNeeded) || errors.Is(err, images.ErrOrigin)
+}
+
+// compatibilityCheck checks the storage until it is known to be compatible.
+// Requests that arrive during a check share its result.
+type compatibilityCheck struct {
+	run   func(context.Context) error
+	known atomic.Bool
+	turn  chan struct{} // guards the fields below
+	ended time.Time     // of the last check
+	err   error
+}
+
+func newCompatibilityCheck(test func(context.Context) error) *compatibilityCheck {
+	return &compatibilityCheck{run: test, turn: make(chan struct{}, 1)}
+}
+
+func (c *compatibilityCheck) check(ctx context.Context) error {
+	if c.known.Load() {
+		return nil
+	}
+	began := time.Now()
+	select {
+	case c.turn <- struct{}{}:
+		defer func() { <-c.turn }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if c.known.Load() || c.ended.After(began) { // another request has checked it meanwhile
+		return c.err
+	}
+	// The check continues for other requests if this client disconnects.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), compatibilityTimeout)
+	defer cancel()
+	c.err = c.run(ctx)
+	c.ended = time.Now()
+	c.known.Store(c.err == nil)
+	return c.err
+}
+
+// isCompatible refuses requests if the storage was written by Distribution's
+// application, or belongs to another mirror. This is usually known at the start;
+// storage that was unavailable then is checked later.
+func isCompatible(run func(context.Context) error, log *slog.Logger) check {
+	c := newCompatibilityCheck(run)
+	return func(r *http.Request) *api.Problem {
+		if err := c.check(r.Context()); isRefused(err) {
+			log.Error(err.Error())
+			return api.Unavailable("incompatible storage: see the log of the registry", nil)
+		}
+		return nil // the API reports unavailable storage
+	}
+}

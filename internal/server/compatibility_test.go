@@ -1,0 +1,54 @@
+package server
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// While the storage cannot be reached, requests do not wait for one another's
+// tests of it.
+func TestRequestsShareTheCheckOfTheModel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tests, away := 0, true
+		m := newCompatibilityCheck(func(ctx context.Context) error {
+			tests++
+			if away {
+				<-ctx.Done()
+				return ctx.Err()
+			}
+			return nil
+		})
+		ask := func(clients int) {
+			began := time.Now()
+			var wait sync.WaitGroup
+			for i := range clients {
+				wait.Go(func() {
+					ctx, cancel := context.WithCancel(t.Context())
+					defer cancel()
+					if i%2 == 0 { // some leave
+						time.AfterFunc(time.Second, cancel)
+					}
+					if err := m.check(ctx); (err != nil) != away {
+						t.Errorf("error %v while the storage is away: %t", err, away)
+					}
+				})
+			}
+			wait.Wait()
+			require.LessOrEqual(t, time.Since(began), compatibilityTimeout)
+		}
+		ask(100)
+		require.Equal(t, 1, tests)
+		time.Sleep(time.Second)
+		ask(1)
+		require.Equal(t, 2, tests)
+		away = false
+		ask(100)
+		ask(100)
+		require.Equal(t, 3, tests)
+	})
+}

@@ -1,0 +1,72 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+)
+
+// conversionReportInterval is how often the progress of a conversion is reported.
+const conversionReportInterval = 5 * time.Second
+
+// convert converts images stored by the first versions of serve in the data
+// directory. On a cluster, and for a read-only registry, the operator must do
+// that: newHost refuses to serve until then.
+func (s *Server) convert(ctx context.Context, settings *config.Settings) error {
+	if s.storage.Node == nil || readOnly(s.config) {
+		return nil
+	}
+	records := s.storage.Store()
+	if err := upgrade.Check(ctx, records); !errors.Is(err, upgrade.ErrNeeded) {
+		return nil // newHost reports other errors
+	}
+	opt := upgrade.Options{Logger: s.log}
+	parts, err := ImagesOptions(settings, s.log)
+	if err != nil {
+		return err
+	}
+	opt.Origin = parts.Origin
+	c, err := upgrade.New(records, opt)
+	if err != nil {
+		return err
+	}
+	s.log.Warn("converting the images of an earlier version, which cannot read them afterwards: a downgrade needs a copy of the directory made before",
+		"directory", settings.Storage.Embedded)
+	ended := make(chan struct{})
+	defer close(ended)
+	go func() {
+		for tick := time.NewTicker(conversionReportInterval); ; {
+			select {
+			case <-tick.C:
+				s.starting.say(conversionStatus(c.Progress()))
+			case <-ended:
+				tick.Stop()
+				return
+			}
+		}
+	}()
+	began := time.Now()
+	report, err := c.Run(ctx)
+	if errors.Is(err, images.ErrOrigin) {
+		return err
+	}
+	if err != nil {
+		return fmt.Errorf("convert the images of an earlier version: %w; the next start continues", err)
+	}
+	s.log.Warn("converted the images of an earlier version", "repositories", report.Repositories, "manifests", report.Manifests,
+		"tags", report.Tags, "blobs", report.Blobs, "problems", len(report.Problems), "took", time.Since(began).Round(time.Millisecond).String())
+	return nil
+}
+
+// conversionStatus describes the progress of a conversion.
+func conversionStatus(p upgrade.Progress) string {
+	if p.Removing {
+		return "the registry is starting: removing the records of an earlier version"
+	}
+	return fmt.Sprintf("the registry is starting: converted %d of %d repositories of an earlier version", p.Repositories, p.Of)
+}

@@ -1,0 +1,188 @@
+package server_test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+)
+
+// flip changes a bit of a record behind the back of the servers' own checksums.
+func flip(ctx context.Context, s *elliptics.Session, e elliptics.Entry) error {
+	rec, err := s.Read(ctx, e.Key, 0, 0)
+	if err != nil {
+		return err
+	}
+	data := bytes.Clone(rec.Data)
+	data[len(data)*3/4] ^= 4
+	_, err = s.WithUserFlags(e.UserFlags).WriteData(ctx, e.Key, data)
+	return err
+}
+
+func remove(ctx context.Context, s *elliptics.Session, e elliptics.Entry) error {
+	_, err := s.Remove(ctx, e.Key)
+	return err
+}
+
+// loseChunks calls lose for every chunk of some groups.
+func loseChunks(t *testing.T, c *ellipticstest.Cluster, lose func(context.Context, *elliptics.Session, elliptics.Entry) error, groups ...uint32) (lost int) {
+	t.Helper()
+	client, err := elliptics.New(elliptics.Config{Remotes: c.Remotes()})
+	require.NoError(t, err)
+	defer client.Close()
+	ctx := context.Background()
+	require.Eventually(t, func() bool {
+		return !slices.ContainsFunc(client.Remotes(), func(r elliptics.RemoteStatus) bool { return r.Connections == 0 })
+	}, 20*time.Second, time.Millisecond, "not all nodes were reached")
+	for _, g := range groups {
+		s := client.NewSession(g)
+		for e, err := range s.Iterate(ctx, g, elliptics.Iteration{}) {
+			require.NoError(t, err)
+			if e.UserFlags&0xff != 2 { // not a chunk
+				continue
+			}
+			require.NoError(t, lose(ctx, s, e))
+			lost++
+		}
+	}
+	return lost
+}
+
+func randomLayer(size int) []byte {
+	b := make([]byte, size)
+	r := rand.NewChaCha8([32]byte{1})
+	_, _ = r.Read(b)
+	return b
+}
+
+// A layer that is damaged or missing in every group is never served: the pull
+// that finds it breaks off, every later one gets 404, and so does the client that
+// pushes it again, which makes it whole.
+func TestLostEverywhere(t *testing.T) {
+	t.Parallel()
+	for name, lose := range map[string]func(context.Context, *elliptics.Session, elliptics.Entry) error{"damaged": flip, "missing": remove} {
+		for _, list := range [][]uint32{{1}, {1, 2}} {
+			t.Run(fmt.Sprint(name, list), func(t *testing.T) {
+				c := ellipticstest.Start(t, list...)
+				registry := start(t, c, list...)
+				content := randomLayer(1 << 20)
+				url := pushBlob(t, registry, content)
+				_, got := request(t, "GET", url, nil)
+				require.True(t, bytes.Equal(content, got))
+
+				require.NotZero(t, loseChunks(t, c, lose, list...))
+				resp, err := http.Get(url)
+				require.NoError(t, err)
+				if resp.StatusCode == http.StatusOK {
+					got, err = io.ReadAll(resp.Body)
+					require.Error(t, err, "the pull must not look complete")
+					require.True(t, bytes.HasPrefix(content, got), "wrong bytes were served")
+				} else {
+					require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode)
+				}
+				resp.Body.Close()
+
+				for _, method := range []string{"GET", "HEAD"} {
+					resp, _ = request(t, method, url, nil)
+					require.Equal(t, http.StatusNotFound, resp.StatusCode, method)
+				}
+				require.Equal(t, url, pushBlob(t, registry, content))
+				resp, got = request(t, "GET", url, nil)
+				require.Equal(t, http.StatusOK, resp.StatusCode)
+				require.True(t, bytes.Equal(content, got))
+			})
+		}
+	}
+}
+
+// The same holds for a manifest that is too large for its record: its tag, too,
+// is whole again when it is pushed again.
+func TestLostManifest(t *testing.T) {
+	t.Parallel()
+	c := ellipticstest.Start(t)
+	registry := start(t, c)
+	pushBlob(t, registry, []byte("{}"))
+	manifest := fmt.Appendf(nil, `{"schemaVersion":2,"config":{"mediaType":"application/vnd.oci.empty.v1+json","size":2,"digest":%q},"layers":[],"annotations":{"long":%q}}`,
+		digestOf([]byte("{}")), strings.Repeat("x", 100<<10))
+	url := registry + "/v2/hello/manifests/latest"
+	put := func() int {
+		resp, _ := request(t, "PUT", url, manifest, "Content-Type", "application/vnd.oci.image.manifest.v1+json")
+		return resp.StatusCode
+	}
+	require.Equal(t, http.StatusCreated, put())
+	require.NotZero(t, loseChunks(t, c, remove, 1))
+	for _, status := range []int{http.StatusServiceUnavailable, http.StatusNotFound} {
+		resp, _ := request(t, "GET", url, nil)
+		require.Equal(t, status, resp.StatusCode)
+	}
+	require.Equal(t, http.StatusCreated, put())
+	resp, got := request(t, "GET", url, nil)
+	require.Equal(t, http.StatusOK, resp.StatusCode)
+	require.Equal(t, string(manifest), string(got))
+}
+
+// As long as one group has it, clients notice nothing, and the others get it
+// back.
+func TestDamagedInOneGroup(t *testing.T) {
+	t.Parallel()
+	c := ellipticstest.Start(t, 1, 2)
+	registry := start(t, c, 1, 2)
+	content := randomLayer(6 << 20)
+	url := pushBlob(t, registry, content)
+	require.NotZero(t, loseChunks(t, c, flip, 1))
+	for range 2 {
+		resp, got := request(t, "GET", url, nil)
+		require.Equal(t, http.StatusOK, resp.StatusCode)
+		require.True(t, bytes.Equal(content, got))
+	}
+}
+
+// The only disk has lost all bytes, and knows what it has lost. Everything reads
+// as missing, and can be pushed again.
+func TestEverythingLostOnDisk(t *testing.T) {
+	t.Parallel()
+	data := t.TempDir()
+	settings := configFile{elliptics: "embedded: " + data}
+	content := randomLayer(100_000)
+	manifest := fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":"application/vnd.oci.image.manifest.v1+json","config":{"mediaType":"application/vnd.oci.image.config.v1+json","digest":%q,"size":%d},"layers":[]}`, digestOf(content), len(content))
+	push := func(r *running) {
+		pushBlob(t, r.url, content)
+		resp, body := request(t, "PUT", r.url+"/v2/hello/manifests/1", manifest, "Content-Type", "application/vnd.oci.image.manifest.v1+json")
+		require.Equal(t, http.StatusCreated, resp.StatusCode, string(body))
+		resp, got := request(t, "GET", r.url+"/v2/hello/manifests/1", nil)
+		require.Equal(t, http.StatusOK, resp.StatusCode, string(got))
+		require.Equal(t, string(manifest), string(got))
+		resp, got = request(t, "GET", r.url+"/v2/hello/tags/list", nil)
+		require.Equal(t, http.StatusOK, resp.StatusCode, string(got))
+		require.JSONEq(t, `{"name":"hello","tags":["1"]}`, string(got))
+	}
+	r := run(t, settings.load(t))
+	push(r)
+	r.end(t)()
+
+	files, err := filepath.Glob(filepath.Join(data, "group-1", "*.seg"))
+	require.NoError(t, err)
+	require.NotEmpty(t, files)
+	for _, f := range files {
+		info, err := os.Stat(f)
+		require.NoError(t, err)
+		require.NoError(t, os.WriteFile(f, make([]byte, info.Size()), 0o600))
+	}
+	r = run(t, settings.load(t))
+	resp, _ := request(t, "GET", r.url+"/v2/hello/manifests/1", nil)
+	require.Equal(t, http.StatusNotFound, resp.StatusCode)
+	push(r)
+}

@@ -1,0 +1,103 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"expvar"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/pprof"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/distribution/distribution/v3/health"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+)
+
+// debugServer serves http.debug.addr: health, metrics, and profiles. It exposes
+// internals of the process, so it has its own address.
+type debugServer struct {
+	http     *http.Server
+	listener net.Listener
+	metrics  http.Handler
+	ready    *readiness
+}
+
+// debugState is the state of the storage for /debug/health.
+type debugState struct {
+	storage       func(ctx context.Context) error // checks that a majority of the groups answers
+	missingGroups func() []uint32
+}
+
+// debugStorageTimeout limits how long /debug/health waits for the storage.
+const debugStorageTimeout = 5 * time.Second
+
+// newDebugServer starts to listen. metrics and ready must be set before it
+// serves.
+func newDebugServer(settings *config.Settings, checks *health.Registry, state debugState, log *slog.Logger) (*debugServer, error) {
+	c := settings.Config
+	if c.HTTP.Debug.Addr == "" {
+		return nil, nil
+	}
+	d := &debugServer{}
+	mux := http.NewServeMux()
+	for _, path := range healthPaths {
+		mux.Handle(path, healthChecks(func(ctx context.Context) Condition { return d.ready.condition(ctx) }))
+	}
+	mux.HandleFunc("/debug/health", func(w http.ResponseWriter, r *http.Request) {
+		failing := checks.CheckStatus(r.Context())
+		if failing == nil {
+			failing = make(map[string]string)
+		}
+		if err := state.storage(r.Context()); err != nil {
+			failing["storage"] = err.Error()
+		}
+		status := http.StatusOK
+		if len(failing) > 0 {
+			status = http.StatusServiceUnavailable
+		}
+		for _, g := range state.missingGroups() { // with a status of 200, since a minority may be missing
+			failing[fmt.Sprintf("group %d", g)] = "no reachable node has it"
+		}
+		w.Header().Set("Content-Type", "application/json")
+		w.WriteHeader(status)
+		_ = json.NewEncoder(w).Encode(failing)
+	})
+	mux.HandleFunc("/debug/pprof/", pprof.Index)
+	mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
+	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
+	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
+	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
+	mux.Handle("/debug/vars", expvar.Handler())
+	if p := c.HTTP.Debug.Prometheus; p.Enabled {
+		path := literal(cmp.Or(p.Path, "/metrics"))
+		if strings.HasSuffix(p.Path, "/") {
+			path += "/" // and everything below it
+		}
+		if _, taken := mux.Handler(&http.Request{Method: http.MethodGet, URL: &url.URL{Path: path}}); taken == path {
+			return nil, fmt.Errorf("http.debug.prometheus.path: %s has something else; choose another path, such as /metrics", p.Path)
+		}
+		mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) { d.metrics.ServeHTTP(w, r) })
+	}
+	ln, err := net.Listen("tcp", c.HTTP.Debug.Addr)
+	if err != nil {
+		return nil, fmt.Errorf("http.debug.addr: cannot listen on %s: %w", c.HTTP.Debug.Addr, err)
+	}
+	log.Info("serving health, metrics, and profiles", "address", ln.Addr().String())
+	guarded := gate(mux, newHostGuard(settings, ln.Addr(), log).check)
+	d.http, d.listener = &http.Server{Handler: guarded, ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout}, ln
+	return d, nil
+}
+
+func (d *debugServer) serve() error { return d.http.Serve(d.listener) }
+
+func (d *debugServer) close() error {
+	err := d.http.Close()
+	_ = d.listener.Close() // the server has closed it if it served
+	return err
+}

@@ -1,0 +1,118 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net/http"
+	"sync"
+	"time"
+)
+
+const (
+	// storeTimeout limits how long aborted requests may take to store received
+	// data. Available storage needs a moment; unavailable storage must not block
+	// the shutdown.
+	storeTimeout = 15 * time.Second
+	// drainLogInterval is how often a shutdown logs what it waits for.
+	drainLogInterval = 2 * time.Second
+)
+
+// requests counts the requests in progress.
+type requests struct {
+	mu                      sync.Mutex
+	all, uploads, downloads int
+	idle                    chan struct{} // closed when all is 0; nil if nobody waits
+	watch                   *terminal     // nil without a terminal
+}
+
+func (q *requests) begun(x *exchange) { q.add(x.request.Method, 1) }
+func (q *requests) ended(x *exchange) { q.add(x.request.Method, -1) }
+
+func (q *requests) add(method string, n int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.all += n
+	switch method {
+	case http.MethodPatch, http.MethodPut, http.MethodPost:
+		q.uploads += n
+	case http.MethodGet:
+		q.downloads += n
+	}
+	if q.all == 0 && q.idle != nil {
+		close(q.idle)
+		q.idle = nil
+	}
+}
+
+// wait reports whether all requests end within d.
+func (q *requests) wait(d time.Duration) bool {
+	q.mu.Lock()
+	if q.all == 0 {
+		q.mu.Unlock()
+		return true
+	}
+	if q.idle == nil {
+		q.idle = make(chan struct{})
+	}
+	idle := q.idle
+	q.mu.Unlock()
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-idle:
+		return true
+	case <-timer.C:
+		return false
+	}
+}
+
+// logProgress logs the number of requests in progress.
+func (q *requests) logProgress(log *slog.Logger, level slog.Level, message string, args ...any) {
+	q.mu.Lock()
+	all, uploads, downloads := q.all, q.uploads, q.downloads
+	q.mu.Unlock()
+	args = append(args, "requests", all, "uploads", uploads, "downloads", downloads)
+	if q.watch != nil && level < slog.LevelWarn { // warnings are printed anyway
+		q.watch.waiting(all, uploads, downloads)
+	}
+	log.Log(context.Background(), level, message, args...)
+}
+
+// drain shuts down an http.Server: it accepts no new requests, waits for the
+// others up to timeout, and then closes their connections. It returns when these
+// have stored the data they received, so that the storage can be closed.
+func (q *requests) drain(server *http.Server, timeout time.Duration, log *slog.Logger) error {
+	q.logProgress(log, slog.LevelInfo, "stopping: waiting for requests; a second signal stops immediately", "within", timeout)
+	news := time.NewTicker(drainLogInterval)
+	told := make(chan struct{})
+	ended := make(chan struct{})
+	go func() {
+		defer close(told)
+		for {
+			select {
+			case <-ended:
+				return
+			case <-news.C:
+				q.logProgress(log, slog.LevelInfo, "stopping: still waiting for requests")
+			}
+		}
+	}()
+	defer func() {
+		news.Stop()
+		close(ended)
+		<-told
+	}()
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	err := server.Shutdown(ctx)
+	if !errors.Is(err, context.DeadlineExceeded) {
+		return err
+	}
+	q.logProgress(log, slog.LevelWarn, "closing connections: requests took longer than http.draintimeout; clients can resume uploads", "draintimeout", timeout)
+	err = server.Close()
+	if !q.wait(storeTimeout) {
+		q.logProgress(log, slog.LevelError, "requests did not end; data that they have not stored is lost", "waited", storeTimeout)
+	}
+	return err
+}

@@ -1,0 +1,205 @@
+package server
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/distribution/distribution/v3/notifications"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+)
+
+// maxQueued limits the queue of an endpoint, in bytes.
+const maxQueued = 8 << 20
+
+// flushTimeout limits how long a shutdown sends queued events. Tests change it.
+var flushTimeout = 5 * time.Second
+
+// endpoint sends events to a URL in order.
+type endpoint struct {
+	config.Endpoint
+	log    *slog.Logger
+	client *http.Client
+	onLoss func() // called for each lost event
+
+	mu      sync.Mutex
+	waiting [][]byte // encoded envelopes
+	bytes   int
+	lost    int       // since this was last logged
+	logged  time.Time // when lost events were last logged
+
+	wake  chan struct{} // holds one token while something may be waiting
+	ctx   context.Context
+	abort context.CancelFunc
+	last  chan struct{} // closed after the last event was queued
+	done  chan struct{}
+}
+
+func newEndpoint(c config.Endpoint, log *slog.Logger, onLoss func()) *endpoint {
+	if c.Timeout <= 0 {
+		c.Timeout = time.Second
+	}
+	if c.Threshold <= 0 {
+		c.Threshold = 10
+	}
+	if c.Backoff <= 0 {
+		c.Backoff = time.Second
+	}
+	e := &endpoint{
+		Endpoint: c, log: log.With("endpoint", c.Name), client: &http.Client{Timeout: c.Timeout, CheckRedirect: keepEvent}, onLoss: onLoss,
+		wake: make(chan struct{}, 1), last: make(chan struct{}), done: make(chan struct{}),
+	}
+	e.ctx, e.abort = context.WithCancel(context.Background())
+	go e.run()
+	return e
+}
+
+// queue adds an event, unless the endpoint ignores it. If the queue is full, the
+// event is lost, which is counted and logged.
+func (e *endpoint) queue(event *notifications.Event) {
+	if slices.Contains(e.IgnoredMediaTypes, event.Target.MediaType) || slices.Contains(e.Ignore.MediaTypes, event.Target.MediaType) ||
+		slices.Contains(e.Ignore.Actions, event.Action) {
+		return
+	}
+	body, err := envelope(event)
+	if err != nil {
+		e.log.Error("cannot encode an event", "error", err)
+		return
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.bytes+len(body) > maxQueued {
+		e.lost++
+		e.onLoss()
+		if now := time.Now(); now.Sub(e.logged) > time.Minute {
+			e.log.Warn("events are lost: the notification endpoint accepts none, and the queue is full", "lost", e.lost)
+			e.lost, e.logged = 0, now
+		}
+		return
+	}
+	e.waiting, e.bytes = append(e.waiting, body), e.bytes+len(body)
+	select {
+	case e.wake <- struct{}{}:
+	default:
+	}
+}
+
+// next returns the oldest event in the queue; nil if it is empty.
+func (e *endpoint) next() []byte {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if len(e.waiting) == 0 {
+		return nil
+	}
+	return e.waiting[0]
+}
+
+// sent removes the oldest event from the queue.
+func (e *endpoint) sent() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.bytes -= len(e.waiting[0])
+	e.waiting = e.waiting[1:]
+}
+
+// run sends events until the queue is stopped and empty.
+func (e *endpoint) run() {
+	defer close(e.done)
+	failures := 0
+	for {
+		body := e.next()
+		if body == nil {
+			select {
+			case <-e.wake:
+				continue
+			case <-e.last:
+				if e.next() == nil {
+					return
+				}
+				continue
+			case <-e.ctx.Done():
+				return
+			}
+		}
+		err := e.send(body)
+		if err == nil {
+			e.sent()
+			failures = 0
+			continue
+		}
+		if failures++; failures == 1 || failures%e.Threshold == 0 {
+			e.log.Warn("cannot send an event; will try again", "error", err, "failures", failures)
+		}
+		pause := e.Backoff
+		if failures < e.Threshold {
+			pause = min(pause, 100*time.Millisecond<<min(failures, 6))
+		}
+		select {
+		case <-time.After(pause):
+		case <-e.ctx.Done():
+			return
+		}
+	}
+}
+
+// send posts an event. Errors must not contain the headers, which may have a
+// password.
+func (e *endpoint) send(body []byte) error {
+	r, err := http.NewRequestWithContext(e.ctx, http.MethodPost, e.URL, bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+	for key, values := range e.Headers {
+		r.Header[http.CanonicalHeaderKey(key)] = values
+	}
+	r.Header.Set("Content-Type", notifications.EventsMediaType)
+	resp, err := e.client.Do(r)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, 64<<10))
+	if to := resp.Header.Get("Location"); resp.StatusCode/100 == 3 && to != "" {
+		return fmt.Errorf("it responds with %s, which would drop the event: configure the URL %s", resp.Status, to)
+	}
+	if resp.StatusCode/100 != 2 {
+		return fmt.Errorf("it responds with %s", resp.Status)
+	}
+	return nil
+}
+
+// keepEvent follows only redirects that preserve the request. After 301, 302, and
+// 303, a client would send a GET without a body (RFC 9110, 15.4).
+func keepEvent(next *http.Request, via []*http.Request) error {
+	if next.Method != http.MethodPost || len(via) >= 10 {
+		return http.ErrUseLastResponse
+	}
+	return nil
+}
+
+// stop closes the queue. No more events may follow.
+func (e *endpoint) stop() { close(e.last) }
+
+// end sends the queued events for a limited time, and logs the others.
+func (e *endpoint) end() {
+	select {
+	case <-e.done:
+	case <-time.After(flushTimeout):
+	}
+	e.abort()
+	<-e.done
+	for _, body := range e.waiting {
+		e.log.Warn("unsent event", "event", string(body))
+	}
+	if n := len(e.waiting); n > 0 {
+		e.log.Warn("events were not sent before the shutdown", "events", n, "error", errors.New("the endpoint accepts none"))
+	}
+}

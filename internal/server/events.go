@@ -1,0 +1,108 @@
+package server
+
+import (
+	"encoding/json"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"time"
+
+	"github.com/distribution/distribution/v3/notifications"
+	"github.com/google/uuid"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+)
+
+// notifier sends events to the endpoints of section notifications, in
+// Distribution's format.
+type notifier struct {
+	endpoints []*endpoint
+	source    notifications.SourceRecord
+}
+
+// newNotifier returns nil if there are no endpoints. onLoss is called for each
+// lost event.
+func newNotifier(c *config.Config, log *slog.Logger, onLoss func()) *notifier {
+	n := &notifier{}
+	for _, e := range c.Notifications.Endpoints {
+		if !e.Disabled {
+			n.endpoints = append(n.endpoints, newEndpoint(e, log, onLoss))
+		}
+	}
+	if len(n.endpoints) == 0 {
+		return nil
+	}
+	host, err := os.Hostname()
+	if err != nil {
+		host = c.HTTP.Addr
+	} else if _, port, err := net.SplitHostPort(c.HTTP.Addr); err == nil {
+		host = net.JoinHostPort(host, port)
+	}
+	n.source = notifications.SourceRecord{Addr: host, InstanceID: uuid.NewString()}
+	return n
+}
+
+// notify queues an event for every endpoint without blocking.
+func (n *notifier) notify(r *http.Request, e api.Event) {
+	tags := e.Tags
+	if len(tags) == 0 {
+		tags = []string{""}
+	}
+	for _, tag := range tags {
+		out := notifications.Event{ID: uuid.NewString(), Timestamp: time.Now(), Action: e.Action, Source: n.source}
+		out.Target.MediaType, out.Target.Digest, out.Target.Size, out.Target.Length = e.MediaType, e.Digest, e.Size, e.Size
+		out.Target.Repository, out.Target.FromRepository, out.Target.Tag, out.Target.URL = e.Repository, e.From, tag, e.Location
+		out.Actor.Name = e.User
+		out.Request = notifications.NewRequestRecord(uuid.NewString(), r)
+		for _, to := range n.endpoints {
+			to.queue(&out)
+		}
+	}
+}
+
+// audit records changes of images in the audit log. Pushed layers are part of an
+// image.
+func audit(to *access.Audit, r *http.Request, e api.Event) {
+	if e.Action == api.ActionPull || e.Blob && e.Action != api.ActionDelete {
+		return
+	}
+	x := exchangeOf(r)
+	to.Write(access.Record{Action: e.Action, User: e.User, Client: x.client, Repository: e.Repository, Tags: e.Tags, Digest: e.Digest, Rule: e.Rule, Request: x.id})
+}
+
+// auditRefusal records what a policy has forbidden.
+func auditRefusal(to *access.Audit, r *http.Request, e api.Event, reason string) {
+	x := exchangeOf(r)
+	to.Write(access.Record{Action: e.Action, Denied: true, User: e.User, Client: x.client, Repository: e.Repository, Tags: e.Tags, Digest: e.Digest, Reason: reason, Request: x.id})
+}
+
+// ExpiredRecord returns the line of the audit log for what a retention rule has deleted.
+func ExpiredRecord(e gc.Expired) access.Record {
+	r := access.Record{Action: api.ActionDelete, User: e.User(), Repository: e.Repository, Digest: e.Digest}
+	if e.Tag != "" {
+		r.Tags = []string{e.Tag}
+	}
+	return r
+}
+
+// close sends the queued events for a few seconds, and logs the others, one per
+// line, so that they can be sent manually.
+func (n *notifier) close() {
+	for _, e := range n.endpoints {
+		e.stop()
+	}
+	for _, e := range n.endpoints {
+		e.end()
+	}
+}
+
+// envelope encodes an event as Distribution's notifications.Envelope.
+func envelope(e *notifications.Event) ([]byte, error) {
+	return json.Marshal(struct {
+		Events []notifications.Event `json:"events"`
+	}{[]notifications.Event{*e}})
+}

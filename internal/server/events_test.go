@@ -1,0 +1,75 @@
+package server_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/distribution/distribution/v3/notifications"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
+)
+
+// Every event arrives once the endpoint takes them, also when the registry stops
+// then; and what cannot be sent is in the log, without the headers.
+func TestNotifications(t *testing.T) {
+	log, _ := capture(t)
+	var mu sync.Mutex
+	broken := true
+	var got []notifications.Event
+	endpoint := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		mu.Lock()
+		defer mu.Unlock()
+		if broken {
+			w.WriteHeader(http.StatusServiceUnavailable)
+			return
+		}
+		body, err := io.ReadAll(r.Body)
+		require.NoError(t, err)
+		var e struct{ Events []notifications.Event }
+		require.NoError(t, json.Unmarshal(body, &e))
+		require.Equal(t, "s3cr3t", r.Header.Get("Authorization"))
+		require.Equal(t, notifications.EventsMediaType, r.Header.Get("Content-Type"))
+		got = append(got, e.Events...)
+	}))
+	defer endpoint.Close()
+	file := configFile{
+		elliptics: onCluster(ellipticstest.Start(t)),
+		more: fmt.Sprintf("log: {level: warn, accesslog: {disabled: true}}\n"+
+			"notifications: {endpoints: [{name: e, url: %q, timeout: 1s, threshold: 3, backoff: 50ms, headers: {Authorization: [s3cr3t]}, ignore: {actions: [pull]}}]}", endpoint.URL),
+	}
+	r := run(t, file.load(t))
+	content := []byte("hello")
+	pushBlob(t, r.url, content)
+	requireSoon(t, func() bool { return log.String() != "" }, "that it cannot be sent is in the log")
+	mu.Lock()
+	broken = false
+	mu.Unlock()
+	request(t, "GET", r.url+"/v2/hello/blobs/"+digestOf(content), nil) // ignored
+	request(t, "DELETE", r.url+"/v2/hello/blobs/"+digestOf(content), nil)
+	r.end(t)()
+	mu.Lock()
+	require.Len(t, got, 2)
+	require.Equal(t, "push", got[0].Action)
+	require.Equal(t, "hello", got[0].Target.Repository)
+	require.Equal(t, digestOf(content), got[0].Target.Digest.String())
+	require.EqualValues(t, len(content), got[0].Target.Size)
+	require.Equal(t, "delete", got[1].Action)
+	broken = true
+	mu.Unlock()
+
+	r = run(t, file.load(t))
+	pushBlob(t, r.url, content)
+	server.SetFlushTimeout(t, 100*time.Millisecond)
+	r.end(t)()
+	require.Contains(t, log.String(), "unsent event")
+	require.Contains(t, log.String(), digestOf(content))
+	require.NotContains(t, log.String(), "s3cr3t")
+}

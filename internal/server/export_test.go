@@ -1,0 +1,29 @@
+package server
+
+import (
+	"context"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
+)
+
+// SetFlushTimeout changes how long a shutdown sends queued events, until the test ends.
+func SetFlushTimeout(t *testing.T, d time.Duration) {
+	before := flushTimeout
+	t.Cleanup(func() { flushTimeout = before })
+	flushTimeout = d
+}
+
+// HelperLogin asks a credential helper for the login to the registry at an address.
+func HelperLogin(ctx context.Context, command, address string) (user, password string, err error) {
+	return newCredentialHelper(command, mirror.LoginNames(address), nil).get(ctx, false)
+}
+
+// IsMirrored reports whether a cache may remove images of a repository.
+func IsMirrored(c *config.Config, repository string) bool { return cacheOptions(c).Has(repository) }
+
+// Handler is what serves requests from Run on.
+func (s *Server) Handler() http.Handler { return s.handler }

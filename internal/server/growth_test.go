@@ -1,0 +1,300 @@
+package server_test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups/ioservtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+)
+
+// image is what a client has pushed.
+type image struct {
+	tag                  string
+	config, layer, bytes []byte
+}
+
+// load are clients that push and pull until they are stopped.
+type load struct {
+	*testing.T
+	url  string
+	tags atomic.Int64
+
+	mu     sync.Mutex
+	pushed []image // acknowledged
+	pulls  int
+	wrong  []string
+}
+
+func (l *load) note(format string, args ...any) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.wrong = append(l.wrong, fmt.Sprintf(format, args...))
+}
+
+// do sends a request that must be answered with a status. What is 503 may be
+// tried again, as clients do.
+func (l *load) do(retry bool, want int, method, url string, body []byte, header ...string) (*http.Response, []byte, bool) {
+	for attempt := 0; ; attempt++ {
+		resp, b, err := try(method, url, body, header...)
+		switch {
+		case err == nil && resp.StatusCode == want:
+			return resp, b, true
+		case err == nil && resp.StatusCode == http.StatusServiceUnavailable && retry && attempt < 50:
+			time.Sleep(20 * time.Millisecond)
+		case err != nil:
+			l.note("%s %s: %v", method, url, err)
+			return nil, nil, false
+		default:
+			l.note("%s %s: %s: %s", method, url, resp.Status, b)
+			return nil, nil, false
+		}
+	}
+}
+
+func (l *load) pushBlob(content []byte) bool {
+	resp, _, ok := l.do(true, http.StatusAccepted, "POST", l.url+"/v2/hello/blobs/uploads/", nil)
+	if ok {
+		_, _, ok = l.do(true, http.StatusCreated, "PUT", resp.Header.Get("Location")+"&digest="+digestOf(content), content)
+	}
+	return ok
+}
+
+const manifestType = "application/vnd.oci.image.manifest.v1+json"
+
+func (l *load) push(tag string) {
+	i := image{tag: tag, config: []byte(`{"tag": "` + tag + `"}`), layer: random(70_000 + rand.IntN(200_000))}
+	i.bytes = fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":%q,"config":{"mediaType":"application/vnd.oci.image.config.v1+json","digest":%q,"size":%d},`+
+		`"layers":[{"mediaType":"application/vnd.oci.image.layer.v1.tar","digest":%q,"size":%d}]}`,
+		manifestType, digestOf(i.config), len(i.config), digestOf(i.layer), len(i.layer))
+	if !l.pushBlob(i.config) || !l.pushBlob(i.layer) {
+		return
+	}
+	if _, _, ok := l.do(true, http.StatusCreated, "PUT", l.url+"/v2/hello/manifests/"+tag, i.bytes, "Content-Type", manifestType); ok {
+		l.mu.Lock()
+		l.pushed = append(l.pushed, i)
+		l.mu.Unlock()
+	}
+}
+
+func (l *load) pull(i image) {
+	for url, want := range map[string][]byte{
+		"/v2/hello/manifests/" + i.tag: i.bytes, "/v2/hello/blobs/" + digestOf(i.config): i.config, "/v2/hello/blobs/" + digestOf(i.layer): i.layer,
+	} {
+		if _, b, ok := l.do(false, http.StatusOK, "GET", l.url+url, nil, "Accept", manifestType); ok && !bytes.Equal(b, want) {
+			l.note("GET %s: %d bytes, not those that were pushed", url, len(b))
+		}
+	}
+	l.mu.Lock()
+	l.pulls++
+	l.mu.Unlock()
+}
+
+// pause follows each push and each pull, and leaves the processors to what is tested.
+const pause = 40 * time.Millisecond
+
+// run begins the load; stop ends it.
+func (l *load) run() (stop func()) {
+	ctx, cancel := context.WithCancel(l.Context())
+	var all sync.WaitGroup
+	for range 2 {
+		all.Go(func() {
+			for ctx.Err() == nil {
+				l.push(fmt.Sprint("v", l.tags.Add(1)))
+				time.Sleep(pause)
+			}
+		})
+		all.Go(func() {
+			for ctx.Err() == nil {
+				l.mu.Lock()
+				n := len(l.pushed)
+				var i image
+				if n > 0 {
+					i = l.pushed[rand.IntN(n)]
+				}
+				l.mu.Unlock()
+				if n > 0 {
+					l.pull(i)
+				}
+				time.Sleep(pause)
+			}
+		})
+	}
+	return func() { cancel(); all.Wait() }
+}
+
+// whole pulls everything that was acknowledged.
+func (l *load) whole(when string) {
+	l.Helper()
+	l.mu.Lock()
+	pushed := l.pushed
+	l.mu.Unlock()
+	for _, i := range pushed {
+		l.pull(i)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	require.Empty(l, l.wrong, when)
+	l.Logf("%s: %d images, %d pulls", when, len(l.pushed), l.pulls)
+}
+
+// stored is how many bytes a node has.
+func stored(t *testing.T, client *elliptics.Client, remote string) (bytes uint64) {
+	t.Helper()
+	for _, r := range client.Remotes() {
+		for _, b := range r.Backends {
+			ref := elliptics.BackendRef{Group: b.Group, Remote: r.Address, Backend: b.Backend}
+			if r.Address != remote {
+				continue
+			}
+			for e, err := range client.NewSession(b.Group).IterateBackend(t.Context(), ref, elliptics.Iteration{}) {
+				require.NoError(t, err)
+				bytes += e.Size
+			}
+		}
+	}
+	return bytes
+}
+
+// A cluster grows from one node in each group to two or three, and then one of each
+// leaves, while clients push and pull. No pull fails, no byte is lost, and the
+// nodes that were there first get rid of what is no longer theirs.
+func TestGrowth(t *testing.T) {
+	t.Parallel()
+	t.Run("one group", func(t *testing.T) {
+		t.Parallel()
+		c := ellipticstest.Start(t, 1, 1, 1)
+		grow(t, c, []uint32{1}, c.Remotes())
+	})
+	t.Run("three groups", func(t *testing.T) {
+		t.Parallel()
+		if testing.Short() {
+			t.Skip("as one group, and takes minutes with the race detector")
+		}
+		c := ellipticstest.Start(t, 1, 2, 3, 1, 2, 3)
+		grow(t, c, []uint32{1, 2, 3}, c.Remotes())
+	})
+}
+
+// The same on real servers, which tell the registry of those that join.
+func TestGrowthOnServers(t *testing.T) {
+	for name, groups := range map[string][]uint32{"one group": {1}, "three groups": {1, 2, 3}} {
+		t.Run(name, func(t *testing.T) {
+			c := ioservtest.Start(t, slices.Concat(groups, groups)...)
+			grow(t, c, groups, c.Remotes()[:len(groups)])
+		})
+	}
+}
+
+// nodes are a cluster: as many in each group, the first of each group first.
+type nodes interface {
+	Len() int
+	Remote(i int) string
+	Remotes() []string
+	Stop(i int)
+	Restart(i int)
+}
+
+func grow(t *testing.T, c nodes, groups []uint32, known []string) {
+	first, each := len(groups), c.Len()/len(groups)
+	for i := first; i < c.Len(); i++ {
+		c.Stop(i)
+	}
+	lines := fmt.Sprintf("nodes: [%s]\ngroups: [%s]\nwaittimeout: 2s\nchecktimeout: 100ms\n",
+		strings.Join(known, ", "), strings.ReplaceAll(strings.Trim(fmt.Sprint(groups), "[]"), " ", ", "))
+	l := &load{T: t, url: run(t, configFile{elliptics: lines}.load(t)).url}
+	p, err := config.ParseParameters(map[string]any{"nodes": known, "groups": strings.Trim(fmt.Sprint(groups), "[]"), "checktimeout": "100ms"})
+	require.NoError(t, err)
+	s, err := backend.Open(t.Context(), p, log)
+	require.NoError(t, err)
+	defer func() { require.NoError(t, s.Close()) }()
+	require.NoError(t, s.WaitForTool(t.Context()))
+	merge := func(opt fsck.Options) *fsck.MergeReport {
+		t.Helper()
+		r, err := fsck.Merge(t.Context(), s, opt)
+		require.NoError(t, err)
+		require.Zero(t, r.Problems["record that cannot be moved"])
+		return r
+	}
+	connected := func(n int) {
+		t.Helper()
+		for _, g := range groups {
+			requireSoon(t, func() bool { return len(s.Client.Backends(g)) == n }, "the nodes are not connected")
+		}
+	}
+	merge(fsck.Options{})
+	stop := l.run()
+	defer func() { stop() }()
+	images := func(n int) {
+		t.Helper()
+		require.Eventually(t, func() bool {
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			return len(l.pushed) >= n || len(l.wrong) > 0
+		}, 5*time.Minute, 10*time.Millisecond, "nothing is pushed")
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		require.Empty(t, l.wrong)
+	}
+	images(10)
+	for i := first; i < c.Len(); i++ {
+		c.Restart(i)
+	}
+	connected(each)
+	images(20)
+	_, err = fsck.Fsck(t.Context(), s, fsck.Options{})
+	require.ErrorContains(t, err, "cannot repair anything now")
+	require.Positive(t, merge(fsck.Options{}).Moved)
+	images(25)
+	stop()
+	l.whole("all nodes")
+	merge(fsck.Options{}) // what was written by routes of before
+	var old, all uint64
+	for i, remote := range c.Remotes() {
+		n := stored(t, s.Client, remote)
+		if all += n; i < first {
+			old += n
+		}
+	}
+	copies := uint64(0)
+	for _, i := range l.pushed {
+		copies += uint64(len(groups) * len(i.layer))
+	}
+	require.Less(t, all, copies*5/4, "what was moved is still on the old nodes")
+	t.Logf("the old nodes have %d of %d bytes", old, all)
+
+	stop = l.run()
+	var leaving []string
+	for i := range first {
+		leaving = append(leaving, c.Remote(i))
+	}
+	merge(fsck.Options{Leaving: leaving})
+	for i, remote := range leaving {
+		require.Less(t, stored(t, s.Client, remote), uint64(64<<10), "notes of routes are all that is left")
+		c.Stop(i)
+	}
+	images(40)
+	stop()
+	l.whole("without the first nodes")
+	r, err := fsck.Scrub(t.Context(), s, fsck.Options{})
+	require.NoError(t, err)
+	require.Zero(t, r.Left, "%v", r.Findings)
+	r, err = fsck.Fsck(t.Context(), s, fsck.Options{DryRun: true, Digests: true})
+	require.NoError(t, err)
+	require.Empty(t, r.Findings)
+}

@@ -1,0 +1,316 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/url"
+	"regexp"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	storecheck "github.com/elliptics-registry/elliptics-registry/internal/store/check"
+)
+
+// host is the registry on its storage, without the routes that lead to it.
+type host struct {
+	api        http.Handler
+	signIn     http.Handler // nil without issuers
+	compatible check
+	records    *store.Store
+	store      *images.Store
+	collector  *gc.Collector
+	tokens     *tokens.Store
+	authorizer *access.Authorizer  // nil if every client has full access
+	mirror     func() mirror.Stats // nil without a mirror
+	cache      *gc.Cache           // nil without section mirror
+	notifier   *notifier           // nil without endpoints
+	audit      *access.Audit
+	event      func(method string, e api.Event) // called for each pull and change; set before requests arrive
+	lost       func()                           // called for each lost event; likewise
+	closers    []func()
+}
+
+// hostParts are the parts of a host that need no storage.
+type hostParts struct {
+	images  images.Options
+	logins  logins
+	audit   *access.Audit
+	proxies trustedProxies
+	url     *url.URL // nil to use the client's
+
+	prefetched []mirror.Pull
+}
+
+// Check returns the errors that New would return before it opens the storage. It
+// neither listens nor changes anything.
+func Check(s *config.Settings) error {
+	if _, err := newHostParts(s, slog.New(slog.DiscardHandler)); err != nil {
+		return err
+	}
+	if err := s.Storage.CheckLogFile(); err != nil {
+		return s.InFile(err)
+	}
+	return checkTraces()
+}
+
+// newHostParts fails if the configuration is unusable.
+func newHostParts(s *config.Settings, log *slog.Logger) (p hostParts, err error) {
+	defer func() { err = s.InFile(err) }()
+	c := s.Config
+	if p.proxies, err = newTrustedProxies(&s.Config.HTTP); err != nil {
+		return p, err
+	}
+	if p.images, err = ImagesOptions(s, log); err != nil {
+		return p, err
+	}
+	if p.prefetched, err = prefetched(c); err != nil {
+		return p, err
+	}
+	if p.logins, err = newLogins(c, log); err != nil {
+		return p, err
+	}
+	if s.Policy.Access != nil && config.NeedsHost(c) { // --listen may have changed the address
+		return p, fmt.Errorf("http.host: missing; with policy.access, clients of %s need it to log in", c.HTTP.Addr)
+	}
+	if p.audit, err = access.OpenAudit(c.Log.Audit, log); err != nil {
+		return p, err
+	}
+	if c.HTTP.Host != "" {
+		if p.url, err = url.Parse(c.HTTP.Host); err != nil {
+			return p, fmt.Errorf("http.host: %w", err)
+		}
+	}
+	return p, nil
+}
+
+// newHost creates a host on the storage, with a mirror if one is configured. It fails
+// if the storage is known to be incompatible.
+func newHost(ctx context.Context, s *config.Settings, parts hostParts, opened *backend.Storage, log *slog.Logger) (_ *host, err error) {
+	h := &host{records: opened.Store(), audit: parts.audit, closers: []func(){parts.logins.close}}
+	defer func() {
+		if err != nil {
+			h.close()
+		}
+	}()
+	if h.store, err = images.New(h.records, parts.images); err != nil {
+		return nil, err
+	}
+	if parts.logins.issuers != nil {
+		parts.logins.issuers.SetCache(issuerMemory{h.records, readOnly(s.Config)})
+	}
+	h.tokens = parts.logins.tokens(s, h.records, log)
+	h.authorizer = newAuthorizer(s, parts, h.tokens, h.store.SharedSecret, log)
+	h.signIn = newSignIn(s.Config, parts, h.authorizer, h.tokens, log)
+	h.collector = gc.New(h.store, collectOptions(s, opened, parts.audit))
+	served, err := h.openMirror(s.Config, parts, opened, log)
+	if err != nil {
+		return nil, err
+	}
+	h.closers = append(h.closers, h.collector.Start())
+	if !readOnly(s.Config) {
+		h.closers = append(h.closers, storecheck.KeepWhole(h.records))
+	}
+	if h.notifier = newNotifier(s.Config, log, func() { h.lost() }); h.notifier != nil {
+		h.closers = append(h.closers, h.notifier.close)
+	}
+	h.api = api.New(served, h.apiOptions(s, parts, log))
+	h.compatible = isCompatible(h.checkCompatibility, log)
+	if err := h.checkCompatibility(ctx); isRefused(err) {
+		return nil, err
+	}
+	logWrongClock(ctx, h.collector, log)
+	return h, nil
+}
+
+// openMirror returns what the API serves: the store, or a mirror on it.
+func (h *host) openMirror(c *config.Config, parts hostParts, opened *backend.Storage, log *slog.Logger) (api.Store, error) {
+	if c.Proxy.RemoteURL != "" {
+		m, err := mirror.New(h.store, mirrorOptions(c, log))
+		if err != nil {
+			return nil, err
+		}
+		h.mirror, h.closers = m.Stats, append(h.closers, m.Close)
+		return m, nil
+	}
+	if len(c.Mirror.Registries) == 0 {
+		return h.store, nil
+	}
+	if !readOnly(c) {
+		limits := cacheOptions(c)
+		limits.Lacks = func() int64 { return spaceForPushes(opened) }
+		h.cache = gc.NewCache(h.collector, limits)
+	}
+	var own []string
+	if parts.url != nil {
+		own = append(own, parts.url.Host)
+	}
+	m, err := mirror.NewRegistries(h.store, mirroredRegistries(c, h.cache, log), own...)
+	if err != nil {
+		return nil, fmt.Errorf("mirror.registries: %w", err)
+	}
+	h.mirror, h.closers = m.Stats, append(h.closers, m.Close, h.cache.Start())
+	if readOnly(c) {
+		return m, nil
+	}
+	if err := m.Prefetch(parts.prefetched); err != nil {
+		return nil, fmt.Errorf("mirror.images: %w", err)
+	}
+	return m, nil
+}
+
+func (h *host) apiOptions(s *config.Settings, parts hostParts, log *slog.Logger) api.Options {
+	c := s.Config
+	return api.Options{
+		Prefix:            c.HTTP.Prefix,
+		RelativeLocations: c.HTTP.RelativeURLs,
+		Header:            c.HTTP.Headers,
+		TagsMax:           c.Tags.MaxTags,
+		CatalogMax:        c.Catalog.MaxEntries,
+		MaxChunk:          int64(c.HTTP.MaxChunk),
+		ReadOnly:          whyReadOnly(c),
+		DeleteEnabled:     c.Storage.Delete.Enabled,
+		Secret:            []byte(c.HTTP.Secret),
+		UploadExpiry:      parts.images.UploadExpiry,
+		StallTimeout:      s.Storage.StallTimeout,
+		Authorize:         authorize(h.authorizer),
+		Host:              parts.url,
+		Unavailable:       backend.Reason,
+		Logger:            log,
+		DeletedTags:       h.notifier != nil || h.audit != nil,
+		Locations:         h.notifier != nil,
+		Event:             h.onEvent,
+		Refused:           func(r *http.Request, e api.Event, reason string) { auditRefusal(h.audit, r, e, reason) },
+	}
+}
+
+// onEvent passes a pull or change to all who want to know of it.
+func (h *host) onEvent(r *http.Request, e api.Event) {
+	if h.event != nil {
+		h.event(r.Method, e)
+	}
+	if h.notifier != nil {
+		h.notifier.notify(r, e)
+	}
+	audit(h.audit, r, e)
+}
+
+// setRules replaces the policies.
+func (h *host) setRules(rules *policy.Rules) error {
+	if h.authorizer != nil || rules.Access != nil {
+		if err := h.authorizer.SetRules(rules.Access); err != nil {
+			return err
+		}
+	}
+	h.store.SetRules(rules)
+	return nil
+}
+
+// checkCompatibility checks that this registry may serve the images in the storage.
+func (h *host) checkCompatibility(ctx context.Context) error {
+	if err := upgrade.Check(ctx, h.records); err != nil {
+		return err
+	}
+	return h.store.CheckOrigin(ctx)
+}
+
+func (h *host) close() {
+	for _, f := range h.closers {
+		f()
+	}
+}
+
+// readInline returns a function that returns the content of a small record, or
+// nil if it does not exist.
+func readInline(records *store.Store) func(ctx context.Context, name string) ([]byte, error) {
+	return func(ctx context.Context, name string) ([]byte, error) {
+		rec, err := records.Read(ctx, name)
+		if err != nil || rec == nil || !rec.Alive() {
+			return nil, err
+		}
+		return rec.Inline, nil
+	}
+}
+
+// ImagesOptions returns the options for package images. Commands must use the
+// same ones as serve.
+func ImagesOptions(s *config.Settings, log *slog.Logger) (opt images.Options, err error) {
+	opt = images.Options{Rules: s.Policy, Logger: log, Grace: s.Storage.KeepDeleted, ReadOnly: readOnly(s.Config)}
+	if s.Config.Proxy.RemoteURL != "" {
+		opt.Origin = mirror.Origin(s.Config.Proxy.RemoteURL)
+	}
+	opt.UploadExpiry = uploadExpiry(s.Config)
+	opt.Validation, err = validation(s.Config)
+	return opt, err
+}
+
+func collectOptions(s *config.Settings, opened *backend.Storage, audit *access.Audit) gc.Options {
+	opt := gc.Options{
+		Rate: s.Storage.ReviewRate, Refused: opened.LastRefusal,
+		Expired: func(e gc.Expired) { audit.Write(ExpiredRecord(e)) },
+	}
+	if w := s.Storage.ReviewWindow; w != nil {
+		opt.Window = w.Left
+	}
+	return opt
+}
+
+func validation(c *config.Config) (v images.Validation, err error) {
+	given := c.Validation
+	// A mirror stores a manifest before its layers, and only those images of an
+	// index that were pulled.
+	v.Disabled = given.Disabled || c.Proxy.RemoteURL != ""
+	compile := func(key string, patterns []string) (list []*regexp.Regexp) {
+		for _, p := range patterns {
+			r, cerr := regexp.Compile(p)
+			if cerr != nil {
+				err = errors.Join(err, fmt.Errorf("validation.manifests.urls.%s: %w", key, cerr))
+				continue
+			}
+			list = append(list, r)
+		}
+		return list
+	}
+	v.AllowURLs, v.DenyURLs = compile("allow", given.Manifests.URLs.Allow), compile("deny", given.Manifests.URLs.Deny)
+	v.Platforms = given.Manifests.Indexes.Platforms
+	for _, p := range given.Manifests.Indexes.PlatformList {
+		v.List = append(v.List, images.Platform{OS: p.OS, Architecture: p.Architecture})
+	}
+	return v, err
+}
+
+// whyReadOnly returns the message for clients that attempt a change; "" if
+// changes are allowed.
+func whyReadOnly(c *config.Config) string {
+	switch {
+	case c.Proxy.RemoteURL != "":
+		return "this registry is a mirror: push to the upstream registry"
+	case readOnly(c):
+		return "this registry is read-only"
+	}
+	return ""
+}
+
+func readOnly(c *config.Config) bool { return c.Storage.Maintenance.ReadOnly.Enabled }
+
+// uploadExpiry returns how long an idle upload can be resumed:
+// storage.maintenance.uploadpurging.age, where 0 is the default, or practically
+// forever if purging is disabled.
+func uploadExpiry(c *config.Config) time.Duration {
+	if p := c.Storage.Maintenance.UploadPurging; p.Enabled {
+		return p.Age
+	}
+	return 100 * 365 * 24 * time.Hour
+}

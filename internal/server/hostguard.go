@@ -1,0 +1,137 @@
+package server
+
+import (
+	"cmp"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+)
+
+// Programs on this machine, including browsers, can access a registry on loopback
+// without authentication. A website that makes its own name resolve to 127.0.0.1
+// (DNS rebinding) would reach it, but with that name as Host.
+
+// authenticates reports whether clients must authenticate, or rules limit
+// anonymous access.
+func authenticates(s *config.Settings) bool {
+	c := s.Config
+	kind := c.Auth.Type()
+	asks := c.HTTP.TLS.ClientAuth
+	return s.Policy.Access != nil || kind != "" && kind != "none" ||
+		len(c.HTTP.TLS.ClientCAs) > 0 && (asks == "" || asks == "require-and-verify-client-cert")
+}
+
+// localNames are names by which containers and virtual machines reach their host.
+var localNames = []string{
+	"host.docker.internal", "gateway.docker.internal", "kubernetes.docker.internal", "host.containers.internal",
+	"host.lima.internal", "host.minikube.internal", "host.orb.internal", "host.k3d.internal", "host.rancher-desktop.internal",
+}
+
+// hostGuard checks the Host and Origin of requests.
+type hostGuard struct {
+	names  []string // lower case
+	cors   bool     // the configuration allows other origins
+	logger *slog.Logger
+}
+
+// newHostGuard returns nil for a registry that needs no guard: one that
+// authenticates clients, has a certificate, or is not on loopback, so that others
+// can reach it without a browser's help.
+func newHostGuard(s *config.Settings, addr net.Addr, log *slog.Logger) *hostGuard {
+	c := s.Config
+	tls := c.HTTP.TLS.Certificate != "" || c.HTTP.TLS.LetsEncrypt.CacheFile != ""
+	if !onLoopback(addr) || tls || authenticates(s) || slices.Contains(s.Storage.Hosts, "*") {
+		return nil
+	}
+	g := &hostGuard{names: slices.Clone(localNames), logger: log, cors: len(c.HTTP.Headers.Values("Access-Control-Allow-Origin")) > 0}
+	for _, name := range s.Storage.Hosts {
+		g.names = append(g.names, hostName(name))
+	}
+	if u, err := url.Parse(c.HTTP.Host); err == nil && u.Host != "" {
+		g.names = append(g.names, hostName(u.Host))
+	}
+	if name, err := os.Hostname(); err == nil {
+		g.names = append(g.names, hostName(name))
+	}
+	return g
+}
+
+// hostName returns a Host in lower case without its port.
+func hostName(host string) string {
+	if name, _, err := net.SplitHostPort(host); err == nil {
+		host = name
+	}
+	return strings.ToLower(strings.TrimSuffix(strings.Trim(host, "[]"), "."))
+}
+
+// knows reports whether a Host may be this registry's. An attacker cannot own IP
+// addresses, or names without a dot.
+func (g *hostGuard) knows(host string) bool {
+	name := hostName(host)
+	return !strings.Contains(name, ".") || net.ParseIP(name) != nil || strings.HasSuffix(name, ".localhost") ||
+		slices.ContainsFunc(g.names, func(known string) bool {
+			domain, isWildcard := strings.CutPrefix(known, "*")
+			return name == known || isWildcard && strings.HasSuffix(name, domain)
+		})
+}
+
+// sameOrigin refuses changes that a browser sends for a page of another origin.
+var sameOrigin = http.NewCrossOriginProtection()
+
+// check refuses requests that another website may have sent. A nil guard refuses
+// none.
+func (g *hostGuard) check(r *http.Request) *api.Problem {
+	switch {
+	case g == nil:
+		return nil
+	case !g.knows(r.Host):
+		return g.refuse(r, "unknown host "+truncated(hostName(r.Host))+": use localhost or an IP address, or add the name to storage.elliptics.hosts")
+	case !g.cors && sameOrigin.Check(r) != nil:
+		return g.refuse(r, "changes from "+truncated(cmp.Or(r.Header.Get("Origin"), "another origin"))+" are not allowed: see Access-Control-Allow-Origin in http.headers")
+	}
+	return nil
+}
+
+func (g *hostGuard) refuse(r *http.Request, message string) *api.Problem {
+	g.logger.Warn("request refused", "remote", r.RemoteAddr, "reason", message)
+	return api.Denied(message)
+}
+
+// truncated limits the length of client input.
+func truncated(s string) string {
+	if len(s) > 100 {
+		s = strings.ToValidUTF8(s[:100], "") + "…"
+	}
+	return s
+}
+
+func onLoopback(addr net.Addr) bool {
+	tcp, ok := addr.(*net.TCPAddr)
+	return ok && tcp.IP.IsLoopback()
+}
+
+// warnWithoutAuthentication logs a warning if anyone who can connect has full
+// access.
+func warnWithoutAuthentication(s *config.Settings, addr net.Addr, log *slog.Logger) {
+	c := s.Config
+	tcp, ok := addr.(*net.TCPAddr)
+	if !ok || tcp.IP.IsLoopback() || authenticates(s) {
+		return
+	}
+	can := "pull and push"
+	switch {
+	case readOnly(c), c.Proxy.RemoteURL != "":
+		can = "pull"
+	case c.Storage.Delete.Enabled:
+		can = "pull, push, and delete"
+	}
+	log.Warn("NO AUTHENTICATION: anyone who can connect can "+can+" everything; configure auth, or listen on 127.0.0.1",
+		"address", addr.String())
+}

@@ -1,0 +1,149 @@
+package server_test
+
+import (
+	"bytes"
+	"context"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
+)
+
+// ask sends a request under a name, as a browser does that was led astray.
+func ask(t *testing.T, r *running, method, path, host string, header ...string) (int, string) {
+	t.Helper()
+	q, err := http.NewRequest(method, r.url+path, http.NoBody)
+	require.NoError(t, err)
+	q.Host = host
+	for i := 0; i < len(header); i += 2 {
+		q.Header.Set(header[i], header[i+1])
+	}
+	resp, err := http.DefaultClient.Do(q)
+	require.NoError(t, err)
+	defer resp.Body.Close()
+	var b bytes.Buffer
+	_, err = b.ReadFrom(resp.Body)
+	require.NoError(t, err)
+	return resp.StatusCode, b.String()
+}
+
+// A registry on loopback without authentication is open to the programs
+// of this machine, and not to pages of others that a browser shows.
+func TestUnknownHostsAreRefused(t *testing.T) {
+	t.Parallel()
+	r := run(t, configFile{
+		http: "debug: {addr: '127.0.0.1:0'}\nhost: http://named.example.org:8080", elliptics: "embedded: " + t.TempDir() + "\nhosts: [Listed.example.org, other.example.org, '*.team.example.org']",
+	}.load(t))
+	_, port, err := net.SplitHostPort(r.Addr().String())
+	require.NoError(t, err)
+	machine, err := os.Hostname()
+	require.NoError(t, err)
+	for _, host := range []string{
+		"localhost", "LOCALHOST:" + port, "127.0.0.1:" + port, "[::1]:" + port, "10.1.2.3", "my.localhost", "localhost.", "registry", "host.docker.internal:" + port,
+		"host.containers.internal", machine, "listed.example.org", "OTHER.example.org:443", "named.example.org", "a.team.example.org", "b.a.team.example.org",
+	} {
+		status, body := ask(t, r, "GET", "/v2/", host)
+		require.Equal(t, http.StatusOK, status, "%s: %s", host, body)
+	}
+	for _, host := range []string{"evil.example.org", "evil.example.org:" + port, "localhost.evil.example.org", "127.0.0.1.evil.example.org", "xlocalhost.org", "evil.example.org.", "team.example.org", "xteam.example.org"} {
+		for _, path := range []string{"/v2/", "/v2/_catalog", "/"} {
+			status, body := ask(t, r, "GET", path, host)
+			require.Equal(t, http.StatusForbidden, status, "%s", host)
+			require.Contains(t, body, "DENIED")
+			require.Contains(t, body, "storage.elliptics.hosts", "the way out")
+		}
+	}
+	// A page of another origin cannot change anything, also if a program of this machine
+	// serves it.
+	for origin, want := range map[string]int{
+		"": http.StatusAccepted, "http://localhost:5000": http.StatusAccepted, "http://localhost:3000": http.StatusForbidden,
+		"http://203.0.113.9": http.StatusForbidden, "http://evil.example.org": http.StatusForbidden, "null": http.StatusForbidden,
+	} {
+		header := []string{}
+		if origin != "" {
+			header = []string{"Origin", origin}
+		}
+		status, body := ask(t, r, "POST", "/v2/a/blobs/uploads/", "localhost:5000", header...)
+		require.Equal(t, want, status, "%s: %s", origin, body)
+	}
+	status, body := ask(t, r, "POST", "/v2/a/blobs/uploads/", "localhost:5000", "Sec-Fetch-Site", "cross-site")
+	require.Equal(t, http.StatusForbidden, status, "%s", body)
+}
+
+// Where strangers reach it anyway, where clients say who they are, and where the
+// configuration says so, any name leads to the registry.
+func TestAnyHostWhereThatIsSafe(t *testing.T) {
+	t.Parallel()
+	users := filepath.Join(t.TempDir(), "users")
+	require.NoError(t, os.WriteFile(users, []byte("a:$2y$05$J5LyGbPHCTtFt8oSRsnWYOcGf1LBHfJD7OJMdTjnCSdvZTZX1Cu1i\n"), 0o600))
+	for name, file := range map[string]configFile{
+		"beyond loopback": {http: "addr: '0.0.0.0:0'"},
+		"authentication":  {more: "\nauth: {htpasswd: {realm: r, path: " + users + "}}"},
+		"configured":      {elliptics: "hosts: ['*']"},
+		"pages may ask":   {http: "headers: {Access-Control-Allow-Origin: ['*']}", elliptics: "hosts: [evil.example.org]"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			file.elliptics += "\nembedded: " + t.TempDir()
+			r := run(t, file.load(t))
+			_, port, err := net.SplitHostPort(r.Addr().String())
+			require.NoError(t, err)
+			r.url = "http://127.0.0.1:" + port
+			status, body := ask(t, r, "POST", "/v2/a/blobs/uploads/", "evil.example.org", "Origin", "http://x.example.org")
+			require.NotEqual(t, http.StatusForbidden, status, "%s", body)
+		})
+	}
+}
+
+// lines are what is logged.
+type lines struct {
+	mu sync.Mutex
+	b  strings.Builder
+}
+
+func (l *lines) Write(p []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.b.Write(p)
+}
+
+func (l *lines) String() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.b.String()
+}
+
+// logged runs a registry to its end and returns what it has logged.
+func logged(t *testing.T, s *config.Settings) string {
+	t.Helper()
+	var log lines
+	ctx, stop := context.WithCancel(t.Context())
+	server, err := server.New(ctx, s, slog.New(slog.NewTextHandler(&log, nil)))
+	require.NoError(t, err)
+	stop()
+	require.NoError(t, server.Run(ctx))
+	return log.String()
+}
+
+func TestOpenDoorsAreSaid(t *testing.T) {
+	const warning = "NO AUTHENTICATION"
+	load := func(http, more string) *config.Settings {
+		return configFile{http: http, elliptics: "embedded: " + t.TempDir(), more: more}.load(t)
+	}
+	log := logged(t, load("addr: '0.0.0.0:0'", ""))
+	require.Equal(t, 1, strings.Count(log, warning), "%s", log)
+	require.Contains(t, log, "pull, push, and delete")
+	require.Contains(t, logged(t, load("addr: '0.0.0.0:0'", "\nproxy: {remoteurl: 'http://127.0.0.1:1'}")), "can pull everything")
+	require.NotContains(t, logged(t, load("", "")), warning)
+	users := filepath.Join(t.TempDir(), "users")
+	require.NoError(t, os.WriteFile(users, nil, 0o600))
+	require.NotContains(t, logged(t, load("addr: '0.0.0.0:0'", "\nauth: {htpasswd: {realm: r, path: "+users+"}}")), warning)
+}

@@ -1,0 +1,269 @@
+package server_test
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+)
+
+// hostile is what one connection does, to the node of a registry or to the
+// registry itself, until it is cut off or closed.
+type hostile struct {
+	name string
+	http bool
+	run  func(nc net.Conn) error
+}
+
+// silence waits until the connection is cut off, and takes nothing that comes.
+func silence(nc net.Conn) error {
+	raw, err := nc.(*net.TCPConn).SyscallConn()
+	if err != nil {
+		return err
+	}
+	const established = 1
+	for {
+		var info *unix.TCPInfo
+		if ctl := raw.Control(func(fd uintptr) { info, err = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO) }); ctl != nil || err != nil {
+			return nil // closed here
+		}
+		if info.State != established {
+			return io.EOF
+		}
+		time.Sleep(20 * time.Millisecond)
+	}
+}
+
+func sendTo(nc net.Conn, h wire.Header, size int, payload ...[]byte) error {
+	h.Size = uint64(size)
+	_, err := nc.Write(append(h.Append(nil), bytes.Join(payload, nil)...))
+	return err
+}
+
+// siege is a registry whose embedded node is reached over TCP.
+type siege struct {
+	*running
+	node   string
+	target map[string]wire.ID
+	blob   digest.Digest // of 32 MiB
+}
+
+const sparseSize = 1 << 40
+
+func newSiege(t testing.TB) *siege {
+	node := freeAddress(t)
+	r := run(t, configFile{elliptics: "embedded: " + t.TempDir() + "\nlisten: " + node}.load(t))
+	s := &siege{running: r, node: node, target: make(map[string]wire.ID)}
+	c, err := elliptics.New(elliptics.Config{Remotes: []string{node + ":2"}, KnownOnly: true})
+	require.NoError(t, err)
+	defer c.Close()
+	require.NoError(t, c.Wait(t.Context(), 1))
+	sess := c.NewSession(1)
+	for name, w := range map[string]elliptics.Write{
+		"large": {Data: [][]byte{make([]byte, 16<<20)}}, "sparse": {Data: [][]byte{{'x'}}, Offset: sparseSize - 1},
+	} {
+		s.target[name] = sess.Key(name)
+		_, err := sess.Write(t.Context(), s.target[name], w)
+		require.NoError(t, err)
+	}
+	blob := make([]byte, 32<<20)
+	pushBlob(t, r.url, blob)
+	s.blob = digest.FromBytes(blob)
+	return s
+}
+
+// hostiles are the kinds of neighbours that were found to stop a registry.
+func (s *siege) hostiles() []hostile {
+	ask := func(command wire.Command, id wire.ID, flags wire.Flags, attr *wire.IOAttr) func(net.Conn) error {
+		var payload []byte
+		if attr != nil {
+			attr.ID = id
+			payload = attr.Append(nil)
+		}
+		return func(nc net.Conn) error {
+			return sendTo(nc, wire.Header{ID: id, Group: 1, Command: command, Flags: flags}, len(payload), payload)
+		}
+	}
+	many := func(n int, f func(net.Conn) error) func(net.Conn) error {
+		return func(nc net.Conn) error {
+			for range n {
+				if err := f(nc); err != nil {
+					return err
+				}
+			}
+			return silence(nc)
+		}
+	}
+	announce := func(size, sent int) func(net.Conn) error {
+		return func(nc net.Conn) error {
+			attr := wire.IOAttr{ID: s.target["large"], Size: uint64(size - wire.IOAttrSize)}
+			h := wire.Header{ID: attr.ID, Group: 1, Command: wire.CmdWrite, Flags: wire.FlagNeedAck}
+			if err := sendTo(nc, h, size, attr.Append(nil)[:min(sent, wire.IOAttrSize)], make([]byte, max(0, sent-wire.IOAttrSize))); err != nil {
+				return err
+			}
+			return silence(nc)
+		}
+	}
+	large, sparse := s.target["large"], s.target["sparse"]
+	key := wire.IOAttr{ID: large}
+	bulk := wire.Header{ID: large, Group: 1, Command: wire.CmdBulkRead, Size: 70_000 * wire.IOAttrSize}
+	keys := append(bulk.Append(nil), bytes.Repeat(key.Append(nil), 70_000)...)
+	return []hostile{
+		{"silent", false, silence},
+		{"64 MiB announced and nothing sent", false, announce(64<<20, 0)},
+		{"64 MiB announced and a part sent", false, announce(64<<20, 1<<20)},
+		{"large reads that are not taken", false, many(4, ask(wire.CmdRead, large, 0, &wire.IOAttr{}))},
+		{"70,000 keys read and not taken", false, func(nc net.Conn) error {
+			if _, err := nc.Write(keys); err != nil {
+				return err
+			}
+			return silence(nc)
+		}},
+		{"checksums of what is endless", false, many(40, ask(wire.CmdLookup, sparse, wire.FlagChecksum, nil))},
+		{"reads with checksums of what is endless", false, many(40, ask(wire.CmdRead, sparse, 0, &wire.IOAttr{Flags: wire.IOChecksum}))},
+		{"uploads that stop", true, func(nc net.Conn) error {
+			_, err := fmt.Fprintf(nc, "POST /v2/hello/blobs/uploads/?digest=%s HTTP/1.1\r\nHost: localhost\r\nContent-Length: 67108864\r\n\r\n", digest.FromString("x"))
+			if err == nil {
+				_, err = nc.Write(make([]byte, 3<<20))
+			}
+			if err != nil {
+				return err
+			}
+			return silence(nc)
+		}},
+		{"downloads that are not read", true, func(nc net.Conn) error {
+			if _, err := fmt.Fprintf(nc, "GET /v2/hello/blobs/%s HTTP/1.1\r\nHost: localhost\r\n\r\n", s.blob); err != nil {
+				return err
+			}
+			return silence(nc)
+		}},
+	}
+}
+
+// under keeps hostile connections until stop is called: one that is cut off comes
+// back.
+func (s *siege) under(h hostile, count int) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	addr := s.node
+	if h.http {
+		addr = s.Addr().String()
+	}
+	var wg sync.WaitGroup
+	for range count {
+		wg.Go(func() {
+			for ctx.Err() == nil {
+				nc, err := net.Dial("tcp", addr)
+				if err != nil {
+					return
+				}
+				end := context.AfterFunc(ctx, func() { nc.Close() })
+				_ = h.run(nc)
+				end()
+				nc.Close()
+			}
+		})
+	}
+	return func() { cancel(); wg.Wait() }
+}
+
+// round pushes an image and pulls it.
+func (s *siege) round(n int) error {
+	config, layer := []byte(fmt.Sprint("{\"n\":", n, "}")), make([]byte, 1<<20)
+	_, _ = rand.Read(layer)
+	for _, blob := range [][]byte{config, layer} {
+		resp, b, err := try("POST", s.url+"/v2/images/blobs/uploads/?digest="+digestOf(blob), blob)
+		if err != nil {
+			return err
+		}
+		if resp.StatusCode != http.StatusCreated {
+			return fmt.Errorf("push of a blob: %s: %s", resp.Status, b)
+		}
+	}
+	manifest := fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":"application/vnd.oci.image.manifest.v1+json",`+
+		`"config":{"mediaType":"application/vnd.oci.image.config.v1+json","digest":"%s","size":%d},`+
+		`"layers":[{"mediaType":"application/vnd.oci.image.layer.v1.tar","digest":"%s","size":%d}]}`, digestOf(config), len(config), digestOf(layer), len(layer))
+	resp, b, err := try("PUT", s.url+"/v2/images/manifests/latest", manifest, "Content-Type", "application/vnd.oci.image.manifest.v1+json")
+	if err == nil && resp.StatusCode != http.StatusCreated {
+		err = fmt.Errorf("push of a manifest: %s: %s", resp.Status, b)
+	}
+	if err != nil {
+		return err
+	}
+	for path, want := range map[string][]byte{"manifests/latest": manifest, "blobs/" + digestOf(layer): layer, "blobs/" + digestOf(config): config} {
+		_, b, err := try("GET", s.url+"/v2/images/"+path, nil)
+		if err == nil && !bytes.Equal(want, b) {
+			err = fmt.Errorf("%s came back as other bytes", path)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// A client pushes and pulls while 64 connections of each kind do their worst.
+// Each of its requests succeeds.
+func TestHostileNeighbours(t *testing.T) {
+	t.Parallel()
+	count, rounds := 64, 3
+	if testing.Short() {
+		count, rounds = 16, 1
+	}
+	s := newSiege(t)
+	for _, h := range s.hostiles() {
+		t.Run(h.name, func(t *testing.T) {
+			stop := s.under(h, count)
+			defer stop()
+			for n := range rounds {
+				require.NoError(t, s.round(n))
+			}
+		})
+	}
+}
+
+// BenchmarkHostile measures a client that pushes images and pulls them, while 64
+// connections of each kind do their worst. ratio is its rate by that without
+// them, which is measured in turn with it: other programs slow both down.
+func BenchmarkHostile(b *testing.B) {
+	s := newSiege(b)
+	n := 0
+	rate := func(d time.Duration) float64 {
+		began, from := time.Now(), n
+		for time.Since(began) < d {
+			n++
+			require.NoError(b, s.round(n))
+		}
+		return float64(n-from) / time.Since(began).Seconds()
+	}
+	rate(time.Second)
+	for _, h := range s.hostiles() {
+		b.Run(h.name, func(b *testing.B) {
+			var alone, besieged float64
+			for b.Loop() {
+				for range 3 {
+					alone += rate(time.Second)
+					stop := s.under(h, 64)
+					time.Sleep(500 * time.Millisecond)
+					rate(500 * time.Millisecond) // at least one image: by then they are in place
+					besieged += rate(2 * time.Second)
+					stop()
+				}
+			}
+			b.ReportMetric(besieged/float64(3*b.N), "images/s")
+			b.ReportMetric(besieged/alone, "ratio")
+		})
+	}
+}

@@ -1,0 +1,78 @@
+package server_test
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+)
+
+// Who signs out is signed out on all registries, also where the cookie was copied to, but
+// not in other browsers.
+func TestSignOutEverywhere(t *testing.T) {
+	t.Parallel()
+	c := ellipticstest.Start(t, 1, 2, 3)
+	settings := configFile{elliptics: onCluster(c, 1, 2, 3), more: fmt.Sprintf(accessRules, passwords(t, "alice"))}.load(t)
+	a, b := run(t, settings), run(t, settings)
+	form := []string{"Content-Type", "application/x-www-form-urlencoded"}
+	browser := &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	signIn := func() string {
+		resp, err := browser.Post(a.url+"/ui/login", form[1], strings.NewReader("name=alice&password=alice"))
+		require.NoError(t, err)
+		require.NoError(t, resp.Body.Close())
+		require.Len(t, resp.Cookies(), 1)
+		return resp.Cookies()[0].String()
+	}
+	signedIn := func(cookie string) bool {
+		var status [2]int
+		for i, r := range []*running{a, b} {
+			resp, _ := request(t, "GET", r.url+"/ui/access", nil, "Cookie", cookie)
+			status[i] = resp.StatusCode
+		}
+		require.Equal(t, status[0], status[1])
+		return status[0] == http.StatusOK
+	}
+	laptop, phone := signIn(), signIn()
+	require.True(t, signedIn(laptop))
+	request(t, "POST", b.url+"/ui/logout", nil, append(form, "Cookie", laptop)...)
+	require.False(t, signedIn(laptop))
+	require.True(t, signedIn(phone))
+	require.True(t, signedIn(signIn()))
+}
+
+// A new user with the name of a former one does not get that one's tokens, even with the
+// same initial password.
+func TestNameOfARemovedUser(t *testing.T) {
+	t.Parallel()
+	file := passwords(t, "alice", "bob")
+	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1)), more: fmt.Sprintf(accessRules, file)}.load(t))
+	now := time.Now()
+	made := tokens.New(r.Storage().Store(), tokens.Options{Now: func() time.Time { return now.Add(-time.Hour) }})
+	_, secret, err := made.Create(t.Context(), tokens.Token{For: policy.User{Name: "bob"}})
+	require.NoError(t, err)
+	status := func() int {
+		resp, _ := request(t, "GET", r.url+"/v2/", nil, loginWith(secret)...)
+		return resp.StatusCode
+	}
+	require.Equal(t, http.StatusOK, status())
+	both, err := os.ReadFile(file)
+	require.NoError(t, err)
+	alice, _, _ := strings.Cut(string(both), "bob:")
+	for i, text := range []string{alice, string(both)} {
+		require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
+		written := now.Add(time.Duration(i-30) * time.Minute)
+		require.NoError(t, os.Chtimes(file, written, written))
+		require.Equal(t, http.StatusUnauthorized, status())
+	}
+	all, err := made.List(t.Context())
+	require.NoError(t, err)
+	require.Empty(t, all)
+}

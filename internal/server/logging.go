@@ -1,0 +1,79 @@
+package server
+
+import (
+	"fmt"
+	"log/slog"
+	"os"
+	"time"
+
+	"github.com/sirupsen/logrus"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distlog"
+)
+
+// LogSection is section log of a configuration.
+type LogSection = config.Log
+
+// Logging configures the log of the process and returns a logger for it.
+// Distribution's packages write to logrus' standard logger, so the settings apply
+// to that, and two registries in one process share a log.
+func Logging(section LogSection) (*slog.Logger, error) {
+	level, err := logrus.ParseLevel(section.Level)
+	if err != nil {
+		return nil, fmt.Errorf("log.level: %w", err)
+	}
+	logrus.SetLevel(level)
+	logrus.SetReportCaller(section.ReportCaller)
+	logrus.SetFormatter(formatter(section))
+	logrus.StandardLogger().ReplaceHooks(make(logrus.LevelHooks))
+	if len(section.Fields) > 0 {
+		logrus.AddHook(fieldsHook(section.Fields))
+	}
+	return slog.New(distlog.Handler(logrus.StandardLogger())), nil
+}
+
+// formatter returns the format selected by log.formatter.
+func formatter(section LogSection) logrus.Formatter {
+	switch section.Formatter {
+	case "json":
+		return &logrus.JSONFormatter{TimestampFormat: time.RFC3339Nano, DisableHTMLEscape: true}
+	case "logstash":
+		return &logrus.JSONFormatter{
+			TimestampFormat: time.RFC3339Nano,
+			FieldMap:        logrus.FieldMap{logrus.FieldKeyFunc: "function"},
+		}
+	}
+	return &logrus.TextFormatter{TimestampFormat: time.RFC3339Nano}
+}
+
+// accessLogger returns a logger for requests. It has the format and fields of the
+// main log, but writes to standard output at any level.
+func accessLogger(section LogSection) *slog.Logger {
+	l := logrus.New()
+	l.SetOutput(stdout{})
+	l.SetFormatter(formatter(section))
+	if len(section.Fields) > 0 {
+		l.AddHook(fieldsHook(section.Fields))
+	}
+	return slog.New(distlog.Handler(l))
+}
+
+// stdout writes to the present os.Stdout.
+type stdout struct{}
+
+func (stdout) Write(p []byte) (int, error) { return os.Stdout.Write(p) }
+
+// fieldsHook adds log.fields to every entry.
+type fieldsHook map[string]any
+
+func (fieldsHook) Levels() []logrus.Level { return logrus.AllLevels }
+
+func (f fieldsHook) Fire(e *logrus.Entry) error {
+	for k, v := range f {
+		if _, ok := e.Data[k]; !ok {
+			e.Data[k] = v
+		}
+	}
+	return nil
+}

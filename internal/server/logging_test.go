@@ -1,0 +1,293 @@
+package server_test
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/sirupsen/logrus"
+	"github.com/stretchr/testify/require"
+	"golang.org/x/crypto/bcrypt"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+)
+
+// output is what the process writes to its log, and to its standard output.
+type output struct {
+	mu sync.Mutex
+	b  bytes.Buffer
+}
+
+func (o *output) Write(p []byte) (int, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.b.Write(p)
+}
+
+func (o *output) String() string {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.b.String()
+}
+
+// capture collects both until the end of the test.
+func capture(t *testing.T) (log, stdout *output) {
+	t.Helper()
+	log, stdout = new(output), new(output)
+	logrus.SetOutput(log)
+	r, w, err := os.Pipe()
+	require.NoError(t, err)
+	old := os.Stdout
+	os.Stdout = w
+	copied := make(chan struct{})
+	go func() {
+		defer close(copied)
+		_, _ = io.Copy(stdout, r)
+		r.Close()
+	}()
+	t.Cleanup(func() {
+		os.Stdout = old
+		w.Close()
+		<-copied
+		logrus.SetOutput(io.Discard)
+	})
+	return log, stdout
+}
+
+// Nothing that a client or an operator has to keep to themselves is in the
+// logs, however much is logged: not the secret of the uploads, not the state of
+// an upload that it signs, no password.
+func TestSecretsAreNotLogged(t *testing.T) {
+	log, stdout := capture(t)
+	c := ellipticstest.Start(t)
+	r := run(t, configFile{
+		http:      "secret: s3cr3t-of-uploads",
+		elliptics: onCluster(c),
+		more:      "log: {level: debug}\nredis: {addrs: ['127.0.0.1:1'], password: s3cr3t-of-redis}",
+	}.load(t))
+	resp, _ := request(t, "POST", r.url+"/v2/hello/blobs/uploads/", nil)
+	_, state, found := strings.Cut(resp.Header.Get("Location"), "_state=")
+	require.True(t, found)
+	request(t, "PATCH", resp.Header.Get("Location"), []byte("hello"))
+	request(t, "PUT", resp.Header.Get("Location")+"&digest=sha256:bad", nil)
+	request(t, "GET", r.url+"/v2/hello/tags/list", nil, "Authorization", "Basic YWxpY2U6czNjcjN0LW9mLWFsaWNl", "User-Agent", "alices") // alice:s3cr3t-of-alice
+	c.Stop(0)
+	request(t, "GET", r.url+"/v2/hello/tags/list", nil)
+	requireSoon(t, func() bool { return strings.Contains(stdout.String(), "alices") }, "no access log")
+	r.end(t)()
+
+	require.Contains(t, log.String(), "storage is unavailable")
+	for name, text := range map[string]string{"log": log.String(), "access log": stdout.String()} {
+		require.NotContains(t, text, "s3cr3t", name)
+		require.NotContains(t, text, "YWxpY2U6", name)
+		require.NotContains(t, text, state[:20], name)
+		require.NotContains(t, text, "_state", name)
+	}
+}
+
+// requests are the lines of an access log in JSON, when there are n of them. A line may come
+// after the response: wait for it before the next request, or the order is left to chance.
+func (o *output) requests(t *testing.T, n int) (list []map[string]any) {
+	t.Helper()
+	requireSoon(t, func() bool { return strings.Count(o.String(), "\n") >= n }, "lines are missing")
+	for line := range strings.Lines(o.String()) {
+		var entry map[string]any
+		require.NoError(t, json.Unmarshal([]byte(line), &entry), line)
+		list = append(list, entry)
+	}
+	require.Len(t, list, n, "one line for one request")
+	return list
+}
+
+// Each request is one line, in the format of the log, whatever its level is; a
+// health check that goes well is none.
+func TestAccessLog(t *testing.T) {
+	_, stdout := capture(t)
+	r := run(t, configFile{
+		http:      "trustedproxies: [127.0.0.1, 10.0.0.0/8]",
+		elliptics: onCluster(ellipticstest.Start(t)), more: "log: {level: error, formatter: json, fields: {service: images}}",
+	}.load(t))
+	request(t, "GET", r.url+"/readyz", nil)
+	resp, _ := request(t, "GET", r.url+"/v2/hello/tags/list?n=5&ns=docker.io", nil, "User-Agent", "a \"client\" of mine",
+		"X-Forwarded-For", "1.1.1.1, 203.0.113.9, 10.1.2.3", "X-Request-Id", "of-the-proxy")
+	require.Equal(t, http.StatusNotFound, resp.StatusCode)
+	require.Equal(t, "of-the-proxy", resp.Header.Get("X-Request-Id"))
+	stdout.requests(t, 1)
+	resp, _ = request(t, "POST", r.url+"/v2/hello/blobs/uploads/", nil)
+	stdout.requests(t, 2)
+	request(t, "PATCH", resp.Header.Get("Location"), []byte("hello"))
+
+	lines := stdout.requests(t, 3)
+	for _, line := range lines {
+		require.NotEmpty(t, line["time"])
+		require.Greater(t, line["seconds"], 0.0)
+		require.Equal(t, "images", line["service"])
+	}
+	size := lines[0]["out"]
+	require.Greater(t, size, 20.0)
+	for _, key := range []string{"time", "seconds", "service", "out"} {
+		delete(lines[0], key)
+	}
+	require.Equal(t, map[string]any{
+		"level": "info", "msg": "request", "id": "of-the-proxy", "client": "203.0.113.9", "user": "", "method": "GET", "path": "/v2/hello/tags/list",
+		"protocol": "HTTP/1.1", "status": 404.0, "in": 0.0, "agent": "a \"client\" of mine", "ns": "docker.io",
+	}, lines[0])
+	require.NotContains(t, lines[1], "ns")
+	require.Equal(t, 5.0, lines[2]["in"], "what an upload has sent")
+	require.Equal(t, "127.0.0.1", lines[2]["client"])
+	require.NotEqual(t, lines[1]["id"], lines[2]["id"])
+}
+
+// What a client says of itself is no address, and no id.
+func TestAccessLogBelievesProxiesOnly(t *testing.T) {
+	_, stdout := capture(t)
+	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t)), more: "log: {formatter: json}"}.load(t))
+	resp, _ := request(t, "GET", r.url+"/v2/", nil, "X-Forwarded-For", "203.0.113.9", "X-Request-Id", "of-the-client")
+	line := stdout.requests(t, 1)[0]
+	require.Equal(t, "127.0.0.1", line["client"])
+	require.NotEqual(t, "of-the-client", line["id"])
+	require.Equal(t, line["id"], resp.Header.Get("X-Request-Id"))
+}
+
+// A proxy that cuts long uploads leaves a trace.
+func TestAccessLogNamesCutRequests(t *testing.T) {
+	_, stdout := capture(t)
+	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t)), more: "log: {formatter: json}"}.load(t))
+	resp, _ := request(t, "POST", r.url+"/v2/hello/blobs/uploads/", nil)
+	stdout.requests(t, 1)
+	location, err := resp.Location()
+	require.NoError(t, err)
+	client, err := net.Dial("tcp", r.Addr().String())
+	require.NoError(t, err)
+	defer client.Close()
+	_, err = fmt.Fprintf(client, "PATCH %s HTTP/1.1\r\nHost: %s\r\nContent-Length: 100\r\n\r\nhello", location.RequestURI(), location.Host)
+	require.NoError(t, err)
+	require.NoError(t, client.(*net.TCPConn).CloseWrite())
+	lines := stdout.requests(t, 2)
+	require.NotContains(t, lines[0], "reason")
+	require.Contains(t, lines[1]["reason"], "ended before its body was complete")
+}
+
+// The user is the one who was let in, not the one that anybody claims to be.
+func TestAccessLogNamesUsers(t *testing.T) {
+	_, stdout := capture(t)
+	passwords := filepath.Join(t.TempDir(), "htpasswd")
+	hash, err := bcrypt.GenerateFromPassword([]byte("right"), bcrypt.MinCost)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(passwords, []byte("alice:"+string(hash)+"\n"), 0o600))
+	r := run(t, configFile{
+		elliptics: onCluster(ellipticstest.Start(t)),
+		more:      "log: {formatter: json}\nauth: {htpasswd: {realm: test, path: " + passwords + "}}",
+	}.load(t))
+	basic := func(password string) string {
+		return "Basic " + base64.StdEncoding.EncodeToString([]byte("alice:"+password))
+	}
+	request(t, "GET", r.url+"/v2/", nil, "Authorization", basic("wrong"))
+	stdout.requests(t, 1)
+	request(t, "GET", r.url+"/v2/", nil, "Authorization", basic("right"))
+	lines := stdout.requests(t, 2)
+	require.Equal(t, "", lines[0]["user"])
+	require.Equal(t, 401.0, lines[0]["status"])
+	require.Equal(t, "alice", lines[1]["user"])
+}
+
+// The log has a format and fields of the operator's; a 404 that every push causes
+// is not an error.
+func TestLogAsConfigured(t *testing.T) {
+	log, _ := capture(t)
+	c := ellipticstest.Start(t)
+	r := run(t, configFile{
+		elliptics: onCluster(c),
+		more:      "log: {level: warn, formatter: json, fields: {service: images}, accesslog: {disabled: true}}",
+	}.load(t))
+	request(t, "HEAD", r.url+"/v2/hello/blobs/"+digestOf([]byte("nothing")), nil)
+	require.Empty(t, log.String(), "a blob that is not there yet")
+	c.Stop(0)
+	request(t, "GET", r.url+"/v2/hello/tags/list", nil)
+	r.end(t)()
+	messages := make(map[string]map[string]any)
+	for line := range strings.Lines(log.String()) {
+		var entry map[string]any
+		require.NoError(t, json.Unmarshal([]byte(line), &entry), line)
+		require.Equal(t, "images", entry["service"], line)
+		messages[entry["msg"].(string)] = entry
+	}
+	require.Contains(t, messages, "storage is unavailable")
+	require.Equal(t, "error", messages["storage is unavailable"]["level"])
+	require.Contains(t, messages["storage is unavailable"]["error"], "status -", "the log has the details")
+}
+
+// SIGHUP changes how much is logged, unless the file has a mistake.
+func TestReloadOfLogLevel(t *testing.T) {
+	log, _ := capture(t)
+	c := ellipticstest.Start(t)
+	file := configFile{elliptics: onCluster(c), more: "log: {level: error}"}.write(t)
+	settings, err := config.Load(file)
+	require.NoError(t, err)
+	r := run(t, settings)
+	change := func(from, to string) {
+		text, err := os.ReadFile(file)
+		require.NoError(t, err)
+		require.Contains(t, string(text), from)
+		require.NoError(t, os.WriteFile(file, bytes.Replace(text, []byte(from), []byte(to), 1), 0o600))
+	}
+	require.NoError(t, r.Reload())
+	require.NotContains(t, log.String(), "reloaded")
+	change("level: error", "level: info")
+	require.NoError(t, r.Reload())
+	require.Equal(t, 1, strings.Count(log.String(), "reloaded"))
+	change("level: info", "level: loud")
+	require.ErrorContains(t, r.Reload(), `log.level: bad value "loud"`)
+	require.Equal(t, logrus.InfoLevel, logrus.GetLevel(), "the level stays as it was")
+}
+
+// A rule for nobody is in the log of a registry that starts, or reloads, with it.
+func TestLogOfToleratedMistakes(t *testing.T) {
+	log, _ := capture(t)
+	rules := func(client string) string {
+		return "log: {level: warn}\npolicy: {access: [{name: a, repositories: [b], pull: ['" + client + "']}]}"
+	}
+	file := configFile{elliptics: onCluster(ellipticstest.Start(t)), more: rules("robots:first")}.write(t)
+	settings, err := config.Load(file)
+	require.NoError(t, err)
+	r := run(t, settings)
+	require.Contains(t, log.String(), "robots is no issuer of auth.oidc; did you mean robot?")
+	text, err := os.ReadFile(file)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(file, bytes.Replace(text, []byte("robots:first"), []byte("robots:second"), 1), 0o600))
+	require.NoError(t, r.Reload())
+	require.Contains(t, log.String(), "robots:second")
+}
+
+// Who has added passwords to the file, and reloads, must not believe that the
+// registry asks for them now.
+func TestReloadNamesWhatNeedsARestart(t *testing.T) {
+	log, _ := capture(t)
+	passwords := filepath.Join(t.TempDir(), "htpasswd")
+	require.NoError(t, os.WriteFile(passwords, nil, 0o600))
+	file := configFile{elliptics: onCluster(ellipticstest.Start(t)), more: "log: {level: warn}"}.write(t)
+	settings, err := config.Load(file)
+	require.NoError(t, err)
+	r := run(t, settings)
+	text, err := os.ReadFile(file)
+	require.NoError(t, err)
+	change := func(more string) {
+		changed := strings.NewReplacer("level: warn", "level: error", "127.0.0.1:0", "127.0.0.1:5001").Replace(string(text)) + more
+		require.NoError(t, os.WriteFile(file, []byte(changed), 0o600))
+	}
+	require.NoError(t, r.Reload())
+	require.NotContains(t, log.String(), "restart")
+	change("auth: {htpasswd: {realm: a, path: " + passwords + "}}\npolicy: {immutable: []}\n")
+	require.NoError(t, r.Reload())
+	require.Contains(t, log.String(), `keys="[auth http.addr]"`)
+}

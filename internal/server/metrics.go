@@ -1,0 +1,182 @@
+package server
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/metrics"
+)
+
+const (
+	// usageInterval and checksInterval are the ages from which a scrape refreshes
+	// the values that are read from the storage.
+	usageInterval  = 10 * time.Minute
+	checksInterval = time.Minute
+	// readRetryInterval is when a failed refresh is repeated.
+	readRetryInterval = 15 * time.Second
+	// readTimeout limits a refresh.
+	readTimeout = 5 * time.Minute
+	// maxManifests limits the manifests read for a repository.
+	maxManifests = 2000
+)
+
+// registryMetrics provides the metrics of a registry. Values that must be read from the
+// storage are refreshed in the background when a scrape finds them outdated.
+type registryMetrics struct {
+	metrics *metrics.Metrics
+	log     *slog.Logger
+	store   *images.Store
+	read    func(ctx context.Context, name string) ([]byte, error)
+
+	ctx  context.Context
+	stop context.CancelFunc
+	wg   sync.WaitGroup
+
+	mu            sync.Mutex
+	usage, checks periodicRead
+	last          []metrics.Check
+}
+
+// periodicRead is the state of values that are read from the storage.
+type periodicRead struct {
+	running bool
+	next    time.Time
+}
+
+func newRegistryMetrics(s *config.Settings, opened *backend.Storage, h *host, ready *readiness, log *slog.Logger) *registryMetrics {
+	n := &registryMetrics{log: log, store: h.store, read: readInline(h.records)}
+	n.ctx, n.stop = context.WithCancel(context.Background())
+	sources := metrics.Sources{
+		Version: s.Version, Commit: s.Commit, Health: ready.numbers, Nodes: opened.Nodes, Missing: opened.MissingGroups, Checks: n.lastChecks,
+		Storage: h.records.Stats, Garbage: h.collector.Stats, Mirror: h.mirror,
+	}
+	if opened.Cluster != nil {
+		sources.Cluster = func() (metrics.Cluster, bool) { return clusterNumbers(opened.Cluster.Watched()) }
+	}
+	if h.cache != nil {
+		sources.Cache = h.cache.Stats
+	}
+	if opened.Node != nil {
+		sources.Stores = opened.Node.Stores
+	}
+	n.metrics = metrics.New(sources, s.Config.Metrics.Repositories)
+	return n
+}
+
+// clusterNumbers returns a status for metrics, and whether there is one.
+func clusterNumbers(s *cluster.Status) (c metrics.Cluster, known bool) {
+	if s == nil {
+		return c, false
+	}
+	c.Machines, c.MayFail = len(s.Machines), s.MayFail
+	for _, m := range s.Machines {
+		if m.Votes {
+			c.Votes++
+		}
+		if m.Error == "" {
+			c.Up++
+			if m.Complete {
+				c.Complete++
+			}
+		}
+	}
+	return c, true
+}
+
+func (n *registryMetrics) begun(x *exchange) { n.metrics.Begin(x.route) }
+
+func (n *registryMetrics) ended(x *exchange) {
+	n.metrics.Done(metrics.Request{
+		Route: x.route, Method: x.request.Method, Status: x.status, Aborted: x.aborted, In: x.in, Out: x.out, Took: x.took,
+	})
+}
+
+// event counts pulls, except HEAD requests, and pushes of manifests.
+func (n *registryMetrics) event(method string, e api.Event) {
+	switch {
+	case e.Blob:
+	case e.Action == api.ActionPull && method == "GET":
+		n.metrics.Pulled(e.Repository)
+	case e.Action == api.ActionPush:
+		n.metrics.Pushed(e.Repository)
+	}
+}
+
+// lastChecks is called by each scrape, and refreshes outdated values.
+func (n *registryMetrics) lastChecks() []metrics.Check {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.refresh(&n.checks, checksInterval, n.readChecks)
+	n.refresh(&n.usage, usageInterval, n.readUsage)
+	return slices.Clone(n.last)
+}
+
+// refresh runs read in the background if its values are outdated. n.mu must be
+// held.
+func (n *registryMetrics) refresh(r *periodicRead, every time.Duration, read func(context.Context) error) {
+	if r.running || time.Now().Before(r.next) || n.ctx.Err() != nil {
+		return
+	}
+	r.running = true
+	n.wg.Go(func() {
+		ctx, cancel := context.WithTimeout(n.ctx, readTimeout)
+		defer cancel()
+		err := read(ctx)
+		if err != nil && n.ctx.Err() == nil {
+			n.log.Debug("cannot refresh metrics", "error", err)
+		}
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		if err != nil {
+			every = min(every, readRetryInterval)
+		}
+		r.running, r.next = false, time.Now().Add(every)
+	})
+}
+
+func (n *registryMetrics) readChecks(ctx context.Context) error {
+	runs, err := backend.LastRuns(ctx, n.read)
+	if err != nil {
+		return err
+	}
+	list := make([]metrics.Check, 0, len(runs))
+	for _, r := range runs {
+		list = append(list, metrics.Check{Command: r.Command, Ended: r.Ended, Took: r.Took, Complete: r.Complete, Repaired: r.Repaired, Left: r.Left})
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.last = list
+	return nil
+}
+
+func (n *registryMetrics) readUsage(ctx context.Context) error {
+	total, err := n.store.RepositoryCount(ctx)
+	if err != nil {
+		return err
+	}
+	n.metrics.Catalogued(total)
+	for _, name := range n.metrics.MostUsed() {
+		u, err := n.store.Usage(ctx, name, maxManifests)
+		if err != nil {
+			return err
+		}
+		n.metrics.Used(name, u)
+	}
+	return nil
+}
+
+// close stops the background reads.
+func (n *registryMetrics) close() {
+	n.mu.Lock()
+	n.stop()
+	n.mu.Unlock()
+	n.wg.Wait()
+}

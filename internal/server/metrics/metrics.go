@@ -1,0 +1,168 @@
+package metrics
+
+import (
+	"net/http"
+	"runtime"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+)
+
+// namespace is the prefix of every metric.
+const namespace = "elliptics_registry"
+
+// Sources are the functions that provide values at each scrape. A nil function
+// provides none.
+type Sources struct {
+	Version, Commit string
+	Health          func() Health
+	Cluster         func() (Cluster, bool) // false: it is not known yet
+	Nodes           func() []elliptics.RemoteStatus
+	Missing         func() []uint32 // groups without a reachable node
+	Storage         func() store.Stats
+	Stores          func() []node.StoreStatus // of the embedded node
+	Garbage         func() gc.Stats
+	Checks          func() []Check
+	Mirror          func() mirror.Stats
+	Cache           func() gc.CacheStats
+}
+
+// Health is the state that /readyz reports.
+type Health struct {
+	Ready, Degraded bool
+	Groups          []GroupHealth
+}
+
+// Cluster is what cluster status says.
+type Cluster struct {
+	Machines, Votes, Up, Complete int
+	MayFail                       int // more machines
+}
+
+// GroupHealth is the state of a group.
+type GroupHealth struct {
+	Group              uint32
+	Up, Full, ReadOnly bool
+}
+
+// Check is the last run of fsck or scrub.
+type Check struct {
+	Command        string // fsck or scrub
+	Ended          time.Time
+	Took           time.Duration
+	Complete       bool
+	Repaired, Left int
+}
+
+// Request is a completed request.
+type Request struct {
+	Route   string // one of a fixed set
+	Method  string
+	Status  int // sent to the client
+	Aborted bool
+	In, Out int64 // bytes of the bodies
+	Took    time.Duration
+}
+
+// Metrics holds the metrics of a registry. It is safe for concurrent use.
+type Metrics struct {
+	registry *prometheus.Registry
+
+	requests                *prometheus.CounterVec
+	duration                *prometheus.HistogramVec
+	received, sent, aborted *prometheus.CounterVec
+	inFlight                prometheus.Gauge
+	lost                    prometheus.Counter
+	repositories            *repositories
+	distribution            *distribution
+}
+
+// New returns Metrics with separate series for the given number of most used
+// repositories.
+func New(s Sources, repositories int) *Metrics {
+	counter := func(name, help string, labels ...string) *prometheus.CounterVec {
+		return prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: namespace, Name: name, Help: help}, labels)
+	}
+	m := &Metrics{
+		registry: prometheus.NewPedanticRegistry(),
+		requests: counter("http_requests_total", "Completed requests, by the status sent to the client.", "route", "method", "code"),
+		duration: prometheus.NewHistogramVec(prometheus.HistogramOpts{
+			Namespace: namespace, Name: "http_request_duration_seconds",
+			Help:    "Duration of requests, up to the last byte of the response.",
+			Buckets: []float64{.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30, 60, 300},
+		}, []string{"route", "method"}),
+		received:     counter("http_request_bytes_total", "Bytes of request bodies that were read.", "route"),
+		sent:         counter("http_response_bytes_total", "Bytes of response bodies that were written.", "route"),
+		aborted:      counter("http_responses_aborted_total", "Responses that were aborted after the status was sent.", "route"),
+		inFlight:     prometheus.NewGauge(prometheus.GaugeOpts{Namespace: namespace, Name: "http_requests_in_flight", Help: "Requests in flight."}),
+		lost:         prometheus.NewCounter(prometheus.CounterOpts{Namespace: namespace, Name: "notifications_lost_total", Help: "Events that were dropped because the queue of an endpoint was full."}),
+		repositories: newRepositories(repositories),
+		distribution: newDistribution(),
+	}
+	build := prometheus.NewGauge(prometheus.GaugeOpts{
+		Namespace: namespace, Name: "build_info", Help: "Always 1; the labels have the version of the program.",
+		ConstLabels: prometheus.Labels{"version": s.Version, "commit": s.Commit, "goversion": runtime.Version()},
+	})
+	build.Set(1)
+	m.registry.MustRegister(build, m.requests, m.duration, m.received, m.sent, m.aborted, m.inFlight, m.lost, m.repositories,
+		&collector{s}, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	m.registry.MustRegister(m.distribution.collectors()...)
+	return m
+}
+
+// Handler returns the handler for scrapes.
+func (m *Metrics) Handler() http.Handler {
+	return promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError, Timeout: scrapeTimeout})
+}
+
+// scrapeTimeout is the default of Prometheus.
+const scrapeTimeout = 10 * time.Second
+
+// Begin counts a request as in flight until Done.
+func (m *Metrics) Begin(route string) {
+	m.inFlight.Inc()
+	m.distribution.begin(route)
+}
+
+// Done counts a completed request.
+func (m *Metrics) Done(r Request) {
+	m.inFlight.Dec()
+	m.distribution.done(&r)
+	method := known(r.Method)
+	m.requests.WithLabelValues(r.Route, method, code(r.Status)).Inc()
+	m.duration.WithLabelValues(r.Route, method).Observe(r.Took.Seconds())
+	m.received.WithLabelValues(r.Route).Add(float64(r.In))
+	m.sent.WithLabelValues(r.Route).Add(float64(r.Out))
+	if r.Aborted {
+		m.aborted.WithLabelValues(r.Route).Inc()
+	}
+}
+
+// LostEvent counts an event of section notifications that was dropped.
+func (m *Metrics) LostEvent() { m.lost.Inc() }
+
+// known returns the method of a request, or "other" for unknown ones, which
+// clients may choose freely.
+func known(method string) string {
+	switch method {
+	case http.MethodGet, http.MethodHead, http.MethodPut, http.MethodPost, http.MethodPatch, http.MethodDelete, http.MethodOptions:
+		return method
+	}
+	return "other"
+}
+
+func code(status int) string {
+	if status < 100 || status > 599 {
+		return "other"
+	}
+	const digits = "0123456789"
+	return string([]byte{digits[status/100], digits[status/10%10], digits[status%10]})
+}

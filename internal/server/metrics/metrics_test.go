@@ -1,0 +1,135 @@
+package metrics_test
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/metrics"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// everything returns sources that provide every metric.
+func everything() metrics.Sources {
+	now := time.Unix(1e9, 0)
+	buckets := make([]uint64, len(elliptics.LatencyBuckets())+1)
+	return metrics.Sources{
+		Version: "1.0", Commit: "abc",
+		Health:  func() metrics.Health { return metrics.Health{Groups: []metrics.GroupHealth{{Group: 1, Up: true}}} },
+		Cluster: func() (metrics.Cluster, bool) { return metrics.Cluster{Machines: 3}, true },
+		Missing: func() []uint32 { return nil },
+		Nodes: func() []elliptics.RemoteStatus {
+			return []elliptics.RemoteStatus{{Address: "db1:1025:2", Stats: elliptics.RequestStats{Buckets: buckets}}}
+		},
+		Storage: func() store.Stats {
+			return store.Stats{Stats: replica.Stats{Need: 1, Groups: []replica.GroupStats{{Group: 1, Repaired: map[string]uint64{"record": 1}}}}}
+		},
+		Stores:  func() []node.StoreStatus { return []node.StoreStatus{{Group: 1, Open: true}} },
+		Garbage: func() gc.Stats { return gc.Stats{Last: now, Completed: now} },
+		Mirror: func() mirror.Stats {
+			return mirror.Stats{Limits: []mirror.Limit{{Registry: "docker.io", Total: 100, Remaining: 76}}}
+		},
+		Checks: func() []metrics.Check { return []metrics.Check{{Command: "fsck", Ended: now}} },
+		Cache:  func() gc.CacheStats { return gc.CacheStats{Space: 1} },
+	}
+}
+
+func scrape(t *testing.T, m *metrics.Metrics) string {
+	t.Helper()
+	w := httptest.NewRecorder()
+	m.Handler().ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+	require.Equal(t, http.StatusOK, w.Code, w.Body.String())
+	return w.Body.String()
+}
+
+// All metrics in the dashboard, the alerts and the documentation are exported.
+func TestNamesInUseAreExported(t *testing.T) {
+	m := metrics.New(everything(), 20)
+	m.Begin("blob")
+	m.Done(metrics.Request{Route: "blob", Method: "GET", Status: 200, Aborted: true})
+	m.Pulled("hello")
+	m.Used("hello", images.Usage{Tags: 1})
+	m.Catalogued(1)
+	exported := scrape(t, m)
+	name := regexp.MustCompile(`elliptics_registry_[a-z_]+`)
+	for _, file := range []string{"alerts.yml", "alerts_test.yml", "dashboard.json"} {
+		text, err := os.ReadFile("../../../deploy/monitoring/" + file)
+		require.NoError(t, err)
+		names := name.FindAllString(string(text), -1)
+		require.NotEmpty(t, names, file)
+		for _, n := range names {
+			require.Regexp(t, `(?m)^`+n+`[ {]`, exported, "%s names %s", file, n)
+		}
+	}
+	// The documentation names all exported metrics.
+	guide, err := os.ReadFile("../../../docs/monitoring.md")
+	require.NoError(t, err)
+	for _, n := range regexp.MustCompile(`(?m)^# TYPE elliptics_registry_([a-z_]+)`).FindAllStringSubmatch(exported, -1) {
+		short := regexp.MustCompile(`_(duration_seconds|complete|problems)$`).ReplaceAllString(n[1], "")
+		require.True(t, strings.Contains(string(guide), "`"+n[1]+"`") || strings.Contains(string(guide), "`"+short) || strings.Contains(string(guide), "`…"+n[1][len(short):]+"`"),
+			"docs/monitoring.md does not name %s", n[1])
+	}
+}
+
+// Dashboards for Distribution's registry work with this registry.
+func TestNamesOfDistribution(t *testing.T) {
+	m := metrics.New(everything(), 20)
+	m.Begin("upload")
+	m.Begin("upload")
+	m.Begin("referrers") // Distribution has no such route
+	m.Done(metrics.Request{Route: "upload", Method: "PATCH", Status: 202, In: 3000, Took: time.Second})
+	m.Done(metrics.Request{Route: "referrers", Method: "GET", Status: 200})
+	text := scrape(t, m)
+	for _, line := range []string{
+		`registry_http_requests_total{code="202",handler="blob_upload_chunk",method="patch"} 1`,
+		`registry_http_request_duration_seconds_sum{handler="blob_upload_chunk",method="patch"} 1`,
+		`registry_http_request_size_bytes_bucket{handler="blob_upload_chunk",le="4096"} 1`,
+		`registry_http_response_size_bytes_sum{handler="blob_upload_chunk"} 0`,
+		`registry_http_in_flight_requests{handler="blob_upload_chunk"} 1`,
+	} {
+		require.Contains(t, text, "\n"+line+"\n")
+	}
+	require.Equal(t, 1, strings.Count(text, "\nregistry_http_requests_total{"))
+}
+
+// The number of series is bounded for any number of repositories, nodes,
+// methods and statuses, and the most used repositories have separate series.
+func TestBoundedSeries(t *testing.T) {
+	s := everything()
+	list := make([]elliptics.RemoteStatus, 1000)
+	for i := range list {
+		list[i] = elliptics.RemoteStatus{Address: strconv.Itoa(i), Stats: elliptics.RequestStats{Buckets: make([]uint64, len(elliptics.LatencyBuckets())+1)}}
+	}
+	s.Nodes = func() []elliptics.RemoteStatus { return list }
+	m := metrics.New(s, 5)
+	for i := range 25_000 {
+		m.Pulled("rare/" + strconv.Itoa(i))
+		m.Pushed("popular")
+	}
+	for i := range 1000 {
+		m.Begin("blob")
+		m.Done(metrics.Request{Route: "blob", Method: "M" + strconv.Itoa(i), Status: 1000 + i})
+	}
+	text := scrape(t, m)
+	require.Equal(t, 5, strings.Count(text, "\nelliptics_registry_repository_pulls_total{"))
+	require.Contains(t, text, "\nelliptics_registry_repository_pushes_total{repository=\"popular\"} 25000\n")
+	require.Contains(t, text, "\nelliptics_registry_pulls_total 25000\n")
+	require.Equal(t, 200, strings.Count(text, "\nelliptics_registry_node_up{"))
+	require.Contains(t, text, "\nelliptics_registry_nodes_unshown 800\n")
+	require.Equal(t, 1, strings.Count(text, "\nelliptics_registry_http_requests_total{"))
+	require.Len(t, m.MostUsed(), 5)
+	require.Empty(t, metrics.New(s, 0).MostUsed())
+}

@@ -1,0 +1,128 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"os/exec"
+	"time"
+
+	"github.com/docker/docker-credential-helpers/client"
+	"github.com/docker/docker-credential-helpers/credentials"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
+)
+
+// mirrorOptions are those of section proxy.
+func mirrorOptions(c *config.Config, log *slog.Logger) mirror.Options {
+	p := c.Proxy
+	opt := mirror.Options{
+		URL: p.RemoteURL, Aliases: p.Aliases, CheckInterval: p.CheckEvery(), FollowDeletions: p.FollowDeletions,
+		ReadOnly: readOnly(c), Logger: log,
+	}
+	opt.Credentials = upstreamLogin{"proxy", p.RemoteURL, p.Username, p.Password, p.PasswordFile, p.Exec}.credentials()
+	return opt
+}
+
+// mirroredRegistries are those of section mirror.
+func mirroredRegistries(c *config.Config, space *gc.Cache, log *slog.Logger) []mirror.Registry {
+	list := make([]mirror.Registry, 0, len(c.Mirror.Registries))
+	for i := range c.Mirror.Registries {
+		r := &c.Mirror.Registries[i]
+		one := mirror.Registry{Options: mirror.Options{
+			Name: r.Name, URL: r.Address(), CheckInterval: r.CheckEvery(), FollowDeletions: r.FollowDeletions, ReadOnly: readOnly(c), Space: space,
+			Private: policy.Patterns(r.Private).Match, Logger: log.With("registry", r.Name),
+		}}
+		if len(r.Repositories) > 0 {
+			one.Has = policy.Patterns(r.Repositories).Match
+		}
+		one.Credentials = upstreamLogin{fmt.Sprintf("mirror.registries[%d]", i), r.Address(), r.Username, r.Password, r.PasswordFile, r.Exec}.credentials()
+		list = append(list, one)
+	}
+	return list
+}
+
+const (
+	// helperTimeout bounds how long a credential helper may run.
+	helperTimeout = 30 * time.Second
+	// helperRetryInterval is between two questions to it for a password that was refused.
+	helperRetryInterval = 10 * time.Second
+)
+
+// credentialHelper runs a program that speaks the protocol of Docker's credential
+// helpers.
+type credentialHelper struct {
+	key      string // of the configuration, for errors
+	command  string
+	names    []string       // of the registry: the first one that it knows counts
+	lifetime *time.Duration // of what it says; nil: until that is refused
+
+	turn           chan struct{} // guards what follows
+	asked          time.Time     // zero: never
+	user, password string
+}
+
+func newCredentialHelper(command string, names []string, lifetime *time.Duration) *credentialHelper {
+	return &credentialHelper{key: "proxy.exec.command", command: command, names: names, lifetime: lifetime, turn: make(chan struct{}, 1)}
+}
+
+func (h *credentialHelper) get(ctx context.Context, refused bool) (user, password string, err error) {
+	select {
+	case h.turn <- struct{}{}:
+		defer func() { <-h.turn }()
+	case <-ctx.Done():
+		return "", "", fmt.Errorf("%s: %w", h.key, ctx.Err())
+	}
+	age := time.Since(h.asked)
+	if h.asked.IsZero() || h.lifetime != nil && age >= *h.lifetime || refused && age >= helperRetryInterval {
+		ctx, cancel := context.WithTimeout(ctx, helperTimeout)
+		defer cancel()
+		found, err := h.ask(ctx)
+		if err != nil {
+			return "", "", fmt.Errorf("%s: %w", h.key, err)
+		}
+		h.user, h.password, h.asked = found.Username, found.Secret, time.Now()
+	}
+	return h.user, h.password, nil
+}
+
+// ask runs the helper for each name until it has a password. An empty one means that
+// none is needed. The error is that for the first name.
+func (h *credentialHelper) ask(ctx context.Context) (*credentials.Credentials, error) {
+	var first error
+	var empty *credentials.Credentials
+	for _, name := range h.names {
+		found, err := client.Get(func(args ...string) client.Program {
+			cmd := exec.CommandContext(ctx, h.command, args...)
+			cmd.WaitDelay = time.Second // what it started may hold its output open
+			cmd.Stderr = os.Stderr
+			return &helperProgram{cmd}
+		}, name)
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		switch {
+		case err != nil:
+			first = cmp.Or(first, err)
+		case found.Secret != "":
+			return found, nil
+		default:
+			empty = found
+		}
+	}
+	if empty != nil {
+		return empty, nil
+	}
+	return nil, first
+}
+
+// helperProgram is a run of the helper that ends with its context.
+type helperProgram struct{ *exec.Cmd }
+
+func (p *helperProgram) Input(in io.Reader) { p.Stdin = in }

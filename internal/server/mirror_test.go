@@ -1,0 +1,149 @@
+package server_test
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
+)
+
+const index = `{"schemaVersion":2,"mediaType":"application/vnd.oci.image.index.v1+json","manifests":[]}`
+
+// withPassword is a registry that has every tag, for those who know its password.
+// It answers a wrong one by 403, as ECR does.
+func withPassword(t *testing.T) (address string, password *atomic.Value) {
+	password = new(atomic.Value)
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, given, ok := r.BasicAuth()
+		switch {
+		case !ok:
+			w.Header().Set("WWW-Authenticate", `Basic realm="x"`)
+			w.WriteHeader(http.StatusUnauthorized)
+		case given != password.Load():
+			w.WriteHeader(http.StatusForbidden)
+		default:
+			w.Header().Set("Content-Type", "application/vnd.oci.image.index.v1+json")
+			w.Header().Set("Docker-Content-Digest", digestOf([]byte(index)))
+			_, _ = fmt.Fprint(w, index)
+		}
+	}))
+	t.Cleanup(s.Close)
+	return s.URL, password
+}
+
+func helper(t *testing.T, script string) string {
+	file := filepath.Join(t.TempDir(), "docker-credential-test")
+	require.NoError(t, os.WriteFile(file, []byte("#!/bin/sh\n"+script), 0o700))
+	return file
+}
+
+// Passwords of some registries end after hours: the helper is asked for the next.
+func TestPasswordsThatEnd(t *testing.T) {
+	t.Parallel()
+	address, password := withPassword(t)
+	file := filepath.Join(t.TempDir(), "password")
+	set := func(p string) {
+		password.Store(p)
+		require.NoError(t, os.WriteFile(file, []byte(p), 0o600))
+	}
+	set("one")
+	script := helper(t, `read host; printf '{"ServerURL":"%s","Username":"u","Secret":"%s"}' "$host" "$(cat `+file+`)"`)
+	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t)), more: "proxy: {remoteurl: '" + address + "', exec: {command: " + script + ", lifetime: 1ms}}"}.load(t))
+	for i, p := range []string{"one", "two"} {
+		set(p)
+		time.Sleep(2 * time.Millisecond)
+		resp, b := request(t, "GET", fmt.Sprintf("%s/v2/app/manifests/v%d", r.url, i), nil)
+		require.Equal(t, http.StatusOK, resp.StatusCode, string(b))
+	}
+}
+
+// A password file that is replaced takes effect immediately.
+func TestPasswordFiles(t *testing.T) {
+	t.Parallel()
+	address, password := withPassword(t)
+	file := filepath.Join(t.TempDir(), "password")
+	require.NoError(t, os.WriteFile(file, nil, 0o600))
+	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t)), more: "mirror: {registries: [{name: r.example, url: '" + address + "', private: '**', username: u, passwordfile: " + file + "}]}"}.load(t))
+	for i, p := range []string{"one", "two"} {
+		password.Store(p)
+		require.NoError(t, os.WriteFile(file, []byte(p+"\n"), 0o600))
+		resp, b := request(t, "GET", fmt.Sprintf("%s/v2/r.example/app/manifests/v%d", r.url, i), nil)
+		require.Equal(t, http.StatusOK, resp.StatusCode, string(b))
+	}
+}
+
+// docker login saves the password for Docker Hub under the address of an older API.
+func TestTheHelperKnowsDockerHub(t *testing.T) {
+	for name, c := range map[string]struct{ script, url, want string }{
+		"as docker login": {`case $h in https://index.docker.io/v1/) s=one;; esac`, "https://registry-1.docker.io", "one"},
+		"by its host":     {`case $h in registry-1.docker.io) s=two;; *) s=other;; esac`, "https://docker.io", "two"},
+		"another":         {`case $h in r.example.org:5000) s=three;; esac`, "https://r.example.org:5000/v2/", "three"},
+		"not known":       {"", "https://docker.io", ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			file := helper(t, "read h; s=; "+c.script+"\n"+`[ "$s" ] || { echo "credentials not found in native keychain"; exit 1; }; printf '{"ServerURL":"%s","Username":"u","Secret":"%s"}' "$h" "$s"`)
+			user, password, err := server.HelperLogin(t.Context(), file, c.url)
+			if c.want == "" {
+				require.ErrorContains(t, err, "proxy.exec.command")
+				return
+			}
+			require.NoError(t, err)
+			require.Equal(t, []string{"u", c.want}, []string{user, password})
+		})
+	}
+}
+
+// A helper that hangs holds up neither what is here nor the end of the registry.
+func TestAHelperThatHangs(t *testing.T) {
+	t.Parallel()
+	address, password := withPassword(t)
+	password.Store("p")
+	c := ellipticstest.Start(t)
+	mirror := func(how string) *running {
+		return run(t, configFile{elliptics: onCluster(c), more: "proxy: {remoteurl: '" + address + "', " + how + "}"}.load(t))
+	}
+	r := mirror("username: u, password: p")
+	resp, _ := request(t, "GET", r.url+"/v2/app/manifests/v1", nil)
+	require.Equal(t, http.StatusOK, resp.StatusCode)
+	r.end(t)()
+	r = mirror("exec: {command: " + helper(t, "exec sleep 100") + "}")
+	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Second)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, r.url+"/v2/app/manifests/v1", http.NoBody)
+	require.NoError(t, err)
+	resp, body := do(t, req)
+	require.Equal(t, http.StatusOK, resp.StatusCode, body)
+}
+
+// A mirror would delete images that were pushed.
+func TestAMirrorNeedsItsOwnStorage(t *testing.T) {
+	t.Parallel()
+	c := ellipticstest.Start(t)
+	address, _ := withPassword(t)
+	pushed := configFile{elliptics: onCluster(c)}
+	r := run(t, pushed.load(t))
+	resp, b := request(t, "PUT", r.url+"/v2/app/manifests/v1", []byte(index), "Content-Type", "application/vnd.oci.image.index.v1+json")
+	require.Equal(t, http.StatusCreated, resp.StatusCode, string(b))
+	r.end(t)()
+	mirror := configFile{elliptics: onCluster(c), more: "proxy: {remoteurl: '" + address + "'}"}
+	_, err := server.New(t.Context(), mirror.load(t), log)
+	require.ErrorIs(t, err, images.ErrOrigin)
+	require.ErrorContains(t, err, "the storage has images that were pushed, such as app: a mirror needs a data directory, or a namespace, of its own")
+	mirror.elliptics += "\nnamespace: mirror"
+	s, err := server.New(t.Context(), mirror.load(t), log)
+	require.NoError(t, err)
+	ctx, stop := context.WithCancel(t.Context())
+	stop()
+	require.NoError(t, s.Run(ctx))
+}

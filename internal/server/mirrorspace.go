@@ -1,0 +1,64 @@
+package server
+
+import (
+	"strings"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+)
+
+// cacheOptions say how much is kept of the registries in section mirror.
+func cacheOptions(c *config.Config) gc.CacheOptions {
+	of := func(repository string) *config.MirroredRegistry {
+		name, _, _ := strings.Cut(repository, "/")
+		for i := range c.Mirror.Registries {
+			if r := &c.Mirror.Registries[i]; r.Name == name {
+				return r
+			}
+		}
+		return nil
+	}
+	return gc.CacheOptions{
+		Space: int64(c.Mirror.Space),
+		Has: func(repository string) bool {
+			r := of(repository)
+			return r != nil && (len(r.Repositories) == 0 || policy.Patterns(r.Repositories).Match(strings.TrimPrefix(repository, r.Name+"/")))
+		},
+		Keep: func(repository string) time.Duration {
+			if r := of(repository); r != nil {
+				return r.Keep
+			}
+			return 0
+		},
+	}
+}
+
+const (
+	// pushShare is the part of a disk that mirrored images leave to pushes, and
+	// maxPushShare its bound in bytes.
+	pushShare    = 50
+	maxPushShare = 8 << 30
+	// refusedTime is how long a write that found no space counts, and refusedBytes how
+	// much is freed for it, where the disks are those of other machines.
+	refusedTime  = time.Minute
+	refusedBytes = 1 << 30
+)
+
+// spaceForPushes returns how many bytes the disks lack, so that pushes need not be refused.
+func spaceForPushes(opened *backend.Storage) (lacking int64) {
+	if time.Since(opened.LastRefusal()) < refusedTime {
+		lacking = refusedBytes
+	}
+	if opened.Node == nil {
+		return lacking
+	}
+	for _, s := range opened.Node.Stores() {
+		if s.Open && s.DiskBytes > 0 {
+			lacking = max(lacking, min(s.DiskBytes/pushShare, maxPushShare)-s.FreeBytes)
+		}
+	}
+	return lacking
+}

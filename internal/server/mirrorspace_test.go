@@ -1,0 +1,103 @@
+package server_test
+
+import (
+	"fmt"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+)
+
+// longAgo opens the storage of a configuration with a clock that is a time behind.
+func longAgo(t *testing.T, s *config.Settings, ago time.Duration) *images.Store {
+	cfg, err := s.Storage.ClientConfig(log)
+	require.NoError(t, err)
+	client, err := elliptics.New(cfg)
+	require.NoError(t, err)
+	now := func() time.Time { return time.Now().Add(-ago) }
+	records, err := store.New(groups.New(client, s.Storage.WithDefaults().ClusterOptions()), store.Options{Now: now})
+	require.NoError(t, err)
+	t.Cleanup(func() {
+		require.NoError(t, records.Close())
+		require.NoError(t, client.Close())
+	})
+	require.NoError(t, client.Wait(t.Context(), 1))
+	old, err := images.New(records, images.Options{Now: now})
+	require.NoError(t, err)
+	return old
+}
+
+// A registry keeps its mirrored images within mirror.space, also those that it had before
+// there was a limit: the one that was pulled least recently goes. Pushed images stay.
+func TestMirrorSpace(t *testing.T) {
+	t.Parallel()
+	upstream := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))
+	pushImage(t, upstream.url, "", "library/new", "1")
+	c := ellipticstest.Start(t, 1)
+	serve := func(more string) *running {
+		return run(t, configFile{elliptics: onCluster(c), more: fmt.Sprintf("mirror: {%s, registries: [{name: docker.io, url: '%s', keep: 36h}]}", more, upstream.url)}.load(t))
+	}
+	settings := configFile{elliptics: onCluster(c)}.load(t)
+	put := func(ago time.Duration, name, origin string) digest.Digest {
+		old, repository := longAgo(t, settings, ago), "docker.io/library/"+name
+		m, err := old.PutManifest(t.Context(), repository, images.PutManifest{
+			Content: imagestest.Image(t, imagestest.PutBlob(t, old, repository, []byte("{}")), nil, imagestest.PutBlob(t, old, repository, []byte(name))),
+			Tags:    []string{"1"}, Origin: origin,
+		})
+		require.NoError(t, err)
+		return m.Digest
+	}
+	put(72*time.Hour, "pushed", "")
+	put(48*time.Hour, "unused", "docker.io")
+	put(24*time.Hour, "older", "docker.io")
+	put(12*time.Hour, "newer", "docker.io")
+	images := longAgo(t, settings, 0)
+	here := func() (names []string) {
+		for _, name := range []string{"pushed", "unused", "older", "newer", "new"} {
+			if _, err := images.Tagged(t.Context(), "docker.io/library/"+name, "1"); err == nil {
+				names = append(names, name)
+			}
+		}
+		return names
+	}
+	r := serve("space: 1GiB")
+	requireSoon(t, func() bool { return len(here()) == 3 }, "one has not been pulled for 36 hours")
+	require.Equal(t, []string{"pushed", "older", "newer"}, here())
+	r.end(t)()
+
+	r = serve("space: 1000") // two images
+	resp, b := request(t, "GET", r.url+"/v2/docker.io/library/new/manifests/1", nil)
+	require.Equal(t, http.StatusOK, resp.StatusCode, string(b))
+	require.Equal(t, []string{"pushed", "newer", "new"}, here())
+	versions, err := images.History(t.Context(), "docker.io/library/older", "1")
+	require.NoError(t, err)
+	require.Equal(t, "(mirror.space)", versions[0].By)
+	r.end(t)()
+	r = serve("space: 500") // one
+	requireSoon(t, func() bool { return len(here()) == 2 }, "there is less space")
+	require.Equal(t, []string{"pushed", "new"}, here())
+	pushImage(t, r.url, "", "library/mine", "1")
+	require.Equal(t, []string{"pushed", "new"}, here(), "pushes have no limit")
+}
+
+// Only what can be fetched again makes room for other images.
+func TestMirrorSpaceIsForWhatIsMirrored(t *testing.T) {
+	c := &config.Config{}
+	c.Mirror.Registries = []config.MirroredRegistry{{Name: "docker.io"}, {Name: "ghcr.io", Repositories: []string{"team/**"}}}
+	for repository, want := range map[string]bool{
+		"docker.io/library/app": true, "ghcr.io/team/app": true, "ghcr.io/other/app": false, "quay.io/team/app": false, "app": false,
+	} {
+		require.Equal(t, want, server.IsMirrored(c, repository), repository)
+	}
+}

@@ -1,0 +1,140 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// exchange is a request with its response so far.
+type exchange struct {
+	request    *http.Request
+	id         string
+	client     string // address without the port
+	route      string // see api.Classify
+	repository string // "" if there is none
+	user       string // "" without authentication
+	began      time.Time
+
+	// Known at the end.
+	status  int // sent to the client
+	in, out int64
+	took    time.Duration
+	cut     bool // the request was incomplete
+	aborted bool // the response was incomplete
+}
+
+// observer is notified of all requests. It must not block. begun may add to the
+// request's context.
+type observer interface {
+	begun(x *exchange)
+	ended(x *exchange)
+}
+
+type exchangeKey struct{}
+
+// exchangeOf returns the exchange of a request; nil outside of observe.
+func exchangeOf(r *http.Request) *exchange {
+	x, _ := r.Context().Value(exchangeKey{}).(*exchange)
+	return x
+}
+
+// requestIDHeader has the ID of a request in the log and the response.
+const requestIDHeader = "X-Request-Id"
+
+// observe passes every request to the observers.
+func observe(next http.Handler, prefix string, proxies trustedProxies, observers []observer) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		x := &exchange{began: time.Now(), client: proxies.client(r), id: proxies.requestID(r)}
+		if x.id == "" {
+			x.id = uuid.NewString()
+		}
+		x.route, x.repository = api.Classify(prefix, r.URL.Path)
+		if x.route == "" {
+			x.route = ownRoute(r.URL.Path)
+		}
+		body := &countingBody{ReadCloser: r.Body}
+		r = r.WithContext(context.WithValue(replica.AsOf(r.Context(), x.began), exchangeKey{}, x))
+		if r.Body != nil && r.Body != http.NoBody {
+			r.Body = body
+		}
+		x.request = r
+		out := &countingResponse{ResponseWriter: w}
+		out.Header().Set(requestIDHeader, x.id)
+		for _, o := range observers {
+			o.begun(x)
+		}
+		defer func() {
+			p := recover()
+			x.aborted = p != nil || out.failed
+			x.status, x.in, x.out, x.took = out.status, body.n, out.n, time.Since(x.began)
+			x.cut = errors.Is(body.err, io.ErrUnexpectedEOF)
+			if x.status == 0 {
+				x.status = http.StatusOK // net/http sends it
+				if p != nil {
+					x.status = http.StatusInternalServerError // nothing was sent
+				}
+			}
+			for _, o := range observers {
+				o.ended(x)
+			}
+			if p != nil {
+				panic(p)
+			}
+		}()
+		next.ServeHTTP(out, x.request) // with what the watchers have added
+	})
+}
+
+// countingBody counts the bytes read from a request.
+type countingBody struct {
+	io.ReadCloser
+	n   int64
+	err error // the last one
+}
+
+func (b *countingBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	b.n += int64(n)
+	b.err = err
+	return n, err
+}
+
+// countingResponse counts the bytes of a response.
+type countingResponse struct {
+	http.ResponseWriter
+	status int // 0 until it is sent
+	n      int64
+	failed bool
+}
+
+func (w *countingResponse) WriteHeader(status int) {
+	if w.status == 0 && status >= 200 {
+		w.status = status
+	}
+	w.ResponseWriter.WriteHeader(status)
+}
+
+func (w *countingResponse) Write(p []byte) (int, error) {
+	if w.status == 0 {
+		w.status = http.StatusOK
+	}
+	n, err := w.ResponseWriter.Write(p)
+	w.n += int64(n)
+	// Writing the body of a response to HEAD is not an error.
+	w.failed = w.failed || err != nil && !errors.Is(err, http.ErrBodyNotAllowed)
+	return n, err
+}
+
+// Unwrap is for http.ResponseController.
+func (w *countingResponse) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+// Flush implements http.Flusher.
+func (w *countingResponse) Flush() { _ = http.NewResponseController(w.ResponseWriter).Flush() }

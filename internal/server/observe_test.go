@@ -1,0 +1,31 @@
+package server
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// All reads of a request share one confirmation by a cluster, which is no older than the request.
+func TestReadsAreAsOfTheirRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var asOf time.Time
+		handler := observe(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			time.Sleep(time.Millisecond)
+			asOf = replica.ReadTime(r.Context())
+		}), "", trustedProxies{}, nil)
+		for range 2 {
+			began, w := time.Now(), httptest.NewRecorder()
+			handler.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/v2/", nil))
+			require.Equal(t, http.StatusOK, w.Code)
+			assert.Equal(t, began, asOf)
+		}
+	})
+}

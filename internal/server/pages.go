@@ -1,0 +1,235 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"strings"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidc"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/signin"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
+)
+
+// newPages returns the handler of the web pages.
+func (s *Server) newPages(parts hostParts) (*web.Handler, error) {
+	c := s.config
+	authorities := make([]signature.Source, 0, len(c.Signatures))
+	for _, a := range c.Signatures {
+		authorities = append(authorities, signature.Source(a))
+	}
+	trusted, err := signature.New(authorities)
+	if err != nil {
+		return nil, fmt.Errorf("signatures: %w", err)
+	}
+	opt := web.Options{
+		Images: s.host.store, Collector: s.host.collector, Sessions: &sessions{config: c, rules: s.settings.Policy.Access != nil, authorizer: s.host.authorizer, issuers: parts.logins.issuers, host: parts.url, log: s.log},
+		Prefix: c.HTTP.Prefix, Version: s.version, Cluster: s.cluster, Trust: trusted, Logger: s.log,
+		Done: func(r *http.Request, done web.Change) {
+			record := access.Record{Action: done.Action, User: done.User, Repository: done.Repository, Digest: done.Digest, Denied: done.Denied != "", Reason: done.Denied}
+			if done.Tag != "" {
+				record.Tags = []string{done.Tag}
+			}
+			x := exchangeOf(r)
+			record.Client, record.Request = x.client, x.id
+			parts.audit.Write(record)
+		},
+	}
+	if s.host.cache != nil {
+		opt.Cache = s.host.cache.Stats
+	}
+	if s.host.authorizer != nil {
+		opt.Tokens = &tokenPage{store: s.host.tokens, passwords: parts.logins.passwords, audit: parts.audit}
+	}
+	if parts.url != nil {
+		opt.Host = parts.url.Host
+	}
+	return web.New(opt), nil
+}
+
+// cluster returns the state of the storage for the web pages.
+func (s *Server) cluster(ctx context.Context) web.Cluster {
+	now := s.ready.condition(ctx)
+	c := web.Cluster{Status: now.Status, Reasons: now.Reasons, Needed: now.Needed, Nodes: []web.Node{}, Collected: s.host.collector.Stats().Last}
+	if u := s.config.Proxy.RemoteURL; u != "" {
+		c.Upstream = append(c.Upstream, u)
+	}
+	for _, r := range s.config.Mirror.Registries {
+		c.Upstream = append(c.Upstream, r.Name)
+	}
+	if s.storage.Cluster != nil {
+		c.Machines, c.Advice = machines(s.storage.Cluster.Watched())
+	}
+	for _, g := range now.Groups {
+		c.Replicas = append(c.Replicas, web.Replica{Group: g.Group, State: g.State})
+	}
+	for _, r := range s.storage.Nodes() {
+		n := web.Node{Address: r.Address, Up: r.Connections > 0, Groups: []uint32{}}
+		for _, b := range r.Backends {
+			n.Groups = append(n.Groups, b.Group)
+		}
+		if !n.Up && r.Err != nil {
+			n.Error = r.Err.Error()
+		}
+		c.Nodes = append(c.Nodes, n)
+	}
+	if s.storage.Node != nil {
+		for _, d := range s.storage.Node.Stores() {
+			if d.Open {
+				c.Disks = append(c.Disks, web.Disk{Group: d.Group, Used: d.Bytes, Free: d.FreeBytes, Size: d.DiskBytes})
+			}
+		}
+	}
+	for _, run := range s.metrics.lastChecks() {
+		c.Checks = append(c.Checks, web.Check{Command: run.Command, Ended: run.Ended, Repaired: int64(run.Repaired), Left: int64(run.Left)})
+	}
+	return c
+}
+
+// machines describes those of a cluster; s may be nil.
+func machines(s *cluster.Status) (list []web.Machine, advice string) {
+	if s == nil {
+		return nil, ""
+	}
+	for _, m := range s.Machines {
+		list = append(list, web.Machine{Name: m.Name, Votes: m.Votes, Up: m.Error == "", Complete: m.Complete, State: m.String()})
+	}
+	return list, s.Advice()
+}
+
+// sessions authenticates users of the web pages. They have the same permissions
+// as in the API.
+type sessions struct {
+	config     *config.Config
+	rules      bool               // policy.access is configured
+	authorizer *access.Authorizer // nil if there are no users
+	issuers    *oidc.Source       // may be nil
+	host       *url.URL
+	log        *slog.Logger
+}
+
+const sessionCookie = "elliptics-registry"
+
+// Viewer returns the user of a page.
+func (s *sessions) Viewer(r *http.Request) *web.Viewer {
+	v := &web.Viewer{Why: whyReadOnly(s.config)}
+	if v.Why != "" {
+		v.Why = strings.ToUpper(v.Why[:1]) + v.Why[1:]
+	}
+	if s.authorizer == nil {
+		if v.Why == "" && !isLocal(r) {
+			v.Why = "Without authentication, changes can be made only on the registry's own machine"
+		}
+		v.Admin = true
+		v.May = func(action, _ string) bool { return action != web.Delete || s.config.Storage.Delete.Enabled }
+		return v
+	}
+	v.Users = true
+	var id access.Identity
+	if cookie, err := r.Cookie(sessionCookie); err == nil {
+		if id, err = s.authorizer.SignedIn(r.Context(), cookie.Value); err != nil {
+			s.log.Debug("invalid session", "remote", r.RemoteAddr, "error", err)
+		}
+	}
+	if id.Name == "" && r.Header.Get("Authorization") != "" { // a program that wants JSON
+		var err error
+		var refusal *api.Refusal
+		if id, err = s.authorizer.Identify(r); errors.As(err, &refusal) {
+			v.Refused = refusal.Message
+		} else if err != nil {
+			s.log.Error("cannot check a login", "error", err)
+			v.Refused = "the login cannot be checked now: try again later"
+		}
+	}
+	v.ByToken = id.Limits != nil || strings.HasPrefix(id.Credential, tokens.CredentialPrefix)
+	if v.Name = id.Name; v.Name != "" {
+		exchangeOf(r).user = v.Name
+	}
+	v.May = func(action, repository string) bool {
+		if action == web.Delete && !s.config.Storage.Delete.Enabled {
+			return false
+		}
+		_, ok := s.authorizer.May(id, repository, policy.Action(action))
+		return ok
+	}
+	if _, v.Admin = s.authorizer.May(id, "", policy.Admin); !s.rules {
+		v.Admin = v.Name != "" && id.Limits.Allow("", policy.Admin) // every user has full access
+	}
+	return v
+}
+
+// isLocal reports whether a request comes from this machine, but not from a proxy
+// on it.
+func isLocal(r *http.Request) bool {
+	host, _, err := net.SplitHostPort(r.RemoteAddr)
+	address, aerr := netip.ParseAddr(host)
+	return err == nil && aerr == nil && address.Unmap().IsLoopback() && api.Direct(r) != ""
+}
+
+// Providers returns the issuers for signing in.
+func (s *sessions) Providers() (list []web.Provider) {
+	if s.issuers == nil {
+		return nil
+	}
+	for _, name := range s.issuers.SignIns() {
+		list = append(list, web.Provider{Name: name, URL: strings.TrimRight(s.config.HTTP.Prefix, "/") + signin.PagesLink(name)})
+	}
+	return list
+}
+
+// Login checks a password and sets the session cookie.
+func (s *sessions) Login(w http.ResponseWriter, r *http.Request, name, password string) error {
+	if s.authorizer == nil {
+		return errors.New("This registry has no users: nobody has to sign in.") //nolint:staticcheck,revive // people read it
+	}
+	if !s.isEncrypted(r) && !isLocal(r) && s.host == nil {
+		return errors.New("The password would be sent unencrypted. Use https, or have http.host set if a proxy encrypts.") //nolint:staticcheck,revive // people read it
+	}
+	_, session, err := s.authorizer.SignIn(r, name, password)
+	var refusal *api.Refusal
+	switch {
+	case errors.As(err, &refusal) && refusal.Status == http.StatusTooManyRequests:
+		return errors.New("Too many wrong passwords. Try again in a moment.") //nolint:staticcheck,revive // people read it
+	case errors.As(err, &refusal):
+		return errors.New("The name or the password is wrong.") //nolint:staticcheck,revive // people read it
+	case err != nil:
+		s.log.Error("cannot check a login", "error", err)
+		return errors.New("The password cannot be checked now. Try again in a moment.") //nolint:staticcheck,revive // people read it
+	}
+	s.setCookie(w, r, session, int(access.SessionLife.Seconds()))
+	return nil
+}
+
+// Logout ends the session and removes its cookie.
+func (s *sessions) Logout(w http.ResponseWriter, r *http.Request) error {
+	s.setCookie(w, r, "", -1)
+	cookie, err := r.Cookie(sessionCookie)
+	if err != nil || s.authorizer == nil {
+		return nil //nolint:nilerr // there is no session
+	}
+	return s.authorizer.SignOut(r.Context(), cookie.Value)
+}
+
+func (s *sessions) setCookie(w http.ResponseWriter, r *http.Request, value string, age int) {
+	http.SetCookie(w, &http.Cookie{
+		Name: sessionCookie, Value: value, Path: strings.TrimRight(s.config.HTTP.Prefix, "/") + "/ui/", MaxAge: age,
+		HttpOnly: true, Secure: s.isEncrypted(r), SameSite: http.SameSiteLaxMode,
+	})
+}
+
+// isEncrypted reports whether the browser uses TLS, as far as known.
+func (s *sessions) isEncrypted(r *http.Request) bool {
+	return r.TLS != nil || s.host != nil && s.host.Scheme == "https" || r.Header.Get("X-Forwarded-Proto") == "https"
+}

@@ -1,0 +1,236 @@
+package server_test
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/cookiejar"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+)
+
+// A browser finds the pages; other clients of / get what was always there.
+func TestPagesAreFound(t *testing.T) {
+	t.Parallel()
+	r := run(t, configFile{http: "prefix: /registry/", elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))
+	resp, b := request(t, "GET", r.url+"/", nil)
+	require.Equal(t, http.StatusOK, resp.StatusCode)
+	require.Empty(t, b)
+	resp, b = request(t, "GET", r.url+"/", nil, "Accept", "text/html,application/xhtml+xml")
+	require.Equal(t, "/registry/ui/", resp.Request.URL.Path)
+	require.Contains(t, string(b), "docker push "+strings.TrimPrefix(r.url, "http://")+"/my-image")
+	require.Contains(t, string(b), `href="/registry/ui/assets/style.css`)
+}
+
+// Without authentication, only this machine may change anything.
+func TestPagesWithoutAuthentication(t *testing.T) {
+	t.Parallel()
+	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))
+	pushImage(t, r.url, "", "app", "1")
+	_, b := request(t, "GET", r.url+"/ui/repository/app", nil)
+	require.Contains(t, string(b), "Delete selected")
+	for _, header := range [][]string{{"X-Forwarded-For", "192.0.2.1"}, {"Via", "1.1 proxy"}} {
+		_, b = request(t, "GET", r.url+"/ui/repository/app", nil, header...)
+		require.NotContains(t, string(b), "Delete selected", header)
+		resp, _ := request(t, "POST", r.url+"/ui/delete", []byte("repository=app&tag=1"), append(header, "Content-Type", "application/x-www-form-urlencoded")...)
+		require.Equal(t, http.StatusForbidden, resp.StatusCode, header)
+	}
+}
+
+// People have the same rights as with docker login, for as long as that works.
+func TestPeopleSignIn(t *testing.T) {
+	t.Parallel()
+	audit := filepath.Join(t.TempDir(), "audit.log")
+	file := passwords(t, "alice", "bob")
+	r := run(t, configFile{
+		elliptics: onCluster(ellipticstest.Start(t, 1)),
+		more:      "log: {level: error, accesslog: {disabled: true}, audit: " + audit + "}" + fmt.Sprintf(accessRules, file),
+	}.load(t))
+	pushImage(t, r.url, "alice", "shop/app", "1")
+
+	jar, err := cookiejar.New(nil)
+	require.NoError(t, err)
+	browser := &http.Client{Jar: jar}
+	get := func(path string) (int, string) {
+		t.Helper()
+		q, err := http.NewRequest("GET", r.url+path, nil)
+		require.NoError(t, err)
+		resp, err := browser.Do(q)
+		require.NoError(t, err)
+		defer resp.Body.Close()
+		b, err := io.ReadAll(resp.Body)
+		require.NoError(t, err)
+		return resp.StatusCode, string(b)
+	}
+	post := func(path string, form url.Values) int {
+		t.Helper()
+		resp, err := browser.PostForm(r.url+path, form)
+		require.NoError(t, err)
+		require.NoError(t, resp.Body.Close())
+		return resp.StatusCode
+	}
+	status, _ := get("/ui/repository/shop/app")
+	require.Equal(t, http.StatusNotFound, status)
+	require.Equal(t, http.StatusOK, post("/ui/login", url.Values{"name": {"alice"}, "password": {"bob"}}))
+	_, body := get("/ui/")
+	require.Contains(t, body, "Sign in")
+	post("/ui/login", url.Values{"name": {"bob"}, "password": {"bob"}})
+	_, body = get("/ui/repository/shop/app")
+	require.Contains(t, body, "Sign out")
+	require.NotContains(t, body, "Delete selected", "bob may only pull")
+	require.Equal(t, http.StatusForbidden, post("/ui/delete", url.Values{"repository": {"shop/app"}, "tag": {"1"}}))
+	status, _ = get("/v2/shop/app/tags/list")
+	require.Equal(t, http.StatusUnauthorized, status, "the cookie counts for the pages alone")
+	post("/ui/logout", nil)
+	status, _ = get("/ui/repository/shop/app")
+	require.Equal(t, http.StatusNotFound, status)
+
+	post("/ui/login", url.Values{"name": {"alice"}, "password": {"alice"}})
+	require.Equal(t, http.StatusOK, post("/ui/delete", url.Values{"repository": {"shop/app"}, "tag": {"1"}}))
+	status, _ = get("/ui/image/shop/app:1")
+	require.Equal(t, http.StatusNotFound, status)
+	require.Equal(t, http.StatusOK, post("/ui/undelete", url.Values{"repository": {"shop/app"}, "tag": {"1"}}))
+	status, _ = get("/ui/image/shop/app:1")
+	require.Equal(t, http.StatusOK, status)
+	text, err := os.ReadFile(audit)
+	require.NoError(t, err)
+	for _, action := range []string{"delete", "undelete"} {
+		require.Contains(t, string(text), `"action":"`+action+`","user":"alice","client":"127.0.0.1","repository":"shop/app","tags":["1"]`)
+	}
+
+	require.Contains(t, string(text), `"action":"delete","denied":true,"user":"bob","client":"127.0.0.1","repository":"shop/app"`)
+
+	require.NoError(t, os.WriteFile(file, nil, 0o600))
+	requireSoon(t, func() bool { status, _ := get("/ui/repository/shop/app"); return status == http.StatusNotFound }, "alice was removed and is still signed in")
+}
+
+// People make and revoke tokens of their own; those who manage the registry see all of
+// them, make some for robots, and read the audit log.
+func TestTokensOnThePage(t *testing.T) {
+	t.Parallel()
+	audit := filepath.Join(t.TempDir(), "audit.log")
+	r := run(t, configFile{
+		elliptics: onCluster(ellipticstest.Start(t, 1)),
+		more: "log: {level: error, accesslog: {disabled: true}, audit: " + audit + "}" + fmt.Sprintf(accessRules, passwords(t, "alice", "bob", "root")) +
+			"    - {name: operators, admin: [root]}\n",
+	}.load(t))
+	pushImage(t, r.url, "alice", "shop/app", "1")
+	signIn := func(name, password string) func(path string, form url.Values) (int, string) {
+		jar, err := cookiejar.New(nil)
+		require.NoError(t, err)
+		browser := &http.Client{Jar: jar}
+		send := func(path string, form url.Values) (int, string) {
+			t.Helper()
+			q, err := http.NewRequest("POST", r.url+path, strings.NewReader(form.Encode()))
+			require.NoError(t, err)
+			if q.Header.Set("Content-Type", "application/x-www-form-urlencoded"); form == nil {
+				q.Method = "GET"
+			}
+			resp, err := browser.Do(q)
+			require.NoError(t, err)
+			defer resp.Body.Close()
+			b, err := io.ReadAll(resp.Body)
+			require.NoError(t, err)
+			return resp.StatusCode, string(b)
+		}
+		_, body := send("/ui/login", url.Values{"name": {name}, "password": {password}})
+		require.Contains(t, body, "Sign out")
+		return send
+	}
+	secretIn := func(body string) string {
+		_, rest, ok := strings.Cut(body, `data-copy="`)
+		require.True(t, ok, body)
+		secret, _, _ := strings.Cut(rest, `"`)
+		return secret
+	}
+	pulls := func(secret string) int {
+		resp, _ := request(t, "GET", r.url+"/v2/shop/app/tags/list", nil, loginWith(secret)...)
+		return resp.StatusCode
+	}
+
+	alice := signIn("alice", "alice")
+	status, body := alice("/ui/tokens/create", url.Values{"repositories": {"shop/**"}, "actions": {"pull"}, "days": {"7"}})
+	require.Equal(t, http.StatusOK, status, body)
+	secret := secretIn(body)
+	require.Equal(t, http.StatusOK, pulls(secret))
+	status, _ = alice("/ui/tokens/create", url.Values{"robot": {"ci"}})
+	require.Equal(t, http.StatusForbidden, status)
+	_, body = alice("/ui/access", nil)
+	require.NotContains(t, body, secret, "it is shown once")
+	require.NotContains(t, body, "Audit log")
+	_, id, _ := strings.Cut(body, `name="id" value="`)
+	id, _, _ = strings.Cut(id, `"`)
+
+	bob := signIn("bob", "bob")
+	_, body = bob("/ui/access", nil)
+	require.NotContains(t, body, id)
+	status, _ = bob("/ui/tokens/revoke", url.Values{"id": {id}})
+	require.Equal(t, http.StatusNotFound, status)
+	byToken := signIn("alice", secret)
+	status, _ = byToken("/ui/tokens/create", url.Values{"days": {"3650"}})
+	require.Equal(t, http.StatusForbidden, status, "a token cannot make another")
+	status, _ = byToken("/ui/tokens/revoke", url.Values{"id": {id}})
+	require.Equal(t, http.StatusForbidden, status, "or revoke one")
+
+	root := signIn("root", "root")
+	status, _ = root("/ui/tokens/create", url.Values{"robot": {"a b"}})
+	require.Equal(t, http.StatusBadRequest, status)
+	status, body = root("/ui/tokens/create", url.Values{"robot": {"ci"}})
+	require.Equal(t, http.StatusOK, status, body)
+	require.Contains(t, body, "robot:ci")
+	require.Contains(t, body, "Audit log")
+	require.Contains(t, body, "token create")
+	status, _ = root("/ui/tokens/revoke", url.Values{"id": {id}})
+	require.Equal(t, http.StatusOK, status)
+	requireSoon(t, func() bool { return pulls(secret) == http.StatusUnauthorized }, "it was revoked")
+}
+
+// Whatever its owner may do, a token with limits opens no page for administrators, unless
+// it was made for them.
+func TestLimitedTokensManageNothing(t *testing.T) {
+	t.Parallel()
+	for name, rules := range map[string]string{
+		"without rules": "",
+		"with rules":    "policy: {access: [{name: all, repositories: ['**'], push: [users], delete: [users], admin: [users, 'robot:*']}]}\n",
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			audit := filepath.Join(t.TempDir(), "audit.log")
+			r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1, 2, 3), 1, 2, 3), more: fmt.Sprintf(`
+log: {level: error, accesslog: {disabled: true}, audit: %s}
+auth: {htpasswd: {realm: test, path: %s}}
+%s`, audit, passwords(t, "alice"), rules)}.load(t))
+			pushImage(t, r.url, "alice", "secret/plan", "1")
+			made := tokens.New(r.Storage().Store(), tokens.Options{})
+			manages := func(limits *access.Limits) bool {
+				_, secret, err := made.Create(t.Context(), tokens.Token{For: policy.User{Name: "robot:ci"}, Limits: limits})
+				require.NoError(t, err)
+				get := func(path string) (int, string) {
+					resp, body := request(t, "GET", r.url+path, nil, append(loginWith(secret), "Accept", "application/json")...)
+					return resp.StatusCode, string(body)
+				}
+				status, _ := get("/ui/cluster")
+				_, log := get("/ui/access")
+				require.Equal(t, status == http.StatusOK, strings.Contains(log, `"audit"`), log)
+				_, page := request(t, "GET", r.url+"/ui/", nil, loginWith(secret)...)
+				require.Equal(t, status == http.StatusOK, strings.Contains(string(page), "3 of 3 replicas"))
+				return status == http.StatusOK
+			}
+			require.False(t, manages(&access.Limits{Repositories: policy.Patterns{"public/**"}}))
+			require.False(t, manages(&access.Limits{Actions: []policy.Action{policy.Pull, policy.Push, policy.Delete}}))
+			require.False(t, manages(&access.Limits{Repositories: policy.Patterns{"public/**"}, Actions: []policy.Action{policy.Admin}}))
+			require.True(t, manages(&access.Limits{Actions: []policy.Action{policy.Admin}}))
+			require.True(t, manages(nil))
+		})
+	}
+}

@@ -1,0 +1,152 @@
+package server_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+)
+
+const rules = `
+policy:
+  immutable:
+    - {name: releases, repositories: ["**"], tags: ["v*"]}
+  quotas:
+    - {name: few tags, repositories: [hello], tags: 4}
+`
+
+// smallManifest is one that names a blob which is there, and differs by n.
+func smallManifest(config []byte, n int) []byte {
+	return fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":"application/vnd.oci.image.manifest.v1+json","config":{"mediaType":"application/vnd.oci.image.config.v1+json","digest":%q,"size":%d},"layers":[],"annotations":{"n":"%d"}}`,
+		digestOf(config), len(config), n)
+}
+
+func putTag(t *testing.T, registry, tag string, manifest []byte) (status int, code, message string) {
+	t.Helper()
+	resp, b, err := try("PUT", registry+"/v2/hello/manifests/"+tag, manifest, "Content-Type", "application/vnd.oci.image.manifest.v1+json")
+	require.NoError(t, err)
+	var body struct {
+		Errors []struct{ Code, Message string }
+	}
+	if json.Unmarshal(b, &body) == nil && len(body.Errors) > 0 {
+		code, message = body.Errors[0].Code, body.Errors[0].Message
+	}
+	return resp.StatusCode, code, message
+}
+
+// Fifty clients of two registries on three groups set one immutable tag, and
+// more tags than there may be.
+func TestRulesWithRacingClients(t *testing.T) {
+	t.Parallel()
+	c := ellipticstest.Start(t, 1, 2, 3)
+	var registries []string
+	for range 2 {
+		registries = append(registries, run(t, configFile{elliptics: onCluster(c, 1, 2, 3), more: rules}.load(t)).url)
+	}
+	blob := []byte("{}")
+	pushBlob(t, registries[0], blob)
+	var mu sync.Mutex
+	released := make(map[int]int) // by status
+	tagged := 0
+	var running sync.WaitGroup
+	for i := range 50 {
+		running.Go(func() {
+			status, code, message := putTag(t, registries[i%2], "v1", smallManifest(blob, i))
+			mu.Lock()
+			defer mu.Unlock()
+			if released[status]++; status == http.StatusForbidden {
+				if code != "DENIED" || !strings.Contains(message, "releases") && !strings.Contains(message, "few tags") {
+					t.Errorf("403 says %s: %s", code, message)
+				}
+			}
+		})
+		running.Go(func() {
+			if status, _, _ := putTag(t, registries[i%2], fmt.Sprint("t", i), smallManifest(blob, 99)); status == http.StatusCreated {
+				mu.Lock()
+				defer mu.Unlock()
+				tagged++
+			}
+		})
+	}
+	running.Wait()
+	require.Equal(t, 50, released[http.StatusCreated]+released[http.StatusForbidden], "%v", released)
+	require.LessOrEqual(t, released[http.StatusCreated], 1)
+	require.LessOrEqual(t, tagged+released[http.StatusCreated], 4)
+	_, b := request(t, "GET", registries[1]+"/v2/hello/tags/list", nil)
+	var list struct{ Tags []string }
+	require.NoError(t, json.Unmarshal(b, &list))
+	require.LessOrEqual(t, len(list.Tags), 4, "%s", b)
+}
+
+func TestReloadOfRules(t *testing.T) {
+	t.Parallel()
+	c := ellipticstest.Start(t, 1)
+	file := configFile{elliptics: onCluster(c), more: rules}.write(t)
+	settings, err := config.Load(file)
+	require.NoError(t, err)
+	r := run(t, settings)
+	blob := []byte("{}")
+	pushBlob(t, r.url, blob)
+	put := func(tag string, n int) int {
+		status, _, _ := putTag(t, r.url, tag, smallManifest(blob, n))
+		return status
+	}
+	require.Equal(t, http.StatusCreated, put("v1", 1))
+	require.Equal(t, http.StatusForbidden, put("v1", 2))
+	resp, b := request(t, "DELETE", r.url+"/v2/hello/manifests/v1", nil)
+	require.Equal(t, http.StatusMethodNotAllowed, resp.StatusCode)
+	require.Contains(t, string(b), `rule \"releases\"`)
+	resp, _ = request(t, "DELETE", r.url+"/v2/hello/manifests/"+digestOf(smallManifest(blob, 1)), nil)
+	require.Equal(t, http.StatusMethodNotAllowed, resp.StatusCode)
+
+	text, err := os.ReadFile(file)
+	require.NoError(t, err)
+	change := func(from, to string) {
+		changed := strings.ReplaceAll(string(text), from, to)
+		require.NotEqual(t, string(text), changed)
+		require.NoError(t, os.WriteFile(file, []byte(changed), 0o600))
+	}
+	change("immutable:", "imutable:")
+	require.ErrorContains(t, r.Reload(), "policy.imutable: unknown key; did you mean immutable?")
+	require.Equal(t, http.StatusForbidden, put("v1", 2), "a bad file changes nothing")
+	change(`tags: ["v*"]`, `tags: ["w*"]`)
+	require.NoError(t, r.Reload())
+	require.Equal(t, http.StatusCreated, put("v1", 2))
+}
+
+// What a policy forbids is in the audit log, with the reason.
+func TestRefusalsAreAudited(t *testing.T) {
+	t.Parallel()
+	audit := filepath.Join(t.TempDir(), "audit.log")
+	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1)), more: "log: {level: error, accesslog: {disabled: true}, audit: " + audit + "}" + rules}.load(t))
+	blob := []byte("{}")
+	pushBlob(t, r.url, blob)
+	for n, want := range []int{http.StatusCreated, http.StatusForbidden} {
+		status, _, _ := putTag(t, r.url, "v1", smallManifest(blob, n))
+		require.Equal(t, want, status)
+	}
+	resp, _ := request(t, "DELETE", r.url+"/v2/hello/manifests/v1", nil)
+	require.Equal(t, http.StatusMethodNotAllowed, resp.StatusCode)
+	text, err := os.ReadFile(audit)
+	require.NoError(t, err)
+	var got []string
+	for line := range strings.Lines(string(text)) {
+		var a access.Record
+		require.NoError(t, json.Unmarshal([]byte(line), &a))
+		require.Equal(t, "hello", a.Repository)
+		require.Equal(t, []string{"v1"}, a.Tags)
+		require.Equal(t, a.Denied, strings.Contains(a.Reason, `rule "releases"`), a.Reason)
+		got = append(got, fmt.Sprint(a.Action, " ", a.Denied))
+	}
+	require.Equal(t, []string{"push false", "push true", "delete true"}, got)
+}

@@ -1,0 +1,78 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
+)
+
+// OpenMirror returns the pull-through cache of a configuration, for tools that work beside
+// the registry. It fails if there is none.
+func OpenMirror(s *config.Settings, store *images.Store, log *slog.Logger) (mirror.Cache, error) {
+	switch c := s.Config; {
+	case c.Proxy.RemoteURL != "":
+		return mirror.New(store, mirrorOptions(c, log))
+	case len(c.Mirror.Registries) > 0:
+		space := gc.NewCache(gc.New(store, gc.Options{}), cacheOptions(c))
+		return mirror.NewRegistries(store, mirroredRegistries(c, space, log))
+	}
+	return nil, errors.New("this registry mirrors no other: list some in mirror.registries")
+}
+
+// FullName returns the name that a repository has in the storage, as docker.io/library/alpine
+// for docker.io/alpine, and whether it is mirrored.
+func FullName(s *config.Settings, repository string) (name string, mirrored bool) {
+	discard := slog.New(slog.DiscardHandler)
+	switch c := s.Config; {
+	case c.Proxy.RemoteURL != "":
+		if m, err := mirror.New(nil, mirrorOptions(c, discard)); err == nil {
+			defer m.Close()
+			name, err = m.Mirrored(repository)
+			return name, err == nil
+		}
+	case len(c.Mirror.Registries) > 0:
+		if r, err := mirror.NewRegistries(nil, mirroredRegistries(c, nil, discard)); err == nil {
+			defer r.Close()
+			_, err = r.Mirrored(repository)
+			return r.FullName(context.Background(), repository), err == nil
+		}
+	}
+	return repository, false
+}
+
+// prefetched are the images of mirror.images.
+func prefetched(c *config.Config) ([]mirror.Pull, error) {
+	platforms, err := mirror.ParsePlatforms(c.Mirror.Platforms)
+	if err != nil {
+		return nil, fmt.Errorf("mirror.platforms: %w", err)
+	}
+	if len(c.Mirror.Images) == 0 {
+		return nil, nil
+	}
+	if len(c.Mirror.Registries) == 0 {
+		return nil, errors.New("mirror.images: list their registries in mirror.registries")
+	}
+	registries, err := mirror.NewRegistries(nil, mirroredRegistries(c, nil, slog.New(slog.DiscardHandler)))
+	if err != nil {
+		return nil, fmt.Errorf("mirror.registries: %w", err)
+	}
+	defer registries.Close()
+	list := make([]mirror.Pull, 0, len(c.Mirror.Images))
+	for i, name := range c.Mirror.Images {
+		image, err := mirror.ParseImage(name)
+		if err == nil {
+			_, err = registries.Mirrored(image.Repository)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("mirror.images[%d]: %w", i, err)
+		}
+		list = append(list, mirror.Pull{Image: image, Platforms: platforms})
+	}
+	return list, nil
+}

@@ -1,0 +1,64 @@
+package server_test
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
+)
+
+// mirrorOf is a configuration with a mirror of the registry at an address.
+func mirrorOf(address, more string) string {
+	return fmt.Sprintf("mirror: {registries: [{name: docker.io, url: '%s'}]%s}", address, more)
+}
+
+// Images that the configuration names are there before anybody asks for them.
+func TestImagesInAdvance(t *testing.T) {
+	t.Parallel()
+	upstream := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))
+	pushImage(t, upstream.url, "", "library/app", "1")
+	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1)), more: mirrorOf(upstream.url, ", images: [docker.io/app:1], platforms: [linux/amd64]")}.load(t))
+	require.Eventually(t, func() bool {
+		_, b := request(t, "GET", r.url+"/v2/_catalog", nil)
+		return strings.Contains(string(b), `"docker.io/library/app"`)
+	}, time.Minute, 10*time.Millisecond)
+
+	for images, want := range map[string]string{
+		"images: [quay.io/app]":                             "mirror.images[0]: quay.io/app is not mirrored",
+		"images: ['docker.io/App']":                         "mirror.images[0]: \"docker.io/App\"",
+		"images: [docker.io/app], platforms: [amd64]":       "mirror.platforms: \"amd64\" is not a platform",
+		"images: [docker.io/app], platforms: [linux/a/b/c]": "mirror.platforms",
+	} {
+		c := configFile{elliptics: "embedded: " + t.TempDir(), more: mirrorOf(upstream.url, ", "+images)}.load(t)
+		require.ErrorContains(t, server.Check(c), want)
+	}
+}
+
+// A cache of one registry becomes a registry that mirrors several, and has what it had.
+func TestFromProxyToMirror(t *testing.T) {
+	t.Parallel()
+	upstream := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))
+	image := pushImage(t, upstream.url, "", "library/app", "1")
+	c := ellipticstest.Start(t, 1)
+	r := run(t, configFile{elliptics: onCluster(c), more: "proxy: {remoteurl: '" + upstream.url + "'}"}.load(t))
+	layer := "blobs/" + digestOf([]byte("library/app"))
+	for _, path := range []string{"manifests/1", layer} {
+		resp, b := request(t, "GET", r.url+"/v2/library/app/"+path, nil)
+		require.Equal(t, http.StatusOK, resp.StatusCode, string(b))
+	}
+	r.end(t)()
+	address := upstream.url
+	upstream.end(t)()
+	r = run(t, configFile{elliptics: onCluster(c), more: mirrorOf(address, "")}.load(t))
+	pushImage(t, r.url, "", "library/app", "2")
+	for path, want := range map[string]int{"manifests/1": 200, "manifests/" + image: 200, layer: 200, "manifests/2": 502} {
+		resp, b := request(t, "GET", r.url+"/v2/docker.io/library/app/"+path, nil)
+		require.Equal(t, want, resp.StatusCode, "%s: %s", path, b)
+	}
+}

@@ -1,0 +1,102 @@
+package server
+
+import (
+	"net"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+)
+
+// trustedProxies are the proxies of http.trustedproxies.
+type trustedProxies struct {
+	networks []netip.Prefix
+	unix     bool // trust all connections to a Unix socket
+}
+
+func newTrustedProxies(h *config.HTTP) (trustedProxies, error) {
+	networks, err := h.Trusted()
+	return trustedProxies{networks, slices.Contains(h.TrustedProxies, config.TrustUnix)}, err
+}
+
+// includes reports whether an address is that of a trusted proxy.
+func (t trustedProxies) includes(address string) bool {
+	a, err := netip.ParseAddr(address)
+	if err != nil {
+		return false
+	}
+	a = a.Unmap()
+	return slices.ContainsFunc(t.networks, func(n netip.Prefix) bool { return n.Contains(a) })
+}
+
+// peer returns the address of the connection, and whether it is a trusted proxy.
+func (t trustedProxies) peer(r *http.Request) (address string, proxy bool) {
+	host, _, err := net.SplitHostPort(r.RemoteAddr)
+	if err != nil { // a Unix socket has no address
+		return "unix", t.unix
+	}
+	return host, t.includes(host)
+}
+
+// client returns the address of the client without a port. Each proxy appends its
+// peer to X-Forwarded-For, so everything before the last untrusted address may be
+// forged.
+func (t trustedProxies) client(r *http.Request) string {
+	address, proxy := t.peer(r)
+	if !proxy {
+		return address
+	}
+	for _, hop := range slices.Backward(hops(r)) {
+		a, ok := parseHop(hop)
+		if !ok {
+			return address
+		}
+		if address = a.String(); !t.includes(address) {
+			return address
+		}
+	}
+	return address
+}
+
+// unconfirmed returns the address for which a peer says that it asks, or "". It is
+// "" if http.trustedproxies is given: others are no proxies then.
+func (t trustedProxies) unconfirmed(r *http.Request) string {
+	if len(t.networks) > 0 || t.unix {
+		return ""
+	}
+	list := hops(r)
+	if a, ok := parseHop(list[len(list)-1]); ok {
+		return a.String()
+	}
+	return ""
+}
+
+// hops returns the addresses in X-Forwarded-For, at least one.
+func hops(r *http.Request) []string {
+	return strings.Split(strings.Join(r.Header.Values("X-Forwarded-For"), ","), ",")
+}
+
+func parseHop(hop string) (address netip.Addr, ok bool) {
+	hop = strings.TrimSpace(hop)
+	if host, _, err := net.SplitHostPort(hop); err == nil {
+		hop = host
+	}
+	a, err := netip.ParseAddr(strings.Trim(hop, "[]"))
+	return a.Unmap(), err == nil
+}
+
+// requestID returns the ID that a trusted proxy has given to a request, or "".
+func (t trustedProxies) requestID(r *http.Request) string {
+	id := r.Header.Get(requestIDHeader)
+	if _, proxy := t.peer(r); !proxy || len(id) > 128 {
+		return ""
+	}
+	for _, c := range []byte(id) {
+		if c <= ' ' || c > '~' || c == '"' {
+			return ""
+		}
+	}
+	return id
+}

@@ -1,0 +1,256 @@
+package server
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/distribution/distribution/v3/health"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/metrics"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// The states of a registry.
+const (
+	statusOK          = "ok"
+	statusDegraded    = "degraded"    // something unnecessary for requests is down
+	statusCopying     = "copying"     // a new machine of a cluster works, and does not count yet
+	statusUnavailable = "unavailable" // requests result in 503
+)
+
+// GroupState is a group in /readyz.
+type GroupState struct {
+	Group uint32 `json:"group"`
+	State string `json:"state"` // up, full, read-only, or away
+}
+
+// Condition is the response of /readyz. It is public, so it has no addresses.
+type Condition struct {
+	Status  string       `json:"status"`
+	Needed  int          `json:"groups_needed"` // number that must answer
+	Groups  []GroupState `json:"groups"`
+	Reasons []string     `json:"reasons,omitempty"` // why the status is not ok
+}
+
+// ready is false for a machine that is copying, so that nobody stops another one until this has everything.
+func (c *Condition) ready() bool { return c.Status != statusUnavailable && c.Status != statusCopying }
+
+const (
+	// probeInterval limits how often the groups are probed.
+	probeInterval = time.Second
+	// probeTimeout limits how long the groups may take to answer.
+	probeTimeout = 4 * time.Second
+)
+
+// writable knows which groups take no writes.
+type writable interface {
+	Full() []uint32
+	ReadOnlyGroups() []uint32
+	RetryRefused(ctx context.Context)
+}
+
+// readiness determines whether the registry can serve.
+type readiness struct {
+	probe    func(context.Context) []replica.Probe
+	storage  writable
+	nodes    func() []elliptics.RemoteStatus
+	checks   *health.Registry // from section health
+	cluster  *cluster.Cluster // nil: there is none
+	stopping atomic.Bool
+
+	mu     sync.Mutex // held during a probe, so that others wait for its result
+	asked  time.Time
+	probes []replica.Probe
+}
+
+// groups returns the state of the groups, which may be up to probeInterval old.
+func (r *readiness) groups() []replica.Probe {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.probes == nil || time.Since(r.asked) >= probeInterval {
+		ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
+		defer cancel()
+		r.probes = r.probe(ctx)
+		r.storage.RetryRefused(ctx)
+		r.asked = time.Now()
+	}
+	return r.probes
+}
+
+// condition returns the present condition.
+func (r *readiness) condition(ctx context.Context) Condition {
+	probes := r.groups()
+	full, readOnly := r.storage.Full(), r.storage.ReadOnlyGroups()
+	c := Condition{Status: statusOK, Needed: len(probes)/2 + 1, Groups: []GroupState{}}
+	up, written := 0, 0
+	for _, p := range probes {
+		state := "up"
+		switch {
+		case p.Err != nil:
+			state = "away"
+			if r.cluster == nil {
+				c.Reasons = append(c.Reasons, fmt.Sprintf("group %d does not answer", p.Group))
+			}
+		case slices.Contains(readOnly, p.Group):
+			state = "read-only"
+			c.Reasons = append(c.Reasons, fmt.Sprintf("group %d is read-only, as after a disk error", p.Group))
+			up++
+		case slices.Contains(full, p.Group):
+			state = "full"
+			c.Reasons = append(c.Reasons, fmt.Sprintf("group %d has no space left", p.Group))
+			up++
+		default:
+			up++
+			written++
+		}
+		c.Groups = append(c.Groups, GroupState{p.Group, state})
+	}
+	nodesAway := 0
+	for _, n := range r.nodes() {
+		if n.Connections == 0 {
+			nodesAway++
+		}
+	}
+	if nodesAway > 0 {
+		c.Reasons = append(c.Reasons, fmt.Sprintf("unreachable nodes: %d", nodesAway))
+	}
+	if up >= c.Needed && written < c.Needed {
+		lack := "have space"
+		if len(readOnly) > 0 {
+			lack = "take writes"
+		}
+		c.Reasons = append(c.Reasons, "too few groups "+lack+": only pulls work")
+	}
+	if r.cluster != nil {
+		c.Reasons = append(c.Reasons, clusterProblems(r.cluster.Watched())...)
+	}
+	if len(c.Reasons) > 0 {
+		c.Status = statusDegraded
+	}
+	if r.cluster != nil {
+		if self := r.cluster.Self(); !self.Votes && !self.Complete {
+			c.Status = statusCopying
+			c.Reasons = append(c.Reasons, "this machine does not have everything yet")
+		}
+	}
+	if up < c.Needed {
+		c.Status = statusUnavailable
+		reason := fmt.Sprintf("%d of %d groups answer, but %d are needed", up, len(probes), c.Needed)
+		if r.cluster != nil {
+			reason = "too few machines of the cluster answer"
+		}
+		c.Reasons = append(c.Reasons, reason)
+	}
+	for _, name := range failingChecks(ctx, r.checks) {
+		c.Status = statusUnavailable
+		c.Reasons = append(c.Reasons, "health check "+name+" is failing")
+	}
+	if r.cluster != nil && r.cluster.Self().Leaving {
+		c.Status = statusUnavailable
+		c.Reasons = append(c.Reasons, "this machine is leaving its cluster")
+	}
+	if r.stopping.Load() {
+		c.Status = statusUnavailable
+		c.Reasons = append(c.Reasons, "the registry is stopping")
+	}
+	return c
+}
+
+// clusterProblems says what is wrong with a cluster, without the names of its machines; s may be nil.
+func clusterProblems(s *cluster.Status) (problems []string) {
+	if s == nil {
+		return nil
+	}
+	if s.Removed {
+		return []string{"this machine was removed from its cluster"}
+	}
+	away, copying := 0, 0
+	for _, m := range s.Machines {
+		switch {
+		case m.Error != "":
+			away++
+		case !m.Complete:
+			copying++
+		}
+	}
+	if away > 0 {
+		problems = append(problems, fmt.Sprintf("machines of the cluster that do not answer: %d of %d", away, len(s.Machines)))
+	}
+	if copying > 0 {
+		problems = append(problems, fmt.Sprintf("machines of the cluster that are copying: %d of %d", copying, len(s.Machines)))
+	}
+	if len(problems) > 0 && s.MayFail == 0 {
+		problems = append(problems, "no other machine of the cluster may fail")
+	}
+	return problems
+}
+
+// numbers returns the condition for metrics.
+func (r *readiness) numbers() metrics.Health {
+	c := r.condition(context.Background())
+	h := metrics.Health{Ready: c.Status != statusUnavailable, Degraded: c.Status == statusDegraded}
+	for _, g := range c.Groups {
+		h.Groups = append(h.Groups, metrics.GroupHealth{Group: g.Group, Up: g.State != "away", Full: g.State == "full", ReadOnly: g.State == "read-only"})
+	}
+	return h
+}
+
+// Paths of health checks. They need no authentication.
+const (
+	pathLive    = "/livez"
+	pathReady   = "/readyz"
+	pathStartup = "/startupz"
+)
+
+var healthPaths = []string{pathLive, pathReady, pathStartup}
+
+// healthChecks serves healthPaths.
+func healthChecks(condition func(context.Context) Condition) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		h := w.Header()
+		h.Set("Cache-Control", "no-store")
+		h.Set("X-Content-Type-Options", "nosniff")
+		if r.Method != http.MethodGet && r.Method != http.MethodHead {
+			h.Set("Allow", "GET, HEAD")
+			w.WriteHeader(http.StatusMethodNotAllowed)
+			return
+		}
+		h.Set("Content-Type", "application/json")
+		var answer any = map[string]string{"status": statusOK}
+		status := http.StatusOK
+		if r.URL.Path == pathReady {
+			c := condition(r.Context())
+			if answer = c; !c.ready() {
+				h.Set("Retry-After", "5") // seconds
+				status = http.StatusServiceUnavailable
+			}
+		}
+		w.WriteHeader(status)
+		if r.Method == http.MethodGet {
+			_ = json.NewEncoder(w).Encode(answer)
+		}
+	})
+}
+
+// ownRoute returns the name, in logs and metrics, of a path outside the API.
+func ownRoute(path string) string {
+	switch {
+	case path == "/", strings.Contains(path, "/ui/"):
+		return "page"
+	case slices.Contains(healthPaths, path):
+		return path[1:]
+	}
+	return "other"
+}
+
+// isProbe reports whether a route is a health check.
+func isProbe(route string) bool { return route == "livez" || route == "readyz" || route == "startupz" }

@@ -1,0 +1,262 @@
+package server_test
+
+import (
+	"flag"
+	"fmt"
+	"maps"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+)
+
+var update = flag.Bool("update", false, "write the golden lists of metrics")
+
+// scrape reads the metrics of this program, without buckets, by name and
+// labels. Nodes are called by their number.
+func scrape(t *testing.T, debug string, c *ellipticstest.Cluster) map[string]string {
+	t.Helper()
+	resp, b := request(t, "GET", "http://"+debug+"/metrics", nil)
+	require.Equal(t, http.StatusOK, resp.StatusCode, "%s", b)
+	series := make(map[string]string)
+	for line := range strings.Lines(string(b)) {
+		line = strings.TrimSpace(line)
+		if !strings.HasPrefix(line, "elliptics_registry_") || strings.Contains(line, "_bucket{") {
+			continue
+		}
+		at := strings.LastIndexByte(line, ' ')
+		name := line[:at]
+		for i, remote := range c.Remotes() {
+			name = strings.ReplaceAll(name, `node="`+remote+`"`, fmt.Sprintf(`node="%d"`, i+1))
+		}
+		name = regexp.MustCompile(`goversion="[^"]*"`).ReplaceAllString(name, `goversion="…"`)
+		series[name] = line[at+1:]
+	}
+	return series
+}
+
+// states are the numbers whose value, and not just whose name, is in a golden
+// list.
+var states = regexp.MustCompile(`_(ready|degraded|group_up|group_full|group_read_only|node_up|groups|groups_needed)(\{|$)`)
+
+// reviewed are the numbers that appear when the first review ends: on a slow machine, during
+// the test.
+var reviewed = regexp.MustCompile(`_(garbage_bytes|review_last_run_\w+)(\{|$)`)
+
+// golden is what is exported, as a list in which a number that counts is 0 or
+// "some".
+func golden(series map[string]string) string {
+	counts := regexp.MustCompile(`_(quorum_failures_total|quarantines_total|group_quorum_failures_total|node_request_errors_total\{.*refused.*)(\{|$)`)
+	var b strings.Builder
+	for _, s := range slices.Sorted(maps.Keys(series)) {
+		switch value := series[s]; {
+		case reviewed.MatchString(s):
+		case states.MatchString(s):
+			fmt.Fprintln(&b, s, value)
+		case counts.MatchString(s) && value != "0":
+			fmt.Fprintln(&b, s, "some")
+		case counts.MatchString(s):
+			fmt.Fprintln(&b, s, 0)
+		default:
+			fmt.Fprintln(&b, s)
+		}
+	}
+	return b.String()
+}
+
+// requireGolden waits until what is exported is what a list says: a request is
+// counted a moment after its response.
+func requireGolden(t *testing.T, name string, scrape func() map[string]string) {
+	t.Helper()
+	file := filepath.Join("testdata", "metrics-"+name+".txt")
+	if *update {
+		time.Sleep(time.Second)
+		require.NoError(t, os.WriteFile(file, []byte(golden(scrape())), 0o600))
+	}
+	want, err := os.ReadFile(file)
+	require.NoError(t, err)
+	got := ""
+	for range 300 {
+		if got = golden(scrape()); got == string(want) {
+			return
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
+	require.Equal(t, strings.Split(string(want), "\n"), strings.Split(got, "\n"), "if that is meant: go test ./internal/server -run %s -update", t.Name())
+}
+
+// requireReady waits until /readyz gives an answer, at both addresses.
+func requireReady(t *testing.T, r *running, debug string, status int, body string) {
+	t.Helper()
+	for _, url := range []string{r.url, "http://" + debug} {
+		last := ""
+		requireSoon(t, func() bool {
+			resp, b, err := try("GET", url+"/readyz", nil)
+			last = fmt.Sprint(err, " ", string(b))
+			return err == nil && resp.StatusCode == status && strings.TrimSpace(string(b)) == body
+		}, "/readyz does not become "+body)
+		require.NotEmpty(t, last)
+	}
+}
+
+// What health checks and Prometheus see while all is well, a group is away, the
+// majority is, and no disk has space left.
+func TestReadyAndMetrics(t *testing.T) {
+	t.Parallel()
+	c := ellipticstest.Start(t, 1, 2, 3)
+	debug := freeAddress(t)
+	r := run(t, configFile{
+		http:      "debug: {addr: " + debug + ", prometheus: {enabled: true}}",
+		elliptics: onCluster(c, 1, 2, 3),
+	}.load(t))
+	// What is counted is the same in every run: a push and a pull.
+	blob := pushBlob(t, r.url, []byte("hello"))
+	manifest := `{"schemaVersion":2,"mediaType":"application/vnd.oci.image.manifest.v1+json",` +
+		`"config":{"mediaType":"application/vnd.oci.empty.v1+json","digest":"` + digestOf([]byte("hello")) + `","size":5},"layers":[]}`
+	resp, b := request(t, "PUT", r.url+"/v2/hello/manifests/1", []byte(manifest), "Content-Type", "application/vnd.oci.image.manifest.v1+json")
+	require.Equal(t, http.StatusCreated, resp.StatusCode, "%s", b)
+	request(t, "GET", r.url+"/v2/hello/manifests/1", nil)
+	request(t, "GET", blob, nil)
+
+	for _, path := range []string{"/livez", "/startupz"} {
+		resp, b := request(t, "GET", r.url+path, nil)
+		require.Equal(t, http.StatusOK, resp.StatusCode)
+		require.JSONEq(t, `{"status":"ok"}`, string(b))
+		resp, _ = request(t, "POST", r.url+path, nil)
+		require.Equal(t, http.StatusMethodNotAllowed, resp.StatusCode)
+	}
+	requireReady(t, r, debug, http.StatusOK,
+		`{"status":"ok","groups_needed":2,"groups":[{"group":1,"state":"up"},{"group":2,"state":"up"},{"group":3,"state":"up"}]}`)
+	var series map[string]string
+	requireSoon(t, func() bool { // what is read from the storage comes with a later scrape
+		series = scrape(t, debug, c)
+		return series[`elliptics_registry_repository_tags{repository="hello"}`] == "1" &&
+			series[`elliptics_registry_http_requests_total{code="200",method="GET",route="blob"}`] == "1"
+	}, "what repositories have is not read")
+	require.Equal(t, "1", series[`elliptics_registry_repository_pulls_total{repository="hello"}`])
+	require.Equal(t, "1", series[`elliptics_registry_repository_pushes_total{repository="hello"}`])
+	require.Equal(t, fmt.Sprint(5+len(manifest)), series[`elliptics_registry_repository_size_bytes{repository="hello"}`])
+	require.Equal(t, "1", series[`elliptics_registry_http_requests_total{code="201",method="PUT",route="manifest"}`])
+	require.Equal(t, fmt.Sprint(len(manifest)), series[`elliptics_registry_http_request_bytes_total{route="manifest"}`])
+	scraped := func() map[string]string { return scrape(t, debug, c) }
+	requireGolden(t, "ok", scraped)
+
+	full := make([]*ellipticstest.Failure, 0, 3)
+	for i := range 3 {
+		full = append(full, c.Fail(i, wire.CmdWrite, -1, node.Fault{Status: wire.ErrNoSpace}))
+	}
+	resp, _ = request(t, "PUT", r.url+"/v2/hello/manifests/2", []byte(manifest), "Content-Type", "application/vnd.oci.image.manifest.v1+json")
+	require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode)
+	resp, _ = request(t, "GET", blob, nil)
+	require.Equal(t, http.StatusOK, resp.StatusCode, "pulls work")
+	requireReady(t, r, debug, http.StatusOK,
+		`{"status":"degraded","groups_needed":2,"groups":[{"group":1,"state":"full"},{"group":2,"state":"full"},{"group":3,"state":"full"}],`+
+			`"reasons":["group 1 has no space left","group 2 has no space left","group 3 has no space left","too few groups have space: only pulls work"]}`)
+	requireGolden(t, "full", scraped)
+	require.Equal(t, "1", scraped()[`elliptics_registry_http_requests_total{code="503",method="PUT",route="manifest"}`], "counted as the client got it")
+	for _, f := range full {
+		f.Stop()
+	}
+	pushBlob(t, r.url, []byte("room again"))
+
+	c.Stop(2)
+	requireReady(t, r, debug, http.StatusOK,
+		`{"status":"degraded","groups_needed":2,"groups":[{"group":1,"state":"up"},{"group":2,"state":"up"},{"group":3,"state":"away"}],`+
+			`"reasons":["group 3 does not answer","unreachable nodes: 1"]}`)
+	requireGolden(t, "group-away", scraped)
+
+	c.Stop(1)
+	requireReady(t, r, debug, http.StatusServiceUnavailable,
+		`{"status":"unavailable","groups_needed":2,"groups":[{"group":1,"state":"up"},{"group":2,"state":"away"},{"group":3,"state":"away"}],`+
+			`"reasons":["group 2 does not answer","group 3 does not answer","unreachable nodes: 2","1 of 3 groups answer, but 2 are needed"]}`)
+	resp, _ = request(t, "GET", r.url+"/livez", nil)
+	require.Equal(t, http.StatusOK, resp.StatusCode, "the process lives: to restart it helps nobody")
+	resp, _ = request(t, "GET", blob, nil)
+	require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode)
+	requireGolden(t, "majority-away", scraped)
+
+	c.Restart(1)
+	c.Restart(2)
+	requireReady(t, r, debug, http.StatusOK,
+		`{"status":"ok","groups_needed":2,"groups":[{"group":1,"state":"up"},{"group":2,"state":"up"},{"group":3,"state":"up"}]}`)
+}
+
+// Groups that have refused writes are tried again: they are well without a push.
+func TestReadyAgain(t *testing.T) {
+	t.Parallel()
+	c := ellipticstest.Start(t, 1, 2, 3)
+	debug := freeAddress(t)
+	r := run(t, configFile{
+		http:      "debug: {addr: " + debug + ", prometheus: {enabled: true}}",
+		elliptics: onCluster(c, 1, 2, 3),
+	}.load(t))
+	for _, refusal := range []struct {
+		status              wire.Status
+		state, reason, lack string
+	}{
+		{wire.ErrNoSpace, "full", "has no space left", "have space"},
+		{wire.ErrReadOnly, "read-only", "is read-only, as after a disk error", "take writes"},
+	} {
+		failures := []*ellipticstest.Failure{
+			c.Fail(0, wire.CmdWrite, -1, node.Fault{Status: refusal.status}),
+			c.Fail(1, wire.CmdWrite, -1, node.Fault{Status: refusal.status}),
+		}
+		resp, _ := request(t, "POST", r.url+"/v2/hello/blobs/uploads/?digest="+digestOf([]byte("hello")), []byte("hello"))
+		require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode)
+		requireReady(t, r, debug, http.StatusOK, fmt.Sprintf(
+			`{"status":"degraded","groups_needed":2,"groups":[{"group":1,"state":"%[1]s"},{"group":2,"state":"%[1]s"},{"group":3,"state":"up"}],`+
+				`"reasons":["group 1 %[2]s","group 2 %[2]s","too few groups %[3]s: only pulls work"]}`, refusal.state, refusal.reason, refusal.lack))
+		name := "elliptics_registry_group_" + strings.ReplaceAll(refusal.state, "-", "_")
+		numbers := scrape(t, debug, c)
+		require.Equal(t, "1", numbers[name+`{group="1"}`])
+		require.Equal(t, "0", numbers[name+`{group="3"}`])
+		for _, f := range failures {
+			f.Stop()
+		}
+		requireReady(t, r, debug, http.StatusOK,
+			`{"status":"ok","groups_needed":2,"groups":[{"group":1,"state":"up"},{"group":2,"state":"up"},{"group":3,"state":"up"}]}`)
+	}
+}
+
+// Health checks need no password.
+func TestHealthWithoutPassword(t *testing.T) {
+	t.Parallel()
+	passwords := filepath.Join(t.TempDir(), "htpasswd")
+	require.NoError(t, os.WriteFile(passwords, nil, 0o600))
+	r := run(t, configFile{
+		http:      "prefix: /registry/",
+		elliptics: onCluster(ellipticstest.Start(t)), more: "auth: {htpasswd: {realm: test, path: " + passwords + "}}",
+	}.load(t))
+	for path, want := range map[string]int{"/registry/v2/": 401, "/readyz": 200, "/livez": 200, "/startupz": 200, "/metrics": 404, "/debug/health": 404} {
+		resp, b := request(t, "GET", r.url+path, nil)
+		require.Equal(t, want, resp.StatusCode, "%s: %s", path, b)
+	}
+}
+
+// The embedded node's disk is a number of every group that it keeps.
+func TestMetricsOfEmbeddedNode(t *testing.T) {
+	t.Parallel()
+	debug := freeAddress(t)
+	run(t, configFile{
+		http:      "debug: {addr: " + debug + ", prometheus: {enabled: true, path: /numbers}}",
+		elliptics: "embedded: " + t.TempDir(),
+	}.load(t))
+	resp, b := request(t, "GET", "http://"+debug+"/numbers", nil)
+	require.Equal(t, http.StatusOK, resp.StatusCode)
+	for _, name := range []string{"disk_size_bytes", "disk_free_bytes", "store_size_bytes", "store_live_bytes", "store_records", "store_read_only"} {
+		require.Contains(t, string(b), "\nelliptics_registry_"+name+`{group="1"} `)
+	}
+	require.Contains(t, string(b), "\ngo_goroutines ")
+	require.Contains(t, string(b), "\nprocess_resident_memory_bytes ")
+	require.NotContains(t, string(b), "\nregistry_", "numbers of Distribution, which serves nothing here")
+}

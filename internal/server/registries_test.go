@@ -1,0 +1,53 @@
+package server_test
+
+import (
+	"fmt"
+	"net/http"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+)
+
+// A registry with its own images mirrors others: under their names, by the parameter ns
+// of containerd, and at the address that Docker wants for Docker Hub. Rules have the
+// full name.
+func TestMirrorRegistries(t *testing.T) {
+	t.Parallel()
+	upstream := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))
+	image := pushImage(t, upstream.url, "", "library/app", "1")
+	r := run(t, configFile{
+		elliptics: onCluster(ellipticstest.Start(t, 1)),
+		more: fmt.Sprintf(`
+auth: {htpasswd: {realm: test, path: %s}}
+policy:
+  access:
+    - {name: hub, repositories: ["docker.io/library/**"], pull: [anonymous]}
+    - {name: team, repositories: ["team/**", "library/**"], push: [alice]}
+mirror:
+  registries:
+    - {name: docker.io, url: "%s"}
+`, passwords(t, "alice"), upstream.url),
+	}.load(t))
+	for _, path := range []string{
+		"/v2/docker.io/library/app/manifests/1", "/v2/library/app/manifests/1?ns=docker.io", "/docker.io/v2/library/app/manifests/1", "/v2/docker.io/app/manifests/1",
+	} {
+		resp, b := request(t, "GET", r.url+path, nil)
+		require.Equal(t, http.StatusOK, resp.StatusCode, "%s: %s", path, b)
+		require.Equal(t, image, resp.Header.Get("Docker-Content-Digest"), path)
+	}
+	resp, _ := request(t, "GET", r.url+"/docker.io/v2/", nil)
+	require.Equal(t, http.StatusOK, resp.StatusCode, "Docker sends no password to a mirror")
+	resp, _ = request(t, "GET", r.url+"/docker.io/v2/library/app/manifests/1", nil, "Authorization", basic("a login for Docker Hub"))
+	require.Equal(t, http.StatusOK, resp.StatusCode)
+	resp, _ = request(t, "GET", r.url+"/v2/library/app/manifests/1", nil)
+	require.Equal(t, http.StatusUnauthorized, resp.StatusCode, "without a registry, it is an image of this one")
+	pushImage(t, r.url, "alice", "library/app", "1")
+	resp, _ = request(t, "GET", r.url+"/v2/docker.io/app/blobs/"+digestOf([]byte("{}")), nil)
+	require.Equal(t, http.StatusOK, resp.StatusCode)
+	resp, _ = as(t, "alice", "POST", r.url+"/v2/team/app/blobs/uploads/?from=docker.io/app&mount="+digestOf([]byte("{}")), nil)
+	require.Equal(t, http.StatusCreated, resp.StatusCode, "the rule for docker.io/library permits the source")
+	resp, _ = as(t, "alice", "PUT", r.url+"/v2/docker.io/library/app/manifests/1", []byte("{}"))
+	require.Equal(t, http.StatusForbidden, resp.StatusCode)
+}

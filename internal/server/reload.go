@@ -1,0 +1,81 @@
+package server
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+
+	"github.com/sirupsen/logrus"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/systemd"
+)
+
+// reloader is a part of the registry that can reload its files.
+type reloader struct {
+	name   string
+	reload func() error
+}
+
+// onReload registers a part for Reload. name appears in the log. A failing reload
+// must leave the part unchanged. onReload may only be called before Run.
+func (s *Server) onReload(name string, reload func() error) {
+	s.reloaders = append(s.reloaders, reloader{name, reload})
+}
+
+// Reload reloads files while the registry serves, as on SIGHUP. A part whose
+// reload fails stays unchanged. Failures are logged and returned.
+func (s *Server) Reload() error {
+	s.reloading.Lock()
+	defer s.reloading.Unlock()
+	s.logWarning(systemd.Reloading())
+	var errs []error
+	done := make([]string, 0, len(s.reloaders))
+	for _, r := range s.reloaders {
+		if err := r.reload(); err != nil {
+			s.log.Error("reload failed: this part is unchanged", "part", r.name, "error", err.Error())
+			errs = append(errs, fmt.Errorf("reload: %s: %w", r.name, err))
+			continue
+		}
+		done = append(done, r.name)
+	}
+	if len(done) > 0 {
+		s.log.Info("reloaded", "parts", done)
+	}
+	s.logWarning(systemd.Ready(s.status()))
+	return errors.Join(errs...)
+}
+
+// reloadConfiguration applies the log level and the policies from the
+// configuration file, unless it has errors. It logs other changed keys, since
+// users may expect them to be in force.
+func reloadConfiguration(running *config.Settings, setRules func(*policy.Rules) error, log *slog.Logger) error {
+	settings, err := config.Load(running.File)
+	if err != nil {
+		return err
+	}
+	if keys := running.NeedRestart(settings); len(keys) > 0 {
+		log.Warn("these changes take effect only after a restart", "keys", keys)
+	}
+	level, err := logrus.ParseLevel(settings.Config.Log.Level)
+	if err != nil {
+		return fmt.Errorf("log.level: %w", err)
+	}
+	if err := setRules(settings.Policy); err != nil {
+		return err
+	}
+	logrus.SetLevel(level)
+	warn(settings, log)
+	return nil
+}
+
+// status returns the status for systemctl.
+func (s *Server) status() string { return "serving on " + s.listener.Addr().String() }
+
+// logWarning logs an error that does not affect clients.
+func (s *Server) logWarning(err error) {
+	if err != nil {
+		s.log.Warn(err.Error())
+	}
+}

@@ -1,0 +1,27 @@
+package server
+
+import (
+	"errors"
+	"log/slog"
+	"net"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// A part whose files are bad keeps no other part from being reloaded.
+func TestReloadOfPartsWhenOneFails(t *testing.T) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer ln.Close()
+	s := &Server{listener: ln, log: slog.New(slog.DiscardHandler)}
+	var certificates, policies int
+	s.onReload("certificates", func() error { certificates++; return nil })
+	s.onReload("htpasswd", func() error { return errors.New("users: line 3: no password") })
+	s.onReload("policies", func() error { policies++; return nil })
+
+	for n := 1; n <= 2; n++ {
+		require.EqualError(t, s.Reload(), "reload: htpasswd: users: line 3: no password")
+		require.Equal(t, [2]int{n, n}, [2]int{certificates, policies})
+	}
+}

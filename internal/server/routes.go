@@ -1,0 +1,117 @@
+package server
+
+import (
+	"net/http"
+	"net/url"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/distribution/distribution/v3/health"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/signin"
+)
+
+// routes returns everything that http.addr serves. internal/server/api/route.go has the paths
+// below /v2/, newDebugServer those of http.debug.addr.
+func (s *Server) routes(checks *health.Registry) http.Handler {
+	c, h := s.config, s.host
+	known := newHostGuard(s.settings, s.listener.Addr(), s.log).check
+	ready := func(next http.Handler) http.Handler {
+		return gate(next, known, isHealthy(checks), clockIsSet(time.Now), h.compatible)
+	}
+	prefix := strings.TrimRight(c.HTTP.Prefix, "/")
+	root := literal(prefix)
+	images := ready(h.api)
+
+	table := map[string]http.Handler{
+		"/":           images, // /v2/, and 404 for unknown paths
+		root + "/ui/": gate(http.StripPrefix(prefix, s.pages), known),
+		root + "/ui":  gate(toPages(prefix, images), known),
+	}
+	if root != "" {
+		table[root] = table[root+"/ui"]
+		table[root+"/{$}"] = table[root+"/ui"]
+	}
+	alive := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}) // load balancers check it
+	table["/{$}"] = gate(toPages(prefix, alive), known)
+	if h.authorizer.IssuesTokens() {
+		table[root+access.TokenPath] = ready(withHeader(c.HTTP.Headers, h.authorizer))
+	}
+	if h.signIn != nil {
+		table[root+signin.Path] = ready(withHeader(c.HTTP.Headers, http.StripPrefix(prefix, h.signIn)))
+		table[root+signin.Path+"/"] = table[root+signin.Path]
+	}
+	for _, r := range c.Mirror.Registries {
+		address := "GET " + root + "/" + r.Name + "/v2"
+		table[address] = ready(mirroredRegistry(prefix, r.Name, h.api))
+		table[address+"/"] = table[address]
+	}
+	for _, path := range healthPaths {
+		table[path] = healthChecks(s.ready.condition)
+	}
+
+	mux := http.NewServeMux()
+	for pattern, handler := range table {
+		mux.Handle(pattern, handler)
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		handler, pattern := mux.Handler(r)
+		if pattern == "/" || pattern == "" {
+			handler = images // not a redirect to a clean path, which no push would follow
+		}
+		handler.ServeHTTP(w, r)
+	})
+}
+
+// literal returns the pattern of a ServeMux for a path from the configuration, which
+// may have any characters. It has no trailing slash.
+func literal(p string) string {
+	u := url.URL{Path: path.Clean("/" + p)}
+	return strings.TrimSuffix(u.EscapedPath(), "/")
+}
+
+// toPages redirects browsers to the web pages, and passes other clients to next.
+func toPages(prefix string, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Cache-Control", "no-cache")
+		w.Header().Set("Vary", "Accept")
+		if (r.Method == http.MethodGet || r.Method == http.MethodHead) && strings.Contains(r.Header.Get("Accept"), "text/html") {
+			http.Redirect(w, r, prefix+"/ui/", http.StatusFound)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// mirroredRegistry serves the address of a mirrored registry, as /docker.io/v2/: the
+// registry-mirrors of Docker have one for Docker Hub. Docker sends its login for Docker
+// Hub there, which means nothing here, so every client is anonymous.
+func mirroredRegistry(prefix, name string, api http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		path := strings.TrimPrefix(r.URL.Path, prefix+"/"+name+"/v2")
+		if strings.Trim(path, "/") == "" {
+			w.Header().Set("Docker-Distribution-API-Version", "registry/2.0")
+			w.WriteHeader(http.StatusOK)
+			return
+		}
+		r = r.Clone(r.Context())
+		r.Header.Del("Authorization")
+		query := r.URL.Query()
+		query.Set("ns", name)
+		r.URL.Path, r.URL.RawPath, r.URL.RawQuery = prefix+"/v2"+path, "", query.Encode()
+		api.ServeHTTP(w, r)
+	})
+}
+
+// withHeader adds http.headers to the responses of next.
+func withHeader(header http.Header, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		for key, values := range header {
+			w.Header()[http.CanonicalHeaderKey(key)] = slices.Clone(values)
+		}
+		next.ServeHTTP(w, r)
+	})
+}

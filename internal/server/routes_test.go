@@ -1,0 +1,261 @@
+package server_test
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/driver"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
+)
+
+// routeRequests are one request or more to each route, below http.prefix where it
+// applies. Some have a header.
+var routeRequests = []string{
+	"GET /", "GET / Accept: text/html", "POST /", "GET /other", "GET //", "GET /v2/",
+	"GET PREFIX", "GET PREFIX/ Accept: text/html", "POST PREFIX/ Accept: text/html", "GET PREFIX/ui", "GET PREFIX/ui Accept: text/html",
+	"GET PREFIX/ui/", "GET PREFIX/ui/ Accept: application/json", "GET PREFIX/ui//cluster", "GET PREFIX/ui/missing", "POST PREFIX/ui/delete", "GET PREFIX/ui/assets/style.css",
+	"GET PREFIX/v2", "GET PREFIX/v2/", "OPTIONS PREFIX/v2/", "POST PREFIX/v2/", "GET PREFIX/v2/_catalog", "GET PREFIX/v2/_catalog/", "GET PREFIX/v2/missing",
+	"GET PREFIX/v2/app/tags/list", "GET PREFIX/v2/app//tags/list", "GET PREFIX/v2/../v2/app/tags/list", "GET PREFIX/v2/app%2Ftags%2Flist", "GET PREFIX/v2/{app}/tags/list",
+	"GET PREFIX/v2/app/manifests/1", "HEAD PREFIX/v2/app/manifests/1", "PUT PREFIX/v2/app/manifests/1", "DELETE PREFIX/v2/app/manifests/2",
+	"POST PREFIX/v2/app/blobs/uploads/", "POST PREFIX/v2/app/blobs/uploads",
+	"GET PREFIX/v2/token", "GET PREFIX/v2/token?service=x&scope=repository:app:pull", "GET PREFIX/v2/token/",
+	"GET PREFIX/login", "GET PREFIX/login/with/company", "POST PREFIX/login/exchange", "GET PREFIX/login/missing", "GET PREFIX/loginx",
+	"GET PREFIX/docker.io/v2", "GET PREFIX/docker.io/v2/", "HEAD PREFIX/docker.io/v2/", "POST PREFIX/docker.io/v2/", "GET PREFIX/docker.io/v2x", "GET PREFIX/docker.io/v2/app//tags/list",
+	"GET PREFIX/docker.io/v2/APP/manifests/1", "GET PREFIX/docker.io/",
+	"GET /livez", "HEAD /livez", "POST /livez", "GET /startupz", "GET /readyz", "GET /readyz/", "GET /metrics", "GET /debug/health",
+}
+
+// answer sends a request of routeRequests, and describes the response: its status, the
+// headers that clients use, and errors.
+func answer(t *testing.T, r *running, prefix, host, line string) string {
+	t.Helper()
+	method, rest, _ := strings.Cut(line, " ")
+	path, header, _ := strings.Cut(rest, " ")
+	path = strings.Replace(path, "PREFIX", prefix, 1)
+	q, err := http.NewRequest(method, r.url+path, http.NoBody)
+	require.NoError(t, err)
+	if key, value, ok := strings.Cut(header, ": "); ok {
+		q.Header.Set(key, value)
+	}
+	q.Host = host // "": that of the address
+	client := &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	resp, err := client.Do(q)
+	require.NoError(t, err, line)
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	require.NoError(t, err, line)
+	require.NotEmpty(t, resp.Header.Get("X-Request-Id"), line)
+	var b strings.Builder
+	fmt.Fprint(&b, resp.StatusCode)
+	for _, key := range []string{
+		"Allow", "Cache-Control", "Content-Type", "Docker-Distribution-API-Version", "Location", "Retry-After", "Vary", "Www-Authenticate", "X-Content-Type-Options", "X-Team",
+	} {
+		if values := resp.Header.Values(key); len(values) > 0 {
+			fmt.Fprintf(&b, " %s=%q", key, strings.Join(values, "|"))
+		}
+	}
+	if text := string(body); strings.HasPrefix(text, `{"errors"`) || strings.HasPrefix(text, `{"status"`) {
+		b.WriteString(" " + strings.TrimSpace(text))
+	}
+	address := strings.TrimPrefix(r.url, "http://")
+	return variable.ReplaceAllString(strings.ReplaceAll(b.String(), address, "ADDRESS"), "$1…")
+}
+
+// variable matches what is different in each run.
+var variable = regexp.MustCompile(`(uploads/|_state=|state=|nonce=|code_challenge=|127\.0\.0\.1(?::|%3A))[^&" ]+`)
+
+// answers lists the answers to all requests in several states, the same ones together.
+type answers map[string][]string
+
+func (a answers) add(state string, ask func(line string) string) {
+	for _, line := range routeRequests {
+		text := ask(line)
+		i := slices.IndexFunc(a[line], func(s string) bool { return strings.HasSuffix(s, ": "+text) })
+		if i < 0 {
+			a[line] = append(a[line], state+": "+text)
+			continue
+		}
+		a[line][i] = strings.TrimSuffix(a[line][i], ": "+text) + ", " + state + ": " + text
+	}
+}
+
+// require compares the answers with a file.
+func (a answers) require(t *testing.T, name string) {
+	t.Helper()
+	var b strings.Builder
+	for _, line := range routeRequests {
+		fmt.Fprintf(&b, "%s\n\t%s\n", line, strings.Join(a[line], "\n\t"))
+	}
+	file := filepath.Join("testdata", name)
+	if *update {
+		require.NoError(t, os.WriteFile(file, []byte(b.String()), 0o600))
+	}
+	want, err := os.ReadFile(file)
+	require.NoError(t, err)
+	require.Equal(t, strings.Split(string(want), "\n"), strings.Split(b.String(), "\n"), "if that is meant: go test ./internal/server -run %s -update", t.Name())
+}
+
+// writeAsDistribution stores a file as Distribution's driver does.
+func writeAsDistribution(t *testing.T, s *config.Settings, path string) {
+	t.Helper()
+	st, err := backend.OpenBeside(t.Context(), s.Storage, log)
+	require.NoError(t, err)
+	defer func() { require.NoError(t, st.Close()) }()
+	require.NoError(t, st.WaitForTool(t.Context()))
+	d, err := driver.New(t.Context(), st.Client, driver.Parameters(s.Storage.Driver), driver.Options{})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, d.Close()) }()
+	require.NoError(t, d.PutContent(t.Context(), path, []byte("content")))
+}
+
+// Each route answers in each state of the registry and its storage as listed.
+func TestRoutes(t *testing.T) {
+	t.Parallel()
+	const prefix = "/registry"
+	c := ellipticstest.Start(t)
+	load := func(c *ellipticstest.Cluster, more string) *config.Settings {
+		return configFile{http: "prefix: /registry/\nheaders: {X-Team: [one]}", elliptics: onCluster(c), more: more}.load(t)
+	}
+	const mirrored = "mirror: {registries: [{name: docker.io, url: 'http://127.0.0.1:1'}]}"
+	failing := filepath.Join(t.TempDir(), "failing")
+	r := run(t, load(c, mirrored+"\nhealth: {file: [{file: "+failing+", interval: 10ms}]}"))
+	pushImage(t, r.url+prefix, "", "app", "1")
+	becomes := func(r *running, status int) {
+		t.Helper()
+		requireSoon(t, func() bool {
+			resp, _, err := try("GET", r.url+prefix+"/v2/", nil)
+			return err == nil && resp.StatusCode == status
+		}, fmt.Sprint("/v2/ does not become ", status))
+	}
+	list := answers{}
+	in := func(state string, r *running) {
+		list.add(state, func(line string) string { return strings.ReplaceAll(answer(t, r, prefix, "", line), failing, "FILE") })
+	}
+	in("serving", r)
+	list.add("unknown host", func(line string) string { return answer(t, r, prefix, "other.example.org", line) })
+	full := c.Fail(0, wire.CmdWrite, -1, node.Fault{Status: wire.ErrNoSpace})
+	in("full", r)
+	full.Stop()
+	require.NoError(t, os.WriteFile(failing, nil, 0o600))
+	becomes(r, http.StatusServiceUnavailable)
+	in("unhealthy", r)
+
+	s := load(c, mirrored)
+	s.Config.Storage.Maintenance.ReadOnly.Enabled = true
+	in("read-only", run(t, s))
+
+	// The storage is away at the start, and then that of Distribution.
+	other := ellipticstest.Start(t)
+	s = load(other, mirrored)
+	writeAsDistribution(t, s, "/docker/registry/v2/repositories/app/_manifests/tags/v1/current/link")
+	other.Stop(0)
+	r = run(t, s)
+	in("unavailable", r)
+	other.Restart(0)
+	becomes(r, http.StatusServiceUnavailable)
+	requireSoon(t, func() bool {
+		resp, _ := request(t, "GET", r.url+"/readyz", nil)
+		return resp.StatusCode == http.StatusOK
+	}, "/readyz does not become 200")
+	in("incompatible", r)
+	list.require(t, "routes.txt")
+}
+
+// Paths from the configuration may have any characters, and those of other routes.
+func TestRoutesFromTheConfiguration(t *testing.T) {
+	t.Parallel()
+	c := ellipticstest.Start(t)
+	for _, prefix := range []string{"/livez", "/ui/", "/a//{b}/", "/a b/{$}"} {
+		r := run(t, configFile{http: "prefix: '" + prefix + "'", elliptics: onCluster(c)}.load(t))
+		resp, b := request(t, "GET", r.url+strings.TrimSuffix(prefix, "/")+"/v2/", nil)
+		require.Equal(t, http.StatusOK, resp.StatusCode, "%s: %s", prefix, b)
+		resp, b = request(t, "GET", r.url+"/livez", nil)
+		require.Equal(t, http.StatusOK, resp.StatusCode)
+		require.Contains(t, string(b), "ok")
+	}
+	for _, path := range []string{"/numbers/", "/", "/{a}"} {
+		debug := freeAddress(t)
+		run(t, configFile{http: "debug: {addr: " + debug + ", prometheus: {enabled: true, path: '" + path + "'}}", elliptics: onCluster(c)}.load(t))
+		resp, b := request(t, "GET", "http://"+debug+path, nil)
+		require.Equal(t, http.StatusOK, resp.StatusCode, path)
+		require.Contains(t, string(b), "go_goroutines", path)
+	}
+	for _, path := range []string{"/livez", "/debug/vars"} {
+		s := configFile{http: "debug: {addr: '127.0.0.1:0', prometheus: {enabled: true, path: " + path + "}}", elliptics: onCluster(c)}.load(t)
+		_, err := server.New(t.Context(), s, log)
+		require.ErrorContains(t, err, "http.debug.prometheus.path: "+path)
+	}
+}
+
+// Where clients log in, there are routes for that.
+func TestRoutesForLogins(t *testing.T) {
+	t.Parallel()
+	issuer := oidctest.Start(t, "")
+	ca := filepath.Join(t.TempDir(), "ca.pem")
+	require.NoError(t, os.WriteFile(ca, issuer.PEM, 0o600))
+	address := freeAddress(t)
+	r := run(t, configFile{
+		http: "addr: " + address + "\nhost: http://" + address + "\nheaders: {X-Team: [one]}", elliptics: onCluster(ellipticstest.Start(t)),
+		more: fmt.Sprintf(`
+auth:
+  htpasswd: {realm: test, path: %s}
+  oidc: [{name: company, issuer: '%s', audience: registry, ca: %s, signin: true}]
+policy: {access: [{name: all, repositories: [app], pull: [anonymous], push: [alice]}]}`, passwords(t, "alice"), issuer.URL, ca),
+	}.load(t))
+	pushImage(t, r.url, "alice", "app", "1")
+	list := answers{}
+	list.add("logins", func(line string) string { return answer(t, r, "", "", line) })
+	list.require(t, "routes-logins.txt")
+}
+
+// A registry that stops says so, and lets requests end.
+func TestRequestsEndDuringAStop(t *testing.T) {
+	t.Parallel()
+	c := ellipticstest.Start(t)
+	debug := freeAddress(t)
+	r := run(t, configFile{http: "draintimeout: 1m\ndebug: {addr: " + debug + "}", elliptics: onCluster(c)}.load(t))
+	resp, _ := request(t, "POST", r.url+"/v2/app/blobs/uploads/", nil)
+	before := settled(t, func() int { return c.Requests(0, wire.CmdRead) })
+	body, feed := io.Pipe()
+	q, err := http.NewRequest("PATCH", resp.Header.Get("Location"), body)
+	require.NoError(t, err)
+	done := make(chan int, 1)
+	go func() {
+		resp, err := http.DefaultClient.Do(q)
+		if err != nil {
+			done <- 0
+			return
+		}
+		resp.Body.Close()
+		done <- resp.StatusCode
+	}()
+	_, err = feed.Write([]byte("he"))
+	require.NoError(t, err)
+	requireSoon(t, func() bool { return c.Requests(0, wire.CmdRead) > before }, "the upload is not opened")
+	r.stop()
+	requireSoon(t, func() bool {
+		resp, b, err := try("GET", "http://"+debug+"/readyz", nil)
+		return err == nil && resp.StatusCode == http.StatusServiceUnavailable && strings.Contains(string(b), "the registry is stopping")
+	}, "/readyz does not say that the registry stops")
+	_, _, err = try("GET", r.url+"/v2/", nil)
+	require.Error(t, err, "a new request")
+	_, err = feed.Write([]byte("llo"))
+	require.NoError(t, err)
+	require.NoError(t, feed.Close())
+	require.Equal(t, http.StatusAccepted, <-done)
+}

@@ -1,0 +1,275 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/distribution/distribution/v3/health"
+	"go.opentelemetry.io/otel"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/systemd"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
+)
+
+// Server is a running registry.
+type Server struct {
+	settings  *config.Settings
+	config    *config.Config
+	log       *slog.Logger
+	storage   *backend.Storage
+	host      *host
+	http      *http.Server
+	handler   http.Handler // serves requests from Run on
+	proxies   trustedProxies
+	listener  net.Listener
+	starting  *starting
+	failed    chan error   // errors of the HTTP servers
+	debug     *debugServer // nil if not configured
+	version   string       // version of the program
+	announced string       // path of listeningFile; "" if it was not written
+
+	endChecks  context.CancelFunc
+	requests   requests
+	requestLog observer // the access log, or a line for each push and pull; nil: neither
+	ready      *readiness
+	metrics    *registryMetrics
+	pages      *web.Handler
+	flush      func() error // sends the last traces; nil without tracing
+
+	reloading sync.Mutex // serializes Reload
+	reloaders []reloader
+}
+
+const (
+	headerTimeout = 30 * time.Second
+	idleTimeout   = 2 * time.Minute
+)
+
+// New listens and opens the storage. Requests wait for Run, or are told the
+// progress of a long start. Unreachable storage is not an error: the registry
+// responds with 503 until it is available. The server outlives ctx, since
+// requests in progress at its end still need it. Distribution has a log of its
+// own: see Logging.
+func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, err error) {
+	if len(s.Ignored) > 0 {
+		log.Warn("the configuration file is from docker-registry; unsupported keys are ignored, see elliptics-registry convert-config",
+			"ignored", strings.Join(s.Ignored, "; "))
+	}
+	warn(s, log)
+	server := &Server{settings: s, config: s.Config, log: log, version: s.Version, failed: make(chan error, 2)}
+	defer func() {
+		if err != nil {
+			_ = server.close()
+		}
+	}()
+	// Detect errors before the storage is opened: a failed start should not leave
+	// a data directory behind.
+	parts, err := newHostParts(s, log)
+	if err != nil {
+		return nil, err
+	}
+	checks := health.NewRegistry()
+	if err := server.listen(s, checks); err != nil {
+		return nil, err
+	}
+	if tracingWanted() {
+		if server.flush, err = startTraces(ctx, s.Version); err != nil {
+			return nil, err
+		}
+	}
+	parameters := s.Storage
+	parameters.Progress, parameters.Waits = server.starting.report, server.starting.waits
+	if server.storage, err = backend.Open(ctx, parameters, log); err != nil {
+		return nil, err
+	}
+	server.announce(s.Storage.Embedded, server.listener.Addr())
+	if server.flush != nil {
+		server.storage.Trace(traceGroups())
+	}
+	server.storage.Wait(ctx)
+	if err := server.convert(ctx, s); err != nil {
+		return nil, err
+	}
+	ctx = context.WithoutCancel(ctx)
+	if server.host, err = newHost(ctx, s, parts, server.storage, log); err != nil {
+		return nil, err
+	}
+	if c := server.storage.Cluster; c != nil {
+		server.onReload("the secret of the cluster", c.Reload)
+		c.CompareSettings(func() map[string]string { return commonSettings(s) })
+	}
+	if s.File != "" {
+		server.onReload("log.level and policy", func() error { return reloadConfiguration(s, server.host.setRules, log) })
+	}
+	checking, endChecks := context.WithCancel(ctx)
+	server.endChecks = endChecks
+	registerChecks(checking, s.Config, checks, server.host.store.Check, log)
+	server.ready = &readiness{probe: server.host.records.Probe, storage: server.storage, nodes: server.storage.Nodes, checks: checks, cluster: server.storage.Cluster}
+	server.metrics = newRegistryMetrics(s, server.storage, server.host, server.ready, log)
+	if server.pages, err = server.newPages(parts); err != nil {
+		return nil, err
+	}
+	server.host.event = func(method string, e api.Event) {
+		server.metrics.event(method, e)
+		if !e.Blob {
+			server.pages.Changed(e.Repository)
+		}
+	}
+	server.host.lost = server.metrics.metrics.LostEvent
+	if server.debug != nil {
+		server.debug.metrics, server.debug.ready = server.metrics.metrics.Handler(), server.ready
+	}
+	if !s.Config.Log.AccessLog.Disabled {
+		server.requestLog = accessLog{accessLogger(s.Config.Log)}
+	}
+	server.handler, server.proxies = server.routes(checks), parts.proxies
+	return server, nil
+}
+
+// warn logs what check-config finds in a configuration that works.
+func warn(s *config.Settings, log *slog.Logger) {
+	for _, w := range slices.Concat(s.Tolerated, s.Warnings) {
+		log.Warn(w)
+	}
+}
+
+// listen starts the HTTP servers. Requests before Run are handled by starting.
+func (s *Server) listen(settings *config.Settings, checks *health.Registry) error {
+	// If a registry is already running, both the data directory and the address
+	// are in use. The directory results in the better message.
+	if err := backend.InUse(settings.Storage); err != nil {
+		return err
+	}
+	tls, err := tlsConfig(settings.Config, s.log, s.onReload)
+	if err != nil {
+		return err
+	}
+	if s.listener, err = listen(settings.Config, tls); err != nil {
+		return err
+	}
+	s.debug, err = newDebugServer(settings, checks, debugState{
+		storage: func(ctx context.Context) error {
+			ctx, cancel := context.WithTimeout(ctx, debugStorageTimeout)
+			defer cancel()
+			return s.host.store.Check(ctx)
+		},
+		missingGroups: func() []uint32 { return s.storage.MissingGroups() },
+	}, s.log)
+	if err != nil {
+		return err
+	}
+	s.starting = newStarting(settings.Storage.WithDefaults().Groups, s.log)
+	s.http = &http.Server{
+		Handler:           s.starting.before(func() http.Handler { return s.handler }),
+		Protocols:         protocols(settings.Config),
+		ReadHeaderTimeout: headerTimeout,
+		MaxHeaderBytes:    api.MaxHeaderBytes,
+		IdleTimeout:       idleTimeout,
+		ErrorLog:          slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
+	}
+	go func() { s.failed <- s.http.Serve(s.listener) }()
+	if s.debug != nil {
+		guarded := s.debug.http.Handler
+		s.debug.http.Handler = s.starting.before(func() http.Handler { return guarded })
+		go func() { s.failed <- s.debug.serve() }()
+	}
+	return nil
+}
+
+// ShowPushes writes a line for each push and pull to out, instead of the access
+// log, and what a shutdown waits for. It must be called before Run.
+func (s *Server) ShowPushes(out io.Writer) {
+	t := newTerminal(out)
+	s.requestLog, s.requests.watch = t, t
+}
+
+// observers are notified of all requests.
+func (s *Server) observers() []observer {
+	list := []observer{&s.requests, s.metrics}
+	if s.requestLog != nil {
+		list = append(list, s.requestLog)
+	}
+	if s.flush != nil {
+		list = append(list, requestSpans{otel.Tracer(tracerName)})
+	}
+	return list
+}
+
+// Addr returns the address of the registry.
+func (s *Server) Addr() net.Addr { return s.listener.Addr() }
+
+// Storage returns the storage of the registry.
+func (s *Server) Storage() *backend.Storage { return s.storage }
+
+// Run serves until ctx ends. Then it waits for requests up to http.draintimeout,
+// has the others store what they received, and closes everything. It must be
+// called once.
+func (s *Server) Run(ctx context.Context) error {
+	s.log.Info("serving", "address", s.listener.Addr().String(), "version", s.version)
+	s.handler = observe(s.handler, s.config.HTTP.Prefix, s.proxies, s.observers())
+	close(s.starting.serves)
+	warnWithoutAuthentication(s.settings, s.listener.Addr(), s.log)
+	s.logWarning(systemd.Ready(s.status()))
+	var err error
+	select {
+	case err = <-s.failed:
+		err = fmt.Errorf("serve: %w", err)
+	case <-ctx.Done():
+		s.ready.stopping.Store(true)
+		s.logWarning(systemd.Stopping("waiting for requests"))
+		err = s.requests.drain(s.http, s.config.HTTP.DrainTimeout, s.log)
+	}
+	return errors.Join(err, s.close())
+}
+
+// close closes everything that New opened, from the outside to the inside.
+func (s *Server) close() error {
+	var errs []error
+	if s.http != nil {
+		errs = append(errs, s.http.Close())
+	}
+	if s.listener != nil {
+		_ = s.listener.Close() // already closed if it served
+	}
+	if s.announced != "" {
+		_ = os.Remove(s.announced) // the next start replaces it
+	}
+	if s.debug != nil {
+		errs = append(errs, s.debug.close())
+	}
+	if s.endChecks != nil {
+		s.endChecks()
+	}
+	if s.requests.watch != nil {
+		s.requests.watch.close()
+	}
+	if s.pages != nil {
+		s.pages.Close()
+	}
+	if s.metrics != nil {
+		s.metrics.close()
+	}
+	if s.host != nil {
+		s.host.close()
+	}
+	if s.storage != nil {
+		errs = append(errs, s.storage.Close())
+	}
+	if s.flush != nil {
+		s.logWarning(s.flush())
+	}
+	return errors.Join(errs...)
+}

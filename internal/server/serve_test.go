@@ -1,0 +1,351 @@
+package server_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptrace"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"github.com/sirupsen/logrus"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/driver"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
+)
+
+func TestStopLetsRequestsEnd(t *testing.T) {
+	t.Parallel()
+	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t))}.load(t))
+	resp, _ := request(t, "POST", r.url+"/v2/hello/blobs/uploads/", nil)
+	body, feed := io.Pipe()
+	begun := make(chan struct{})
+	ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{Got100Continue: func() { close(begun) }})
+	req, err := http.NewRequestWithContext(ctx, "PATCH", resp.Header.Get("Location"), body)
+	require.NoError(t, err)
+	req.Header.Set("Expect", "100-continue")
+	answered := make(chan error, 1)
+	go func() {
+		resp, err := http.DefaultClient.Do(req)
+		if err == nil {
+			resp.Body.Close()
+			if resp.StatusCode != http.StatusAccepted || resp.Header.Get("Range") != "0-100999" {
+				err = errors.New(resp.Status + " " + resp.Header.Get("Range"))
+			}
+		}
+		answered <- err
+	}()
+	_, err = feed.Write(make([]byte, 100_000))
+	require.NoError(t, err)
+	<-begun
+	r.stop()
+	requireSoon(t, func() bool {
+		c, err := net.Dial("tcp", r.Addr().String())
+		if err == nil {
+			c.Close()
+		}
+		return err != nil
+	}, "new connections are still taken")
+	_, err = feed.Write(make([]byte, 1000))
+	require.NoError(t, err)
+	require.NoError(t, feed.Close())
+	require.NoError(t, <-answered)
+}
+
+func TestStopLosesPatience(t *testing.T) {
+	t.Parallel()
+	r := run(t, configFile{http: "draintimeout: 200ms", elliptics: onCluster(ellipticstest.Start(t))}.load(t))
+	resp, _ := request(t, "POST", r.url+"/v2/hello/blobs/uploads/", nil)
+	body, feed := io.Pipe()
+	req, err := http.NewRequest("PATCH", resp.Header.Get("Location"), body)
+	require.NoError(t, err)
+	answered := make(chan error, 1)
+	go func() {
+		resp, err := http.DefaultClient.Do(req)
+		if err == nil {
+			resp.Body.Close()
+		}
+		answered <- err
+	}()
+	_, err = feed.Write(make([]byte, 1000))
+	require.NoError(t, err)
+	r.end(t)() // although the request never ends
+	require.NoError(t, feed.Close())
+	require.Error(t, <-answered)
+}
+
+func TestAddressInUse(t *testing.T) {
+	t.Parallel()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer l.Close()
+	data := t.TempDir()
+	s := configFile{http: "addr: " + l.Addr().String(), elliptics: "embedded: " + data}.load(t)
+	_, err = server.New(context.Background(), s, log)
+	require.ErrorContains(t, err, "http.addr: cannot listen on "+l.Addr().String())
+	require.ErrorContains(t, err, "--listen")
+	// It has let go of everything.
+	run(t, configFile{elliptics: "embedded: " + data}.load(t))
+}
+
+func TestDataDirectoryInUse(t *testing.T) {
+	t.Parallel()
+	data := t.TempDir()
+	first := run(t, configFile{elliptics: "embedded: " + data}.load(t))
+	blob := pushBlob(t, first.url, []byte("hello"))
+	_, err := server.New(context.Background(), configFile{elliptics: "embedded: " + data}.load(t), log)
+	var inUse *node.InUseError
+	require.ErrorAs(t, err, &inUse)
+	require.Equal(t, os.Getpid(), inUse.PID)
+	require.ErrorContains(t, err, data)
+	require.ErrorContains(t, err, first.Storage().Node.Remote())
+	_, b := request(t, "GET", blob, nil)
+	require.Equal(t, "hello", string(b))
+}
+
+// A tool that runs while a registry does talks to the registry's node; without
+// one it opens the directory itself.
+func TestOpenStorageBeside(t *testing.T) {
+	t.Parallel()
+	data := t.TempDir()
+	s := configFile{elliptics: "embedded: " + data}.load(t)
+	content := []byte("hello")
+	find := func(beside bool) {
+		st, err := backend.OpenBeside(t.Context(), s.Storage, log)
+		require.NoError(t, err)
+		defer func() { require.NoError(t, st.Close()) }()
+		require.Equal(t, beside, st.Node == nil)
+		require.NoError(t, st.Client.Wait(t.Context(), 1))
+		records := st.Store()
+		rec, err := records.Read(t.Context(), "blob:"+digestOf(content))
+		require.NoError(t, err)
+		require.Equal(t, content, rec.Inline)
+	}
+	r := run(t, s)
+	require.Equal(t, "unix:"+filepath.Join(data, "node.sock"), r.Storage().Node.Remote(), "nothing that other users of the machine could connect to")
+	blob := pushBlob(t, r.url, content)
+	find(true)
+	_, b := request(t, "GET", blob, nil)
+	require.Equal(t, "hello", string(b), "the registry goes on")
+	r.end(t)()
+	find(false)
+}
+
+func TestToolWithoutStorage(t *testing.T) {
+	t.Parallel()
+	c := ellipticstest.Start(t)
+	remote := c.Remote(0)
+	c.Stop(0)
+	st, err := backend.OpenBeside(t.Context(), configFile{elliptics: onCluster(c)}.load(t).Storage, log)
+	require.NoError(t, err)
+	defer func() { require.NoError(t, st.Close()) }()
+	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
+	defer cancel()
+	err = st.WaitForTool(ctx)
+	require.ErrorContains(t, err, "no connection to "+remote+" (connection refused); start")
+}
+
+// On a cluster, what Distribution has stored is refused and stays as it was, until the
+// command that the error names has converted it.
+func TestStorageOfDistributionOnCluster(t *testing.T) {
+	t.Parallel()
+	s := configFile{elliptics: onCluster(ellipticstest.Start(t))}.load(t)
+	st, err := backend.OpenBeside(t.Context(), s.Storage, log)
+	require.NoError(t, err)
+	defer func() { require.NoError(t, st.Close()) }()
+	require.NoError(t, st.WaitForTool(t.Context()))
+	d, err := driver.New(t.Context(), st.Client, driver.Parameters(s.Storage.Driver), driver.Options{})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, d.Close()) }()
+	const tag, image = "/docker/registry/v2/repositories/app/_manifests/tags/v1/current/link", "sha256:12"
+	require.NoError(t, d.PutContent(t.Context(), tag, []byte(image)))
+
+	_, err = server.New(t.Context(), s, log)
+	require.ErrorIs(t, err, upgrade.ErrNeeded)
+	require.ErrorContains(t, err, "elliptics-registry import")
+	b, err := d.GetContent(t.Context(), tag)
+	require.NoError(t, err)
+	require.Equal(t, image, string(b))
+
+	c, err := upgrade.New(st.Store(), upgrade.Options{})
+	require.NoError(t, err)
+	r, err := c.Run(t.Context())
+	require.NoError(t, err)
+	require.Len(t, r.Problems, 1, "the tag points to nothing")
+	run(t, s)
+}
+
+func TestUnknownKeysAreRefused(t *testing.T) {
+	file := configFile{elliptics: "embedded: x\nchunksise: 1MiB", more: "helth: {}"}.write(t)
+	_, err := config.Load(file)
+	require.ErrorContains(t, err, file+":11: helth: unknown key; did you mean health?")
+	require.NotContains(t, err.Error(), "of-the-test", "a secret of the file")
+	file = configFile{elliptics: "embedded: x\nchunksise: 1MiB"}.write(t)
+	_, err = config.Load(file)
+	require.ErrorContains(t, err, file+":10: storage.elliptics.chunksise: unknown key; did you mean chunksize?")
+}
+
+// An upload that was begun on one registry goes on on another one.
+func TestUploadOnSeveralRegistries(t *testing.T) {
+	t.Parallel()
+	c := ellipticstest.Start(t, 1, 2, 3)
+	one := run(t, configFile{elliptics: onCluster(c, 1, 2, 3)}.load(t))
+	two := run(t, configFile{elliptics: onCluster(c, 1, 2, 3)}.load(t))
+	content := random(300_000)
+	resp, _ := request(t, "POST", one.url+"/v2/hello/blobs/uploads/", nil)
+	location := resp.Header.Get("Location")
+	for i, r := range []*running{two, one, two} {
+		location = strings.Replace(location, one.url, r.url, 1)
+		resp, b := request(t, "PATCH", location, content[i*100_000:(i+1)*100_000])
+		require.Equal(t, http.StatusAccepted, resp.StatusCode, "%s", b)
+		location = strings.Replace(resp.Header.Get("Location"), r.url, one.url, 1)
+	}
+	dgst := digestOf(content)
+	resp, b := request(t, "PUT", location+"&digest="+dgst, nil)
+	require.Equal(t, http.StatusCreated, resp.StatusCode, "%s", b)
+	_, b = request(t, "GET", two.url+"/v2/hello/blobs/"+dgst, nil)
+	require.True(t, bytes.Equal(content, b))
+}
+
+// Files that a configuration names are looked at before the storage is opened.
+func TestFilesComeFirst(t *testing.T) {
+	data := filepath.Join(t.TempDir(), "data")
+	text := "version: 0.1\nlog: {level: error}\nstorage: {elliptics: {embedded: " + data + "}}\nhttp: {addr: '127.0.0.1:0'}\n"
+	s, err := config.Load(file(t, text))
+	require.NoError(t, err)
+	s.Config.HTTP.TLS.Certificate, s.Config.HTTP.TLS.Key = "/no/such.pem", "/no/such.key" // went since the check
+	_, err = server.New(t.Context(), s, log)
+	require.ErrorContains(t, err, "http.tls.certificate, http.tls.key: open /no/such.pem")
+	_, err = os.Stat(data)
+	require.ErrorIs(t, err, os.ErrNotExist)
+}
+
+// A registry with an old file serves, and says once what it ignored.
+func TestServeWithAnOldFile(t *testing.T) {
+	c := ellipticstest.Start(t)
+	s, err := config.Load(file(t, "dev:\n  storage: elliptics\n  elliptics_nodes: "+strings.Join(c.Remotes(), " ")+
+		"\n  loglevel: error\n  bugsnag: a-secret\n  cache: {host: redis}\n"))
+	require.NoError(t, err)
+	s.Config.HTTP.Addr = "127.0.0.1:0"
+	s.Config.Log.Level = "warn"
+	s.Config.Log.AccessLog.Disabled = true
+	var log syncBuffer
+	logrus.SetOutput(&log)
+	defer logrus.SetOutput(os.Stderr)
+	address := run(t, s).url
+	resp, _ := request(t, "GET", address+"/v2/_catalog", nil)
+	require.Equal(t, 200, resp.StatusCode)
+	require.Equal(t, 1, strings.Count(log.String(), "ignored="), log.String())
+	require.Contains(t, log.String(), "bugsnag: watch the log instead; cache: no cache is needed")
+	require.NotContains(t, log.String(), "a-secret")
+}
+
+type syncBuffer struct {
+	mu sync.Mutex
+	b  bytes.Buffer
+}
+
+func (s *syncBuffer) Write(p []byte) (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.b.Write(p)
+}
+
+func (s *syncBuffer) String() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.b.String()
+}
+
+func file(t *testing.T, text string) string {
+	t.Helper()
+	name := filepath.Join(t.TempDir(), "config.yml")
+	require.NoError(t, os.WriteFile(name, []byte(text), 0o600))
+	return name
+}
+
+// An upload that a stop cuts goes on after the restart where the last byte that
+// came is stored.
+func TestStopStoresWhatCame(t *testing.T) {
+	t.Parallel()
+	data := t.TempDir()
+	settings := configFile{http: "draintimeout: 2s", elliptics: "embedded: " + data}
+	r := run(t, settings.load(t))
+	content := make([]byte, 9<<20)
+	for i := range content {
+		content[i] = byte(i >> 10)
+	}
+	resp, _ := request(t, "POST", r.url+"/v2/hello/blobs/uploads/", nil)
+	location := resp.Header.Get("Location")
+	body, feed := io.Pipe()
+	req, err := http.NewRequest("PATCH", location, body)
+	require.NoError(t, err)
+	answered := make(chan struct{})
+	go func() {
+		defer close(answered)
+		if resp, err := http.DefaultClient.Do(req); err == nil {
+			resp.Body.Close()
+		}
+	}()
+	_, err = feed.Write(content[:7<<20])
+	require.NoError(t, err)
+	r.end(t)()
+	require.NoError(t, feed.Close())
+	<-answered
+
+	again := run(t, settings.load(t))
+	path := strings.TrimPrefix(location, r.url)
+	resp, _ = request(t, "GET", again.url+path, nil)
+	require.Equal(t, http.StatusNoContent, resp.StatusCode)
+	var last int
+	_, err = fmt.Sscanf(resp.Header.Get("Range"), "0-%d", &last)
+	require.NoError(t, err)
+	require.Greater(t, last, 6<<20, "what had come is lost")
+	resp, _ = request(t, "PATCH", again.url+path, content[last+1:], "Content-Range", fmt.Sprintf("%d-%d", last+1, len(content)-1))
+	require.Equal(t, http.StatusAccepted, resp.StatusCode)
+	d := digest.FromBytes(content)
+	to, err := url.Parse(again.url + path)
+	require.NoError(t, err)
+	q := to.Query()
+	q.Set("digest", d.String())
+	to.RawQuery = q.Encode()
+	resp, _ = request(t, "PUT", to.String(), nil)
+	require.Equal(t, http.StatusCreated, resp.StatusCode)
+	_, got := request(t, "GET", again.url+"/v2/hello/blobs/"+d.String(), nil)
+	require.True(t, bytes.Equal(content, got))
+}
+
+// An upload that stalls ends when the configuration says, and goes on later.
+func TestStallTimeout(t *testing.T) {
+	t.Parallel()
+	r := run(t, configFile{elliptics: "embedded: " + t.TempDir() + "\nstalltimeout: 300ms"}.load(t))
+	resp, _ := request(t, "POST", r.url+"/v2/hello/blobs/uploads/", nil)
+	location := resp.Header.Get("Location")
+	body, feed := io.Pipe()
+	defer feed.Close()
+	req, err := http.NewRequest("PATCH", location, body)
+	require.NoError(t, err)
+	go func() { _, _ = feed.Write(make([]byte, 1000)) }()
+	resp, err = http.DefaultClient.Do(req)
+	require.NoError(t, err)
+	resp.Body.Close()
+	require.Equal(t, http.StatusRequestTimeout, resp.StatusCode)
+	resp, _ = request(t, "GET", location, nil)
+	require.Equal(t, "0-999", resp.Header.Get("Range"))
+}

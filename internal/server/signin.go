@@ -1,0 +1,95 @@
+package server
+
+import (
+	"context"
+	"crypto/x509"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidc"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/signin"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+func newIssuers(list []config.OIDC, log *slog.Logger) (*oidc.Source, error) {
+	issuers := make([]oidc.Issuer, 0, len(list))
+	for i, o := range list {
+		issuer := oidc.Issuer{
+			Name: o.Name, URL: o.Issuer, Audience: o.Audience, Claims: o.Claims, User: o.User, Groups: o.Groups, JWKS: o.JWKS,
+			SignIn: o.SignIn, ClientSecret: o.ClientSecret, Scopes: o.Scopes,
+		}
+		if o.CA != "" {
+			issuer.CAs = x509.NewCertPool()
+			if err := credentials.AddCertificates(issuer.CAs, o.CA); err != nil {
+				return nil, fmt.Errorf("auth.oidc[%d].ca: %w", i, err)
+			}
+		}
+		if o.JWKS != "" && !strings.Contains(o.JWKS, "://") {
+			if err := oidc.CheckKeys(o.JWKS); err != nil {
+				return nil, fmt.Errorf("auth.oidc[%d].jwks: %w", i, err)
+			}
+		}
+		issuers = append(issuers, issuer)
+	}
+	return oidc.New(issuers, oidc.Options{Logger: log}), nil
+}
+
+// newSignIn returns the pages for signing in with an issuer; nil if there are none.
+func newSignIn(c *config.Config, parts hostParts, a *access.Authorizer, stored *tokens.Store, log *slog.Logger) http.Handler {
+	if parts.logins.issuers == nil {
+		return nil
+	}
+	host := new(url.URL) // only used by people, who cannot sign in without http.host
+	if parts.url != nil {
+		host = parts.url
+		if strings.Trim(host.Path, "/") == "" {
+			host = host.JoinPath(c.HTTP.Prefix)
+		}
+	}
+	return signin.New(signin.Options{
+		Issuers: parts.logins.issuers, Tokens: stored, Host: host, Identify: a.Identify, Logger: log,
+		Session: func(w http.ResponseWriter, r *http.Request, who access.Identity) error {
+			session, err := a.Session(r.Context(), who)
+			if err == nil {
+				(&sessions{config: c, host: parts.url}).setCookie(w, r, session, int(access.SessionLife.Seconds()))
+			}
+			return err
+		},
+		OnToken: func(r *http.Request, t tokens.Token) {
+			x := exchangeOf(r)
+			x.user = t.By
+			parts.audit.Write(access.Record{Action: access.ActionTokenCreate, User: t.By, Client: x.client, Request: x.id, Credential: t.Credential(), For: t.For.Name})
+		},
+	})
+}
+
+// issuerMemory stores the metadata of issuers for later starts.
+type issuerMemory struct {
+	records  *store.Store
+	readOnly bool
+}
+
+func issuerRecord(issuer string) string { return "issuer:" + issuer }
+
+func (m issuerMemory) Load(ctx context.Context, issuer string) ([]byte, error) {
+	return readInline(m.records)(ctx, issuerRecord(issuer))
+}
+
+func (m issuerMemory) Save(ctx context.Context, issuer string, description []byte) error {
+	if m.readOnly {
+		return nil
+	}
+	name := issuerRecord(issuer)
+	if len(description) > format.InlineLimit {
+		return fmt.Errorf("%s has %d bytes, maximum %d", name, len(description), format.InlineLimit)
+	}
+	return m.records.Save(ctx, name, description)
+}

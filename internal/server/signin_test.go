@@ -1,0 +1,173 @@
+package server_test
+
+import (
+	"crypto/tls"
+	"encoding/base64"
+	"fmt"
+	"html"
+	"io"
+	"net/http"
+	"net/http/cookiejar"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+)
+
+// loginWith is a header for a client whose name does not matter.
+func loginWith(password string) []string {
+	return []string{"Authorization", "Basic " + base64.StdEncoding.EncodeToString([]byte("token:"+password))}
+}
+
+// A token works on all registries of a cluster, within its limits, and on none once it
+// is revoked.
+func TestTokenOnACluster(t *testing.T) {
+	t.Parallel()
+	c := ellipticstest.Start(t, 1, 2, 3)
+	rules := fmt.Sprintf(accessRules, passwords(t, "alice"))
+	rules = strings.ReplaceAll(rules, "push: [alice]", `push: [alice, "robot:*"]`)
+	settings := configFile{elliptics: onCluster(c, 1, 2, 3), more: rules}.load(t)
+	a, b := run(t, settings), run(t, settings)
+	pushImage(t, a.url, "alice", "shop/app", "v1")
+	pushImage(t, a.url, "alice", "public/app", "v1")
+
+	robots := tokens.New(a.Storage().Store(), tokens.Options{})
+	made, secret, err := robots.Create(t.Context(), tokens.Token{
+		For: policy.User{Name: "robot:ci"}, Limits: &access.Limits{Repositories: policy.Patterns{"shop/**"}, Actions: []policy.Action{policy.Pull}},
+	})
+	require.NoError(t, err)
+	get := func(r *running, repository string) int {
+		resp, _ := request(t, "GET", r.url+"/v2/"+repository+"/tags/list", nil, loginWith(secret)...)
+		return resp.StatusCode
+	}
+	for _, r := range []*running{a, b} {
+		require.Equal(t, http.StatusOK, get(r, "shop/app"))
+		require.Equal(t, http.StatusOK, get(r, "public/app"), "everybody may pull it")
+		for _, repository := range []string{"shop/app", "public/app"} {
+			resp, _ := request(t, "POST", r.url+"/v2/"+repository+"/blobs/uploads/", nil, loginWith(secret)...)
+			require.Equal(t, http.StatusForbidden, resp.StatusCode, "the token is for pulls from shop/** only")
+		}
+	}
+	resp, body := request(t, "GET", b.url+"/v2/token?scope=repository:shop/app:pull", nil, loginWith(secret)...)
+	require.Equal(t, http.StatusOK, resp.StatusCode)
+	_, bearer, _ := strings.Cut(string(body), `"token":"`)
+	bearer, _, _ = strings.Cut(bearer, `"`)
+	withBearer := func() int {
+		resp, _ := request(t, "GET", b.url+"/v2/shop/app/tags/list", nil, "Authorization", "Bearer "+bearer)
+		return resp.StatusCode
+	}
+	require.Equal(t, http.StatusOK, withBearer())
+
+	_, err = robots.Revoke(t.Context(), made.ID)
+	require.NoError(t, err)
+	requireSoon(t, func() bool { return get(b, "shop/app") == http.StatusUnauthorized }, "the other registry refuses it")
+	requireSoon(t, func() bool { return withBearer() == http.StatusUnauthorized }, "and what it was exchanged for")
+}
+
+// The job of a CI system pushes with its own token, beside users with passwords, and
+// exchanges it for one that lasts longer.
+func TestIssuerBesidePasswords(t *testing.T) {
+	t.Parallel()
+	c := ellipticstest.Start(t, 1)
+	issuer := oidctest.Start(t, "")
+	dir := t.TempDir()
+	ca, audit := filepath.Join(dir, "ca.pem"), filepath.Join(dir, "audit.log")
+	require.NoError(t, os.WriteFile(ca, issuer.PEM, 0o600))
+	settings := configFile{elliptics: onCluster(c), more: fmt.Sprintf(`
+log: {level: error, accesslog: {disabled: true}, audit: %s}
+auth:
+  htpasswd: {realm: test, path: %s}
+  oidc: [{name: ci, issuer: '%s', audience: registry, ca: %s, claims: {owner: 7}, user: project, groups: teams}]
+policy:
+  access: [{name: shop, repositories: [shop], pull: [alice], push: ["ci:acme/*"], delete: ["group:ci:leads"]}]
+`, audit, passwords(t, "alice"), issuer.URL, ca)}.load(t)
+	url := run(t, settings).url
+
+	job := oidctest.Claims{"iss": issuer.URL, "aud": "registry", "owner": 7, "project": "acme/shop", "teams": []string{"leads"}, "exp": time.Now().Add(5 * time.Minute).Unix()}
+	push := func(password string) int {
+		resp, _ := request(t, "POST", url+"/v2/shop/blobs/uploads/", nil, loginWith(password)...)
+		return resp.StatusCode
+	}
+	require.Equal(t, http.StatusAccepted, push(issuer.Token(job)))
+	require.Equal(t, http.StatusUnauthorized, push(issuer.Token(job.With(oidctest.Claims{"owner": 8}))))
+	require.Equal(t, http.StatusForbidden, push(issuer.Token(job.With(oidctest.Claims{"project": "alice"}))))
+	resp, _ := request(t, "POST", url+"/v2/shop/blobs/uploads/", nil, "Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte("alice:"+issuer.Token(job))))
+	require.Equal(t, http.StatusAccepted, resp.StatusCode, "any name will do, also that of a user with a password")
+	resp, _ = as(t, "alice", "GET", url+"/v2/shop/tags/list", nil)
+	require.Equal(t, http.StatusNotFound, resp.StatusCode, "alice logs in as before")
+
+	resp, secret := request(t, "POST", url+"/login/exchange", []byte(issuer.Token(job)))
+	require.Equal(t, http.StatusOK, resp.StatusCode, "%s", secret)
+	password := strings.TrimSpace(string(secret))
+	require.Equal(t, http.StatusAccepted, push(password))
+	resp, _ = request(t, "DELETE", url+"/v2/shop/manifests/none", nil, loginWith(password)...)
+	require.Equal(t, http.StatusNotFound, resp.StatusCode, "the groups come along")
+	resp, _ = request(t, "POST", url+"/login/exchange", []byte("alice"))
+	require.Equal(t, http.StatusUnauthorized, resp.StatusCode)
+
+	issuer.SetDown(true)
+	url = run(t, settings).url
+	require.Equal(t, http.StatusAccepted, push(issuer.Token(job)), "another registry starts while the issuer is down")
+
+	text, err := os.ReadFile(audit)
+	require.NoError(t, err)
+	require.Regexp(t, `"action":"token create","user":"ci:acme/shop","client":"127.0.0.1","credential":"token:[0-9a-f]{16}","for":"ci:acme/shop"`, string(text))
+	require.NotContains(t, string(text), password)
+}
+
+// Who signs in with an issuer sees the registry's pages with the rights of the rules.
+func TestIssuerOpensPages(t *testing.T) {
+	t.Parallel()
+	issuer := oidctest.Start(t, "")
+	issuer.Person = func() oidctest.Claims { return oidctest.Claims{"sub": "ann"} }
+	ca := filepath.Join(t.TempDir(), "ca.pem")
+	require.NoError(t, os.WriteFile(ca, issuer.PEM, 0o600))
+	address := freeAddress(t)
+	r := run(t, configFile{http: "addr: " + address + "\nhost: http://" + address, elliptics: onCluster(ellipticstest.Start(t, 1)), more: fmt.Sprintf(`
+auth:
+  htpasswd: {realm: test, path: %s}
+  oidc: [{name: company, issuer: '%s', audience: registry, ca: %s, signin: true}]
+policy:
+  access: [{name: shop, repositories: [shop/app], pull: ["company:ann"], push: [alice]}]
+`, passwords(t, "alice"), issuer.URL, ca)}.load(t))
+	pushImage(t, r.url, "alice", "shop/app", "1")
+
+	jar, err := cookiejar.New(nil)
+	require.NoError(t, err)
+	browser := &http.Client{Jar: jar, Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: issuer.CAs}}}
+	defer browser.CloseIdleConnections()
+	get := func(path string) (string, string) {
+		t.Helper()
+		resp, err := browser.Get(r.url + path)
+		require.NoError(t, err)
+		defer resp.Body.Close()
+		text, err := io.ReadAll(resp.Body)
+		require.NoError(t, err)
+		return resp.Request.URL.Path, string(text)
+	}
+	_, page := get("/ui/")
+	require.NotContains(t, page, "shop/app")
+	_, page = get("/ui/login")
+	require.Contains(t, page, `href="/login/with/company?pages"`)
+	path, page := get("/login/with/company?pages")
+	require.Equal(t, "/ui/", path)
+	require.Contains(t, page, "shop/app")
+	require.Contains(t, page, "company:ann")
+
+	_, page = get("/ui/login?next=" + url.QueryEscape("/ui/repository/shop/app?q=1"))
+	_, link, _ := strings.Cut(page, `href="/login/`)
+	link, _, _ = strings.Cut(link, `"`)
+	path, page = get("/login/" + html.UnescapeString(link))
+	require.Equal(t, "/ui/repository/shop/app", path)
+	require.Contains(t, page, `value="1"`, "the search")
+}

@@ -1,0 +1,94 @@
+package server
+
+import (
+	"cmp"
+	"net"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+
+	"go.opentelemetry.io/otel"
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/codes"
+	"go.opentelemetry.io/otel/propagation"
+	semconv "go.opentelemetry.io/otel/semconv/v1.43.0"
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+)
+
+// requestSpans creates a span for each request. It is an observer because
+// observers already have everything that OpenTelemetry's handler would measure
+// again.
+type requestSpans struct{ tracer trace.Tracer }
+
+// begun starts the span. It is named after the route, since repositories would
+// result in too many names.
+func (s requestSpans) begun(x *exchange) {
+	r := x.request
+	route := cmp.Or(api.Patterns[x.route], ownRoute(r.URL.Path))
+	ctx := otel.GetTextMapPropagator().Extract(r.Context(), propagation.HeaderCarrier(r.Header))
+	ctx, _ = s.tracer.Start(ctx, r.Method+" "+route, trace.WithTimestamp(x.began), trace.WithSpanKind(trace.SpanKindServer),
+		trace.WithAttributes(requestAttributes(r)...), trace.WithAttributes(semconv.HTTPRoute(route), semconv.ClientAddress(x.client)))
+	x.request = r.WithContext(ctx)
+}
+
+func (requestSpans) ended(x *exchange) {
+	span := trace.SpanFromContext(x.request.Context())
+	span.SetAttributes(semconv.HTTPResponseStatusCode(x.status))
+	if x.in > 0 {
+		span.SetAttributes(semconv.HTTPRequestBodySize(int(x.in)))
+	}
+	if x.out > 0 {
+		span.SetAttributes(semconv.HTTPResponseBodySize(int(x.out)))
+	}
+	if x.status >= http.StatusInternalServerError {
+		span.SetStatus(codes.Error, "")
+	}
+	span.End()
+}
+
+var knownMethods = []string{
+	http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut, http.MethodPatch,
+	http.MethodDelete, http.MethodOptions, http.MethodConnect, http.MethodTrace,
+}
+
+// requestAttributes returns the attributes of a request according to
+// OpenTelemetry's conventions.
+func requestAttributes(r *http.Request) []attribute.KeyValue {
+	scheme := "http"
+	if r.TLS != nil {
+		scheme = "https"
+	}
+	method := []attribute.KeyValue{semconv.HTTPRequestMethodKey.String(r.Method)}
+	if !slices.Contains(knownMethods, r.Method) {
+		method = []attribute.KeyValue{semconv.HTTPRequestMethodOther, semconv.HTTPRequestMethodOriginal(r.Method)}
+	}
+	list := append(method,
+		semconv.URLScheme(scheme), semconv.URLPath(r.URL.Path),
+		semconv.NetworkProtocolVersion(strings.TrimPrefix(r.Proto, "HTTP/")),
+	)
+	if agent := r.UserAgent(); agent != "" {
+		list = append(list, semconv.UserAgentOriginal(agent))
+	}
+	host, port := splitPort(r.Host)
+	list = append(list, semconv.ServerAddress(host))
+	if port > 0 {
+		list = append(list, semconv.ServerPort(port))
+	}
+	if peer, port := splitPort(r.RemoteAddr); port > 0 { // not for a Unix socket
+		list = append(list, semconv.NetworkPeerAddress(peer), semconv.NetworkPeerPort(port))
+	}
+	return list
+}
+
+// splitPort returns port 0 if the address has none.
+func splitPort(address string) (host string, port int) {
+	host, digits, err := net.SplitHostPort(address)
+	if err != nil {
+		return strings.Trim(address, "[]"), 0
+	}
+	port, _ = strconv.Atoi(digits)
+	return host, port
+}

@@ -1,0 +1,46 @@
+package server
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"path/filepath"
+	"reflect"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
+)
+
+// Probes, scrapes and scripts keep working: no path of the registry's own goes
+// (those of the API are in internal/server/api), and no field of /readyz.
+func TestPathsStay(t *testing.T) {
+	files, err := filepath.Glob("*.go")
+	require.NoError(t, err)
+	path := regexp.MustCompile(`^/([a-z]+(/[a-z]+)*/?)?$`)
+	var lines []string
+	for _, name := range files {
+		if strings.HasSuffix(name, "_test.go") {
+			continue
+		}
+		file, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.SkipObjectResolution)
+		require.NoError(t, err)
+		ast.Inspect(file, func(n ast.Node) bool {
+			if l, ok := n.(*ast.BasicLit); ok && l.Kind == token.STRING {
+				if s, err := strconv.Unquote(l.Value); err == nil && path.MatchString(s) {
+					lines = append(lines, s)
+				}
+			}
+			return true
+		})
+	}
+	require.Contains(t, lines, pathReady)
+	for _, f := range stabletest.Fields(reflect.TypeFor[Condition]()) {
+		lines = append(lines, pathReady+" "+f)
+	}
+	stabletest.Check(t, "paths", lines)
+}

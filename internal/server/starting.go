@@ -1,0 +1,94 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/systemd"
+)
+
+const (
+	// startWait is how long requests wait for the start. Usually it takes less
+	// than a second, and clients notice nothing.
+	startWait = 10 * time.Second
+	// startExtension is how long the service manager waits for the next progress
+	// report.
+	startExtension = 2 * time.Minute
+)
+
+// starting handles requests while the registry starts.
+type starting struct {
+	groups   []uint32
+	log      *slog.Logger
+	waited   <-chan struct{} // closed after startWait
+	serves   chan struct{}   // closed by Run
+	progress atomic.Pointer[string]
+}
+
+func newStarting(groups []uint32, log *slog.Logger) *starting {
+	waited := make(chan struct{})
+	time.AfterFunc(startWait, func() { close(waited) })
+	return &starting{groups: groups, log: log, waited: waited, serves: make(chan struct{})}
+}
+
+// report records how many bytes of its data the embedded node has read.
+func (s *starting) report(group uint32, done, total int64) {
+	s.say(fmt.Sprintf("the registry is starting: group %d has read %d%% of its data", group, done*100/max(total, 1)))
+}
+
+// say reports the progress of a long start to clients and the service manager.
+func (s *starting) say(text string) {
+	s.progress.Store(&text)
+	if err := systemd.Starting(text, startExtension); err != nil {
+		s.log.Warn(err.Error())
+	}
+}
+
+// waits reports that the start waits for others. Clients do not learn their names, which are in the log.
+func (s *starting) waits() { s.say("the registry waits for other machines of its cluster") }
+
+func (s *starting) reason() string {
+	if text := s.progress.Load(); text != nil {
+		return *text
+	}
+	return "the registry is starting"
+}
+
+func (s *starting) condition(context.Context) Condition {
+	return Condition{Status: statusUnavailable, Needed: len(s.groups)/2 + 1, Groups: []GroupState{}, Reasons: []string{s.reason()}}
+}
+
+// before returns a handler that passes requests to next once the registry serves.
+// next is not called earlier.
+func (s *starting) before(next func() http.Handler) http.Handler {
+	checks := healthChecks(s.condition)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		select {
+		case <-s.serves:
+			next().ServeHTTP(w, r)
+			return
+		default:
+		}
+		if r.URL.Path != pathLive {
+			select {
+			case <-s.serves:
+				next().ServeHTTP(w, r)
+				return
+			case <-s.waited:
+			case <-r.Context().Done():
+				return
+			}
+		}
+		if slices.Contains(healthPaths, r.URL.Path) {
+			checks.ServeHTTP(w, r)
+			return
+		}
+		api.Unavailable(s.reason(), nil).ServeHTTP(w, r)
+	})
+}

@@ -1,0 +1,77 @@
+// Package systemd integrates the registry with a service manager such as
+// systemd: socket activation and notifications (sd_notify). Without a service
+// manager its functions do nothing.
+package systemd
+
+import (
+	"fmt"
+	"net"
+	"strings"
+	"time"
+
+	"github.com/coreos/go-systemd/v22/activation"
+	"github.com/coreos/go-systemd/v22/daemon"
+)
+
+// Listener returns the listening socket passed by the service manager (socket
+// activation), or nil if there is none. Only the first call returns it, because
+// the call removes the sockets from the environment. More than one socket is an
+// error, because they could not be told apart.
+func Listener() (net.Listener, error) {
+	var found []net.Listener
+	files := activation.Files(true)
+	for _, f := range files {
+		ln, err := net.FileListener(f)
+		f.Close()
+		if err != nil {
+			closeAll(found)
+			return nil, fmt.Errorf("socket activation: %s is no listening stream socket: %w", f.Name(), err)
+		}
+		found = append(found, ln)
+	}
+	switch len(found) {
+	case 0:
+		return nil, nil
+	case 1:
+		return found[0], nil
+	}
+	closeAll(found)
+	return nil, fmt.Errorf("socket activation: %d sockets were handed over; expected one ListenStream=", len(found))
+}
+
+func closeAll(list []net.Listener) {
+	for _, ln := range list {
+		_ = ln.Close()
+	}
+}
+
+// Ready notifies the service manager that the service is ready, with a line for
+// `systemctl status`.
+func Ready(status string) error { return notify(daemon.SdNotifyReady, "STATUS="+status) }
+
+// Starting notifies the service manager that a long start makes progress, with a
+// line for `systemctl status`. The service manager waits up to wait for the next
+// notification.
+func Starting(status string, wait time.Duration) error {
+	return notify(fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", wait.Microseconds()), "STATUS="+status)
+}
+
+// Reloading notifies the service manager that the service is reloading its
+// files. Call Ready afterwards.
+func Reloading() error {
+	return notify(daemon.SdNotifyReloading, daemon.SdNotifyMonotonicUsec())
+}
+
+// Stopping notifies the service manager that the service is stopping.
+func Stopping(status string) error { return notify(daemon.SdNotifyStopping, "STATUS="+status) }
+
+// notify sends the fields to NOTIFY_SOCKET, if it is set.
+func notify(fields ...string) error {
+	for i, f := range fields {
+		fields[i] = strings.ReplaceAll(strings.TrimSpace(f), "\n", " ") // fields are separated by newlines
+	}
+	if _, err := daemon.SdNotify(false, strings.Join(fields, "\n")); err != nil {
+		return fmt.Errorf("notice to the service manager (NOTIFY_SOCKET): %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,81 @@
+package server_test
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
+)
+
+const emptyManifest = `{"schemaVersion":2,"mediaType":"application/vnd.oci.image.manifest.v1+json",` +
+	`"config":{"mediaType":"application/vnd.oci.empty.v1+json","digest":"sha256:44136fa355b3678a1146ad16f7e8649e94fb4fc21fe77e8310c060f61caaff8a","size":2},"layers":[]}`
+
+// A user who watches sees one line for a push and one for a pull, whatever
+// the number of requests, and what a stop waits for. A 404 on the way is none.
+func TestShowPushes(t *testing.T) {
+	_, stdout := capture(t)
+	var shown output
+	c := ellipticstest.Start(t)
+	s := configFile{elliptics: onCluster(c), http: "draintimeout: 1m", more: "log: {level: warn}"}.load(t)
+	ctx, stop := context.WithCancel(context.Background())
+	server, err := server.New(ctx, s, log)
+	require.NoError(t, err)
+	server.ShowPushes(&shown)
+	r := &running{Server: server, url: "http://" + server.Addr().String(), stop: stop, ended: make(chan error, 1)}
+	go func() { r.ended <- server.Run(ctx) }()
+	end := r.end(t)
+
+	request(t, "HEAD", r.url+"/v2/hello/blobs/"+digestOf([]byte("{}")), nil)
+	pushBlob(t, r.url, []byte("{}"))
+	kind := []string{"Content-Type", "application/vnd.oci.image.manifest.v1+json"}
+	resp, b := request(t, "PUT", r.url+"/v2/hello/manifests/1", []byte(emptyManifest), kind...)
+	require.Equal(t, http.StatusCreated, resp.StatusCode, "%s", b)
+	requireSoon(t, func() bool { return strings.Count(shown.String(), "\n") == 1 }, "a push is not shown")
+	require.Regexp(t, `^\d\d:\d\d:\d\d  pushed hello:1  \d+ B in [\d.]+m?s from 127\.0\.0\.1\n$`, shown.String())
+
+	request(t, "HEAD", r.url+"/v2/hello/manifests/1", nil)
+	request(t, "GET", r.url+"/v2/hello/manifests/"+digestOf([]byte(emptyManifest)), nil)
+	request(t, "GET", r.url+"/v2/hello/blobs/"+digestOf([]byte("{}")), nil)
+	requireSoon(t, func() bool { return strings.Count(shown.String(), "\n") == 2 }, "a pull is not shown")
+	require.Regexp(t, `\n\d\d:\d\d:\d\d  pulled hello:1  \d+ B in [\d.]+m?s from 127\.0\.0\.1\n$`, shown.String())
+
+	// skopeo asks for the manifest of a tag, and deletes that by its digest.
+	request(t, "GET", r.url+"/v2/hello/manifests/1", nil)
+	resp, b = request(t, "DELETE", r.url+"/v2/hello/manifests/"+digestOf([]byte(emptyManifest)), nil)
+	require.Equal(t, http.StatusAccepted, resp.StatusCode, "%s", b)
+	request(t, "DELETE", r.url+"/v2/hello/manifests/1", nil) // 404
+	require.Regexp(t, `\n\d\d:\d\d:\d\d  deleted hello@sha256:[0-9a-f]{12} from 127\.0\.0\.1\n$`, shown.String())
+
+	// An upload is under way when the registry is told to stop.
+	resp, _ = request(t, "POST", r.url+"/v2/hello/blobs/uploads/", nil)
+	before := c.Requests(0, wire.CmdRead)
+	body, feed := io.Pipe()
+	req, err := http.NewRequest("PATCH", resp.Header.Get("Location"), body)
+	require.NoError(t, err)
+	answered := make(chan struct{})
+	go func() {
+		defer close(answered)
+		if resp, err := http.DefaultClient.Do(req); err == nil {
+			resp.Body.Close()
+		}
+	}()
+	_, err = feed.Write(make([]byte, 100_000))
+	require.NoError(t, err)
+	requireSoon(t, func() bool { return c.Requests(0, wire.CmdRead) > before }, "the request has not begun")
+	r.stop()
+	requireSoon(t, func() bool {
+		return strings.Contains(shown.String(), "waiting for 1 requests (1 uploads, 0 downloads)")
+	}, "what a stop waits for is not shown")
+	require.NoError(t, feed.Close())
+	<-answered
+	end()
+	require.Equal(t, 1, strings.Count(shown.String(), "pulled"), "a deletion is no pull")
+	require.Empty(t, stdout.String(), "each request is shown once")
+}

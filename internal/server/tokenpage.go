@@ -1,0 +1,98 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
+)
+
+// tokenPage manages tokens and reads the audit log for the web pages.
+type tokenPage struct {
+	store     *tokens.Store
+	passwords *access.Passwords // nil without auth.htpasswd
+	audit     *access.Audit
+}
+
+func (p *tokenPage) List(ctx context.Context) ([]web.Token, error) {
+	stored, err := p.store.List(ctx)
+	if err != nil && len(stored) == 0 {
+		return nil, err
+	}
+	list := make([]web.Token, 0, len(stored))
+	for _, t := range stored {
+		one := web.Token{ID: t.ID, Name: t.Name, For: t.For.Name, Created: t.Created, Expires: t.Expires, Used: t.Used, Ended: t.Ended}
+		if t.Limits != nil {
+			one.Repositories = t.Limits.Repositories
+			for _, a := range t.Limits.Actions {
+				one.Actions = append(one.Actions, string(a))
+			}
+		}
+		list = append(list, one)
+	}
+	return list, nil
+}
+
+func (p *tokenPage) Create(r *http.Request, t web.Token, by string) (string, error) {
+	if strings.Contains(t.For, ":") && !tokens.IsRobot(t.For) {
+		return "", &web.Problem{Status: http.StatusBadRequest, Message: "Names of robots can only have letters, digits, and . _ - /, such as shop-ci."}
+	}
+	made := tokens.Token{Name: t.Name, For: policy.User{Name: t.For}, By: by, Expires: t.Expires}
+	if len(t.Repositories)+len(t.Actions) > 0 {
+		made.Limits = &access.Limits{Repositories: t.Repositories}
+		for _, a := range t.Actions {
+			made.Limits.Actions = append(made.Limits.Actions, policy.Action(a))
+		}
+	}
+	if p.passwords != nil && !tokens.IsRobot(t.For) {
+		var err error
+		if made.OwnerCredential, err = p.passwords.Credential(t.For); err != nil && !errors.Is(err, access.ErrUnknown) {
+			return "", err
+		}
+	}
+	made, secret, err := p.store.Create(r.Context(), made)
+	if errors.Is(err, tokens.ErrInvalid) {
+		return "", &web.Problem{Status: http.StatusBadRequest, Message: err.Error()}
+	}
+	if err == nil {
+		p.write(r, access.ActionTokenCreate, by, &made)
+	}
+	return secret, err
+}
+
+func (p *tokenPage) Revoke(r *http.Request, id, by string) error {
+	t, err := p.store.Revoke(r.Context(), id)
+	if errors.Is(err, tokens.ErrTokenUnknown) {
+		return nil // already revoked
+	}
+	if err == nil {
+		p.write(r, access.ActionTokenRevoke, by, &t)
+	}
+	return err
+}
+
+func (p *tokenPage) write(r *http.Request, action, by string, t *tokens.Token) {
+	x := exchangeOf(r)
+	p.audit.Write(access.Record{Action: action, User: by, Client: x.client, Request: x.id, Credential: t.Credential(), For: t.For.Name})
+}
+
+func (p *tokenPage) Events(before time.Time, each func(web.Event) bool) error {
+	return p.audit.Backward(before, func(r access.Record) bool {
+		e := web.Event{Time: r.Time, User: r.User, Client: r.Client, Action: r.Action, Denied: r.Denied, Failed: !r.Denied && r.Reason != "", Rule: r.Rule, What: r.Repository}
+		switch {
+		case len(r.Tags) > 0:
+			e.What += ":" + strings.Join(r.Tags, ", ")
+		case r.Digest != "":
+			e.What += "@" + string(r.Digest)
+		case r.For != "":
+			e.What = r.For
+		}
+		return each(e)
+	})
+}

@@ -1,0 +1,118 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"go.opentelemetry.io/otel"
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/codes"
+	"go.opentelemetry.io/otel/exporters/stdout/stdouttrace"
+	"go.opentelemetry.io/otel/propagation"
+	"go.opentelemetry.io/otel/sdk/resource"
+	sdktrace "go.opentelemetry.io/otel/sdk/trace"
+	semconv "go.opentelemetry.io/otel/semconv/v1.43.0"
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/otlp"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// tracesTimeout limits how long a shutdown waits for the collector.
+const tracesTimeout = 5 * time.Second
+
+// tracingWanted reports whether the user has configured traces. Without a
+// collector, they would make a small push 25% slower, and fill the log.
+func tracingWanted() bool {
+	if strings.EqualFold(os.Getenv("OTEL_SDK_DISABLED"), "true") {
+		return false
+	}
+	exporter := os.Getenv("OTEL_TRACES_EXPORTER")
+	return exporter != "none" && (exporter != "" ||
+		os.Getenv("OTEL_EXPORTER_OTLP_ENDPOINT") != "" || os.Getenv("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT") != "")
+}
+
+// startTraces enables tracing according to the environment. flush sends the
+// remaining traces.
+func startTraces(ctx context.Context, version string) (flush func() error, err error) {
+	// A shutdown must not wait for retries.
+	retryCtx, stopRetrying := context.WithCancel(context.WithoutCancel(ctx))
+	defer func() {
+		if err != nil {
+			stopRetrying()
+		}
+	}()
+	exporter, err := newExporter(retryCtx)
+	if err != nil {
+		return nil, err
+	}
+	about, err := resource.New(ctx, resource.WithAttributes(semconv.ServiceName("elliptics-registry"), semconv.ServiceVersion(version)),
+		resource.WithFromEnv()) // OTEL_SERVICE_NAME
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("tracing (OTEL_* in the environment): %w", err), exporter.Shutdown(ctx))
+	}
+	provider := sdktrace.NewTracerProvider(sdktrace.WithBatcher(exporter), sdktrace.WithResource(about))
+	otel.SetTracerProvider(provider)
+	otel.SetTextMapPropagator(propagation.NewCompositeTextMapPropagator(propagation.TraceContext{}, propagation.Baggage{}))
+	return func() error {
+		stopRetrying()
+		ctx, cancel := context.WithTimeout(context.Background(), tracesTimeout)
+		defer cancel()
+		return provider.Shutdown(ctx)
+	}, nil
+}
+
+// checkTraces returns the error that startTraces would return.
+func checkTraces() error {
+	if !tracingWanted() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), tracesTimeout)
+	defer cancel()
+	exporter, err := newExporter(ctx)
+	if err != nil {
+		return err
+	}
+	return exporter.Shutdown(ctx)
+}
+
+// newExporter returns the exporter selected by the environment. It does not
+// connect yet.
+func newExporter(ctx context.Context) (exporter sdktrace.SpanExporter, err error) {
+	switch kind := os.Getenv("OTEL_TRACES_EXPORTER"); kind {
+	case "", "otlp":
+		exporter, err = otlp.New(ctx)
+	case "console":
+		exporter, err = stdouttrace.New()
+	default:
+		err = fmt.Errorf("OTEL_TRACES_EXPORTER: invalid value %q; expected otlp, console, or none", kind)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("environment: %w", err)
+	}
+	return exporter, nil
+}
+
+const tracerName = "github.com/elliptics-registry/elliptics-registry"
+
+// traceGroups creates a span for each request to a group.
+func traceGroups() replica.Tracer {
+	tracer := otel.Tracer(tracerName)
+	return func(ctx context.Context, op string, group uint32, kind string) (context.Context, func(error)) {
+		ctx, span := tracer.Start(ctx, "elliptics "+op, trace.WithSpanKind(trace.SpanKindClient),
+			trace.WithAttributes(attribute.Int64("elliptics.group", int64(group)), attribute.String("elliptics.kind", kind)))
+		return ctx, func(err error) {
+			// A missing record is a valid answer.
+			if err != nil && !errors.Is(err, wire.ErrNotFound) && !errors.Is(err, wire.ErrConflict) {
+				span.RecordError(err)
+				span.SetStatus(codes.Error, "request failed")
+			}
+			span.End()
+		}
+	}
+}

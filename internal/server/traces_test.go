@@ -1,0 +1,156 @@
+package server_test
+
+import (
+	"encoding/base64"
+	"encoding/hex"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	spans "go.opentelemetry.io/proto/otlp/trace/v1"
+	"golang.org/x/crypto/bcrypt"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+)
+
+// traces is a collector of OpenTelemetry.
+type traces struct {
+	*httptest.Server
+	mu    sync.Mutex
+	text  strings.Builder // all that has come
+	spans []*spans.Span
+}
+
+func newTraces(t *testing.T) *traces {
+	c := &traces{}
+	c.Server = httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		b, err := io.ReadAll(r.Body)
+		var sent spans.TracesData // equals ExportTraceServiceRequest on the wire
+		if err != nil || proto.Unmarshal(b, &sent) != nil {
+			t.Error("the collector does not understand what was sent")
+		}
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.text.WriteString(sent.String())
+		for _, of := range sent.ResourceSpans {
+			for _, in := range of.ScopeSpans {
+				c.spans = append(c.spans, in.Spans...)
+			}
+		}
+	}))
+	t.Cleanup(c.Close)
+	return c
+}
+
+// A request is a span that is named by its route, with one for each request to a
+// group below it. All are sent when the registry stops, and none has a secret.
+func TestTraces(t *testing.T) {
+	c := newTraces(t)
+	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", c.URL)
+	hash, err := bcrypt.GenerateFromPassword([]byte("open-sesame"), bcrypt.MinCost)
+	require.NoError(t, err)
+	passwords := filepath.Join(t.TempDir(), "htpasswd")
+	require.NoError(t, os.WriteFile(passwords, append([]byte("ali:"), hash...), 0o600))
+	r := run(t, configFile{
+		elliptics: onCluster(ellipticstest.Start(t, 1, 2, 3), 1, 2, 3),
+		more:      "auth: {htpasswd: {realm: test, path: " + passwords + "}}",
+	}.load(t))
+	ali := "Basic " + base64.StdEncoding.EncodeToString([]byte("ali:open-sesame"))
+	content := []byte("hello")
+	resp, b := request(t, "POST", r.url+"/v2/hello/blobs/uploads/", nil, "Authorization", ali)
+	require.Equal(t, http.StatusAccepted, resp.StatusCode, "%s", b)
+	location := resp.Header.Get("Location")
+	resp, b = request(t, "PUT", location+"&digest="+digestOf(content), content, "Authorization", ali)
+	require.Equal(t, http.StatusCreated, resp.StatusCode, "%s", b)
+	resp, _ = request(t, "GET", r.url+"/v2/hello/blobs/"+digestOf(content), nil, "Authorization", ali)
+	require.Equal(t, http.StatusOK, resp.StatusCode)
+	r.end(t)()
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	names, groups := map[string]string{}, map[string]map[int64]bool{} // of requests, by the span's id
+	for _, s := range c.spans {
+		if s.Kind == spans.Span_SPAN_KIND_SERVER {
+			names[string(s.SpanId)] = s.Name
+			groups[s.Name] = map[int64]bool{}
+		}
+	}
+	for _, s := range c.spans {
+		for _, a := range s.Attributes {
+			if name := names[string(s.ParentSpanId)]; name != "" && a.Key == "elliptics.group" {
+				groups[name][a.Value.GetIntValue()] = true
+			}
+		}
+	}
+	require.Len(t, groups, 3)
+	require.Contains(t, groups, "POST /v2/{name}/blobs/uploads/")
+	require.Len(t, groups["PUT /v2/{name}/blobs/uploads/{id}"], 3, "each group gets the blob")
+	require.NotEmpty(t, groups["GET /v2/{name}/blobs/{digest}"])
+
+	require.Contains(t, c.text.String(), "elliptics-registry")
+	_, token, _ := strings.Cut(location, "_state=")
+	require.NotEmpty(t, token)
+	for _, secret := range []string{token, "open-sesame", strings.TrimPrefix(ali, "Basic ")} {
+		require.NotContains(t, c.text.String(), secret)
+	}
+}
+
+// OTEL_SDK_DISABLED turns off what other variables ask for.
+func TestTracesAreDisabled(t *testing.T) {
+	c := newTraces(t)
+	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", c.URL)
+	t.Setenv("OTEL_SDK_DISABLED", "True")
+	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t))}.load(t))
+	resp, _ := request(t, "GET", r.url+"/v2/", nil)
+	require.Equal(t, http.StatusOK, resp.StatusCode)
+	r.end(t)()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	require.Empty(t, c.spans)
+}
+
+// A request's span continues the client's trace, and has the attributes that
+// OpenTelemetry names.
+func TestSpanOfARequest(t *testing.T) {
+	c := newTraces(t)
+	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", c.URL)
+	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t))}.load(t))
+	const traceID, spanID = "0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331"
+	resp, body := request(t, "GET", r.url+"/v2/hello/manifests/none?secret=1", nil,
+		"Traceparent", "00-"+traceID+"-"+spanID+"-01", "User-Agent", "test/1", "X-Forwarded-For", "192.0.2.1")
+	require.Equal(t, http.StatusNotFound, resp.StatusCode)
+	r.end(t)()
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	i := slices.IndexFunc(c.spans, func(s *spans.Span) bool { return s.Kind == spans.Span_SPAN_KIND_SERVER })
+	require.GreaterOrEqual(t, i, 0)
+	span := c.spans[i]
+	require.Equal(t, "GET /v2/{name}/manifests/{reference}", span.Name)
+	require.Equal(t, traceID, hex.EncodeToString(span.TraceId))
+	require.Equal(t, spanID, hex.EncodeToString(span.ParentSpanId))
+	attributes := map[string]string{}
+	for _, a := range span.Attributes {
+		attributes[a.Key] = a.Value.GetStringValue()
+		if n := a.Value.GetIntValue(); n != 0 {
+			attributes[a.Key] = strconv.FormatInt(n, 10)
+		}
+	}
+	require.NotEmpty(t, attributes["network.peer.port"])
+	delete(attributes, "network.peer.port")
+	require.Equal(t, map[string]string{
+		"http.request.method": "GET", "url.scheme": "http", "url.path": "/v2/hello/manifests/none", "network.protocol.version": "1.1",
+		"server.address": "127.0.0.1", "server.port": resp.Request.URL.Port(),
+		"network.peer.address": "127.0.0.1", "client.address": "127.0.0.1", "user_agent.original": "test/1",
+		"http.route": "/v2/{name}/manifests/{reference}", "http.response.status_code": "404", "http.response.body.size": strconv.Itoa(len(body)),
+	}, attributes)
+}

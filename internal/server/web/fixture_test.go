@@ -1,0 +1,251 @@
+package web
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"github.com/opencontainers/image-spec/specs-go"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+)
+
+// site is a Handler on images in memory.
+type site struct {
+	t       testing.TB
+	images  *images.Store
+	handler *Handler
+	people  *people
+	log     *bytes.Buffer
+	ago     atomic.Int64 // how far the clock of the images is behind, in nanoseconds
+}
+
+// people are the sessions of a site: the viewer is who the test says.
+type people struct{ viewer Viewer }
+
+func (p *people) Viewer(*http.Request) *Viewer { v := p.viewer; return &v }
+func (p *people) Providers() []Provider        { return []Provider{{Name: "Example", URL: "login/example"}} }
+func (p *people) Logout(http.ResponseWriter, *http.Request) error {
+	p.viewer = Viewer{May: func(string, string) bool { return false }}
+	return nil
+}
+
+func (p *people) Login(_ http.ResponseWriter, _ *http.Request, name, password string) error {
+	if name != "alice" || password != "secret" {
+		return fmt.Errorf("the name or the password is wrong")
+	}
+	p.viewer = everything("alice")
+	return nil
+}
+
+// everything may be done by this viewer.
+func everything(name string) Viewer {
+	return Viewer{Name: name, May: func(string, string) bool { return true }, Admin: true}
+}
+
+func newSite(t testing.TB, change ...func(*Options)) *site {
+	s := &site{t: t, people: &people{everything("alice")}, log: new(bytes.Buffer)}
+	now := func() time.Time { return time.Now().Add(-time.Duration(s.ago.Load())) }
+	records, err := store.New(replicatest.NewMem(1), store.Options{ChunkSize: 4 << 20, Now: now})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, records.Close()) })
+	s.images, err = images.New(records, images.Options{Now: now})
+	require.NoError(t, err)
+	opt := Options{Images: s.images, Collector: gc.New(s.images, gc.Options{}), Sessions: s.people, Host: "registry.example.com", Version: "1.2.3", Logger: slog.New(slog.NewTextHandler(s.log, nil))}
+	for _, f := range change {
+		f(&opt)
+	}
+	s.handler = New(opt)
+	t.Cleanup(s.handler.Close)
+	return s
+}
+
+// get returns a page's status and body.
+func (s *site) get(path string, header ...string) (int, string) {
+	r := httptest.NewRequest(http.MethodGet, path, nil)
+	for i := 0; i < len(header); i += 2 {
+		r.Header.Set(header[i], header[i+1])
+	}
+	w := httptest.NewRecorder()
+	s.handler.ServeHTTP(w, r)
+	return w.Code, w.Body.String()
+}
+
+// view reads the JSON of a page.
+func (s *site) view(path string, v any) {
+	s.t.Helper()
+	status, body := s.get(path, "Accept", "application/json")
+	require.Equal(s.t, http.StatusOK, status, body)
+	require.NoError(s.t, json.Unmarshal([]byte(body), v), body)
+}
+
+func (s *site) blob(repository string, content []byte, mediaType string) v1.Descriptor {
+	s.t.Helper()
+	d := digest.FromBytes(content)
+	_, err := s.images.PutBlob(s.t.Context(), repository, bytes.NewReader(content), d, "ci")
+	require.NoError(s.t, err)
+	return v1.Descriptor{MediaType: mediaType, Digest: d, Size: int64(len(content))}
+}
+
+func (s *site) put(repository string, manifest any, by string, tags ...string) v1.Descriptor {
+	s.t.Helper()
+	content, err := json.Marshal(manifest)
+	require.NoError(s.t, err)
+	m, err := s.images.PutManifest(s.t.Context(), repository, images.PutManifest{Content: content, Digest: digest.FromBytes(content), Tags: tags, By: by})
+	require.NoError(s.t, err)
+	return v1.Descriptor{MediaType: m.MediaType, Digest: m.Digest, Size: m.Size}
+}
+
+// image pushes an image whose layers have some bytes each.
+func (s *site) image(repository, by string, platform v1.Platform, commands []string, layers [][]byte, tags ...string) v1.Descriptor {
+	s.t.Helper()
+	created := time.Now().Add(-time.Hour)
+	config := v1.Image{Created: &created, Platform: platform, Config: v1.ImageConfig{
+		Entrypoint: []string{"/usr/bin/app"}, Cmd: []string{"--listen", ":8080"}, Env: []string{"PATH=/usr/local/bin:/usr/bin:/bin", "LANG=C.UTF-8"},
+		ExposedPorts: map[string]struct{}{"8080/tcp": {}}, User: "65532", Labels: map[string]string{v1.AnnotationSource: "https://git.example.com/" + repository},
+	}}
+	m := v1.Manifest{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest}
+	for i, layer := range layers {
+		config.History = append(config.History, v1.History{CreatedBy: commands[i]})
+		m.Layers = append(m.Layers, s.blob(repository, layer, v1.MediaTypeImageLayerGzip))
+	}
+	config.History = append(config.History, v1.History{CreatedBy: "ENTRYPOINT [\"/usr/bin/app\"]", EmptyLayer: true})
+	content, err := json.Marshal(config)
+	require.NoError(s.t, err)
+	m.Config = s.blob(repository, content, v1.MediaTypeImageConfig)
+	d := s.put(repository, m, by, tags...)
+	d.Platform = &platform
+	return d
+}
+
+// refer attaches something to a manifest.
+func (s *site) refer(repository string, subject v1.Descriptor, artifactType, content string) v1.Descriptor {
+	subject.Platform = nil
+	return s.put(repository, v1.Manifest{
+		Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest, ArtifactType: artifactType, Subject: &subject,
+		Config: s.blob(repository, []byte("{}"), v1.MediaTypeEmptyJSON), Layers: []v1.Descriptor{s.blob(repository, []byte(content), artifactType)},
+		Annotations: map[string]string{v1.AnnotationCreated: time.Now().Add(-time.Duration(s.ago.Load())).UTC().Format(time.RFC3339)},
+	}, "ci")
+}
+
+// spdx is an SBOM with a version of zlib.
+func spdx(zlib string) string {
+	return fmt.Sprintf(`{"spdxVersion":"SPDX-2.3","packages":[
+		{"name":"zlib","versionInfo":%q,"licenseDeclared":"Zlib","externalRefs":[{"referenceType":"purl","referenceLocator":"pkg:deb/debian/zlib@1"}]},
+		{"name":"ca-certificates","versionInfo":"20250419","licenseDeclared":"MPL-2.0 AND GPL-2.0-or-later"},
+		{"name":"tini","versionInfo":"0.19.0-1+b3","licenseDeclared":"MIT"}]}`, zlib)
+}
+
+// attest pushes an attestation of an image, as BuildKit does, and returns its entry for the index.
+func (s *site) attest(repository string, image v1.Descriptor, statements map[string]string) v1.Descriptor {
+	m := v1.Manifest{
+		Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest, ArtifactType: "application/vnd.docker.attestation.manifest.v1+json",
+		Config: s.blob(repository, []byte("{}"), v1.MediaTypeEmptyJSON), Subject: &v1.Descriptor{MediaType: image.MediaType, Digest: image.Digest, Size: image.Size},
+	}
+	for predicateType, predicate := range statements {
+		layer := s.blob(repository, fmt.Appendf(nil, `{"_type":"https://in-toto.io/Statement/v1","predicateType":%q,"predicate":%s}`, predicateType, predicate), "application/vnd.in-toto+json")
+		layer.Annotations = map[string]string{"in-toto.io/predicate-type": predicateType}
+		m.Layers = append(m.Layers, layer)
+	}
+	d := s.put(repository, m, "ci")
+	d.Platform = &v1.Platform{OS: "unknown", Architecture: "unknown"}
+	d.Annotations = map[string]string{"vnd.docker.reference.type": "attestation-manifest", "vnd.docker.reference.digest": string(image.Digest)}
+	return d
+}
+
+// bundle is what cosign attaches, with a statement of a type.
+func bundle(predicateType string) string {
+	statement := base64.StdEncoding.EncodeToString(fmt.Appendf(nil, `{"_type":"https://in-toto.io/Statement/v1","predicateType":%q}`, predicateType))
+	return fmt.Sprintf(`{"mediaType":%q,"verificationMaterial":{},"dsseEnvelope":{"payload":%q,"payloadType":"application/vnd.in-toto+json","signatures":[{"sig":"MEUCIQ=="}]}}`, bundleType, statement)
+}
+
+// cosignPredicate is the type of a statement that is a signature.
+const cosignPredicate = "https://sigstore.dev/cosign/sign/v1"
+
+const bundleType = "application/vnd.dev.sigstore.bundle.v0.3+json"
+
+var (
+	amd64 = v1.Platform{OS: "linux", Architecture: "amd64"}
+	arm64 = v1.Platform{OS: "linux", Architecture: "arm64"}
+)
+
+// fill pushes what a team has: services for two platforms with signatures and SBOMs,
+// base images that they share, charts, and a few deletions.
+func (s *site) fill(repositories int) {
+	random := rand.New(rand.NewPCG(1, 2))
+	bytesOf := func(n int) []byte {
+		b := make([]byte, n)
+		for i := range b {
+			b[i] = byte(random.Uint32())
+		}
+		return b
+	}
+	base := bytesOf(280_000)
+	commands := []string{"/bin/sh -c #(nop) ADD file:5b1a in / ", "RUN /bin/sh -c apt-get update && apt-get install -y --no-install-recommends ca-certificates tini && rm -rf /var/lib/apt/lists/* # buildkit", "COPY /out/app /usr/bin/app # buildkit"}
+	teams := []string{"shop", "shop", "shop", "platform", "platform", "data", "mobile/android", "home/alice"}
+	services := []string{"checkout", "frontend", "search", "payments", "invoices", "stock", "images", "mail", "reports", "login", "gateway", "queue", "ingest", "scheduler"}
+	authors := []string{"ci-shop", "ci-platform", "alice", "bob"}
+	const versions = 5
+	for n := range versions * repositories {
+		// From a quarter of a year ago to now, more and more often.
+		left := 1 - float64(n)/float64(versions*repositories)
+		s.ago.Store(int64(left * left * 90 * 24 * float64(time.Hour)))
+		i, version := n*7%repositories, n/repositories
+		if i%versions < version {
+			continue
+		}
+		repository := teams[i%len(teams)] + "/" + services[(i/2)%len(services)]
+		if i >= len(services) {
+			repository += fmt.Sprintf("-%d", i/len(services))
+		}
+		by := authors[i%len(authors)]
+		var children []v1.Descriptor
+		for _, platform := range []v1.Platform{amd64, arm64} {
+			children = append(children, s.image(repository, by, platform, commands, [][]byte{base, bytesOf(20_000 + random.IntN(90_000)), bytesOf(10_000 + random.IntN(60_000))}))
+		}
+		if i%2 == 1 {
+			for _, image := range children {
+				children = append(children, s.attest(repository, image, map[string]string{
+					"https://spdx.dev/Document":      spdx(fmt.Sprintf("1.%d", version)),
+					"https://slsa.dev/provenance/v1": fmt.Sprintf(`{"buildDefinition":{"externalParameters":{"configSource":{"uri":"https://git.example.com/%s.git","digest":{"sha1":"%040x"}}}},"runDetails":{"builder":{"id":"https://ci.example.com/runs/%d"}}}`, repository, random.Uint64(), n),
+				}))
+			}
+		}
+		tags := []string{fmt.Sprintf("1.%d.%d", i%9, version), "latest"}
+		index := s.put(repository, v1.Index{
+			Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageIndex, Manifests: children,
+			Annotations: map[string]string{v1.AnnotationRevision: fmt.Sprintf("%x", random.Uint64())},
+		}, by, tags...)
+		if i%2 == 0 {
+			s.refer(repository, index, bundleType, bundle(cosignPredicate))
+			s.refer(repository, index, "application/spdx+json", spdx(fmt.Sprintf("1.%d", version)))
+		}
+		if i%7 == 3 {
+			name := "charts/" + services[(i/2)%len(services)]
+			s.put(name, v1.Manifest{
+				Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest,
+				Config: s.blob(name, []byte(`{"name":"chart","version":"0.9.3"}`), "application/vnd.cncf.helm.config.v1+json"),
+				Layers: []v1.Descriptor{s.blob(name, bytesOf(6000), "application/vnd.cncf.helm.chart.content.v1.tar+gzip")},
+			}, by, "0.9.3")
+		}
+		if s.ago.Load() < int64(20*time.Hour) && version > 0 && i%3 > 0 {
+			_, err := s.images.RemoveImage(s.t.Context(), images.RemoveImage{Repository: repository, Tag: fmt.Sprintf("1.%d.0", i%9), By: "bob"})
+			require.NoError(s.t, err)
+		}
+	}
+	s.ago.Store(0)
+}

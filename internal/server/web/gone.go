@@ -1,0 +1,74 @@
+package web
+
+import (
+	"errors"
+	"net/http"
+	"slices"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+)
+
+// Gone is the page of a deleted tag or image, for those who may restore it.
+type Gone struct {
+	Message    string       `json:"error"`
+	Deleted    DeletedImage `json:"deleted"`
+	MayRestore bool         `json:"may_restore"` // it is not too late
+}
+
+func gonePage(title string, deleted *DeletedImage, mayRestore bool) *page {
+	v := &Gone{Message: title + " was deleted.", Deleted: *deleted, MayRestore: mayRestore}
+	return &page{Title: title, Section: "repositories", template: "gone.html", view: v, status: http.StatusNotFound}
+}
+
+// goneTag shows when a tag was deleted. It returns unknown for one that never was.
+func (h *Handler) goneTag(r *request, repository, tag string, unknown error) (*page, error) {
+	versions, err := h.opt.Images.History(r.Context(), repository, tag)
+	if errors.Is(err, images.ErrTagUnknown) {
+		return nil, unknown
+	}
+	if err != nil {
+		return nil, err
+	}
+	deleted := &DeletedImage{Repository: repository, Tags: []string{tag}, Deleted: versions[0].Set, By: versions[0].By}
+	mayRestore := false
+	if i := slices.IndexFunc(versions, func(v images.TagVersion) bool { return v.Digest != "" }); i >= 0 {
+		last := versions[i]
+		deleted.Digest, deleted.Until = last.Digest, last.Until
+		mayRestore = last.There || last.Until.After(h.opt.Now())
+		if !last.There {
+			deleted.Images = 1
+		}
+	}
+	return gonePage(repository+":"+tag, deleted, mayRestore), nil
+}
+
+// goneImage shows when an image was deleted. It returns unknown for one that never was.
+func (h *Handler) goneImage(r *request, repository string, d digest.Digest, unknown error) (*page, error) {
+	deleted := &DeletedImage{Repository: repository, Digest: d, Images: 1}
+	plan, err := h.opt.Images.Undelete(r.Context(), images.Undelete{Repository: repository, Digest: d, DryRun: true})
+	tooLate := errors.Is(err, images.ErrTooLate)
+	if err != nil && !tooLate {
+		if known := h.explain(r.Request, err); known.Status >= http.StatusInternalServerError {
+			return nil, known
+		}
+		return nil, unknown
+	}
+	deleted.Until = plan.Until
+	// The history of its tags knows at once who has deleted it, the list in a while.
+	if tags := slices.DeleteFunc(plan.Tags, func(tag string) bool { return images.AttachedTo(tag) != "" }); len(tags) > 0 {
+		versions, err := h.opt.Images.History(r.Context(), repository, tags[0])
+		if err != nil {
+			return nil, err
+		}
+		deleted.Deleted, deleted.By = versions[0].Set, versions[0].By
+	} else if !tooLate {
+		list := h.deleted.get(r.Context(), r.patience(listPatience)).Value
+		if i := slices.IndexFunc(list, func(o gc.DeletedImage) bool { return o.Repository == repository && o.Digest == d }); i >= 0 {
+			deleted.Deleted, deleted.By = list[i].Deleted, list[i].By
+		}
+	}
+	return gonePage(repository+"@"+short(d), deleted, !tooLate), nil
+}

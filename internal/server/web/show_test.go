@@ -1,0 +1,53 @@
+package web
+
+import (
+	"context"
+	"flag"
+	"net"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+)
+
+var show = flag.String("show", "", "serve example pages on this `address` until the test is stopped, as in 127.0.0.1:8080")
+
+// TestShow serves the pages of an invented registry, for those who change them:
+//
+//	go test ./internal/server/web -run TestShow -timeout 0 -show 127.0.0.1:8080
+func TestShow(t *testing.T) {
+	if *show == "" {
+		t.Skip("it is for people: see -show")
+	}
+	s := newSite(t, func(o *Options) {
+		o.Cluster = func(context.Context) Cluster {
+			return Cluster{
+				Status: "ok", Needed: 2,
+				Replicas: []Replica{{1, "up"}, {2, "up"}, {3, "up"}},
+				Nodes:    []Node{{Address: "10.0.0.1:1025", Up: true, Groups: []uint32{1}}, {Address: "10.0.0.2:1025", Up: true, Groups: []uint32{2}}, {Address: "10.0.0.3:1025", Up: true, Groups: []uint32{3}}},
+				Disks:    []Disk{{Group: 1, Used: 412e9, Free: 1.6e12, Size: 2e12}},
+				Checks:   []Check{{Command: "fsck", Ended: time.Now().Add(-30 * time.Hour)}, {Command: "scrub", Ended: time.Now().Add(-4 * 24 * time.Hour), Repaired: 3}},
+			}
+		}
+		o.Collector = expiring{o.Collector}
+	})
+	s.fill(200)
+	mux := http.NewServeMux()
+	mux.Handle("/ui/", s.handler)
+	mux.Handle("/{$}", http.RedirectHandler("/ui/", http.StatusFound))
+	l, err := net.Listen("tcp", *show)
+	require.NoError(t, err)
+	t.Logf("http://%s/", l.Addr())
+	require.NoError(t, (&http.Server{Handler: mux, ReadHeaderTimeout: time.Minute}).Serve(l))
+}
+
+// expiring has a rule of retention.
+type expiring struct{ Collector }
+
+func (expiring) ApplyRetention(_ context.Context, _ bool, found func(gc.Expired)) error {
+	found(gc.Expired{Repository: "shop/checkout", Tag: "1.0.1", Rule: "releases", Why: "not among the newest 20, pushed 94 days ago"})
+	return nil
+}

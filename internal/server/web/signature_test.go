@@ -1,0 +1,143 @@
+package web
+
+import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/pem"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/opencontainers/image-spec/specs-go"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+)
+
+// Only what has the form of a signature is called one, and nothing is called verified.
+func TestSignatures(t *testing.T) {
+	const jws = `{"payload":"e30","protected":"e30","header":{},"signature":"MEUC"}`
+	payload := `{"critical":{"identity":{"docker-reference":"app"},"image":{"docker-manifest-digest":"sha256:` + strings.Repeat("a", 64) + `"},"type":"cosign container image signature"},"optional":null}`
+	signed := map[string]string{"dev.cosignproject.cosign/signature": "MEUCIQ=="}
+	for name, test := range map[string]struct {
+		artifactType, layerType, content string
+		annotations                      map[string]string
+		want                             string
+	}{
+		"a bundle":                          {bundleType, bundleType, bundle(cosignPredicate), nil, kindSignature},
+		"a bundle with a message":           {bundleType, bundleType, `{"messageSignature":{"signature":"MEUCIQ=="}}`, nil, kindSignature},
+		"a bundle with provenance":          {bundleType, bundleType, bundle("https://slsa.dev/provenance/v1"), nil, kindAttestation},
+		"an empty bundle":                   {bundleType, bundleType, `{}`, nil, kindArtifact},
+		"an envelope without signature":     {bundleType, bundleType, `{"dsseEnvelope":{"signatures":[]}}`, nil, kindArtifact},
+		"a bundle that is no JSON":          {bundleType, bundleType, "\x00", nil, kindArtifact},
+		"a type alone":                      {bundleType, v1.MediaTypeEmptyJSON, `{}`, nil, kindArtifact},
+		"something with cosign in the type": {"x/cosign", v1.MediaTypeEmptyJSON, `{}`, nil, kindArtifact},
+		"notation, JWS":                     {typeNotation, typeNotationJWS, jws, nil, kindSignature},
+		"notation, COSE":                    {typeNotation, typeNotationCWS, "\xd2\x84\x40\xa0\x40\x41x", nil, kindSignature},
+		"notation, junk":                    {typeNotation, typeNotationJWS, `[]`, nil, kindArtifact},
+		"notation, junk instead of COSE":    {typeNotation, typeNotationCWS, `{}`, nil, kindArtifact},
+		"a JWS that signs something else":   {"application/vnd.example.token", typeNotationJWS, jws, nil, kindArtifact},
+		"cosign 1":                          {"application/vnd.dev.cosign.artifact.sig.v1+json", typeCosign, payload, signed, kindSignature},
+		"cosign 1 without a signature":      {"application/vnd.dev.cosign.artifact.sig.v1+json", typeCosign, payload, nil, kindArtifact},
+		"cosign 1 that names no image":      {"application/vnd.dev.cosign.artifact.sig.v1+json", typeCosign, `{}`, signed, kindArtifact},
+		"an SBOM of cosign":                 {"application/vnd.dev.cosign.artifact.sbom.v1+json", "text/spdx+json", `{}`, nil, kindSBOM},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSite(t)
+			image := s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("layer")}, "1")
+			image.Platform = nil
+			layer := s.blob("app", []byte(test.content), test.layerType)
+			layer.Annotations = test.annotations
+			m := v1.Manifest{
+				Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest, ArtifactType: test.artifactType, Subject: &image,
+				Config: s.blob("app", []byte("{}"), v1.MediaTypeEmptyJSON), Layers: []v1.Descriptor{layer},
+			}
+			s.put("app", m, "ci")
+			s.requireAttached("app", test.want)
+
+			// The same, as it was attached before there were referrers.
+			m.Subject, m.ArtifactType = nil, test.artifactType
+			s.image("old", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("layer")}, "1")
+			s.blob("old", []byte(test.content), test.layerType)
+			s.blob("old", []byte("{}"), v1.MediaTypeEmptyJSON)
+			var v Image
+			s.view("/ui/image/old:1", &v)
+			s.put("old", m, "ci", strings.Replace(string(v.Digest), ":", "-", 1)+".sig")
+			s.requireAttached("old", test.want)
+			require.Empty(t, s.log.String())
+		})
+	}
+}
+
+// requireAttached checks what the pages call the only thing that is attached to tag 1.
+func (s *site) requireAttached(repository, kind string) {
+	s.t.Helper()
+	var list RepositoryPage
+	s.view("/ui/repository/"+repository, &list)
+	require.Equal(s.t, kind == kindSignature, list.Images[0].Signed)
+	_, body := s.get("/ui/repository/" + repository)
+	require.Equal(s.t, kind == kindSignature, strings.Contains(body, "signature, not verified"), body)
+	var image Image
+	s.view("/ui/image/"+repository+":1", &image)
+	require.Len(s.t, image.Attached, 1)
+	require.Equal(s.t, kind, image.Attached[0].Kind)
+	_, body = s.get("/ui/image/" + repository + ":1")
+	require.Equal(s.t, kind == kindSignature, strings.Contains(body, "<b>Not verified</b>"), body)
+	require.NotContains(s.t, body, "Verified</b> with")
+	var itself Image
+	s.view("/ui/image/"+repository+"@"+string(image.Attached[0].Digest), &itself)
+	require.Equal(s.t, kind, itself.Kind)
+}
+
+// A signature counts for the image that it signs, and for no other.
+func TestVerified(t *testing.T) {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	require.NoError(t, err)
+	der, err := x509.MarshalPKIXPublicKey(key.Public())
+	require.NoError(t, err)
+	file := filepath.Join(t.TempDir(), "release.pub")
+	require.NoError(t, os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}), 0o600))
+	trusted, err := signature.New([]signature.Source{{File: file}})
+	require.NoError(t, err)
+	s := newSite(t, func(o *Options) { o.Trust = trusted })
+	image := s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("1")}, "1")
+	other := s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("2")}, "2")
+
+	payload := fmt.Appendf(nil, `{"critical":{"image":{"docker-manifest-digest":%q}}}`, image.Digest)
+	sum := sha256.Sum256(payload)
+	signature, err := ecdsa.SignASN1(rand.Reader, key, sum[:])
+	require.NoError(t, err)
+	layer := s.blob("app", payload, typeCosign)
+	layer.Annotations = map[string]string{"dev.cosignproject.cosign/signature": base64.StdEncoding.EncodeToString(signature)}
+	m := v1.Manifest{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest, Config: s.blob("app", []byte("{}"), v1.MediaTypeImageConfig), Layers: []v1.Descriptor{layer}}
+	attached := s.put("app", m, "ci", images.AttachedTags(image.Digest)[0], images.AttachedTags(other.Digest)[0])
+	again := m
+	again.Subject = &v1.Descriptor{MediaType: image.MediaType, Digest: image.Digest, Size: image.Size}
+	s.put("app", again, "ci")
+
+	var list RepositoryPage
+	s.view("/ui/repository/app?sort=version", &list)
+	require.Equal(t, []bool{false, true}, []bool{list.Images[0].Verified, list.Images[1].Verified})
+	var v Image
+	s.view("/ui/image/app:1", &v)
+	require.Equal(t, []Signature{{Verified: "release.pub"}}, v.Signatures)
+	v = Image{}
+	s.view("/ui/image/app:2", &v)
+	require.Equal(t, []Signature{{Problem: "it signs another image"}}, v.Signatures)
+	s.refer("app", other, bundleType, `{"messageSignature":{"signature":"MEUCIQ=="}}`)
+	v = Image{}
+	s.view("/ui/image/app:2", &v)
+	require.Contains(t, v.Signatures, Signature{Problem: "it names no image"})
+	_, body := s.get("/ui/image/app:1")
+	require.Contains(t, body, "Verified</b> with release.pub")
+	_, body = s.get("/ui/image/app@" + string(attached.Digest))
+	require.Contains(t, body, `<a href="/ui/image/app@`+string(image.Digest)+`">`)
+}

@@ -1,0 +1,162 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+)
+
+// SpacePage says where the space goes. Sizes are those of the images, however many
+// replicas there are.
+type SpacePage struct {
+	// Read is when the space was added up; zero: that is still under way.
+	Read time.Time `json:"read,omitzero"`
+	// Total counts what several repositories share once. Only those who may
+	// manage the registry see it.
+	Total *SpaceTotal `json:"total,omitempty"`
+	// Namespaces are the first parts of names, the largest first. What their repositories
+	// share counts once.
+	Namespaces   []SpaceLine `json:"namespaces"`
+	Repositories []SpaceLine `json:"repositories"`
+	// Expiring is what the retention rules remove next.
+	Expiring     []gc.Expired `json:"expiring,omitempty"`
+	MoreExpiring int          `json:"more_expiring,omitempty"`
+}
+
+// SpaceTotal is the space of everything.
+type SpaceTotal struct {
+	Bytes int64 `json:"bytes"`
+	// Unused are bytes that no image uses, or not yet. They are removed
+	// automatically.
+	Unused int64 `json:"unused"`
+	// FreeBy is when the space of everything that is unused now is free.
+	FreeBy time.Time `json:"free_by"`
+	// Mirrored are bytes of images of other registries, which may have up to
+	// MirrorSpace; 0: any number.
+	Mirrored    int64 `json:"mirrored,omitempty"`
+	MirrorSpace int64 `json:"mirror_space,omitempty"`
+}
+
+// SpaceLine is the space of a repository or a namespace.
+type SpaceLine struct {
+	Name         string `json:"name"`
+	Repositories int    `json:"repositories,omitempty"` // of a namespace
+	Bytes        int64  `json:"bytes"`
+	// Unique is what none of the others has that the viewer may pull; -1 if that is
+	// unknown.
+	Unique int64 `json:"unique"`
+	Share  int64 `json:"-"` // of the largest, in percent
+}
+
+// spaceReport is what the page is made of.
+type spaceReport struct {
+	shares   *gc.Shares
+	freeBy   time.Time // see SpaceTotal
+	expiring []gc.Expired
+}
+
+const (
+	spaceAge = 10 * time.Minute
+	// shownSpace and shownExpiring bound the lines of the page.
+	shownSpace    = 100
+	shownExpiring = 50
+	maxExpiring   = 20_000
+)
+
+// readSpace adds up the space of everything.
+func (h *Handler) readSpace(ctx context.Context) (r spaceReport, err error) {
+	if r.shares, err = h.opt.Collector.Shares(ctx); err != nil {
+		return r, err
+	}
+	_, _, last, err := h.opt.Collector.Pending(ctx, nil)
+	if err != nil {
+		return r, err
+	}
+	if last.IsZero() {
+		last = time.Now()
+	}
+	r.freeBy = h.opt.Collector.FreeBy(last)
+	err = h.opt.Collector.ApplyRetention(ctx, true, func(e gc.Expired) {
+		if len(r.expiring) < maxExpiring {
+			r.expiring = append(r.expiring, e)
+		}
+	})
+	return r, err
+}
+
+func (h *Handler) spacePage(r *request) (*page, error) {
+	now := h.space.get(r.Context(), r.patience(listPatience))
+	if now.Err != nil && now.At.IsZero() {
+		return nil, now.Err
+	}
+	v := &SpacePage{Read: now.At, Namespaces: []SpaceLine{}, Repositories: []SpaceLine{}}
+	if shares := now.Value.shares; shares != nil {
+		v.Namespaces, v.Repositories = spaceLines(shares, r.viewer)
+		if r.viewer.Admin {
+			v.Total = &SpaceTotal{Bytes: shares.Total.Bytes, Unused: shares.Total.Unused, FreeBy: now.Value.freeBy}
+			if h.opt.Cache != nil {
+				s := h.opt.Cache()
+				v.Total.Mirrored, v.Total.MirrorSpace = s.Bytes, s.Space
+			}
+		}
+	}
+	for _, e := range now.Value.expiring {
+		switch {
+		case !r.viewer.mayPull(e.Repository):
+		case len(v.Expiring) < shownExpiring:
+			v.Expiring = append(v.Expiring, e)
+		default:
+			v.MoreExpiring++
+		}
+	}
+	return &page{Title: "Space", Section: "space", template: "space.html", view: v}, nil
+}
+
+// spaceLines adds up what a viewer may pull, as if there was nothing else.
+func spaceLines(shares *gc.Shares, viewer *Viewer) (namespaces, repositories []SpaceLine) {
+	namespaces, repositories = []SpaceLine{}, []SpaceLine{}
+	folderOf, repositoryOf := make([]int, len(shares.List)), make([]int, len(shares.List))
+	for i, s := range shares.List {
+		if folderOf[i], repositoryOf[i] = -1, -1; !viewer.mayPull(s.Repository) {
+			continue
+		}
+		repositoryOf[i] = len(repositories)
+		repositories = append(repositories, SpaceLine{Name: s.Repository, Bytes: s.Bytes, Unique: -1})
+		folder, _, ok := strings.Cut(s.Repository, "/")
+		if ok {
+			folder += "/"
+		}
+		if n := len(namespaces); n == 0 || namespaces[n-1].Name != folder {
+			namespaces = append(namespaces, SpaceLine{Name: folder})
+		}
+		folderOf[i] = len(namespaces) - 1
+		namespaces[folderOf[i]].Repositories++
+	}
+	if !shares.Complete {
+		return []SpaceLine{}, largest(repositories)
+	}
+	for i, size := range shares.By(repositoryOf, len(repositories)) {
+		repositories[i].Unique = size.Unique
+	}
+	for i, size := range shares.By(folderOf, len(namespaces)) {
+		namespaces[i].Bytes, namespaces[i].Unique = size.Bytes, size.Unique
+	}
+	namespaces = slices.DeleteFunc(namespaces, func(l SpaceLine) bool { return !strings.HasSuffix(l.Name, "/") })
+	return largest(namespaces), largest(repositories)
+}
+
+// largest returns the largest lines.
+func largest(list []SpaceLine) []SpaceLine {
+	slices.SortFunc(list, func(a, b SpaceLine) int {
+		return cmp.Or(cmp.Compare(b.Bytes, a.Bytes), strings.Compare(a.Name, b.Name))
+	})
+	list = list[:min(len(list), shownSpace)]
+	for i := range list {
+		list[i].Share = 100 * list[i].Bytes / max(list[0].Bytes, 1)
+	}
+	return list
+}

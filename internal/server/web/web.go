@@ -1,0 +1,390 @@
+package web
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"embed"
+	"encoding/json"
+	"errors"
+	"html/template"
+	"io"
+	"log/slog"
+	"net/http"
+	"path"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+)
+
+// Images is what the pages need of an images.Store.
+type Images interface {
+	Repositories(ctx context.Context, after string, n int) (page []string, more bool, err error)
+	Overview(ctx context.Context, repository string) (images.Overview, error)
+	Usage(ctx context.Context, repository string, most int) (images.Usage, error)
+	TagList(ctx context.Context, repository string) ([]images.TagEntry, error)
+	Tag(ctx context.Context, repository, tag string) (images.Tag, error)
+	History(ctx context.Context, repository, tag string) ([]images.TagVersion, error)
+	Manifest(ctx context.Context, repository string, d digest.Digest) (*images.Manifest, error)
+	Blob(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error)
+	Sharing(ctx context.Context, repository string, d digest.Digest, most int, maySee func(repository string) bool) (images.Sharing, error)
+	Referrers(ctx context.Context, repository string, d digest.Digest, artifactType string, after digest.Digest, n int) (page []v1.Descriptor, more bool, err error)
+	RemoveImage(ctx context.Context, request images.RemoveImage) (images.RemovedImage, error)
+	DeleteTag(ctx context.Context, repository, tag, by string, only ...digest.Digest) error
+	Undelete(ctx context.Context, request images.Undelete) (images.Undeleted, error)
+	SharedSecret(ctx context.Context) ([]byte, error)
+}
+
+// Collector is what the pages need of a gc.Collector.
+type Collector interface {
+	Deleted(ctx context.Context, most int) ([]gc.DeletedImage, error)
+	Shares(ctx context.Context) (*gc.Shares, error)
+	// Pending returns when the first and the last check of what was deleted is due.
+	Pending(ctx context.Context, found func(gc.Decision)) (checks int, first, last time.Time, err error)
+	// FreeBy returns when the space of what was deleted is free, if its last check is
+	// due at a time.
+	FreeBy(due time.Time) time.Time
+	// ApplyRetention is called for what the retention rules remove next.
+	ApplyRetention(ctx context.Context, dry bool, found func(gc.Expired)) error
+}
+
+// Options are what the pages need to know. Images, Collector and Sessions must be
+// set.
+type Options struct {
+	Images    Images
+	Collector Collector
+	Sessions  Sessions
+	// Prefix is a path that stands before /ui/, as in "/registry"; "" for none.
+	Prefix string
+	// Host is the registry's name in commands, as in "registry.example.com";
+	// default: the one that the browser uses.
+	Host    string
+	Version string
+	// Cluster describes replicas and nodes; nil: there is no such page.
+	Cluster func(ctx context.Context) Cluster
+	// Cache says how full the cache of other registries is; nil: there is none.
+	Cache func() gc.CacheStats
+	// Trust verifies signatures; nil: none is verified.
+	Trust *signature.Store
+	// Tokens manages tokens; nil: there are no users.
+	Tokens Tokens
+	// Done is told of each change, and of each that was denied; nil: nobody is.
+	Done func(r *http.Request, done Change)
+	// Logger gets failures; nil discards them.
+	Logger *slog.Logger
+	// Now is the wall clock; default time.Now.
+	Now func() time.Time
+}
+
+// Change is something that somebody has deleted or restored.
+type Change struct {
+	Action     string // "delete" or "undelete"
+	User       string
+	Repository string
+	Tag        string        // "" for none
+	Digest     digest.Digest // "" for a whole repository, or a tag whatever it was
+	Denied     string        // why nothing has changed; "" if it has
+}
+
+// pageTimeout bounds the work for one page.
+const pageTimeout = 20 * time.Second
+
+// downloadTimeout bounds the download of a file.
+const downloadTimeout = 10 * time.Minute
+
+// Handler serves the pages below /ui/. It is safe for concurrent use.
+type Handler struct {
+	opt       Options
+	mux       *http.ServeMux
+	guarded   http.Handler
+	catalog   *catalog
+	artifacts artifacts
+	reading   chan struct{} // has an entry for each document that is being read
+	deleted   *snapshot[[]gc.DeletedImage]
+	space     *snapshot[spaceReport]
+}
+
+// New returns a Handler. Close ends what it does in the background.
+func New(opt Options) *Handler {
+	if opt.Logger == nil {
+		opt.Logger = slog.New(slog.DiscardHandler)
+	}
+	if opt.Done == nil {
+		opt.Done = func(*http.Request, Change) {}
+	}
+	if opt.Now == nil {
+		opt.Now = time.Now
+	}
+	opt.Prefix = strings.TrimRight(opt.Prefix, "/")
+	h := &Handler{opt: opt, mux: http.NewServeMux(), reading: make(chan struct{}, 2)}
+	h.catalog = newCatalog(opt.Images, opt.Now)
+	h.deleted = newSnapshot(opt.Now, deletedAge, h.readDeleted)
+	h.space = newSnapshot(opt.Now, spaceAge, h.readSpace)
+
+	h.page("GET /ui/{$}", h.repositories)
+	h.page("GET /ui/repository/{name...}", h.repository)
+	h.page("GET /ui/image/{reference...}", h.image)
+	h.page("GET /ui/packages/{reference...}", h.packages)
+	h.page("GET /ui/compare", h.compare)
+	h.page("GET /ui/file/{reference...}", h.file)
+	h.page("GET /ui/deleted", h.deletedImages)
+	h.page("GET /ui/space", h.spacePage)
+	h.page("GET /ui/cluster", h.cluster)
+	h.page("GET /ui/delete", h.confirmDelete)
+	h.page("POST /ui/delete", h.deleteImages)
+	h.page("GET /ui/undelete", h.confirmMove)
+	h.page("POST /ui/undelete", h.undelete)
+	h.page("GET /ui/access", h.access)
+	h.page("POST /ui/tokens/create", h.createToken)
+	h.page("POST /ui/tokens/revoke", h.revokeToken)
+	h.page("GET /ui/login", h.loginPage)
+	h.page("POST /ui/login", h.login)
+	h.page("POST /ui/logout", h.logout)
+	h.mux.HandleFunc("GET /ui/assets/{file}", h.asset)
+	h.page("/ui/", func(*request) (*page, error) { return nil, notFound("There is no such page.") })
+
+	// Other sites can neither change anything nor sign anybody in or out.
+	h.guarded = http.NewCrossOriginProtection().Handler(h.mux)
+	return h
+}
+
+// Close ends what is read in the background.
+func (h *Handler) Close() {
+	h.catalog.close()
+	h.deleted.close()
+	h.space.close()
+}
+
+// Changed says that something was pushed to, pulled or deleted from a repository,
+// so that its line is read again.
+func (h *Handler) Changed(repository string) { h.catalog.changed(repository) }
+
+// ServeHTTP answers paths below /ui/, without the prefix.
+func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	header := w.Header()
+	header.Set("Content-Security-Policy", "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'")
+	header.Set("X-Content-Type-Options", "nosniff")
+	header.Set("Referrer-Policy", "same-origin")
+	header.Set("Cache-Control", "no-store")
+	h.guarded.ServeHTTP(w, r)
+}
+
+// request is one request for a page.
+type request struct {
+	*http.Request
+	w      http.ResponseWriter
+	viewer *Viewer
+}
+
+func (r *request) query(name string) string { return r.URL.Query().Get(name) }
+
+// patience is how long the page waits for what is not known yet. People can reload
+// it; programs would take nothing for an answer.
+func (r *request) patience(people time.Duration) time.Duration {
+	if wantsJSON(r.Header.Get("Accept")) {
+		return pageTimeout
+	}
+	return people
+}
+
+// page is a view model with the template that shows it.
+type page struct {
+	Title    string
+	Section  string       // the entry of the menu that is marked
+	template string       // "": the browser is sent to redirect
+	view     any          // encoded for clients that want JSON
+	status   int          // default: 200
+	file     *images.Blob // to download, instead of a view; nil: none
+	redirect string       // below /ui/
+}
+
+// Problem is an error that the person at the browser is told.
+type Problem struct {
+	Status  int    `json:"-"`
+	Message string `json:"error"`
+}
+
+func (p *Problem) Error() string { return p.Message }
+
+func notFound(message string) error { return &Problem{http.StatusNotFound, message} }
+
+// page registers a handler that returns a page or an error.
+func (h *Handler) page(pattern string, serve func(*request) (*page, error)) {
+	h.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
+		ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
+		defer cancel()
+		r.Body = http.MaxBytesReader(w, r.Body, 1<<20)
+		q := &request{Request: r.WithContext(ctx), w: w, viewer: h.opt.Sessions.Viewer(r)}
+		var p *page
+		var err error
+		if q.viewer.Refused != "" && wantsJSON(r.Header.Get("Accept")) { // a program would take what anybody sees for everything
+			err = &Problem{http.StatusUnauthorized, q.viewer.Refused}
+		} else {
+			p, err = serve(q)
+		}
+		if err != nil {
+			failed := h.explain(r, err)
+			p = &page{Title: http.StatusText(failed.Status), template: "error.html", view: failed, status: failed.Status}
+		}
+		if p.file != nil {
+			h.download(w, r, p.file)
+			return
+		}
+		if p.template == "" {
+			http.Redirect(w, r, h.opt.Prefix+"/ui/"+p.redirect, http.StatusSeeOther)
+			return
+		}
+		h.send(q, p)
+	})
+}
+
+// download sends a file. Its length tells a browser if it breaks off.
+func (h *Handler) download(w http.ResponseWriter, r *http.Request, file *images.Blob) {
+	ctx, cancel := context.WithTimeout(r.Context(), downloadTimeout)
+	defer cancel()
+	control := http.NewResponseController(w)
+	_ = control.SetWriteDeadline(time.Now().Add(downloadTimeout)) // tests have no connection
+	defer func() { _ = control.SetWriteDeadline(time.Time{}) }()
+	w.Header().Set("Content-Type", "application/octet-stream")
+	w.Header().Set("Content-Disposition", "attachment") // the link has its name
+	w.Header().Set("Content-Length", strconv.FormatInt(file.Size, 10))
+	content := file.Reader(ctx, 0, -1)
+	if _, err := io.Copy(w, content); err != nil {
+		h.opt.Logger.Warn("a download broke off", "path", r.URL.Path, "error", err)
+	}
+	_ = content.Close()
+}
+
+// explain returns what the person is told about an error.
+func (h *Handler) explain(r *http.Request, err error) *Problem {
+	var known *Problem
+	var policy *images.PolicyError
+	var used *images.InUseError
+	switch {
+	case errors.As(err, &known):
+		return known
+	case errors.Is(err, images.ErrNameUnknown), errors.Is(err, images.ErrTagUnknown), errors.Is(err, images.ErrManifestUnknown),
+		errors.Is(err, images.ErrNameInvalid), errors.Is(err, images.ErrTagInvalid), errors.Is(err, images.ErrDigestInvalid):
+		return &Problem{http.StatusNotFound, "There is nothing of this name, or you may not see it."}
+	case errors.As(err, &policy), errors.As(err, &used):
+		return &Problem{http.StatusConflict, err.Error()}
+	case errors.Is(err, images.ErrTooLate), errors.Is(err, images.ErrNotDeleted), errors.Is(err, images.ErrPrecondition):
+		return &Problem{http.StatusConflict, err.Error()}
+	case r.Context().Err() != nil:
+		return &Problem{http.StatusServiceUnavailable, "The request was canceled."}
+	}
+	h.opt.Logger.Error("cannot render a page", "path", r.URL.Path, "error", err)
+	return &Problem{http.StatusServiceUnavailable, "The storage does not answer, or not completely. Try again in a moment; the registry's log has the reason."}
+}
+
+// send writes a page as HTML or JSON.
+func (h *Handler) send(r *request, p *page) {
+	status := cmp.Or(p.status, http.StatusOK)
+	header := r.w.Header()
+	header.Set("Vary", "Accept, Cookie")
+	var body bytes.Buffer
+	if wantsJSON(r.Header.Get("Accept")) {
+		header.Set("Content-Type", "application/json")
+		e := json.NewEncoder(&body)
+		e.SetIndent("", "  ")
+		if err := e.Encode(p.view); err != nil {
+			h.opt.Logger.Error("a page could not be encoded", "path", r.URL.Path, "error", err)
+			status = http.StatusInternalServerError
+		}
+	} else {
+		header.Set("Content-Type", "text/html; charset=utf-8")
+		err := templates().ExecuteTemplate(&body, p.template, h.frame(r, p))
+		if err != nil {
+			h.opt.Logger.Error("a page could not be rendered", "path", r.URL.Path, "error", err)
+			status = http.StatusInternalServerError
+			body.Reset()
+			body.WriteString("This page has an error. The registry's log has the reason.")
+		}
+	}
+	r.w.WriteHeader(status)
+	_, _ = r.w.Write(body.Bytes())
+}
+
+func wantsJSON(accept string) bool {
+	return strings.Contains(accept, "application/json") && !strings.Contains(accept, "text/html")
+}
+
+// frame is what templates get: the page, and what surrounds it.
+type frame struct {
+	*page
+	View      any
+	Base      string // the path of /ui/, with the prefix
+	Host      string
+	Version   string
+	Viewer    *Viewer
+	Path      string // of this page, to return to after signing in
+	SignIn    bool   // signing in may show more
+	Condition string // of the cluster: ok, degraded or unavailable
+	Summary   string // as "3 of 3 replicas" for those who may see them
+	Note      note   // what the last change did
+	Assets    string // changes with them
+}
+
+func (h *Handler) frame(r *request, p *page) *frame {
+	f := &frame{
+		page: p, View: p.view, Base: h.opt.Prefix + "/ui/", Host: h.host(r.Request), Version: h.opt.Version,
+		Viewer: r.viewer, Path: r.URL.RequestURI(), SignIn: h.canSignIn(r), Assets: assetsVersion(),
+	}
+	f.Note = h.note(r.Context(), r.URL.Query())
+	if h.opt.Cluster != nil {
+		c := h.opt.Cluster(r.Context())
+		f.Condition, f.Summary = c.Status, c.Status
+		if r.viewer.Admin {
+			f.Summary = c.summary()
+		}
+	}
+	return f
+}
+
+// host is the registry's name in commands.
+func (h *Handler) host(r *http.Request) string {
+	if h.opt.Host != "" {
+		return h.opt.Host
+	}
+	return r.Host
+}
+
+//go:embed templates assets
+var files embed.FS
+
+// Commands show no pages, so templates are parsed when the first one is asked for.
+var templates = sync.OnceValue(func() *template.Template {
+	return template.Must(template.New("").Funcs(functions).ParseFS(files, "templates/*.html"))
+})
+
+// assetsVersion is in the addresses of assets, so that browsers may keep them.
+var assetsVersion = sync.OnceValue(func() string {
+	all := digest.SHA256.Digester()
+	entries, err := files.ReadDir("assets")
+	if err != nil {
+		panic(err) // the files are part of the program
+	}
+	for _, e := range entries {
+		content, err := files.ReadFile(path.Join("assets", e.Name()))
+		if err != nil {
+			panic(err)
+		}
+		_, _ = all.Hash().Write(content)
+	}
+	return all.Digest().Encoded()[:12]
+})
+
+func (h *Handler) asset(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Query().Get("v") == assetsVersion() {
+		w.Header().Set("Cache-Control", "public, max-age=31536000, immutable")
+	}
+	http.ServeFileFS(w, r, files, path.Join("assets", r.PathValue("file")))
+}

@@ -1,0 +1,457 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"github.com/opencontainers/image-spec/specs-go"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+)
+
+// post sends a form as a browser does, and returns where it leads.
+func (s *site) post(path string, form url.Values, header ...string) (status int, location, body string) {
+	r := httptest.NewRequest(http.MethodPost, path, strings.NewReader(form.Encode()))
+	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	r.Header.Set("Sec-Fetch-Site", "same-origin")
+	for i := 0; i < len(header); i += 2 {
+		r.Header.Set(header[i], header[i+1])
+	}
+	w := httptest.NewRecorder()
+	s.handler.ServeHTTP(w, r)
+	return w.Code, w.Header().Get("Location"), w.Body.String()
+}
+
+func TestPages(t *testing.T) {
+	s := newSite(t)
+	s.fill(30)
+	for _, path := range []string{
+		"/ui/", "/ui/?q=check", "/ui/?in=shop/&sort=size", "/ui/?page=99", "/ui/repository/shop/checkout", "/ui/repository/shop/checkout?sort=version&q=1.",
+		"/ui/image/shop/checkout:latest", "/ui/image/shop/checkout:latest?platform=linux/arm64", "/ui/deleted", "/ui/space", "/ui/login",
+		"/ui/delete?repository=shop/checkout&tag=latest",
+	} {
+		status, body := s.get(path)
+		require.Equal(t, http.StatusOK, status, path)
+		require.True(t, strings.HasSuffix(strings.TrimSpace(body), "</html>"), path+"\n"+body)
+		require.NotContains(t, body, "ZgotmplZ", path)
+	}
+	for _, path := range []string{"/ui/nothing", "/ui/repository/no/such", "/ui/repository/UPPER", "/ui/image/shop/checkout:none", "/ui/image/shop/checkout@sha256:12", "/ui/image/shop", "/ui/assets/none"} {
+		status, _ := s.get(path)
+		require.Equal(t, http.StatusNotFound, status, path)
+	}
+	require.Empty(t, s.log.String())
+}
+
+// What was just deleted waits a day for its first check, and as long for each of three more.
+func TestDeletedSpace(t *testing.T) {
+	s := newSite(t)
+	for _, tag := range []string{"1", "2"} {
+		s.image("shop/app", "ci", v1.Platform{OS: "linux", Architecture: "amd64"}, []string{"COPY"}, [][]byte{[]byte(tag)}, tag)
+	}
+	_, err := s.images.RemoveImage(t.Context(), images.RemoveImage{Repository: "shop/app", Tag: "2", By: "bob"})
+	require.NoError(t, err)
+	_, body := s.get("/ui/repository/shop/app")
+	require.Contains(t, body, "<b>1</b> <span>tag</span>")
+	var v SpacePage
+	s.view("/ui/space", &v)
+	require.Greater(t, time.Until(v.Total.FreeBy), 4*24*time.Hour)
+}
+
+// A program is answered when the space is added up, however long that takes a large
+// registry after its start.
+func TestFirstAnswerForPrograms(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		for _, tag := range []string{"1", "2"} {
+			s.image("shop/app", "ci", v1.Platform{OS: "linux", Architecture: "amd64"}, []string{"COPY"}, [][]byte{[]byte(tag)}, tag)
+		}
+		_, err := s.images.RemoveImage(t.Context(), images.RemoveImage{Repository: "shop/app", Tag: "2", By: "bob"})
+		require.NoError(t, err)
+		space, deleted := s.handler.space.read, s.handler.deleted.read
+		s.handler.space.read = func(ctx context.Context) (spaceReport, error) { time.Sleep(10 * time.Second); return space(ctx) }
+		s.handler.deleted.read = func(ctx context.Context) ([]gc.DeletedImage, error) {
+			time.Sleep(10 * time.Second)
+			return deleted(ctx)
+		}
+		var v SpacePage
+		s.view("/ui/space", &v)
+		require.NotEmpty(t, v.Repositories)
+		var d Deleted
+		s.view("/ui/deleted", &d)
+		require.NotEmpty(t, d.Images)
+	})
+}
+
+// What people type into names, labels and annotations is shown, and is no HTML.
+func TestTextStaysText(t *testing.T) {
+	s := newSite(t)
+	const evil = `"><script>alert(1)</script>'` + "\u202e\x1b[31m"
+	config := s.blob("a", []byte(`{"config":{"Env":["X=<img src=x onerror=alert(1)>"],"Labels":{"<b>":"<i>"}},"history":[{"created_by":"<script>alert(2)</script>"}]}`), v1.MediaTypeImageConfig)
+	s.put("a", v1.Manifest{
+		Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest, Config: config,
+		Layers: []v1.Descriptor{s.blob("a", []byte("layer"), v1.MediaTypeImageLayerGzip)}, Annotations: map[string]string{evil: evil, "url": "javascript:alert(1)"},
+	}, evil, "1")
+	s.people.viewer.Name = evil
+	for _, path := range []string{"/ui/", "/ui/?q=" + url.QueryEscape(evil), "/ui/repository/a", "/ui/image/a:1", "/ui/login?next=" + url.QueryEscape(evil), "/ui/?done=deleted&tag=" + url.QueryEscape(evil)} {
+		status, body := s.get(path)
+		require.Equal(t, http.StatusOK, status, path)
+		for _, tag := range []string{"<script>", "<img", "<b>:", "<i>", `href="javascript:`} {
+			require.NotContains(t, body, tag, path)
+		}
+	}
+	_, body := s.get("/ui/image/a:1")
+	require.Contains(t, body, "&lt;script&gt;alert(2)&lt;/script&gt;")
+}
+
+// Whoever may not pull from a repository finds nothing of it anywhere.
+func TestNothingIsRevealed(t *testing.T) {
+	s := newSite(t)
+	layer := [][]byte{[]byte("a layer that both have")}
+	s.image("public/app", "ci", amd64, []string{"RUN"}, layer, "1")
+	s.image("secret/app", "ci", amd64, []string{"RUN"}, layer, "1", "2")
+	_, err := s.images.RemoveImage(t.Context(), images.RemoveImage{Repository: "secret/app", Tag: "2", By: "bob"})
+	require.NoError(t, err)
+	s.people.viewer = Viewer{Name: "carol", May: func(_, repository string) bool { return strings.HasPrefix(repository, "public/") }}
+	for _, path := range []string{"/ui/", "/ui/?q=secret", "/ui/?in=secret/", "/ui/repository/public/app", "/ui/image/public/app:1", "/ui/deleted", "/ui/space"} {
+		status, body := s.get(path, "Accept", "application/json")
+		require.Equal(t, http.StatusOK, status, path)
+		require.NotContains(t, body, "secret/app", path)
+		require.NotContains(t, body, "bob", path)
+	}
+	var list Repositories
+	s.view("/ui/", &list)
+	require.Equal(t, 1, list.Total)
+	require.Empty(t, list.Namespaces)
+	hidden := make(map[string]string)
+	for _, repository := range []string{"secret/app", "secret/none"} {
+		for _, path := range []string{"/ui/repository/" + repository, "/ui/image/" + repository + ":1", "/ui/delete?tag=1&repository=" + repository} {
+			status, body := s.get(path, "Accept", "application/json")
+			require.Equal(t, http.StatusNotFound, status, path)
+			key := strings.TrimSuffix(strings.TrimSuffix(path, ":1"), repository)
+			if before, ok := hidden[key]; ok {
+				require.Equal(t, before, body, "the answer tells what exists")
+			}
+			hidden[key] = body
+		}
+		status, _, _ := s.post("/ui/delete", url.Values{"repository": {repository}, "tag": {"1"}})
+		require.Equal(t, http.StatusNotFound, status)
+		status, _, _ = s.post("/ui/undelete", url.Values{"repository": {repository}, "tag": {"2"}})
+		require.Equal(t, http.StatusNotFound, status)
+	}
+	status, _ := s.get("/ui/cluster")
+	require.Equal(t, http.StatusNotFound, status)
+}
+
+// What was pushed after somebody has looked at a deletion stays.
+func TestDeleteWhatWasShown(t *testing.T) {
+	s := newSite(t)
+	s.image("shop/app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("old")}, "1", "latest")
+	_, body := s.get("/ui/delete?repository=shop/app&tag=latest")
+	_, rest, _ := strings.Cut(body, `name="tag" value="`)
+	shown, _, _ := strings.Cut(rest, `"`)
+	now := s.image("shop/app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("new")}, "latest")
+	status, _, _ := s.post("/ui/delete", url.Values{"repository": {"shop/app"}, "tag": {shown}})
+	require.Equal(t, http.StatusConflict, status)
+	tag, err := s.images.Tag(t.Context(), "shop/app", "latest")
+	require.NoError(t, err)
+	require.Equal(t, now.Digest, tag.Digest)
+}
+
+func TestDeleteAndRestore(t *testing.T) {
+	s := newSite(t)
+	image := s.image("shop/app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("layer")}, "1", "latest")
+	s.image("shop/app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("other")}, "2")
+
+	var plan Deletion
+	s.view("/ui/delete?repository=shop/app&tag=1&tag=2", &plan)
+	require.Equal(t, "latest", plan.Images[0].Stays)
+	require.Empty(t, plan.Images[1].Stays)
+	plan = Deletion{}
+	s.view("/ui/delete?repository=shop/app&tag=1&tag=latest", &plan)
+	require.Empty(t, plan.Images[0].Stays, "the tag that needs it goes, too")
+	var none Deleted
+	s.view("/ui/deleted", &none)
+	require.Empty(t, none.Images)
+
+	status, location, body := s.post("/ui/delete", url.Values{"repository": {"shop/app"}, "tag": {"1", "latest", "gone"}})
+	require.Equal(t, http.StatusSeeOther, status, body)
+	_, err := s.images.Manifest(t.Context(), "shop/app", image.Digest)
+	require.ErrorIs(t, err, images.ErrManifestUnknown)
+	status, body = s.get(location)
+	require.Equal(t, http.StatusOK, status)
+	require.Contains(t, body, "Deleted 2 images.")
+
+	var deleted Deleted
+	s.view("/ui/deleted", &deleted)
+	require.Len(t, deleted.Images, 1, "one image with its tags")
+	require.Equal(t, image.Digest, deleted.Images[0].Digest)
+	require.Equal(t, "alice", deleted.Images[0].By)
+
+	s.restoreAll()
+	for _, tag := range deleted.Images[0].Tags {
+		now, err := s.images.Tag(t.Context(), "shop/app", tag)
+		require.NoError(t, err)
+		require.Equal(t, image.Digest, now.Digest)
+	}
+}
+
+// A tag goes back to what it pointed to before.
+func TestRestoreVersion(t *testing.T) {
+	s := newSite(t)
+	first := s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("1")}, "latest", "1")
+	s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("2")}, "latest")
+	var image Image
+	s.view("/ui/image/app:latest", &image)
+	require.Len(t, image.History, 2)
+	require.True(t, image.History[1].Restorable)
+	status, _, body := s.post("/ui/undelete", url.Values{"repository": {"app"}, "tag": {"latest"}, "version": {string(first.Digest)}})
+	require.Equal(t, http.StatusSeeOther, status, body)
+	now, err := s.images.Tag(t.Context(), "app", "latest")
+	require.NoError(t, err)
+	require.Equal(t, first.Digest, now.Digest)
+	require.Equal(t, s.people.viewer.Name, now.By)
+}
+
+func TestOnlyThoseWhoMay(t *testing.T) {
+	s := newSite(t)
+	s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("1")}, "1")
+	form := url.Values{"repository": {"app"}, "tag": {"1"}}
+	may := func(actions ...string) func(string, string) bool {
+		return func(action, _ string) bool { return slices.Contains(actions, action) }
+	}
+	for name, viewer := range map[string]Viewer{
+		"a reader":                         {Name: "r", May: may(Pull)},
+		"somebody who has not signed in":   {May: may(Pull)},
+		"somebody on a read-only registry": {Name: "x", May: may(Pull, Push, Delete), Why: "This registry is read-only."},
+	} {
+		s.people.viewer = viewer
+		for _, path := range []string{"/ui/delete", "/ui/undelete"} {
+			status, _, _ := s.post(path, form)
+			require.Equal(t, http.StatusForbidden, status, "%s: %s", path, name)
+		}
+		_, body := s.get("/ui/repository/app")
+		require.NotContains(t, body, "Delete selected", name)
+	}
+	s.people.viewer = Viewer{Name: "w", May: may(Pull, Delete)}
+	status, _, _ := s.post("/ui/undelete", form)
+	require.Equal(t, http.StatusForbidden, status, "restoring needs push and delete")
+	_, err := s.images.Tag(t.Context(), "app", "1")
+	require.NoError(t, err)
+}
+
+// A page of another site can change nothing, whoever is signed in.
+func TestOtherSites(t *testing.T) {
+	s := newSite(t)
+	s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("1")}, "1")
+	form := url.Values{"repository": {"app"}, "tag": {"1"}, "name": {"alice"}, "password": {"secret"}}
+	for _, header := range [][]string{{"Sec-Fetch-Site", "cross-site"}, {"Sec-Fetch-Site", "same-site"}, {"Sec-Fetch-Site", "", "Origin", "https://evil.example"}} {
+		for _, path := range []string{"/ui/delete", "/ui/undelete", "/ui/login", "/ui/logout"} {
+			status, _, _ := s.post(path, form, header...)
+			require.Equal(t, http.StatusForbidden, status, "%s %v", path, header)
+		}
+	}
+}
+
+func TestLogin(t *testing.T) {
+	s := newSite(t, func(o *Options) { o.Prefix = "/registry/" })
+	s.people.viewer = Viewer{May: func(string, string) bool { return false }}
+	status, _, body := s.post("/ui/login", url.Values{"name": {"alice"}, "password": {"wrong"}})
+	require.Equal(t, http.StatusOK, status)
+	require.Contains(t, body, "the name or the password is wrong")
+	require.NotContains(t, body, "value=\"wrong\"")
+	for next, want := range map[string]string{
+		"/registry/ui/repository/a?q=1":      "/registry/ui/repository/a?q=1",
+		"https://evil.example/":              "/registry/ui/",
+		"//evil.example/registry/ui/":        "/registry/ui/",
+		"/registry/ui//evil.example":         "/registry/ui/",
+		"/registry/ui/\\evil.example":        "/registry/ui/",
+		"/registry/ui/logout":                "/registry/ui/",
+		"/registry/ui/\r\nSet-Cookie: a=b":   "/registry/ui/",
+		"":                                   "/registry/ui/",
+		"/registry/ui/../../v2/_catalog":     "/registry/ui/",
+		"/registry/ui/deleted/../../../evil": "/registry/ui/",
+	} {
+		status, location, _ := s.post("/ui/login", url.Values{"name": {"alice"}, "password": {"secret"}, "next": {next}})
+		require.Equal(t, http.StatusSeeOther, status)
+		require.Equal(t, want, location, "%q", next)
+	}
+}
+
+// away is a storage that does not answer.
+type away struct{ Images }
+
+func (away) Repositories(context.Context, string, int) ([]string, bool, error) {
+	return nil, false, errors.New("10.0.0.1:1025: connection refused")
+}
+
+func TestStorageAway(t *testing.T) {
+	s := newSite(t, func(o *Options) { o.Images = away{o.Images} })
+	status, body := s.get("/ui/")
+	require.Equal(t, http.StatusServiceUnavailable, status)
+	require.Contains(t, body, "The storage does not answer")
+	require.NotContains(t, body, "10.0.0.1", "addresses are for the log")
+	require.Contains(t, s.log.String(), "10.0.0.1")
+}
+
+func TestVersions(t *testing.T) {
+	sorted := []string{"1.2-rc1", "1.2-rc2", "1.2", "1.2.1", "1.9", "1.10", "1.10.0-alpine", "1.10.0", "2", "02.1", "10", "main", "main-1", "v1.2", "v1.10"}
+	for i := range sorted {
+		for j := range sorted {
+			if c := compareVersions(sorted[i], sorted[j]); (c < 0) != (i < j) || (c > 0) != (i > j) {
+				t.Errorf("%s and %s: %d", sorted[i], sorted[j], c)
+			}
+		}
+	}
+}
+
+func TestFirst(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 1))
+	byTime := func(a, b images.TagEntry) int { return a.Set.Compare(b.Set) }
+	for range 300 {
+		tags := make([]images.TagEntry, random.IntN(1000))
+		for i := range tags {
+			tags[i].Set = time.Unix(random.Int64N(1+random.Int64N(1000)), 0)
+		}
+		want := slices.Clone(tags)
+		slices.SortFunc(want, byTime)
+		n := random.IntN(1100)
+		first(tags, n, byTime)
+		require.Equal(t, want[:min(n, len(want))], tags[:min(n, len(tags))])
+	}
+}
+
+func TestCluster(t *testing.T) {
+	s := newSite(t, func(o *Options) {
+		o.Cluster = func(context.Context) Cluster {
+			return Cluster{
+				Status: "degraded", Reasons: []string{"group 2 does not answer"}, Needed: 2, Replicas: []Replica{{1, "up"}, {2, "away"}, {3, "up"}},
+				Nodes: []Node{{Address: "a:1", Groups: []uint32{2}, Error: "refused"}}, Collected: time.Now(), Upstream: []string{"docker.io", "quay.io"},
+				Checks: []Check{{Command: "fsck", Ended: time.Now(), Left: 2}},
+			}
+		}
+	})
+	status, body := s.get("/ui/cluster")
+	require.Equal(t, http.StatusOK, status)
+	for _, want := range []string{"2 of 3 replicas", "group 2 does not answer", "refused", "<code>docker.io</code>, <code>quay.io</code>", "Garbage was collected", "<code>fsck</code>"} {
+		require.Contains(t, body, want)
+	}
+	s.people.viewer.Admin = false
+	status, body = s.get("/ui/cluster")
+	require.Equal(t, http.StatusForbidden, status)
+	require.NotContains(t, body, "a:1")
+}
+
+// restoreAll presses each button of the list of deleted images.
+func (s *site) restoreAll() {
+	s.t.Helper()
+	_, body := s.get("/ui/deleted")
+	forms := strings.Split(body, `<form method="post" action="/ui/undelete">`)[1:]
+	require.NotEmpty(s.t, forms, body)
+	field := regexp.MustCompile(`name="(\w+)" value="([^"]*)"`)
+	for _, form := range forms {
+		form, _, _ = strings.Cut(form, "</form>")
+		values := make(url.Values)
+		for _, f := range field.FindAllStringSubmatch(form, -1) {
+			values.Add(f[1], f[2])
+		}
+		status, _, body := s.post("/ui/undelete", values)
+		require.Equal(s.t, http.StatusSeeOther, status, body)
+	}
+}
+
+// Tags that were deleted one by one come back with their image.
+func TestRestoreTagsOfOneImage(t *testing.T) {
+	s := newSite(t)
+	image := s.image("shop/app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("layer")}, "1", "2", "latest")
+	for i, tags := range [][]string{{"1"}, {"1", "2", "latest"}} {
+		status, _, body := s.post("/ui/delete", url.Values{"repository": {"shop/app"}, "tag": tags})
+		require.Equal(t, http.StatusSeeOther, status, body)
+		var deleted Deleted
+		s.view("/ui/deleted", &deleted)
+		require.Len(t, deleted.Images, 1)
+		require.Equal(t, tags, deleted.Images[0].Tags)
+		require.Equal(t, i, deleted.Images[0].Images)
+		s.restoreAll()
+		for _, tag := range []string{"1", "2", "latest"} {
+			now, err := s.images.Tag(t.Context(), "shop/app", tag)
+			require.NoError(t, err, tag)
+			require.Equal(t, image.Digest, now.Digest)
+		}
+	}
+}
+
+// A tag that was pushed after its deletion stays what it is.
+func TestRestoreLeavesNewTags(t *testing.T) {
+	s := newSite(t)
+	old := s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("old")}, "1", "latest")
+	form := url.Values{"repository": {"app"}, "tag": {"latest"}}
+	status, _, _ := s.post("/ui/delete", form)
+	require.Equal(t, http.StatusSeeOther, status)
+	now := s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("new")}, "latest")
+	status, _, body := s.post("/ui/undelete", form)
+	require.Equal(t, http.StatusConflict, status, body)
+	tag, err := s.images.Tag(t.Context(), "app", "latest")
+	require.NoError(t, err)
+	require.Equal(t, now.Digest, tag.Digest)
+
+	status, _, _ = s.post("/ui/delete", url.Values{"repository": {"app"}, "digest": {string(old.Digest)}})
+	require.Equal(t, http.StatusSeeOther, status)
+	status, location, body := s.post("/ui/undelete", url.Values{"repository": {"app"}, "digest": {string(old.Digest)}, "tag": {"1", "latest"}})
+	require.Equal(t, http.StatusSeeOther, status, body)
+	_, body = s.get(location)
+	require.Contains(t, body, "Restored, except for tags that have been set again since.")
+}
+
+// failing refuses to remove one tag.
+type failing struct{ Images }
+
+func (f failing) RemoveImage(ctx context.Context, r images.RemoveImage) (images.RemovedImage, error) {
+	if r.Tag == "2" {
+		return images.RemovedImage{}, errors.New("the disk is away")
+	}
+	return f.Images.RemoveImage(ctx, r)
+}
+
+// If a deletion fails halfway, the page says so and can undo the first half.
+func TestHalfADeletion(t *testing.T) {
+	s := newSite(t, func(o *Options) { o.Images = failing{o.Images} })
+	s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("old")}, "1", "2", "3")
+	status, location, body := s.post("/ui/delete", url.Values{"repository": {"app"}, "tag": {"1", "2", "3"}})
+	require.Equal(t, http.StatusSeeOther, status, body)
+	_, body = s.get(location)
+	require.Contains(t, body, "Deleted 1.")
+	require.Contains(t, body, "could not be deleted")
+	require.Contains(t, body, "Undo")
+	require.Contains(t, s.log.String(), "the disk is away")
+	status, _, _ = s.post("/ui/delete", url.Values{"repository": {"app"}, "tag": {"2"}})
+	require.Equal(t, http.StatusServiceUnavailable, status, "nothing was deleted")
+}
+
+// unreadable has no blob that can be read.
+type unreadable struct{ Images }
+
+func (unreadable) Blob(context.Context, string, digest.Digest) (*images.Blob, error) {
+	return nil, errors.New("damaged")
+}
+
+func TestUnreadableConfiguration(t *testing.T) {
+	s := newSite(t, func(o *Options) { o.Images = unreadable{o.Images} })
+	s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("layer")}, "1")
+	status, body := s.get("/ui/image/app:1")
+	require.Equal(t, http.StatusOK, status, body)
+	require.Contains(t, s.log.String(), "damaged")
+}
