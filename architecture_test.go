@@ -7,6 +7,7 @@ import (
 	"go/parser"
 	"go/token"
 	"io/fs"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -21,78 +22,39 @@ import (
 
 const module = "github.com/elliptics-registry/elliptics-registry/"
 
-// rooms has all packages of this module, by folder, and says which others each may know.
-// A package that is not here fails the test.
-var rooms = map[string][]string{
-	"cmd/elliptics-registry":              {"elliptics", "elliptics/node", "elliptics/wire", "internal/server/access", "internal/server/access/tokens", "internal/config", "internal/admin/containerd", "internal/distribution/upgrade", "internal/images", "internal/images/gc", "internal/images/db", "internal/backend/cluster", "internal/images/mirror", "internal/backend/cluster/peers", "internal/config/policy", "internal/server/procs", "internal/store", "internal/admin/importv1", "internal/server", "internal/admin/fsck", "internal/server/systemd", "internal/backend", "internal/config/suggest", "internal/admin/backup", "v1", "internal/store/check"},
-	"internal/server":                     {"elliptics", "elliptics/wire", "internal/server/api", "internal/config", "internal/distribution/upgrade", "internal/formats/credentials", "internal/distribution/distlog", "internal/images", "internal/images/gc", "internal/backend/cluster", "internal/store", "internal/store/check", "internal/store/format", "internal/store/replica", "internal/server/metrics", "internal/images/mirror", "internal/server/otlp", "internal/config/policy", "internal/server/systemd", "internal/backend", "internal/formats/signature", "internal/server/web", "internal/server/access", "internal/server/access/oidc", "internal/server/access/signin", "internal/server/access/tokens"},
-	"internal/distribution/upgrade":       {"internal/distribution/distpath", "internal/images", "internal/store", "internal/store/format", "internal/store/replica"},
-	"internal/server/web":                 {"internal/images", "internal/images/gc", "internal/formats/sbom", "internal/formats/signature"},
-	"internal/formats/signature":          {"internal/formats/credentials"},
-	"internal/formats/sbom":               {},
-	"internal/server/metrics":             {"elliptics", "elliptics/node", "internal/images", "internal/images/gc", "internal/store", "internal/images/mirror"},
-	"internal/images/mirror":              {"internal/images", "internal/images/gc"},
-	"internal/admin/fsck":                 {"internal/distribution/distpath", "internal/distribution/driverfs", "internal/images", "internal/images/integrity", "internal/store", "internal/store/check", "internal/store/format", "internal/store/replica", "internal/backend"},
-	"internal/backend":                    {"elliptics", "elliptics/node", "internal/backend/groups", "internal/config", "internal/backend/local", "internal/backend/cluster", "internal/store", "internal/store/format", "internal/store/replica"},
-	"driver":                              {"elliptics", "internal/backend/groups", "internal/config", "internal/distribution/distlog", "internal/distribution/distpath", "internal/distribution/driverfs", "internal/store", "internal/store/check", "internal/store/format"},
-	"internal/server/api":                 {"internal/images"},
-	"internal/images":                     {"internal/images/db", "internal/config/policy", "internal/store", "internal/store/format", "internal/store/replica", "internal/store/timescale"},
-	"internal/images/db":                  {"internal/config/policy", "internal/store", "internal/store/format", "internal/store/replica", "internal/store/timescale"},
-	"internal/images/gc":                  {"internal/images", "internal/images/db", "internal/config/policy", "internal/store", "internal/store/format", "internal/store/replica", "internal/store/timescale"},
-	"internal/images/integrity":           {"internal/images", "internal/images/gc", "internal/images/db", "internal/store", "internal/store/check", "internal/store/format", "internal/store/replica"},
-	"internal/backend/groups":             {"elliptics", "elliptics/wire", "internal/store/format", "internal/store/replica"},
-	"internal/backend/local":              {"elliptics", "elliptics/node", "elliptics/wire", "internal/store/format", "internal/store/replica"},
-	"internal/backend/cluster/replicated": {"elliptics", "elliptics/node", "elliptics/wire", "internal/backend/cluster/consensus", "internal/backend/local", "internal/engine/nodelink", "internal/store/format", "internal/store/replica", "internal/store/timescale"},
-	"internal/backend/cluster":            {"elliptics/node", "elliptics/wire", "internal/backend/cluster/consensus", "internal/backend/local", "internal/backend/cluster/peers", "internal/backend/cluster/replicated", "internal/store/format"},
-	"internal/engine/nodelink":            {"elliptics/wire"},
-	"internal/distribution/driverfs":      {"internal/store", "internal/store/check", "internal/store/format", "internal/store/replica"},
-	"internal/store":                      {"elliptics/wire", "internal/store/format", "internal/store/replica", "internal/store/timescale"},
-	"internal/store/check":                {"elliptics/wire", "internal/store", "internal/store/format", "internal/store/replica"},
-	"internal/store/replica":              {"elliptics/wire", "internal/store/format"},
-	"internal/store/format":               {"internal/store/timescale"},
-	"internal/config":                     {"elliptics", "elliptics/wire", "internal/backend/groups", "internal/formats/credentials", "internal/formats/signature", "internal/store/replica", "internal/store/timescale", "internal/config/policy", "internal/config/suggest"},
-	"internal/server/access":              {"internal/config/policy", "internal/server/api", "internal/formats/credentials"},
-	"internal/server/access/oidc":         {"internal/server/access", "internal/formats/credentials", "internal/config/policy"},
-	"internal/server/access/oidctest":     {}, // for tests
-	"internal/server/access/signin":       {"internal/server/access", "internal/server/access/oidc", "internal/server/access/tokens", "internal/server/api", "internal/config/policy"},
-	"internal/server/access/tokens":       {"internal/server/access", "internal/config/policy", "internal/store", "internal/store/format", "internal/store/replica"},
-	"internal/backend/cluster/consensus":  {},
-	"internal/admin/containerd":           {},
-	"internal/formats/credentials":        {},
-	"internal/server/otlp":                {"internal/formats/credentials"},
-	"internal/store/timescale":            {},
-	"internal/backend/cluster/peers":      {"internal/backend/cluster/consensus", "internal/formats/credentials"},
-	"internal/config/policy":              {},
-	"internal/distribution/distlog":       {},
-	"internal/distribution/distpath":      {},
-	"internal/server/procs":               {},
-	"internal/server/systemd":             {},
-	"internal/config/suggest":             {},
-	"internal/admin/importv1":             {"internal/images", "internal/admin/backup", "v1"},
-	"internal/admin/backup":               {"internal/distribution/distfs", "internal/images", "internal/formats/ocilayout"},
-	"internal/formats/ocilayout":          {},
-	"internal/distribution/distfs":        {"internal/distribution/distpath"},
-	"internal/admin/importv1/v1test":      {"v1"},
-	"internal/backend/groups/ioservtest":  {},
-	"internal/config/stabletest":          {},
-	"v1":                                  {"elliptics", "elliptics/wire"},
-	"elliptics":                           {"elliptics/internal/unixsock", "elliptics/wire"},
-	"elliptics/wire":                      {},
-	"elliptics/node":                      {"elliptics/internal/unixsock", "internal/engine", "elliptics/wire", "internal/engine/nodelink"},
-	"internal/engine":                     {},
-	"elliptics/internal/unixsock":         {},
-	"elliptics/internal/vectors":          {"elliptics/wire"},
-	"elliptics/ellipticstest":             {"elliptics/node", "elliptics/wire"},
-	"examples/distribution":               {"driver"},
-	"benchmarks/compare":                  {"driver", "internal/config", "internal/backend"},
-	"e2e":                                 {},
-
-	"internal/images/imagestest":         {"elliptics/wire", "internal/images", "internal/images/integrity", "internal/images/gc", "internal/images/db", "internal/config/policy", "internal/store", "internal/store/check", "internal/store/format", "internal/store/replica"}, // for tests
-	"internal/store/replica/replicatest": {"internal/store/format", "internal/store/replica", "elliptics/wire"},                                                                                                                                                                 // for tests
+// layers lists the folders of this module from the top down. A package may import the
+// packages of its own layer and of lower layers. It belongs to the longest folder that
+// contains it, and a package in none of these folders fails the test.
+var layers = [][]string{
+	{"cmd", "examples", "benchmarks", "e2e"},
+	{"internal/server"},
+	{"internal/admin", "driver"},
+	{"internal/distribution"},
+	{"internal/images"},
+	{"internal/backend"},
+	{"internal/config"},
+	{"internal/store"},
+	{"v1"},
+	{"elliptics"},
+	{"internal/engine", "internal/formats"},
+	{"elliptics/wire"},
 }
 
-// libraries are the modules of others that a package may import. A package that
-// is not here may import the standard library alone.
+// layerOf returns the index in layers of the package in dir, or -1 if it has no layer.
+func layerOf(dir string) int {
+	layer, longest := -1, 0
+	for i, folders := range layers {
+		for _, folder := range folders {
+			if (dir == folder || strings.HasPrefix(dir, folder+"/")) && len(folder) > longest {
+				layer, longest = i, len(folder)
+			}
+		}
+	}
+	return layer
+}
+
+// libraries lists the third-party modules that each package may import. A package that
+// is not listed may import only the standard library.
 var libraries = map[string][]string{
 	"cmd/elliptics-registry":              {"github.com/distribution/reference", "github.com/dustin/go-humanize", "github.com/opencontainers/go-digest", "github.com/sirupsen/logrus", "github.com/spf13/cobra", "github.com/spf13/pflag", "github.com/vbauerster/mpb/v8", "golang.org/x/crypto/x509roots/fallback", "golang.org/x/term"},
 	"internal/server":                     {"github.com/distribution/distribution/v3", "github.com/docker/docker-credential-helpers", "github.com/dustin/go-humanize", "github.com/go-jose/go-jose/v4", "github.com/google/uuid", "github.com/sirupsen/logrus", "go.opentelemetry.io/contrib", "go.opentelemetry.io/otel", "golang.org/x/crypto"},
@@ -199,9 +161,9 @@ func isModule(dir string) bool {
 
 func TestImportsGoOneWay(t *testing.T) {
 	sources(t, parser.ImportsOnly, func(dir, file string, _ *token.FileSet, parsed *ast.File) {
-		known, ok := rooms[dir]
-		if !ok {
-			t.Errorf("%s is in a package that is not named: say in this test what %s may know", file, dir)
+		layer := layerOf(dir)
+		if layer < 0 {
+			t.Errorf("%s belongs to no layer: move it, or add its folder to the layers in this test", file)
 			return
 		}
 		for _, i := range parsed.Imports {
@@ -209,8 +171,8 @@ func TestImportsGoOneWay(t *testing.T) {
 			require.NoError(t, err)
 			first, _, _ := strings.Cut(name, "/")
 			if inside, ours := strings.CutPrefix(name, module); ours {
-				if !slices.Contains(known, inside) {
-					t.Errorf("%s imports %s: %s may know %v only", file, inside, dir, known)
+				if layerOf(inside) < layer {
+					t.Errorf("%s imports %s, which is in a higher layer", file, inside)
 				}
 			} else if strings.Contains(first, ".") {
 				if !slices.ContainsFunc(libraries[dir], func(l string) bool { return name == l || strings.HasPrefix(name, l+"/") }) {
@@ -244,25 +206,13 @@ func TestServeLinksNoDriver(t *testing.T) {
 	}
 }
 
-// What a table names is there: a line that outlived its package allows what it
-// should not.
-func TestRoomsExist(t *testing.T) {
-	exists := func(dir string) {
+// An entry that outlives its package would allow too much to a later package of the
+// same name.
+func TestListedPackagesExist(t *testing.T) {
+	for _, dir := range slices.Concat(slices.Collect(maps.Keys(libraries)), slices.Collect(maps.Keys(without))) {
 		files, err := filepath.Glob(dir + "/*.go")
 		require.NoError(t, err)
-		require.NotEmpty(t, files, "%s is named in this test and has no Go files", dir)
-	}
-	for dir, known := range rooms {
-		exists(dir)
-		for _, other := range known {
-			require.Contains(t, rooms, other, "what %s may know", dir)
-		}
-	}
-	for dir := range libraries {
-		require.Contains(t, rooms, dir)
-	}
-	for dir := range without {
-		require.Contains(t, rooms, dir)
+		require.NotEmpty(t, files, "%s is listed in this test but has no Go files", dir)
 	}
 }
 

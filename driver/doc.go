@@ -1,5 +1,5 @@
 // Package driver provides the storage driver "elliptics" for CNCF Distribution
-// v3. It is based on package files.
+// v3. It is based on package driverfs.
 //
 // Importing the package registers the driver with Distribution's factory, which
 // creates a driver and its client from section storage.elliptics of a

@@ -126,7 +126,7 @@ func makeDriver(ctx context.Context, client *elliptics.Client, p config.Driver, 
 	if opt.Now == nil {
 		opt.Now = time.Now
 	}
-	store, err := store.New(groups.New(client, p.ClusterOptions()), store.Options{
+	store, err := store.New(groups.New(client, groups.OptionsFor(p)), store.Options{
 		ChunkSize:  p.ChunkSize,
 		TrashGrace: p.TrashGrace,
 		AllGroups:  opt.Mode == Collect,

@@ -33,7 +33,7 @@ var effects = map[string]func(*testing.T){
 	"nodes":                  nodesAreReached,
 	"groups":                 groupsHoldReplicas,
 	"namespace":              namespacesAreApart,
-	"embedded":               embeddedNeedsANode, // see the tests of package registry
+	"embedded":               embeddedNeedsANode, // see the tests of package server
 	"sync":                   embeddedNeedsANode,
 	"listen":                 embeddedNeedsANode,
 	"cluster":                embeddedNeedsANode,
@@ -47,7 +47,7 @@ var effects = map[string]func(*testing.T){
 	"maxthreads":             operationsWaitForTheirTurn,
 	"chunksize":              contentIsCut,
 	"trashgrace":             trashIsKept,
-	"stalltimeout":           func(*testing.T) {}, // used by serve only: see the tests of package registry
+	"stalltimeout":           func(*testing.T) {}, // used by serve only: see the tests of package server
 	"hosts":                  func(*testing.T) {}, // likewise
 	"writememory":            func(*testing.T) {},
 	"readmemory":             func(*testing.T) {},
@@ -168,7 +168,7 @@ func recordsWaitForTheirTurn(t *testing.T) {
 func waitForTurns(t *testing.T, key, limited, other string) {
 	c := ellipticstest.Start(t, 1, 2)
 	n, p := client(t, c, map[string]any{key: 3, "waittimeout": "1h", "groups": "1 2"}, nil)
-	s := groups.New(n, p.ClusterOptions())
+	s := groups.New(n, groups.OptionsFor(p.Driver))
 	for _, g := range p.Groups { // the first write stores the routes
 		require.NoError(t, s.Write(context.Background(), g, other, replica.Write{Data: [][]byte{{1}}}))
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/driverfs"
 )
 
-// distributionError converts an error of package files to the type that
+// distributionError converts an error of package driverfs to the type that
 // Distribution expects. Distribution uses type switches on these errors, so
 // they must not be wrapped.
 func distributionError(path string, err error) error {

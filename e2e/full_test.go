@@ -206,7 +206,7 @@ func TestFullDiskIsEmptied(t *testing.T) {
 // A small disk that is full of small images, of which each leaves more behind than
 // it frees at first, can be emptied as well, before and after a restart: in each way, and
 // on three nodes, which takes a quarter of an hour. Without E2E_FULL=1,
-// engine.TestFullOfSmallThings and collect.TestFullDiskCanBeEmptied show it.
+// engine.TestFullOfSmallThings and gc.TestFullDiskCanBeEmptied show it.
 func TestFullDiskOfSmallImages(t *testing.T) {
 	t.Parallel()
 	if os.Getenv("E2E_FULL") == "" {
@@ -259,7 +259,7 @@ func TestFullDiskOfSmallImages(t *testing.T) {
 
 // A full disk empties itself: deleted images are removed after their time, and
 // unfinished uploads before theirs. The hours of this program are seconds. Without
-// E2E_FULL=1, collect.TestFullDiskCanBeEmptied and TestUnfinishedUploadsMakeRoom show it
+// E2E_FULL=1, gc.TestFullDiskCanBeEmptied and TestUnfinishedUploadsMakeRoom show it
 // with a simulated clock, and engine.TestFullDiskIsEmptiedAndFilledAgain on a disk.
 func TestFullDiskEmptiesItself(t *testing.T) {
 	t.Parallel()

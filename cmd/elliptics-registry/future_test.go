@@ -38,7 +38,7 @@ func pushAhead(t *testing.T, p config.Parameters, ahead time.Duration) {
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Close()) }()
 	require.NoError(t, s.WaitForTool(t.Context()))
-	fs, err := store.New(groups.New(s.Client, p.ClusterOptions()), store.Options{Now: now})
+	fs, err := store.New(groups.New(s.Client, groups.OptionsFor(p.Driver)), store.Options{Now: now})
 	require.NoError(t, err)
 	defer fs.Close()
 	store, err := images.New(fs, images.Options{Now: now})

@@ -180,7 +180,7 @@ func onLarge(t *testing.T, dir string, now func() time.Time, trace replica.Trace
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Close()) }()
 	require.NoError(t, s.WaitForTool(t.Context()))
-	groups := groups.New(s.Client, settings.Storage.ClusterOptions())
+	groups := groups.New(s.Client, groups.OptionsFor(settings.Storage.Driver))
 	groups.Trace(trace)
 	files, err := store.New(groups, store.Options{Now: now})
 	require.NoError(t, err)

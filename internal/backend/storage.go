@@ -153,7 +153,7 @@ func (s *Storage) connect(cfg elliptics.Config) error {
 	}
 	s.Client = client
 	p := s.Parameters.WithDefaults()
-	shared := groups.New(client, p.ClusterOptions())
+	shared := groups.New(client, groups.OptionsFor(p))
 	s.groups = shared
 	if s.Cluster != nil {
 		s.groups = s.Cluster.Store()

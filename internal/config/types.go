@@ -330,7 +330,7 @@ type Metrics struct {
 	Repositories int
 }
 
-// Authority is an entry of signatures: a trust.Source.
+// Authority is an entry of signatures: a signature.Source.
 type Authority struct {
 	File       string   `is:"path"`
 	Timestamps string   `is:"path"`

@@ -67,7 +67,7 @@
 // period. A reference announced within 70 minutes prevents it: a request may be executed an
 // hour late.
 //
-// An audit (package audit, for fsck) reads all records, listed or not. Each record implies
+// An integrity check (package integrity, for fsck) reads all records, listed or not. Each record implies
 // facts about lists. They are sorted by list, so that each list is read once; more than 24
 // MiB of facts go to a temporary file.
 //
@@ -75,7 +75,7 @@
 //
 // Timestamps decide, not the order of arrival: a write succeeds also where something newer
 // is, since it was replaced there at once. Nothing is undone, and only a client that writes a
-// value gives it a new timestamp. Package registers has the model of all this.
+// value gives it a new timestamp. Package model has the model of all this.
 //
 //   - A push has a timestamp newer than everything that it has read.
 //   - What removes or marks one version has its timestamp plus a small offset (db/states.go),

@@ -312,7 +312,7 @@ func (m oneGroupWritten) Write(ctx context.Context, g uint32, key string, w repl
 //
 // A group of the model has one node, so nothing is merged in it. That a merge writes
 // nothing old over new, and removes nothing at once, is shown by
-// cluster.TestConditionsWhileMisplaced and TestJoin.
+// groups.TestConditionsWhileMisplaced and TestJoin.
 func TestModelFindsPlantedBugs(t *testing.T) {
 	bugs := []struct {
 		name  string

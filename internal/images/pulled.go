@@ -24,7 +24,7 @@ type pulls struct {
 }
 
 // Pulled records that a manifest was pulled, for retention rules. It does no I/O:
-// collect.Collector stores pulls periodically and at shutdown. A read-only
+// gc.Collector stores pulls periodically and at shutdown. A read-only
 // registry records none.
 func (s *Store) Pulled(repository string, d digest.Digest) {
 	if s.opt.ReadOnly {

@@ -55,7 +55,7 @@ func New(records *store.Store, opt Options) (*Store, error) {
 	return &Store{db: d, opt: d.Options(), records: records}, nil
 }
 
-// DB returns the records, for packages collect and audit.
+// DB returns the records, for packages gc and integrity.
 func (s *Store) DB() *db.DB { return s.db }
 
 // SetRules replaces the policies for subsequent operations. Registries on the

@@ -26,7 +26,7 @@ func longAgo(t *testing.T, s *config.Settings, ago time.Duration) *images.Store 
 	client, err := elliptics.New(cfg)
 	require.NoError(t, err)
 	now := func() time.Time { return time.Now().Add(-ago) }
-	records, err := store.New(groups.New(client, s.Storage.WithDefaults().ClusterOptions()), store.Options{Now: now})
+	records, err := store.New(groups.New(client, groups.OptionsFor(s.Storage.WithDefaults())), store.Options{Now: now})
 	require.NoError(t, err)
 	t.Cleanup(func() {
 		require.NoError(t, records.Close())

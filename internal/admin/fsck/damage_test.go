@@ -31,7 +31,7 @@ func onDisk(t *testing.T, dir string, do func(s *served, groups *groups.Store)) 
 	s, err := backend.Open(t.Context(), p, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	d := newTarget(t, s)
-	do(serve(t, d), groups.New(s.Client, p.ClusterOptions()))
+	do(serve(t, d), groups.New(s.Client, groups.OptionsFor(p.Driver)))
 	require.NoError(t, d.Close())
 	require.NoError(t, s.Close())
 }

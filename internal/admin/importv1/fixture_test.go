@@ -102,7 +102,7 @@ func startOn(t testing.TB, source, target reachable, groups ...uint32) *fixture 
 func (f *fixture) aim(namespace string) {
 	f.Helper()
 	p := config.Driver{Groups: f.groups, Namespace: namespace, WaitTimeout: 5 * time.Second}
-	records, err := store.New(groups.New(f.client, p.ClusterOptions()), store.Options{Logger: slog.New(slog.DiscardHandler)})
+	records, err := store.New(groups.New(f.client, groups.OptionsFor(p)), store.Options{Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(f, err)
 	f.Cleanup(func() { records.Close() })
 	f.images, err = images.New(records, images.Options{})

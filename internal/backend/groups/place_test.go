@@ -73,7 +73,7 @@ func (f *fixture) openTo(namespace string, remotes ...string) (*elliptics.Client
 	require.NoError(f, err)
 	f.Cleanup(func() { require.NoError(f, client.Close()) })
 	p := config.Driver{Groups: []uint32{1}, Namespace: namespace}
-	return client, groups.New(client, p.ClusterOptions())
+	return client, groups.New(client, groups.OptionsFor(p))
 }
 
 // await waits until n nodes are connected.

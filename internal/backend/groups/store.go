@@ -6,6 +6,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
@@ -36,6 +37,17 @@ type Options struct {
 	ContentRequests, OtherRequests int
 	// NoChecksum disables the checksums of the nodes.
 	NoChecksum bool
+}
+
+// OptionsFor returns the options that the driver's parameters specify, with defaults for
+// the parameters that are not set.
+func OptionsFor(d config.Driver) Options {
+	d = d.WithDefaults()
+	return Options{
+		Groups: d.Groups, Namespace: d.Namespace, Timeout: d.WaitTimeout,
+		ContentRequests: d.IOThreads, OtherRequests: d.NonblockingIOThreads,
+		NoChecksum: d.Flag(config.FlagNoChecksum),
+	}
 }
 
 // New returns a store that uses the client. It needs no Close.

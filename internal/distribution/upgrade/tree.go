@@ -13,7 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// tree reads files and directories as package files writes them, and removes them.
+// tree reads files and directories as package driverfs writes them, and removes them.
 // That package creates them too, which serve has no use for.
 type tree struct {
 	store  *store.Store

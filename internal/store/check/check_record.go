@@ -12,7 +12,7 @@ import (
 
 // Overlay checks what a package keeps on a store in a way of its own: records
 // whose names begin with "/", and logs that list them. A Checker asks it about
-// these. See package files.
+// these. See package driverfs.
 type Overlay interface {
 	// CheckRecord checks such a record, except its content. done says that there
 	// is nothing else to check about it.

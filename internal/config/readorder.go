@@ -1,0 +1,14 @@
+package config
+
+import "github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+
+// ReadOrder returns the order in which groups are asked for content.
+func (d Driver) ReadOrder() replica.ReadOrder {
+	switch {
+	case d.Flag(FlagRandomizeStates):
+		return replica.AtRandom
+	case d.Flag(FlagMixStates):
+		return replica.BySpeed
+	}
+	return replica.InTurn
+}
