@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -74,8 +75,8 @@ func storeOf(t *testing.T, commit string) (dir string, contents storeContents) {
 		}
 		content, err := io.ReadAll(archive)
 		require.NoError(t, err)
-		if h.Name == "registry.yml" { // for commands that run elsewhere
-			content = regexp.MustCompile(`(embedded|path): `).ReplaceAll(content, []byte("${0}"+dir+"/"))
+		if filepath.Base(name) == "registry.yml" { // absolute paths, for commands that run in another directory
+			content = regexp.MustCompile(`(embedded|path|secret): `).ReplaceAll(content, []byte("${0}"+filepath.Dir(name)+"/"))
 		}
 		require.NoError(t, os.WriteFile(name, content, 0o600))
 	}
@@ -178,16 +179,38 @@ func requireUpload(t *testing.T, address string, want storeContents) {
 // progress; since d687163 also tokens and mirrored images.
 func TestStoreOfEarlierVersion(t *testing.T) {
 	t.Parallel()
-	for _, commit := range []string{"ee2d9e7", "d687163"} {
+	for _, commit := range []string{"ee2d9e7", "d687163", "fa26b40"} {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
-			testEarlierStore(t, commit)
+			dir, want := storeOf(t, commit)
+			testEarlierStore(t, dir, want)
 		})
 	}
 }
 
-func testEarlierStore(t *testing.T, commit string) {
-	dir, want := storeOf(t, commit)
+// A single member of a cluster that commit fa26b40 wrote has all data, and serves it after
+// "cluster recover". The data was pushed through another member.
+func TestRecoverMemberOfEarlierVersion(t *testing.T) {
+	t.Parallel()
+	dir, want := storeOf(t, "fa26b40-cluster")
+	dir = filepath.Join(dir, "reg2")
+
+	// The ports in the archive may be in use on this machine.
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	require.NoError(t, l.Close())
+	file := filepath.Join(dir, "registry.yml")
+	text, err := os.ReadFile(file)
+	require.NoError(t, err)
+	text = regexp.MustCompile(`cluster: \[.*\], clusterlisten: "[^"]*"`).ReplaceAll(text, fmt.Appendf(nil, "cluster: [%q], clusterlisten: %[1]q", l.Addr()))
+	require.NoError(t, os.WriteFile(file, text, 0o600))
+
+	inStore(t, dir, "cluster", "recover")
+	testEarlierStore(t, dir, want)
+}
+
+// testEarlierStore serves the unpacked store in dir, and checks everything that want records.
+func testEarlierStore(t *testing.T, dir string, want storeContents) {
 	run := func(args ...string) string { return inStore(t, dir, args...) }
 	address, stop := serveStore(t, dir)
 	requireAnswers(t, address, want.Answers)

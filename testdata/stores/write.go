@@ -98,58 +98,84 @@ mirror:
 
 func main() {
 	log.SetFlags(0)
-	first := len(os.Args) == 4 && os.Args[3] == "first"
-	if len(os.Args) != 3 && !first {
-		log.Fatal("usage: go run ./testdata/stores PROGRAM NAME [first]")
+	var mode string
+	if len(os.Args) == 4 {
+		mode = os.Args[3]
+	}
+	if len(os.Args) != 3 && mode != "first" && mode != "cluster" {
+		log.Fatal("usage: go run ./testdata/stores PROGRAM NAME [first|cluster]")
 	}
 	program, err := filepath.Abs(os.Args[1])
 	check(err)
 	dir, err := os.MkdirTemp("", "store-")
 	check(err)
 	defer os.RemoveAll(dir)
-	text := config
-	if first {
-		text = configFirst
-	}
-	file := filepath.Join(dir, "registry.yml")
-	check(os.WriteFile(filepath.Join(dir, "users"), []byte(users), 0o600))
 
-	w := &writer{first: first}
-	if !first {
-		address, stop := mirrored(program)
-		defer stop()
-		text = strings.ReplaceAll(text, nobody, address)
+	var contents Contents
+	switch mode {
+	case "first":
+		contents = writeFirst(program, dir)
+	case "cluster":
+		contents = writeCluster(program, dir)
+	default:
+		contents = writeStandalone(program, dir)
 	}
-	check(os.WriteFile(file, []byte(text), 0o600))
-	stop := w.start(program, dir)
-	w.push()
-	for _, tag := range []string{"library/hello:latest", "library/hello:moved", "team/app:v1"} {
-		if !first {
-			cmd := exec.Command(program, "history", "--json", "--config", "registry.yml", tag)
-			cmd.Dir, cmd.Stderr = dir, os.Stderr
-			out, err := cmd.Output()
-			check(err)
-			if w.found.Histories == nil {
-				w.found.Histories = make(map[string]json.RawMessage)
-			}
-			w.found.Histories[tag] = out
-		}
-	}
-	if !first {
-		w.token(program, dir, "robot:ci", "team/**", "/v2/team/app/manifests/v1", "/v2/library/hello/manifests/1.0")
-		w.token(program, dir, user, "library/*", "/v2/library/hello/manifests/1.0", "/v2/team/app/manifests/v1")
-	}
-	stop()
-	if !first {
-		check(os.WriteFile(file, []byte(config), 0o600))
-	}
+
 	check(pack(dir, os.Args[2]+".tar.gz"))
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
 	e.SetIndent("", "  ")
-	check(e.Encode(w.found))
+	check(e.Encode(contents))
 	check(os.WriteFile(os.Args[2]+".json", b.Bytes(), 0o644))
+}
+
+// writeFirst fills a store with the first version, which has no policies, histories, or tokens.
+func writeFirst(program, dir string) Contents {
+	configure(dir, configFirst)
+	w := &writer{first: true}
+	defer w.start(program, dir)()
+	w.push()
+	return w.found
+}
+
+// writeStandalone fills the store of a single registry.
+func writeStandalone(program, dir string) Contents {
+	upstream, stopUpstream := mirrored(program)
+	defer stopUpstream()
+	configure(dir, strings.ReplaceAll(config, nobody, upstream))
+	w := new(writer)
+	stop := w.start(program, dir)
+	w.fill(program, dir)
+	stop()
+	configure(dir, config)
+	return w.found
+}
+
+// configure writes the configuration and the htpasswd file of a registry.
+func configure(dir, text string) {
+	check(os.WriteFile(filepath.Join(dir, "registry.yml"), []byte(text), 0o600))
+	check(os.WriteFile(filepath.Join(dir, "users"), []byte(users), 0o600))
+}
+
+// output runs the program in dir and returns its standard output.
+func output(program, dir string, args ...string) []byte {
+	cmd := exec.Command(program, args...)
+	cmd.Dir, cmd.Stderr = dir, os.Stderr
+	out, err := cmd.Output()
+	check(err)
+	return out
+}
+
+// fill pushes the images, records their histories, and creates the tokens.
+func (w *writer) fill(program, dir string) {
+	w.push()
+	w.found.Histories = make(map[string]json.RawMessage)
+	for _, tag := range []string{"library/hello:latest", "library/hello:moved", "team/app:v1"} {
+		w.found.Histories[tag] = output(program, dir, "history", "--json", "--config", "registry.yml", tag)
+	}
+	w.token(program, dir, "robot:ci", "team/**", "/v2/team/app/manifests/v1", "/v2/library/hello/manifests/1.0")
+	w.token(program, dir, user, "library/*", "/v2/library/hello/manifests/1.0", "/v2/team/app/manifests/v1")
 }
 
 func check(err error) {
@@ -191,8 +217,7 @@ func (w *writer) start(program, dir string) (stop func()) {
 func mirrored(program string) (address string, stop func()) {
 	dir, err := os.MkdirTemp("", "upstream-")
 	check(err)
-	check(os.WriteFile(filepath.Join(dir, "registry.yml"), []byte(configFirst), 0o600))
-	check(os.WriteFile(filepath.Join(dir, "users"), []byte(users), 0o600))
+	configure(dir, configFirst)
 	w := new(writer)
 	end := w.start(program, dir)
 	w.image("library/mirrored", "1.0", "mirrored")
@@ -204,10 +229,7 @@ func mirrored(program string) (address string, stop func()) {
 
 // token makes a token that may pull from some repositories.
 func (w *writer) token(program, dir, owner, repositories, allowed, forbidden string) {
-	cmd := exec.Command(program, "token", "create", "--config", "registry.yml", "--for", owner, "--repositories", repositories, "--actions", "pull")
-	cmd.Dir, cmd.Stderr = dir, os.Stderr
-	secret, err := cmd.Output()
-	check(err)
+	secret := output(program, dir, "token", "create", "--config", "registry.yml", "--for", owner, "--repositories", repositories, "--actions", "pull")
 	w.found.Tokens = append(w.found.Tokens, Token{Secret: strings.TrimSpace(string(secret)), Allowed: allowed, Forbidden: forbidden})
 }
 
