@@ -1,7 +1,6 @@
 package replicated
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,8 +40,8 @@ func (s *Store) noteRepair(message string, id wire.ID) {
 func (s *Store) restore(ctx context.Context, id wire.ID, damaged bool) error {
 	here, err := s.records.Get(ctx, id, false)
 	switch {
-	case err != nil:
-		return err
+	case err != nil: // Damage to the local index says nothing about the copies of the other members.
+		return unknown(err)
 	case !here.Exists && here.Index > 0:
 		return wire.ErrNotFound // it was removed
 	case here.Exists && !damaged:
@@ -68,8 +67,12 @@ func (s *Store) readChunk(ctx context.Context, key string, offset, size uint64) 
 	switch {
 	case slow: // leave the disk alone
 	case damaged, replica.IsNotFound(err):
-		if here, failed := s.records.Get(ctx, id, false); failed != nil || !here.Exists && here.Index > 0 {
-			return v, cmp.Or(failed, err)
+		here, failed := s.records.Get(ctx, id, false)
+		if failed != nil {
+			return v, unknown(failed)
+		}
+		if !here.Exists && here.Index > 0 {
+			return v, err
 		}
 	default:
 		return v, err
@@ -146,6 +149,13 @@ func (s *Store) Record(ctx context.Context, id wire.ID) (consensus.Record, uint6
 		index = s.Member().Status().Applied
 		return err
 	})
+	if errors.Is(err, consensus.ErrStopped) {
+		// A stopped member hands out no records, but it still tells its peers that a copy is damaged.
+		if _, damage := s.records.Get(ctx, id, true); replica.IsDamage(damage) {
+			return consensus.Record{}, 0, damage
+		}
+		err = stoppedError(err)
+	}
 	if err != nil {
 		return consensus.Record{}, 0, err
 	}
@@ -178,7 +188,7 @@ func (s *Store) repair(ctx context.Context, id wire.ID) error {
 			s.noteRepair("replaced a damaged record with the copy of another machine", id)
 			return nil
 		}
-		if !replica.IsDamage(err) {
+		if !replica.IsDamage(a.err) { // A local failure does not mean that the peer's copy is damaged.
 			failed = err
 		}
 	}

@@ -315,14 +315,30 @@ func (s *Store) change(ctx context.Context, c consensus.Change) error {
 	return errorOf(outcomes[0])
 }
 
-// statusOf returns what an error of the log means to those who know nodes.
+// statusOf converts an error of the Raft member to an error with a wire.Status.
 func statusOf(err error) error {
 	var status wire.Status
 	switch {
+	case errors.Is(err, consensus.ErrStopped):
+		return stoppedError(err)
 	case err == nil, errors.As(err, &status), errors.Is(err, context.Canceled):
 		return err
 	case errors.Is(err, consensus.ErrUnknown), errors.Is(err, context.DeadlineExceeded):
 		return fmt.Errorf("%w: %w", wire.ErrTimeout, err)
 	}
 	return fmt.Errorf("%w: %w", wire.ErrNoRoute, err)
+}
+
+// stoppedError returns the error for a request to a stopped member. The reason for the stop is included as
+// text only. It can contain the status of another record, such as wire.ErrChecksum, and callers would then
+// report the record that they asked for as lost.
+func stoppedError(reason error) error {
+	status := wire.ErrNoRoute
+	switch {
+	case errors.Is(reason, wire.ErrNoSpace):
+		status = wire.ErrNoSpace
+	case errors.Is(reason, wire.ErrReadOnly):
+		status = wire.ErrReadOnly
+	}
+	return fmt.Errorf("%w: %s", status, reason.Error())
 }
