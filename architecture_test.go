@@ -27,6 +27,7 @@ const module = "github.com/elliptics-registry/elliptics-registry/"
 // contains it, and a package in none of these folders fails the test.
 var layers = [][]string{
 	{"cmd", "examples", "benchmarks", "e2e"},
+	{"internal/cli"},
 	{"internal/server"},
 	{"internal/admin", "driver"},
 	{"internal/distribution"},
@@ -56,7 +57,8 @@ func layerOf(dir string) int {
 // libraries lists the third-party modules that each package may import. A package that
 // is not listed may import only the standard library.
 var libraries = map[string][]string{
-	"cmd/elliptics-registry":              {"github.com/distribution/reference", "github.com/dustin/go-humanize", "github.com/opencontainers/go-digest", "github.com/sirupsen/logrus", "github.com/spf13/cobra", "github.com/spf13/pflag", "github.com/vbauerster/mpb/v8", "golang.org/x/crypto/x509roots/fallback", "golang.org/x/term"},
+	"cmd/elliptics-registry":              {"github.com/distribution/reference", "github.com/dustin/go-humanize", "github.com/opencontainers/go-digest", "github.com/sirupsen/logrus", "github.com/spf13/cobra", "github.com/spf13/pflag", "golang.org/x/crypto/x509roots/fallback"},
+	"internal/cli":                        {"github.com/dustin/go-humanize", "github.com/opencontainers/go-digest", "github.com/sirupsen/logrus", "github.com/spf13/cobra", "github.com/spf13/pflag", "github.com/vbauerster/mpb/v8", "golang.org/x/term"},
 	"internal/server":                     {"github.com/distribution/distribution/v3", "github.com/docker/docker-credential-helpers", "github.com/dustin/go-humanize", "github.com/go-jose/go-jose/v4", "github.com/google/uuid", "github.com/sirupsen/logrus", "go.opentelemetry.io/contrib", "go.opentelemetry.io/otel", "golang.org/x/crypto"},
 	"internal/distribution/upgrade":       {"github.com/opencontainers/go-digest", "golang.org/x/sync"},
 	"internal/server/access":              {"github.com/go-jose/go-jose/v4", "github.com/opencontainers/go-digest", "golang.org/x/crypto"},

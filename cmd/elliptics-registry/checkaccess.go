@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/suggest"
@@ -44,7 +45,7 @@ clients without a login. A token may permit less than its user's rules.`,
 			}
 			for _, g := range groups {
 				if !strings.Contains(g, ":") {
-					return usagef("--group: bad value %q; expected a group of an issuer, such as keycloak:staff: local groups are in the configuration", g)
+					return cli.Usagef("--group: bad value %q; expected a group of an issuer, such as keycloak:staff: local groups are in the configuration", g)
 				}
 			}
 			flags.findInstalled()
@@ -56,13 +57,13 @@ clients without a login. A token may permit less than its user's rules.`,
 				return err
 			}
 			for _, mistake := range settings.Tolerated {
-				fmt.Fprintln(cmd.ErrOrStderr(), "warning:", printable(mistake))
+				fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cli.Printable(mistake))
 			}
 			repository, _ := server.FullName(settings, args[1])
 			list := permissions(settings, user, repository)
 			out := cmd.OutOrStdout()
 			if json {
-				return (&reportFlags{json: true}).write(out, list)
+				return (&cli.ReportFlags{JSON: true}).Write(out, list)
 			}
 			if settings.Policy.Access == nil {
 				fmt.Fprintln(out, "There is no policy.access: no rules apply.")
@@ -78,7 +79,7 @@ clients without a login. A token may permit less than its user's rules.`,
 				}
 				rows = append(rows, []string{string(p.Action), allowed, rules})
 			}
-			return new(digestTable).print(out, rows)
+			return new(cli.DigestTable).Print(out, rows)
 		},
 	}
 	flags.add(cmd.Flags())
@@ -95,11 +96,11 @@ func refuseGroup(s *config.Settings, name string) error {
 	case !isGroup:
 		return nil
 	case strings.Contains(group, ":"):
-		return usagef("%s is a group, not a user; give a user of its issuer, and --group %s", name, group)
+		return cli.Usagef("%s is a group, not a user; give a user of its issuer, and --group %s", name, group)
 	case !known:
-		return usagef("the group %s is not in policy.groups%s", group, suggest.DidYouMean(group, slices.Collect(maps.Keys(s.Config.Policy.Groups))))
+		return cli.Usagef("the group %s is not in policy.groups%s", group, suggest.DidYouMean(group, slices.Collect(maps.Keys(s.Config.Policy.Groups))))
 	}
-	return usagef("%s is a group, not a user; give one of its members: %s", name, strings.Join(members, ", "))
+	return cli.Usagef("%s is a group, not a user; give one of its members: %s", name, strings.Join(members, ", "))
 }
 
 // permissions returns all actions. Without rules, every authenticated user may do

@@ -11,6 +11,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
 // check-config --connect finds what the file cannot show.
@@ -75,7 +76,7 @@ func TestCheckConfigRefusesAsServe(t *testing.T) {
 				t.Setenv(name, value)
 			}
 			checked, served := runCommand(t, "check-config", file), runCommand(t, "serve", "--config", file)
-			require.Equal(t, statusProblems, checked.status, c.want)
+			require.Equal(t, cli.StatusProblems, checked.status, c.want)
 			require.Contains(t, checked.message(t), c.want)
 			require.NotZero(t, served.status)
 			require.Contains(t, served.message(t), c.want)
@@ -90,9 +91,9 @@ func TestCheckConfigRefusesAsServe(t *testing.T) {
 
 	bad := filepath.Join(t.TempDir(), "config.yml")
 	require.NoError(t, os.WriteFile(bad, []byte("version: 0.1\n"), 0o600))
-	require.Equal(t, statusProblems, runCommand(t, "check-config", bad).status)
-	require.Equal(t, statusUsage, runCommand(t, "check-config").status)
-	require.Equal(t, statusUsage, runCommand(t, "serve", "--config", bad).status)
+	require.Equal(t, cli.StatusProblems, runCommand(t, "check-config", bad).status)
+	require.Equal(t, cli.StatusUsage, runCommand(t, "check-config").status)
+	require.Equal(t, cli.StatusUsage, runCommand(t, "serve", "--config", bad).status)
 }
 
 // What serve would start with, but cannot mean what it seems to, is an error here. Each
@@ -106,7 +107,7 @@ func TestCheckConfigNamesLines(t *testing.T) {
 	} {
 		require.NoError(t, os.WriteFile(file, []byte("version: 0.1\nstorage: {elliptics: {embedded: /data}}\n"+text+"\n"), 0o600))
 		r := runCommand(t, "check-config", file)
-		require.Equal(t, statusProblems, r.status)
+		require.Equal(t, cli.StatusProblems, r.status)
 		require.Contains(t, r.message(t), file+want)
 	}
 }

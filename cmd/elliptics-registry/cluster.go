@@ -13,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
 func clusterCommand() *cobra.Command {
@@ -83,12 +84,12 @@ func printCluster(w io.Writer, s *cluster.Status) error {
 		if m.Votes {
 			vote = "yes"
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\n", printable(m.Name), vote, printable(m.String()))
+		fmt.Fprintf(t, "%s\t%s\t%s\n", cli.Printable(m.Name), vote, cli.Printable(m.String()))
 	}
 	if err := t.Flush(); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintln(w, printable(s.Advice()))
+	_, err := fmt.Fprintln(w, cli.Printable(s.Advice()))
 	return err
 }
 
@@ -110,7 +111,7 @@ knows the secret; see cluster secret.`,
 			if err := cluster.RemoveFrom(cmd.Context(), settings.Storage.Embedded, args[0]); err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s leaves once the others have everything. Switch it off when cluster status does not list it any more.\n", printable(args[0]))
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s leaves once the others have everything. Switch it off when cluster status does not list it any more.\n", cli.Printable(args[0]))
 			return err
 		},
 	}

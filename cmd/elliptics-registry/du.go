@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 )
@@ -39,7 +40,7 @@ type mirroredSpace struct {
 
 func duCommand() *cobra.Command {
 	var flags settingsFlags
-	var report reportFlags
+	var report cli.ReportFlags
 	var unique bool
 	cmd := &cobra.Command{
 		Use:   "du [REPOSITORY|PREFIX]",
@@ -52,9 +53,9 @@ how much no other repository shares, which is what removing the repository would
 Layers of deleted images, and of images whose push is not finished, have a row of their own
 until they are removed; quotas count them as well. Without an argument, the space that
 deleted data still takes is shown with the time when it will be free, and so are unfinished
-uploads.` + exitHelp,
+uploads.` + cli.ExitHelp,
 		Args: cobra.MaximumNArgs(1),
-		RunE: withExitStatus(func(cmd *cobra.Command, args []string) error {
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			within := ""
 			if len(args) > 0 {
 				within = args[0]
@@ -72,20 +73,20 @@ uploads.` + exitHelp,
 		}),
 	}
 	flags.add(cmd.Flags())
-	report.add(cmd, "print the table only")
+	report.AddFlags(cmd, "print the table only")
 	cmd.Flags().BoolVar(&unique, "unique", false, "also show how much no other repository shares; reads all repositories")
 	return cmd
 }
 
-func measure(cmd *cobra.Command, store *images.Store, within string, unique bool, mirrorSpace int64, flags *reportFlags) error {
-	show := startProgress(cmd, flags.quiet)
-	defer show.end()
-	show.update(stage{Name: "reading manifests"})
+func measure(cmd *cobra.Command, store *images.Store, within string, unique bool, mirrorSpace int64, flags *cli.ReportFlags) error {
+	show := cli.StartProgress(cmd, flags.Quiet)
+	defer show.End()
+	show.Update(cli.Stage{Name: "reading manifests"})
 	collector := gc.New(store, gc.Options{})
 	list, total, err := collector.Space(cmd.Context(), within, unique)
 	done := spaceReport{Repositories: list, Total: total}
 	if err == nil && within == "" {
-		show.update(stage{Name: "adding up deleted data"})
+		show.Update(cli.Stage{Name: "adding up deleted data"})
 		done.Garbage = new(gc.Garbage)
 		*done.Garbage, err = collector.Garbage(cmd.Context())
 	}
@@ -106,17 +107,17 @@ func measure(cmd *cobra.Command, store *images.Store, within string, unique bool
 			done.FreeBy = &by
 		}
 	}
-	show.end()
+	show.End()
 	switch {
 	case errors.Is(err, images.ErrNameUnknown):
-		return problemsError{err}
+		return cli.ProblemsError{Err: err}
 	case err != nil:
 		return err
 	}
 	if list == nil {
 		done.Repositories = []gc.Space{}
 	}
-	return errors.Join(printSpace(flags.text(cmd.OutOrStdout()), &done, unique), flags.write(cmd.OutOrStdout(), done))
+	return errors.Join(printSpace(flags.Text(cmd.OutOrStdout()), &done, unique), flags.Write(cmd.OutOrStdout(), done))
 }
 
 func printSpace(w io.Writer, r *spaceReport, unique bool) error {
@@ -130,13 +131,13 @@ func printSpace(w io.Writer, r *spaceReport, unique bool) error {
 	}
 	row("SIZE", "UNIQUE", "MANIFESTS", "TAGS", "REPOSITORY")
 	for _, s := range r.Repositories {
-		row(size(s.Bytes), size(s.Unique), s.Manifests, s.Tags, s.Repository)
+		row(cli.Size(s.Bytes), cli.Size(s.Unique), s.Manifests, s.Tags, s.Repository)
 	}
 	if r.Total.Unused > 0 {
-		row(size(r.Total.Unused), "", "", "", "(deleted images, unfinished pushes)")
+		row(cli.Size(r.Total.Unused), "", "", "", "(deleted images, unfinished pushes)")
 	}
 	if len(r.Repositories) != 1 || r.Total.Unused > 0 {
-		row(size(r.Total.Bytes), "", r.Total.Manifests, r.Total.Tags, "total")
+		row(cli.Size(r.Total.Bytes), "", r.Total.Manifests, r.Total.Tags, "total")
 	}
 	if err := t.Flush(); err != nil {
 		return err
@@ -144,12 +145,12 @@ func printSpace(w io.Writer, r *spaceReport, unique bool) error {
 	if m := r.Mirrored; m != nil {
 		of := ""
 		if m.Space > 0 {
-			of = " of " + size(m.Space)
+			of = " of " + cli.Size(m.Space)
 		}
-		fmt.Fprintf(w, "mirrored from other registries: %s%s\n", size(m.Bytes), of)
+		fmt.Fprintf(w, "mirrored from other registries: %s%s\n", cli.Size(m.Bytes), of)
 	}
 	if r.Garbage != nil && r.Garbage.Bytes+r.Garbage.Trash > 0 {
-		fmt.Fprintf(w, "deleted or unreferenced: %s, and %s in the trash\n", size(r.Garbage.Bytes), size(r.Garbage.Trash))
+		fmt.Fprintf(w, "deleted or unreferenced: %s, and %s in the trash\n", cli.Size(r.Garbage.Bytes), cli.Size(r.Garbage.Trash))
 	}
 	if r.FreeBy != nil {
 		fmt.Fprintf(w, "the space of deleted images and unfinished pushes will be free by %s\n", r.FreeBy.Format(time.RFC3339))
@@ -170,12 +171,12 @@ func printUnfinished(w io.Writer, list []gc.UnfinishedUpload) {
 	for _, u := range list {
 		bytes += u.Bytes
 	}
-	fmt.Fprintf(w, "unfinished uploads: %d, %s\n", len(list), size(bytes))
+	fmt.Fprintf(w, "unfinished uploads: %d, %s\n", len(list), cli.Size(bytes))
 	for i, u := range list {
 		if i == maxUnfinished {
 			fmt.Fprintf(w, "  and %d more\n", len(list)-i)
 			return
 		}
-		fmt.Fprintf(w, "  %s in %s, expires %s\n", size(u.Bytes), u.Repository, u.Expires.Format(time.RFC3339))
+		fmt.Fprintf(w, "  %s in %s, expires %s\n", cli.Size(u.Bytes), u.Repository, u.Expires.Format(time.RFC3339))
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
@@ -86,15 +87,15 @@ func (f *storeFlags) open(cmd *cobra.Command) (*target, *elliptics.Session, erro
 	checkers := map[string]elliptics.Checker{"one": elliptics.One, "quorum": elliptics.Quorum, "all": elliptics.All}
 	checker, ok := checkers[f.checker]
 	if !ok {
-		return nil, nil, usagef("--checker: bad value %q; expected one, quorum or all", f.checker)
+		return nil, nil, cli.Usagef("--checker: bad value %q; expected one, quorum or all", f.checker)
 	}
 	if f.timeout <= 0 {
-		return nil, nil, usagef("--timeout: bad value %v; expected more than zero", f.timeout)
+		return nil, nil, cli.Usagef("--timeout: bad value %v; expected more than zero", f.timeout)
 	}
 	groups := make([]uint32, 0, len(f.groups))
 	for _, g := range f.groups {
 		if g == 0 || uint(uint32(g)) != g {
-			return nil, nil, usagef("--group: bad value %d; expected a number from 1 to 4294967295", g)
+			return nil, nil, cli.Usagef("--group: bad value %d; expected a number from 1 to 4294967295", g)
 		}
 		if !slices.Contains(groups, uint32(g)) {
 			groups = append(groups, uint32(g))
@@ -134,7 +135,7 @@ func (f *storeFlags) connect(cmd *cobra.Command) (*target, error) {
 	remote, data, file := cmd.Flag("remote").Changed, cmd.Flag("data").Changed, cmd.Flag("config").Changed
 	switch {
 	case remote && (data || file):
-		return nil, usagef("--remote cannot be combined with --data or --config")
+		return nil, cli.Usagef("--remote cannot be combined with --data or --config")
 	case remote:
 		return f.connectTo(f.remotes)
 	case file:
@@ -171,7 +172,7 @@ func (f *storeFlags) connect(cmd *cobra.Command) (*target, error) {
 func (f *storeFlags) connectTo(remotes []string) (*target, error) {
 	n, err := elliptics.New(elliptics.Config{Remotes: remotes, WaitTimeout: f.timeout, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
-		return nil, usageError{err}
+		return nil, cli.UsageError{Err: err}
 	}
 	return &target{client: n, close: n.Close}, nil
 }
@@ -235,9 +236,9 @@ func (t *table) row(document any, format string, cells ...any) error {
 	for i, c := range cells {
 		switch c := c.(type) {
 		case string:
-			cells[i] = printable(c)
+			cells[i] = cli.Printable(c)
 		case error:
-			cells[i] = printable(c.Error())
+			cells[i] = cli.Printable(c.Error())
 		}
 	}
 	_, err := fmt.Fprintf(t.text, format+"\n", cells...)

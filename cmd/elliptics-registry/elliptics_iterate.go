@@ -10,6 +10,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
 // entryDocument is what iterate prints in JSON for each record.
@@ -41,7 +42,7 @@ those that were never committed are listed with --uncommitted only.`,
 		Args: cobra.NoArgs,
 		RunE: f.run(func(cmd *cobra.Command, _ *elliptics.Client, s *elliptics.Session, _ []string) error {
 			if data && !f.json {
-				return usagef("--with-data: needs --json, in which it is base64")
+				return cli.Usagef("--with-data: needs --json, in which it is base64")
 			}
 			it := elliptics.Iteration{Data: data}
 			var err error

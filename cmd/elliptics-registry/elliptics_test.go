@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
 // tool runs `elliptics` commands on a cluster.
@@ -119,7 +120,7 @@ func TestEllipticsConfig(t *testing.T) {
 		require.Equal(t, want, r.out)
 	}
 	r := runCommand(t, "elliptics", "routes", "--config", file, "--remote", "127.0.0.1:1:2")
-	require.Equal(t, statusUsage, r.status)
+	require.Equal(t, cli.StatusUsage, r.status)
 	require.Equal(t, "--remote cannot be combined with --data or --config", r.message(t))
 
 	cmd := program(t, nil, "elliptics", "routes")

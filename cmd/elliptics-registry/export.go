@@ -11,6 +11,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/backup"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
@@ -31,7 +32,7 @@ old snapshots can be removed with rm.
 It needs no running registry, and changes nothing. --group exports from a single
 replica if the others are lost.
 
-If something cannot be read, it is listed, and the exit status is 1.` + exitHelp
+If something cannot be read, it is listed, and the exit status is 1.` + cli.ExitHelp
 
 const exportExamples = `  elliptics-registry export images
   elliptics-registry export team.tar team
@@ -41,8 +42,8 @@ const exportExamples = `  elliptics-registry export images
 // exportFlags are the flags of export.
 type exportFlags struct {
 	settings   settingsFlags
-	report     reportFlags
-	rate       byteRate
+	report     cli.ReportFlags
+	rate       cli.ByteRate
 	options    backup.ExportOptions
 	groups     []uint
 	acceptLoss bool
@@ -56,11 +57,11 @@ func exportCommand() *cobra.Command {
 		Long:    exportHelp,
 		Example: exportExamples,
 		Args:    cobra.MinimumNArgs(1),
-		RunE:    withExitStatus(func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0], args[1:]) }),
+		RunE:    cli.WithExitStatus(func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0], args[1:]) }),
 	}
 	f.settings.add(cmd.Flags())
-	f.report.add(cmd, "print only what failed")
-	f.rate.add(cmd, "the registry")
+	f.report.AddFlags(cmd, "print only what failed")
+	f.rate.AddFlags(cmd, "the registry")
 	fs := cmd.Flags()
 	fs.BoolVar(&f.options.Snapshots, "snapshot", false, "make a new directory in DESTINATION, with links to the previous one")
 	fs.IntVar(&f.options.Keep, "keep", 0, "with --snapshot, remove all but the newest `number` afterwards (default: none)")
@@ -80,11 +81,11 @@ func (f *exportFlags) run(cmd *cobra.Command, destination string, repositories [
 	}
 	switch {
 	case f.options.Keep < 0:
-		return usagef("--keep: bad value %d; expected a positive number", f.options.Keep)
+		return cli.Usagef("--keep: bad value %d; expected a positive number", f.options.Keep)
 	case f.options.Keep > 0 && !f.options.Snapshots:
-		return usagef("--keep is for snapshots; add --snapshot")
+		return cli.Usagef("--keep is for snapshots; add --snapshot")
 	}
-	if err := errors.Join(checkJobs(f.options.Jobs), f.report.check()); err != nil {
+	if err := errors.Join(checkJobs(f.options.Jobs), f.report.Check()); err != nil {
 		return err
 	}
 	f.options.Repositories, f.options.Rate = repositories, int64(f.rate)
@@ -119,9 +120,9 @@ func (f *exportFlags) load() (*config.Settings, error) {
 }
 
 func (f *exportFlags) runExport(cmd *cobra.Command, ex *backup.Exporter, destination string) error {
-	show := startProgress(cmd, f.report.quiet)
-	defer show.end()
-	show.follow(func() stage {
+	show := cli.StartProgress(cmd, f.report.Quiet)
+	defer show.End()
+	show.Follow(func() cli.Stage {
 		p := ex.Progress()
 		if p.Verified > 0 {
 			p.Bytes = p.Verified
@@ -130,21 +131,21 @@ func (f *exportFlags) runExport(cmd *cobra.Command, ex *backup.Exporter, destina
 		return transferStage("exporting", p)
 	})
 	report, ended := ex.Run(cmd.Context(), destination)
-	show.end()
+	show.End()
 	switch {
 	case errors.Is(ended, context.Canceled):
 		ended = errors.New("interrupted; to continue, run the same command again")
 	case errors.Is(ended, backup.ErrDestination):
-		ended = usageError{ended}
+		ended = cli.UsageError{Err: ended}
 	}
 	if ended == nil || report.ProblemCount > 0 {
-		printExported(f.report.text(cmd.OutOrStdout()), report, f.report.quiet)
+		printExported(f.report.Text(cmd.OutOrStdout()), report, f.report.Quiet)
 	}
-	if err := f.report.write(cmd.OutOrStdout(), report); err != nil || ended != nil {
+	if err := f.report.Write(cmd.OutOrStdout(), report); err != nil || ended != nil {
 		return errors.Join(asProblem(ended), err)
 	}
 	if n := report.ProblemCount; n > 0 {
-		return problemsError{fmt.Errorf("cannot export %s for the reasons above", plural(n, "thing"))}
+		return cli.ProblemsError{Err: fmt.Errorf("cannot export %s for the reasons above", cli.Plural(n, "thing"))}
 	}
 	return nil
 }
@@ -154,7 +155,7 @@ func printExported(w io.Writer, r *backup.ExportReport, quiet bool) {
 		fmt.Fprintln(w, "failed:", p)
 	}
 	if n := r.ProblemCount - len(r.Problems); n > 0 {
-		fmt.Fprintln(w, "and", plural(n, "other problem"))
+		fmt.Fprintln(w, "and", cli.Plural(n, "other problem"))
 	}
 	if quiet || !r.Complete {
 		return
@@ -163,10 +164,10 @@ func printExported(w io.Writer, r *backup.ExportReport, quiet bool) {
 	if r.DryRun {
 		verb = "would export"
 	}
-	fmt.Fprintf(w, "%s %s and %s of %s, as of %s\n", verb, plural(r.Manifests, "manifest"), plural(r.Tags, "tag"), plural(r.Repositories, "repository"), r.Moment.Format(time.RFC3339))
-	fmt.Fprintf(w, "copied %s, %s\n", plural(r.Blobs, "blob"), size(r.Bytes))
+	fmt.Fprintf(w, "%s %s and %s of %s, as of %s\n", verb, cli.Plural(r.Manifests, "manifest"), cli.Plural(r.Tags, "tag"), cli.Plural(r.Repositories, "repository"), r.Moment.Format(time.RFC3339))
+	fmt.Fprintf(w, "copied %s, %s\n", cli.Plural(r.Blobs, "blob"), cli.Size(r.Bytes))
 	if r.Partial > 0 {
-		fmt.Fprintf(w, "incomplete: %s, with layers that were never pulled; only a mirror of the same registry can fetch them\n", plural(r.Partial, "mirrored manifest"))
+		fmt.Fprintf(w, "incomplete: %s, with layers that were never pulled; only a mirror of the same registry can fetch them\n", cli.Plural(r.Partial, "mirrored manifest"))
 	}
 	for _, name := range r.Removed {
 		fmt.Fprintln(w, "removed snapshot", name)

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
@@ -89,11 +90,11 @@ func TestExport(t *testing.T) {
 		"export x --snapshot --jobs 0":                 "--jobs: bad value 0",
 	} {
 		r := runCommand(t, append(strings.Fields(args), with(dir)...)...)
-		require.Equal(t, statusUsage, r.status, "%s: %s", args, r.errOut)
+		require.Equal(t, cli.StatusUsage, r.status, "%s: %s", args, r.errOut)
 		require.Contains(t, r.message(t), want)
 	}
 	r = runCommand(t, append([]string{"export", filepath.Join(t.TempDir(), "x"), "nowhere"}, with(dir)...)...)
-	require.Equal(t, statusProblems, r.status)
+	require.Equal(t, cli.StatusProblems, r.status)
 	require.Contains(t, r.message(t), "unknown repository")
 }
 

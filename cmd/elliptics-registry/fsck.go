@@ -4,6 +4,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
@@ -25,18 +26,18 @@ Registries can run meanwhile: data younger than --grace is not touched. Every gr
 answer.
 
 --rewrite-future repairs data that a registry wrote while its clock was ahead. Without it,
-such data cannot be changed until that time. Correct all clocks and stop all registries first.` + exitHelp,
+such data cannot be changed until that time. Correct all clocks and stop all registries first.` + cli.ExitHelp,
 		Args: cobra.NoArgs,
-		RunE: withExitStatus(func(cmd *cobra.Command, _ []string) error {
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			switch {
 			case repairs && dryRun:
-				return usagef("--repair and --dry-run exclude each other")
+				return cli.Usagef("--repair and --dry-run exclude each other")
 			case tool.options.Grace < store.MinContentGrace && !tool.options.Offline:
-				return usagef("--grace: %s is too short while a registry runs, at least %s is needed; if no registry is running, add --offline", tool.options.Grace, store.MinContentGrace)
+				return cli.Usagef("--grace: %s is too short while a registry runs, at least %s is needed; if no registry is running, add --offline", tool.options.Grace, store.MinContentGrace)
 			}
 			if future {
 				if repairs || dryRun || tool.options.Digests || tool.options.State != "" {
-					return usagef("--rewrite-future cannot be combined with --repair, --dry-run, --digests, or --state; fsck without flags lists what is from the future")
+					return cli.Usagef("--rewrite-future cannot be combined with --repair, --dry-run, --digests, or --state; fsck without flags lists what is from the future")
 				}
 				return tool.rewriteFuture(cmd, &flags)
 			}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
@@ -105,12 +106,12 @@ func TestRewriteFuture(t *testing.T) {
 		require.ErrorContains(t, err, "all registries must be stopped")
 	})
 	out, err := output("fsck", "--data", dir)
-	require.Equal(t, statusProblems, exitStatus(err), "%v", err)
+	require.Equal(t, cli.StatusProblems, cli.ExitStatus(err), "%v", err)
 	require.Contains(t, out, "record from the future tag:r:v (written at ")
 	require.Contains(t, out, "fsck --rewrite-future")
 	for _, flag := range []string{"--repair", "--dry-run", "--digests"} {
 		_, err = output("fsck", "--rewrite-future", flag, "--data", dir)
-		require.Equal(t, statusUsage, exitStatus(err), flag)
+		require.Equal(t, cli.StatusUsage, cli.ExitStatus(err), flag)
 	}
 	out, err = output("fsck", "--rewrite-future", "--data", dir)
 	require.NoError(t, err, "%s", out)

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
@@ -67,7 +68,7 @@ const maxItems = 10_000
 
 func garbageCollectCommand() *cobra.Command {
 	var flags settingsFlags
-	var report reportFlags
+	var report cli.ReportFlags
 	var dry, now bool
 	cmd := &cobra.Command{
 		Use:     "garbage-collect",
@@ -87,15 +88,15 @@ Nothing is removed unless all groups can be read.
 --now frees the space of everything deleted before it returns. Deleted and overwritten
 images can then no longer be restored, pulls of them fail, and clients start again with
 uploads that have received nothing for 15 minutes. A push that relies on a layer of a
-deleted image may have to be repeated.` + exitHelp,
+deleted image may have to be repeated.` + cli.ExitHelp,
 		Args: cobra.NoArgs,
-		RunE: withExitStatus(func(cmd *cobra.Command, _ []string) error {
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			settings, err := flags.loadFor(&report)
 			if err != nil {
 				return err
 			}
 			for _, mistake := range settings.Tolerated {
-				fmt.Fprintln(cmd.ErrOrStderr(), "warning:", printable(mistake))
+				fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cli.Printable(mistake))
 			}
 			return withImages(cmd, settings, func(s *backend.Storage, store *images.Store) error {
 				var audit *access.Audit
@@ -110,7 +111,7 @@ deleted image may have to be repeated.` + exitHelp,
 		}),
 	}
 	flags.add(cmd.Flags())
-	report.add(cmd, "print nothing")
+	report.AddFlags(cmd, "print nothing")
 	// Other registries need to be offline for this, and scripts say so.
 	cmd.Flags().Bool("offline", false, "")
 	_ = cmd.Flags().MarkDeprecated("offline", "clients can push and pull meanwhile") // fails for unknown flags only
@@ -121,22 +122,22 @@ deleted image may have to be repeated.` + exitHelp,
 
 // collectGarbage applies retention rules, runs the due checks, and empties the
 // trash.
-func collectGarbage(cmd *cobra.Command, s *backend.Storage, collector *gc.Collector, opt gc.RunOptions, audit *access.Audit, flags *reportFlags) error {
+func collectGarbage(cmd *cobra.Command, s *backend.Storage, collector *gc.Collector, opt gc.RunOptions, audit *access.Audit, flags *cli.ReportFlags) error {
 	dry := opt.DryRun
-	show := startProgress(cmd, flags.quiet)
-	defer show.end()
+	show := cli.StartProgress(cmd, flags.Quiet)
+	defer show.End()
 	report := collectReport{DryRun: dry, Now: opt.Now, Begun: time.Now().UTC(), Retention: []gc.Expired{}, Items: []collectItem{}}
-	show.update(stage{Name: "applying retention rules"})
+	show.Update(cli.Stage{Name: "applying retention rules"})
 	err := collector.ApplyRetention(cmd.Context(), dry, func(e gc.Expired) {
 		audit.Write(server.ExpiredRecord(e))
 		if report.Expired++; report.Expired <= maxExpired {
 			report.Retention = append(report.Retention, e)
 		}
-		if !flags.quiet {
-			printExpired(flags.text(show.stdout()), &e, dry)
+		if !flags.Quiet {
+			printExpired(flags.Text(show.Stdout()), &e, dry)
 		}
 	})
-	out := flags.text(show.stdout())
+	out := flags.Text(show.Stdout())
 	deleted := false // whether anything can be undeleted
 	found := func(r gc.Decision) {
 		item := collectItem{Done: r.Done, Kind: r.Kind, Name: r.Name, Bytes: r.Bytes}
@@ -150,17 +151,17 @@ func collectGarbage(cmd *cobra.Command, s *backend.Storage, collector *gc.Collec
 		} else {
 			report.LeftOut++
 		}
-		if !flags.quiet {
+		if !flags.Quiet {
 			fmt.Fprintln(out, describeCollected(&item, dry))
 		}
 	}
 	var r gc.Result
 	if err == nil {
 		const name = "checking for unreferenced data"
-		show.update(stage{Name: name})
+		show.Update(cli.Stage{Name: name})
 		opt.Found = found
 		opt.Progress = func(done, all int) {
-			show.update(stage{Name: name, Done: int64(done), Total: int64(all), Unit: "checks"})
+			show.Update(cli.Stage{Name: name, Done: int64(done), Total: int64(all), Unit: "checks"})
 		}
 		r, err = collector.Run(cmd.Context(), opt)
 	}
@@ -176,7 +177,7 @@ func collectGarbage(cmd *cobra.Command, s *backend.Storage, collector *gc.Collec
 		report.FreeBy = &by
 	}
 	if err == nil && !dry {
-		show.update(stage{Name: "emptying the trash", Unit: "chunks"})
+		show.Update(cli.Stage{Name: "emptying the trash", Unit: "chunks"})
 		report.Chunks, err = collector.EmptyTrash(cmd.Context())
 	}
 	if err == nil && !dry && opt.Now {
@@ -185,7 +186,7 @@ func collectGarbage(cmd *cobra.Command, s *backend.Storage, collector *gc.Collec
 		report.Chunks += more
 	}
 	if err == nil && !dry && opt.Now {
-		show.update(stage{Name: "compacting"})
+		show.Update(cli.Stage{Name: "compacting"})
 		err = s.Compact(cmd.Context())
 	}
 	report.Unfinished = []gc.UnfinishedUpload{}
@@ -198,14 +199,14 @@ func collectGarbage(cmd *cobra.Command, s *backend.Storage, collector *gc.Collec
 		report.Unfinished = slices.DeleteFunc(report.Unfinished, func(u gc.UnfinishedUpload) bool { return removed[u.Repository+"/"+u.ID] })
 		report.Unfinished = report.Unfinished[:min(len(report.Unfinished), maxItems)]
 	}
-	show.end()
+	show.End()
 	report.Ended, report.Complete = time.Now().UTC(), err == nil
 	report.Notes, report.Memberships, report.Blobs, report.Bytes = r.Checks, r.Memberships, r.Blobs, r.Bytes
 	report.Manifests, report.Forgotten, report.Uploads, report.Condemned, report.Young = r.Manifests, r.Erased, r.Uploads, r.Condemned, r.Postponed
-	if err == nil && !flags.quiet {
-		printCollection(flags.text(cmd.OutOrStdout()), &report)
+	if err == nil && !flags.Quiet {
+		printCollection(flags.Text(cmd.OutOrStdout()), &report)
 	}
-	return errors.Join(err, flags.write(cmd.OutOrStdout(), report))
+	return errors.Join(err, flags.Write(cmd.OutOrStdout(), report))
 }
 
 func printExpired(w io.Writer, e *gc.Expired, dry bool) {
@@ -229,7 +230,7 @@ func describeCollected(i *collectItem, dry bool) string {
 		s = "kept until " + i.Until.Format(time.RFC3339) + ": " + s
 	}
 	if i.Bytes > 0 {
-		s += " (" + size(i.Bytes) + ")"
+		s += " (" + cli.Size(i.Bytes) + ")"
 	}
 	return s
 }
@@ -242,7 +243,7 @@ func printCollection(w io.Writer, r *collectReport) {
 	if r.Expired > 0 {
 		fmt.Fprintf(w, "%s by retention rules: %d\n", expired, r.Expired)
 	}
-	fmt.Fprintf(w, "%s %s, %s (%s), %s\n", verb, plural(r.Manifests+r.Forgotten, "manifest"), plural(r.Blobs, "blob"), size(r.Bytes), plural(r.Uploads, "upload"))
+	fmt.Fprintf(w, "%s %s, %s (%s), %s\n", verb, cli.Plural(r.Manifests+r.Forgotten, "manifest"), cli.Plural(r.Blobs, "blob"), cli.Size(r.Bytes), cli.Plural(r.Uploads, "upload"))
 	if r.Condemned+r.Young > 0 {
 		fmt.Fprintf(w, "unreferenced, to be removed in a later run: %d; too recent, to be checked again: %d\n", r.Condemned, r.Young)
 	}
@@ -254,7 +255,7 @@ func printCollection(w io.Writer, r *collectReport) {
 		fmt.Fprintf(w, "recently pushed or deleted, to be checked %s: %d\n", when, r.Waiting)
 	}
 	if !r.DryRun {
-		fmt.Fprintf(w, "removed %s of content deleted earlier\n", plural(r.Chunks, "chunk"))
+		fmt.Fprintf(w, "removed %s of content deleted earlier\n", cli.Plural(r.Chunks, "chunk"))
 	}
 	printUnfinished(w, r.Unfinished)
 	if r.FreeBy != nil {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
@@ -77,10 +78,10 @@ func TestHealthReasons(t *testing.T) {
 
 	status = http.StatusServiceUnavailable
 	r := runCommand(t, "health", "--listen", port)
-	require.Equal(t, statusProblems, r.status)
+	require.Equal(t, cli.StatusProblems, r.status)
 	require.Contains(t, r.message(t), "responds with 503 Service Unavailable: group 1 has no space left; only pulls work")
 	r = runCommand(t, "health", "--listen", port, "--json")
-	require.Equal(t, statusProblems, r.status)
+	require.Equal(t, cli.StatusProblems, r.status)
 	require.JSONEq(t, body, r.out)
 }
 
@@ -93,7 +94,7 @@ func TestHealthWithListen(t *testing.T) {
 	r := runCommand(t, "health", "--listen", port)
 	require.Zero(t, r.status, r.errOut)
 	r = runCommand(t, "health", "--listen", "here")
-	require.Equal(t, statusUsage, r.status)
+	require.Equal(t, cli.StatusUsage, r.status)
 	require.Contains(t, r.message(t), `--listen: bad value "here"`)
 
 	server.Close()
@@ -111,7 +112,7 @@ func TestHealthOfDirectory(t *testing.T) {
 	defer other.Close()
 	t.Setenv("REGISTRY_HTTP_ADDR", strings.TrimPrefix(other.URL, "http://"))
 	r := runCommand(t, "health", "--data", filepath.Join(dir, "dta"))
-	require.Equal(t, statusUsage, r.status, "another registry is healthy")
+	require.Equal(t, cli.StatusUsage, r.status, "another registry is healthy")
 	require.Contains(t, r.message(t), "no registry data")
 
 	settings, err := config.Default(dir)

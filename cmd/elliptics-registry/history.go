@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
@@ -34,7 +35,7 @@ const (
 func historyCommand() *cobra.Command {
 	var flags settingsFlags
 	var json bool
-	var table digestTable
+	var table cli.DigestTable
 	cmd := &cobra.Command{
 		Use:   "history REPOSITORY:TAG[@DIGEST]",
 		Short: "List the images that a tag has pointed to",
@@ -44,15 +45,15 @@ and by whom, and whether the image exists, is deleted and can be restored with
 remembers its last 50 changes.
 
 Users are known if the registry authenticates them. Names in parentheses, such as
-(undelete) and (review), are commands and background jobs of this program.` + exitHelp,
+(undelete) and (review), are commands and background jobs of this program.` + cli.ExitHelp,
 		Args: cobra.ExactArgs(1),
-		RunE: withExitStatus(func(cmd *cobra.Command, args []string) error {
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			want, err := parseReference(args[0])
 			if err != nil {
 				return err
 			}
 			if want.Tag == "" {
-				return usagef("%q names no tag; expected REPOSITORY:TAG", args[0])
+				return cli.Usagef("%q names no tag; expected REPOSITORY:TAG", args[0])
 			}
 			settings, err := flags.loadExisting()
 			if err != nil {
@@ -72,7 +73,7 @@ Users are known if the registry authenticates them. Names in parentheses, such a
 		}),
 	}
 	flags.add(cmd.Flags())
-	table.add(cmd.Flags())
+	table.AddFlags(cmd.Flags())
 	cmd.Flags().BoolVar(&json, "json", false, "print JSON instead of a table")
 	return cmd
 }
@@ -83,7 +84,7 @@ func versionsOf(list []images.TagVersion, want images.Undelete) ([]images.TagVer
 	if want.Digest == "" {
 		return list, nil
 	}
-	d, err := expand(want.Digest, func(found func(digest.Digest)) error {
+	d, err := cli.ExpandDigest(want.Digest, func(found func(digest.Digest)) error {
 		for _, v := range list {
 			found(v.Digest)
 		}
@@ -94,12 +95,12 @@ func versionsOf(list []images.TagVersion, want images.Undelete) ([]images.TagVer
 	}
 	list = slices.DeleteFunc(list, func(v images.TagVersion) bool { return v.Digest != d })
 	if len(list) == 0 {
-		return nil, problemsError{fmt.Errorf("%s:%s has not pointed to %s in its last 50 changes", want.Repository, want.Tag, d)}
+		return nil, cli.ProblemsError{Err: fmt.Errorf("%s:%s has not pointed to %s in its last 50 changes", want.Repository, want.Tag, d)}
 	}
 	return list, nil
 }
 
-func writeHistory(out io.Writer, list []images.TagVersion, asJSON bool, table *digestTable) error {
+func writeHistory(out io.Writer, list []images.TagVersion, asJSON bool, table *cli.DigestTable) error {
 	versions := make([]tagVersion, 0, len(list))
 	for _, v := range list {
 		version := tagVersion{Time: v.Set.UTC(), Digest: v.Digest, By: v.By, With: v.With}
@@ -116,7 +117,7 @@ func writeHistory(out io.Writer, list []images.TagVersion, asJSON bool, table *d
 		versions = append(versions, version)
 	}
 	if asJSON {
-		return (&reportFlags{json: true}).write(out, versions)
+		return (&cli.ReportFlags{JSON: true}).Write(out, versions)
 	}
 	rows := [][]string{{"TIME", "POINTS TO", "BY", "IMAGE"}}
 	for _, v := range versions {
@@ -134,5 +135,5 @@ func writeHistory(out io.Writer, list []images.TagVersion, asJSON bool, table *d
 		}
 		rows = append(rows, []string{v.Time.Format(time.RFC3339), what, by, state})
 	}
-	return table.print(out, rows)
+	return table.Print(out, rows)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/backup"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
@@ -39,7 +40,7 @@ If something cannot be imported, it is listed, and the exit status is 1.
 
 Without SOURCE, this converts images that the registry's own storage has in the format
 of CNCF Distribution, from the first versions or from a registry with the storage
-driver. Layers are not copied. This can only be undone with a copy made before.` + exitHelp
+driver. Layers are not copied. This can only be undone with a copy made before.` + cli.ExitHelp
 
 const importExamples = `  elliptics-registry import /var/lib/registry --dry-run
   elliptics-registry import backup/2026-12-20T03-00-00Z team/app
@@ -49,8 +50,8 @@ const importExamples = `  elliptics-registry import /var/lib/registry --dry-run
 // importFlags are the flags of import.
 type importFlags struct {
 	settings settingsFlags
-	report   reportFlags
-	rate     byteRate
+	report   cli.ReportFlags
+	rate     cli.ByteRate
 	options  backup.ImportOptions
 	tokens   bool
 }
@@ -62,7 +63,7 @@ func importCommand() *cobra.Command {
 		Short:   "Import images from OCI layouts, a backup, or another registry's storage",
 		Long:    importHelp,
 		Example: importExamples,
-		RunE: withExitStatus(func(cmd *cobra.Command, args []string) error {
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 || len(args) == 1 && f.isOwnStore(args[0]) {
 				return f.convert(cmd)
 			}
@@ -70,8 +71,8 @@ func importCommand() *cobra.Command {
 		}),
 	}
 	f.settings.add(cmd.Flags())
-	f.report.add(cmd, "print only what failed")
-	f.rate.add(cmd, "the source")
+	f.report.AddFlags(cmd, "print only what failed")
+	f.rate.AddFlags(cmd, "the source")
 	fs := cmd.Flags()
 	fs.BoolVar(&f.options.Overwrite, "overwrite", false, "also replace tags that were pushed to this registry")
 	fs.BoolVarP(&f.options.DryRun, "dry-run", "d", false, "only list what would be imported")
@@ -87,13 +88,13 @@ func (f *importFlags) run(cmd *cobra.Command, name string, repositories []string
 			return err
 		}
 	}
-	if err := errors.Join(checkJobs(f.options.Jobs), f.report.check()); err != nil {
+	if err := errors.Join(checkJobs(f.options.Jobs), f.report.Check()); err != nil {
 		return err
 	}
 	name = backup.Newest(name)
 	source, err := backup.Open(cmd.Context(), name)
 	if err != nil {
-		return usageError{explainPermission(err)}
+		return cli.UsageError{Err: explainPermission(err)}
 	}
 	defer func() { err = errors.Join(err, source.Close()) }()
 	names, err := source.Repositories(cmd.Context())
@@ -103,7 +104,7 @@ func (f *importFlags) run(cmd *cobra.Command, name string, repositories []string
 	f.options.Repositories, f.options.Rate = repositories, int64(f.rate)
 	if len(names) > 0 && backup.IsUnnamed(names[len(names)-1]) { // no other name is before it
 		if len(repositories) != 1 {
-			return usagef("%s is a single layout without a name; choose one: import %s team/app", name, name)
+			return cli.Usagef("%s is a single layout without a name; choose one: import %s team/app", name, name)
 		}
 		f.options.Repositories, f.options.As = nil, repositories[0]
 	}
@@ -150,23 +151,23 @@ func useTempStore(p *config.Parameters) (remove func() error, err error) {
 }
 
 func (f *importFlags) runImport(cmd *cobra.Command, im *backup.Importer) error {
-	show := startProgress(cmd, f.report.quiet)
-	defer show.end()
-	show.follow(func() stage { return transferStage("importing", im.Progress()) })
+	show := cli.StartProgress(cmd, f.report.Quiet)
+	defer show.End()
+	show.Follow(func() cli.Stage { return transferStage("importing", im.Progress()) })
 	report, ended := im.Run(cmd.Context())
-	show.end()
+	show.End()
 	if errors.Is(ended, backup.ErrNoRepository) {
-		return problemsError{ended}
+		return cli.ProblemsError{Err: ended}
 	}
 	if errors.Is(ended, context.Canceled) {
 		ended = errors.New("interrupted; to continue, run the same command again")
 	}
-	printImported(f.report.text(cmd.OutOrStdout()), report, f.report.quiet)
-	if err := f.report.write(cmd.OutOrStdout(), report); err != nil || ended != nil {
+	printImported(f.report.Text(cmd.OutOrStdout()), report, f.report.Quiet)
+	if err := f.report.Write(cmd.OutOrStdout(), report); err != nil || ended != nil {
 		return errors.Join(ended, err)
 	}
 	if n := report.ProblemCount; n > 0 {
-		return problemsError{fmt.Errorf("cannot import %s for the reasons above", plural(n, "thing"))}
+		return cli.ProblemsError{Err: fmt.Errorf("cannot import %s for the reasons above", cli.Plural(n, "thing"))}
 	}
 	return nil
 }
@@ -178,18 +179,18 @@ func jobsVar(flags *pflag.FlagSet, jobs *int) {
 
 func checkJobs(n int) error {
 	if n < 1 || n > 64 {
-		return usagef("--jobs: bad value %d; expected a number from 1 to 64", n)
+		return cli.Usagef("--jobs: bad value %d; expected a number from 1 to 64", n)
 	}
 	return nil
 }
 
 // transferStage returns the progress of an import or an export.
-func transferStage(what string, p backup.Progress) stage {
-	note := fmt.Sprintf("%d of %d repositories, %s", p.RepositoriesDone, p.Repositories, plural(int(p.Manifests), "manifest"))
+func transferStage(what string, p backup.Progress) cli.Stage {
+	note := fmt.Sprintf("%d of %d repositories, %s", p.RepositoriesDone, p.Repositories, cli.Plural(int(p.Manifests), "manifest"))
 	if p.Problems > 0 {
-		note += fmt.Sprintf(", %s", plural(int(p.Problems), "problem"))
+		note += fmt.Sprintf(", %s", cli.Plural(int(p.Problems), "problem"))
 	}
-	return stage{Name: what, Done: p.Bytes, Unit: unitBytes, Note: note}
+	return cli.Stage{Name: what, Done: p.Bytes, Unit: cli.UnitBytes, Note: note}
 }
 
 // printImported prints the result of an import, by repository.
@@ -199,12 +200,12 @@ func printImported(w io.Writer, r *backup.ImportReport, quiet bool) {
 		verb = "would import"
 	}
 	line := func(name string, i backup.ImportedRepository) {
-		fmt.Fprintf(w, "%s: %s %s and %s, %s of blobs", name, verb, plural(i.Manifests, "manifest"), plural(i.Tags, "tag"), size(i.Bytes))
+		fmt.Fprintf(w, "%s: %s %s and %s, %s of blobs", name, verb, cli.Plural(i.Manifests, "manifest"), cli.Plural(i.Tags, "tag"), cli.Size(i.Bytes))
 		if i.Unchanged > 0 {
-			fmt.Fprintf(w, "; %s unchanged", plural(i.Unchanged, "tag"))
+			fmt.Fprintf(w, "; %s unchanged", cli.Plural(i.Unchanged, "tag"))
 		}
 		if i.Sparse > 0 {
-			fmt.Fprintf(w, "; its indexes refer to %s missing in the source", plural(i.Sparse, "manifest"))
+			fmt.Fprintf(w, "; its indexes refer to %s missing in the source", cli.Plural(i.Sparse, "manifest"))
 		}
 		fmt.Fprintln(w)
 	}
@@ -224,12 +225,12 @@ func printImported(w io.Writer, r *backup.ImportReport, quiet bool) {
 		fmt.Fprintln(w, "failed:", p)
 	}
 	if n := r.ProblemCount - len(r.Problems); n > 0 {
-		fmt.Fprintln(w, "and", plural(n, "other problem"))
+		fmt.Fprintln(w, "and", cli.Plural(n, "other problem"))
 	}
 	if !quiet && listed != 1 {
 		line("all", r.Total)
 	}
 	if !quiet && r.Tokens > 0 {
-		fmt.Fprintln(w, "restored", plural(r.Tokens, "token"))
+		fmt.Fprintln(w, "restored", cli.Plural(r.Tokens, "token"))
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -39,18 +40,18 @@ func (f *importFlags) convert(cmd *cobra.Command) error {
 	}
 	limitMemory(toolMemoryLimit)
 	return withStorage(cmd, settings, func(s *backend.Storage) error {
-		out := f.report.text(cmd.OutOrStdout())
+		out := f.report.Text(cmd.OutOrStdout())
 		err := upgrade.Check(cmd.Context(), s.Store())
 		if err == nil {
 			fmt.Fprintln(out, "nothing to convert: all images are in the current format; to import others, give their SOURCE")
-			return f.report.write(cmd.OutOrStdout(), upgrade.Report{DryRun: f.options.DryRun, Problems: []images.Problem{}})
+			return f.report.Write(cmd.OutOrStdout(), upgrade.Report{DryRun: f.options.DryRun, Problems: []images.Problem{}})
 		}
 		if !errors.Is(err, upgrade.ErrNeeded) {
 			return err
 		}
 		opt, err := server.ImagesOptions(settings, slog.New(slog.DiscardHandler))
 		if err != nil {
-			return usageError{err}
+			return cli.UsageError{Err: err}
 		}
 		c, err := upgrade.New(s.Store(), upgrade.Options{DryRun: f.options.DryRun, Origin: opt.Origin})
 		if err != nil {
@@ -59,17 +60,17 @@ func (f *importFlags) convert(cmd *cobra.Command) error {
 		if !f.options.DryRun {
 			warnOfConversion(cmd.ErrOrStderr(), settings.Storage)
 		}
-		show := startProgress(cmd, f.report.quiet)
-		defer show.end()
-		show.follow(func() stage { return conversionStage(c.Progress()) })
+		show := cli.StartProgress(cmd, f.report.Quiet)
+		defer show.End()
+		show.Follow(func() cli.Stage { return conversionStage(c.Progress()) })
 		report, ended := c.Run(cmd.Context())
-		show.end()
-		printConverted(out, report, f.report.quiet)
-		if err := f.report.write(cmd.OutOrStdout(), report); err != nil || ended != nil {
+		show.End()
+		printConverted(out, report, f.report.Quiet)
+		if err := f.report.Write(cmd.OutOrStdout(), report); err != nil || ended != nil {
 			return errors.Join(ended, err)
 		}
 		if n := len(report.Problems); n > 0 {
-			return problemsError{fmt.Errorf("cannot convert %s for the reasons above", plural(n, "thing"))}
+			return cli.ProblemsError{Err: fmt.Errorf("cannot convert %s for the reasons above", cli.Plural(n, "thing"))}
 		}
 		return nil
 	})
@@ -89,11 +90,11 @@ func warnOfConversion(w io.Writer, p config.Parameters) {
 }
 
 // conversionStage returns the progress of a conversion.
-func conversionStage(p upgrade.Progress) stage {
+func conversionStage(p upgrade.Progress) cli.Stage {
 	if p.Removing {
-		return stage{Name: "removing the old records"}
+		return cli.Stage{Name: "removing the old records"}
 	}
-	return stage{Name: "converting", Done: p.Repositories, Total: p.Of, Unit: "repositories", Note: fmt.Sprintf("%d blobs, manifests, and tags", p.Things)}
+	return cli.Stage{Name: "converting", Done: p.Repositories, Total: p.Of, Unit: "repositories", Note: fmt.Sprintf("%d blobs, manifests, and tags", p.Things)}
 }
 
 // printConverted prints the result of a conversion.

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/backup"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
 // writeLayout writes an OCI layout with an image, and one that lacks its layer.
@@ -62,14 +63,14 @@ func TestImport(t *testing.T) {
 	require.Equal(t, dry.out, runCommand(t, "import", filepath.Join(dir, "layout"), "team/app", "--dry-run").out)
 	for _, opt := range []string{" --dry-run", ""} {
 		r := run("import DIR/layout team/app" + opt)
-		require.Equal(t, statusProblems, r.status, r.errOut)
+		require.Equal(t, cli.StatusProblems, r.status, r.errOut)
 		require.Contains(t, r.out, "failed: team/app:bad@sha256:")
 		require.Contains(t, r.out, "1 manifest and 1 tag, 9 B of blobs")
 	}
 	require.Contains(t, run("ls team/app").out, "good ")
 
 	r := run("import DIR layout --json")
-	require.Equal(t, statusProblems, r.status, r.errOut)
+	require.Equal(t, cli.StatusProblems, r.status, r.errOut)
 	out := json.NewDecoder(strings.NewReader(r.out))
 	out.DisallowUnknownFields()
 	var report backup.ImportReport
@@ -87,7 +88,7 @@ func TestImport(t *testing.T) {
 		"import DIR/layout app --jobs 0": "--jobs: bad value 0",
 	} {
 		r := run(args)
-		require.Equal(t, statusUsage, r.status, args)
+		require.Equal(t, cli.StatusUsage, r.status, args)
 		require.Contains(t, r.message(t), want)
 	}
 }

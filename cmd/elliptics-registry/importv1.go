@@ -12,6 +12,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/importv1"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/v1"
@@ -33,7 +34,7 @@ Each image is verified while it is read. Damaged images are reported, and skippe
 
 Repositories of the namespace library get both of their names, such as ubuntu and
 library/ubuntu: Docker asks a private registry for the first, and a mirror of Docker Hub for
-the second.` + exitHelp
+the second.` + cli.ExitHelp
 
 const importV1Examples = `  elliptics-registry import-v1 --config config.yml --dry-run
   elliptics-registry import-v1 --config config.yml ubuntu team/app:1.0
@@ -52,8 +53,8 @@ type importV1Flags struct {
 	rename            []string
 	dryRun, overwrite bool
 	jobs              int
-	rate              byteRate
-	report            reportFlags
+	rate              cli.ByteRate
+	report            cli.ReportFlags
 }
 
 func importV1Command() *cobra.Command {
@@ -63,7 +64,7 @@ func importV1Command() *cobra.Command {
 		Short:   "Import images from docker-registry 0.9",
 		Long:    importV1Help,
 		Example: importV1Examples,
-		RunE:    withExitStatus(func(cmd *cobra.Command, args []string) error { return f.run(cmd, args) }),
+		RunE:    cli.WithExitStatus(func(cmd *cobra.Command, args []string) error { return f.run(cmd, args) }),
 	}
 	f.settings.add(cmd.Flags())
 	fs := cmd.Flags()
@@ -77,8 +78,8 @@ func importV1Command() *cobra.Command {
 	fs.BoolVar(&f.overwrite, "overwrite", false, "also replace tags that were pushed to the new registry")
 	fs.BoolVarP(&f.dryRun, "dry-run", "d", false, "only list what would be imported, without reading layers")
 	fs.IntVar(&f.jobs, "jobs", 4, "`number` of layers to convert in parallel; each takes 20 MiB of memory")
-	f.rate.add(cmd, "the old registry")
-	f.report.add(cmd, "print only what failed")
+	f.rate.AddFlags(cmd, "the old registry")
+	f.report.AddFlags(cmd, "print only what failed")
 	return cmd
 }
 
@@ -91,11 +92,11 @@ func (f *importV1Flags) run(cmd *cobra.Command, args []string) (err error) {
 	for _, a := range args {
 		s, err := importv1.ParseSelection(a)
 		if err != nil {
-			return usageError{err}
+			return cli.UsageError{Err: err}
 		}
 		selected = append(selected, s)
 	}
-	if err := f.report.check(); err != nil {
+	if err := f.report.Check(); err != nil {
 		return err
 	}
 	limitMemory(memoryLimit)
@@ -119,9 +120,9 @@ func (f *importV1Flags) run(cmd *cobra.Command, args []string) (err error) {
 
 // runImport plans and runs, with progress and reports.
 func (f *importV1Flags) runImport(cmd *cobra.Command, im *importv1.Importer, selected []importv1.Selection) error {
-	show := startProgress(cmd, f.report.quiet)
-	defer show.end()
-	show.follow(func() stage { return importStage(im.Progress()) })
+	show := cli.StartProgress(cmd, f.report.Quiet)
+	defer show.End()
+	show.Follow(func() cli.Stage { return importStage(im.Progress()) })
 	plan, err := im.Plan(cmd.Context(), selected)
 	if err != nil {
 		return err
@@ -131,16 +132,16 @@ func (f *importV1Flags) runImport(cmd *cobra.Command, im *importv1.Importer, sel
 	if !f.dryRun {
 		report, ended = im.Run(cmd.Context(), plan)
 	}
-	show.end()
+	show.End()
 	if errors.Is(ended, context.Canceled) {
 		ended = errors.New("interrupted; to continue, run the same command again")
 	}
-	printImport(f.report.text(cmd.OutOrStdout()), report, f.report.quiet)
-	if err := f.report.write(cmd.OutOrStdout(), report); err != nil {
+	printImport(f.report.Text(cmd.OutOrStdout()), report, f.report.Quiet)
+	if err := f.report.Write(cmd.OutOrStdout(), report); err != nil {
 		return errors.Join(ended, err)
 	}
 	if n := report.Count(importv1.Failed); n > 0 && ended == nil {
-		return problemsError{fmt.Errorf("%d of %d tags cannot be imported for the reasons above", n, len(report.Tags))}
+		return cli.ProblemsError{Err: fmt.Errorf("%d of %d tags cannot be imported for the reasons above", n, len(report.Tags))}
 	}
 	return ended
 }
@@ -153,24 +154,24 @@ func (f *importV1Flags) options() (importv1.Options, error) {
 	switch opt.Format {
 	case importv1.Docker, importv1.OCI:
 	default:
-		return opt, usagef("--format: bad value %q; expected docker or oci", f.format)
+		return opt, cli.Usagef("--format: bad value %q; expected docker or oci", f.format)
 	}
 	switch opt.Library {
 	case importv1.LibraryBoth, importv1.LibraryShort, importv1.LibraryFull:
 	default:
-		return opt, usagef("--library: bad value %q; expected short, full or both", f.library)
+		return opt, cli.Usagef("--library: bad value %q; expected short, full or both", f.library)
 	}
 	if f.sourceConfig != "" && len(f.sourceNodes) > 0 {
-		return opt, usagef("--source-config and --source-nodes exclude each other")
+		return opt, cli.Usagef("--source-config and --source-nodes exclude each other")
 	}
 	if f.jobs < 1 || f.jobs > 64 {
-		return opt, usagef("--jobs: bad value %d; expected a number from 1 to 64", f.jobs)
+		return opt, cli.Usagef("--jobs: bad value %d; expected a number from 1 to 64", f.jobs)
 	}
 	for _, r := range f.rename {
 		from, to, ok := strings.Cut(r, "=")
 		old, err := v1.ParseRepository(from)
 		if !ok || to == "" || err != nil {
-			return opt, usagef("--rename: bad value %q; expected OLD=NEW, such as team/App=team/app", r)
+			return opt, cli.Usagef("--rename: bad value %q; expected OLD=NEW, such as team/App=team/app", r)
 		}
 		opt.Rename[old.String()] = to
 	}
@@ -216,7 +217,7 @@ func (f *importV1Flags) override(p *config.Parameters) error {
 	if len(f.sourceGroups) > 0 {
 		groups, err := config.ParseGroups(strings.Join(f.sourceGroups, " "))
 		if err != nil {
-			return usagef("--source-groups: %w", err)
+			return cli.Usagef("--source-groups: %w", err)
 		}
 		p.Groups = groups
 	}
@@ -230,13 +231,13 @@ func (f *importV1Flags) sourceParameters() (config.Parameters, error) {
 	if f.sourceConfig != "" {
 		settings, err := config.Load(f.sourceConfig)
 		if err != nil {
-			return config.Parameters{}, usageError{err}
+			return config.Parameters{}, cli.UsageError{Err: err}
 		}
 		return settings.Storage, nil
 	}
 	p, err := config.ParseParameters(map[string]any{"nodes": f.sourceNodes})
 	if err != nil {
-		return p, usagef("--source-nodes: %w", err)
+		return p, cli.Usagef("--source-nodes: %w", err)
 	}
 	return p, nil
 }

@@ -6,22 +6,23 @@ import (
 	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/importv1"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
 // importStage returns the progress of an import: in bytes of layers, or in tags
 // if no layers need conversion.
-func importStage(p importv1.Progress) stage {
+func importStage(p importv1.Progress) cli.Stage {
 	tags := fmt.Sprintf("%d of %d tags", p.TagsDone, p.Tags)
 	if p.Failed > 0 {
 		tags += fmt.Sprintf(", %d failed", p.Failed)
 	}
 	switch {
 	case p.Tags == 0:
-		return stage{Name: "looking for tags", Unit: "tags"}
+		return cli.Stage{Name: "looking for tags", Unit: "tags"}
 	case p.Bytes == 0:
-		return stage{Name: "tags", Done: p.TagsDone, Total: p.Tags, Unit: "tags"}
+		return cli.Stage{Name: "tags", Done: p.TagsDone, Total: p.Tags, Unit: "tags"}
 	}
-	return stage{Name: "layers", Done: min(p.BytesDone, p.Bytes), Total: p.Bytes, Unit: unitBytes, Note: tags}
+	return cli.Stage{Name: "layers", Done: min(p.BytesDone, p.Bytes), Total: p.Bytes, Unit: cli.UnitBytes, Note: tags}
 }
 
 // printImport prints the outcome for each tag.
@@ -57,9 +58,9 @@ func printImport(w io.Writer, r *importv1.Report, quiet bool) {
 	fmt.Fprintf(w, "tags: %s\n", strings.Join(counts, ", "))
 	l := r.Layers
 	if r.DryRun {
-		fmt.Fprintf(w, "layers: %d to convert (%s), %d known\n", l.Converted, size(l.Remaining), l.Known)
+		fmt.Fprintf(w, "layers: %d to convert (%s), %d known\n", l.Converted, cli.Size(l.Remaining), l.Known)
 	} else {
-		fmt.Fprintf(w, "layers: %d converted (%s read, %s written), %d known, %d failed\n", l.Converted, size(l.Read), size(l.Written), l.Known, l.Failed)
+		fmt.Fprintf(w, "layers: %d converted (%s read, %s written), %d known, %d failed\n", l.Converted, cli.Size(l.Read), cli.Size(l.Written), l.Known, l.Failed)
 	}
 	if private := r.PrivateRepositories(); len(private) > 0 {
 		fmt.Fprintf(w, "private in the old registry: %s; in the new one, every user with access can pull them (see auth in its configuration)\n", strings.Join(private, ", "))

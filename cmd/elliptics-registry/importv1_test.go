@@ -4,6 +4,9 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/importv1"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
 // A flag that is wrong is refused by its name, before anything is opened.
@@ -21,4 +24,10 @@ func TestImportV1RefusesBadFlags(t *testing.T) {
 		cmd.SetArgs([]string{"import-v1", "--data", "/nonexistent/data", flag})
 		require.ErrorContains(t, cmd.Execute(), want, flag)
 	}
+}
+
+func TestImportStage(t *testing.T) {
+	require.Equal(t, cli.Stage{Name: "layers", Done: 25 << 20, Total: 100 << 20, Unit: cli.UnitBytes, Note: "3 of 10 tags, 1 failed"},
+		importStage(importv1.Progress{Tags: 10, TagsDone: 3, Failed: 1, Bytes: 100 << 20, BytesDone: 25 << 20}))
+	require.Equal(t, cli.Stage{Name: "tags", Done: 3, Total: 10, Unit: "tags"}, importStage(importv1.Progress{Tags: 10, TagsDone: 3}))
 }

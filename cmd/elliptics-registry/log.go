@@ -8,6 +8,7 @@ import (
 	"github.com/sirupsen/logrus"
 	"github.com/spf13/cobra"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
@@ -42,7 +43,7 @@ func startLog(cmd *cobra.Command, section server.LogSection) (*slog.Logger, erro
 	}
 	log, err := server.Logging(section)
 	if err != nil {
-		return nil, usageError{err}
+		return nil, cli.UsageError{Err: err}
 	}
 	logrus.SetOutput(cmd.ErrOrStderr())
 	slog.SetDefault(log)

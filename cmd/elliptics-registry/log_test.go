@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
 // Tools log as serve does: as the configuration says, or the command line.
@@ -50,6 +51,6 @@ func TestToolsLogAsServe(t *testing.T) {
 		}
 	}
 	r := runCommand(t, "scrub", "--log-format", "xml")
-	require.Equal(t, statusUsage, r.status)
+	require.Equal(t, cli.StatusUsage, r.status)
 	require.Equal(t, `--log-format: bad value "xml"; expected text or json`, r.message(t))
 }

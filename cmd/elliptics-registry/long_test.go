@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/importv1/v1test"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/v1"
 )
@@ -86,7 +87,7 @@ func TestLongCommands(t *testing.T) {
 		var live []string
 		for _, width := range []int{200, 40} {
 			a := screen{cols: width, rows: 24}.run(t, nil, "import-v1", "--data", copyDir(t, dir), "--rate", "10MiB")
-			require.Equal(t, statusProblems, a.status, a.raw)
+			require.Equal(t, cli.StatusProblems, a.status, a.raw)
 			if width == 200 {
 				requireLines(t, []string{
 					`imported  team/app:1`, broken, `tags: 1 imported, 1 failed`,
@@ -102,12 +103,12 @@ func TestLongCommands(t *testing.T) {
 		}
 		require.Regexp(t, `import-v1: layers \[=*>?-*\] [0-9.]+ MiB of 6\.0 MiB \(\d+%\).*; 1 of 2 tags, 1 failed$`, live[len(live)-1])
 
-		everywhere(t, statusProblems, []string{
+		everywhere(t, cli.StatusProblems, []string{
 			`planned   team/app:1`, broken, `tags: 1 planned, 1 failed`, `layers: 1 to convert \(6\.0 MiB\), 0 known`,
 			`elliptics-registry: import-v1: 1 of 2 tags cannot be imported for the reasons above`,
 		}, "import-v1", "--data", dir, "--dry-run")
 		r := runCommand(t, "import-v1", "--data", dir)
-		require.Equal(t, statusProblems, r.status, r.errOut)
+		require.Equal(t, cli.StatusProblems, r.status, r.errOut)
 		everywhere(t, 0, []string{`unchanged team/app:1: an earlier run imported it`, `tags: 1 unchanged`, `layers: 0 converted .*`},
 			"import-v1", "--data", dir, "team/app:1")
 	})
@@ -134,7 +135,7 @@ func TestLongCommands(t *testing.T) {
 	t.Run("findings", func(t *testing.T) {
 		loseLargest(t, dir) // of the old registry
 		loseLargest(t, dir)
-		everywhere(t, statusProblems, []string{
+		everywhere(t, cli.StatusProblems, []string{
 			`lost content blob:.*: push the file again, or delete what refers to it`, `\S+ records, .*`, `found: 1 × lost content`,
 			`repaired 0, 1 remaining`, `elliptics-registry: scrub: 1 problem is left`,
 		}, "scrub", "--data", dir, "--rate", "8MiB", "--dry-run")
@@ -150,7 +151,7 @@ func TestLongCommandInterrupted(t *testing.T) {
 	state := filepath.Join(t.TempDir(), "state")
 	press := screen{cols: 200, rows: 24, onLive: func(keyboard io.Writer) { _, _ = keyboard.Write([]byte{3}) }}
 	a := press.run(t, nil, "scrub", "--data", dir, "--rate", "100KiB", "--state", state)
-	require.Equal(t, statusIncomplete, a.status, a.raw)
+	require.Equal(t, cli.StatusIncomplete, a.status, a.raw)
 	requireLines(t, []string{
 		`(\^C)?\S+ records, 6\.\d MiB; read \S+ .?i?B in \S+s`,
 		`nothing found so far, but not everything was checked`,
@@ -194,11 +195,11 @@ func TestReports(t *testing.T) {
 			// A report that cannot be written is noticed before anything is done.
 			nowhere := filepath.Join(t.TempDir(), "nowhere", "report.json")
 			r = runCommand(t, append(args, "--report", nowhere)...)
-			require.Equal(t, statusUsage, r.status)
+			require.Equal(t, cli.StatusUsage, r.status)
 			require.Empty(t, r.out)
 			require.Contains(t, r.message(t), "--report: open "+nowhere)
 			r = runCommand(t, append(args, "--report", t.TempDir())...)
-			require.Equal(t, statusUsage, r.status)
+			require.Equal(t, cli.StatusUsage, r.status)
 			require.Contains(t, r.message(t), "is a directory; give a file")
 		})
 	}
@@ -206,7 +207,7 @@ func TestReports(t *testing.T) {
 	loseLargest(t, dir)
 	loseLargest(t, dir)
 	r := runCommand(t, "scrub", "--data", dir, "--json")
-	require.Equal(t, statusProblems, r.status, r.errOut)
+	require.Equal(t, cli.StatusProblems, r.status, r.errOut)
 	var report fsck.Report
 	require.NoError(t, json.Unmarshal([]byte(r.out), &report))
 	require.Positive(t, report.Left)

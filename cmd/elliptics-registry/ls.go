@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
@@ -34,7 +35,7 @@ type listedTag struct {
 
 func lsCommand() *cobra.Command {
 	var flags settingsFlags
-	var table digestTable
+	var table cli.DigestTable
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:     "ls [REPOSITORY[:TAG]]",
@@ -45,9 +46,9 @@ image, and the time when the tag was set. A prefix lists the repositories below 
 "ls team".
 
 See also "history" for earlier states of a tag, and "du" for the space that repositories
-use.` + exitHelp,
+use.` + cli.ExitHelp,
 		Args: cobra.MaximumNArgs(1),
-		RunE: withExitStatus(func(cmd *cobra.Command, args []string) error {
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			var want images.Undelete
 			if len(args) > 0 {
 				var err error
@@ -55,7 +56,7 @@ use.` + exitHelp,
 					return err
 				}
 				if want.Digest != "" {
-					return usagef("%q: omit the digest; expected REPOSITORY or REPOSITORY:TAG", args[0])
+					return cli.Usagef("%q: omit the digest; expected REPOSITORY or REPOSITORY:TAG", args[0])
 				}
 			}
 			settings, err := flags.loadExisting()
@@ -69,14 +70,14 @@ use.` + exitHelp,
 					return asProblem(err)
 				}
 				if asJSON {
-					return (&reportFlags{json: true}).write(cmd.OutOrStdout(), list)
+					return (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), list)
 				}
-				return table.print(cmd.OutOrStdout(), list.rows())
+				return table.Print(cmd.OutOrStdout(), list.rows())
 			})
 		}),
 	}
 	flags.add(cmd.Flags())
-	table.add(cmd.Flags())
+	table.AddFlags(cmd.Flags())
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON instead of a table")
 	return cmd
 }
@@ -149,7 +150,7 @@ func (l *imageList) rows() (rows [][]string) {
 	}
 	rows = append(rows, []string{"TAG", "DIGEST", "SIZE", "SET"})
 	for _, t := range l.Tags {
-		rows = append(rows, []string{t.Name, string(t.Digest), size(t.Size), t.Set.Format(time.RFC3339)})
+		rows = append(rows, []string{t.Name, string(t.Digest), cli.Size(t.Size), t.Set.Format(time.RFC3339)})
 	}
 	return rows
 }

@@ -14,6 +14,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
@@ -66,17 +67,17 @@ func TestListAndRemove(t *testing.T) {
 		status int
 		want   string
 	}{
-		{"rm shop/app:1.0 shop/app", statusUsage, "to remove all of it, use repository rm shop/app"},
-		{"ls shop/none", statusProblems, "unknown repository"},
-		{"ls shop/app:none", statusProblems, "unknown tag"},
-		{"rm shop/app", statusUsage, "to remove all of it, use repository rm shop/app"},
-		{"rm shop/app:none", statusProblems, "unknown tag"},
-		{"rm shop/app@sha256:0123456789ab", statusUsage, "no digest here begins like this"},
-		{"rm shop/app@" + string(app.Digest), statusProblems, "is used by manifest " + string(index.Digest)},
-		{"rm team/app:v1.0", statusProblems, `rule "releases"`},
-		{"purge shop/app@" + string(leak.Digest)[:19], statusUsage, "give the full digest"},
+		{"rm shop/app:1.0 shop/app", cli.StatusUsage, "to remove all of it, use repository rm shop/app"},
+		{"ls shop/none", cli.StatusProblems, "unknown repository"},
+		{"ls shop/app:none", cli.StatusProblems, "unknown tag"},
+		{"rm shop/app", cli.StatusUsage, "to remove all of it, use repository rm shop/app"},
+		{"rm shop/app:none", cli.StatusProblems, "unknown tag"},
+		{"rm shop/app@sha256:0123456789ab", cli.StatusUsage, "no digest here begins like this"},
+		{"rm shop/app@" + string(app.Digest), cli.StatusProblems, "is used by manifest " + string(index.Digest)},
+		{"rm team/app:v1.0", cli.StatusProblems, `rule "releases"`},
+		{"purge shop/app@" + string(leak.Digest)[:19], cli.StatusUsage, "give the full digest"},
 		// As docker and others write a tag with its digest.
-		{"purge shop/app:leak@" + string(leak.Digest), statusUsage, "to purge it, add --yes"},
+		{"purge shop/app:leak@" + string(leak.Digest), cli.StatusUsage, "to purge it, add --yes"},
 	} {
 		r := runIn(t, dir, strings.Fields(c.args)...)
 		require.Equal(t, c.status, r.status, "%s: %s", c.args, r.errOut)
@@ -86,13 +87,13 @@ func TestListAndRemove(t *testing.T) {
 		require.Equal(t, 1+2, strings.Count(list("history", "shop/app:leak@"+d), "\n"), "set, and brought back")
 	}
 	r := runIn(t, dir, "history", "shop/app:leak@"+string(app.Digest))
-	require.Equal(t, statusProblems, r.status)
+	require.Equal(t, cli.StatusProblems, r.status)
 	require.Contains(t, r.message(t), "shop/app:leak has not pointed to "+string(app.Digest))
 
 	require.Contains(t, list("rm", "--dry-run", "shop/app:latest", "shop/app:all"), "\nshop/app:all:\nwould remove tag all\n")
 	// One that is not there keeps none of the others.
 	r = runIn(t, dir, "rm", "shop/app:none", "shop/app:leak", "shop/web:1.0", "--json")
-	require.Equal(t, statusProblems, r.status)
+	require.Equal(t, cli.StatusProblems, r.status)
 	require.Contains(t, r.errOut, "shop/app:none: unknown tag")
 	var removed []bool
 	for d := json.NewDecoder(strings.NewReader(r.out)); d.More(); {
@@ -128,15 +129,15 @@ func TestPrintable(t *testing.T) {
 	for given, want := range map[string]string{
 		"anna": "anna", "Jürgen Ω 漢": "Jürgen Ω 漢", "a\x1b[2J": `a\x1b[2J`, "a\nb\tc": `a\nb\tc`, "\u202eanna": `\u202eanna`, "a\xff": `a\xff`, "\u009b2J": `\u009b2J`, `"a"\`: `"a"\`,
 	} {
-		require.Equal(t, want, printable(given))
+		require.Equal(t, want, cli.Printable(given))
 	}
 	var out bytes.Buffer
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	require.NoError(t, writeHistory(&out, []images.TagVersion{{Set: at, By: "a\n2026-01-02T03:04:05Z  (deleted)\x1b[1A"}}, false, &digestTable{}))
+	require.NoError(t, writeHistory(&out, []images.TagVersion{{Set: at, By: "a\n2026-01-02T03:04:05Z  (deleted)\x1b[1A"}}, false, &cli.DigestTable{}))
 	require.Equal(t, 2, strings.Count(out.String(), "\n"))
 	require.NotContains(t, out.String(), "\x1b")
 	out.Reset()
-	_, err := (&reportFlags{}).text(&out).Write([]byte("one\ntwo\x1b[1A\n"))
+	_, err := (&cli.ReportFlags{}).Text(&out).Write([]byte("one\ntwo\x1b[1A\n"))
 	require.NoError(t, err)
 	require.Equal(t, "one\ntwo\\x1b[1A\n", out.String())
 }

@@ -15,6 +15,8 @@ import (
 
 	"github.com/spf13/cobra"
 	_ "golang.org/x/crypto/x509roots/fallback" // for systems without certificates, likewise
+
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
 func main() {
@@ -47,10 +49,10 @@ func execute(ctx context.Context, root *cobra.Command, args []string) (status in
 	err := root.ExecuteContext(ctx)
 	if err != nil {
 		for line := range strings.Lines(err.Error()) {
-			fmt.Fprintln(root.ErrOrStderr(), "elliptics-registry:", printable(strings.TrimRight(line, "\n")))
+			fmt.Fprintln(root.ErrOrStderr(), "elliptics-registry:", cli.Printable(strings.TrimRight(line, "\n")))
 		}
 	}
-	return exitStatus(err)
+	return cli.ExitStatus(err)
 }
 
 func command() *cobra.Command {
@@ -74,6 +76,6 @@ replicated on the nodes of an Elliptics cluster. To try it: elliptics-registry s
 	root.SetVersionTemplate(versionLine() + "\n")
 	root.AddCommand(ellipticsCommand())
 	new(logFormat).add(root)
-	checkUsage(root)
+	cli.CheckUsage(root)
 	return root
 }

@@ -13,13 +13,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 )
 
 func mergeCommand() *cobra.Command {
 	var flags settingsFlags
-	var rate byteRate
-	var report reportFlags
+	var rate cli.ByteRate
+	var report cli.ReportFlags
 	var opt fsck.Options
 	cmd := &cobra.Command{
 		Use:   "merge",
@@ -33,22 +34,22 @@ others, and says when the node can be stopped. Until then it exits with 1. --gon
 that unreachable nodes are lost for good. All registries of the cluster learn about both.
 
 Registries can run meanwhile; --rate limits the load. An interrupted run can be repeated.
-Only records of this registry are moved, unless --all-namespaces is given.` + exitHelp,
+Only records of this registry are moved, unless --all-namespaces is given.` + cli.ExitHelp,
 		Args: cobra.NoArgs,
-		RunE: withExitStatus(func(cmd *cobra.Command, _ []string) error {
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			if opt.Parallel < 1 || opt.Parallel > 64 {
-				return usagef("--parallel: bad value %d; expected a number from 1 to 64", opt.Parallel)
+				return cli.Usagef("--parallel: bad value %d; expected a number from 1 to 64", opt.Parallel)
 			}
 			if opt.DryRun && (opt.Gone || len(opt.Leaving) > 0) {
-				return usagef("--dry-run and --gone or --leave exclude each other")
+				return cli.Usagef("--dry-run and --gone or --leave exclude each other")
 			}
 			if cmd.Flags().Changed("leave") && len(opt.Leaving) == 0 {
-				return usagef("--leave: no node was given")
+				return cli.Usagef("--leave: no node was given")
 			}
 			for i, node := range opt.Leaving {
 				r, err := wire.ParseRemote(node)
 				if err != nil {
-					return usagef("--leave: %w", err)
+					return cli.Usagef("--leave: %w", err)
 				}
 				opt.Leaving[i] = r.String() // with the address family, as in routes
 			}
@@ -63,8 +64,8 @@ Only records of this registry are moved, unless --all-namespaces is given.` + ex
 		}),
 	}
 	flags.add(cmd.Flags())
-	rate.add(cmd, "the nodes")
-	report.add(cmd, "print failures only")
+	rate.AddFlags(cmd, "the nodes")
+	report.AddFlags(cmd, "print failures only")
 	cmd.Flags().IntVar(&opt.Parallel, "parallel", 4, "records to move in parallel, 1 to 64")
 	cmd.Flags().BoolVarP(&opt.DryRun, "dry-run", "d", false, "only count the records that would be moved")
 	cmd.Flags().BoolVar(&opt.AllNamespaces, "all-namespaces", false, "also move records of other namespaces and programs")
@@ -73,34 +74,34 @@ Only records of this registry are moved, unless --all-namespaces is given.` + ex
 	return cmd
 }
 
-func merge(cmd *cobra.Command, s *backend.Storage, opt fsck.Options, flags *reportFlags) error {
-	show := startProgress(cmd, flags.quiet)
-	defer show.end()
+func merge(cmd *cobra.Command, s *backend.Storage, opt fsck.Options, flags *cli.ReportFlags) error {
+	show := cli.StartProgress(cmd, flags.Quiet)
+	defer show.End()
 	opt.Progress = func(p fsck.Progress) {
-		show.update(stage{Name: p.Phase, Done: p.Done, Total: p.Total, Unit: p.Unit})
+		show.Update(cli.Stage{Name: p.Phase, Done: p.Done, Total: p.Total, Unit: p.Unit})
 	}
-	found := flags.text(show.stdout())
+	found := flags.Text(show.Stdout())
 	opt.Found = func(finding check.Finding) { fmt.Fprintln(found, finding) }
 	report, err := fsck.Merge(cmd.Context(), s, opt)
-	show.end()
+	show.End()
 	if errors.Is(err, fsck.ErrUnknownNode) {
-		return usageError{err}
+		return cli.UsageError{Err: err}
 	}
 	if report == nil {
 		return err
 	}
-	err = errors.Join(err, flags.write(cmd.OutOrStdout(), report))
-	if !flags.quiet {
-		summarizeMerge(flags.text(cmd.OutOrStdout()), report)
+	err = errors.Join(err, flags.Write(cmd.OutOrStdout(), report))
+	if !flags.Quiet {
+		summarizeMerge(flags.Text(cmd.OutOrStdout()), report)
 	}
 	switch {
 	case err != nil:
 		return err
 	case opt.DryRun && report.Misplaced > 0:
-		return problemsError{fmt.Errorf("%s records are misplaced", humanize.Comma(report.Misplaced))}
+		return cli.ProblemsError{Err: fmt.Errorf("%s records are misplaced", humanize.Comma(report.Misplaced))}
 	case len(report.Leaving) < len(opt.Leaving):
 		busy := slices.DeleteFunc(slices.Clone(opt.Leaving), func(node string) bool { return slices.Contains(report.Leaving, node) })
-		return problemsError{fmt.Errorf("%s cannot be stopped yet; the findings list the remaining records, and how to move them", strings.Join(busy, " "))}
+		return cli.ProblemsError{Err: fmt.Errorf("%s cannot be stopped yet; the findings list the remaining records, and how to move them", strings.Join(busy, " "))}
 	}
 	return nil
 }
@@ -109,7 +110,7 @@ func summarizeMerge(w io.Writer, r *fsck.MergeReport) {
 	if r.DryRun {
 		fmt.Fprintf(w, "%s misplaced records\n", humanize.Comma(r.Misplaced))
 	} else {
-		fmt.Fprintf(w, "moved %s records, %s, in %s\n", humanize.Comma(r.Moved), size(r.Bytes), r.Ended.Sub(r.Begun).Round(1e7))
+		fmt.Fprintf(w, "moved %s records, %s, in %s\n", humanize.Comma(r.Moved), cli.Size(r.Bytes), r.Ended.Sub(r.Begun).Round(1e7))
 	}
 	if r.Others > 0 {
 		fmt.Fprintf(w, "left %s misplaced records of other namespaces; to move them, add --all-namespaces\n", humanize.Comma(r.Others))

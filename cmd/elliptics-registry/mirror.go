@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
@@ -45,7 +46,7 @@ func withMirror(cmd *cobra.Command, settings *config.Settings, tool func(*images
 	return withImages(cmd, settings, func(_ *backend.Storage, store *images.Store) error {
 		cache, err := server.OpenMirror(settings, store, slog.Default())
 		if err != nil {
-			return usageError{err}
+			return cli.UsageError{Err: err}
 		}
 		defer cache.Close()
 		return tool(store, cache)
@@ -54,7 +55,7 @@ func withMirror(cmd *cobra.Command, settings *config.Settings, tool func(*images
 
 func mirrorPullCommand() *cobra.Command {
 	var flags settingsFlags
-	var report reportFlags
+	var report cli.ReportFlags
 	var platforms []string
 	cmd := &cobra.Command{
 		Use:   "pull IMAGE ...",
@@ -64,20 +65,20 @@ referrers, before clients ask for them. What this registry has already is not fe
 again, so the same command continues after an interruption. Registries can run meanwhile.
 
 mirror.images in the configuration does the same for a list of images, and again when
-their tags move.` + exitHelp,
+their tags move.` + cli.ExitHelp,
 		Example: `  elliptics-registry mirror pull docker.io/library/alpine:3
   elliptics-registry mirror pull --platform linux/amd64,linux/arm64 registry.k8s.io/pause`,
 		Args: cobra.MinimumNArgs(1),
-		RunE: withExitStatus(func(cmd *cobra.Command, args []string) error {
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			wanted, err := mirror.ParsePlatforms(platforms)
 			if err != nil {
-				return usagef("--platform: %w", err)
+				return cli.Usagef("--platform: %w", err)
 			}
 			list := make([]mirror.Pull, len(args))
 			for i, name := range args {
 				image, err := mirror.ParseImage(name)
 				if err != nil {
-					return usageError{err}
+					return cli.UsageError{Err: err}
 				}
 				list[i] = mirror.Pull{Image: image, Platforms: wanted}
 			}
@@ -88,7 +89,7 @@ their tags move.` + exitHelp,
 			return withMirror(cmd, settings, func(_ *images.Store, cache mirror.Cache) error {
 				for i := range list {
 					if _, err := cache.Mirrored(list[i].Repository); err != nil {
-						return usageError{err}
+						return cli.UsageError{Err: err}
 					}
 				}
 				return pullImages(cmd, cache, list, &report)
@@ -96,22 +97,22 @@ their tags move.` + exitHelp,
 		}),
 	}
 	flags.add(cmd.Flags())
-	report.add(cmd, "print nothing")
+	report.AddFlags(cmd, "print nothing")
 	cmd.Flags().StringSliceVar(&platforms, "platform", nil, "only these `platforms`, such as linux/amd64,linux/arm64 (default: all)")
 	return cmd
 }
 
 // pullImages fetches one image after the other, and continues if one fails.
-func pullImages(cmd *cobra.Command, cache mirror.Cache, list []mirror.Pull, flags *reportFlags) error {
-	show := startProgress(cmd, flags.quiet)
-	defer show.end()
+func pullImages(cmd *cobra.Command, cache mirror.Cache, list []mirror.Pull, flags *cli.ReportFlags) error {
+	show := cli.StartProgress(cmd, flags.Quiet)
+	defer show.End()
 	report := mirrorPullReport{Images: []pulledImage{}}
 	failed := 0
 	for _, p := range list {
 		name := p.String()
-		show.update(stage{Name: name})
+		show.Update(cli.Stage{Name: name})
 		p.Progress = func(n, of int64) {
-			show.update(stage{Name: name, Done: n, Total: of, Unit: unitBytes})
+			show.Update(cli.Stage{Name: name, Done: n, Total: of, Unit: cli.UnitBytes})
 		}
 		done, err := cache.Pull(cmd.Context(), p)
 		if ended := cmd.Context().Err(); ended != nil {
@@ -123,16 +124,16 @@ func pullImages(cmd *cobra.Command, cache mirror.Cache, list []mirror.Pull, flag
 			failed++
 		}
 		report.Images = append(report.Images, one)
-		if !flags.quiet || err != nil {
-			printPulled(flags.text(show.stdout()), &one)
+		if !flags.Quiet || err != nil {
+			printPulled(flags.Text(show.Stdout()), &one)
 		}
 	}
-	show.end()
-	if err := flags.write(cmd.OutOrStdout(), report); err != nil {
+	show.End()
+	if err := flags.Write(cmd.OutOrStdout(), report); err != nil {
 		return err
 	}
 	if failed > 0 {
-		return problemsError{fmt.Errorf("cannot fetch %s for the reasons above", plural(failed, "image"))}
+		return cli.ProblemsError{Err: fmt.Errorf("cannot fetch %s for the reasons above", cli.Plural(failed, "image"))}
 	}
 	return nil
 }
@@ -142,5 +143,5 @@ func printPulled(w io.Writer, p *pulledImage) {
 		fmt.Fprintf(w, "%s: %s\n", p.Image, p.Error)
 		return
 	}
-	fmt.Fprintf(w, "%s: %s, %s, %s\n", p.Image, p.Digest, plural(p.Manifests, "manifest"), size(p.Bytes))
+	fmt.Fprintf(w, "%s: %s, %s, %s\n", p.Image, p.Digest, cli.Plural(p.Manifests, "manifest"), cli.Size(p.Bytes))
 }

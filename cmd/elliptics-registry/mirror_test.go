@@ -14,6 +14,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
@@ -51,7 +52,7 @@ func TestMirror(t *testing.T) {
 	text, err := os.ReadFile(file)
 	require.NoError(t, err)
 	none := runIn(t, dir, "mirror", "pull", "docker.io/app")
-	require.Equal(t, statusUsage, none.status)
+	require.Equal(t, cli.StatusUsage, none.status)
 	require.Contains(t, none.message(t), "this registry mirrors no other")
 	audit := filepath.Join(dir, "audit.log")
 	text = bytes.Replace(text, []byte("log: {"), []byte("log: {audit: "+audit+", "), 1)
@@ -72,7 +73,7 @@ func TestMirror(t *testing.T) {
 	require.NoError(t, json.Unmarshal([]byte(run("mirror pull --json --platform linux/amd64,linux/arm64 docker.io/app:1.0 docker.io/team/app:1.0")), &pulled))
 	require.Len(t, pulled.Images, 2)
 	r := runIn(t, dir, "mirror", "pull", "docker.io/app:none", "docker.io/team/app:1.0")
-	require.Equal(t, statusProblems, r.status)
+	require.Equal(t, cli.StatusProblems, r.status)
 	require.Equal(t, 2, strings.Count(r.out, "\n"), r.out)
 	require.Contains(t, r.out, "docker.io/app:none: unknown manifest in the upstream registry\n")
 	require.Contains(t, r.errOut, "cannot fetch 1 image")
@@ -82,12 +83,12 @@ func TestMirror(t *testing.T) {
 	require.NotContains(t, run("ls"), "docker.io/library/app")
 	for _, name := range []string{"docker.io/app:1.0", "docker.io/app:latest", "docker.io/app@" + string(app)} {
 		r := runIn(t, dir, "undelete", name)
-		require.Equal(t, statusProblems, r.status, name)
+		require.Equal(t, cli.StatusProblems, r.status, name)
 		require.Contains(t, r.message(t), "docker.io/library/app:1.0 is blocked in this registry: CVE-2026-1234 (to allow it: mirror unblock docker.io/library/app:1.0)")
 	}
 	for _, name := range []string{"docker.io/app:1.0", "docker.io/library/app:latest", "docker.io/app@" + string(app)} {
 		r := runIn(t, dir, "mirror", "pull", name)
-		require.Equal(t, statusProblems, r.status)
+		require.Equal(t, cli.StatusProblems, r.status)
 		require.Contains(t, r.out, "docker.io/library/app:1.0 is blocked in this registry: CVE-2026-1234")
 	}
 	require.Equal(t, "blocked docker.io/team/app\nremoved it from this registry\n", run("mirror block docker.io/team/app"))
@@ -112,13 +113,13 @@ func TestMirror(t *testing.T) {
 		status int
 		want   string
 	}{
-		{"mirror pull shop/app", statusUsage, "shop/app is not mirrored: begin its name with one of mirror.registries, such as docker.io/library/alpine"},
-		{"mirror pull docker.io/other/app", statusUsage, "not among repositories of docker.io"},
-		{"mirror pull docker.io/App", statusUsage, "expected an image, such as docker.io/library/alpine:3"},
-		{"mirror pull docker.io/app --platform amd64", statusUsage, `--platform: "amd64" is not a platform; expected one such as linux/amd64`},
-		{"mirror block shop/app", statusUsage, "shop/app is not mirrored"},
-		{"mirror block docker.io/app --reason " + strings.Repeat("x", 201), statusUsage, "at most 200"},
-		{"mirror unblock docker.io/library/app:1.0", statusProblems, "docker.io/library/app:1.0: it is not blocked"},
+		{"mirror pull shop/app", cli.StatusUsage, "shop/app is not mirrored: begin its name with one of mirror.registries, such as docker.io/library/alpine"},
+		{"mirror pull docker.io/other/app", cli.StatusUsage, "not among repositories of docker.io"},
+		{"mirror pull docker.io/App", cli.StatusUsage, "expected an image, such as docker.io/library/alpine:3"},
+		{"mirror pull docker.io/app --platform amd64", cli.StatusUsage, `--platform: "amd64" is not a platform; expected one such as linux/amd64`},
+		{"mirror block shop/app", cli.StatusUsage, "shop/app is not mirrored"},
+		{"mirror block docker.io/app --reason " + strings.Repeat("x", 201), cli.StatusUsage, "at most 200"},
+		{"mirror unblock docker.io/library/app:1.0", cli.StatusProblems, "docker.io/library/app:1.0: it is not blocked"},
 	} {
 		r := runIn(t, dir, strings.Fields(c.args)...)
 		require.Equal(t, c.status, r.status, c.args)

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
@@ -58,16 +59,16 @@ whatever name. REPOSITORY:TAG blocks the tag for good, and the image that it poi
 here. Blocking a cached index also blocks its images. "mirror unblock" ends it.
 
 Clients that then ask the upstream registry itself, as Docker and containerd may do, are
-not stopped: block their way to it.` + exitHelp,
+not stopped: block their way to it.` + cli.ExitHelp,
 		Example: `  elliptics-registry mirror block docker.io/library/alpine:3.19 --reason CVE-2026-1234`,
 		Args:    cobra.ExactArgs(1),
-		RunE: withExitStatus(func(cmd *cobra.Command, args []string) error {
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			image, err := mirror.ParseImage(args[0])
 			if err != nil {
-				return usageError{err}
+				return cli.UsageError{Err: err}
 			}
 			if len(reason) > images.MaxReason {
-				return usagef("--reason: it has %d bytes; at most %d are possible", len(reason), images.MaxReason)
+				return cli.Usagef("--reason: it has %d bytes; at most %d are possible", len(reason), images.MaxReason)
 			}
 			settings, err := flags.loadExisting()
 			if err != nil {
@@ -75,7 +76,7 @@ not stopped: block their way to it.` + exitHelp,
 			}
 			return withMirror(cmd, settings, func(store *images.Store, cache mirror.Cache) error {
 				if image.Repository, err = cache.Mirrored(image.Repository); err != nil {
-					return usageError{err}
+					return cli.UsageError{Err: err}
 				}
 				record := &access.Record{Action: access.ActionBlock, Repository: image.Repository, Digest: image.Digest}
 				if image.Tag != "" {
@@ -87,9 +88,9 @@ not stopped: block their way to it.` + exitHelp,
 						return asProblem(err)
 					}
 					if asJSON {
-						return (&reportFlags{json: true}).write(cmd.OutOrStdout(), done)
+						return (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), done)
 					}
-					printBlocked(printableLines{cmd.OutOrStdout()}, &done)
+					printBlocked(cli.PrintableLines(cmd.OutOrStdout()), &done)
 					return nil
 				})
 			})
@@ -173,12 +174,12 @@ func mirrorUnblockCommand() *cobra.Command {
 		Use:   "unblock IMAGE",
 		Short: "Let a blocked image be fetched again",
 		Long: `Allow a blocked image again. Use the name that "mirror blocked" prints. All registries of
-a cluster follow within seconds.` + exitHelp,
+a cluster follow within seconds.` + cli.ExitHelp,
 		Args: cobra.ExactArgs(1),
-		RunE: withExitStatus(func(cmd *cobra.Command, args []string) error {
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			image, err := mirror.ParseImage(args[0])
 			if err != nil {
-				return usageError{err}
+				return cli.UsageError{Err: err}
 			}
 			settings, err := flags.loadExisting()
 			if err != nil {
@@ -195,15 +196,15 @@ a cluster follow within seconds.` + exitHelp,
 				return withAudit(settings, false, record, func() error {
 					err := store.Unblock(cmd.Context(), image.String())
 					if errors.Is(err, images.ErrNotBlocked) {
-						return problemsError{err}
+						return cli.ProblemsError{Err: err}
 					}
 					if err != nil {
 						return err
 					}
 					if asJSON {
-						return (&reportFlags{json: true}).write(cmd.OutOrStdout(), blockEntry{Image: image.String()})
+						return (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), blockEntry{Image: image.String()})
 					}
-					_, err = fmt.Fprintf(printableLines{cmd.OutOrStdout()}, "unblocked %s\n", image)
+					_, err = fmt.Fprintf(cli.PrintableLines(cmd.OutOrStdout()), "unblocked %s\n", image)
 					return err
 				})
 			})
@@ -220,9 +221,9 @@ func mirrorBlockedCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "blocked",
 		Short: "List blocked images",
-		Long:  `List the images that "mirror block" has blocked.` + exitHelp,
+		Long:  `List the images that "mirror block" has blocked.` + cli.ExitHelp,
 		Args:  cobra.NoArgs,
-		RunE: withExitStatus(func(cmd *cobra.Command, _ []string) error {
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			settings, err := flags.loadExisting()
 			if err != nil {
 				return err
@@ -240,9 +241,9 @@ func mirrorBlockedCommand() *cobra.Command {
 					rows = append(rows, []string{e.Image, e.Since.Format(time.RFC3339), e.By, e.Reason})
 				}
 				if asJSON {
-					return (&reportFlags{json: true}).write(cmd.OutOrStdout(), list)
+					return (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), list)
 				}
-				return new(digestTable).print(cmd.OutOrStdout(), rows)
+				return new(cli.DigestTable).Print(cmd.OutOrStdout(), rows)
 			})
 		}),
 	}

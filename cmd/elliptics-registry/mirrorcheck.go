@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/containerd"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
 func mirrorCheckCommand() *cobra.Command {
@@ -23,28 +24,28 @@ says what to change. Run it on a node; it needs no registry there, and asks no o
 servers.
 
 containerd itself gives no sign when it ignores its mirrors, and pulls from the image's
-own registry.` + exitHelp,
+own registry.` + cli.ExitHelp,
 		Example: `  elliptics-registry mirror check docker.io/library/alpine:3`,
 		Args:    cobra.ExactArgs(1),
-		RunE: withExitStatus(func(cmd *cobra.Command, args []string) error {
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			image, err := reference.ParseDockerRef(args[0])
 			if err != nil {
-				return usagef("%q: %w; expected an image, such as docker.io/library/alpine:3", args[0], err)
+				return cli.Usagef("%q: %w; expected an image, such as docker.io/library/alpine:3", args[0], err)
 			}
 			if len(dirs) == 0 {
 				dirs, err = containerd.HostsDirs(cmd.Context(), config)
 				if errors.Is(err, exec.ErrNotFound) {
-					return usagef("containerd is not on this machine's PATH: run this on a node, or name its directories with --hosts-dir")
+					return cli.Usagef("containerd is not on this machine's PATH: run this on a node, or name its directories with --hosts-dir")
 				}
 				if err != nil {
-					return problemsError{err}
+					return cli.ProblemsError{Err: err}
 				}
 			}
 			file, asked, err := containerd.FindImage(cmd.Context(), dirs, image)
 			if err != nil {
-				return problemsError{err}
+				return cli.ProblemsError{Err: err}
 			}
-			out := printableLines{cmd.OutOrStdout()}
+			out := cli.PrintableLines(cmd.OutOrStdout())
 			fmt.Fprintf(out, "containerd reads %s\n", file)
 			for _, a := range asked {
 				if a.Err == nil {
@@ -53,7 +54,7 @@ own registry.` + exitHelp,
 				}
 				fmt.Fprintf(out, "%s %v\n", a.Mirror, a.Err)
 			}
-			return problemsError{fmt.Errorf("containerd pulls %s from %s itself", image, reference.Domain(image))}
+			return cli.ProblemsError{Err: fmt.Errorf("containerd pulls %s from %s itself", image, reference.Domain(image))}
 		}),
 	}
 	cmd.Flags().StringVar(&config, "containerd-config", "", "configuration `file` of containerd (default: its own default)")

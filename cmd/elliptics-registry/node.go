@@ -15,6 +15,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/procs"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/systemd"
@@ -57,18 +58,18 @@ registry, or name the other nodes with --peer: clients then learn about all from
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			mode, err := node.ParseSyncMode(sync)
 			if err != nil {
-				return usagef("--sync: %w", err)
+				return cli.Usagef("--sync: %w", err)
 			}
 			var list []uint32
 			for _, g := range groups {
 				if g == 0 || uint(uint32(g)) != g {
-					return usagef("--group: bad value %d; expected a number from 1 to 4294967295", g)
+					return cli.Usagef("--group: bad value %d; expected a number from 1 to 4294967295", g)
 				}
 				list = append(list, uint32(g))
 			}
 			longest, err := humanize.ParseBytes(maxRecord)
 			if err != nil || longest == 0 || longest > math.MaxInt64 {
-				return usagef("--max-record: bad value %q; expected a size, such as 1TiB", maxRecord)
+				return cli.Usagef("--max-record: bad value %q; expected a size, such as 1TiB", maxRecord)
 			}
 			address, err := nodeAddress(listen)
 			if err != nil {
@@ -76,7 +77,7 @@ registry, or name the other nodes with --peer: clients then learn about all from
 			}
 			for _, peer := range peers {
 				if _, err := wire.ParseRemote(peer); err != nil {
-					return usagef("--peer: %w", err)
+					return cli.Usagef("--peer: %w", err)
 				}
 			}
 			log, err := startLog(cmd, server.LogSection{Level: "info"})
@@ -103,7 +104,7 @@ registry, or name the other nodes with --peer: clients then learn about all from
 			})
 			switch {
 			case errors.Is(err, node.ErrRemoteAddress):
-				return usagef("--listen: %s: %w; give a loopback address, or add --allow-remote on a private network", listen, node.ErrRemoteAddress)
+				return cli.Usagef("--listen: %s: %w; give a loopback address, or add --allow-remote on a private network", listen, node.ErrRemoteAddress)
 			case err != nil:
 				return unlessStopped(cmd.Context(), err)
 			}
@@ -155,9 +156,9 @@ func nodeAddress(s string) (string, error) {
 	_, badPort := strconv.ParseUint(port, 10, 16)
 	switch {
 	case err != nil || badPort != nil:
-		return "", usagef("--listen: bad value %q; expected address:port, such as 127.0.0.1:1025, or a port such as 1025", s)
+		return "", cli.Usagef("--listen: bad value %q; expected address:port, such as 127.0.0.1:1025, or a port such as 1025", s)
 	case host != "" && host != "localhost" && net.ParseIP(host) == nil:
-		return "", usagef("--listen: bad value %q; it must be an IP address or localhost, since the node sends it to clients", s)
+		return "", cli.Usagef("--listen: bad value %q; it must be an IP address or localhost, since the node sends it to clients", s)
 	}
 	return s, nil
 }

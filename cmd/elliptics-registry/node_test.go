@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
 func TestNodeAddress(t *testing.T) {
@@ -33,16 +35,16 @@ func TestNodeRefusedStarts(t *testing.T) {
 		status int
 		want   string
 	}{
-		{[]string{"--listen", "0.0.0.0"}, statusUsage,
+		{[]string{"--listen", "0.0.0.0"}, cli.StatusUsage,
 			"--listen: 0.0.0.0: other machines can reach it, and the protocol does not authenticate clients; give a loopback address, or add --allow-remote on a private network"},
-		{[]string{"--listen", busy.Addr().String()}, statusProblems, "address already in use"},
-		{[]string{"--listen", "db1:1025"}, statusUsage, `--listen: bad value "db1:1025"; it must be an IP address or localhost`},
-		{[]string{"--listen", "db1"}, statusUsage, `--listen: bad value "db1"; expected address:port`},
-		{[]string{"--listen", "127.0.0.1:65536"}, statusUsage, `--listen: bad value "127.0.0.1:65536"`},
-		{[]string{"--peer", "db1"}, statusUsage, `--peer: remote "db1": no port`},
-		{[]string{"--max-record", "much"}, statusUsage, "--max-record: bad value"},
-		{[]string{"--group", "0"}, statusUsage, "--group: bad value 0"},
-		{[]string{"--sync", "soon"}, statusUsage, "--sync: "},
+		{[]string{"--listen", busy.Addr().String()}, cli.StatusProblems, "address already in use"},
+		{[]string{"--listen", "db1:1025"}, cli.StatusUsage, `--listen: bad value "db1:1025"; it must be an IP address or localhost`},
+		{[]string{"--listen", "db1"}, cli.StatusUsage, `--listen: bad value "db1"; expected address:port`},
+		{[]string{"--listen", "127.0.0.1:65536"}, cli.StatusUsage, `--listen: bad value "127.0.0.1:65536"`},
+		{[]string{"--peer", "db1"}, cli.StatusUsage, `--peer: remote "db1": no port`},
+		{[]string{"--max-record", "much"}, cli.StatusUsage, "--max-record: bad value"},
+		{[]string{"--group", "0"}, cli.StatusUsage, "--group: bad value 0"},
+		{[]string{"--sync", "soon"}, cli.StatusUsage, "--sync: "},
 	} {
 		dir := t.TempDir()
 		r := runCommand(t, append([]string{"node", "--data", filepath.Join(dir, "data")}, c.args...)...)

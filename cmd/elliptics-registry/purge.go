@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
@@ -36,7 +37,7 @@ type sharedBlob struct {
 
 func purgeCommand() *cobra.Command {
 	var flags settingsFlags
-	var report reportFlags
+	var report cli.ReportFlags
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "purge REPOSITORY@DIGEST",
@@ -49,18 +50,18 @@ image or index needs cannot be purged: remove that first.
 
 Without --yes, this only lists what it would do, and exits with 2. All groups must answer.
 Registries can run meanwhile; downloads of the blob break off. A node may keep overwritten
-bytes on disk until it compacts its files.` + exitHelp,
+bytes on disk until it compacts its files.` + cli.ExitHelp,
 		Args: cobra.ExactArgs(1),
-		RunE: withExitStatus(func(cmd *cobra.Command, args []string) error {
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			want, err := parseReference(args[0])
 			if err != nil {
 				return err
 			}
 			if want.Digest == "" {
-				return usagef("%q names no digest; expected REPOSITORY@DIGEST", args[0])
+				return cli.Usagef("%q names no digest; expected REPOSITORY@DIGEST", args[0])
 			}
 			if err := want.Digest.Validate(); err != nil { // a short one
-				return usagef("%w: %q; give the full digest", err, want.Digest)
+				return cli.Usagef("%w: %q; give the full digest", err, want.Digest)
 			}
 			settings, err := flags.loadFor(&report)
 			if err != nil {
@@ -74,12 +75,12 @@ bytes on disk until it compacts its files.` + exitHelp,
 		}),
 	}
 	flags.add(cmd.Flags())
-	report.add(cmd, "print nothing")
+	report.AddFlags(cmd, "print nothing")
 	cmd.Flags().BoolVar(&yes, "yes", false, "remove it; this cannot be undone")
 	return cmd
 }
 
-func purge(cmd *cobra.Command, store *images.Store, request gc.Purge, flags *reportFlags) error {
+func purge(cmd *cobra.Command, store *images.Store, request gc.Purge, flags *cli.ReportFlags) error {
 	done, err := gc.New(store, gc.Options{}).Purge(cmd.Context(), request)
 	report := purgeReport{
 		DryRun: request.DryRun, Reference: request.Repository + "@" + string(request.Digest), Complete: err == nil,
@@ -89,12 +90,12 @@ func purge(cmd *cobra.Command, store *images.Store, request gc.Purge, flags *rep
 	for _, s := range done.Shared {
 		report.Shared = append(report.Shared, sharedBlob(s))
 	}
-	if !flags.quiet {
-		printPurged(flags.text(cmd.OutOrStdout()), &report)
+	if !flags.Quiet {
+		printPurged(flags.Text(cmd.OutOrStdout()), &report)
 	}
-	err = errors.Join(asProblem(err), flags.write(cmd.OutOrStdout(), report))
+	err = errors.Join(asProblem(err), flags.Write(cmd.OutOrStdout(), report))
 	if err == nil && request.DryRun {
-		return usagef("nothing was removed; to purge it, add --yes, which cannot be undone")
+		return cli.Usagef("nothing was removed; to purge it, add --yes, which cannot be undone")
 	}
 	return err
 }

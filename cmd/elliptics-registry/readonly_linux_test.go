@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
 // Images can be read and exported from a disk that is mounted read-only, as after an error,
@@ -37,7 +39,7 @@ func TestReadOnlyFileSystem(t *testing.T) {
 		require.Contains(t, r.errOut, "read-only", args)
 	}
 	r := runIn(t, dir, "serve", "--listen", "0")
-	require.Equal(t, statusProblems, r.status)
+	require.Equal(t, cli.StatusProblems, r.status)
 	require.Contains(t, r.errOut, "read-only file system")
 	left, err := os.ReadDir(os.TempDir())
 	require.NoError(t, err)

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
 // Registries and nodes do not take the mount point of a disk that is not mounted for a new
@@ -35,7 +37,7 @@ func TestForgottenMount(t *testing.T) {
 			refused := func() {
 				t.Helper()
 				r := runProgram(t, nil, args...)
-				require.Equal(t, statusProblems, r.status)
+				require.Equal(t, cli.StatusProblems, r.status)
 				require.Contains(t, r.errOut, data+" had a store and is empty now: mount its disk or restore it; for a new, empty store, remove "+file)
 			}
 			starts()

@@ -14,6 +14,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 )
@@ -21,15 +22,15 @@ import (
 // repairFlags are the common flags of fsck and scrub.
 type repairFlags struct {
 	options fsck.Options
-	rate    byteRate
-	report  reportFlags
+	rate    cli.ByteRate
+	report  cli.ReportFlags
 }
 
 func (f *repairFlags) add(cmd *cobra.Command) {
-	f.rate.add(cmd, "the storage")
+	f.rate.AddFlags(cmd, "the storage")
 	cmd.Flags().IntVar(&f.options.Parallel, "parallel", 4, "records to check in parallel, 1 to 64")
 	cmd.Flags().StringVar(&f.options.State, "state", "", "`file` for the progress of this run: after an interruption, the same command continues there")
-	f.report.add(cmd, "print findings only")
+	f.report.AddFlags(cmd, "print findings only")
 }
 
 // repairTool is fsck.Fsck or fsck.Scrub.
@@ -38,7 +39,7 @@ type repairTool func(context.Context, *backend.Storage, fsck.Options) (*fsck.Rep
 // run opens the storage and runs a tool on it.
 func (f *repairFlags) run(cmd *cobra.Command, flags *settingsFlags, tool repairTool) error {
 	if f.options.Parallel < 1 || f.options.Parallel > 64 {
-		return usagef("--parallel: bad value %d; expected a number from 1 to 64", f.options.Parallel)
+		return cli.Usagef("--parallel: bad value %d; expected a number from 1 to 64", f.options.Parallel)
 	}
 	f.options.Rate = int64(f.rate)
 	settings, err := flags.loadFor(&f.report)
@@ -46,7 +47,7 @@ func (f *repairFlags) run(cmd *cobra.Command, flags *settingsFlags, tool repairT
 		return err
 	}
 	if f.options.Images, err = server.ImagesOptions(settings, slog.Default()); err != nil {
-		return usageError{err}
+		return cli.UsageError{Err: err}
 	}
 	limitMemory(toolMemoryLimit)
 	return withStorage(cmd, settings, func(s *backend.Storage) error {
@@ -56,32 +57,32 @@ func (f *repairFlags) run(cmd *cobra.Command, flags *settingsFlags, tool repairT
 
 // examine runs a tool and reports its findings.
 func (f *repairFlags) examine(cmd *cobra.Command, s *backend.Storage, tool repairTool) error {
-	show := startProgress(cmd, f.report.quiet)
-	defer show.end()
+	show := cli.StartProgress(cmd, f.report.Quiet)
+	defer show.End()
 	f.options.Progress = func(p fsck.Progress) {
-		show.update(stage{Name: p.Phase, Done: p.Done, Total: p.Total, Unit: p.Unit, Left: p.Left})
+		show.Update(cli.Stage{Name: p.Phase, Done: p.Done, Total: p.Total, Unit: p.Unit, Left: p.Left})
 	}
-	found := f.report.text(show.stdout())
+	found := f.report.Text(show.Stdout())
 	f.options.Found = func(finding check.Finding) { fmt.Fprintln(found, finding) }
 	report, err := tool(cmd.Context(), s, f.options)
-	show.end()
+	show.End()
 	if report == nil {
 		return err
 	}
 	if rerr := fsck.Remember(context.WithoutCancel(cmd.Context()), s, report); rerr != nil {
 		slog.Warn("cannot record this run for metrics", "error", rerr)
 	}
-	err = errors.Join(err, f.report.write(cmd.OutOrStdout(), report))
-	if !f.report.quiet {
-		summarize(f.report.text(cmd.OutOrStdout()), report)
+	err = errors.Join(err, f.report.Write(cmd.OutOrStdout(), report))
+	if !f.report.Quiet {
+		summarize(f.report.Text(cmd.OutOrStdout()), report)
 	}
 	switch {
 	case err != nil:
 		return err
 	case len(report.Away) > 0:
-		return incompleteError{fmt.Errorf("not everything was checked: no connection to %s; start the nodes that are down and try again", strings.Join(report.Away, " "))}
+		return cli.IncompleteError{Err: fmt.Errorf("not everything was checked: no connection to %s; start the nodes that are down and try again", strings.Join(report.Away, " "))}
 	case report.Left > 0:
-		return problemsError{fmt.Errorf("%s left", problems(report.Left))}
+		return cli.ProblemsError{Err: fmt.Errorf("%s left", problems(report.Left))}
 	}
 	return nil
 }
@@ -95,7 +96,7 @@ func problems(n int) string {
 
 func summarize(w io.Writer, r *fsck.Report) {
 	fmt.Fprintf(w, "%s records, %s; read %s in %s\n", humanize.Comma(int64(r.Records)), humanize.IBytes(r.Bytes),
-		size(r.Read), r.Ended.Sub(r.Begun).Round(1e7))
+		cli.Size(r.Read), r.Ended.Sub(r.Begun).Round(1e7))
 	switch {
 	case len(r.Problems) == 0 && r.Complete:
 		fmt.Fprintln(w, "nothing found")

@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
 // The tools that look after a registry's data report what is wrong with their
@@ -32,7 +33,7 @@ func TestToolsRefuseMistakes(t *testing.T) {
 	} {
 		_, err := output(c.args...)
 		require.ErrorContains(t, err, c.want, c.args)
-		require.Equal(t, statusUsage, exitStatus(err), c.args)
+		require.Equal(t, cli.StatusUsage, cli.ExitStatus(err), c.args)
 	}
 	left, err := os.ReadDir(dir)
 	require.NoError(t, err)
@@ -76,7 +77,7 @@ func TestToolsNeedAStore(t *testing.T) {
 			require.NoError(t, os.MkdirAll(filepath.Join(other, "group-photos"), 0o700))
 			for _, wrong := range []string{missing, empty, other} {
 				r := runCommand(t, tool, "--data", wrong)
-				require.Equal(t, statusUsage, r.status, r.errOut)
+				require.Equal(t, cli.StatusUsage, r.status, r.errOut)
 				require.Contains(t, r.message(t), "no registry data")
 				require.Contains(t, r.errOut, wrong)
 				require.Empty(t, r.out)
@@ -89,7 +90,7 @@ func TestToolsNeedAStore(t *testing.T) {
 			store := makeStore(t)
 			t.Setenv("REGISTRY_STORAGE_ELLIPTICS_GROUPS", "1 2")
 			r := runCommand(t, tool, "--data", store)
-			require.Equal(t, statusUsage, r.status, r.errOut)
+			require.Equal(t, cli.StatusUsage, r.status, r.errOut)
 			require.Contains(t, r.message(t), "has groups [1], but not group 2")
 			require.NoDirExists(t, filepath.Join(store, "group-2"))
 		})
@@ -177,7 +178,7 @@ func TestMergeLeaveStatus(t *testing.T) {
 	require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
 	leave := []string{"merge", "--config", file, "--leave", c.Remote(1)}
 	r := runCommand(t, leave...)
-	require.Equal(t, statusProblems, r.status, r.errOut)
+	require.Equal(t, cli.StatusProblems, r.status, r.errOut)
 	require.Contains(t, r.errOut, c.Remote(1)+" cannot be stopped yet")
 	require.Contains(t, r.out, "merge --leave "+c.Remote(1)+" --all-namespaces")
 	require.NotContains(t, r.out, "may be stopped")
@@ -203,7 +204,7 @@ func TestToolsNameNodesThatAreDown(t *testing.T) {
 	require.Equal(t, 1, strings.Count(r.errOut, "\n"), r.errOut)
 	for _, tool := range []string{"scrub", "garbage-collect", "merge"} {
 		r := run(tool, "--quiet")
-		require.Equal(t, statusIncomplete, r.status, tool)
+		require.Equal(t, cli.StatusIncomplete, r.status, tool)
 		require.Equal(t, tool+": no connection to "+c.Remotes()[2]+" (connection refused)"+wayOut, r.message(t))
 	}
 	c.Stop(1)

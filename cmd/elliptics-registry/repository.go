@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/opencontainers/go-digest"
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
@@ -37,7 +37,7 @@ func repositoryCommand() *cobra.Command {
 
 func repositoryRmCommand() *cobra.Command {
 	var flags settingsFlags
-	var report reportFlags
+	var report cli.ReportFlags
 	var dry bool
 	cmd := &cobra.Command{
 		Use:   "rm NAME",
@@ -51,9 +51,9 @@ says. After that, layers that no other repository uses are removed. If this comm
 interrupted, run it again.
 
 A repository with a tag that a policy makes immutable is not changed at all. Registries can
-run meanwhile.` + exitHelp,
+run meanwhile.` + cli.ExitHelp,
 		Args: cobra.ExactArgs(1),
-		RunE: withExitStatus(func(cmd *cobra.Command, args []string) error {
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			if err := checkRepository(args[0]); err != nil {
 				return err
 			}
@@ -65,8 +65,8 @@ run meanwhile.` + exitHelp,
 			return withImages(cmd, settings, func(_ *backend.Storage, store *images.Store) error {
 				return withAudit(settings, dry, &access.Record{Action: string(policy.Delete), Repository: name}, func() error {
 					err := removeRepository(cmd, store, images.RemoveRepository{Repository: name, By: "(repository rm)", DryRun: dry}, &report)
-					if err == nil && mirrored && !report.quiet {
-						fmt.Fprintln(report.text(cmd.OutOrStdout()), "it is mirrored, so the next pull fetches its images again; to keep them out: mirror block", name)
+					if err == nil && mirrored && !report.Quiet {
+						fmt.Fprintln(report.Text(cmd.OutOrStdout()), "it is mirrored, so the next pull fetches its images again; to keep them out: mirror block", name)
 					}
 					return err
 				})
@@ -74,61 +74,53 @@ run meanwhile.` + exitHelp,
 		}),
 	}
 	flags.add(cmd.Flags())
-	report.add(cmd, "print nothing")
+	report.AddFlags(cmd, "print nothing")
 	cmd.Flags().BoolVarP(&dry, "dry-run", "d", false, "only list what would be removed")
 	return cmd
 }
 
-func removeRepository(cmd *cobra.Command, store *images.Store, request images.RemoveRepository, flags *reportFlags) error {
-	show := startProgress(cmd, flags.quiet)
-	defer show.end()
-	out := flags.text(show.stdout())
+func removeRepository(cmd *cobra.Command, store *images.Store, request images.RemoveRepository, flags *cli.ReportFlags) error {
+	show := cli.StartProgress(cmd, flags.Quiet)
+	defer show.End()
+	out := flags.Text(show.Stdout())
 	seen := int64(0)
 	request.Found = func(i images.RemovedItem) {
 		if i.Tag == "" {
 			seen++
-			show.update(stage{Name: "removing", Done: seen, Unit: "manifests"})
+			show.Update(cli.Stage{Name: "removing", Done: seen, Unit: "manifests"})
 		}
-		if request.DryRun && !flags.quiet {
+		if request.DryRun && !flags.Quiet {
 			fmt.Fprintln(out, "would remove", describeItem(i))
 		}
 	}
 	removed, err := store.RemoveRepository(cmd.Context(), request)
-	show.end()
+	show.End()
 	report := removalReport{DryRun: request.DryRun, Repository: request.Repository, Complete: err == nil, Manifests: removed.Manifests, Tags: removed.Tags}
 	if !removed.Until.IsZero() {
 		until := removed.Until.UTC().Truncate(time.Second)
 		report.Until = &until
 	}
-	if !flags.quiet && (err == nil || removed.Manifests > 0) {
+	if !flags.Quiet && (err == nil || removed.Manifests > 0) {
 		verb := "removed"
 		if request.DryRun {
 			verb = "would remove"
 		}
-		text := flags.text(cmd.OutOrStdout())
-		fmt.Fprintf(text, "%s %s and %s of %s\n", verb, plural(removed.Manifests, "manifest"), plural(removed.Tags, "tag"), request.Repository)
+		text := flags.Text(cmd.OutOrStdout())
+		fmt.Fprintf(text, "%s %s and %s of %s\n", verb, cli.Plural(removed.Manifests, "manifest"), cli.Plural(removed.Tags, "tag"), request.Repository)
 		if report.Until != nil {
 			fmt.Fprintf(text, "to restore them until %s: undelete %s\n", report.Until.Format(time.RFC3339), request.Repository)
 		}
 	}
-	return errors.Join(asProblem(explainFull(err)), flags.write(cmd.OutOrStdout(), report))
+	return errors.Join(asProblem(explainFull(err)), flags.Write(cmd.OutOrStdout(), report))
 }
 
 func describeItem(i images.RemovedItem) string {
-	what := "manifest " + short(i.Digest)
+	what := "manifest " + cli.ShortDigest(i.Digest)
 	switch {
 	case i.Tag != "":
-		return "tag " + i.Tag + " of " + short(i.Digest)
+		return "tag " + i.Tag + " of " + cli.ShortDigest(i.Digest)
 	case i.Subject != "":
-		what += ", which refers to " + short(i.Subject)
+		what += ", which refers to " + cli.ShortDigest(i.Subject)
 	}
-	return fmt.Sprintf("%s (%s, %s)", what, i.MediaType, size(i.Size))
-}
-
-// short abbreviates a digest for output.
-func short(d digest.Digest) string {
-	if len(d.Encoded()) > 12 {
-		return d.Algorithm().String() + ":" + d.Encoded()[:12]
-	}
-	return string(d)
+	return fmt.Sprintf("%s (%s, %s)", what, i.MediaType, cli.Size(i.Size))
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -31,7 +32,7 @@ type imageRemovalReport struct {
 
 func rmCommand() *cobra.Command {
 	var flags settingsFlags
-	var report reportFlags
+	var report cli.ReportFlags
 	var dry bool
 	cmd := &cobra.Command{
 		Use:     "rm REPOSITORY:TAG|REPOSITORY@DIGEST...",
@@ -47,9 +48,9 @@ immutable cannot be removed.
 
 To remove a whole repository, use "repository rm". To remove a secret for good, use
 "purge". A mirrored image returns with its next pull: to keep it out, use "mirror block".
-Registries can run meanwhile.` + exitHelp,
+Registries can run meanwhile.` + cli.ExitHelp,
 		Args: cobra.MinimumNArgs(1),
-		RunE: withExitStatus(func(cmd *cobra.Command, args []string) error {
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			wanted := make([]images.Undelete, len(args))
 			for i, arg := range args {
 				var err error
@@ -57,7 +58,7 @@ Registries can run meanwhile.` + exitHelp,
 					return err
 				}
 				if wanted[i].Tag == "" && wanted[i].Digest == "" {
-					return usagef("%q names no image; expected REPOSITORY:TAG or REPOSITORY@DIGEST; to remove all of it, use repository rm %s", arg, arg)
+					return cli.Usagef("%q names no image; expected REPOSITORY:TAG or REPOSITORY@DIGEST; to remove all of it, use repository rm %s", arg, arg)
 				}
 			}
 			settings, err := flags.loadFor(&report)
@@ -70,21 +71,21 @@ Registries can run meanwhile.` + exitHelp,
 		}),
 	}
 	flags.add(cmd.Flags())
-	report.add(cmd, "print nothing")
+	report.AddFlags(cmd, "print nothing")
 	cmd.Flags().BoolVarP(&dry, "dry-run", "d", false, "only list what would be removed")
 	return cmd
 }
 
 // removeImages goes on after a problem with one of the images, but not after a
 // failure that the others would have, too.
-func removeImages(cmd *cobra.Command, settings *config.Settings, store *images.Store, wanted []images.Undelete, dry bool, flags *reportFlags) error {
+func removeImages(cmd *cobra.Command, settings *config.Settings, store *images.Store, wanted []images.Undelete, dry bool, flags *cli.ReportFlags) error {
 	var reports []any
 	var failed []error
 	for _, want := range wanted {
 		var mirrored bool
 		want.Repository, mirrored = server.FullName(settings, want.Repository)
-		if len(wanted) > 1 && !flags.quiet {
-			fmt.Fprintf(flags.text(cmd.OutOrStdout()), "%s:\n", &want)
+		if len(wanted) > 1 && !flags.Quiet {
+			fmt.Fprintf(flags.Text(cmd.OutOrStdout()), "%s:\n", &want)
 		}
 		request := images.RemoveImage{Repository: want.Repository, Tag: want.Tag, Digest: want.Digest, By: "(rm)", DryRun: dry}
 		err := withAudit(settings, dry, auditRecord(string(policy.Delete), want), func() error {
@@ -95,24 +96,24 @@ func removeImages(cmd *cobra.Command, settings *config.Settings, store *images.S
 			return err
 		})
 		if err == nil {
-			if mirrored && !flags.quiet {
-				fmt.Fprintln(flags.text(cmd.OutOrStdout()), "it is mirrored, so the next pull fetches it again; to keep it out: mirror block", &want)
+			if mirrored && !flags.Quiet {
+				fmt.Fprintln(flags.Text(cmd.OutOrStdout()), "it is mirrored, so the next pull fetches it again; to keep it out: mirror block", &want)
 			}
 			continue
 		}
 		failed = append(failed, err)
-		if !errors.As(err, new(problemsError)) {
-			failed = []error{incompleteError{errors.Join(failed...)}}
+		if !errors.As(err, new(cli.ProblemsError)) {
+			failed = []error{cli.IncompleteError{Err: errors.Join(failed...)}}
 			break
 		}
 	}
-	return errors.Join(append(failed, flags.write(cmd.OutOrStdout(), reports...))...)
+	return errors.Join(append(failed, flags.Write(cmd.OutOrStdout(), reports...))...)
 }
 
 // removeImage returns no report if it is not known which image is meant.
-func removeImage(cmd *cobra.Command, store *images.Store, request images.RemoveImage, flags *reportFlags) (report *imageRemovalReport, err error) {
+func removeImage(cmd *cobra.Command, store *images.Store, request images.RemoveImage, flags *cli.ReportFlags) (report *imageRemovalReport, err error) {
 	ctx := cmd.Context()
-	if request.Digest, err = expand(request.Digest, func(found func(digest.Digest)) error {
+	if request.Digest, err = cli.ExpandDigest(request.Digest, func(found func(digest.Digest)) error {
 		return eachTag(ctx, store, request.Repository, func(t images.Tag) error { found(t.Digest); return nil })
 	}); err != nil {
 		return nil, asProblem(err)
@@ -125,8 +126,8 @@ func removeImage(cmd *cobra.Command, store *images.Store, request images.RemoveI
 	if err == nil {
 		until := done.Until.UTC().Truncate(time.Second)
 		report.Until = &until
-		if !flags.quiet {
-			printImageRemoval(flags.text(cmd.OutOrStdout()), report, request.Repository)
+		if !flags.Quiet {
+			printImageRemoval(flags.Text(cmd.OutOrStdout()), report, request.Repository)
 		}
 	}
 	return report, asProblem(explainFull(err))

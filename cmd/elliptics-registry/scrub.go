@@ -4,6 +4,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
 func scrubCommand() *cobra.Command {
@@ -20,9 +21,9 @@ read is reported, and counts as missing from then on, so that the next push repa
 and not reported again.
 
 Registries can run meanwhile; --rate limits the load. Every group must answer. In a cluster,
-it checks the machine where it runs; each machine also checks itself once in 30 days.` + exitHelp,
+it checks the machine where it runs; each machine also checks itself once in 30 days.` + cli.ExitHelp,
 		Args: cobra.NoArgs,
-		RunE: withExitStatus(func(cmd *cobra.Command, _ []string) error {
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			return tool.run(cmd, &flags, fsck.Scrub)
 		}),
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/procs"
@@ -55,14 +56,14 @@ Exit status: 0 stopped by a signal, 1 it failed, 2 wrong usage or a bad configur
 		Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 && len(cluster) > 0 {
-				return usagef("unexpected %q; separate the machines of --cluster with commas only, as in one,two,three", args[0])
+				return cli.Usagef("unexpected %q; separate the machines of --cluster with commas only, as in one,two,three", args[0])
 			}
 			if len(args) > 0 { // registry:3 takes its configuration as an argument
 				flag := "--config"
 				if _, err := listenAddress(args[0]); err == nil {
 					flag = "--listen"
 				}
-				return usagef("unexpected %q; did you mean %s %s? %s", args[0], flag, args[0], seeHelp(cmd))
+				return cli.Usagef("unexpected %q; did you mean %s %s? %s", args[0], flag, args[0], cli.SeeHelp(cmd))
 			}
 			settings, err := flags.load()
 			if err != nil {
@@ -76,7 +77,7 @@ Exit status: 0 stopped by a signal, 1 it failed, 2 wrong usage or a bad configur
 				settings.Storage.Secret = secret
 			}
 			if err := settings.Storage.CheckCluster(); err != nil {
-				return usageError{err}
+				return cli.UsageError{Err: err}
 			}
 			if err := setListen(settings, listen); err != nil {
 				return err
@@ -103,7 +104,7 @@ Exit status: 0 stopped by a signal, 1 it failed, 2 wrong usage or a bad configur
 			if err != nil {
 				return unlessStopped(cmd.Context(), err)
 			}
-			if out := cmd.OutOrStdout(); !flags.given("config") && isTerminal(out) {
+			if out := cmd.OutOrStdout(); !flags.given("config") && cli.IsTerminal(out) {
 				server.ShowPushes(out)
 			}
 			known.write(settings.Storage.Embedded, log)
@@ -155,7 +156,7 @@ func listenAddress(s string) (string, error) {
 		return net.JoinHostPort("127.0.0.1", s), nil
 	}
 	if _, _, err := net.SplitHostPort(s); err != nil {
-		return "", usagef("--listen: bad value %q; expected host:port, such as 0.0.0.0:5000, or a port such as 5000", s)
+		return "", cli.Usagef("--listen: bad value %q; expected host:port, such as 0.0.0.0:5000, or a port such as 5000", s)
 	}
 	return s, nil
 }

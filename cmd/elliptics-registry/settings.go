@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -62,7 +63,7 @@ func (f *settingsFlags) load() (*config.Settings, error) {
 	load, from := config.Default, ""
 	switch {
 	case f.given("config") && f.given("data"):
-		return nil, usagef("--config and --data exclude each other: the data directory is storage.elliptics.embedded in the configuration")
+		return nil, cli.Usagef("--config and --data exclude each other: the data directory is storage.elliptics.embedded in the configuration")
 	case f.given("config") || f.installed:
 		load, from = config.Load, f.config
 	case f.given("data"):
@@ -70,7 +71,7 @@ func (f *settingsFlags) load() (*config.Settings, error) {
 	}
 	settings, err := load(from)
 	if err != nil {
-		return nil, usageError{explainPermission(err)}
+		return nil, cli.UsageError{Err: explainPermission(err)}
 	}
 	return settings, nil
 }
@@ -87,8 +88,8 @@ func (f *settingsFlags) loadExisting() (*config.Settings, error) {
 }
 
 // loadFor is loadExisting for tools that write a report, which must be possible.
-func (f *settingsFlags) loadFor(report *reportFlags) (*config.Settings, error) {
-	if err := report.check(); err != nil {
+func (f *settingsFlags) loadFor(report *cli.ReportFlags) (*config.Settings, error) {
+	if err := report.Check(); err != nil {
 		return nil, err
 	}
 	return f.loadExisting()
@@ -103,18 +104,18 @@ func checkStore(p config.Parameters) error {
 	if _, err := os.Stat(p.Embedded); errors.Is(err, fs.ErrPermission) {
 		return explainPermission(err)
 	} else if err != nil {
-		return usagef("no registry data: %w; %s", err, wayOut)
+		return cli.Usagef("no registry data: %w; %s", err, wayOut)
 	}
 	there, err := node.Groups(p.Embedded)
 	if err != nil {
 		return explainPermission(err)
 	}
 	if len(there) == 0 {
-		return usagef("no registry data in %s; %s", p.Embedded, wayOut)
+		return cli.Usagef("no registry data in %s; %s", p.Embedded, wayOut)
 	}
 	for _, g := range p.Groups {
 		if !slices.Contains(there, g) {
-			return usagef("%s has groups %[3]v, but not group %[2]d: correct storage.elliptics.groups, or create the group with serve", p.Embedded, g, there)
+			return cli.Usagef("%s has groups %[3]v, but not group %[2]d: correct storage.elliptics.groups, or create the group with serve", p.Embedded, g, there)
 		}
 	}
 	return nil
@@ -178,7 +179,7 @@ func openImages(ctx context.Context, settings *config.Settings, records *store.S
 	}
 	opt, err := server.ImagesOptions(settings, log)
 	if err != nil {
-		return nil, usageError{err}
+		return nil, cli.UsageError{Err: err}
 	}
 	return images.New(records, opt)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
@@ -77,9 +78,9 @@ func withTokens(cmd *cobra.Command, settings *config.Settings, tool func(*tokens
 		err := tool(tokens.New(s.Store(), tokens.Options{Check: localOwners(settings)}), audit)
 		switch {
 		case errors.Is(err, tokens.ErrInvalid):
-			return usageError{err}
+			return cli.UsageError{Err: err}
 		case errors.Is(err, tokens.ErrTokenUnknown):
-			return problemsError{err}
+			return cli.ProblemsError{Err: err}
 		}
 		return err
 	})
@@ -111,9 +112,9 @@ func checkTokenOwner(name string) error {
 	case !vouched || tokens.IsRobot(name):
 		return nil
 	case by == "robot":
-		return usagef("--for: bad name %q; expected letters, digits, and . _ - / after robot:, such as robot:shop-ci", name)
+		return cli.Usagef("--for: bad name %q; expected letters, digits, and . _ - / after robot:, such as robot:shop-ci", name)
 	}
-	return usagef("--for: %q: users of an issuer get a token by signing in; expected robot:NAME, or a user of auth.htpasswd", name)
+	return cli.Usagef("--for: %q: users of an issuer get a token by signing in; expected robot:NAME, or a user of auth.htpasswd", name)
 }
 
 // ownerCredential returns what a local user's token depends on. It fails for an
@@ -124,15 +125,15 @@ func ownerCredential(settings *config.Settings, name string) (string, error) {
 		return "", nil
 	}
 	if passwords == nil {
-		return "", usagef("--for: there is no user %q without auth.htpasswd; for a robot, give robot:%s", name, name)
+		return "", cli.Usagef("--for: there is no user %q without auth.htpasswd; for a robot, give robot:%s", name, name)
 	}
 	users, err := access.NewPasswords(passwords.Path, slog.Default())
 	if err != nil {
-		return "", usageError{explainPermission(err)}
+		return "", cli.UsageError{Err: explainPermission(err)}
 	}
 	credential, err := users.Credential(name)
 	if errors.Is(err, access.ErrUnknown) {
-		return "", usagef("--for: there is no user %q in %s; for a robot, give robot:%s", name, passwords.Path, name)
+		return "", cli.Usagef("--for: there is no user %q in %s; for a robot, give robot:%s", name, passwords.Path, name)
 	}
 	return credential, err
 }
@@ -155,11 +156,11 @@ policy.access determines what robot:shop-ci may do; --repositories and --actions
 that further. A token for a user of auth.htpasswd ends with the user, and with the user's
 password.
 
-All registries accept the token immediately.` + exitHelp,
+All registries accept the token immediately.` + cli.ExitHelp,
 		Args: cobra.NoArgs,
-		RunE: withExitStatus(func(cmd *cobra.Command, _ []string) error {
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			if owner == "" {
-				return usagef("--for is missing; name the owner, for example --for robot:shop-ci")
+				return cli.Usagef("--for is missing; name the owner, for example --for robot:shop-ci")
 			}
 			if err := checkTokenOwner(owner); err != nil {
 				return err
@@ -168,7 +169,7 @@ All registries accept the token immediately.` + exitHelp,
 			if expires != "" {
 				after, ok := config.ParseDuration(expires)
 				if !ok || after <= 0 {
-					return usagef("--expires: bad value %q; expected a duration, such as 90d or 12h", expires)
+					return cli.Usagef("--expires: bad value %q; expected a duration, such as 90d or 12h", expires)
 				}
 				t.Expires = time.Now().Add(after)
 			}
@@ -192,13 +193,13 @@ All registries accept the token immediately.` + exitHelp,
 				}
 				audit.Write(access.Record{Action: access.ActionTokenCreate, User: account(), Credential: made.Credential(), For: made.For.Name})
 				if asJSON {
-					return (&reportFlags{json: true}).write(cmd.OutOrStdout(), newToken{entryOf(&made), secret})
+					return (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), newToken{entryOf(&made), secret})
 				}
 				end := "it does not expire"
 				if !made.Expires.IsZero() {
 					end = "it expires at " + made.Expires.Format(time.RFC3339)
 				}
-				fmt.Fprintf(printableLines{cmd.ErrOrStderr()}, "token %s for %s; %s\n", made.ID, made.For.Name, end)
+				fmt.Fprintf(cli.PrintableLines(cmd.ErrOrStderr()), "token %s for %s; %s\n", made.ID, made.For.Name, end)
 				_, err = fmt.Fprintln(cmd.OutOrStdout(), secret)
 				return err
 			})
@@ -223,9 +224,9 @@ func tokenListCommand() *cobra.Command {
 		Short:   "List tokens, with the day of their last use",
 		Long: `List the tokens of robots and people with their owner, permissions, expiry, and the day
 of their last use. Secrets are not stored. Expired tokens stay in the list for a week. "ended"
-means that the owner was removed or has a new password.` + exitHelp,
+means that the owner was removed or has a new password.` + cli.ExitHelp,
 		Args: cobra.NoArgs,
-		RunE: withExitStatus(func(cmd *cobra.Command, _ []string) error {
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			settings, err := flags.loadExisting()
 			if err != nil {
 				return err
@@ -237,9 +238,9 @@ means that the owner was removed or has a new password.` + exitHelp,
 					list.Tokens = append(list.Tokens, entryOf(&all[i]))
 				}
 				if asJSON {
-					return errors.Join(err, (&reportFlags{json: true}).write(cmd.OutOrStdout(), list))
+					return errors.Join(err, (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), list))
 				}
-				return errors.Join(err, new(digestTable).print(cmd.OutOrStdout(), list.rows()))
+				return errors.Join(err, new(cli.DigestTable).Print(cmd.OutOrStdout(), list.rows()))
 			})
 		}),
 	}
@@ -288,9 +289,9 @@ func tokenRevokeCommand() *cobra.Command {
 		Aliases: []string{"rm", "delete"},
 		Short:   "End a token",
 		Long: `End a token, by its ID from "token list", or by its secret if you have found that in a
-leak. All registries refuse it within ten seconds.` + exitHelp,
+leak. All registries refuse it within ten seconds.` + cli.ExitHelp,
 		Args: cobra.ExactArgs(1),
-		RunE: withExitStatus(func(cmd *cobra.Command, args []string) error {
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			settings, err := flags.loadExisting()
 			if err != nil {
 				return err
@@ -302,9 +303,9 @@ leak. All registries refuse it within ten seconds.` + exitHelp,
 				}
 				audit.Write(access.Record{Action: access.ActionTokenRevoke, User: account(), Credential: gone.Credential(), For: gone.For.Name})
 				if asJSON {
-					return (&reportFlags{json: true}).write(cmd.OutOrStdout(), entryOf(&gone))
+					return (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), entryOf(&gone))
 				}
-				_, err = fmt.Fprintf(printableLines{cmd.OutOrStdout()}, "revoked token %s of %s\n", gone.ID, gone.For.Name)
+				_, err = fmt.Fprintf(cli.PrintableLines(cmd.OutOrStdout()), "revoked token %s of %s\n", gone.ID, gone.For.Name)
 				return err
 			})
 		}),

@@ -11,6 +11,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/crypto/bcrypt"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
 // Tokens are made, listed and revoked while the registry serves.
@@ -74,17 +76,17 @@ func TestToken(t *testing.T) {
 		status int
 		want   string
 	}{
-		{"token create", statusUsage, "--for robot:shop-ci"},
-		{"token create --for github:acme/app", statusUsage, "get a token by signing in"},
-		{"token create --for robot:", statusUsage, "bad name"},
-		{"token create --for shop-ci", statusUsage, `there is no user "shop-ci" in ` + users + "; for a robot, give robot:shop-ci"},
-		{"token create --for robot:a --expires 90", statusUsage, "such as 90d"},
-		{"token create --for robot:a --expires 0d", statusUsage, "such as 90d"},
-		{"token create --for robot:a --actions write", statusUsage, "[pull push delete admin]"},
-		{"token create --for robot:a --repositories Shop/*", statusUsage, "lower case"},
-		{"token revoke " + id[1], statusProblems, "no such token: " + id[1]},
-		{"token revoke " + strings.TrimSpace(created.out), statusProblems, "this secret was revoked"},
-		{"token revok", statusUsage, "did you mean"},
+		{"token create", cli.StatusUsage, "--for robot:shop-ci"},
+		{"token create --for github:acme/app", cli.StatusUsage, "get a token by signing in"},
+		{"token create --for robot:", cli.StatusUsage, "bad name"},
+		{"token create --for shop-ci", cli.StatusUsage, `there is no user "shop-ci" in ` + users + "; for a robot, give robot:shop-ci"},
+		{"token create --for robot:a --expires 90", cli.StatusUsage, "such as 90d"},
+		{"token create --for robot:a --expires 0d", cli.StatusUsage, "such as 90d"},
+		{"token create --for robot:a --actions write", cli.StatusUsage, "[pull push delete admin]"},
+		{"token create --for robot:a --repositories Shop/*", cli.StatusUsage, "lower case"},
+		{"token revoke " + id[1], cli.StatusProblems, "no such token: " + id[1]},
+		{"token revoke " + strings.TrimSpace(created.out), cli.StatusProblems, "this secret was revoked"},
+		{"token revok", cli.StatusUsage, "did you mean"},
 	} {
 		r := runIn(t, dir, strings.Fields(c.args)...)
 		require.Equal(t, c.status, r.status, "%s: %s", c.args, r.errOut)

@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
@@ -208,22 +209,22 @@ func TestUndeleteRefuses(t *testing.T) {
 		args   string
 		want   string
 	}{
-		{statusUsage, "undelete Shop", `invalid repository name: "Shop"`},
-		{statusUsage, "undelete shop/app:", `invalid tag: ""`},
-		{statusUsage, "undelete shop/app@sha256:12", `"sha256:12"`},
-		{statusUsage, "undelete", "wrong number of arguments"},
-		{statusUsage, "history shop/app", `"shop/app" names no tag; expected REPOSITORY:TAG`},
-		{statusUsage, "repository rm shop/app:1.0", "invalid repository name"},
-		{statusUsage, "history localhost:5321/shop/app:1.0", "omit the address of the registry: shop/app:1.0"},
-		{statusUsage, "undelete [::1]:5321/shop/app", "omit the address of the registry: shop/app"},
-		{statusUsage, "purge localhost:5321/shop/app@sha256:12", "omit the address of the registry: shop/app@sha256:12"},
-		{statusUsage, "repository rm localhost:5321/app", "omit the address of the registry: app"},
-		{statusUsage, "du localhost:5321/shop", "omit the address of the registry: shop"},
-		{statusProblems, "undelete shop/app:1.0", "it has never pointed to anything else"},
-		{statusProblems, "undelete shop/app:2.0", "unknown tag"},
-		{statusProblems, "undelete shop/app", "the repository was not removed"},
-		{statusProblems, "history shop/app:2.0", "unknown tag"},
-		{statusProblems, "repository rm other", "unknown repository"},
+		{cli.StatusUsage, "undelete Shop", `invalid repository name: "Shop"`},
+		{cli.StatusUsage, "undelete shop/app:", `invalid tag: ""`},
+		{cli.StatusUsage, "undelete shop/app@sha256:12", `"sha256:12"`},
+		{cli.StatusUsage, "undelete", "wrong number of arguments"},
+		{cli.StatusUsage, "history shop/app", `"shop/app" names no tag; expected REPOSITORY:TAG`},
+		{cli.StatusUsage, "repository rm shop/app:1.0", "invalid repository name"},
+		{cli.StatusUsage, "history localhost:5321/shop/app:1.0", "omit the address of the registry: shop/app:1.0"},
+		{cli.StatusUsage, "undelete [::1]:5321/shop/app", "omit the address of the registry: shop/app"},
+		{cli.StatusUsage, "purge localhost:5321/shop/app@sha256:12", "omit the address of the registry: shop/app@sha256:12"},
+		{cli.StatusUsage, "repository rm localhost:5321/app", "omit the address of the registry: app"},
+		{cli.StatusUsage, "du localhost:5321/shop", "omit the address of the registry: shop"},
+		{cli.StatusProblems, "undelete shop/app:1.0", "it has never pointed to anything else"},
+		{cli.StatusProblems, "undelete shop/app:2.0", "unknown tag"},
+		{cli.StatusProblems, "undelete shop/app", "the repository was not removed"},
+		{cli.StatusProblems, "history shop/app:2.0", "unknown tag"},
+		{cli.StatusProblems, "repository rm other", "unknown repository"},
 	} {
 		r := runIn(t, dir, strings.Fields(c.args)...)
 		require.Equal(t, c.status, r.status, c.args)

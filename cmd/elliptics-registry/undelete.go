@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
@@ -29,7 +30,7 @@ type undeleteReport struct {
 
 func undeleteCommand() *cobra.Command {
 	var flags settingsFlags
-	var report reportFlags
+	var report cli.ReportFlags
 	var dry bool
 	cmd := &cobra.Command{
 		Use:   "undelete REPOSITORY[:TAG|@DIGEST]",
@@ -43,9 +44,9 @@ REPOSITORY:TAG sets a tag back to the image that it pointed to before; the curre
 stays in the repository. For an earlier state, add the digest that "history" lists:
 REPOSITORY:TAG@DIGEST. REPOSITORY restores what "repository rm" has removed.
 
-Registries can run meanwhile. An interrupted run can be repeated.` + exitHelp,
+Registries can run meanwhile. An interrupted run can be repeated.` + cli.ExitHelp,
 		Args: cobra.ExactArgs(1),
-		RunE: withExitStatus(func(cmd *cobra.Command, args []string) error {
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			want, err := parseReference(args[0])
 			if err != nil {
 				return err
@@ -62,7 +63,7 @@ Registries can run meanwhile. An interrupted run can be repeated.` + exitHelp,
 		}),
 	}
 	flags.add(cmd.Flags())
-	report.add(cmd, "print nothing")
+	report.AddFlags(cmd, "print nothing")
 	cmd.Flags().BoolVarP(&dry, "dry-run", "d", false, "only list what would be restored, and how long that is possible")
 	return cmd
 }
@@ -74,7 +75,7 @@ var withAddress = regexp.MustCompile(`^[^/@]+:[0-9]+/(.+)$`)
 // people copy from docker push.
 func refuseAddress(name string) error {
 	if m := withAddress.FindStringSubmatch(name); m != nil {
-		return usagef("%q: omit the address of the registry: %s", name, m[1])
+		return cli.Usagef("%q: omit the address of the registry: %s", name, m[1])
 	}
 	return nil
 }
@@ -85,7 +86,7 @@ func checkRepository(name string) error {
 		return err
 	}
 	if err := images.CheckRepository(name); err != nil {
-		return usageError{err}
+		return cli.UsageError{Err: err}
 	}
 	return nil
 }
@@ -100,24 +101,24 @@ func parseReference(s string) (want images.Undelete, err error) {
 	name, tag, hasTag := strings.Cut(name, ":")
 	want = images.Undelete{Repository: name, Tag: tag, Digest: digest.Digest(d)}
 	if err := images.CheckRepository(name); err != nil {
-		return want, usageError{err}
+		return want, cli.UsageError{Err: err}
 	}
 	if hasTag {
 		if err := images.CheckTag(tag); err != nil {
-			return want, usageError{err}
+			return want, cli.UsageError{Err: err}
 		}
 	}
-	if hasDigest && !shortDigest.MatchString(d) {
+	if hasDigest && !cli.IsShortDigest(d) {
 		if err := want.Digest.Validate(); err != nil {
-			return want, usagef("%w: %q", err, d)
+			return want, cli.Usagef("%w: %q", err, d)
 		}
 	}
 	return want, nil
 }
 
-func undelete(cmd *cobra.Command, store *images.Store, want images.Undelete, flags *reportFlags) error {
+func undelete(cmd *cobra.Command, store *images.Store, want images.Undelete, flags *cli.ReportFlags) error {
 	var err error
-	if want.Digest, err = expand(want.Digest, func(found func(digest.Digest)) error {
+	if want.Digest, err = cli.ExpandDigest(want.Digest, func(found func(digest.Digest)) error {
 		if want.Tag == "" {
 			return nil
 		}
@@ -129,11 +130,11 @@ func undelete(cmd *cobra.Command, store *images.Store, want images.Undelete, fla
 	}); err != nil {
 		return asProblem(err)
 	}
-	show := startProgress(cmd, flags.quiet)
-	defer show.end()
-	show.update(stage{Name: "restoring"})
+	show := cli.StartProgress(cmd, flags.Quiet)
+	defer show.End()
+	show.Update(cli.Stage{Name: "restoring"})
 	done, err := store.Undelete(cmd.Context(), want)
-	show.end()
+	show.End()
 	report := undeleteReport{
 		DryRun: want.DryRun, Reference: want.String(),
 		Manifests: append([]digest.Digest{}, done.Manifests...), Tags: append([]string{}, done.Tags...),
@@ -147,10 +148,10 @@ func undelete(cmd *cobra.Command, store *images.Store, want images.Undelete, fla
 			report.Digest = t.Digest
 		}
 	}
-	if !flags.quiet {
-		printUndeleted(flags.text(cmd.OutOrStdout()), &report, err)
+	if !flags.Quiet {
+		printUndeleted(flags.Text(cmd.OutOrStdout()), &report, err)
 	}
-	return errors.Join(asProblem(err), flags.write(cmd.OutOrStdout(), report))
+	return errors.Join(asProblem(err), flags.Write(cmd.OutOrStdout(), report))
 }
 
 // asProblem returns errors about missing images as problems, since the storage
@@ -158,12 +159,12 @@ func undelete(cmd *cobra.Command, store *images.Store, want images.Undelete, fla
 func asProblem(err error) error {
 	for _, e := range []error{images.ErrTooLate, images.ErrNotDeleted, images.ErrManifestUnknown, images.ErrBlobUnknown, images.ErrTagUnknown, images.ErrNameUnknown, images.ErrDenied, images.ErrPrecondition} {
 		if errors.Is(err, e) {
-			return problemsError{err}
+			return cli.ProblemsError{Err: err}
 		}
 	}
 	var used *images.InUseError
 	if errors.As(err, &used) {
-		return problemsError{err}
+		return cli.ProblemsError{Err: err}
 	}
 	return err
 }

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
 // A wrong command line is answered in one line: what is wrong, what was meant,
@@ -51,11 +53,11 @@ func TestWrongUse(t *testing.T) {
 		{[]string{"import-v1", "--data", dir, "--source-config", other, "--source-nodes", "a:1:2"}, `--source-config and --source-nodes exclude each other`},
 	} {
 		r := runCommand(t, c.args...)
-		require.Equal(t, statusUsage, r.status, c.args)
+		require.Equal(t, cli.StatusUsage, r.status, c.args)
 		require.Equal(t, c.want, r.message(t), c.args)
 	}
 	r := runProgram(t, nil, "sevre")
-	require.Equal(t, statusUsage, r.status)
+	require.Equal(t, cli.StatusUsage, r.status)
 	require.Contains(t, r.message(t), "did you mean serve?")
 	require.Empty(t, r.out)
 }
@@ -75,7 +77,7 @@ func TestEmptyValues(t *testing.T) {
 				}
 			}
 			r := runCommand(t, args...)
-			require.Equal(t, statusUsage, r.status, cmd.Name(), flag)
+			require.Equal(t, cli.StatusUsage, r.status, cmd.Name(), flag)
 			require.Contains(t, r.message(t), "--"+flag+": ")
 		}
 	}

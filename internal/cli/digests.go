@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"fmt"
@@ -14,30 +14,30 @@ import (
 	"golang.org/x/term"
 )
 
-// digestTable prints rows with digests. On a narrow terminal it abbreviates them;
+// DigestTable prints rows with digests. On a narrow terminal it abbreviates them;
 // commands accept short digests.
-type digestTable struct {
+type DigestTable struct {
 	whole bool
 }
 
-func (t *digestTable) add(flags *pflag.FlagSet) {
+func (t *DigestTable) AddFlags(flags *pflag.FlagSet) {
 	flags.BoolVar(&t.whole, "no-trunc", false, "print full digests, even on a narrow terminal")
 }
 
 var wholeDigest = regexp.MustCompile(`^[a-z0-9]+:[0-9a-f]{32,}$`)
 
-// print writes rows below a header.
-func (t *digestTable) print(out io.Writer, rows [][]string) error {
+// Print writes rows below a header.
+func (t *DigestTable) Print(out io.Writer, rows [][]string) error {
 	for _, row := range rows {
 		for i := range row {
-			row[i] = printable(row[i])
+			row[i] = Printable(row[i])
 		}
 	}
 	if !t.whole && tableWidth(rows) > terminalWidth(out) {
 		for _, row := range rows {
 			for i, cell := range row {
 				if wholeDigest.MatchString(cell) {
-					row[i] = short(digest.Digest(cell))
+					row[i] = ShortDigest(digest.Digest(cell))
 				}
 			}
 		}
@@ -85,9 +85,9 @@ func terminalWidth(out io.Writer) int {
 // shortDigest matches an abbreviated digest.
 var shortDigest = regexp.MustCompile(`^[a-z0-9]+:[0-9a-f]{7,31}$`)
 
-// expand completes an abbreviated digest with the unique match among those that
+// ExpandDigest completes an abbreviated digest with the unique match among those that
 // each reports.
-func expand(d digest.Digest, each func(found func(digest.Digest)) error) (digest.Digest, error) {
+func ExpandDigest(d digest.Digest, each func(found func(digest.Digest)) error) (digest.Digest, error) {
 	if !shortDigest.MatchString(string(d)) {
 		return d, nil
 	}
@@ -101,15 +101,15 @@ func expand(d digest.Digest, each func(found func(digest.Digest)) error) (digest
 	case err != nil:
 		return "", err
 	case len(matches) == 0:
-		return "", usagef("%s: no digest here begins like this; give the full one", d)
+		return "", Usagef("%s: no digest here begins like this; give the full one", d)
 	case len(matches) > 1:
-		return "", usagef("%s: several digests begin like this, such as %s and %s; give the full one", d, matches[0], matches[1])
+		return "", Usagef("%s: several digests begin like this, such as %s and %s; give the full one", d, matches[0], matches[1])
 	}
 	return matches[0], nil
 }
 
-// plural formats a count with its noun.
-func plural(n int, thing string) string {
+// Plural formats a count with its noun.
+func Plural(n int, thing string) string {
 	if n == 1 {
 		return "1 " + thing
 	}
@@ -118,3 +118,14 @@ func plural(n int, thing string) string {
 	}
 	return fmt.Sprintf("%d %ss", n, thing)
 }
+
+// ShortDigest abbreviates a digest for output.
+func ShortDigest(d digest.Digest) string {
+	if len(d.Encoded()) > 12 {
+		return d.Algorithm().String() + ":" + d.Encoded()[:12]
+	}
+	return string(d)
+}
+
+// IsShortDigest reports whether s is an abbreviated digest.
+func IsShortDigest(s string) bool { return shortDigest.MatchString(s) }

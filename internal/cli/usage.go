@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"errors"
@@ -15,73 +15,76 @@ import (
 )
 
 // The exit statuses. Commands that check something distinguish all of them;
-// others always fail with statusProblems.
+// others always fail with StatusProblems.
 const (
-	statusProblems   = 1 // problems were found
-	statusUsage      = 2 // the command line or the configuration is wrong
-	statusIncomplete = 3 // not everything could be checked
+	StatusProblems   = 1 // problems were found
+	StatusUsage      = 2 // the command line or the configuration is wrong
+	StatusIncomplete = 3 // not everything could be checked
 )
 
-// exitHelp explains the statuses in the help of commands that check something.
-const exitHelp = `
+// ExitHelp explains the statuses in the help of commands that check something.
+const ExitHelp = `
 
 Exit status: 0 no problems, 1 problems remain, 2 wrong usage (a flag, an argument,
 or the configuration), 3 not everything could be checked.`
 
-// usageError is an error in the command line or the configuration.
-type usageError struct{ error }
+// UsageError is an error in the command line or the configuration.
+type UsageError struct{ Err error }
 
-func (e usageError) Unwrap() error { return e.error }
+func (e UsageError) Error() string { return e.Err.Error() }
+func (e UsageError) Unwrap() error { return e.Err }
 
-func usagef(format string, args ...any) error { return usageError{fmt.Errorf(format, args...)} }
+func Usagef(format string, args ...any) error { return UsageError{Err: fmt.Errorf(format, args...)} }
 
-// problemsError means that problems remain.
-type problemsError struct{ error }
+// ProblemsError means that problems remain.
+type ProblemsError struct{ Err error }
 
-func (e problemsError) Unwrap() error { return e.error }
+func (e ProblemsError) Error() string { return e.Err.Error() }
+func (e ProblemsError) Unwrap() error { return e.Err }
 
-// incompleteError means that not everything could be checked.
-type incompleteError struct{ error }
+// IncompleteError means that not everything could be checked.
+type IncompleteError struct{ Err error }
 
-func (e incompleteError) Unwrap() error { return e.error }
+func (e IncompleteError) Error() string { return e.Err.Error() }
+func (e IncompleteError) Unwrap() error { return e.Err }
 
-// exitStatus returns the status of a program that ends with err.
-func exitStatus(err error) int {
-	var usage usageError
-	var blind incompleteError
+// ExitStatus returns the status of a program that ends with err.
+func ExitStatus(err error) int {
+	var usage UsageError
+	var blind IncompleteError
 	switch {
 	case err == nil:
 		return 0
 	case errors.As(err, &usage):
-		return statusUsage
+		return StatusUsage
 	case errors.As(err, &blind):
-		return statusIncomplete
+		return StatusIncomplete
 	}
-	return statusProblems
+	return StatusProblems
 }
 
-// withExitStatus wraps the RunE of a command that checks something. Errors other
+// WithExitStatus wraps the RunE of a command that checks something. Errors other
 // than wrong usage and problems mean that the check is incomplete. The result
 // begins with the command's name.
-func withExitStatus(run func(cmd *cobra.Command, args []string) error) func(*cobra.Command, []string) error {
+func WithExitStatus(run func(cmd *cobra.Command, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		err := run(cmd, args)
 		name := strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")
-		var usage usageError
-		var problems problemsError
+		var usage UsageError
+		var problems ProblemsError
 		switch {
 		case err == nil || errors.As(err, &usage):
 			return err
 		case errors.As(err, &problems):
-			return problemsError{fmt.Errorf("%s: %w", name, err)}
+			return ProblemsError{Err: fmt.Errorf("%s: %w", name, err)}
 		}
-		return incompleteError{fmt.Errorf("%s: %w", name, err)}
+		return IncompleteError{Err: fmt.Errorf("%s: %w", name, err)}
 	}
 }
 
-// checkUsage makes root and all its subcommands report usage errors in one line,
+// CheckUsage makes root and all its subcommands report usage errors in one line,
 // with a suggestion and a hint to the help.
-func checkUsage(root *cobra.Command) {
+func CheckUsage(root *cobra.Command) {
 	root.SetFlagErrorFunc(flagError)
 	var each func(*cobra.Command)
 	each = func(cmd *cobra.Command) {
@@ -98,7 +101,7 @@ func checkUsage(root *cobra.Command) {
 			case cmd.HasSubCommands() && len(args) > 0:
 				return unknownCommand(cmd, args[0])
 			case want != nil && want(cmd, args) != nil:
-				return usagef("wrong number of arguments: expected %q %s", strings.TrimSuffix(cmd.UseLine(), " [flags]"), seeHelp(cmd))
+				return Usagef("wrong number of arguments: expected %q %s", strings.TrimSuffix(cmd.UseLine(), " [flags]"), SeeHelp(cmd))
 			}
 			return nil
 		}
@@ -122,24 +125,24 @@ func checkUsage(root *cobra.Command) {
 func strayArgument(cmd *cobra.Command, args []string) error {
 	for _, arg := range args {
 		if dash, size := utf8.DecodeRuneInString(arg); cmd.ArgsLenAtDash() < 0 && size > 1 && unicode.Is(unicode.Pd, dash) {
-			return usagef("%q begins with the dash of a word processor; write --%s", arg, strings.TrimLeftFunc(arg, func(r rune) bool { return unicode.Is(unicode.Pd, r) }))
+			return Usagef("%q begins with the dash of a word processor; write --%s", arg, strings.TrimLeftFunc(arg, func(r rune) bool { return unicode.Is(unicode.Pd, r) }))
 		}
 		isConfig := strings.HasSuffix(arg, ".yml") || strings.HasSuffix(arg, ".yaml")
 		if isConfig && cmd.Flags().Lookup("config") != nil && !cmd.Flags().Changed("config") && !strings.Contains(cmd.Use, " ") {
-			return usagef("unexpected %q; did you mean --config %[1]s? %s", arg, seeHelp(cmd))
+			return Usagef("unexpected %q; did you mean --config %[1]s? %s", arg, SeeHelp(cmd))
 		}
 	}
 	return nil
 }
 
-func seeHelp(cmd *cobra.Command) string { return fmt.Sprintf("(see %s --help)", cmd.CommandPath()) }
+func SeeHelp(cmd *cobra.Command) string { return fmt.Sprintf("(see %s --help)", cmd.CommandPath()) }
 
 // helpOn prints the help of the command that the arguments name.
 func helpOn(cmd *cobra.Command, args []string) error {
 	about, rest, err := cmd.Root().Find(args)
 	switch {
 	case err != nil:
-		return usageError{err}
+		return UsageError{Err: err}
 	case len(rest) > 0:
 		return unknownCommand(about, rest[0])
 	}
@@ -154,7 +157,7 @@ func unknownCommand(cmd *cobra.Command, name string) error {
 			known = append(known, sub.Name())
 		}
 	}
-	return usagef("unknown command %q%s %s", name, suggest.DidYouMean(name, known), seeHelp(cmd))
+	return Usagef("unknown command %q%s %s", name, suggest.DidYouMean(name, known), SeeHelp(cmd))
 }
 
 // flagError explains an error of the flag parser.
@@ -174,13 +177,13 @@ func flagError(cmd *cobra.Command, err error) error {
 		if short := unknown.GetSpecifiedShortnames(); short != "" {
 			given, name = "-"+short, short
 		}
-		return usagef("unknown flag %s%s %s", given, flagMeant(cmd, name), seeHelp(cmd))
+		return Usagef("unknown flag %s%s %s", given, flagMeant(cmd, name), SeeHelp(cmd))
 	case errors.As(err, &value):
-		return usagef("--%s: bad value %q; %s", value.GetFlag().Name, value.GetValue(), wantedValue(value))
+		return Usagef("--%s: bad value %q; %s", value.GetFlag().Name, value.GetValue(), wantedValue(value))
 	case errors.As(err, &missing):
-		return usagef("--%s: a value is missing %s", missing.GetFlag().Name, seeHelp(cmd))
+		return Usagef("--%s: a value is missing %s", missing.GetFlag().Name, SeeHelp(cmd))
 	}
-	return usagef("%w %s", err, seeHelp(cmd))
+	return Usagef("%w %s", err, SeeHelp(cmd))
 }
 
 // otherNames maps the flag names of other programs to ours.
@@ -232,7 +235,7 @@ var mayBeEmpty = []string{"namespace"}
 func noEmptyValues(flags *pflag.FlagSet) (err error) {
 	flags.Visit(func(f *pflag.Flag) {
 		if f.Value.Type() == "string" && f.Value.String() == "" && !slices.Contains(mayBeEmpty, f.Name) && err == nil {
-			err = usagef("--%s: the value is empty; set it, or omit the flag", f.Name)
+			err = Usagef("--%s: the value is empty; set it, or omit the flag", f.Name)
 		}
 	})
 	return err

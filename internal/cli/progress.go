@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"fmt"
@@ -15,18 +15,18 @@ import (
 	"golang.org/x/term"
 )
 
-// stage is the current step of a long command, and its progress.
-type stage struct {
+// Stage is the current step of a long command, and its progress.
+type Stage struct {
 	Name  string
 	Done  int64
 	Total int64  // 0: unknown
-	Unit  string // of Done and Total; unitBytes for sizes; "": no numbers
+	Unit  string // of Done and Total; UnitBytes for sizes; "": no numbers
 	// Left is the time until the end of all stages; 0: that of this one is estimated.
 	Left time.Duration
 	Note string // additional text
 }
 
-const unitBytes = "bytes"
+const UnitBytes = "bytes"
 
 const (
 	// lineInterval is the time between lines of progress without a terminal.
@@ -39,10 +39,10 @@ const (
 	barWidth = 22
 )
 
-// progress shows the progress of a command: on a terminal as a status line, which
+// Progress shows the progress of a command: on a terminal as a status line, which
 // disappears at the end; elsewhere as a line now and then. The command's other
 // output must go through stdout and stderr, and appears above it.
-type progress struct {
+type Progress struct {
 	name string
 	bars *mpb.Progress // nil: no terminal, or quiet
 	bar  *mpb.Bar
@@ -53,22 +53,22 @@ type progress struct {
 	running sync.WaitGroup
 
 	mu    sync.Mutex
-	now   stage
+	now   Stage
 	begun time.Time // of the stage
 	first int64     // Done at that time
 	ended bool
 }
 
-// startProgress shows progress on the command's standard error, unless quiet is
+// StartProgress shows progress on the command's standard error, unless quiet is
 // set. The caller must end it.
-func startProgress(cmd *cobra.Command, quiet bool) *progress {
+func StartProgress(cmd *cobra.Command, quiet bool) *Progress {
 	p := newProgress(cmd.Name(), cmd.OutOrStdout(), cmd.ErrOrStderr(), quiet, lineInterval)
-	logrus.SetOutput(p.stderr()) // the log of the process, see startLog
+	logrus.SetOutput(p.Stderr()) // the log of the process, see startLog
 	return p
 }
 
-func newProgress(name string, out, errOut io.Writer, quiet bool, every time.Duration) *progress {
-	p := &progress{name: name, out: out, err: errOut, stop: make(chan struct{})}
+func newProgress(name string, out, errOut io.Writer, quiet bool, every time.Duration) *Progress {
+	p := &Progress{name: name, out: out, err: errOut, stop: make(chan struct{})}
 	switch {
 	case quiet:
 	case canRedraw(errOut):
@@ -104,15 +104,15 @@ type drawn struct{ mpb.BarFiller }
 func (d drawn) Build() mpb.BarFiller { return d.BarFiller }
 
 // canRedraw reports whether w is a terminal that can update a line.
-func canRedraw(w io.Writer) bool { return os.Getenv("TERM") != "dumb" && isTerminal(w) }
+func canRedraw(w io.Writer) bool { return os.Getenv("TERM") != "dumb" && IsTerminal(w) }
 
-func isTerminal(w io.Writer) bool {
+func IsTerminal(w io.Writer) bool {
 	f, ok := w.(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
 // lines prints a line per period until the end.
-func (p *progress) lines(every time.Duration) {
+func (p *Progress) lines(every time.Duration) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
 	last := ""
@@ -135,8 +135,8 @@ func (p *progress) lines(every time.Duration) {
 	}
 }
 
-// update sets the current progress.
-func (p *progress) update(s stage) {
+// Update sets the current progress.
+func (p *Progress) Update(s Stage) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if s.Name != p.now.Name {
@@ -145,16 +145,16 @@ func (p *progress) update(s stage) {
 	p.now = s
 }
 
-// follow updates the progress regularly with the result of now.
-func (p *progress) follow(now func() stage) {
-	p.update(now())
+// Follow updates the progress regularly with the result of now.
+func (p *Progress) Follow(now func() Stage) {
+	p.Update(now())
 	p.running.Go(func() {
 		tick := time.NewTicker(pollInterval)
 		defer tick.Stop()
 		for {
 			select {
 			case <-tick.C:
-				p.update(now())
+				p.Update(now())
 			case <-p.stop:
 				return
 			}
@@ -163,7 +163,7 @@ func (p *progress) follow(now func() stage) {
 }
 
 // at returns the stage and its average rate, in units per second; 0: unknown.
-func (p *progress) at() (stage, float64) {
+func (p *Progress) at() (Stage, float64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	passed := time.Since(p.begun)
@@ -173,8 +173,8 @@ func (p *progress) at() (stage, float64) {
 	return p.now, float64(p.now.Done-p.first) / passed.Seconds()
 }
 
-// end removes the status line. It may be called more than once.
-func (p *progress) end() {
+// End removes the status line. It may be called more than once.
+func (p *Progress) End() {
 	p.mu.Lock()
 	ended := p.ended
 	p.ended = true
@@ -191,16 +191,16 @@ func (p *progress) end() {
 	}
 }
 
-// stdout returns the writer for standard output while progress is shown.
-func (p *progress) stdout() io.Writer {
-	if p.bars == nil || !isTerminal(p.out) {
+// Stdout returns the writer for standard output while progress is shown.
+func (p *Progress) Stdout() io.Writer {
+	if p.bars == nil || !IsTerminal(p.out) {
 		return p.out
 	}
 	return above{p, p.out}
 }
 
-// stderr is the same for standard error.
-func (p *progress) stderr() io.Writer {
+// Stderr is the same for standard error.
+func (p *Progress) Stderr() io.Writer {
 	if p.bars == nil {
 		return p.err
 	}
@@ -210,7 +210,7 @@ func (p *progress) stderr() io.Writer {
 // above writes whole lines above the status line, assuming that both are on the
 // same terminal.
 type above struct {
-	p *progress
+	p *Progress
 	w io.Writer
 }
 
@@ -221,7 +221,7 @@ func (a above) Write(b []byte) (int, error) {
 	return a.w.Write(b) // progress has ended
 }
 
-func (p *progress) title(s stage) string {
+func (p *Progress) title(s Stage) string {
 	if s.Name == "" {
 		return p.name
 	}
@@ -229,7 +229,7 @@ func (p *progress) title(s stage) string {
 }
 
 // numbers returns the progress, the rate, and the remaining time.
-func (s stage) numbers(rate float64) string {
+func (s Stage) numbers(rate float64) string {
 	if s.Name == "" {
 		return ""
 	}
@@ -240,13 +240,13 @@ func (s stage) numbers(rate float64) string {
 	return text
 }
 
-func (s stage) counted(rate float64) string {
+func (s Stage) counted(rate float64) string {
 	if s.Unit == "" {
 		return ""
 	}
 	count, unit := humanize.Comma, " "+s.Unit
-	if s.Unit == unitBytes {
-		count, unit = size, ""
+	if s.Unit == UnitBytes {
+		count, unit = Size, ""
 	}
 	text := count(s.Done)
 	if s.Total > 0 {
@@ -270,5 +270,5 @@ func (s stage) counted(rate float64) string {
 	return text
 }
 
-// size formats a number of bytes.
-func size(n int64) string { return humanize.IBytes(uint64(max(n, 0))) }
+// Size formats a number of bytes.
+func Size(n int64) string { return humanize.IBytes(uint64(max(n, 0))) }

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"encoding/json"
@@ -11,40 +11,40 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// reportFlags select the format of a long command's report: text, JSON, or text
+// ReportFlags select the format of a long command's report: text, JSON, or text
 // with the JSON in a file.
-type reportFlags struct {
+type ReportFlags struct {
 	file  string // stdoutReport: standard output
-	json  bool
-	quiet bool
+	JSON  bool
+	Quiet bool
 }
 
 // stdoutReport is the value of --report for the standard output.
 const stdoutReport = "-"
 
-// add defines the flags; quiet describes the effect of --quiet.
-func (f *reportFlags) add(cmd *cobra.Command, quiet string) {
+// AddFlags defines the flags; quiet describes the effect of --quiet.
+func (f *ReportFlags) AddFlags(cmd *cobra.Command, quiet string) {
 	cmd.Flags().StringVar(&f.file, "report", "", "also write a JSON report to this `file`, or to the standard output with -")
-	cmd.Flags().BoolVar(&f.json, "json", false, "print a JSON report instead of text")
-	cmd.Flags().BoolVarP(&f.quiet, "quiet", "q", false, "show no progress, and "+quiet)
+	cmd.Flags().BoolVar(&f.JSON, "json", false, "print a JSON report instead of text")
+	cmd.Flags().BoolVarP(&f.Quiet, "quiet", "q", false, "show no progress, and "+quiet)
 }
 
-// check verifies that the report can be written, before a run that may take
+// Check verifies that the report can be written, before a run that may take
 // hours.
-func (f *reportFlags) check() error {
+func (f *ReportFlags) Check() error {
 	if f.file == stdoutReport {
-		f.file, f.json = "", true
+		f.file, f.JSON = "", true
 	}
 	if f.file == "" {
 		return nil
 	}
 	if err := f.checkPlace(); err != nil {
-		return usageError{fmt.Errorf("--report: %w", err)}
+		return UsageError{Err: fmt.Errorf("--report: %w", err)}
 	}
 	return nil
 }
 
-func (f *reportFlags) checkPlace() error {
+func (f *ReportFlags) checkPlace() error {
 	path, direct, err := reportPlace(f.file)
 	if err != nil {
 		return err
@@ -63,10 +63,10 @@ func (f *reportFlags) checkPlace() error {
 	return errors.Join(probe.Close(), os.Remove(probe.Name()))
 }
 
-// write prints the reports one after the other, or replaces the file with them
+// Write prints the reports one after the other, or replaces the file with them
 // atomically.
-func (f *reportFlags) write(out io.Writer, reports ...any) error {
-	if f.file == "" && !f.json {
+func (f *ReportFlags) Write(out io.Writer, reports ...any) error {
+	if f.file == "" && !f.JSON {
 		return nil
 	}
 	var b []byte
@@ -77,7 +77,7 @@ func (f *reportFlags) write(out io.Writer, reports ...any) error {
 		}
 		b = append(append(b, one...), '\n')
 	}
-	if f.json {
+	if f.JSON {
 		if _, err := out.Write(b); err != nil {
 			return fmt.Errorf("report: %w", err)
 		}
@@ -90,10 +90,10 @@ func (f *reportFlags) write(out io.Writer, reports ...any) error {
 	return nil
 }
 
-// text returns the writer for the text of a report, which may contain names from
+// Text returns the writer for the text of a report, which may contain names from
 // users.
-func (f *reportFlags) text(out io.Writer) io.Writer {
-	if f.json {
+func (f *ReportFlags) Text(out io.Writer) io.Writer {
+	if f.JSON {
 		return io.Discard
 	}
 	return printableLines{out}

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"errors"
@@ -11,13 +11,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
-// byteRate is the value of --rate, in bytes per second; 0: no limit.
-type byteRate int64
+// ByteRate is the value of --rate, in bytes per second; 0: no limit.
+type ByteRate int64
 
 // maxRate is faster than any storage, and fits every counter.
 const maxRate = 1 << 50
 
-func (r *byteRate) add(cmd *cobra.Command, of string) {
+func (r *ByteRate) AddFlags(cmd *cobra.Command, of string) {
 	cmd.Flags().Var(r, "rate", "read at most this `size` per second from "+of+", such as 50MiB (default: no limit)")
 }
 
@@ -25,7 +25,7 @@ func (r *byteRate) add(cmd *cobra.Command, of string) {
 const minBareRate = 1000
 
 // Set reads a size, with or without "/s".
-func (r *byteRate) Set(s string) error {
+func (r *ByteRate) Set(s string) error {
 	s = strings.TrimSpace(strings.TrimSuffix(s, "/s"))
 	n, ok := config.ParseSize(s)
 	if !ok || n == 0 || n > maxRate {
@@ -34,16 +34,16 @@ func (r *byteRate) Set(s string) error {
 	if _, bare := strconv.Atoi(s); bare == nil && n < minBareRate {
 		return fmt.Errorf("expected a size with its unit; write %dMiB, or %[1]dB for bytes per second", n)
 	}
-	*r = byteRate(n)
+	*r = ByteRate(n)
 	return nil
 }
 
-func (r *byteRate) String() string {
+func (r *ByteRate) String() string {
 	if *r == 0 {
 		return ""
 	}
-	return size(int64(*r))
+	return Size(int64(*r))
 }
 
 // Type is the name of the value in help texts.
-func (*byteRate) Type() string { return "size" }
+func (*ByteRate) Type() string { return "size" }

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"io"
@@ -8,9 +8,9 @@ import (
 	"unicode/utf8"
 )
 
-// printable escapes control and invisible characters of untrusted text, as in
+// Printable escapes control and invisible characters of untrusted text, as in
 // \x1b, for a terminal or a table.
-func printable(s string) string {
+func Printable(s string) string {
 	bad := func(r rune) bool { return !unicode.IsPrint(r) }
 	if utf8.ValidString(s) && strings.IndexFunc(s, bad) < 0 {
 		return s
@@ -29,13 +29,15 @@ func printable(s string) string {
 	return b.String()
 }
 
-// printableLines escapes everything that is written to it, except line breaks.
+// PrintableLines returns a writer that applies [Printable] to each line that it writes to w.
+func PrintableLines(w io.Writer) io.Writer { return printableLines{w} }
+
 type printableLines struct{ w io.Writer }
 
 func (p printableLines) Write(b []byte) (int, error) {
 	lines := strings.Split(string(b), "\n")
 	for i, l := range lines {
-		lines[i] = printable(l)
+		lines[i] = Printable(l)
 	}
 	if _, err := io.WriteString(p.w, strings.Join(lines, "\n")); err != nil {
 		return 0, err
