@@ -20,10 +20,15 @@ func (u *upstream) backOff(key string, interval time.Duration, failed *Error) {
 		u.resting.put(key, false, interval)
 		return
 	}
-	u.resting.put(key, true, max(interval, minPause))
+	u.backOffKey(key, interval)
 	if failed.isUnavailable() {
 		u.resting.put(allKeys, true, failed.rest())
 	}
+}
+
+// backOffKey records a failure that concerns only one cached item.
+func (u *upstream) backOffKey(key string, interval time.Duration) {
+	u.resting.put(key, true, max(interval, minPause))
 }
 
 // isBackingOff reports whether a request should be avoided now, and whether the

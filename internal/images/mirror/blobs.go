@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
@@ -19,15 +20,28 @@ func blobsOf(m *images.Manifest) []v1.Descriptor {
 		Config *v1.Descriptor
 		Layers []v1.Descriptor
 		Blobs  []v1.Descriptor
+		// The index of a BuildKit cache lists blobs instead of manifests.
+		Manifests []v1.Descriptor
 	}
 	if json.Unmarshal(m.Content, &parts) != nil {
 		return nil
 	}
 	list := append(parts.Layers, parts.Blobs...)
+	for _, d := range parts.Manifests {
+		if isBlobType(d.MediaType) {
+			list = append(list, d)
+		}
+	}
 	if parts.Config != nil {
 		list = append(list, *parts.Config)
 	}
 	return slices.DeleteFunc(list, func(d v1.Descriptor) bool { return len(d.URLs) > 0 || d.Digest.Validate() != nil })
+}
+
+// isBlobType reports whether an entry of an index is a layer or the configuration of a
+// BuildKit cache.
+func isBlobType(mediaType string) bool {
+	return strings.Contains(mediaType, ".tar") || strings.HasPrefix(mediaType, "application/vnd.buildkit.cacheconfig.")
 }
 
 // fetchBlobs stores the blobs of a manifest up to a size.

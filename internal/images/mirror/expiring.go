@@ -48,3 +48,9 @@ func (n *expiringMap[T]) get(key string) (what T, ok bool) {
 	}
 	return e.what, true
 }
+
+func (n *expiringMap[T]) remove(key string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	delete(n.of, key)
+}

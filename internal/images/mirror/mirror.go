@@ -96,6 +96,7 @@ type Mirror struct {
 	closed    bool
 	wg        sync.WaitGroup
 	downloads map[string]*download // by repository and digest
+	updates   map[string]*update   // by repository and tag
 }
 
 // New returns a Mirror that caches content in store.
@@ -110,7 +111,7 @@ func New(store *images.Store, opt Options) (*Mirror, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &Mirror{Store: store, blocks: &blocks{store: store, log: opt.Logger}, cache: cache{store, opt.Name, opt.Space}, opt: opt, up: up, knownTagTimeout: knownTagTimeout, resumeTime: resumeTime, wrongTime: wrongBlobTime, partWait: maxPartWait, reading: semaphore.NewWeighted(maxConcurrentReads), fetching: semaphore.NewWeighted(maxDownloads), downloads: make(map[string]*download)}
+	m := &Mirror{Store: store, blocks: &blocks{store: store, log: opt.Logger}, cache: cache{store, opt.Name, opt.Space}, opt: opt, up: up, knownTagTimeout: knownTagTimeout, resumeTime: resumeTime, wrongTime: wrongBlobTime, partWait: maxPartWait, reading: semaphore.NewWeighted(maxConcurrentReads), fetching: semaphore.NewWeighted(maxDownloads), downloads: make(map[string]*download), updates: make(map[string]*update)}
 	if opt.Private != nil && opt.Credentials != nil {
 		opt.Credentials = nil
 		if m.anonymous, err = newUpstream(opt); err != nil {
@@ -176,7 +177,7 @@ func (m *Mirror) Manifest(ctx context.Context, repository string, d digest.Diges
 		m.numbers.hits.Add(1)
 		return have, nil
 	}
-	now, err := m.once(ctx, newTagTimeout, repository+"@"+string(d), func(ctx context.Context) (any, error) { return m.fetch(ctx, repository, d.String(), nil) })
+	now, err := m.once(ctx, newTagTimeout, repository+"@"+string(d), func(ctx context.Context) (any, error) { return m.fetch(ctx, repository, d.String()) })
 	switch {
 	case err == nil:
 		return now.(*images.Manifest), nil
@@ -186,8 +187,8 @@ func (m *Mirror) Manifest(ctx context.Context, repository string, d digest.Diges
 	return nil, err
 }
 
-// fetch reads a manifest from the mirrored registry, and stores it: see keep.
-func (m *Mirror) fetch(ctx context.Context, repository, reference string, have *images.Manifest, tags ...string) (*images.Manifest, error) {
+// fetch reads a manifest from the mirrored registry, and stores it under the given new tags.
+func (m *Mirror) fetch(ctx context.Context, repository, reference string, tags ...string) (*images.Manifest, error) {
 	if err := m.reading.Acquire(ctx, 1); err != nil {
 		return nil, m.up.failed(err)
 	}
@@ -204,7 +205,7 @@ func (m *Mirror) fetch(ctx context.Context, repository, reference string, have *
 	if err := m.blockedManifest(ctx, repository, "", got); err != nil {
 		return nil, err
 	}
-	return m.keep(ctx, repository, got, have, tags...), nil
+	return m.keep(ctx, repository, got, nil, tags...), nil
 }
 
 // keep stores a manifest, and sets tags that pointed to have (nil: to nothing).

@@ -152,15 +152,19 @@ func (r *Registries) Pull(ctx context.Context, p Pull) (Pulled, error) {
 
 // pull is Pull for a repository by the name that the upstream registry has for it.
 func (m *Mirror) pull(ctx context.Context, repository string, p Pull) (done Pulled, err error) {
-	top, err := m.newest(ctx, repository, p.Image)
+	newest, err := m.newest(ctx, repository, p.Image)
 	if err != nil {
 		return done, err
 	}
+	top := newest.manifest
 	list, err := m.withChildren(ctx, repository, top, p.Platforms, maxNesting)
 	if err != nil {
 		return done, err
 	}
 	if done.Size, err = m.pullBlobs(ctx, repository, list, p.Progress); err != nil {
+		return done, err
+	}
+	if err := newest.update.wait(ctx); err != nil {
 		return done, err
 	}
 	if p.last != top.Digest {
@@ -170,19 +174,27 @@ func (m *Mirror) pull(ctx context.Context, repository string, p Pull) (done Pull
 	}
 	done.Digest = top.Digest
 	for _, one := range list {
-		if _, err := m.cache.manifest(ctx, repository, one.Digest); err != nil {
-			return done, fmt.Errorf("%s: %w", one.Digest, ErrNotKept)
-		}
 		done.Manifests = append(done.Manifests, one.Digest)
 	}
-	return done, nil
+	return done, m.checkStored(ctx, repository, list)
+}
+
+// checkStored returns ErrNotKept unless all manifests of the list are cached.
+func (m *Mirror) checkStored(ctx context.Context, repository string, list []*images.Manifest) error {
+	for _, one := range list {
+		if _, err := m.cache.manifest(ctx, repository, one.Digest); err != nil {
+			return fmt.Errorf("%s: %w", one.Digest, ErrNotKept)
+		}
+	}
+	return nil
 }
 
 // newest returns the manifest of an image. Unlike Tagged, it fails if the registry does not
 // say what a tag is now.
-func (m *Mirror) newest(ctx context.Context, repository string, i Image) (*images.Manifest, error) {
+func (m *Mirror) newest(ctx context.Context, repository string, i Image) (resolved, error) {
 	if i.Digest != "" {
-		return m.Manifest(ctx, repository, i.Digest)
+		manifest, err := m.Manifest(ctx, repository, i.Digest)
+		return resolved{manifest: manifest}, err
 	}
 	tag := i.Tag
 	if tag == "" {
@@ -190,9 +202,14 @@ func (m *Mirror) newest(ctx context.Context, repository string, i Image) (*image
 	}
 	key := repository + ":" + tag
 	if err := m.blocked(ctx, repository, tag, ""); err != nil {
-		return nil, err
+		return resolved{}, err
 	}
-	now, err := m.once(ctx, newTagTimeout, "newest "+key, func(ctx context.Context) (any, error) {
+	result, err := m.once(ctx, newTagTimeout, "newest "+key, func(ctx context.Context) (any, error) {
+		// Unlike lastComparison, this ignores a pause that applies to all tags.
+		m.mu.Lock()
+		failed, checked := m.up.resting.get(key)
+		isCurrent := checked && !failed && m.updates[key] == nil
+		m.mu.Unlock()
 		have, err := m.cache.tagged(ctx, repository, tag)
 		if err != nil {
 			have = m.formerTag(ctx, repository, tag)
@@ -200,22 +217,19 @@ func (m *Mirror) newest(ctx context.Context, repository string, i Image) (*image
 		if have != nil && m.cache.isPushed(have) {
 			return nil, errors.New("it was pushed to this registry, and stays as it is")
 		}
-		if failed, checked := m.up.resting.get(key); checked && !failed && have != nil {
-			return have, nil
+		if isCurrent && have != nil {
+			return resolved{manifest: have}, nil
 		}
-		now, err := m.latest(ctx, repository, tag, have)
-		if err == nil {
-			m.up.backOff(key, m.opt.CheckInterval, nil)
-		}
-		return now, err
+		return m.latest(ctx, repository, tag, have)
 	})
 	if errors.Is(err, errNotFound) {
-		return nil, fmt.Errorf("%w in the upstream registry", images.ErrManifestUnknown)
+		return resolved{}, fmt.Errorf("%w in the upstream registry", images.ErrManifestUnknown)
 	}
 	if err != nil {
-		return nil, err
+		return resolved{}, err
 	}
-	return now.(*images.Manifest), m.blockedManifest(ctx, repository, tag, now.(*images.Manifest))
+	now := result.(resolved)
+	return now, m.blockedManifest(ctx, repository, tag, now.manifest)
 }
 
 // withChildren returns a manifest and, of an index, those for some platforms.

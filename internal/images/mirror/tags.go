@@ -39,8 +39,7 @@ func (m *Mirror) tagged(ctx context.Context, repository, tag string) (*images.Ma
 		return nil, err
 	}
 	key, limit := repository+":"+tag, newTagTimeout
-	// This comes before the tag is read: a comparison may just have changed it.
-	checked, inVain := m.up.isBackingOff(key)
+	last := m.lastComparison(key)
 	have, err := m.cache.tagged(ctx, repository, tag)
 	if errors.Is(err, images.ErrManifestUnknown) {
 		if former := m.formerTag(ctx, repository, tag); former != nil {
@@ -51,8 +50,8 @@ func (m *Mirror) tagged(ctx context.Context, repository, tag string) (*images.Ma
 		if m.cache.isPushed(have) {
 			return have, nil
 		}
-		if checked {
-			return m.unchanged(have, inVain), nil
+		if last.valid {
+			return m.choose(ctx, have, m.reuse(last, have)), nil
 		}
 		limit = m.knownTagTimeout
 	} else {
@@ -63,14 +62,48 @@ func (m *Mirror) tagged(ctx context.Context, repository, tag string) (*images.Ma
 	var failed *Error
 	switch {
 	case err == nil:
-		return now.(*images.Manifest), nil
+		return m.choose(ctx, have, now.(resolved)), nil
 	case have != nil && errors.As(err, &failed):
-		m.up.backOff(key, m.opt.CheckInterval, failed) // it may be late only, and compare goes on
+		m.up.backOff(key, m.opt.CheckInterval, failed) // After a timeout, compare continues and may still succeed.
 		return m.unchanged(have, true), nil
 	case errors.Is(err, errNotFound):
 		return nil, fmt.Errorf("%s: %w in the mirrored registry", key, images.ErrManifestUnknown)
 	}
 	return nil, err
+}
+
+// choose returns the resolved manifest, or the cached manifest have (which may be nil) if
+// upstream fails to deliver the layers of the resolved one.
+func (m *Mirror) choose(ctx context.Context, have *images.Manifest, now resolved) *images.Manifest {
+	if now.update == nil || have == nil || m.isServable(ctx, now.update) {
+		return now.manifest
+	}
+	return m.unchanged(have, true)
+}
+
+// comparison is the outcome of the last comparison of a tag with upstream.
+type comparison struct {
+	valid  bool // no new comparison is due
+	failed bool
+	update *update // nil if none is running
+}
+
+// lastComparison must be called before the stored tag is read: a comparison or an update
+// that finishes between the two calls would make the old value look current.
+func (m *Mirror) lastComparison(key string) (c comparison) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	c.valid, c.failed = m.up.isBackingOff(key)
+	c.update = m.updates[key]
+	return c
+}
+
+// reuse resolves a tag by its last comparison. have is the value of the stored tag.
+func (m *Mirror) reuse(last comparison, have *images.Manifest) resolved {
+	if u := last.update; u != nil && !last.failed && u.from == have.Digest {
+		return resolved{u.to, u}
+	}
+	return resolved{manifest: m.unchanged(have, last.failed)}
 }
 
 // unchanged counts a cached manifest that was served without a comparison, or
@@ -84,49 +117,72 @@ func (m *Mirror) unchanged(have *images.Manifest, failed bool) *images.Manifest 
 	return have
 }
 
-// compare fetches the current value of a tag, stores it, and schedules the next
-// comparison.
-func (m *Mirror) compare(ctx context.Context, repository, tag string) (*images.Manifest, error) {
+// compare resolves a tag upstream, and falls back to the stored tag if that fails.
+func (m *Mirror) compare(ctx context.Context, repository, tag string) (resolved, error) {
 	key := repository + ":" + tag
-	checked, inVain := m.up.isBackingOff(key)
+	last := m.lastComparison(key)
 	have, err := m.cache.tagged(ctx, repository, tag)
 	if err != nil {
 		have = nil
-	} else if checked { // a comparison has just ended
-		return m.unchanged(have, inVain), nil
+	} else if last.valid { // Another comparison has just finished.
+		return m.reuse(last, have), nil
 	}
 	now, err := m.latest(ctx, repository, tag, have)
 	var failed *Error
-	switch {
-	case err == nil:
-		m.up.backOff(key, m.opt.CheckInterval, nil)
-	case have != nil && errors.As(err, &failed):
-		m.up.backOff(key, m.opt.CheckInterval, failed)
-		now, err = m.unchanged(have, true), nil
-		if !errors.Is(failed, errDeleted) {
-			m.opt.Logger.Warn("cannot compare a tag with the mirrored registry; keeping its value", "repository", repository, "tag", tag, "error", failed)
-		} else if _, logged := m.loggedDeletions.get(key); !logged {
-			m.loggedDeletions.put(key, struct{}{}, 24*time.Hour)
-			m.opt.Logger.Warn("the mirrored registry no longer has a tag; keeping it as long as it is pulled", "repository", repository, "tag", tag)
-		}
-	}
-	return now, err
-}
-
-// latest requests a tag from the mirrored registry. have is the cached value;
-// nil: unknown.
-func (m *Mirror) latest(ctx context.Context, repository, tag string, have *images.Manifest) (*images.Manifest, error) {
-	if have == nil {
-		if err := m.mayServe(ctx, repository, images.ErrManifestUnknown); err != nil {
-			return nil, err
-		}
-		now, err := m.fetch(ctx, repository, tag, nil, tag)
-		if err == nil {
-			m.attachments.add(repository, now.Digest)
-		}
+	if have == nil || !errors.As(err, &failed) {
 		return now, err
 	}
-	d, err := m.up.resolve(ctx, repository, tag) // a HEAD does not count as a pull where pulls are limited
+	m.up.backOff(key, m.opt.CheckInterval, failed)
+	if !errors.Is(failed, errDeleted) {
+		m.opt.Logger.Warn("cannot compare a tag with the mirrored registry; keeping its value", "repository", repository, "tag", tag, "error", failed)
+	} else if _, logged := m.loggedDeletions.get(key); !logged {
+		m.loggedDeletions.put(key, struct{}{}, 24*time.Hour)
+		m.opt.Logger.Warn("the mirrored registry no longer has a tag; keeping it as long as it is pulled", "repository", repository, "tag", tag)
+	}
+	return resolved{manifest: m.unchanged(have, true)}, nil
+}
+
+// latest resolves a tag upstream, makes the stored tag follow, and schedules the next
+// comparison. have is the value of the stored tag, or nil if there is none.
+func (m *Mirror) latest(ctx context.Context, repository, tag string, have *images.Manifest) (resolved, error) {
+	key := repository + ":" + tag
+	if have == nil {
+		if err := m.mayServe(ctx, repository, images.ErrManifestUnknown); err != nil {
+			return resolved{}, err
+		}
+		now, err := m.fetch(ctx, repository, tag, tag)
+		if err != nil {
+			return resolved{}, err
+		}
+		m.attachments.add(repository, now.Digest)
+		return m.confirm(key, now), nil
+	}
+	now, err := m.revalidate(ctx, repository, tag, have)
+	switch {
+	case err == nil && now.Digest == have.Digest:
+		return m.confirm(key, have), nil
+	case err == nil:
+		return m.moveTag(ctx, repository, tag, have, now), nil
+	case errors.Is(err, errNoRegistry):
+		return resolved{}, &Error{Upstream: m.up.url.Host, Status: http.StatusNotFound, Err: err}
+	case !errors.Is(err, errNotFound):
+		return resolved{}, err
+	case !m.opt.FollowDeletions:
+		return resolved{}, &Error{Upstream: m.up.url.Host, Status: http.StatusNotFound, Err: errDeleted}
+	case !m.opt.ReadOnly && m.cache.check(ctx) == nil:
+		// The stored tag must be deleted too, or it would reappear during an outage.
+		m.cancelUpdate(key)
+		if err := m.cache.deleteTag(ctx, repository, tag); err != nil {
+			m.opt.Logger.Warn("cannot delete a tag that was deleted in the mirrored registry", "repository", repository, "tag", tag, "error", err)
+		}
+	}
+	return resolved{}, err
+}
+
+// revalidate returns the manifest that a cached tag points to upstream. It stores a new
+// manifest, but does not move the stored tag.
+func (m *Mirror) revalidate(ctx context.Context, repository, tag string, have *images.Manifest) (*images.Manifest, error) {
+	d, err := m.up.resolve(ctx, repository, tag) // A HEAD request does not count towards pull limits.
 	if err != nil {
 		return nil, err
 	}
@@ -140,25 +196,12 @@ func (m *Mirror) latest(ctx context.Context, repository, tag string, have *image
 		}
 		if known, err := m.cache.manifest(ctx, repository, d); err == nil {
 			m.numbers.hits.Add(1)
-			return m.keep(ctx, repository, known, have, tag), nil
+			return known, nil
 		}
 	}
-	now, err := m.fetch(ctx, repository, tag, have, tag)
-	switch {
-	case err == nil:
+	now, err := m.fetch(ctx, repository, tag)
+	if err == nil {
 		m.attachments.add(repository, now.Digest)
-		return now, nil
-	case errors.Is(err, errNoRegistry):
-		return nil, &Error{Upstream: m.up.url.Host, Status: http.StatusNotFound, Err: err}
-	case !errors.Is(err, errNotFound):
-		return now, err
-	case !m.opt.FollowDeletions:
-		return nil, &Error{Upstream: m.up.url.Host, Status: http.StatusNotFound, Err: errDeleted}
-	case !m.opt.ReadOnly && m.cache.check(ctx) == nil:
-		// It is deleted here, too, or it would be back when the registry is away.
-		if err := m.cache.deleteTag(ctx, repository, tag); err != nil {
-			m.opt.Logger.Warn("cannot delete a tag that was deleted in the mirrored registry", "repository", repository, "tag", tag, "error", err)
-		}
 	}
-	return nil, err
+	return now, err
 }

@@ -1,0 +1,178 @@
+package mirror
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"strings"
+
+	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+)
+
+// platformKey identifies an entry of an index across the versions of a tag. It is empty
+// for an artifact that has no platform.
+type platformKey string
+
+// keyOf returns the key of a platform, which may be nil.
+func keyOf(p *v1.Platform) platformKey {
+	if p == nil || p.OS == "" {
+		return ""
+	}
+	name := p.OS + "/" + p.Architecture
+	// Builders disagree on whether they state the default variant.
+	if p.Variant != "" && (p.Architecture != "arm64" || p.Variant != "v8") {
+		name += "/" + p.Variant
+	}
+	// Windows images differ by build number. The revision after it changes every month.
+	if version := strings.SplitN(p.OSVersion, ".", 4); p.OSVersion != "" {
+		name += ":" + strings.Join(version[:min(len(version), 3)], ".")
+	}
+	return platformKey(name)
+}
+
+// indexEntry is a manifest that an index lists.
+type indexEntry struct {
+	digest  digest.Digest
+	key     platformKey
+	isIndex bool
+}
+
+// entriesOf returns the manifests that an index lists, or nil if m is not an index.
+func entriesOf(m *images.Manifest) []indexEntry {
+	var index v1.Index
+	if json.Unmarshal(m.Content, &index) != nil {
+		return nil
+	}
+	keys := make(map[string]platformKey, len(index.Manifests))
+	for _, d := range index.Manifests {
+		keys[string(d.Digest)] = keyOf(d.Platform)
+	}
+	var entries []indexEntry
+	for _, d := range index.Manifests {
+		// BuildKit's cache indexes list blobs, which blobsOf returns.
+		if d.Digest.Validate() != nil || isBlobType(d.MediaType) {
+			continue
+		}
+		key := keyOf(d.Platform)
+		if image, ok := d.Annotations[attestedBy]; ok {
+			key = "attestation of " + keys[image]
+		}
+		entries = append(entries, indexEntry{d.Digest, key, db.IsIndex(d.MediaType)})
+	}
+	return entries
+}
+
+// cachedPlatforms returns the platforms for which an image can be pulled without upstream.
+func (m *Mirror) cachedPlatforms(ctx context.Context, repository string, image *images.Manifest) (map[platformKey]bool, error) {
+	platforms := make(map[platformKey]bool)
+	entries := entriesOf(image)
+	if len(entries) > 0 {
+		return platforms, m.addCachedPlatforms(ctx, repository, entries, platforms, map[digest.Digest]bool{}, maxNesting)
+	}
+	cached, err := m.hasBlobs(ctx, repository, image)
+	if cached {
+		platforms[m.configuredPlatform(ctx, repository, image)] = true
+	}
+	return platforms, err
+}
+
+// addCachedPlatforms adds the keys of the entries that are cached with all their blobs.
+// visited holds the nested indexes that were already read.
+func (m *Mirror) addCachedPlatforms(ctx context.Context, repository string, entries []indexEntry, platforms map[platformKey]bool, visited map[digest.Digest]bool, depth int) error {
+	for _, e := range entries {
+		if e.isIndex && (depth == 1 || visited[e.digest]) {
+			continue
+		}
+		child, err := m.cache.manifest(ctx, repository, e.digest)
+		if errors.Is(err, images.ErrManifestUnknown) {
+			if child, err = m.formerManifest(ctx, repository, e.digest), nil; child == nil {
+				continue
+			}
+		}
+		if err != nil {
+			return err
+		}
+		cached := false
+		if e.isIndex {
+			visited[e.digest] = true
+			err = m.addCachedPlatforms(ctx, repository, entriesOf(child), platforms, visited, depth-1)
+		} else {
+			cached, err = m.hasBlobs(ctx, repository, child)
+		}
+		if err != nil {
+			return err
+		}
+		if cached {
+			platforms[e.key] = true
+		}
+	}
+	return nil
+}
+
+// hasBlobs reports whether all blobs of a manifest are cached.
+func (m *Mirror) hasBlobs(ctx context.Context, repository string, manifest *images.Manifest) (bool, error) {
+	for _, b := range blobsOf(manifest) {
+		_, err := m.cache.blob(ctx, repository, b.Digest)
+		if errors.Is(err, images.ErrBlobUnknown) {
+			if m.formerBlob(ctx, repository, b.Digest) == nil {
+				return false, nil
+			}
+		} else if err != nil {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+// configuredPlatform returns the platform in the cached configuration of an image that is
+// not part of an index. It matters when the next version of the tag is an index.
+func (m *Mirror) configuredPlatform(ctx context.Context, repository string, image *images.Manifest) platformKey {
+	var manifest v1.Manifest
+	if json.Unmarshal(image.Content, &manifest) != nil {
+		return ""
+	}
+	config, err := m.cache.blob(ctx, repository, manifest.Config.Digest)
+	if err != nil || config.Size > m.opt.MaxManifest {
+		return ""
+	}
+	r := config.Reader(ctx, 0, config.Size)
+	defer r.Close()
+	var platform v1.Platform
+	if content, err := io.ReadAll(r); err != nil || json.Unmarshal(content, &platform) != nil {
+		return ""
+	}
+	return keyOf(&platform)
+}
+
+// manifestsFor fetches the manifests that clients on the given platforms need to pull an
+// image, and returns them together with the image's own manifest.
+func (m *Mirror) manifestsFor(ctx context.Context, repository string, image *images.Manifest, platforms map[platformKey]bool) ([]*images.Manifest, error) {
+	list, visited := []*images.Manifest{image}, make(map[digest.Digest]bool)
+	level := list
+	for range maxNesting {
+		start := len(list)
+		for _, parent := range level {
+			for _, e := range entriesOf(parent) {
+				if visited[e.digest] || !e.isIndex && !platforms[e.key] {
+					continue
+				}
+				visited[e.digest] = true
+				child, err := m.Manifest(ctx, repository, e.digest)
+				if errors.Is(err, images.ErrDenied) {
+					continue // Blocking one platform does not block the others.
+				}
+				if err != nil {
+					return nil, err
+				}
+				list = append(list, child)
+			}
+		}
+		level = list[start:]
+	}
+	return list, nil
+}

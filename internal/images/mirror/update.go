@@ -1,0 +1,198 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+)
+
+const (
+	// updateTimeout limits one attempt to update a tag. Its downloads outlive it, and the
+	// next attempt joins them.
+	updateTimeout = time.Hour
+	// progressWindow is the period in which upstream must send data to count as working.
+	progressWindow = time.Second
+)
+
+// update downloads the new image of a tag that has moved upstream, for the platforms that
+// are cached of the previous image, and only then moves the stored tag.
+//
+// The stored tag therefore always points to an image that can be pulled without upstream.
+// Since that image stays tagged, restarts, garbage collection and other registries on the
+// same storage need to know nothing about updates.
+type update struct {
+	from   digest.Digest // the value of the stored tag
+	to     *images.Manifest
+	cancel context.CancelFunc
+	done   chan struct{}
+	err    error // why the tag was not moved; valid after done is closed
+}
+
+// resolved is the result of resolving a tag.
+type resolved struct {
+	manifest *images.Manifest
+	update   *update // nil unless the manifest's image was still being downloaded
+}
+
+// moveTag moves a stored tag from have to next: at once if no platform of have is cached,
+// and otherwise with an update in the background. It schedules the next comparison.
+func (m *Mirror) moveTag(ctx context.Context, repository, tag string, have, next *images.Manifest) resolved {
+	key := repository + ":" + tag
+	if platforms, err := m.cachedPlatforms(ctx, repository, have); err == nil && len(platforms) == 0 {
+		return m.confirm(key, m.keep(ctx, repository, next, have, tag))
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.up.backOff(key, m.opt.CheckInterval, nil)
+	if running := m.updates[key]; running != nil {
+		if running.from == have.Digest && running.to.Digest == next.Digest {
+			return resolved{next, running}
+		}
+		running.cancel()
+	}
+	if m.closed {
+		return resolved{manifest: have}
+	}
+	ctx, cancel := context.WithTimeout(m.ctx, updateTimeout)
+	u := &update{from: have.Digest, to: next, cancel: cancel, done: make(chan struct{})}
+	m.updates[key] = u
+	m.wg.Go(func() {
+		defer close(u.done)
+		defer cancel()
+		u.err = m.runUpdate(ctx, repository, tag, have, next)
+		m.endUpdate(repository, tag, u)
+	})
+	return resolved{next, u}
+}
+
+// confirm records that a tag needs no update, and schedules the next comparison.
+func (m *Mirror) confirm(key string, current *images.Manifest) resolved {
+	m.cancelUpdate(key)
+	m.up.backOff(key, m.opt.CheckInterval, nil)
+	return resolved{manifest: current}
+}
+
+// cancelUpdate stops the update of a tag, if one is running.
+func (m *Mirror) cancelUpdate(key string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if u := m.updates[key]; u != nil {
+		u.cancel()
+		delete(m.updates, key)
+	}
+}
+
+// runUpdate downloads next and moves the tag. If upstream is at fault, the error is an *Error.
+func (m *Mirror) runUpdate(ctx context.Context, repository, tag string, have, next *images.Manifest) error {
+	// During a download, clients may pull further platforms of the previous image.
+	for fetched := make(map[platformKey]bool); ; {
+		platforms, err := m.cachedPlatforms(ctx, repository, have)
+		if err != nil {
+			return err
+		}
+		before := len(fetched)
+		if maps.Copy(fetched, platforms); len(fetched) == before {
+			break
+		}
+		err = m.fetchPlatforms(ctx, repository, next, fetched)
+		if errors.Is(err, images.ErrManifestUnknown) || errors.Is(err, images.ErrBlobUnknown) || errors.Is(err, errNotFound) {
+			return &Error{Upstream: m.up.url.Host, Status: http.StatusNotFound, Err: fmt.Errorf("the new image of the tag is incomplete: %v", err)} //nolint:errorlint // The tag itself exists.
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if err := errors.Join(ctx.Err(), m.blocked(ctx, repository, tag, next.Digest)); err != nil {
+		return err
+	}
+	stored, err := m.cache.tagged(ctx, repository, tag)
+	switch {
+	case errors.Is(err, images.ErrManifestUnknown): // The previous image was evicted, perhaps for the new one.
+		stored = nil
+	case err != nil:
+		return err
+	case stored.Digest != have.Digest: // Another registry has moved the tag.
+		return nil
+	}
+	m.keep(ctx, repository, next, stored, tag)
+	if stored, err = m.cache.tagged(ctx, repository, tag); err != nil || stored.Digest == have.Digest {
+		return fmt.Errorf("%s: %w", next.Digest, ErrNotKept)
+	}
+	return nil
+}
+
+// fetchPlatforms stores everything that clients on the given platforms need to pull an image.
+func (m *Mirror) fetchPlatforms(ctx context.Context, repository string, image *images.Manifest, platforms map[platformKey]bool) error {
+	list, err := m.manifestsFor(ctx, repository, image, platforms)
+	if err != nil {
+		return err
+	}
+	if _, err := m.pullBlobs(ctx, repository, list, nil); err != nil {
+		return err
+	}
+	return m.checkStored(ctx, repository, list)
+}
+
+// endUpdate removes a finished update, and decides what the next request for the tag gets.
+func (m *Mirror) endUpdate(repository, tag string, u *update) {
+	key := repository + ":" + tag
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.updates[key] != u {
+		return // A newer comparison has replaced it.
+	}
+	delete(m.updates, key)
+	var failed *Error
+	switch {
+	case errors.As(u.err, &failed):
+		m.up.backOffKey(key, m.opt.CheckInterval)
+		m.opt.Logger.Warn("cannot download the new image of a tag; serving the previous image", "repository", repository, "tag", tag, "digest", u.to.Digest, "error", failed)
+	case u.err != nil:
+		// The new image can only be proxied, so each request must find out whether upstream works.
+		m.up.resting.remove(key)
+	}
+}
+
+// isServable reports whether a client that receives the new manifest of an update can
+// expect to receive its layers too. It waits until the update has finished, or until upstream
+// has sent data in two consecutive windows; data in one window may be just the manifests.
+// The client loses little by waiting, because its layers are being downloaded.
+func (m *Mirror) isServable(ctx context.Context, u *update) bool {
+	ctx, cancel := context.WithTimeout(ctx, m.knownTagTimeout)
+	defer cancel()
+	for windows := 0; windows < 2; {
+		before := m.numbers.received.Load()
+		select {
+		case <-u.done:
+			var failed *Error
+			return !errors.As(u.err, &failed)
+		case <-ctx.Done():
+			return false
+		case <-time.After(progressWindow):
+		}
+		if windows++; m.numbers.received.Load() == before {
+			windows = 0
+		}
+	}
+	return true
+}
+
+// wait waits until the update has finished, and returns its error. u may be nil.
+func (u *update) wait(ctx context.Context) error {
+	if u == nil {
+		return nil
+	}
+	select {
+	case <-u.done:
+		return u.err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
