@@ -85,6 +85,7 @@ func newWhole(t *testing.T, name string, seed uint64) *whole {
 func startWhole(t *testing.T, name string, seed uint64) *whole {
 	t.Helper()
 	w := newWhole(t, name, seed)
+	w.deck = append(slices.Clone(deck), "a node loses its records")
 	for i := range w.nodes {
 		m := &machine{name: fmt.Sprintf("node %d", i+1), listen: "127.0.0.1:" + freePort(t), data: filepath.Join(t.TempDir(), "data")}
 		m.args = []string{"node", "--listen", m.listen, "--group", fmt.Sprint(i + 1), "--data", m.data}
@@ -259,6 +260,8 @@ func (w *whole) breakSomething(kind string, plan *rand.Rand) {
 		w.disturb(pause, linkState{delay: 40 * time.Millisecond}, slices.Concat(w.links[0][:], w.links[1][:], w.links[2][:])...)
 	case "a disk is replaced":
 		w.replaceDisk(pause, node)
+	case "a node loses its records":
+		w.wipeRecords(node, w.nodes[(n+1)%3], w.nodes[(n+2)%3], pause)
 	case "a clock is set":
 		m := w.all()[plan.IntN(len(w.all()))]
 		m.skew = time.Duration(plan.Int64N(int64(2*w.skew))) - w.skew
@@ -317,15 +320,45 @@ func (w *whole) replaceDisk(pause time.Duration, node *machine) {
 		w.awaitComplete()
 		return
 	}
-	filled := func() (n int) {
-		for _, r := range w.registries {
-			n += strings.Count(r.output(), "everything was copied to the new disks")
-		}
-		return n
-	}
-	before := filled()
+	before := w.backfills()
 	w.start(node)
-	require.Eventually(w.t, func() bool { return filled() > before }, 5*time.Minute, 100*time.Millisecond, "the new disk was not filled")
+	w.awaitBackfill(before)
+}
+
+// wipeRecords makes a node lose its records, keep its ids, and return at once. Another node has
+// missed the latest writes, and the only node that has them is down for a while, so a registry
+// that counts the wiped node returns stale data.
+func (w *whole) wipeRecords(node, stale, current *machine, pause time.Duration) {
+	files, err := filepath.Glob(filepath.Join(node.data, "group-*", "ids"))
+	require.NoError(w.t, err)
+	require.Len(w.t, files, 1)
+	ids, err := os.ReadFile(files[0])
+	require.NoError(w.t, err)
+	before := w.backfills()
+
+	stale.kill()
+	time.Sleep(pause)
+	current.kill()
+	node.kill()
+	require.NoError(w.t, os.RemoveAll(node.data))
+	require.NoError(w.t, os.MkdirAll(filepath.Dir(files[0]), 0o700))
+	require.NoError(w.t, os.WriteFile(files[0], ids, 0o600))
+	w.start(node, stale)
+	time.Sleep(pause)
+	w.start(current)
+	w.awaitBackfill(before)
+}
+
+// backfills counts the backfills that the running registries have completed.
+func (w *whole) backfills() (n int) {
+	for _, r := range w.registries {
+		n += strings.Count(r.output(), "everything was copied to the new disks")
+	}
+	return n
+}
+
+func (w *whole) awaitBackfill(before int) {
+	require.Eventually(w.t, func() bool { return w.backfills() > before }, 5*time.Minute, 100*time.Millisecond, "the node was not backfilled")
 }
 
 // mustTool runs a command that must succeed within a while: registries and nodes may just

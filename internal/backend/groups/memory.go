@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strconv"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
@@ -66,11 +67,15 @@ func (s *Store) Remember(ctx context.Context, group uint32, lost format.Timestam
 	}
 }
 
-// memory returns what the connected nodes have noted. While one of them cannot be read, that
-// is what was known before, unless it may be another one. Called with p.turn held.
+// memory derives the sync state from the logs of the connected nodes. While a node cannot be read,
+// the previous state remains valid only as long as the connections are the same: a node that
+// has reconnected may have been wiped. Called with p.turn held.
 func (p *placement) memory(v *view) (m replica.Memory) {
-	if last := p.last.Load(); v.unread != nil && last != nil && last.routes.Is(v.routes) {
-		return last.memory
+	if v.unread != nil {
+		if last := p.last.Load(); last != nil && last.routes.Is(v.routes) {
+			return last.memory
+		}
+		return m
 	}
 	for _, has := range p.read {
 		m.Lost = max(m.Lost, has[noteLost].Timestamp)
@@ -84,6 +89,9 @@ func (p *placement) memory(v *view) (m replica.Memory) {
 			m.Of, _ = strconv.Atoi(string(e.Note))
 		}
 	}
+	if newest == 0 {
+		m.Of, _ = strconv.Atoi(string(p.notes[noteGroups].Note))
+	}
 	return m
 }
 
@@ -94,36 +102,51 @@ func (p *placement) whole(v *view, of int) (entries []format.ListEntry) {
 	if of == 0 {
 		prefix = firstPrefix
 	}
-	seen := make(map[elliptics.BackendRef]bool)
-	for _, pl := range v.routes.Places() {
-		if !seen[pl.Backend] {
-			seen[pl.Backend] = true
-			entries = append(entries, p.entry(prefix+idNote(pl.ID), strconv.Itoa(of)))
-		}
+	for _, id := range v.firstIDs() {
+		entries = append(entries, p.entry(prefix+idNote(id), strconv.Itoa(of)))
 	}
 	return entries
 }
 
-// noticeLoss forgets what was noted before the group got new disks, and reports whether it
-// did. Called with p.turn held.
-func (p *placement) noticeLoss(ctx context.Context, v *view) bool {
-	if !p.replicated || v.unread != nil || len(p.read) == 0 {
-		return false
+// checkDisks looks for nodes that have lost their records, records such a loss in the log, and
+// returns the resulting view with its sync state. ok is false if a loss may be unrecorded. The
+// log must then not be copied to any node, because that could hide the loss. Called with p.turn
+// held.
+func (p *placement) checkDisks(ctx context.Context, v *view) (_ *view, ok bool) {
+	if p.replicated && v.unread == nil && len(v.backends) > 0 {
+		var proof, entries []format.ListEntry
+		proof, v.unread = p.findWiped(ctx, v)
+		switch {
+		case v.unread != nil:
+		case len(proof) > 0:
+			entries = p.wipeEntries(proof)
+		case !p.hasNewLossEntry() && p.hasNewDisks(ctx):
+			entries = []format.ListEntry{p.entry(noteLost, "")}
+		}
+		if len(entries) > 0 {
+			p.last.Store(nil) // the previous sync state is void, even if ctx ends now
+			errs := p.append(ctx, v.backends, p.key, notesKey, entries)
+			if !slices.Contains(errs, nil) {
+				if len(proof) > 0 {
+					v.unread = fmt.Errorf("a node has lost its records, and the loss could not be recorded: %w", errs[0])
+				}
+				return v, false
+			}
+			v = p.compare(ctx, false)
+		}
+		p.lost = p.notes[noteLost].Timestamp
 	}
-	lost := format.Timestamp(0)
+	v.memory = p.memory(v)
+	return v, !p.replicated || v.unread == nil
+}
+
+// hasNewLossEntry reports whether another process has recorded a loss since the last check.
+func (p *placement) hasNewLossEntry() bool {
+	var lost format.Timestamp
 	for _, has := range p.read {
 		lost = max(lost, has[noteLost].Timestamp)
 	}
-	switch {
-	case lost != 0 && lost != p.lost: // another process was faster
-	case p.hasNewDisks(ctx):
-		_ = p.append(ctx, v.backends, p.key, notesKey, []format.ListEntry{p.entry(noteLost, "")}) // tried again
-	default:
-		return false
-	}
-	p.forgetLost()
-	p.lost = p.notes[noteLost].Timestamp
-	return true
+	return lost != 0 && lost != p.lost
 }
 
 // hasNewDisks reports whether the group has lost what this process knew to be noted there. A

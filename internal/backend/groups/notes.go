@@ -50,6 +50,9 @@ const (
 	noteLost    = "lost"
 	wholePrefix = "whole:"
 	firstPrefix = "first:"
+	// noteGroups preserves replica.Memory.Of across a wipe. Without it, a store in which every
+	// group has lost a node would look like a new store, in which all groups are trusted.
+	noteGroups = "groups"
 )
 
 type notes map[string]format.ListEntry
@@ -127,7 +130,7 @@ func (p *placement) copyNotes(ctx context.Context, backends []elliptics.BackendR
 				lacking = append(lacking, e)
 			}
 		}
-		if len(lacking) > 0 && p.append(ctx, []elliptics.BackendRef{ref}, p.key, notesKey, lacking)[0] != nil {
+		if len(lacking) > 0 && p.append(ctx, []elliptics.BackendRef{ref}, p.key, notesKey, lacking)[0] != nil && ctx.Err() == nil {
 			p.uncopied = p.now()
 		}
 	}
@@ -136,19 +139,10 @@ func (p *placement) copyNotes(ctx context.Context, backends []elliptics.BackendR
 // append appends entries to a journal on some nodes, and returns the result for
 // each node. Called with p.turn held.
 func (p *placement) append(ctx context.Context, backends []elliptics.BackendRef, key elliptics.Key, name string, entries []format.ListEntry) []error {
-	b := (&format.ListEntry{Type: format.ListName, Timestamp: 1, Name: name}).Append(nil)
-	for i := range entries {
-		b = entries[i].Append(b)
-	}
 	errs := make([]error, len(backends))
 	var all sync.WaitGroup
 	for i, ref := range backends {
-		all.Go(func() {
-			_, errs[i] = p.session.WithBackend(ref).Write(ctx, key, elliptics.Write{
-				Data: [][]byte{b}, UserFlags: format.FlagsRoutes, Flags: wire.IOAppend | wire.IONoChecksum,
-				Timestamp: stamp(entries[0].Timestamp), UseReserve: replica.UsesReserve(ctx), Reclaim: replica.Reclaims(ctx),
-			})
-		})
+		all.Go(func() { errs[i] = p.appendTo(ctx, ref, key, name, entries) })
 	}
 	all.Wait()
 	for i, ref := range backends {
@@ -163,6 +157,19 @@ func (p *placement) append(ctx context.Context, backends []elliptics.BackendRef,
 		}
 	}
 	return errs
+}
+
+// appendTo appends entries to a journal on one node.
+func (p *placement) appendTo(ctx context.Context, ref elliptics.BackendRef, key elliptics.Key, name string, entries []format.ListEntry) error {
+	b := (&format.ListEntry{Type: format.ListName, Timestamp: 1, Name: name}).Append(nil)
+	for i := range entries {
+		b = entries[i].Append(b)
+	}
+	_, err := p.session.WithBackend(ref).Write(ctx, key, elliptics.Write{
+		Data: [][]byte{b}, UserFlags: format.FlagsRoutes, Flags: wire.IOAppend | wire.IONoChecksum,
+		Timestamp: stamp(entries[0].Timestamp), UseReserve: replica.UsesReserve(ctx), Reclaim: replica.Reclaims(ctx),
+	})
+	return err
 }
 
 func stamp(ts format.Timestamp) elliptics.Time {

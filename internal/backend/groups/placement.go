@@ -54,6 +54,10 @@ type placement struct {
 	lost     format.Timestamp               // of the last known noteLost
 	noted    format.Timestamp               // of the last known noteChanged,
 	noticed  time.Time                      // and when it was read
+
+	routes     elliptics.Routes               // the routes with which read and markers were filled
+	markers    map[elliptics.BackendRef]notes // the disk markers that were read from each node
+	markFailed time.Time                      // when writing a disk marker last failed
 }
 
 // view is an immutable snapshot of a placement.
@@ -146,7 +150,7 @@ func (p *placement) refresh(ctx context.Context) (*view, error) {
 		return nil, context.Cause(ctx)
 	}
 	defer func() { <-p.turn }()
-	if v := p.last.Load(); p.asked.After(begun) && v.routes.Is(p.client.Routes(p.group)) {
+	if v := p.last.Load(); v != nil && p.asked.After(begun) && v.routes.Is(p.client.Routes(p.group)) {
 		return v, nil // another caller has read them meanwhile
 	}
 	return p.update(ctx, true), context.Cause(ctx)
@@ -194,15 +198,17 @@ func (p *placement) update(ctx context.Context, all bool) *view {
 		p.ids, p.changed = nil, time.Time{}
 		v = p.compare(ctx, all)
 	}
-	if p.noticeLoss(ctx, v) {
-		v = p.compare(ctx, false)
-	}
-	v.memory = p.memory(v)
-	if v.unread != nil && !v.memory.Whole {
+	v, checked := p.checkDisks(ctx, v)
+	if (v.unread != nil || !checked) && !v.memory.Whole {
 		v.again = p.now().Add(time.Second)
 	}
-	p.copyNotes(ctx, v.backends)
-	if v.unread == nil && len(v.backends) > 0 {
+	if checked {
+		p.copyNotes(ctx, v.backends)
+	}
+	if checked && v.unread == nil && len(v.backends) > 0 {
+		if p.replicated {
+			p.markDisks(ctx, v)
+		}
 		p.known = maps.Clone(p.notes)
 	}
 	if ctx.Err() == nil {
@@ -231,6 +237,12 @@ func (p *placement) compare(ctx context.Context, all bool) *view {
 			p.changed = now
 		}
 		p.ids, all = ids, true // others may have added notes about the change
+	}
+	if p.replicated && !v.routes.Is(p.routes) {
+		// The routes change with every new connection, and whenever a server enables a backend.
+		// Even a node that has the same ids may have another disk then.
+		p.routes, all = v.routes, true
+		p.markers = make(map[elliptics.BackendRef]notes)
 	}
 	for ref := range p.read {
 		if all || !slices.Contains(v.backends, ref) {
@@ -358,8 +370,7 @@ func (v *view) unsettled() error {
 	case v.unread != nil:
 		return fmt.Errorf("a node of the group cannot be read: %w: %w", v.unread, replica.ErrUnsettled)
 	case len(v.missing) > 0:
-		return fmt.Errorf("%s is unreachable and may have data that the other nodes lack; start it or, if it is gone for good, run elliptics-registry merge --gone: %w",
-			strings.Join(v.missing, " "), replica.ErrUnsettled)
+		return v.missingNodesError()
 	case v.young > 0:
 		return fmt.Errorf("other registries may not know the latest change for another %s: %w", v.young.Round(time.Second), replica.ErrYoung)
 	case len(v.backends) == 0:
@@ -368,6 +379,18 @@ func (v *view) unsettled() error {
 		return fmt.Errorf("nodes have joined or left; run elliptics-registry merge, which moves records to the nodes that own them now: %w", replica.ErrUnsettled)
 	}
 	return nil
+}
+
+// missingNodesError explains why nodes are missing. A node is also missing if a node with other ids
+// is connected at its address, which is what a server does after its disk was replaced.
+func (v *view) missingNodesError() error {
+	unreachable := slices.DeleteFunc(slices.Clone(v.missing), v.has)
+	if len(unreachable) > 0 {
+		return fmt.Errorf("%s is unreachable and may have data that the other nodes lack; start it or, if it is gone permanently, run elliptics-registry merge --gone: %w",
+			strings.Join(unreachable, " "), replica.ErrUnsettled)
+	}
+	return fmt.Errorf("%s is running with a different disk, and its previous disk may have data that the other nodes lack; mount that disk or, if it is gone permanently, run elliptics-registry merge --gone: %w",
+		strings.Join(v.missing, " "), replica.ErrUnsettled)
 }
 
 // absent returns the error for a key that no connected node has: either the key
@@ -388,7 +411,7 @@ func (p *placement) away(v *view, id wire.ID) error {
 }
 
 // errAway means that an unreachable node may have a key, or a newer version of it.
-var errAway = fmt.Errorf("%w: the node that may have it is unreachable", elliptics.ErrNoRoute)
+var errAway = fmt.Errorf("%w: the node that may have the record is unreachable or has a different disk", elliptics.ErrNoRoute)
 
 // missingOwner returns a missing node that owns a key, or has owned it since the group was
 // last balanced; "" if there is none.

@@ -2,6 +2,7 @@ package groups
 
 import (
 	"context"
+	"iter"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
@@ -15,10 +16,14 @@ var _ replica.Placer = (*Store)(nil)
 func (s *Store) ID(key string) wire.ID { return s.sessions[s.groups[0]].Key(key) }
 
 // Scan implements replica.Scanner. It skips records on nodes that are not
-// connected.
+// connected, unless the context comes from replica.RequireAllNodes.
 func (s *Store) Scan(ctx context.Context, group uint32, first, last wire.ID, f func(replica.Found) error) error {
 	it := elliptics.Iteration{Keys: []elliptics.KeyRange{{First: first, Last: last}}}
-	for e, err := range s.sessions[group].Iterate(ctx, group, it) {
+	entries := s.sessions[group].Iterate(ctx, group, it)
+	if replica.RequiresAllNodes(ctx) {
+		entries = s.places[group].iterateAll(ctx, it)
+	}
+	for e, err := range entries {
 		if err != nil {
 			return err
 		}
@@ -31,6 +36,27 @@ func (s *Store) Scan(ctx context.Context, group uint32, first, last wire.ID, f f
 		}
 	}
 	return ctx.Err()
+}
+
+// iterateAll iterates over every known node of the group, and fails if one of them is missing.
+func (p *placement) iterateAll(ctx context.Context, it elliptics.Iteration) iter.Seq2[elliptics.Entry, error] {
+	return func(yield func(elliptics.Entry, error) bool) {
+		v, err := p.view(ctx)
+		if err == nil && (len(v.missing) > 0 || len(v.backends) == 0) {
+			err = v.unsettled()
+		}
+		if err != nil {
+			yield(elliptics.Entry{}, err)
+			return
+		}
+		for _, ref := range v.backends {
+			for e, err := range p.session.IterateBackend(ctx, ref, it) {
+				if !yield(e, err) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // ReadID implements replica.Scanner.

@@ -72,6 +72,8 @@ func (c *Checker) Fill(ctx context.Context) (filled []uint32, err error) {
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
+	// A missing node may hold the only remaining copy of an acknowledged write.
+	ctx = replica.RequireAllNodes(ctx)
 	census, err := c.Count(ctx, nil)
 	if err != nil {
 		return nil, err
@@ -82,8 +84,14 @@ func (c *Checker) Fill(ctx context.Context) (filled []uint32, err error) {
 		if err := c.fillSlice(ctx, (first+i)%n, n, lost); err != nil {
 			return nil, err
 		}
-		if now, _, err := c.groups.Memories(ctx); err != nil || len(forgetful(now)) == 0 { // another process was faster
+		now, _, err := c.groups.Recall(ctx)
+		if err != nil || len(forgetful(now)) == 0 { // another process was faster
 			return nil, err
+		}
+		for g := range all {
+			if now[g].Lost != all[g].Lost {
+				return nil, fmt.Errorf("group %d lost records during the backfill: %w", g, replica.ErrStale)
+			}
 		}
 	}
 	return lost, c.groups.Remember(ctx, all, len(c.groups.IDs))

@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -14,6 +16,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
@@ -45,9 +48,30 @@ func (s *server) stop() {
 	s.node = nil
 }
 
-func startServers(t *testing.T) (servers []*server) {
-	for i := range 3 {
-		s := &server{t: t, dir: filepath.Join(t.TempDir(), "data"), group: uint32(i + 1), address: "127.0.0.1:0"}
+// wipe removes the records of a stopped server, and keeps its ids.
+func (s *server) wipe() {
+	file := filepath.Join(s.dir, fmt.Sprint("group-", s.group), "ids")
+	ids, err := os.ReadFile(file)
+	require.NoError(s.t, err)
+	require.NoError(s.t, os.RemoveAll(s.dir))
+	s.setIDs(ids)
+}
+
+func (s *server) setIDs(ids []byte) {
+	dir := filepath.Join(s.dir, fmt.Sprint("group-", s.group))
+	require.NoError(s.t, os.MkdirAll(dir, 0o700))
+	require.NoError(s.t, os.WriteFile(filepath.Join(dir, "ids"), ids, 0o600))
+}
+
+// startServers starts a server for each of the groups 1, 2 and 3, followed by a second server for
+// each of the groups in shared. Two servers of a group own equal shares of the keys.
+func startServers(t *testing.T, shared ...uint32) (servers []*server) {
+	for i, g := range append([]uint32{1, 2, 3}, shared...) {
+		s := &server{t: t, dir: filepath.Join(t.TempDir(), "data"), group: g, address: "127.0.0.1:0"}
+		if slices.Contains(shared, g) {
+			id := wire.ID{byte(min(i/3, 1) * 128), 1}
+			s.setIDs(id[:])
+		}
 		s.start()
 		t.Cleanup(s.stop)
 		servers = append(servers, s)
@@ -58,13 +82,15 @@ func startServers(t *testing.T) (servers []*server) {
 // openRegistry opens the store of a registry that keeps some of the servers' groups whole.
 func openRegistry(t *testing.T, servers []*server, ids ...uint32) *store.Store {
 	var remotes []string
-	for _, g := range ids {
-		remotes = append(remotes, servers[g-1].node.Remote())
+	for _, s := range servers {
+		if slices.Contains(ids, s.group) {
+			remotes = append(remotes, s.node.Remote())
+		}
 	}
 	client, err := elliptics.New(elliptics.Config{Remotes: remotes, CheckTimeout: 50 * time.Millisecond, KnownOnly: true})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, client.Close()) })
-	require.NoError(t, client.Wait(t.Context(), ids...))
+	require.NoError(t, client.Settle(t.Context()))
 	s, err := store.New(groups.New(client, groups.Options{Groups: ids, Namespace: "test", ContentRequests: 8, OtherRequests: 8}),
 		store.Options{Timeout: 2 * time.Second})
 	require.NoError(t, err)
@@ -161,6 +187,85 @@ func TestNewDiskIsFilled(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, "new", string(c.Record.Inline))
 	}
+}
+
+// Group 3 misses some writes, and a server of group 1 loses its records but keeps its ids. Reads
+// fail or return the acknowledged version, and the server is backfilled without a command. The
+// backfill waits while a server of group 2, which has the only copies, is down.
+func TestWipedServerIsBackfilled(t *testing.T) {
+	t.Parallel()
+	servers := startServers(t, 1, 2)
+	s := openRegistry(t, servers, 1, 2, 3)
+	gs := s.Groups()
+	inSync := func() bool { return areWhole(s) }
+	require.Eventually(t, inSync, patience, often)
+	const records = 20
+	name := func(i int) string { return fmt.Sprintf("tag:r:%d", i) }
+	failedReads := func() (failed int) {
+		for i := range records {
+			if rec, err := gs.ReadRecord(t.Context(), name(i)); err != nil {
+				failed++
+			} else {
+				assert.NotNil(t, rec, name(i))
+			}
+		}
+		return failed
+	}
+	servers[2].stop()
+	for i := range records {
+		require.NoError(t, gs.WriteRecord(t.Context(), &format.Record{Name: name(i), State: format.StateFile, Timestamp: gs.Clock.Next()}))
+	}
+	servers[1].stop()
+	servers[0].stop()
+	servers[0].wipe()
+	servers[0].start()
+	servers[2].start()
+
+	once, err := store.New(gs.Store, store.Options{Timeout: time.Millisecond})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, once.Close()) })
+	c, err := check.NewChecker(once, check.Options{Repair: true, Incomplete: true})
+	require.NoError(t, err)
+	require.EventuallyWithT(t, func(t *assert.CollectT) {
+		_, err := c.Fill(context.Background())
+		assert.ErrorContains(t, err, servers[1].address+":2 is unreachable and may have data")
+	}, patience, often)
+	require.Positive(t, failedReads())
+
+	servers[1].start()
+	require.Eventually(t, inSync, patience, often)
+	servers[1].stop()
+	servers[4].stop()
+	require.Eventually(t, func() bool { return failedReads() == 0 }, patience, often)
+}
+
+// A backfill must not succeed if its source is wiped while it runs.
+func TestSourceIsWipedDuringBackfill(t *testing.T) {
+	groups := replicatest.NewMem(1, 2, 3)
+	for g := range uint32(3) {
+		require.NoError(t, groups.Remember(t.Context(), g+1, 0, 3))
+	}
+	groups.ReplaceDisk(1)
+	s, err := store.New(&wipedAtScan{Mem: groups}, store.Options{Timeout: time.Millisecond})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, s.Close()) })
+	c, err := check.NewChecker(s, check.Options{Repair: true, Incomplete: true})
+	require.NoError(t, err)
+	_, err = c.Fill(t.Context())
+	require.ErrorContains(t, err, "group 2 lost records")
+	_, err = c.Fill(t.Context())
+	require.ErrorIs(t, err, check.ErrMajorityLost)
+}
+
+// wipedAtScan wipes group 2 before the first scan.
+type wipedAtScan struct {
+	*replicatest.Mem
+	once sync.Once
+}
+
+func (s *wipedAtScan) Scan(ctx context.Context, group uint32, first, last wire.ID, f func(replica.Found) error) error {
+	s.once.Do(func() { s.ReplaceDisk(2) })
+	return s.Mem.Scan(ctx, group, first, last, f)
 }
 
 // late is the outdated view of a registry: it does not know that another one has noted that the

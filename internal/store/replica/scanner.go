@@ -25,6 +25,17 @@ type Scanner interface {
 	ForgetID(ctx context.Context, group uint32, id wire.ID, ts format.Timestamp) error
 }
 
+type allNodesKey struct{}
+
+// RequireAllNodes returns a context with which Scanner.Scan fails if a node of the group is
+// missing, instead of skipping the node's records.
+func RequireAllNodes(ctx context.Context) context.Context {
+	return context.WithValue(ctx, allNodesKey{}, true)
+}
+
+// RequiresAllNodes reports whether a context is derived from RequireAllNodes.
+func RequiresAllNodes(ctx context.Context) bool { return ctx.Value(allNodesKey{}) != nil }
+
 // Found is a record as Scan meets it.
 type Found struct {
 	ID        wire.ID

@@ -1,0 +1,210 @@
+package groups
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// A node can lose its records and keep its ids, because dnet_ioserv stores them in separate
+// directories. The topology log cannot reveal that by itself, since registries copy it to every
+// node that lacks it. Disk markers do:
+//
+//  1. A registry appends a random marker to a journal on one node. That journal is never copied.
+//  2. After the node has acknowledged it, the registry adds the marker to the topology log.
+//  3. On every new connection, a registry reads the log and then the node's markers. If the log
+//     lists a marker that the node does not have, the node was wiped.
+//
+// The order of these steps rules out false alarms: a node that joins has no marker in the log
+// yet. Registries that do not know markers copy the log entry but not the marker, so they
+// cannot hide a wipe.
+
+const (
+	// markersKey is the key of a node's own markers, in the registry's namespace.
+	markersKey = "disk:"
+	// markerPrefix starts the name of a marker, "disk:NODE-ID:RANDOM", both in the node's
+	// markers and in the topology log.
+	markerPrefix = "disk:"
+)
+
+// entriesByNode returns the log entries whose names consist of one of the prefixes and the id of
+// a connected node, optionally followed by a colon and more text.
+func (p *placement) entriesByNode(v *view, prefixes ...string) map[elliptics.BackendRef][]format.ListEntry {
+	found := make(map[elliptics.BackendRef][]format.ListEntry)
+	nodes := make(map[wire.ID]elliptics.BackendRef)
+	for _, pl := range v.routes.Places() {
+		nodes[pl.ID] = pl.Backend
+	}
+	for name, e := range p.notes {
+		id, ok := entryID(name, prefixes)
+		if !ok || e.Dropped() {
+			continue
+		}
+		if ref, ok := nodes[id]; ok {
+			found[ref] = append(found[ref], e)
+		}
+	}
+	return found
+}
+
+func entryID(name string, prefixes []string) (id wire.ID, ok bool) {
+	for _, prefix := range prefixes {
+		if rest, ok := strings.CutPrefix(name, prefix); ok {
+			text, _, _ := strings.Cut(rest, ":")
+			id, err := wire.ParseID(text)
+			return id, err == nil
+		}
+	}
+	return id, false
+}
+
+// isCurrent reports whether an entry of entriesByNode is still in the log and describes the
+// node that has the id now. An id that was released may be taken by another node.
+func (p *placement) isCurrent(e format.ListEntry) bool {
+	id, _ := entryID(e.Name, []string{markerPrefix, wholePrefix + notePrefix, firstPrefix + notePrefix})
+	released := p.notes[idNote(id)]
+	_, listed := p.notes[e.Name]
+	return listed && (!released.Dropped() || e.Timestamp > released.Timestamp)
+}
+
+// findWiped returns the log entries that prove that a connected node was wiped. It sends no
+// requests for markers that it has already seen on the current connections. Called with p.turn
+// held.
+func (p *placement) findWiped(ctx context.Context, v *view) (proof []format.ListEntry, err error) {
+	markers, inSync := p.entriesByNode(v, markerPrefix), p.entriesByNode(v, wholePrefix+notePrefix, firstPrefix+notePrefix)
+	for _, ref := range v.backends {
+		var missing []format.ListEntry
+		if slices.ContainsFunc(markers[ref], p.isCurrent) {
+			missing, err = p.missingMarkers(ctx, ref, markers[ref])
+		} else {
+			missing, err = p.missingHistory(ctx, ref, inSync[ref])
+		}
+		if err != nil {
+			return nil, err
+		}
+		proof = append(proof, missing...)
+	}
+	return slices.DeleteFunc(proof, func(e format.ListEntry) bool { return !p.isCurrent(e) }), nil
+}
+
+// missingMarkers returns those of the listed markers that a node does not have.
+func (p *placement) missingMarkers(ctx context.Context, ref elliptics.BackendRef, listed []format.ListEntry) ([]format.ListEntry, error) {
+	present := func(e format.ListEntry) bool {
+		_, ok := p.markers[ref][e.Name]
+		return ok || !p.isCurrent(e)
+	}
+	if listed = slices.DeleteFunc(listed, present); len(listed) == 0 {
+		return nil, nil
+	}
+	journal, err := p.readJournal(ctx, ref, p.session.Key(markersKey))
+	if err != nil {
+		return nil, err
+	}
+	p.markers[ref] = make(notes)
+	p.markers[ref].take(journal)
+	return slices.DeleteFunc(listed, present), nil
+}
+
+// missingHistory detects the wipe of a node that an earlier version marked in sync, and that has
+// no disk marker yet. Such a node had a copy of the log before it was marked. The result holds
+// those of the in-sync entries that are not preceded by anything in the node's copy.
+func (p *placement) missingHistory(ctx context.Context, ref elliptics.BackendRef, inSync []format.ListEntry) ([]format.ListEntry, error) {
+	hasHistory := func(mark format.ListEntry) bool {
+		for _, e := range p.read[ref] {
+			if e.Timestamp < mark.Timestamp {
+				return true
+			}
+		}
+		return !p.isCurrent(mark)
+	}
+	if inSync = slices.DeleteFunc(inSync, hasHistory); len(inSync) == 0 {
+		return nil, nil
+	}
+	// The copies were read concurrently, so this one may predate the entries of another.
+	delete(p.read, ref)
+	if err := p.readNotes(ctx, []elliptics.BackendRef{ref}); err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(inSync, hasHistory), nil
+}
+
+// markDisks gives a marker to each connected node that has none in the log. After a failure, as
+// on a full disk, it pauses for refreshInterval. Called with p.turn held.
+func (p *placement) markDisks(ctx context.Context, v *view) {
+	if p.now().Sub(p.markFailed) < refreshInterval {
+		return
+	}
+	listed := p.entriesByNode(v, markerPrefix)
+	var entries []format.ListEntry
+	failed := false
+	for ref, id := range v.firstIDs() {
+		if slices.ContainsFunc(listed[ref], p.isCurrent) {
+			continue
+		}
+		marker := p.entry(markerPrefix+hex.EncodeToString(id[:])+":"+rand.Text(), "")
+		if p.appendTo(ctx, ref, p.session.Key(markersKey), markersKey, []format.ListEntry{marker}) != nil {
+			failed = true
+			continue
+		}
+		entries = append(entries, marker)
+		for _, stale := range listed[ref] { // of an earlier node with this id
+			entries = append(entries, p.drop(stale.Name))
+		}
+	}
+	if len(entries) > 0 && !slices.Contains(p.append(ctx, v.backends, p.key, notesKey, entries), nil) {
+		failed = true
+	}
+	if failed && ctx.Err() == nil {
+		p.markFailed = p.now()
+	}
+}
+
+// firstIDs returns the lowest id of each connected node, which identifies the node in the log.
+func (v *view) firstIDs() map[elliptics.BackendRef]wire.ID {
+	ids := make(map[elliptics.BackendRef]wire.ID)
+	for _, pl := range slices.Backward(v.routes.Places()) {
+		ids[pl.Backend] = pl.ID
+	}
+	return ids
+}
+
+// wipeEntries returns the entries that record a wipe. The first is a loss entry, which voids all
+// earlier entries. The wiped node has the same ids, so the topology is still valid: its entries
+// are repeated after the loss entry in their original order, and a balanced group stays
+// balanced. Called with p.turn held.
+func (p *placement) wipeEntries(proof []format.ListEntry) []format.ListEntry {
+	kept := maps.Clone(p.notes)
+	delete(kept, noteLost)
+	for _, e := range proof {
+		delete(kept, e.Name)
+	}
+	for name, e := range p.notes {
+		if strings.HasPrefix(name, wholePrefix) && e.Timestamp > kept[noteGroups].Timestamp {
+			e.Name = noteGroups
+			kept[noteGroups] = e
+		}
+		if strings.HasPrefix(name, wholePrefix) || strings.HasPrefix(name, firstPrefix) {
+			delete(kept, name)
+		}
+	}
+	var times []format.Timestamp
+	for _, e := range kept {
+		times = append(times, e.Timestamp)
+	}
+	slices.Sort(times)
+	loss := p.entry(noteLost, "")
+	entries := []format.ListEntry{loss}
+	for _, e := range kept {
+		rank, _ := slices.BinarySearch(times, e.Timestamp)
+		e.Timestamp = loss.Timestamp + 1 + format.Timestamp(rank)
+		entries = append(entries, e)
+	}
+	return entries
+}

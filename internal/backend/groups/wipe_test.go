@@ -1,0 +1,292 @@
+package groups_test
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// diskNode is a node of group 1 with a fixed id and address, whose records can be wiped.
+type diskNode struct {
+	t       *testing.T
+	dir     string
+	id      byte // the first byte of its id
+	address string
+	remote  string
+	node    *node.Node
+}
+
+func (n *diskNode) start() {
+	dir := filepath.Join(n.dir, "group-1")
+	require.NoError(n.t, os.MkdirAll(dir, 0o700))
+	id := wire.ID{n.id, 1}
+	require.NoError(n.t, os.WriteFile(filepath.Join(dir, "ids"), id[:], 0o600))
+	require.EventuallyWithT(n.t, func(t *assert.CollectT) { // the port may still be in use
+		started, err := node.OpenDir(n.dir, []uint32{1}, node.Config{Listen: n.address, Sync: node.SyncNone, Logger: slog.New(slog.DiscardHandler)})
+		if assert.NoError(t, err) {
+			n.node, n.address, n.remote = started, started.Addr().String(), started.Remote()
+		}
+	}, patience, time.Millisecond)
+}
+
+func (n *diskNode) stop() {
+	if n.node != nil {
+		require.NoError(n.t, n.node.Close())
+	}
+	n.node = nil
+}
+
+// wipeFixture is group 1 of a store with three groups. The other groups are never contacted.
+type wipeFixture struct {
+	*fixture
+	nodes []*diskNode
+}
+
+// startInSync creates nodes, runs the first of them as a balanced group, and marks it in sync.
+func startInSync(t *testing.T, nodes, running int) *wipeFixture {
+	f := &wipeFixture{fixture: &fixture{T: t}}
+	for i := range nodes {
+		n := &diskNode{t: t, dir: filepath.Join(t.TempDir(), "data"), id: byte(i * 256 / nodes), address: "127.0.0.1:0"}
+		n.start()
+		t.Cleanup(n.stop)
+		if i >= running {
+			n.stop()
+		}
+		f.nodes = append(f.nodes, n)
+	}
+	f.restartRegistry(running)
+	f.settle()
+	f.markInSync()
+	f.fill()
+	return f
+}
+
+// restartRegistry replaces the store by one that has no cached state.
+func (f *wipeFixture) restartRegistry(running int) {
+	var remotes []string
+	for _, n := range f.nodes {
+		remotes = append(remotes, n.remote)
+	}
+	client, err := elliptics.New(elliptics.Config{Remotes: remotes, CheckTimeout: 50 * time.Millisecond, KnownOnly: true, Logger: slog.New(slog.DiscardHandler)})
+	require.NoError(f, err)
+	f.Cleanup(func() { require.NoError(f, client.Close()) })
+	f.client = client
+	f.store = groups.New(client, groups.Options{Groups: []uint32{1, 2, 3}, Namespace: "TEST", ContentRequests: 8, OtherRequests: 8})
+	f.await(running)
+}
+
+// state returns the first sync state that the store reports without an error.
+func (f *wipeFixture) state() (m replica.Memory) {
+	f.Helper()
+	require.EventuallyWithT(f, func(t *assert.CollectT) {
+		var err error
+		m, err = f.store.Memory(f.Context(), 1)
+		assert.NoError(t, err)
+	}, patience, time.Millisecond)
+	return m
+}
+
+func (f *wipeFixture) markInSync() {
+	f.Helper()
+	require.NoError(f, f.store.Remember(f.Context(), 1, f.state().Lost, 3))
+	require.True(f, f.state().Whole)
+}
+
+// restart restarts a node, with or without its records. The store is not called while the node
+// is down, so it does not see the outage.
+func (f *wipeFixture) restart(i int, wipe bool) {
+	running := len(f.client.Backends(1))
+	f.nodes[i].stop()
+	f.await(running - 1)
+	if wipe {
+		require.NoError(f, os.RemoveAll(f.nodes[i].dir))
+	}
+	f.nodes[i].start()
+	f.await(running)
+}
+
+// direct returns a session that addresses one node, once that node answers.
+func (f *wipeFixture) direct(i int) (s *elliptics.Session) {
+	require.Eventually(f, func() bool {
+		for _, ref := range f.client.Backends(1) {
+			if ref.Remote == f.nodes[i].remote {
+				s = f.client.NewSession(1).WithNamespace("TEST").WithBackend(ref)
+				_, err := s.Lookup(f.Context(), s.Key("missing"))
+				return errors.Is(err, wire.ErrNotFound)
+			}
+		}
+		return false
+	}, patience, time.Millisecond)
+	return s
+}
+
+// copyLog replaces the topology log of a node by the entries of another node's log that keep accepts.
+func (f *wipeFixture) copyLog(from, to int, keep func(name string) bool) {
+	source, target := f.direct(from), f.direct(to)
+	rec, err := source.Read(f.Context(), source.Key("routes:"), 0, 0)
+	require.NoError(f, err)
+	defer rec.Release()
+	var log bytes.Buffer
+	format.EachListEntry(rec.Data, func(e format.ListEntry, _ []byte) {
+		if keep(e.Name) {
+			log.Write(e.Append(nil))
+		}
+	})
+	_, err = target.Write(f.Context(), target.Key("routes:"), elliptics.Write{Data: [][]byte{log.Bytes()}, UserFlags: format.FlagsRoutes, Flags: wire.IONoChecksum})
+	require.NoError(f, err)
+}
+
+// removeMarkers turns the group into one that was written before disk markers existed.
+func (f *wipeFixture) removeMarkers() {
+	for i := range f.nodes {
+		f.copyLog(i, i, func(name string) bool { return !strings.HasPrefix(name, "disk:") })
+		s := f.direct(i)
+		if _, err := s.Remove(f.Context(), s.Key("disk:")); !errors.Is(err, wire.ErrNotFound) {
+			require.NoError(f, err)
+		}
+	}
+}
+
+func TestWipedNodeIsNotInSync(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		nodes int
+		wipe  func(f *wipeFixture)
+	}{
+		"the only node returns at once": {1, func(f *wipeFixture) { f.restart(0, true) }},
+		"one of two nodes":              {2, func(f *wipeFixture) { f.restart(0, true) }},
+		"the registry starts afterwards": {2, func(f *wipeFixture) {
+			f.restart(0, true)
+			f.restartRegistry(2)
+		}},
+		"an older registry has copied the topology log to the node": {2, func(f *wipeFixture) {
+			f.restart(0, true)
+			f.copyLog(1, 0, func(string) bool { return true })
+			f.restartRegistry(2)
+		}},
+		"an older registry wrote the store": {2, func(f *wipeFixture) {
+			f.removeMarkers()
+			f.restart(0, true)
+			f.restartRegistry(2)
+		}},
+		"the node is wiped again during its backfill": {2, func(f *wipeFixture) {
+			f.restart(0, true)
+			first := f.state()
+			f.restart(0, true)
+			f.state()
+			require.ErrorIs(f, f.store.Remember(f.Context(), 1, first.Lost, 3), replica.ErrStale)
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := startInSync(t, c.nodes, c.nodes)
+			before := f.state()
+			c.wipe(f)
+			wiped := f.state()
+			require.False(t, wiped.Whole)
+			require.Greater(t, wiped.Lost, before.Lost)
+			require.Equal(t, 3, wiped.Of, "the store must not look new if every group loses a node")
+
+			f.restartRegistry(c.nodes)
+			require.Equal(t, wiped, f.state(), "the loss is recorded once, for all registries")
+			f.markInSync()
+			require.NoError(t, f.store.Settled(t.Context(), 1), "no record is misplaced, so no merge is needed")
+			f.restartRegistry(c.nodes)
+			require.True(t, f.state().Whole)
+		})
+	}
+}
+
+// The state of a reconnected node is unknown until its marker has been read.
+func TestUnreadableNodeIsNotInSync(t *testing.T) {
+	t.Parallel()
+	f := startInSync(t, 2, 2)
+	f.nodes[0].stop()
+	f.await(1)
+	require.NoError(t, os.RemoveAll(f.nodes[0].dir))
+	n, err := node.OpenDir(f.nodes[0].dir, []uint32{1}, node.Config{
+		Listen: f.nodes[0].address, Sync: node.SyncNone, Logger: slog.New(slog.DiscardHandler),
+		Intercept: func(h wire.Header) node.Fault {
+			if h.Command == wire.CmdRead {
+				return node.Fault{Status: wire.ErrAgain}
+			}
+			return node.Fault{}
+		},
+	})
+	require.NoError(t, err)
+	f.nodes[0].node = n
+	f.await(2)
+	_, err = f.store.Memory(t.Context(), 1)
+	require.Error(t, err)
+}
+
+func TestRestartedOrJoinedNodeStaysInSync(t *testing.T) {
+	t.Parallel()
+	f := startInSync(t, 3, 2)
+	before := f.state()
+	f.restart(0, false)
+	require.Equal(t, before, f.state(), "after a restart")
+
+	f.nodes[2].start()
+	f.await(3)
+	require.Equal(t, before, f.state(), "after a join")
+	f.settle()
+	require.Equal(t, before, f.state(), "after a merge")
+
+	f.removeMarkers()
+	f.restartRegistry(3)
+	require.Equal(t, before, f.state(), "after an upgrade")
+
+	// Both nodes get the same position on the ring when they leave.
+	for i := 2; i > 0; i-- {
+		remote := f.nodes[i].remote
+		require.NoError(t, f.store.Leave(t.Context(), 1, remote))
+		f.settle()
+		require.NoError(t, f.store.Left(t.Context(), 1, remote, true))
+		f.nodes[i].stop()
+		f.await(i)
+		require.Equal(t, before, f.state(), "after a departure")
+	}
+}
+
+// A node takes writes as soon as it has joined, before any merge.
+func TestJoinedNodeIsWiped(t *testing.T) {
+	t.Parallel()
+	f := startInSync(t, 2, 1)
+	f.nodes[1].start()
+	f.await(2)
+	f.direct(1)
+	f.fill()
+	f.restart(1, true)
+	require.False(t, f.state().Whole)
+	require.ErrorContains(t, f.store.Settled(t.Context(), 1), "joined or left", "the merge is still needed")
+}
+
+// A replaced disk with new ids must not be reported as a node that needs to be started.
+func TestReplacedDiskIsNamed(t *testing.T) {
+	t.Parallel()
+	f := startInSync(t, 2, 2)
+	f.nodes[1].id++
+	f.restart(1, true)
+	f.direct(1)
+	err := f.store.Settled(t.Context(), 1)
+	require.ErrorContains(t, err, fmt.Sprint(f.nodes[1].remote, " is running with a different disk"))
+	require.ErrorContains(t, err, "merge --gone")
+	require.NotContains(t, err.Error(), "unreachable")
+}
