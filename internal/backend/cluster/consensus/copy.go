@@ -3,6 +3,7 @@ package consensus
 import (
 	"bytes"
 	"cmp"
+	"errors"
 )
 
 // The records of a member are copied to one that is too far behind for the log, while they change.
@@ -18,6 +19,8 @@ type Piece struct {
 	Keys     []Key
 	Records  []Record
 }
+
+var errStalePart = errors.New("the snapshot part is older than the state of the member")
 
 // maxPieceRecords bounds the random reads of a piece, during which the member sends no heartbeats.
 const maxPieceRecords = 256
@@ -46,6 +49,9 @@ func (m *Member) Copy(from Key, size int) (Piece, error) {
 // Paste stores a piece of another member. Once all pieces are stored, the message of type MsgSnap can
 // be received for which they were copied.
 func (m *Member) Paste(p Piece) error {
+	if p.Index < m.log.state.applied.index {
+		return errStalePart // It could restore a record whose tombstone has been erased.
+	}
 	records := m.log.records
 	m.skipTo(p.Index)
 	theirs := make(map[Key]bool, len(p.Keys))

@@ -25,7 +25,7 @@ type log struct {
 	applied position    // what is really applied
 	first   uint64      // index of the oldest entry
 	terms   []uint64    // from the entry before the first
-	change  uint64      // index of the last change of the members
+	change  uint64      // no membership change in the log has a higher index
 	recent  []*pb.Entry // the last ones
 	size    int         // of their data, in bytes
 	failure error       // of Entries, which raft cannot handle
@@ -96,7 +96,7 @@ func openLog(records Records, places uint64, voters []uint64) (*log, error) {
 func (l *log) reset() {
 	l.applied = l.state.applied
 	l.first, l.terms = l.applied.index+1, []uint64{l.applied.term}
-	l.recent, l.size = nil, 0
+	l.recent, l.size, l.change = nil, 0, 0
 }
 
 // find finds the entries that fit to the last one that is known to be applied.
@@ -142,14 +142,22 @@ func (l *log) load(index uint64) (e *pb.Entry, before uint64, err error) {
 	return e, binary.LittleEndian.Uint64(r.Data), proto.Unmarshal(r.Data[8:], e)
 }
 
-// append writes entries, which replace those from the index of the first one on.
-func (l *log) append(entries []*pb.Entry) (synced Sync, err error) {
+// append writes entries, replacing any existing entries from the first one's index on. Commit is the commit index
+// that arrived with them, or 0 if it has not changed.
+func (l *log) append(entries []*pb.Entry, commit uint64) (synced Sync, err error) {
 	for _, e := range entries {
 		i := e.GetIndex()
 		if i <= l.state.applied.index || i > l.last()+1 {
 			return nil, fmt.Errorf("entry %d does not follow %d, or was applied", i, l.last())
 		}
 		l.cut(i)
+		// Single-server membership changes are safe only if a member is at most one configuration behind its log
+		// (thesis, section 4.1). So the log must not continue past a committed change without recording the commit.
+		if l.change > l.state.hard.GetCommit() {
+			if err := l.storeCommit(min(commit, i-1)); err != nil {
+				return nil, err
+			}
+		}
 		if i >= l.places && i-l.places >= l.first {
 			if i-l.places > l.state.applied.index {
 				return nil, errFull
@@ -173,7 +181,9 @@ var errFull = errors.New("the log is full of entries that are not applied")
 
 // add adds an entry in memory.
 func (l *log) add(e *pb.Entry) {
-	l.note(e)
+	if e.GetType() != pb.EntryNormal {
+		l.change = e.GetIndex()
+	}
 	l.terms = append(l.terms, e.GetTerm())
 	l.recent, l.size = append(l.recent, e), l.size+len(e.GetData())
 	for l.size > maxRecent && len(l.recent) > 1 {
@@ -182,15 +192,9 @@ func (l *log) add(e *pb.Entry) {
 	}
 }
 
-// note notes a change of the members.
-func (l *log) note(e *pb.Entry) {
-	if e.GetType() != pb.EntryNormal {
-		l.change = e.GetIndex()
-	}
-}
-
 // cut forgets the entries from an index on.
 func (l *log) cut(from uint64) {
+	l.change = min(l.change, from-1)
 	for l.last() >= from {
 		l.terms = l.terms[:len(l.terms)-1]
 		if n := len(l.recent); n > 0 {
@@ -212,6 +216,21 @@ func (l *log) save() (Sync, error) {
 // checkpoint writes what is applied, so that places can be used again. No entry is synced without it.
 func (l *log) checkpoint() error {
 	l.state.applied = l.applied
+	return l.saveLazily()
+}
+
+// storeCommit raises the stored commit index. It needs no sync of its own: a crash that loses it also loses every
+// later write, including the effects of the entries that it covers.
+func (l *log) storeCommit(index uint64) error {
+	if index <= l.state.hard.GetCommit() {
+		return nil
+	}
+	l.state.hard.Commit = new(index)
+	return l.saveLazily()
+}
+
+// saveLazily writes the state, and leaves it to the next sync of the log to make it durable.
+func (l *log) saveLazily() error {
 	b, err := l.state.encode()
 	if err != nil {
 		return err

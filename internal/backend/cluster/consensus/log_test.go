@@ -25,10 +25,10 @@ func TestLogForgetsWhatWasReplaced(t *testing.T) {
 		return l
 	}
 	l := open()
-	_, err := l.append(entries(2, 4, 5))
+	_, err := l.append(entries(2, 4, 5), 0)
 	require.NoError(t, err)
 	require.Equal(t, uint64(6), open().last())
-	_, err = l.append(entries(3, 3, 1))
+	_, err = l.append(entries(3, 3, 1), 0)
 	require.NoError(t, err)
 	require.Equal(t, uint64(3), l.last())
 	l = open()
@@ -44,14 +44,14 @@ func TestLogUsesPlacesAgain(t *testing.T) {
 	d := newDisk()
 	l, err := openLog(d, 8, []uint64{1})
 	require.NoError(t, err)
-	_, err = l.append(entries(2, 1, 8))
+	_, err = l.append(entries(2, 1, 8), 0)
 	require.NoError(t, err)
-	_, err = l.append(entries(10, 1, 1))
+	_, err = l.append(entries(10, 1, 1), 0)
 	require.ErrorIs(t, err, errFull)
 
 	l.applied.index = 7
 	require.NoError(t, l.checkpoint())
-	_, err = l.append(entries(10, 2, 3))
+	_, err = l.append(entries(10, 2, 3), 0)
 	require.NoError(t, err)
 	for range 2 {
 		require.Equal(t, uint64(5), l.first)
@@ -66,5 +66,34 @@ func TestLogUsesPlacesAgain(t *testing.T) {
 		}
 		l, err = openLog(d, 8, nil)
 		require.NoError(t, err)
+	}
+}
+
+// A follower receives an entry that replaces one of its own, together with a commit index that covers it. Wherever
+// a crash interrupts the writes, the replaced entry must not count as committed after the restart.
+func TestCrashDoesNotCommitReplacedEntry(t *testing.T) {
+	for kept, all := 0, 1; kept <= all; kept++ {
+		d := newDisk()
+		m, err := Open(Config{ID: 1, Records: d, Voters: []uint64{1, 2, 3}})
+		require.NoError(t, err)
+		replicate := func(leader, term, commit uint64) {
+			m.Receive(&pb.Message{
+				Type: pb.MsgApp.Enum(), From: new(leader), To: new(uint64(1)), Term: new(term), Index: new(uint64(1)), LogTerm: new(uint64(1)),
+				Entries: []*pb.Entry{{Index: new(uint64(2)), Term: new(term)}}, Commit: new(commit),
+			})
+			_, err := m.Advance()
+			require.NoError(t, err)
+		}
+		replicate(2, 2, 1)
+		d.sync(len(d.changes))
+		replicate(3, 3, 2)
+		all = len(d.changes)
+		d.crash(kept)
+
+		m, err = Open(Config{ID: 1, Records: d})
+		require.NoError(t, err)
+		_, err = m.Advance()
+		require.NoError(t, err)
+		require.NotEqual(t, uint64(2), m.log.applied.term, "after %d of %d writes", kept, all)
 	}
 }

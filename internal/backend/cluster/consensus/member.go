@@ -36,7 +36,9 @@ type Member struct {
 	requests requests
 	work     Work
 	failed   error
-	syncing  int // writes that wait for the disk
+	syncing  int            // writes that wait for the disk
+	ticks    int            // since Open
+	heard    map[uint64]int // the tick of the last message from each peer
 	// ahead is the highest index in the records that have come from another member.
 	ahead atomic.Uint64
 }
@@ -82,7 +84,7 @@ func Open(cfg Config) (*Member, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &Member{id: cfg.ID, log: l}
+	m := &Member{id: cfg.ID, log: l, heard: map[uint64]int{}}
 	// An answer to a question from before the start must not be taken for another one.
 	var random [8]byte
 	_, _ = rand.Read(random[:]) // never fails
@@ -108,6 +110,7 @@ func Open(cfg Config) (*Member, error) {
 // Tick tells the member that a tenth of a second has passed, or whatever the group calls a tick.
 func (m *Member) Tick() {
 	m.do(func() error {
+		m.ticks++
 		m.raft.Tick()
 		return m.tick()
 	})
@@ -118,8 +121,12 @@ var errLostEntries = errors.New("its disk has lost changes that it had acknowled
 // Receive takes a message from another member.
 func (m *Member) Receive(msg *pb.Message) {
 	m.do(func() error {
+		m.heard[msg.GetFrom()] = m.ticks
 		switch msg.GetType() {
 		case pb.MsgProp:
+			if msg.Index != nil && !m.requests.remembers(msg.GetTerm(), msg.GetIndex()) {
+				return nil // The sender repeats the proposal after it has caught up, unless it finds it in the log.
+			}
 			for _, e := range msg.GetEntries() {
 				if err := m.take(msg.GetTerm(), e.GetData()); err != nil {
 					return err
@@ -173,12 +180,19 @@ func (m *Member) copied() uint64 {
 	if c := m.log.applied.members; len(c.GetVoters()) != 1 || len(c.GetLearners()) == 0 || !m.Leads() {
 		return index
 	}
-	m.raft.WithProgress(func(_ uint64, _ raft.ProgressType, p tracker.Progress) {
-		if p.IsLearner && p.RecentActive && p.State == tracker.StateReplicate {
+	m.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+		if p.IsLearner && m.isActive(id) && p.State == tracker.StateReplicate {
 			index = min(index, p.Match)
 		}
 	})
 	return index
+}
+
+// isActive reports whether a peer has sent a message within the last election timeout. Raft's RecentActive cannot
+// be used for this, because every quorum check clears it for all peers.
+func (m *Member) isActive(id uint64) bool {
+	tick, ok := m.heard[id]
+	return ok && m.ticks-tick <= electionTicks
 }
 
 func (m *Member) status() *Status {
@@ -198,6 +212,7 @@ func (m *Member) Advance() (Work, error) {
 			}
 		}
 		m.requests.changing = false // the log knows it now
+		m.requests.expire(m.ticks, m.log.last())
 		return nil
 	})
 	w := m.work
@@ -233,19 +248,16 @@ func (m *Member) handle(rd raft.Ready) error {
 	return nil
 }
 
-// write writes entries and the state.
+// write persists the term, the vote, a snapshot position, new entries, and the commit index, in that order.
+// A crash keeps a prefix of these writes, so the stored commit index never covers an entry that was about to be
+// replaced.
 func (m *Member) write(msg *pb.Message) (err error) {
 	w := Write{responses: msg.GetResponses()}
 	s := &m.log.state
 	save := false
-	if msg.Term != nil {
-		for _, e := range msg.GetEntries() {
-			m.log.note(e)
-		}
-		// A member that knows of a change of the members must not forget it and keep what follows.
-		changed := s.hard.GetCommit() < m.log.change && msg.GetCommit() >= m.log.change
-		save = s.hard.GetTerm() != msg.GetTerm() || s.hard.GetVote() != msg.GetVote() || changed
-		s.hard = &pb.HardState{Term: msg.Term, Vote: msg.Vote, Commit: msg.Commit}
+	if msg.Term != nil && (s.hard.GetTerm() != msg.GetTerm() || s.hard.GetVote() != msg.GetVote()) {
+		s.hard = &pb.HardState{Term: msg.Term, Vote: msg.Vote, Commit: s.hard.Commit}
+		save = true
 	}
 	if meta := msg.GetSnapshot().GetMetadata(); meta != nil {
 		s.applied = positionOf(meta)
@@ -262,9 +274,12 @@ func (m *Member) write(msg *pb.Message) (err error) {
 		}
 	}
 	if entries := msg.GetEntries(); len(entries) > 0 {
-		if w.Sync, err = m.log.append(entries); err != nil {
+		if w.Sync, err = m.log.append(entries, msg.GetCommit()); err != nil {
 			return err
 		}
+	}
+	if err := m.log.storeCommit(msg.GetCommit()); err != nil {
+		return err
 	}
 	if w.Sync == nil && m.syncing == 0 { // nothing to sync, as when only the commit index has changed
 		return m.respond(w.responses)

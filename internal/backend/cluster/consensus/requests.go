@@ -43,11 +43,13 @@ type requests struct {
 	reads     []*read
 	round     uint64 // of the last question
 	asked     bool   // it is not answered yet
-	ticks     int
-	changing  bool // the members are about to change
+	changing  bool   // the members are about to change
 
 	term       uint64              // in which these proposals were taken
 	taken, old map[uint64]struct{} // lately, and before
+	rotated    int                 // the tick at which taken last became old
+	oldEnd     uint64              // no proposal in old has a higher log index
+	forgotten  uint64              // no expired proposal has a higher log index
 }
 
 // Propose makes changes of different records, in one step unless a member crashes. The id must be
@@ -85,11 +87,14 @@ func (m *Member) send(p *proposal) error {
 	switch {
 	case p.term != s.GetTerm() || s.Lead == raft.None:
 		return nil // later
+	case s.Lead == m.id && !m.requests.remembers(p.term, m.log.applied.index):
+		return nil // later
 	case s.Lead == m.id:
 		return m.take(p.term, p.data)
 	}
 	m.work.Send = append(m.work.Send, &pb.Message{
-		Type: pb.MsgProp.Enum(), From: new(m.id), To: new(s.Lead), Term: new(p.term), Entries: []*pb.Entry{{Data: p.data}},
+		Type: pb.MsgProp.Enum(), From: new(m.id), To: new(s.Lead), Term: new(p.term), Index: new(m.log.applied.index),
+		Entries: []*pb.Entry{{Data: p.data}},
 	})
 	return nil
 }
@@ -108,6 +113,7 @@ func (m *Member) take(term uint64, data []byte) error {
 	}
 	if r.term != term {
 		r.term, r.taken, r.old = term, map[uint64]struct{}{}, nil
+		r.oldEnd, r.forgotten = 0, 0
 	}
 	id, _, err := decode(data)
 	if err != nil {
@@ -123,13 +129,25 @@ func (m *Member) take(term uint64, data []byte) error {
 	return ignore(err)
 }
 
+// expire bounds the leader's memory of accepted proposals. Last is the index of the last entry in the log.
+func (r *requests) expire(tick int, last uint64) {
+	if tick-r.rotated < takenTicks {
+		return
+	}
+	r.rotated = tick
+	r.taken, r.old = map[uint64]struct{}{}, r.taken
+	r.oldEnd, r.forgotten = last, r.oldEnd
+}
+
+// remembers reports whether the leader of a term would recognize a duplicate from a member that has applied the log
+// up to an index. A member does not repeat a proposal that it has applied, so only later entries matter.
+func (r *requests) remembers(term, applied uint64) bool {
+	return r.term != term || applied >= r.forgotten
+}
+
 // tick repeats what may have got lost, now and then.
 func (m *Member) tick() error {
-	r := &m.requests
-	if r.ticks++; r.ticks%takenTicks == 0 {
-		r.taken, r.old = map[uint64]struct{}{}, r.taken
-	}
-	if r.ticks%repeatTicks != 0 {
+	if m.ticks%repeatTicks != 0 {
 		return nil
 	}
 	return m.repeat()
@@ -180,6 +198,9 @@ func (m *Member) knowsCommitted() bool {
 // answered notes the answer to a question.
 func (r *requests) answered(s raft.ReadState) {
 	round := binary.LittleEndian.Uint64(s.RequestCtx)
+	if round > r.round {
+		return // The request was sent before this member restarted.
+	}
 	if round == r.round {
 		r.asked = false
 	}

@@ -1,0 +1,242 @@
+package consensus
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/raft/v3/raftpb"
+)
+
+// group runs members through a scripted scenario. Disks sync immediately, and a message is delivered if pass
+// returns true for it.
+type group struct {
+	t       *testing.T
+	disks   map[uint64]*disk
+	members map[uint64]*Member
+	queue   []*pb.Message
+	pass    func(*pb.Message) bool
+	results map[uint64]bool // acknowledged proposals
+	stopped map[uint64]error
+}
+
+func newGroup(t *testing.T, voters ...uint64) *group {
+	g := &group{t: t, disks: map[uint64]*disk{}, members: map[uint64]*Member{}, results: map[uint64]bool{}, stopped: map[uint64]error{}}
+	g.connect(nil)
+	for _, id := range voters {
+		g.start(id, voters...)
+	}
+	return g
+}
+
+// start opens a member. If it has run before, its disk keeps every write, as after kill -9.
+func (g *group) start(id uint64, voters ...uint64) {
+	if g.disks[id] == nil {
+		g.disks[id] = newDisk()
+	}
+	m, err := Open(Config{ID: id, Records: g.disks[id], Voters: voters})
+	require.NoError(g.t, err)
+	g.members[id] = m
+}
+
+// connect partitions the network into the given sets of members. A nil set contains every member.
+func (g *group) connect(sets ...[]uint64) {
+	g.pass = func(m *pb.Message) bool {
+		return slices.ContainsFunc(sets, func(s []uint64) bool {
+			return s == nil || slices.Contains(s, m.GetFrom()) && slices.Contains(s, m.GetTo())
+		})
+	}
+}
+
+// run delivers messages until the group is idle, or for at most 30 rounds.
+func (g *group) run() {
+	for round, busy := 0, true; busy && round < 30; round++ {
+		busy = false
+		for id := range uint64(9) {
+			m := g.members[id]
+			if m == nil {
+				continue
+			}
+			work, err := m.Advance()
+			if err != nil {
+				g.stopped[id] = err
+				continue
+			}
+			g.queue = append(g.queue, work.Send...)
+			for _, w := range work.Writes {
+				m.Written(w)
+				busy = true
+			}
+			for _, r := range work.Results {
+				g.results[r.ID] = true
+			}
+		}
+		queue := g.queue
+		g.queue = nil
+		for _, msg := range queue {
+			from, to := g.members[msg.GetFrom()], g.members[msg.GetTo()]
+			if busy = true; !g.pass(msg) {
+				continue
+			}
+			if msg.GetType() == pb.MsgSnap {
+				for p := (Piece{}); !p.Last; {
+					var err error
+					p, err = from.Copy(p.To, pieceSize)
+					require.NoError(g.t, err)
+					require.NoError(g.t, to.Paste(p))
+				}
+				from.Copied(msg.GetTo(), true)
+			}
+			to.Receive(msg)
+		}
+	}
+}
+
+func (g *group) tick(n int, ids ...uint64) {
+	for range n {
+		for _, id := range ids {
+			g.members[id].Tick()
+		}
+		g.run()
+	}
+}
+
+func (g *group) elect(id uint64) {
+	m := g.members[id]
+	m.do(m.raft.Campaign)
+	g.run()
+	require.True(g.t, m.Leads())
+}
+
+// A cluster grows from three voters to five. Member 2 receives both promotions in one message, which commits the
+// first, and then restarts. If it forgot that commit, it would be two configurations behind and form a second quorum.
+func TestTwoMembershipChangesInOneMessage(t *testing.T) {
+	g := newGroup(t, 1, 2, 3)
+	g.elect(1)
+	leader := g.members[1]
+	for _, id := range []uint64{4, 5} {
+		g.start(id)
+		require.NoError(t, leader.Add(id))
+		g.run()
+		g.tick(3, 1)
+	}
+
+	// 2 misses the first change. 3 stores it, and is cut off before it hears that it is committed.
+	first := leader.log.last() + 1
+	g.pass = func(m *pb.Message) bool { return m.GetTo() != 2 && (m.GetTo() != 3 || m.GetCommit() < first) }
+	require.NoError(t, leader.Promote(4))
+	g.run()
+	require.Equal(t, []uint64{1, 2, 3, 4}, leader.log.applied.members.GetVoters())
+
+	// 2 is back and gets both. It is killed before it hears that the second is committed.
+	g.pass = func(m *pb.Message) bool { return m.GetTo() != 3 && (m.GetTo() != 2 || m.GetCommit() <= first) }
+	require.NoError(t, leader.Promote(5))
+	g.run()
+	require.Equal(t, []uint64{1, 2, 3, 4, 5}, leader.log.applied.members.GetVoters())
+	g.start(2)
+
+	g.connect([]uint64{1, 4, 5}, []uint64{2, 3})
+	g.run()
+	require.NoError(t, leader.Propose(77, Change{Key: keys[0], Data: []byte("acknowledged")}))
+	g.run()
+	require.True(t, g.results[77], "three of five have it")
+	index := leader.log.applied.index
+
+	g.tick(60, 1, 2, 3, 4, 5)
+	if other := g.members[2]; other.log.applied.index >= index {
+		mine, _ := leader.log.Term(index)
+		theirs, _ := other.log.Term(index)
+		t.Errorf("two of five have committed entry %d, too: with term %d here, and %d there", index, mine, theirs)
+	}
+
+	g.connect(nil)
+	g.tick(60, 1, 2, 3, 4, 5)
+	for id := range uint64(5) {
+		require.Equal(t, "acknowledged", string(g.disks[id+1].now[keys[0]].Data), "member %d", id+1)
+	}
+}
+
+// A leader accepts no proposals while a membership change is pending. A change that another leader has replaced
+// must not count as pending when its author becomes the leader again.
+func TestReplacedMembershipChangeDoesNotBlockProposals(t *testing.T) {
+	g := newGroup(t, 1, 2, 3)
+	g.elect(1)
+	old := g.members[1]
+	g.connect([]uint64{2, 3})
+	for id := range uint64(5) {
+		require.NoError(t, old.Propose(id+1, Change{Key: keys[0], Data: []byte("lost")}))
+	}
+	require.NoError(t, old.Add(4))
+	g.run()
+	g.tick(60, 1, 2, 3)
+	for id := range uint64(5) {
+		old.Forget(id + 1) // the clients have got 503
+	}
+	g.connect([]uint64{1, 2, 3})
+	g.tick(30, 1, 2, 3)
+	g.members[2].HandOver(1)
+	g.members[3].HandOver(1)
+	g.tick(30, 1, 2, 3)
+	require.True(t, old.Leads())
+
+	require.NoError(t, g.members[2].Propose(77, Change{Key: keys[1], Data: []byte("x")}))
+	g.tick(3000, 1, 2, 3)
+	require.True(t, g.results[77], "no change in five minutes; the leader waits for entry %d, and its log ends at %d", old.log.change, old.log.last())
+}
+
+// A ReadIndex response that was addressed to the previous run of a member must not release a read. Rounds start at
+// a random number, so the scenario is repeated to cover both higher and lower rounds.
+func TestReadIndexResponseFromBeforeRestart(t *testing.T) {
+	stale := 0
+	for range 40 {
+		g := newGroup(t, 1, 2, 3)
+		g.elect(1)
+		var late []*pb.Message // a slow connection to 2
+		g.pass = func(m *pb.Message) bool {
+			if m.GetTo() == 2 {
+				late = append(late, m)
+			}
+			return m.GetTo() != 2
+		}
+		g.members[2].Read(1)
+		g.run()
+		before := len(late)
+		require.NoError(t, g.members[1].Propose(77, Change{Key: keys[0], Data: []byte("acknowledged")}))
+		g.run()
+		require.True(t, g.results[77])
+
+		g.start(2) // as after the repair of a record: the connections stay
+		m := g.members[2]
+		m.Read(2)
+		var reads []uint64
+		for _, msg := range late[:before] {
+			m.Receive(msg)
+			work, err := m.Advance()
+			require.NoError(t, err)
+			reads = append(reads, work.Reads...)
+		}
+		if len(reads) > 0 && g.disks[2].now[keys[0]].Index == 0 {
+			stale++
+		}
+	}
+	require.Zero(t, stale, "of 40 reads missed a change that was acknowledged before they began")
+}
+
+// A member is suspended after sending a proposal, and repeats it when the leader no longer remembers its ID.
+func TestProposalOfSuspendedMemberIsAppliedOnce(t *testing.T) {
+	g := newGroup(t, 1, 2, 3)
+	g.elect(1)
+	g.pass = func(m *pb.Message) bool { return m.GetTo() != 2 }
+	require.NoError(t, g.members[2].Propose(77, Change{Key: keys[0], Append: true, Data: []byte("x")}))
+	g.run()
+	g.tick(2*takenTicks, 1, 3)
+	g.members[2].do(g.members[2].repeat) // its next tenth tick
+	g.run()
+	require.Equal(t, "x", string(g.disks[1].now[keys[0]].Data))
+
+	// A new proposal of the same member is accepted once the member has caught up.
+	g.connect(nil)
+	require.NoError(t, g.members[2].Propose(78, Change{Key: keys[0], Append: true, Data: []byte("y")}))
+	g.tick(3*repeatTicks, 1, 2, 3)
+	require.Equal(t, "xy", string(g.disks[1].now[keys[0]].Data))
+}

@@ -1,0 +1,150 @@
+package consensus
+
+import (
+	"context"
+	"encoding/binary"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+func numbered(i int) (k Key) {
+	binary.BigEndian.PutUint32(k[:], uint32(i+1))
+	return k
+}
+
+// hooked is a network that calls before for each piece.
+type hooked struct {
+	*network
+	before func(Piece)
+}
+
+func (h hooked) Paste(ctx context.Context, to uint64, p Piece) error {
+	h.before(p)
+	return h.network.Paste(ctx, to, p)
+}
+
+func (m *memory) Erase(k Key) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.disk.Erase(k)
+}
+
+// filled returns records from before the log, as the first machine of a cluster has them.
+func filled(n int) *memory {
+	m := &memory{disk: newDisk()}
+	for i := range n {
+		_ = m.Apply(numbered(i), Record{Index: 1, Data: []byte("x")}, false)
+	}
+	return m
+}
+
+// slowSync is a disk whose syncs take a while.
+type slowSync struct {
+	*memory
+	takes  *atomic.Int64
+	synced *atomic.Uint64 // index of the last entry
+}
+
+type syncFunc func(context.Context) error
+
+func (f syncFunc) Wait(ctx context.Context) error { return f(ctx) }
+
+func (d slowSync) Put(k Key, r Record) (Sync, error) {
+	return syncFunc(func(context.Context) error {
+		time.Sleep(time.Duration(d.takes.Load()))
+		d.synced.Store(max(d.synced.Load(), r.Index))
+		return nil
+	}), d.Apply(k, r, false)
+}
+
+// With a single voter, a change is acknowledged only after every responsive learner has stored it.
+func TestSingleVoterWaitsForResponsiveLearner(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := &network{runners: map[uint64]*Runner{}}
+		leader, err := Run(Config{ID: 1, Records: filled(0), Voters: []uint64{1}}, n)
+		require.NoError(t, err)
+		defer leader.Close()
+		n.set(1, leader)
+		disk := slowSync{filled(0), new(atomic.Int64), new(atomic.Uint64)}
+		second, err := Run(Config{ID: 2, Records: disk}, n)
+		require.NoError(t, err)
+		defer second.Close()
+		n.set(2, second)
+		require.NoError(t, leader.UpToDate(t.Context()))
+		require.NoError(t, leader.Do(t.Context(), func(m *Member) error { return m.Add(2) }))
+		time.Sleep(5 * time.Second)
+		require.NoError(t, second.UpToDate(t.Context()))
+
+		disk.takes.Store(int64(130 * time.Millisecond))
+		early := 0
+		for range 100 {
+			_, err := leader.Change(t.Context(), Change{Key: numbered(0), Data: []byte("y")})
+			require.NoError(t, err)
+			if disk.synced.Load() < leader.Status().Applied {
+				early++
+			}
+			time.Sleep(140 * time.Millisecond)
+		}
+		require.Zero(t, early, "of 100 changes were acknowledged before the copy had them, which answered each heartbeat")
+	})
+}
+
+// A leader is suspended between two snapshot parts and resumes hours later. The remaining part must not restore a
+// record that was removed in the meantime.
+func TestSnapshotPartFromDeposedLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := &network{runners: map[uint64]*Runner{}}
+		records := map[uint64]*memory{1: filled(300), 2: filled(300), 3: filled(300), 4: filled(0)}
+		runners := map[uint64]*Runner{}
+		var suspended atomic.Bool
+		wake := make(chan struct{})
+		wakeUp := sync.OnceFunc(func() { close(wake) })
+		defer wakeUp()
+		var old uint64
+		for id := range uint64(4) {
+			cfg := Config{ID: id + 1, Records: records[id+1], Places: 64}
+			if id < 3 {
+				cfg.Voters = []uint64{1, 2, 3}
+			}
+			r, err := Run(cfg, hooked{n, func(p Piece) {
+				if p.Last && suspended.CompareAndSwap(false, true) {
+					n.set(id+1, nil)
+					<-wake
+				}
+			}})
+			require.NoError(t, err)
+			defer r.Close()
+			runners[id+1] = r
+			n.set(id+1, r)
+		}
+		require.NoError(t, runners[1].UpToDate(t.Context()))
+		old = runners[1].Status().Leader
+		require.NoError(t, runners[old].Do(t.Context(), func(m *Member) error { return m.Add(4) }))
+		time.Sleep(20 * time.Second) // another one leads, and makes the copy
+		require.NoError(t, runners[4].UpToDate(t.Context()))
+
+		removed := numbered(299)
+		_, err := runners[4].Change(t.Context(), Change{Key: removed, Remove: true})
+		require.NoError(t, err)
+		for range 10 {
+			_, err := runners[4].Change(t.Context(), Change{Key: numbered(0), Data: []byte("y")})
+			require.NoError(t, err)
+		}
+		require.NoError(t, runners[4].Do(t.Context(), func(m *Member) error { return m.Sweep([]Key{removed}) })) // after 1 to 7 hours
+
+		n.set(old, runners[old])
+		wakeUp()
+		time.Sleep(20 * time.Second)
+		for id, r := range runners {
+			require.NoError(t, r.UpToDate(t.Context()))
+			rec, _ := records[id].Get(removed)
+			assert.True(t, rec.Index == 0 || rec.Removed, "member %d has the removed record", id)
+		}
+	})
+}
