@@ -57,7 +57,7 @@ type Cluster struct {
 	cfg      Config
 	log      *slog.Logger
 	process  uint64 // random
-	keys     *peers.Keys
+	keys     *peers.Secrets
 	client   *peers.Client
 	network  *peers.Network
 	server   *peers.Server
@@ -95,7 +95,7 @@ func Check(names []string, secret string) error {
 	if _, err := addresses(names); err != nil {
 		return err
 	}
-	_, err := peers.ReadKeys(secret)
+	_, err := peers.ReadSecrets(secret)
 	return err
 }
 
@@ -112,7 +112,7 @@ func Open(ctx context.Context, n *node.Node, cfg Config) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	if c.keys, err = peers.ReadKeys(cfg.Secret); err != nil {
+	if c.keys, err = peers.ReadSecrets(cfg.Secret); err != nil {
 		return nil, err
 	}
 	if w := c.keys.Warning(); w != "" {
@@ -139,7 +139,7 @@ func Open(ctx context.Context, n *node.Node, cfg Config) (*Cluster, error) {
 	c.network = peers.NewNetwork(c.client)
 	mux := http.NewServeMux()
 	c.handle(mux)
-	c.server = &peers.Server{Keys: c.keys, Self: c.greeting, Admit: c.admit, Handler: mux, Log: c.log}
+	c.server = &peers.Server{Secrets: c.keys, Self: c.greeting, Admit: c.admit, Handler: mux, Log: c.log}
 	// What a command stored here while the machine waits for others would be lost when it joins them.
 	if c.store, err = replicated.New(n, cfg.Group, cfg.Local); err != nil {
 		return nil, errors.Join(err, l.Close())
@@ -209,7 +209,7 @@ func (c *Cluster) enter(ctx context.Context) error {
 			continue
 		case d.join != "":
 			err := c.join(ctx, d.join, answers)
-			var refused *peers.Refusal
+			var refused *peers.ResponseError
 			if errors.As(err, &refused) && refused.Status == http.StatusForbidden {
 				return err
 			}
@@ -268,7 +268,7 @@ func (c *Cluster) refused(ctx context.Context) (err error) {
 		return nil
 	}
 	for _, a := range c.askAll(ctx, own.Names) {
-		var refusal *peers.Refusal
+		var refusal *peers.ResponseError
 		switch {
 		case a.err == nil && a.hello.Member != own.Member:
 			return nil
@@ -350,13 +350,13 @@ func (c *Cluster) handOver() {
 	m := c.store.Member()
 	ctx, cancel := context.WithTimeout(c.life, time.Second)
 	defer cancel()
-	for s := m.Status(); s.Leads && len(s.Voters) > 1 && m.Err() == nil && ctx.Err() == nil; s = m.Status() {
+	for s := m.Status(); s.IsLeader && len(s.Voters) > 1 && m.Err() == nil && ctx.Err() == nil; s = m.Status() {
 		to := s.Voters[rand.IntN(len(s.Voters))]
 		if to == uint64(c.own.Member) || c.network.Err(to) != nil {
 			_ = pause(ctx, time.Millisecond)
 			continue
 		}
-		_ = m.Do(ctx, func(m *consensus.Member) error { m.HandOver(to); return nil })
+		_ = m.Do(ctx, func(m *consensus.Member) error { m.TransferLeadership(to); return nil })
 		_ = pause(ctx, 100*time.Millisecond)
 	}
 }
@@ -413,11 +413,11 @@ func (c *Cluster) Receive(msg *pb.Message) {
 	}
 }
 
-// Paste implements peers.Receiver.
-func (c *Cluster) Paste(ctx context.Context, p consensus.Piece) error {
+// InstallSnapshotPart implements peers.Receiver.
+func (c *Cluster) InstallSnapshotPart(ctx context.Context, p consensus.SnapshotPart) error {
 	select {
 	case <-c.ready:
-		return c.store.Member().Paste(ctx, p)
+		return c.store.Member().InstallSnapshotPart(ctx, p)
 	default:
 		return errStarting
 	}

@@ -86,7 +86,7 @@ func command(ctx context.Context, dir, path string, body, answer any) error {
 	if id.Address == "" {
 		return fmt.Errorf("%s belongs to no cluster; start the registry with --cluster and --secret", dir)
 	}
-	keys, err := peers.ReadKeys(id.Secret)
+	keys, err := peers.ReadSecrets(id.Secret)
 	if err != nil {
 		return err
 	}
@@ -102,7 +102,7 @@ func command(ctx context.Context, dir, path string, body, answer any) error {
 		host = "localhost"
 	}
 	err = callJSON(ctx, client, net.JoinHostPort(host, port), path, body, answer)
-	var refused *peers.Refusal
+	var refused *peers.ResponseError
 	if errors.As(err, &refused) {
 		return errors.New(refused.Reason)
 	}

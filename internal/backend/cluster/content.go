@@ -40,7 +40,7 @@ func parseAttributes(s string) (c replicated.Content, err error) {
 }
 
 func (t transport) Give(ctx context.Context, to uint64, id wire.ID, a replicated.Attributes, data io.Reader, size int64) error {
-	resp, err := t.Call(ctx, to, contentPath+hex.EncodeToString(id[:])+"/"+encodeAttributes(a), peers.Sized{Reader: data, Size: size})
+	resp, err := t.Call(ctx, to, contentPath+hex.EncodeToString(id[:])+"/"+encodeAttributes(a), peers.SizedBody{Reader: data, Size: size})
 	if err != nil {
 		return meaning(err)
 	}
@@ -71,7 +71,7 @@ func (t transport) get(ctx context.Context, from uint64, path string, id wire.ID
 
 // meaning returns the error of a node that a machine had.
 func meaning(err error) error {
-	var refused *peers.Refusal
+	var refused *peers.ResponseError
 	if errors.As(err, &refused) {
 		switch refused.Status {
 		case http.StatusNotFound:

@@ -109,7 +109,7 @@ func (c *Cluster) setRoster(r roster) {
 // change changes the roster. It calls f again if somebody else was faster.
 func (c *Cluster) change(ctx context.Context, f func(*roster) error) error {
 	for {
-		if err := c.store.Member().UpToDate(ctx); err != nil {
+		if err := c.store.Member().ReadBarrier(ctx); err != nil {
 			return err
 		}
 		old, err := c.store.Note(ctx, rosterNote)
@@ -142,7 +142,7 @@ func (c *Cluster) change(ctx context.Context, f func(*roster) error) error {
 // lead takes one step after the other towards the roster while this machine leads.
 func (c *Cluster) lead() {
 	for wait := stepInterval; pause(c.life, wait) == nil; {
-		if !c.store.Member().Status().Leads {
+		if !c.store.Member().Status().IsLeader {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(c.life, 10*time.Second)
@@ -181,7 +181,7 @@ func (c *Cluster) leadOnce(ctx context.Context) (done bool, err error) {
 	switch {
 	case s.add != 0:
 		c.log.Info("a machine joins the cluster, and copies everything", "name", r.find(s.add).Name)
-		do(func(m *consensus.Member) error { return m.Add(uint64(s.add)) })
+		do(func(m *consensus.Member) error { return m.AddLearner(uint64(s.add)) })
 	case s.promote != 0:
 		do(func(m *consensus.Member) error { return m.Promote(uint64(s.promote)) })
 	case s.demote != 0:

@@ -39,7 +39,7 @@ func Recover(ctx context.Context, n *node.Node, dir string, group uint32) (last 
 
 // alive names the other machines of the cluster that answer.
 func alive(ctx context.Context, id *identity) (names []string) {
-	keys, err := peers.ReadKeys(id.Secret)
+	keys, err := peers.ReadSecrets(id.Secret)
 	if err != nil {
 		return nil // they cannot be asked
 	}
@@ -50,7 +50,7 @@ func alive(ctx context.Context, id *identity) (names []string) {
 		var h hello
 		err := callJSON(ctx, client, name, helloPath, nil, &h)
 		cancel()
-		var refused *peers.Refusal
+		var refused *peers.ResponseError
 		if err == nil && h.Cluster == id.Cluster || errors.As(err, &refused) {
 			names = append(names, name)
 		}

@@ -63,7 +63,7 @@ func (c *Cluster) Self() State {
 	}
 	status, progress := c.store.Member().Status(), c.store.Progress()
 	s.ReadErrors = c.store.ReadErrors()
-	s.Leads, s.Applied, s.Full = status.Leads, status.Applied, len(c.store.Full()) > 0
+	s.Leads, s.Applied, s.Full = status.IsLeader, status.Applied, len(c.store.Full()) > 0
 	for _, id := range status.Voters {
 		s.Votes = s.Votes || id == uint64(own)
 	}

@@ -200,7 +200,7 @@ func list(names []string) string {
 
 // reason returns why a machine could not be asked, without its name.
 func reason(err error) string {
-	var refused *peers.Refusal
+	var refused *peers.ResponseError
 	var network *net.OpError
 	var call *os.SyscallError
 	switch {

@@ -11,8 +11,8 @@ import (
 // began brings each to the same state as elsewhere, since a record ignores what it knows already.
 // Until then, a reader finds the records no older than it must, and never one that was not committed.
 
-// Piece is a part of the records of a member, in the order of their keys.
-type Piece struct {
+// SnapshotPart is a part of the records of a member, in the order of their keys.
+type SnapshotPart struct {
 	From, To Key    // To is the first key behind it
 	Last     bool   // there are no more; To is zero
 	Index    uint64 // of the entry that the member had applied last
@@ -25,9 +25,9 @@ var errStalePart = errors.New("the snapshot part is older than the state of the 
 // maxPieceRecords bounds the random reads of a piece, during which the member sends no heartbeats.
 const maxPieceRecords = 256
 
-// Copy returns a piece with the records from a key on. It ends after about size bytes, or maxPieceRecords.
-func (m *Member) Copy(from Key, size int) (Piece, error) {
-	p := Piece{From: from, Last: true, Index: m.log.applied.index}
+// ReadSnapshotPart returns a piece with the records from a key on. It ends after about size bytes, or maxPieceRecords.
+func (m *Member) ReadSnapshotPart(from Key, size int) (SnapshotPart, error) {
+	p := SnapshotPart{From: from, Last: true, Index: m.log.applied.index}
 	err := m.log.records.Scan(from, func(k Key, r Record) bool {
 		if IsReserved(&k) {
 			return true
@@ -41,14 +41,14 @@ func (m *Member) Copy(from Key, size int) (Piece, error) {
 		return true
 	})
 	if err != nil {
-		return Piece{}, err // Paste would delete the records that a partial piece omits
+		return SnapshotPart{}, err // InstallSnapshotPart would delete the records that a partial piece omits
 	}
 	return p, nil
 }
 
-// Paste stores a piece of another member. Once all pieces are stored, the message of type MsgSnap can
+// InstallSnapshotPart stores a piece of another member. Once all pieces are stored, the message of type MsgSnap can
 // be received for which they were copied.
-func (m *Member) Paste(p Piece) error {
+func (m *Member) InstallSnapshotPart(p SnapshotPart) error {
 	if p.Index < m.log.state.applied.index {
 		return errStalePart // It could restore a record whose tombstone has been erased.
 	}
@@ -84,9 +84,9 @@ func (m *Member) Paste(p Piece) error {
 	return err
 }
 
-// Replace replaces a damaged record with that of another member, which had applied the entries up to an
+// RepairRecord replaces a damaged record with that of another member, which had applied the entries up to an
 // index. It fails with ErrBehind if this member has a later version.
-func (m *Member) Replace(k Key, r Record, index uint64) error {
+func (m *Member) RepairRecord(k Key, r Record, index uint64) error {
 	if IsReserved(&k) {
 		return errReserved
 	}
@@ -115,8 +115,8 @@ func (r Record) at(index uint64) Record {
 	return r
 }
 
-// Sweep erases what remains of removed records.
-func (m *Member) Sweep(keys []Key) error {
+// EraseTombstones erases what remains of removed records.
+func (m *Member) EraseTombstones(keys []Key) error {
 	for _, k := range keys {
 		r, err := m.log.records.Info(k)
 		// No entry up to there is ever applied again.

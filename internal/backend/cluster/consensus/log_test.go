@@ -38,7 +38,7 @@ func TestLogForgetsWhatWasReplaced(t *testing.T) {
 	require.Equal(t, uint64(3), term)
 }
 
-// Places are used again once their entries are applied. The others stay, also those that are older
+// LogCapacity are used again once their entries are applied. The others stay, also those that are older
 // than what was applied.
 func TestLogUsesPlacesAgain(t *testing.T) {
 	d := newDisk()

@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// RecordError is the error of a record that an entry changes. Replace may help.
+// RecordError is the error of a record that an entry changes. RepairRecord may help.
 type RecordError struct {
 	Key Key
 	Err error

@@ -23,9 +23,9 @@ type Config struct {
 	// Voters are the first members of a new group. A member that joins a group has none. They are
 	// ignored once Records belongs to a group.
 	Voters []uint64
-	// Places is the length of the log in entries; it never changes. A member that is further behind
+	// LogCapacity is the length of the log in entries; it never changes. A member that is further behind
 	// gets a copy of the records. Default 8192.
-	Places uint64
+	LogCapacity uint64
 }
 
 // Member is a member of a group. It is used by one goroutine at a time.
@@ -46,7 +46,7 @@ type Member struct {
 // Work is what a member asks for.
 type Work struct {
 	// Send are messages to other members. They may get lost. Those of type MsgSnap come after a copy
-	// of the records, and Copied must be called for each.
+	// of the records, and ReportSnapshot must be called for each.
 	Send []*pb.Message
 	// Writes must be passed to Written in this order, each once Sync.Wait has returned nil.
 	Writes []Write
@@ -80,7 +80,7 @@ const (
 
 // Open opens a member, and applies again what a crash may have undone.
 func Open(cfg Config) (*Member, error) {
-	l, err := openLog(cfg.Records, cmp.Or(cfg.Places, defaultPlaces), cfg.Voters)
+	l, err := openLog(cfg.Records, cmp.Or(cfg.LogCapacity, defaultPlaces), cfg.Voters)
 	if err != nil {
 		return nil, err
 	}
@@ -155,8 +155,8 @@ func (m *Member) Receive(msg *pb.Message) {
 	})
 }
 
-// Copied tells the member what became of the copy for another one that a MsgSnap has asked for.
-func (m *Member) Copied(to uint64, ok bool) {
+// ReportSnapshot tells the member what became of the copy for another one that a MsgSnap has asked for.
+func (m *Member) ReportSnapshot(to uint64, ok bool) {
 	status := raft.SnapshotFinish
 	if !ok {
 		status = raft.SnapshotFailure
@@ -170,14 +170,14 @@ func (m *Member) Written(w Write) {
 	m.do(func() error { return m.respond(w.responses) })
 }
 
-// Leads reports whether the member believes that it is the leader.
-func (m *Member) Leads() bool { return m.raft.BasicStatus().RaftState == raft.StateLeader }
+// IsLeader reports whether the member believes that it is the leader.
+func (m *Member) IsLeader() bool { return m.raft.BasicStatus().RaftState == raft.StateLeader }
 
 // copied returns the index up to which nobody has to wait for copies. The others are as good as votes only if
 // this member has the only one: then they have to keep up, as long as they answer.
 func (m *Member) copied() uint64 {
 	index := uint64(math.MaxUint64)
-	if c := m.log.applied.members; len(c.GetVoters()) != 1 || len(c.GetLearners()) == 0 || !m.Leads() {
+	if c := m.log.applied.members; len(c.GetVoters()) != 1 || len(c.GetLearners()) == 0 || !m.IsLeader() {
 		return index
 	}
 	m.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
@@ -198,7 +198,7 @@ func (m *Member) isActive(id uint64) bool {
 func (m *Member) status() *Status {
 	voters, learners := m.Members()
 	s := m.raft.BasicStatus()
-	return &Status{Leader: s.Lead, Leads: s.RaftState == raft.StateLeader, Applied: m.log.applied.index, Voters: voters, Learners: learners}
+	return &Status{Leader: s.Lead, IsLeader: s.RaftState == raft.StateLeader, Applied: m.log.applied.index, Voters: voters, Learners: learners}
 }
 
 // Advance does what can be done without waiting, and returns what is left to others. After an error

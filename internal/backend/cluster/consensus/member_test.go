@@ -38,7 +38,7 @@ func TestReadAfterRestartAlone(t *testing.T) {
 
 	m, err = Open(Config{ID: 1, Records: d})
 	require.NoError(t, err)
-	m.Read(8)
+	m.ReadIndex(8)
 	drive(t, m, d, func(w Work) bool { return len(w.Reads) > 0 })
 	require.Equal(t, "x", string(d.now[keys[0]].Data))
 }
@@ -49,14 +49,14 @@ func TestReplace(t *testing.T) {
 	m, err := Open(Config{ID: 1, Records: d, Voters: []uint64{1}})
 	require.NoError(t, err)
 	require.ErrorIs(t, m.Propose(1, Change{Key: stateKey}), errReserved)
-	require.ErrorIs(t, m.Replace(stateKey, Record{Index: 100}, 100), errReserved)
+	require.ErrorIs(t, m.RepairRecord(stateKey, Record{Index: 100}, 100), errReserved)
 	for i, k := range []Key{keys[0], keys[0], keys[1]} {
 		require.NoError(t, m.Propose(uint64(2+i), Change{Key: k, Data: []byte("damaged")}))
 		drive(t, m, d, func(w Work) bool { return len(w.Results) > 0 })
 	}
 	at := d.now[keys[0]].Index
-	require.ErrorIs(t, m.Replace(keys[0], Record{Index: at - 1, Data: []byte("old")}, at-1), ErrBehind)
-	require.NoError(t, m.Replace(keys[0], Record{Index: at, Data: []byte("good")}, at))
+	require.ErrorIs(t, m.RepairRecord(keys[0], Record{Index: at - 1, Data: []byte("old")}, at-1), ErrBehind)
+	require.NoError(t, m.RepairRecord(keys[0], Record{Index: at, Data: []byte("good")}, at))
 	require.Equal(t, "good", string(d.now[keys[0]].Data))
 }
 
@@ -79,8 +79,8 @@ func TestPiecesOfSmallRecords(t *testing.T) {
 	m, err := Open(Config{ID: 1, Records: d, Voters: []uint64{1}})
 	require.NoError(t, err)
 	var sizes []int
-	for p := (Piece{}); !p.Last; sizes = append(sizes, len(p.Keys)) {
-		p, err = m.Copy(p.To, pieceSize)
+	for p := (SnapshotPart{}); !p.Last; sizes = append(sizes, len(p.Keys)) {
+		p, err = m.ReadSnapshotPart(p.To, pieceSize)
 		require.NoError(t, err)
 	}
 	require.Equal(t, []int{maxPieceRecords, maxPieceRecords, 1}, sizes)

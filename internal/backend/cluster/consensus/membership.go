@@ -19,8 +19,8 @@ var (
 	ErrBehind = errors.New("is still catching up")
 	// ErrLastVoter means that the last voter cannot be removed.
 	ErrLastVoter = errors.New("is the only one with a vote")
-	// ErrNoMember means that the group has no such member.
-	ErrNoMember = errors.New("is not a member")
+	// ErrNotMember means that the group has no such member.
+	ErrNotMember = errors.New("is not a member")
 )
 
 // Members returns those with a vote, and those that only learn.
@@ -30,18 +30,18 @@ func (m *Member) Members() (voters, learners []uint64) {
 }
 
 // Add adds a member without a vote. Its id must never have been in the group.
-func (m *Member) Add(id uint64) error { return m.change(pb.ConfChangeAddLearnerNode, id) }
+func (m *Member) AddLearner(id uint64) error { return m.change(pb.ConfChangeAddLearnerNode, id) }
 
 // Promote gives a member a vote. It must have caught up: a vote that cannot be used makes the group
 // weaker.
 func (m *Member) Promote(id uint64) error {
-	if !m.Leads() {
+	if !m.IsLeader() {
 		return ErrNotLeader
 	}
 	p, ok := m.raft.Status().Progress[id]
 	switch {
 	case !ok:
-		return ErrNoMember
+		return ErrNotMember
 	case p.Match < m.log.applied.index:
 		return ErrBehind
 	}
@@ -53,7 +53,7 @@ func (m *Member) Demote(id uint64) error {
 	voters, _ := m.Members()
 	switch {
 	case !slices.Contains(voters, id):
-		return ErrNoMember
+		return ErrNotMember
 	case len(voters) == 1:
 		return ErrLastVoter
 	}
@@ -65,17 +65,17 @@ func (m *Member) Remove(id uint64) error {
 	voters, learners := m.Members()
 	switch {
 	case !slices.Contains(voters, id) && !slices.Contains(learners, id):
-		return ErrNoMember
+		return ErrNotMember
 	case slices.Equal(voters, []uint64{id}):
 		return ErrLastVoter
 	}
 	return m.change(pb.ConfChangeRemoveNode, id)
 }
 
-// HandOver makes another member the leader, as before the end of a process: otherwise the others would
+// TransferLeadership makes another member the leader, as before the end of a process: otherwise the others would
 // wait for it. It does nothing at a member that does not lead.
-func (m *Member) HandOver(to uint64) {
-	if m.Leads() {
+func (m *Member) TransferLeadership(to uint64) {
+	if m.IsLeader() {
 		m.do(func() error { m.raft.TransferLeader(to); return nil })
 	}
 }

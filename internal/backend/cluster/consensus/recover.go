@@ -13,7 +13,7 @@ import (
 // only others had. Last is the newest timestamp in the log, and index that of the last entry.
 func Recover(cfg Config) (last, index uint64, err error) {
 	records := cfg.Records
-	l, err := openLog(records, cmp.Or(cfg.Places, defaultPlaces), nil)
+	l, err := openLog(records, cmp.Or(cfg.LogCapacity, defaultPlaces), nil)
 	if err != nil {
 		return 0, 0, err
 	}

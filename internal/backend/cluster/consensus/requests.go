@@ -68,11 +68,11 @@ func (m *Member) Propose(id uint64, changes ...Change) error {
 	return nil
 }
 
-// Read asks when the records contain all that was acknowledged before. Work.Reads has the answer.
-func (m *Member) Read(id uint64) { m.requests.reads = append(m.requests.reads, &read{id: id}) }
+// ReadIndex asks when the records contain all that was acknowledged before. Work.Reads has the answer.
+func (m *Member) ReadIndex(id uint64) { m.requests.reads = append(m.requests.reads, &read{id: id}) }
 
-// Forget ends the wait for a proposal or a read. What was proposed may still happen.
-func (m *Member) Forget(id uint64) {
+// Cancel ends the wait for a proposal or a read. What was proposed may still happen.
+func (m *Member) Cancel(id uint64) {
 	r := &m.requests
 	r.proposals = slices.DeleteFunc(r.proposals, func(p *proposal) bool { return p.id == id })
 	r.reads = slices.DeleteFunc(r.reads, func(r *read) bool { return r.id == id })
@@ -192,7 +192,7 @@ func (m *Member) ask() {
 // knowsCommitted returns false at a new leader, which does not know yet what is committed. As the only
 // voter, raft would answer nevertheless.
 func (m *Member) knowsCommitted() bool {
-	return !m.Leads() || m.log.applied.term == m.raft.BasicStatus().GetTerm()
+	return !m.IsLeader() || m.log.applied.term == m.raft.BasicStatus().GetTerm()
 }
 
 // answered notes the answer to a question.

@@ -16,8 +16,8 @@ import (
 type Network interface {
 	// Send sends a message, or loses it. It does not wait.
 	Send(*pb.Message)
-	// Paste has another member call Runner.Paste.
-	Paste(ctx context.Context, to uint64, p Piece) error
+	// SendSnapshotPart has another member call Runner.InstallSnapshotPart.
+	SendSnapshotPart(ctx context.Context, to uint64, p SnapshotPart) error
 }
 
 // Runner runs a member. It is safe for concurrent use, as its Records must be.
@@ -50,7 +50,7 @@ type held struct {
 // Status is what a member knows of its group.
 type Status struct {
 	Leader           uint64 // 0: unknown
-	Leads            bool   // this member does
+	IsLeader         bool   // this member does
 	Applied          uint64 // index of the last entry
 	Voters, Learners []uint64
 }
@@ -66,8 +66,8 @@ type answer struct {
 
 // Errors of a Runner.
 var (
-	// ErrUnknown means that the changes were made, or will be, or not.
-	ErrUnknown = errors.New("the result is unknown: the change may have been applied")
+	// ErrUnknownOutcome means that the changes were made, or will be, or not.
+	ErrUnknownOutcome = errors.New("the result is unknown: the change may have been applied")
 	// ErrStopped means that the member runs no more.
 	ErrStopped = errors.New("the member has stopped")
 )
@@ -111,31 +111,31 @@ func (r *Runner) Done() <-chan struct{} { return r.life.Done() }
 // Err returns why the member has stopped; nil while it runs.
 func (r *Runner) Err() error { return context.Cause(r.life) }
 
-// Change makes changes of different records, and returns what became of each. After ErrUnknown, or the
+// Change makes changes of different records, and returns what became of each. After ErrUnknownOutcome, or the
 // end of ctx, they may have been made, or still will be.
 func (r *Runner) Change(ctx context.Context, changes ...Change) ([]Outcome, error) {
 	a := r.call(ctx, func(m *Member, id uint64) error { return m.Propose(id, changes...) })
 	for _, o := range a.outcomes {
 		if o == Replayed {
-			return nil, ErrUnknown
+			return nil, ErrUnknownOutcome
 		}
 	}
 	return a.outcomes, a.err
 }
 
-// UpToDate returns when the records contain all that was acknowledged before the call, anywhere.
-func (r *Runner) UpToDate(ctx context.Context) error {
-	return r.call(ctx, func(m *Member, id uint64) error { m.Read(id); return nil }).err
+// ReadBarrier returns when the records contain all that was acknowledged before the call, anywhere.
+func (r *Runner) ReadBarrier(ctx context.Context) error {
+	return r.call(ctx, func(m *Member, id uint64) error { m.ReadIndex(id); return nil }).err
 }
 
-// UpToDateAsOf returns when the records contain everything acknowledged before t, and reads are
-// monotonic. It skips the round trip if a Change or UpToDate that started after t has succeeded.
+// ReadBarrierAsOf returns when the records contain everything acknowledged before t, and reads are
+// monotonic. It skips the round trip if a Change or ReadBarrier that started after t has succeeded.
 // This is not a lease: the clock only orders events within this process.
-func (r *Runner) UpToDateAsOf(ctx context.Context, t time.Time) error {
+func (r *Runner) ReadBarrierAsOf(ctx context.Context, t time.Time) error {
 	if c := r.confirmed.Load(); c != nil && c.After(t) && r.member.inOrder(r.Status().Applied) && r.life.Err() == nil {
 		return nil
 	}
-	return r.UpToDate(ctx)
+	return r.ReadBarrier(ctx)
 }
 
 // confirm notes that a call has succeeded.
@@ -174,15 +174,15 @@ func (r *Runner) Receive(msg *pb.Message) {
 	}
 }
 
-// Paste stores a piece of the records of another member.
-func (r *Runner) Paste(ctx context.Context, p Piece) error {
-	return r.Do(ctx, func(m *Member) error { return m.Paste(p) })
+// InstallSnapshotPart stores a piece of the records of another member.
+func (r *Runner) InstallSnapshotPart(ctx context.Context, p SnapshotPart) error {
+	return r.Do(ctx, func(m *Member) error { return m.InstallSnapshotPart(p) })
 }
 
-// Replace is Member.Replace for a member that has stopped.
-func (r *Runner) Replace(k Key, rec Record, index uint64) error {
+// RepairRecord is Member.RepairRecord for a member that has stopped.
+func (r *Runner) RepairRecord(k Key, rec Record, index uint64) error {
 	r.all.Wait()
-	return r.member.Replace(k, rec, index)
+	return r.member.RepairRecord(k, rec, index)
 }
 
 // call has the member ask for something, and waits for the answer.
@@ -208,7 +208,7 @@ func (r *Runner) call(ctx context.Context, ask func(m *Member, id uint64) error)
 	case <-ctx.Done():
 		_ = r.post(r.life, func(m *Member) {
 			delete(r.waiting, id)
-			m.Forget(id)
+			m.Cancel(id)
 		})
 		return answer{err: context.Cause(ctx)}
 	}
@@ -262,7 +262,7 @@ func (r *Runner) run() {
 				return
 			}
 			status := r.member.status()
-			if status.Leads {
+			if status.IsLeader {
 				r.watchdog.leaderless.Store(0)
 			}
 			r.status.Store(status) // before anybody hears that it is up to date
@@ -297,7 +297,7 @@ func (r *Runner) handle(work Work) (more bool) {
 		r.held = append(r.held, held{r.member.log.applied.index, result.ID, answer{outcomes: result.Outcomes}})
 	}
 	for _, id := range work.Lost {
-		r.answer(id, answer{err: ErrUnknown})
+		r.answer(id, answer{err: ErrUnknownOutcome})
 	}
 	for _, id := range work.Reads {
 		r.answer(id, answer{})
@@ -345,19 +345,19 @@ func (r *Runner) sync() {
 // copy copies all records to another member, and then sends it the message that relies on them.
 func (r *Runner) copy(msg *pb.Message) {
 	to := msg.GetTo()
-	var p Piece
+	var p SnapshotPart
 	var err error
 	for err == nil && !p.Last {
 		err = r.Do(r.life, func(m *Member) (err error) {
-			p, err = m.Copy(p.To, pieceSize)
+			p, err = m.ReadSnapshotPart(p.To, pieceSize)
 			return err
 		})
 		if err == nil {
-			err = r.network.Paste(r.life, to, p)
+			err = r.network.SendSnapshotPart(r.life, to, p)
 		}
 	}
 	if err == nil {
 		r.network.Send(msg)
 	}
-	_ = r.post(r.life, func(m *Member) { m.Copied(to, err == nil) })
+	_ = r.post(r.life, func(m *Member) { m.ReportSnapshot(to, err == nil) })
 }

@@ -70,9 +70,9 @@ func (n *network) Send(msg *pb.Message) {
 	}
 }
 
-func (n *network) Paste(ctx context.Context, to uint64, p Piece) error {
+func (n *network) SendSnapshotPart(ctx context.Context, to uint64, p SnapshotPart) error {
 	if r := n.runner(to); r != nil {
-		return r.Paste(ctx, p)
+		return r.InstallSnapshotPart(ctx, p)
 	}
 	return errors.New("is away")
 }
@@ -85,7 +85,7 @@ func TestRunner(t *testing.T) {
 		if records[id] == nil {
 			records[id] = &memory{disk: newDisk()}
 		}
-		r, err := Run(Config{ID: id, Records: records[id], Voters: voters, Places: places}, n)
+		r, err := Run(Config{ID: id, Records: records[id], Voters: voters, LogCapacity: places}, n)
 		require.NoError(t, err)
 		n.set(id, r)
 	}
@@ -111,7 +111,7 @@ func TestRunner(t *testing.T) {
 			for id := range records {
 				if r := n.runner(id); r != nil {
 					_ = r.Do(ctx, func(m *Member) error {
-						if m.Leads() {
+						if m.IsLeader() {
 							leader = id
 						}
 						return nil
@@ -142,9 +142,9 @@ func TestRunner(t *testing.T) {
 
 	start(4)
 	require.Eventually(t, func() bool {
-		return n.runner(lead()).Do(ctx, func(m *Member) error { return m.Add(4) }) == nil
+		return n.runner(lead()).Do(ctx, func(m *Member) error { return m.AddLearner(4) }) == nil
 	}, time.Minute, 10*time.Millisecond)
-	require.NoError(t, n.runner(4).UpToDate(ctx))
+	require.NoError(t, n.runner(4).ReadBarrier(ctx))
 	got, err := records[4].Get(keys[0])
 	require.NoError(t, err)
 	require.Equal(t, want, string(got.Data))
@@ -173,11 +173,11 @@ func TestUpToDateAsOf(t *testing.T) {
 	asks := func(asOf time.Time) bool {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 		defer cancel()
-		return r.UpToDateAsOf(ctx, asOf) != nil
+		return r.ReadBarrierAsOf(ctx, asOf) != nil
 	}
 	require.False(t, asks(before))
 	require.True(t, asks(time.Now()))
-	require.NoError(t, r.Paste(ctx, Piece{Last: true, Index: 100}))
+	require.NoError(t, r.InstallSnapshotPart(ctx, SnapshotPart{Last: true, Index: 100}))
 	require.True(t, asks(before))
 }
 
@@ -195,7 +195,7 @@ func TestLeaderless(t *testing.T) {
 				all = append(all, r)
 			}
 			time.Sleep(time.Minute)
-			require.NoError(t, n.runner(all[0].Status().Leader).Do(t.Context(), func(m *Member) error { return m.Add(4) }))
+			require.NoError(t, n.runner(all[0].Status().Leader).Do(t.Context(), func(m *Member) error { return m.AddLearner(4) }))
 			requireLeader := func() {
 				time.Sleep(time.Minute)
 				for _, r := range all {

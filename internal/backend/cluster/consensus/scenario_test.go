@@ -79,13 +79,13 @@ func (g *group) run() {
 				continue
 			}
 			if msg.GetType() == pb.MsgSnap {
-				for p := (Piece{}); !p.Last; {
+				for p := (SnapshotPart{}); !p.Last; {
 					var err error
-					p, err = from.Copy(p.To, pieceSize)
+					p, err = from.ReadSnapshotPart(p.To, pieceSize)
 					require.NoError(g.t, err)
-					require.NoError(g.t, to.Paste(p))
+					require.NoError(g.t, to.InstallSnapshotPart(p))
 				}
-				from.Copied(msg.GetTo(), true)
+				from.ReportSnapshot(msg.GetTo(), true)
 			}
 			to.Receive(msg)
 		}
@@ -105,7 +105,7 @@ func (g *group) elect(id uint64) {
 	m := g.members[id]
 	m.do(m.raft.Campaign)
 	g.run()
-	require.True(g.t, m.Leads())
+	require.True(g.t, m.IsLeader())
 }
 
 // A cluster grows from three voters to five. Member 2 receives both promotions in one message, which commits the
@@ -116,7 +116,7 @@ func TestTwoMembershipChangesInOneMessage(t *testing.T) {
 	leader := g.members[1]
 	for _, id := range []uint64{4, 5} {
 		g.start(id)
-		require.NoError(t, leader.Add(id))
+		require.NoError(t, leader.AddLearner(id))
 		g.run()
 		g.tick(3, 1)
 	}
@@ -166,18 +166,18 @@ func TestReplacedMembershipChangeDoesNotBlockProposals(t *testing.T) {
 	for id := range uint64(5) {
 		require.NoError(t, old.Propose(id+1, Change{Key: keys[0], Data: []byte("lost")}))
 	}
-	require.NoError(t, old.Add(4))
+	require.NoError(t, old.AddLearner(4))
 	g.run()
 	g.tick(60, 1, 2, 3)
 	for id := range uint64(5) {
-		old.Forget(id + 1) // the clients have got 503
+		old.Cancel(id + 1) // the clients have got 503
 	}
 	g.connect([]uint64{1, 2, 3})
 	g.tick(30, 1, 2, 3)
-	g.members[2].HandOver(1)
-	g.members[3].HandOver(1)
+	g.members[2].TransferLeadership(1)
+	g.members[3].TransferLeadership(1)
 	g.tick(30, 1, 2, 3)
-	require.True(t, old.Leads())
+	require.True(t, old.IsLeader())
 
 	require.NoError(t, g.members[2].Propose(77, Change{Key: keys[1], Data: []byte("x")}))
 	g.tick(3000, 1, 2, 3)
@@ -198,7 +198,7 @@ func TestReadIndexResponseFromBeforeRestart(t *testing.T) {
 			}
 			return m.GetTo() != 2
 		}
-		g.members[2].Read(1)
+		g.members[2].ReadIndex(1)
 		g.run()
 		before := len(late)
 		require.NoError(t, g.members[1].Propose(77, Change{Key: keys[0], Data: []byte("acknowledged")}))
@@ -207,7 +207,7 @@ func TestReadIndexResponseFromBeforeRestart(t *testing.T) {
 
 		g.start(2) // as after the repair of a record: the connections stay
 		m := g.members[2]
-		m.Read(2)
+		m.ReadIndex(2)
 		var reads []uint64
 		for _, msg := range late[:before] {
 			m.Receive(msg)

@@ -10,7 +10,7 @@ import (
 )
 
 // session is a client that has got an answer, and goes on reading there without asking the leader, as with
-// Runner.UpToDateAsOf. Each read must find the state after some entry: not before what was applied anywhere
+// Runner.ReadBarrierAsOf. Each read must find the state after some entry: not before what was applied anywhere
 // when it asked, nor before what it has read since.
 type session struct {
 	member *Member

@@ -190,7 +190,7 @@ func (w *world) add(founders []uint64) *server {
 
 // operate changes the members of the group.
 func (w *world) operate(s *server) {
-	if s.member == nil || !s.member.Leads() {
+	if s.member == nil || !s.member.IsLeader() {
 		return
 	}
 	voters, learners := s.member.Members()
@@ -201,10 +201,10 @@ func (w *world) operate(s *server) {
 		}
 	case len(voters) < 3 || len(voters) < 5 && w.rng.IntN(2) == 0:
 		if len(w.servers) < 9 {
-			_ = s.member.Add(w.add(nil).id)
+			_ = s.member.AddLearner(w.add(nil).id)
 		}
 	case w.rng.IntN(2) == 0:
-		s.member.HandOver(voters[w.rng.IntN(len(voters))])
+		s.member.TransferLeadership(voters[w.rng.IntN(len(voters))])
 	default:
 		_ = s.member.Remove(voters[w.rng.IntN(len(voters))])
 	}
@@ -212,7 +212,7 @@ func (w *world) operate(s *server) {
 }
 
 func (w *world) start(s *server) {
-	m, err := Open(Config{ID: s.id, Records: s.disk, Voters: s.founders, Places: places})
+	m, err := Open(Config{ID: s.id, Records: s.disk, Voters: s.founders, LogCapacity: places})
 	require.NoError(w.t, err)
 	s.member = m
 }
@@ -325,7 +325,7 @@ func (w *world) request(client int) {
 			w.answer(client, w.read(s, c.input.key))
 			return
 		}
-		s.member.Read(c.id)
+		s.member.ReadIndex(c.id)
 	} else if s.member.Propose(c.id, c.input.change()) != nil {
 		w.clients[client] = nil
 		return
@@ -360,11 +360,11 @@ func (w *world) copy(n int) {
 	case from.member != c.from || to.member != c.to || c.from == nil || c.to == nil || from.away || to.away:
 		w.transfers = slices.Delete(w.transfers, n, n+1)
 		if from.member == c.from && c.from != nil {
-			c.from.Copied(to.id, false)
+			c.from.ReportSnapshot(to.id, false)
 			w.advance(from)
 		}
 	default:
-		p, err := c.from.Copy(c.next, 100)
+		p, err := c.from.ReadSnapshotPart(c.next, 100)
 		require.NoError(w.t, err)
 		switch w.plant {
 		case "copy that only adds":
@@ -376,14 +376,14 @@ func (w *world) copy(n int) {
 		case "copy of the first half":
 			p.Last = true
 		}
-		if c.next = p.To; w.failed(to, c.to.Paste(p)) || !p.Last {
+		if c.next = p.To; w.failed(to, c.to.InstallSnapshotPart(p)) || !p.Last {
 			return
 		}
 		w.transfers = slices.Delete(w.transfers, n, n+1)
 		w.copies++
 		c.to.Receive(c.msg)
 		w.advance(to)
-		c.from.Copied(to.id, true)
+		c.from.ReportSnapshot(to.id, true)
 		w.advance(from)
 	}
 }
@@ -430,7 +430,7 @@ func (w *world) step() {
 		}
 	case n < 9952:
 		if s.member != nil {
-			w.failed(s, s.member.Sweep(keys[w.rng.IntN(len(keys)):]))
+			w.failed(s, s.member.EraseTombstones(keys[w.rng.IntN(len(keys)):]))
 		}
 	case n < 9957:
 		if s.member != nil {
@@ -502,7 +502,7 @@ func (w *world) agree() bool {
 	w.members = nil
 	var leader *Member
 	for _, s := range w.servers {
-		if s.member.Leads() && (leader == nil || s.member.raft.BasicStatus().GetTerm() > leader.raft.BasicStatus().GetTerm()) {
+		if s.member.IsLeader() && (leader == nil || s.member.raft.BasicStatus().GetTerm() > leader.raft.BasicStatus().GetTerm()) {
 			leader = s.member
 		}
 	}

@@ -21,12 +21,12 @@ func numbered(i int) (k Key) {
 // hooked is a network that calls before for each piece.
 type hooked struct {
 	*network
-	before func(Piece)
+	before func(SnapshotPart)
 }
 
-func (h hooked) Paste(ctx context.Context, to uint64, p Piece) error {
+func (h hooked) SendSnapshotPart(ctx context.Context, to uint64, p SnapshotPart) error {
 	h.before(p)
-	return h.network.Paste(ctx, to, p)
+	return h.network.SendSnapshotPart(ctx, to, p)
 }
 
 func (m *memory) Erase(k Key) error {
@@ -76,10 +76,10 @@ func TestSingleVoterWaitsForResponsiveLearner(t *testing.T) {
 		require.NoError(t, err)
 		defer second.Close()
 		n.set(2, second)
-		require.NoError(t, leader.UpToDate(t.Context()))
-		require.NoError(t, leader.Do(t.Context(), func(m *Member) error { return m.Add(2) }))
+		require.NoError(t, leader.ReadBarrier(t.Context()))
+		require.NoError(t, leader.Do(t.Context(), func(m *Member) error { return m.AddLearner(2) }))
 		time.Sleep(5 * time.Second)
-		require.NoError(t, second.UpToDate(t.Context()))
+		require.NoError(t, second.ReadBarrier(t.Context()))
 
 		disk.takes.Store(int64(130 * time.Millisecond))
 		early := 0
@@ -108,11 +108,11 @@ func TestSnapshotPartFromDeposedLeader(t *testing.T) {
 		defer wakeUp()
 		var old uint64
 		for id := range uint64(4) {
-			cfg := Config{ID: id + 1, Records: records[id+1], Places: 64}
+			cfg := Config{ID: id + 1, Records: records[id+1], LogCapacity: 64}
 			if id < 3 {
 				cfg.Voters = []uint64{1, 2, 3}
 			}
-			r, err := Run(cfg, hooked{n, func(p Piece) {
+			r, err := Run(cfg, hooked{n, func(p SnapshotPart) {
 				if p.Last && suspended.CompareAndSwap(false, true) {
 					n.set(id+1, nil)
 					<-wake
@@ -123,11 +123,11 @@ func TestSnapshotPartFromDeposedLeader(t *testing.T) {
 			runners[id+1] = r
 			n.set(id+1, r)
 		}
-		require.NoError(t, runners[1].UpToDate(t.Context()))
+		require.NoError(t, runners[1].ReadBarrier(t.Context()))
 		old = runners[1].Status().Leader
-		require.NoError(t, runners[old].Do(t.Context(), func(m *Member) error { return m.Add(4) }))
+		require.NoError(t, runners[old].Do(t.Context(), func(m *Member) error { return m.AddLearner(4) }))
 		time.Sleep(20 * time.Second) // another one leads, and makes the copy
-		require.NoError(t, runners[4].UpToDate(t.Context()))
+		require.NoError(t, runners[4].ReadBarrier(t.Context()))
 
 		removed := numbered(299)
 		_, err := runners[4].Change(t.Context(), Change{Key: removed, Remove: true})
@@ -136,13 +136,13 @@ func TestSnapshotPartFromDeposedLeader(t *testing.T) {
 			_, err := runners[4].Change(t.Context(), Change{Key: numbered(0), Data: []byte("y")})
 			require.NoError(t, err)
 		}
-		require.NoError(t, runners[4].Do(t.Context(), func(m *Member) error { return m.Sweep([]Key{removed}) })) // after 1 to 7 hours
+		require.NoError(t, runners[4].Do(t.Context(), func(m *Member) error { return m.EraseTombstones([]Key{removed}) })) // after 1 to 7 hours
 
 		n.set(old, runners[old])
 		wakeUp()
 		time.Sleep(20 * time.Second)
 		for id, r := range runners {
-			require.NoError(t, r.UpToDate(t.Context()))
+			require.NoError(t, r.ReadBarrier(t.Context()))
 			rec, _ := records[id].Get(removed)
 			assert.True(t, rec.Index == 0 || rec.Removed, "member %d has the removed record", id)
 		}

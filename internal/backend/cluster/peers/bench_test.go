@@ -15,7 +15,7 @@ import (
 func BenchmarkCall(b *testing.B) {
 	discardBody := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { _, _ = io.Copy(io.Discard, r.Body) })
 	keys := keysOf(b, NewSecret())
-	address := serve(b, &Server{Keys: keys, Self: greet(2), Handler: discardBody})
+	address := serve(b, &Server{Secrets: keys, Self: greet(2), Handler: discardBody})
 	client := newClient(b, keys, 1)
 
 	plain := &http.Server{Handler: discardBody}

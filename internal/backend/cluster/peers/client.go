@@ -25,7 +25,7 @@ var errEnded = errors.New("has ended the connection")
 
 // Client makes requests to other members.
 type Client struct {
-	keys *Keys
+	keys *Secrets
 	self func() Greeting
 
 	mu   sync.Mutex
@@ -34,25 +34,25 @@ type Client struct {
 }
 
 // NewClient returns a client. Self returns what this process says of itself.
-func NewClient(keys *Keys, self func() Greeting) *Client { return &Client{keys: keys, self: self} }
+func NewClient(keys *Secrets, self func() Greeting) *Client { return &Client{keys: keys, self: self} }
 
-// Refusal is the error of a peer that has answered.
-type Refusal struct {
+// ResponseError is the error of a peer that has answered.
+type ResponseError struct {
 	Address string
 	Status  int // of HTTP
 	Reason  string
 }
 
-func (r *Refusal) Error() string { return r.Address + ": " + r.Reason }
+func (r *ResponseError) Error() string { return r.Address + ": " + r.Reason }
 
-// Sized is a body whose length is known in advance.
-type Sized struct {
+// SizedBody is a body whose length is known in advance.
+type SizedBody struct {
 	io.Reader
 	Size int64 // bytes
 }
 
 // Call makes a request to an address: POST with a body, GET with nil. The path may have a query. The body
-// of the response must be closed. Errors name the address, and are a *Refusal if the status is not 2xx.
+// of the response must be closed. Errors name the address, and are a *ResponseError if the status is not 2xx.
 // A peer may be silent for up to a minute; ctx bounds the whole call, with the body of the response.
 func (c *Client) Call(ctx context.Context, address, path string, body io.Reader) (*http.Response, error) {
 	return c.call(ctx, 0, address, path, body)
@@ -68,7 +68,7 @@ func (c *Client) call(ctx context.Context, to uint64, address, path string, body
 	if err != nil {
 		return nil, fmt.Errorf("%q is no address of a member: %w", address, err)
 	}
-	if sized, ok := body.(Sized); ok {
+	if sized, ok := body.(SizedBody); ok {
 		r.ContentLength = sized.Size
 	}
 	c.self().add(r.Header)
@@ -93,7 +93,7 @@ func (c *Client) call(ctx context.Context, to uint64, address, path string, body
 	if err != nil || len(reason) == 0 {
 		reason = []byte(resp.Status)
 	}
-	return nil, &Refusal{Address: address, Status: resp.StatusCode, Reason: line(string(reason))}
+	return nil, &ResponseError{Address: address, Status: resp.StatusCode, Reason: line(string(reason))}
 }
 
 // line makes a line of text that changes nothing in a terminal.

@@ -18,7 +18,7 @@ import (
 // Bodies of any length arrive whole, on a connection that is used again.
 func TestSizedBodies(t *testing.T) {
 	keys := keysOf(t, NewSecret())
-	address := serve(t, &Server{Keys: keys, Self: greet(2), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	address := serve(t, &Server{Secrets: keys, Self: greet(2), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		b, err := io.ReadAll(r.Body)
 		assert.NoError(t, err)
 		assert.EqualValues(t, len(b), r.ContentLength)
@@ -29,7 +29,7 @@ func TestSizedBodies(t *testing.T) {
 		body := make([]byte, size)
 		_, _ = rand.NewChaCha8([32]byte{}).Read(body)
 		for _, r := range []io.Reader{bytes.NewReader(body), iotest.HalfReader(bytes.NewReader(body))} {
-			resp, err := client.Call(t.Context(), address, "/", Sized{r, int64(size)})
+			resp, err := client.Call(t.Context(), address, "/", SizedBody{r, int64(size)})
 			require.NoError(t, err)
 			got, err := io.ReadAll(resp.Body)
 			require.NoError(t, err)

@@ -124,8 +124,8 @@ func (n *Network) Call(ctx context.Context, id uint64, path string, body io.Read
 	return n.calls.call(ctx, id, m.address, path, body)
 }
 
-// Paste implements consensus.Network.
-func (n *Network) Paste(ctx context.Context, to uint64, p consensus.Piece) error {
+// SendSnapshotPart implements consensus.Network.
+func (n *Network) SendSnapshotPart(ctx context.Context, to uint64, p consensus.SnapshotPart) error {
 	b, err := encodePiece(p)
 	if err != nil {
 		return err

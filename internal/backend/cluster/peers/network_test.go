@@ -73,7 +73,7 @@ func (m *memory) Scan(from consensus.Key, f func(consensus.Key, consensus.Record
 // peer is a member on loopback.
 type peer struct {
 	id      uint64
-	keys    *Keys
+	keys    *Secrets
 	file    string
 	address string
 	network *Network
@@ -86,16 +86,16 @@ func newPeer(t testing.TB, id uint64, secret string, voters ...uint64) *peer {
 	t.Helper()
 	p := &peer{id: id, file: secretFile(t, secret), records: &memory{records: map[consensus.Key]consensus.Record{}}}
 	var err error
-	p.keys, err = ReadKeys(p.file)
+	p.keys, err = ReadSecrets(p.file)
 	require.NoError(t, err)
 	p.network = NewNetwork(newClient(t, p.keys, id))
 	t.Cleanup(p.network.Close)
-	p.runner, err = consensus.Run(consensus.Config{ID: id, Records: p.records, Voters: voters, Places: 100}, p.network)
+	p.runner, err = consensus.Run(consensus.Config{ID: id, Records: p.records, Voters: voters, LogCapacity: 100}, p.network)
 	require.NoError(t, err)
 	t.Cleanup(p.runner.Close)
 	mux := http.NewServeMux()
 	Handle(mux, p.runner)
-	p.address = serve(t, &Server{Keys: p.keys, Self: greet(id), Handler: mux})
+	p.address = serve(t, &Server{Secrets: p.keys, Self: greet(id), Handler: mux})
 	return p
 }
 
@@ -131,14 +131,14 @@ func TestConsensus(t *testing.T) {
 	introduce(all...)
 	require.Eventually(t, func() bool {
 		for _, p := range all {
-			if p.runner.Do(ctx, func(m *consensus.Member) error { return m.Add(4) }) == nil {
+			if p.runner.Do(ctx, func(m *consensus.Member) error { return m.AddLearner(4) }) == nil {
 				return true
 			}
 		}
 		return false
 	}, time.Minute, 10*time.Millisecond)
 	for _, p := range all {
-		require.NoError(t, p.runner.UpToDate(ctx))
+		require.NoError(t, p.runner.ReadBarrier(ctx))
 		got, err := p.records.Get(key)
 		require.NoError(t, err)
 		require.Equal(t, want, string(got.Data))
@@ -181,20 +181,22 @@ func TestMembersThatFail(t *testing.T) {
 		}, time.Minute, 10*time.Millisecond, "member %d", to)
 	}
 	require.NoError(t, n.Err(2))
-	require.ErrorIs(t, n.Paste(t.Context(), 8, consensus.Piece{Last: true}), errNoMember)
+	require.ErrorIs(t, n.SendSnapshotPart(t.Context(), 8, consensus.SnapshotPart{Last: true}), errNoMember)
 }
 
 // receiver passes messages to a function.
 type receiver func(*pb.Message)
 
-func (r receiver) Receive(m *pb.Message)                      { r(m) }
-func (receiver) Paste(context.Context, consensus.Piece) error { return errors.New("the disk is full") }
+func (r receiver) Receive(m *pb.Message) { r(m) }
+func (receiver) InstallSnapshotPart(context.Context, consensus.SnapshotPart) error {
+	return errors.New("the disk is full")
+}
 
 // listen starts a member that only receives.
 func listen(t testing.TB, secret string, id uint64, f func(*pb.Message)) (address string) {
 	mux := http.NewServeMux()
 	Handle(mux, receiver(f))
-	return serve(t, &Server{Keys: keysOf(t, secret), Self: greet(id), Handler: mux})
+	return serve(t, &Server{Secrets: keysOf(t, secret), Self: greet(id), Handler: mux})
 }
 
 // The secret of three members is replaced, one after the other, while they agree.
@@ -225,7 +227,7 @@ func TestReplaceSecret(t *testing.T) {
 		}
 	}
 	for _, p := range all {
-		require.NoError(t, p.runner.UpToDate(ctx))
+		require.NoError(t, p.runner.ReadBarrier(ctx))
 		got, err := p.records.Get(consensus.Key{1})
 		require.NoError(t, err)
 		require.Equal(t, want, string(got.Data))
@@ -239,9 +241,9 @@ func TestReplaceSecret(t *testing.T) {
 func TestRemovedSecret(t *testing.T) {
 	old, next := NewSecret(), NewSecret()
 	file := secretFile(t, old)
-	keys, err := ReadKeys(file)
+	keys, err := ReadSecrets(file)
 	require.NoError(t, err)
-	address := serve(t, &Server{Keys: keys, Self: greet(2), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	address := serve(t, &Server{Secrets: keys, Self: greet(2), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_ = http.NewResponseController(w).Flush()
 		<-r.Context().Done()
 	})})

@@ -33,9 +33,9 @@ func secretFile(t testing.TB, secrets ...string) string {
 	return file
 }
 
-func keysOf(t testing.TB, secrets ...string) *Keys {
+func keysOf(t testing.TB, secrets ...string) *Secrets {
 	t.Helper()
-	keys, err := ReadKeys(secretFile(t, secrets...))
+	keys, err := ReadSecrets(secretFile(t, secrets...))
 	require.NoError(t, err)
 	return keys
 }
@@ -63,7 +63,7 @@ func serve(t testing.TB, s *Server) string {
 	return l.Addr().String()
 }
 
-func newClient(t testing.TB, keys *Keys, member uint64) *Client {
+func newClient(t testing.TB, keys *Secrets, member uint64) *Client {
 	c := NewClient(keys, greet(member))
 	t.Cleanup(c.Close)
 	return c
@@ -91,7 +91,7 @@ func read(t testing.TB, resp *http.Response) string {
 
 func TestCall(t *testing.T) {
 	keys := keysOf(t, NewSecret())
-	server := &Server{Keys: keys, Self: greet(2), Handler: http.HandlerFunc(echo), Admit: func(g Greeting) error {
+	server := &Server{Secrets: keys, Self: greet(2), Handler: http.HandlerFunc(echo), Admit: func(g Greeting) error {
 		if g != greet(1)() {
 			return errors.New("belongs to\nanother cluster\x1b[31m")
 		}
@@ -118,7 +118,7 @@ func TestCall(t *testing.T) {
 	body := &counted{Reader: bytes.NewReader(make([]byte, 64<<20))}
 	_, err = newClient(t, keys, 3).Call(ctx, address, "/", body)
 	require.EqualError(t, err, address+": belongs to another cluster [31m")
-	refusal := &Refusal{}
+	refusal := &ResponseError{}
 	require.ErrorAs(t, err, &refusal)
 	require.Equal(t, http.StatusForbidden, refusal.Status)
 	require.Zero(t, body.n)

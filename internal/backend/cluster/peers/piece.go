@@ -25,7 +25,7 @@ var (
 	castagnoli = crc32.MakeTable(crc32.Castagnoli)
 )
 
-func encodePiece(p consensus.Piece) ([]byte, error) {
+func encodePiece(p consensus.SnapshotPart) ([]byte, error) {
 	size := pieceHeader
 	for _, r := range p.Records {
 		size += recordHeader + len(r.Data)
@@ -58,18 +58,18 @@ func bit(set bool) byte {
 
 // decodePiece returns a piece whose data is part of b. Its keys are in order, and in its range: what a
 // piece does not have is removed.
-func decodePiece(b []byte) (p consensus.Piece, err error) {
+func decodePiece(b []byte) (p consensus.SnapshotPart, err error) {
 	end := len(b) - 4
 	if len(b) < pieceHeader || crc32.Checksum(b[:end], castagnoli) != binary.LittleEndian.Uint32(b[end:]) || b[128] > 1 {
 		return p, errPiece
 	}
-	p = consensus.Piece{From: consensus.Key(b[:64]), To: consensus.Key(b[64:128]), Last: b[128] == 1, Index: binary.LittleEndian.Uint64(b[129:])}
+	p = consensus.SnapshotPart{From: consensus.Key(b[:64]), To: consensus.Key(b[64:128]), Last: b[128] == 1, Index: binary.LittleEndian.Uint64(b[129:])}
 	if p.Last != (p.To == consensus.Key{}) || !p.Last && bytes.Compare(p.From[:], p.To[:]) >= 0 {
-		return consensus.Piece{}, errPiece
+		return consensus.SnapshotPart{}, errPiece
 	}
 	for b = b[137:end]; len(b) > 0; {
 		if len(b) < recordHeader || b[64] > 1 {
-			return consensus.Piece{}, errPiece
+			return consensus.SnapshotPart{}, errPiece
 		}
 		key, size := consensus.Key(b[:64]), int64(binary.LittleEndian.Uint32(b[89:]))
 		r := consensus.Record{
@@ -80,7 +80,7 @@ func decodePiece(b []byte) (p consensus.Piece, err error) {
 		n := len(p.Keys)
 		if int64(len(b)) < size || n == 0 && bytes.Compare(key[:], p.From[:]) < 0 || n > 0 && bytes.Compare(key[:], p.Keys[n-1][:]) <= 0 ||
 			!p.Last && bytes.Compare(key[:], p.To[:]) >= 0 {
-			return consensus.Piece{}, errPiece
+			return consensus.SnapshotPart{}, errPiece
 		}
 		r.Data, b = b[:size:size], b[size:]
 		p.Keys, p.Records = append(p.Keys, key), append(p.Records, r)

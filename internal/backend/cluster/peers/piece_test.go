@@ -17,11 +17,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 )
 
-func pieces(t *rapid.T) consensus.Piece {
+func pieces(t *rapid.T) consensus.SnapshotPart {
 	keys := rapid.Map(rapid.SliceOfN(rapid.Byte(), 64, 64), func(b []byte) consensus.Key { return consensus.Key(b) })
 	sorted := rapid.SliceOfNDistinct(keys, 2, 20, rapid.ID[consensus.Key]).Draw(t, "keys")
 	slices.SortFunc(sorted, func(a, b consensus.Key) int { return bytes.Compare(a[:], b[:]) })
-	p := consensus.Piece{From: sorted[0], Last: rapid.Bool().Draw(t, "last"), Index: rapid.Uint64().Draw(t, "index")}
+	p := consensus.SnapshotPart{From: sorted[0], Last: rapid.Bool().Draw(t, "last"), Index: rapid.Uint64().Draw(t, "index")}
 	if !p.Last {
 		p.To, sorted = sorted[len(sorted)-1], sorted[:len(sorted)-1]
 	}
@@ -51,13 +51,13 @@ func TestPiece(t *testing.T) {
 		_, err = decodePiece(b[:rapid.IntRange(0, len(b)-1).Draw(t, "length")])
 		require.Error(t, err)
 	})
-	_, err := encodePiece(consensus.Piece{Last: true, Keys: make([]consensus.Key, 1), Records: []consensus.Record{{Data: make([]byte, maxPiece)}}})
+	_, err := encodePiece(consensus.SnapshotPart{Last: true, Keys: make([]consensus.Key, 1), Records: []consensus.Record{{Data: make([]byte, maxPiece)}}})
 	require.ErrorContains(t, err, "more than")
 }
 
 // What is taken for a piece has each key once, in order and in its range: others would remove records.
 func FuzzPiece(f *testing.F) {
-	for _, p := range []consensus.Piece{
+	for _, p := range []consensus.SnapshotPart{
 		{Last: true},
 		{To: consensus.Key{9}, Index: 3, Keys: []consensus.Key{{1}, {2}}, Records: []consensus.Record{{Index: 1, Data: []byte("data")}, {Removed: true}}},
 	} {

@@ -22,8 +22,8 @@ const maxBuffer = 2 << 20
 type Receiver interface {
 	// Receive takes a message. It does not wait.
 	Receive(*pb.Message)
-	// Paste stores a piece.
-	Paste(context.Context, consensus.Piece) error
+	// InstallSnapshotPart stores a piece.
+	InstallSnapshotPart(context.Context, consensus.SnapshotPart) error
 }
 
 // Handle adds what a Network calls to the handlers of a Server.
@@ -46,7 +46,7 @@ func Handle(mux *http.ServeMux, to Receiver) {
 	})
 	mux.HandleFunc("POST "+piecePath, func(w http.ResponseWriter, r *http.Request) {
 		b, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxPiece))
-		var p consensus.Piece
+		var p consensus.SnapshotPart
 		if err == nil {
 			p, err = decodePiece(b)
 		}
@@ -54,7 +54,7 @@ func Handle(mux *http.ServeMux, to Receiver) {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
 		}
-		if err := to.Paste(r.Context(), p); err != nil {
+		if err := to.InstallSnapshotPart(r.Context(), p); err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 		}
 	})

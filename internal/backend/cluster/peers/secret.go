@@ -54,24 +54,24 @@ func isSecret(s string) bool {
 	return other.MatchString(s) || len(s) == secretLength && strings.HasPrefix(s, secretPrefix) && checksum(s[:secretLength-sumLength]) == s[secretLength-sumLength:]
 }
 
-// Keys are what a process makes of the file with the secret. The file may have a second one: the process
+// Secrets are what a process makes of the file with the secret. The file may have a second one: the process
 // then proves that it knows both, and accepts others who know either. So a secret is replaced, while all
 // run, by adding the new one everywhere, and then removing the old one everywhere.
-type Keys struct {
+type Secrets struct {
 	file string
 	mu   sync.Mutex // held while the file is read again
 	ring atomic.Pointer[ring]
 }
 
-// ReadKeys reads a file with one or two secrets, each on a line of its own.
-func ReadKeys(file string) (*Keys, error) {
-	k := &Keys{file: file}
+// ReadSecrets reads a file with one or two secrets, each on a line of its own.
+func ReadSecrets(file string) (*Secrets, error) {
+	k := &Secrets{file: file}
 	return k, k.Reload()
 }
 
 // Reload reads the file again. After an error, the keys are as before. If they have changed, connections
 // with those who know none of the secrets end.
-func (k *Keys) Reload() error {
+func (k *Secrets) Reload() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	secrets, err := readSecrets(k.file)
@@ -92,10 +92,10 @@ func (k *Keys) Reload() error {
 }
 
 // Len returns the number of secrets: one or two.
-func (k *Keys) Len() int { return len(k.ring.Load().authorities) }
+func (k *Secrets) Len() int { return len(k.ring.Load().authorities) }
 
 // Warning returns a line for the log if every user of this machine may read the file; otherwise "".
-func (k *Keys) Warning() string {
+func (k *Secrets) Warning() string {
 	info, err := os.Stat(k.file)
 	if err != nil || runtime.GOOS == "windows" || info.Mode().Perm()&0o004 == 0 {
 		return ""
@@ -104,7 +104,7 @@ func (k *Keys) Warning() string {
 }
 
 // Format keeps the secrets out of whatever prints keys.
-func (k *Keys) Format(f fmt.State, _ rune) { fmt.Fprintf(f, "the secret in %s", k.file) }
+func (k *Secrets) Format(f fmt.State, _ rune) { fmt.Fprintf(f, "the secret in %s", k.file) }
 
 func readSecrets(file string) (secrets []string, err error) {
 	wayOut := "copy it from another member, or make one with elliptics-registry cluster secret > " + file

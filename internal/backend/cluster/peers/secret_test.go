@@ -13,13 +13,13 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestReadKeys(t *testing.T) {
+func TestReadSecrets(t *testing.T) {
 	one, two, three := NewSecret(), NewSecret(), NewSecret()
 	require.Regexp(t, `^ellcluster_[A-Z2-7]{59}$`, one)
 	require.NotEqual(t, one, two)
 	file := filepath.Join(t.TempDir(), "cluster.secret")
 	wayOut := "elliptics-registry cluster secret > " + file
-	_, err := ReadKeys(file)
+	_, err := ReadSecrets(file)
 	require.ErrorContains(t, err, wayOut)
 
 	for name, c := range map[string]struct {
@@ -45,7 +45,7 @@ func TestReadKeys(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			require.NoError(t, os.WriteFile(file, []byte(c.text), 0o600))
-			keys, err := ReadKeys(file)
+			keys, err := ReadSecrets(file)
 			if c.secrets > 0 {
 				require.NoError(t, err)
 				require.Len(t, keys.ring.Load().authorities, c.secrets)
@@ -65,7 +65,7 @@ func TestReadKeys(t *testing.T) {
 
 func TestReload(t *testing.T) {
 	file := secretFile(t, NewSecret())
-	keys, err := ReadKeys(file)
+	keys, err := ReadSecrets(file)
 	require.NoError(t, err)
 	first := keys.ring.Load()
 	require.NoError(t, keys.Reload())
@@ -85,7 +85,7 @@ func TestWarning(t *testing.T) {
 		t.Skip("files have no such permissions")
 	}
 	file := secretFile(t, NewSecret())
-	keys, err := ReadKeys(file)
+	keys, err := ReadSecrets(file)
 	require.NoError(t, err)
 	require.Empty(t, keys.Warning())
 	require.NoError(t, os.Chmod(file, 0o644))
@@ -98,9 +98,9 @@ func TestSecretsAreNotPrinted(t *testing.T) {
 	keys := keysOf(t, secret)
 	client := NewClient(keys, greet(1))
 	client.transport()
-	server := &Server{Keys: keys}
+	server := &Server{Secrets: keys}
 	seed := keys.ring.Load().config.Certificates[0].PrivateKey
-	for _, v := range []any{keys, client, server, NewNetwork(client), struct{ K *Keys }{keys}} {
+	for _, v := range []any{keys, client, server, NewNetwork(client), struct{ K *Secrets }{keys}} {
 		for _, verb := range []string{"%v", "%+v", "%#v", "%s", "%q", "%x"} {
 			printed := fmt.Sprintf(verb, v)
 			require.NotContains(t, printed, secret[len(secretPrefix):])

@@ -29,7 +29,7 @@ const (
 
 // Server answers the requests of other members.
 type Server struct {
-	Keys *Keys
+	Secrets *Secrets
 	// Self returns what this process says of itself.
 	Self func() Greeting
 	// Admit decides who may make requests. The peer sees its error. It is called for each request, and
@@ -66,9 +66,9 @@ func (s *Server) Serve(l net.Listener) error {
 		return l.Close()
 	}
 	defer s.conns.all.Done()
-	s.conns.all.Go(func() { s.conns.follow(s.life, s.Keys) })
+	s.conns.all.Go(func() { s.conns.follow(s.life, s.Secrets) })
 	err := s.http.Serve(tls.NewListener(listener{l}, &tls.Config{
-		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return s.Keys.ring.Load().config, nil },
+		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return s.Secrets.ring.Load().config, nil },
 	}))
 	if errors.Is(err, http.ErrServerClosed) {
 		return nil
@@ -181,7 +181,7 @@ func (s *connections) track(c net.Conn, state http.ConnState) {
 }
 
 // follow ends the connections of those who know none of the secrets any more.
-func (s *connections) follow(ctx context.Context, keys *Keys) {
+func (s *connections) follow(ctx context.Context, keys *Secrets) {
 	for r := keys.ring.Load(); ; {
 		select {
 		case <-ctx.Done():

@@ -34,7 +34,7 @@ func sign(t *testing.T, template, parent *x509.Certificate, by ed25519.PrivateKe
 
 // strangers are certificates of those who do not know the secret of keys, but can connect to a member, and
 // have what it sends.
-func strangers(t *testing.T, keys *Keys) map[string]tls.Certificate {
+func strangers(t *testing.T, keys *Secrets) map[string]tls.Certificate {
 	t.Helper()
 	member := keys.ring.Load().config.Certificates[0]
 	leaf, err := x509.ParseCertificate(member.Certificate[0])
@@ -63,7 +63,7 @@ func strangers(t *testing.T, keys *Keys) map[string]tls.Certificate {
 func TestServerRefusesStrangers(t *testing.T) {
 	keys := keysOf(t, NewSecret())
 	var requests atomic.Int64
-	address := serve(t, &Server{Keys: keys, Self: greet(2), Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { requests.Add(1) })})
+	address := serve(t, &Server{Secrets: keys, Self: greet(2), Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { requests.Add(1) })})
 	const request = "GET / HTTP/1.1\r\nHost: two\r\nElliptics-Member: {}\r\n\r\n"
 	try := func(c *tls.Config) string {
 		conn, err := net.Dial("tcp", address)
@@ -120,13 +120,13 @@ func TestClientRefusesStrangers(t *testing.T) {
 // Clocks do not matter.
 func TestClocks(t *testing.T) {
 	secret := NewSecret()
-	at := func(year int) *Keys {
+	at := func(year int) *Secrets {
 		keys := keysOf(t, secret)
 		keys.ring.Load().config.Time = func() time.Time { return time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC) }
 		return keys
 	}
 	for _, years := range [][2]int{{1970, 2100}, {2100, 1970}, {1969, 10000}} {
-		address := serve(t, &Server{Keys: at(years[0]), Self: greet(2), Handler: http.HandlerFunc(echo)})
+		address := serve(t, &Server{Secrets: at(years[0]), Self: greet(2), Handler: http.HandlerFunc(echo)})
 		resp, err := newClient(t, at(years[1]), 1).Call(t.Context(), address, "/", nil)
 		require.NoError(t, err)
 		require.Equal(t, "1 /: ", read(t, resp))
@@ -137,7 +137,7 @@ func TestClocks(t *testing.T) {
 func TestStrangersCostLittle(t *testing.T) {
 	t.Parallel()
 	keys := keysOf(t, NewSecret())
-	address := serve(t, &Server{Keys: keys, Self: greet(2), Handler: http.HandlerFunc(echo)})
+	address := serve(t, &Server{Secrets: keys, Self: greet(2), Handler: http.HandlerFunc(echo)})
 	conns := make([]net.Conn, maxStrangers+50)
 	for i := range conns {
 		c, err := net.Dial("tcp", address)

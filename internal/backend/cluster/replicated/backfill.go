@@ -124,7 +124,7 @@ var errTooFew = errors.New("too few machines could be asked for their content")
 // fillOnce compares the content of all machines that answer, and fetches what this one lacks. Each chunk
 // was written on a majority of those with a vote, so it is enough to ask all but a minority.
 func (s *Store) fillOnce(ctx context.Context) error {
-	if err := s.Member().UpToDate(ctx); err != nil { // what was removed is not fetched
+	if err := s.Member().ReadBarrier(ctx); err != nil { // what was removed is not fetched
 		return err
 	}
 	s.content.gaps.began.Store(time.Now().UnixNano())

@@ -13,7 +13,7 @@ import (
 // A slow machine does not keep the writer's memory, and gets the content nevertheless.
 func TestSlowMachineKeepsNoMemory(t *testing.T) {
 	ms := newMachines(t, 3)
-	require.NoError(t, ms.store(1).Member().UpToDate(t.Context()))
+	require.NoError(t, ms.store(1).Member().ReadBarrier(t.Context()))
 	slow := make(chan struct{})
 	resume := sync.OnceFunc(func() { close(slow) })
 	defer resume()

@@ -110,7 +110,7 @@ func TestDamage(t *testing.T) {
 	var values []stored
 	each(func(v stored, _ replica.Store) { values = append(values, v) })
 	ms.stop(3)
-	require.NoError(t, ms.store(1).Member().UpToDate(ctx))
+	require.NoError(t, ms.store(1).Member().ReadBarrier(ctx))
 	for i, v := range values {
 		ms.damage(1, v)
 		ms.damage(2, v)
@@ -179,7 +179,7 @@ func TestReadWithoutSpace(t *testing.T) {
 
 // Damage in entries that were applied long ago does not keep a machine from starting.
 func TestDamagedOldEntry(t *testing.T) {
-	ms := newMachinesWith(t, 3, replicated.Config{Places: 64})
+	ms := newMachinesWith(t, 3, replicated.Config{LogCapacity: 64})
 	v := ms.storeEverywhere(1, false)
 	for i := range 20 {
 		require.NoError(t, writeNumber(t.Context(), ms.store(3), "file:later", i))
@@ -192,7 +192,7 @@ func TestDamagedOldEntry(t *testing.T) {
 // Damage in a record, and in the log, does not keep a machine from copying everything to one that is far behind.
 func TestCopyOfDamagedRecords(t *testing.T) {
 	const places = 64
-	ms := newMachinesWith(t, 3, replicated.Config{Places: places})
+	ms := newMachinesWith(t, 3, replicated.Config{LogCapacity: places})
 	dir := ms.stop(3)
 	for i := range 2 * places {
 		require.NoError(t, writeNumber(t.Context(), ms.store(1), "file:earlier", i))

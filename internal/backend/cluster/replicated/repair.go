@@ -141,7 +141,7 @@ func (s *Store) fetchContent(ctx context.Context, id wire.ID, damaged bool, pati
 func (s *Store) Record(ctx context.Context, id wire.ID) (consensus.Record, uint64, error) {
 	patience, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	_ = s.Member().UpToDate(patience) // there may be no majority without the machine that asks
+	_ = s.Member().ReadBarrier(patience) // there may be no majority without the machine that asks
 	var r consensus.Record
 	var index uint64
 	err := s.Member().Do(ctx, func(*consensus.Member) (err error) {
@@ -179,9 +179,9 @@ func (s *Store) repair(ctx context.Context, id wire.ID) error {
 		switch {
 		case err != nil:
 		case member.Err() == nil:
-			err = member.Do(ctx, func(m *consensus.Member) error { return m.Replace(consensus.Key(id), r, index) })
+			err = member.Do(ctx, func(m *consensus.Member) error { return m.RepairRecord(consensus.Key(id), r, index) })
 		default: // it has stopped because of this record
-			err = member.Replace(consensus.Key(id), r, index)
+			err = member.RepairRecord(consensus.Key(id), r, index)
 		}
 		if err == nil {
 			s.replaced.records.Add(1)

@@ -55,7 +55,7 @@ func (r requests) Settle(ctx context.Context) error {
 	if err := r.await(ctx); err != nil {
 		return err
 	}
-	return statusOf(r.Member().UpToDate(ctx))
+	return statusOf(r.Member().ReadBarrier(ctx))
 }
 
 func (r requests) Restore(ctx context.Context, id wire.ID, damaged bool) error {

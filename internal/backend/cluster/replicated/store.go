@@ -23,9 +23,9 @@ import (
 
 // Config says who a machine is.
 type Config struct {
-	// ID, Voters and Places are those of consensus.Config.
-	ID, Places uint64
-	Voters     []uint64
+	// ID, Voters and LogCapacity are those of consensus.Config.
+	ID, LogCapacity uint64
+	Voters          []uint64
 	// Founder means that the cluster began with the records of this machine. Others get them in a copy,
 	// which replaces what they had.
 	Founder bool
@@ -88,7 +88,7 @@ func New(n *node.Node, group uint32, opts local.Options) (*Store, error) {
 func (s *Store) Start(cfg Config) error {
 	s.id, s.peers, s.log = cfg.ID, cfg.Peers, cfg.Logger
 	s.patience = cmp.Or(cfg.Patience, defaultPatience)
-	s.config = consensus.Config{ID: cfg.ID, Voters: cfg.Voters, Places: cfg.Places, Records: records{s.records, s.life, cfg.Founder, s.repairLater}}
+	s.config = consensus.Config{ID: cfg.ID, Voters: cfg.Voters, LogCapacity: cfg.LogCapacity, Records: records{s.records, s.life, cfg.Founder, s.repairLater}}
 	if err := s.run(); replica.IsDamage(err) {
 		return fmt.Errorf("the log of the cluster is damaged on this machine: start with an empty data directory, and it gets everything from the others: %w", err)
 	} else if err != nil {
@@ -181,7 +181,7 @@ func (s *Store) settle(ctx context.Context, key string) error {
 		if err := s.hopeless(); err != nil && !s.isOnlyVoter() { // the only voter can serve from its cache
 			return err
 		}
-		return statusOf(s.Member().UpToDateAsOf(ctx, t))
+		return statusOf(s.Member().ReadBarrierAsOf(ctx, t))
 	})
 }
 
@@ -323,7 +323,7 @@ func statusOf(err error) error {
 		return stoppedError(err)
 	case err == nil, errors.As(err, &status), errors.Is(err, context.Canceled):
 		return err
-	case errors.Is(err, consensus.ErrUnknown), errors.Is(err, context.DeadlineExceeded):
+	case errors.Is(err, consensus.ErrUnknownOutcome), errors.Is(err, context.DeadlineExceeded):
 		return fmt.Errorf("%w: %w", wire.ErrTimeout, err)
 	}
 	return fmt.Errorf("%w: %w", wire.ErrNoRoute, err)

@@ -132,9 +132,9 @@ func (ms *machines) Send(msg *pb.Message) {
 	}
 }
 
-func (ms *machines) Paste(ctx context.Context, to uint64, p consensus.Piece) error {
+func (ms *machines) SendSnapshotPart(ctx context.Context, to uint64, p consensus.SnapshotPart) error {
 	if s := ms.store(to); s != nil {
-		return s.Member().Paste(ctx, p)
+		return s.Member().InstallSnapshotPart(ctx, p)
 	}
 	return wire.ErrNoRoute
 }
@@ -425,7 +425,7 @@ func TestConditionOnADamagedRecord(t *testing.T) {
 	ctx := t.Context()
 	old := []byte("old")
 	require.NoError(t, ms.store(1).Write(ctx, 1, "file:x", replica.Write{Data: [][]byte{old}}))
-	require.NoError(t, ms.store(3).Member().UpToDate(ctx))
+	require.NoError(t, ms.store(3).Member().ReadBarrier(ctx))
 	disk := disks[ms.all[3].node]
 	disk.mu.Lock()
 	disk.ids[ms.store(3).ID("file:x")] = true
@@ -441,7 +441,7 @@ func TestConditionOnADamagedRecord(t *testing.T) {
 // A machine that was away for very long gets a copy of all records, and gives up content that was removed
 // meanwhile. It does not return elsewhere, either.
 func TestRemovedContentDoesNotReturn(t *testing.T) {
-	ms := newMachinesWith(t, 3, replicated.Config{Places: 64})
+	ms := newMachinesWith(t, 3, replicated.Config{LogCapacity: 64})
 	ctx := t.Context()
 	const chunks = 20
 	for i := range chunks {

@@ -53,7 +53,7 @@ func (s *Store) sweepOnce(ctx context.Context, records, content time.Duration) e
 		}
 		more = n > sweepBatch
 		if len(old) > 0 {
-			if err := s.Member().Do(ctx, func(m *consensus.Member) error { return m.Sweep(old) }); err != nil {
+			if err := s.Member().Do(ctx, func(m *consensus.Member) error { return m.EraseTombstones(old) }); err != nil {
 				return err
 			}
 		}
