@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"crypto/rand"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -30,15 +29,16 @@ type Config struct {
 
 // Member is a member of a group. It is used by one goroutine at a time.
 type Member struct {
-	id       uint64
-	log      *log
-	raft     *raft.RawNode
-	requests requests
-	work     Work
-	failed   error
-	syncing  int            // writes that wait for the disk
-	ticks    int            // since Open
-	heard    map[uint64]int // the tick of the last message from each peer
+	id            uint64
+	log           *log
+	raft          *raft.RawNode
+	requests      requests
+	work          Work
+	failed        error
+	syncing       int            // writes that wait for the disk
+	ticks         int            // since Open
+	heard         map[uint64]int // the tick of the last message from each peer
+	leaderContact int            // the tick at which this member last was the leader, or heard from one
 	// ahead is the highest index in the records that have come from another member.
 	ahead atomic.Uint64
 }
@@ -111,12 +111,13 @@ func Open(cfg Config) (*Member, error) {
 func (m *Member) Tick() {
 	m.do(func() error {
 		m.ticks++
+		if m.IsLeader() {
+			m.leaderContact = m.ticks
+		}
 		m.raft.Tick()
 		return m.tick()
 	})
 }
-
-var errLostEntries = errors.New("its disk has lost changes that it had acknowledged: start it with an empty data directory")
 
 // Receive takes a message from another member.
 func (m *Member) Receive(msg *pb.Message) {
@@ -139,7 +140,7 @@ func (m *Member) Receive(msg *pb.Message) {
 			}
 		case pb.MsgHeartbeat:
 			if msg.GetCommit() > m.log.last() && msg.GetTerm() >= m.raft.BasicStatus().GetTerm() {
-				return errLostEntries // a leader sends no higher index than the member has acknowledged
+				return ErrLostEntries // a leader sends no higher index than the member has acknowledged
 			}
 		case pb.MsgApp:
 			room := m.log.state.applied.index + m.log.places
@@ -151,7 +152,11 @@ func (m *Member) Receive(msg *pb.Message) {
 				}
 			}
 		}
-		return ignore(m.raft.Step(msg))
+		err := ignore(m.raft.Step(msg))
+		if m.raft.BasicStatus().Lead == msg.GetFrom() {
+			m.leaderContact = m.ticks
+		}
+		return err
 	})
 }
 
@@ -186,19 +191,6 @@ func (m *Member) copied() uint64 {
 		}
 	})
 	return index
-}
-
-// isActive reports whether a peer has sent a message within the last election timeout. Raft's RecentActive cannot
-// be used for this, because every quorum check clears it for all peers.
-func (m *Member) isActive(id uint64) bool {
-	tick, ok := m.heard[id]
-	return ok && m.ticks-tick <= electionTicks
-}
-
-func (m *Member) status() *Status {
-	voters, learners := m.Members()
-	s := m.raft.BasicStatus()
-	return &Status{Leader: s.Lead, IsLeader: s.RaftState == raft.StateLeader, Applied: m.log.applied.index, Voters: voters, Learners: learners}
 }
 
 // Advance does what can be done without waiting, and returns what is left to others. After an error

@@ -66,7 +66,7 @@ func TestLostEntries(t *testing.T) {
 	require.NoError(t, err)
 	m.Receive(&pb.Message{Type: pb.MsgHeartbeat.Enum(), From: new(uint64(2)), To: new(uint64(1)), Term: new(uint64(2)), Commit: new(uint64(9))})
 	_, err = m.Advance()
-	require.ErrorIs(t, err, errLostEntries)
+	require.ErrorIs(t, err, ErrLostEntries)
 }
 
 // Small records are copied in several pieces, although they would fit into one.

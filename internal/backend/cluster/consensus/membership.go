@@ -4,63 +4,92 @@ import (
 	"errors"
 	"slices"
 
-	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// Members are added and removed one at a time, by the leader. A change that comes while another one
-// is under way is dropped; ask Members what has happened.
+// Only the leader changes the membership, and only one change can be pending at a time (thesis, chapter 4). The
+// methods in this file propose a change and return; Members shows when it has been applied.
 
-// Errors of changes of the members.
+// Errors of membership changes. Their texts follow the name of a member.
 var (
-	// ErrNotLeader means that only the leader can do this.
+	// ErrNotLeader means that the operation needs the leader.
 	ErrNotLeader = errors.New("is not the leader")
-	// ErrBehind means that the member does not have the whole log yet.
+	// ErrBehind means that a member has not caught up with the log.
 	ErrBehind = errors.New("is still catching up")
-	// ErrLastVoter means that the last voter cannot be removed.
-	ErrLastVoter = errors.New("is the only one with a vote")
-	// ErrNotMember means that the group has no such member.
+	// ErrLastVoter means that the change would leave the group without a voter.
+	ErrLastVoter = errors.New("is the only voter")
+	// ErrNotMember means that the group has no member with the given ID.
 	ErrNotMember = errors.New("is not a member")
+	// ErrChangePending means that the leader has not finished the previous membership change, or has not yet
+	// applied an entry of its own term.
+	ErrChangePending = errors.New("has not finished the previous membership change")
 )
 
-// Members returns those with a vote, and those that only learn.
+// Members returns the applied configuration. In a joint configuration, voters are the new voters, and learners
+// includes the old voters that are being demoted.
 func (m *Member) Members() (voters, learners []uint64) {
 	c := m.log.applied.members
+	if next := c.GetLearnersNext(); len(next) > 0 {
+		return c.GetVoters(), slices.Concat(c.GetLearners(), next)
+	}
 	return c.GetVoters(), c.GetLearners()
 }
 
-// Add adds a member without a vote. Its id must never have been in the group.
-func (m *Member) AddLearner(id uint64) error { return m.change(pb.ConfChangeAddLearnerNode, id) }
-
-// Promote gives a member a vote. It must have caught up: a vote that cannot be used makes the group
-// weaker.
-func (m *Member) Promote(id uint64) error {
-	if !m.IsLeader() {
-		return ErrNotLeader
-	}
-	p, ok := m.raft.Status().Progress[id]
-	switch {
-	case !ok:
-		return ErrNotMember
-	case p.Match < m.log.applied.index:
-		return ErrBehind
-	}
-	return m.change(pb.ConfChangeAddNode, id)
+// AddLearner adds a non-voting member (thesis, section 4.2.1). Its ID must never have been used in the group.
+func (m *Member) AddLearner(id uint64) error {
+	return m.changeMembership(&pb.ConfChange{Type: pb.ConfChangeAddLearnerNode.Enum(), NodeId: new(id)})
 }
 
-// Demote takes the vote from a member, which goes on learning.
+// SetVoters promotes the listed learners and demotes every unlisted voter, including the leader, to a learner. If
+// more than one member changes, the group passes through a joint configuration (thesis, section 4.3) and leaves it
+// automatically. SetVoters fails with ErrBehind unless each new voter is responsive and receives the log.
+func (m *Member) SetVoters(voters []uint64) error {
+	switch {
+	case !m.IsLeader():
+		return ErrNotLeader
+	case len(voters) == 0:
+		return ErrLastVoter
+	case m.isChangePending():
+		return ErrChangePending
+	}
+	current, learners := m.Members()
+	for _, id := range voters {
+		if !slices.Contains(current, id) && !slices.Contains(learners, id) {
+			return ErrNotMember
+		}
+	}
+	change := &pb.ConfChangeV2{}
+	for _, p := range m.progress() {
+		kind := pb.ConfChangeAddNode
+		switch is, wanted := slices.Contains(current, p.ID), slices.Contains(voters, p.ID); {
+		case is == wanted:
+			continue
+		case is:
+			kind = pb.ConfChangeAddLearnerNode
+		case !p.Replicating || !p.RecentlyActive:
+			return ErrBehind
+		}
+		change.Changes = append(change.Changes, &pb.ConfChangeSingle{Type: kind.Enum(), NodeId: new(p.ID)})
+	}
+	if len(change.Changes) == 0 {
+		return nil
+	}
+	return m.changeMembership(change)
+}
+
+// Promote makes a learner a voter.
+func (m *Member) Promote(id uint64) error {
+	voters, _ := m.Members()
+	return m.SetVoters(append(slices.Clone(voters), id))
+}
+
+// Demote makes a voter a learner.
 func (m *Member) Demote(id uint64) error {
 	voters, _ := m.Members()
-	switch {
-	case !slices.Contains(voters, id):
-		return ErrNotMember
-	case len(voters) == 1:
-		return ErrLastVoter
-	}
-	return m.change(pb.ConfChangeAddLearnerNode, id)
+	return m.SetVoters(slices.DeleteFunc(slices.Clone(voters), func(voter uint64) bool { return voter == id }))
 }
 
-// Remove takes a member out of the group.
+// Remove removes a voter or a learner from the group.
 func (m *Member) Remove(id uint64) error {
 	voters, learners := m.Members()
 	switch {
@@ -69,24 +98,32 @@ func (m *Member) Remove(id uint64) error {
 	case slices.Equal(voters, []uint64{id}):
 		return ErrLastVoter
 	}
-	return m.change(pb.ConfChangeRemoveNode, id)
+	return m.changeMembership(&pb.ConfChange{Type: pb.ConfChangeRemoveNode.Enum(), NodeId: new(id)})
 }
 
-// TransferLeadership makes another member the leader, as before the end of a process: otherwise the others would
-// wait for it. It does nothing at a member that does not lead.
+// TransferLeadership asks another voter to take over (thesis, section 3.10), which spares the group an election
+// timeout when the leader is about to stop. It does nothing unless this member is the leader.
 func (m *Member) TransferLeadership(to uint64) {
 	if m.IsLeader() {
 		m.do(func() error { m.raft.TransferLeader(to); return nil })
 	}
 }
 
-func (m *Member) change(kind pb.ConfChangeType, id uint64) error {
+func (m *Member) changeMembership(change pb.ConfChangeI) error {
 	switch {
 	case m.failed != nil:
 		return m.failed
-	case m.raft.BasicStatus().RaftState != raft.StateLeader:
+	case !m.IsLeader():
 		return ErrNotLeader
+	case m.isChangePending():
+		return ErrChangePending
 	}
 	m.requests.changing = true
-	return m.guard(func() error { return m.raft.ProposeConfChange(&pb.ConfChange{Type: kind.Enum(), NodeId: new(id)}) })
+	return m.guard(func() error { return m.raft.ProposeConfChange(change) })
+}
+
+// isChangePending reports whether Raft would drop a membership change that the leader proposed now.
+func (m *Member) isChangePending() bool {
+	applied := m.log.applied
+	return m.requests.changing || m.log.change > applied.index || len(applied.members.GetVotersOutgoing()) > 0 || !m.knowsCommitted()
 }

@@ -47,14 +47,6 @@ type held struct {
 	answer
 }
 
-// Status is what a member knows of its group.
-type Status struct {
-	Leader           uint64 // 0: unknown
-	IsLeader         bool   // this member does
-	Applied          uint64 // index of the last entry
-	Voters, Learners []uint64
-}
-
 // Status returns what the member knows; it waits for nothing.
 func (r *Runner) Status() *Status { return r.status.Load() }
 

@@ -195,8 +195,14 @@ func (w *world) operate(s *server) {
 	}
 	voters, learners := s.member.Members()
 	switch {
-	case len(learners) > 0:
-		if s.member.Promote(learners[0]) == nil { // it has caught up
+	case len(learners) > 0 && w.rng.IntN(4) > 0:
+		// Any subset of the members can become the voters, with or without the leader.
+		all := slices.Concat(voters, learners)
+		w.rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+		if w.rng.IntN(2) == 0 {
+			all = all[:1+w.rng.IntN(len(all))]
+		}
+		if s.member.SetVoters(all) == nil {
 			w.voted++
 		}
 	case len(voters) < 3 || len(voters) < 5 && w.rng.IntN(2) == 0:

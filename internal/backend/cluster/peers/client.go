@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"strconv"
 	"strings"
@@ -25,6 +26,10 @@ var errEnded = errors.New("has ended the connection")
 
 // Client makes requests to other members.
 type Client struct {
+	// Dial opens the connections below TLS; nil means TCP. It must be set before the first call, and before the
+	// client is passed to NewNetwork.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+
 	keys *Secrets
 	self func() Greeting
 
@@ -108,7 +113,9 @@ func (c *Client) transport() *http.Transport {
 	if ring := c.keys.ring.Load(); ring != c.ring {
 		c.closeIdle()
 		c.ring, c.http = ring, &http.Transport{
-			DialTLSContext:         ring.dial,
+			DialTLSContext: func(ctx context.Context, network, address string) (net.Conn, error) {
+				return c.dialTLS(ctx, ring.config, network, address)
+			},
 			WriteBufferSize:        writeBuffer,
 			ExpectContinueTimeout:  time.Second,
 			IdleConnTimeout:        clientIdle,

@@ -20,14 +20,18 @@ type gatherBuffer [gatherSize + 1<<10]byte
 
 var gatherBuffers = sync.Pool{New: func() any { return new(gatherBuffer) }}
 
-// dial connects to a member.
-func (r *ring) dial(ctx context.Context, network, address string) (net.Conn, error) {
-	tcp, err := (&net.Dialer{Timeout: 2 * connectTimeout}).DialContext(ctx, network, address)
+// dialTLS connects to a member.
+func (c *Client) dialTLS(ctx context.Context, config *tls.Config, network, address string) (net.Conn, error) {
+	dial := c.Dial
+	if dial == nil {
+		dial = (&net.Dialer{Timeout: 2 * connectTimeout}).DialContext
+	}
+	tcp, err := dial(ctx, network, address)
 	if err != nil {
 		return nil, err
 	}
 	records := &gatherer{Conn: conn{Conn: tcp, reads: true}}
-	secure := tls.Client(records, r.config)
+	secure := tls.Client(records, config)
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	if err := secure.HandshakeContext(ctx); err != nil {

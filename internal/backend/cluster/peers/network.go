@@ -52,7 +52,9 @@ var _ consensus.Network = (*Network)(nil)
 
 // NewNetwork returns a network without members, which makes its calls with c.
 func NewNetwork(c *Client) *Network {
-	return &Network{calls: c, streams: NewClient(c.keys, c.self), members: map[uint64]*member{}}
+	streams := NewClient(c.keys, c.self)
+	streams.Dial = c.Dial
+	return &Network{calls: c, streams: streams, members: map[uint64]*member{}}
 }
 
 // member is another member at an address.

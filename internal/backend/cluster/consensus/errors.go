@@ -1,0 +1,14 @@
+package consensus
+
+import "errors"
+
+// Errors with which a member stops. Runner.Err wraps them together with ErrStopped.
+var (
+	// ErrDiverged means that the member's log contradicts the log of the cluster, which happens after disks were
+	// rolled back. The member may hold acknowledged writes that the cluster has lost, so it keeps its data, and
+	// stops with this error again after every restart.
+	ErrDiverged = errors.New("this member's data has diverged from the cluster's")
+	// ErrLostEntries means that the member no longer has log entries that it acknowledged. Its committed history
+	// is a prefix of the cluster's, so it can rejoin under a new ID without losing anything.
+	ErrLostEntries = errors.New("this member's disk has lost log entries that it had acknowledged")
+)
