@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"io"
-	"log/slog"
 	"maps"
 	"net"
 	"os"
@@ -260,29 +259,23 @@ func trashIsKept(t *testing.T) {
 	require.Positive(t, emptied("3h", 5*time.Hour))
 }
 
-// clientLog returns the client's messages about an unreachable node and a
-// reachable one.
-func clientLog(t *testing.T, c *ellipticstest.Cluster, key, level string) string {
+// clientLog returns the log of a client that has one reachable and one
+// unreachable node, and sends one request that succeeds and one that fails.
+func clientLog(t *testing.T, c *ellipticstest.Cluster, key string, level any) string {
 	file := filepath.Join(t.TempDir(), "client.log")
-	lost := freePort(t)
-	p, err := config.ParseParameters(map[string]any{"nodes": c.Remote(0) + " " + lost, "logfile": file, key: level})
+	p, err := config.ParseParameters(map[string]any{"nodes": c.Remote(0) + " " + freePort(t), "logfile": file, key: level})
 	require.NoError(t, err)
 	cfg, err := p.ClientConfig(nil)
 	require.NoError(t, err)
-	for name, l := range map[string]slog.Level{"error": slog.LevelError, "warning": slog.LevelWarn, "info": slog.LevelInfo, "notice": slog.LevelInfo - 1, "debug": slog.LevelDebug} {
-		cfg.Logger.Log(context.Background(), l, "a message for "+name)
-	}
-	n, err := elliptics.New(cfg)
+	client, err := elliptics.New(cfg)
 	require.NoError(t, err)
-	require.Eventually(t, func() bool {
-		up, failed := false, false
-		for _, r := range n.Remotes() {
-			up = up || r.Connections > 0
-			failed = failed || r.Err != nil
-		}
-		return up && failed
-	}, 20*time.Second, time.Millisecond)
-	require.NoError(t, n.Close())
+	require.NoError(t, client.Settle(t.Context()))
+	s := client.NewSession(1)
+	_, err = s.WriteData(t.Context(), s.Key("key"), []byte("value"))
+	require.NoError(t, err)
+	_, err = s.WithGroups(2).Read(t.Context(), s.Key("key"), 0, 0)
+	require.ErrorIs(t, err, elliptics.ErrNoRoute)
+	require.NoError(t, client.Close())
 	b, err := os.ReadFile(file)
 	require.NoError(t, err)
 	return string(b)
@@ -296,16 +289,22 @@ func freePort(t *testing.T) string {
 	return l.Addr().String() + ":2"
 }
 
+// levelsFilter checks that each log level adds one kind of message.
 func levelsFilter(t *testing.T, key string) {
-	names := []string{"error", "warning", "info", "notice", "debug"}
+	messages := []string{
+		`level=WARN msg="cannot reach an elliptics node`,
+		`level=INFO msg="connected to an elliptics node"`,
+		`level=NOTICE msg="elliptics request failed" op=read`,
+		`level=DEBUG msg="elliptics request" op=write`,
+	}
 	c := ellipticstest.Start(t)
-	for i, level := range names {
-		log := clientLog(t, c, key, level)
-		for j, message := range names {
-			require.Equal(t, j <= i, strings.Contains(log, "a message for "+message), "%s %s", level, message)
+	for number, name := range []string{"data", "error", "info", "notice", "debug"} {
+		for _, level := range []any{number, name} {
+			log := clientLog(t, c, key, level)
+			for i, message := range messages {
+				require.Equal(t, i < number, strings.Contains(log, message), "level %v, message %s, log:\n%s", level, message, log)
+			}
 		}
-		require.Equal(t, i >= 1, strings.Contains(log, "cannot reach"), level)
-		require.Equal(t, i >= 4, strings.Contains(log, "connected to an elliptics node"), level)
 	}
 }
 

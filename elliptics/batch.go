@@ -37,6 +37,7 @@ func (s *Session) Batch(ctx context.Context, ops []Op) {
 	}
 	if err != nil {
 		for i := range ops {
+			s.client.logRequest(ctx, requestLog{op: ops[i].name(), key: ops[i].Key, group: s.groups[0], route: o}, err)
 			fail(&ops[i], o.name(), err)
 		}
 		return
@@ -62,6 +63,7 @@ func (s *Session) Batch(ctx context.Context, ops []Op) {
 		if err == nil {
 			err = answer.status()
 		}
+		s.client.logRequest(ctx, requestLog{op.name(), op.Key, s.groups[0], o, began}, err)
 		if err != nil {
 			fail(op, o.name(), err)
 			return

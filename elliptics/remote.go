@@ -112,7 +112,7 @@ func (r *remote) connected(slot int, c *conn, h hello) {
 		r.backends[b.Backend] = b
 	}
 	if r.up++; r.reported || r.up == 1 {
-		r.client.cfg.Logger.Debug("connected to an elliptics node", "remote", r.name.String(), "version", h.handshake.Version, "backends", len(r.backends))
+		r.client.cfg.Logger.Log(r.ctx, LevelConnections, "connected to an elliptics node", "remote", r.name.String(), "version", h.handshake.Version, "backends", len(r.backends))
 	}
 	r.reported, r.lastErr = false, nil
 	r.client.update()
@@ -275,7 +275,7 @@ func (r *remote) watch() {
 				continue
 			}
 			if err := r.discover(); err != nil {
-				r.client.cfg.Logger.Debug("could not read the route list", "remote", r.name.String(), "error", err)
+				r.client.cfg.Logger.Log(r.ctx, LevelFailures, "could not read the route list", "remote", r.name.String(), "error", err)
 			}
 			r.client.markListed()
 		}

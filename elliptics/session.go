@@ -128,20 +128,22 @@ func (s *Session) Key(name string) Key { return wire.HashID(s.namespace, name) }
 // request sends one command to the owner of a key in one group.
 func (s *Session) request(ctx context.Context, op string, group uint32, h wire.Header, attr *wire.IOAttr, data [][]byte) (*call, error) {
 	o, c, err := s.connection(group, h.ID)
+	var p *call
+	var began time.Time
 	if err == nil {
 		s.address(&h, group, o)
-		began := o.remote.stats.begin(1)
-		var p *call
+		began = o.remote.stats.begin(1)
 		p, err = c.send(ctx, h, attr, data, s.timeout)
 		o.remote.stats.end(ctx, began, p, err)
 		if err == nil {
 			err = p.status()
 		}
-		if err == nil {
-			return p, nil
-		}
 	}
-	return nil, &Error{Op: op, Group: group, Remote: o.name(), Key: h.ID, Err: err}
+	s.client.logRequest(ctx, requestLog{op, h.ID, group, o, began}, err)
+	if err != nil {
+		return nil, &Error{Op: op, Group: group, Remote: o.name(), Key: h.ID, Err: err}
+	}
+	return p, nil
 }
 
 // connection returns the owner of a key, and a connection to it.

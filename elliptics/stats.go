@@ -6,8 +6,6 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
-
-	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
 // RequestStats counts the requests of sessions to one node since the client
@@ -58,9 +56,7 @@ func (s *requestStats) end(ctx context.Context, began time.Time, answer *call, e
 		}
 		return
 	}
-	switch answer.last().header.Status {
-	case wire.OK, wire.ErrNotFound, wire.ErrConflict, wire.ErrTooBig:
-	default:
+	if !isRoutine(answer.last().header.Status) {
 		s.refused.Add(1)
 	}
 	took := time.Since(began)

@@ -124,8 +124,8 @@ storage:
     nonblockingiothreadnum: 256   # parallel small requests
     maxthreads: 100       # parallel operations; used by the storage driver in other registries only
     #nodeflags: [mix_states]      # no_csum, no_route_list, randomize_states
-    #loglevel: warning    # of the client; also called verbosity
-    #verbosity: 1
+    #loglevel: warning    # of the Elliptics client
+    #verbosity: 1         # the same as loglevel; takes precedence
     #logfile: /var/log/elliptics-client.log
   # Distribution's keys, ignored:
   #redirect: {disable: true}

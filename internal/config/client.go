@@ -86,7 +86,22 @@ func (p *Parameters) clientLogger() (*slog.Logger, error) {
 			return nil, fmt.Errorf("%slogfile: %w", prefix, err)
 		}
 	}
-	return slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: level})), nil
+	return slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: level, ReplaceAttr: nameLevel})), nil
+}
+
+// nameLevel prints the client's own levels by their names in the configuration,
+// instead of as DEBUG+3 and DEBUG+2.
+func nameLevel(_ []string, a slog.Attr) slog.Attr {
+	if a.Key != slog.LevelKey {
+		return a
+	}
+	switch a.Value.Any() {
+	case elliptics.LevelConnections:
+		return slog.String(a.Key, "INFO")
+	case elliptics.LevelFailures:
+		return slog.String(a.Key, "NOTICE")
+	}
+	return a
 }
 
 // CheckLogFile returns the error that ClientConfig would return, without leaving
@@ -106,8 +121,8 @@ func (p *Parameters) CheckLogFile() error {
 	return nil
 }
 
-// logFile opens a file for each message: there are few of them, and the file
-// may be rotated at any time.
+// logFile opens the file anew for each message, so that it can be rotated at any
+// time without a signal.
 type logFile string
 
 func (f logFile) Write(b []byte) (int, error) {

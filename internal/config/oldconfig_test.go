@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
@@ -34,7 +35,7 @@ func file(t *testing.T, text string) string {
 }
 
 func TestOldConfigurations(t *testing.T) {
-	debug, errors := slog.LevelDebug, slog.LevelError
+	debug, errors := slog.LevelDebug, slog.LevelWarn
 	for name, c := range map[string]struct {
 		file    string
 		env     []string
@@ -206,7 +207,6 @@ func TestOldConfigurationsThatAreRefused(t *testing.T) {
 		"a bad verbosity":   {file(t, "storage: elliptics\nelliptics_nodes: a:1:2\nelliptics_verbosity: blabla\n"), nil, `elliptics_verbosity: bad value "blabla"; expected data, error, warning, info, notice or debug`},
 		"a bad flag":        {file(t, "storage: elliptics\nelliptics_nodes: a:1:2\nelliptics_node_flags: [mix_stats]\n"), nil, "elliptics_node_flags: unknown flag mix_stats; did you mean mix_states?"},
 		"a bad family":      {file(t, "storage: elliptics\nelliptics_nodes: a:1\nelliptics_addr_family: 4\n"), nil, `elliptics_addr_family: bad value "4"`},
-		"a contradiction":   {file(t, "storage: elliptics\nelliptics_nodes: a:1:2\nelliptics_verbosity: 1\nelliptics_loglevel: debug\n"), nil, "elliptics_loglevel and elliptics_verbosity contradict each other"},
 		"a strange include": {file(t, "dev:\n  storage: elliptics\n  include: 5\n"), nil, `dev.include: bad value "5"; expected the name of a flavor`},
 		"a lost include":    {file(t, "dev:\n  storage: elliptics\n  include: nowhere\nprod:\n  storage: elliptics\n"), nil, "flavor dev includes nowhere, which is not in the file"},
 		"endless includes":  {file(t, endless), nil, "flavor dev includes more than 1000 others"},
@@ -254,5 +254,22 @@ func TestNewFilesAreNotOld(t *testing.T) {
 	} {
 		isOld, _ := config.IsOld([]byte(text))
 		require.Equal(t, old, isOld, text)
+	}
+}
+
+// The Python driver's sample file has both keys, and users change only the first.
+func TestVerbosityTakesPrecedence(t *testing.T) {
+	environment(t)
+	for verbosity, want := range []slog.Level{slog.LevelError, slog.LevelWarn, elliptics.LevelConnections, elliptics.LevelFailures, slog.LevelDebug} {
+		for _, format := range []string{
+			"storage: elliptics\nelliptics_nodes: a:1:2\nelliptics_verbosity: %d\nelliptics_loglevel: debug\n",
+			"version: 0.1\nstorage: {elliptics: {nodes: a:1:2, verbosity: %d, loglevel: debug}}\n",
+		} {
+			s, err := config.Load(file(t, fmt.Sprintf(format, verbosity)))
+			require.NoError(t, err)
+			require.Equal(t, want, *s.Storage.LogLevel)
+			warned := strings.Contains(strings.Join(s.Warnings, "\n"), "loglevel: ignored, because verbosity takes precedence")
+			require.Equal(t, want != slog.LevelDebug, warned, "%q", s.Warnings)
+		}
 	}
 }

@@ -10,12 +10,14 @@ import (
 	"net/url"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 	"unicode"
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
@@ -290,39 +292,27 @@ func setSize[T int | int64](to *T, n *yaml.Node, least, most int64) error {
 	return unexpectedIf(!ok || size < least || size > most)
 }
 
-// levels are the log levels of the old client, by their old numbers. warning was
-// added later, without a number.
-var levels = []struct {
-	name  string
-	level slog.Level
-}{
-	{"data", slog.LevelError},
-	{"error", slog.LevelError},
-	{"info", slog.LevelInfo},
-	{"notice", slog.LevelInfo - 1},
-	{"debug", slog.LevelDebug},
-	{"warning", slog.LevelWarn},
+// clientLogLevels maps the log levels of the Python driver, by name and by number, to
+// the least severe message of the client that each one shows.
+var clientLogLevels = map[string]slog.Level{
+	"0": slog.LevelError, "data": slog.LevelError, // the client logs nothing at this level
+	"1": slog.LevelWarn, "error": slog.LevelWarn, "warning": slog.LevelWarn, "warn": slog.LevelWarn,
+	"2": elliptics.LevelConnections, "info": elliptics.LevelConnections,
+	"3": elliptics.LevelFailures, "notice": elliptics.LevelFailures,
+	"4": elliptics.LevelRequests, "debug": elliptics.LevelRequests,
 }
 
 const wantLevel = "data, error, warning, info, notice or debug, or the old numbers 0 (data), 1 (error), 2 (info), 3 (notice), 4 (debug)"
 
 func setLevel(to **slog.Level, n *yaml.Node) error {
 	s, _ := text(n)
-	s = strings.TrimSpace(s)
-	i, isNumber := parseNumber(s)
-	if !isNumber {
-		i = int64(slices.IndexFunc(levels, func(l struct {
-			name  string
-			level slog.Level
-		}) bool {
-			return strings.EqualFold(s, l.name) || strings.EqualFold(s, "warn") && l.name == "warning"
-		}))
+	s = strings.ToLower(strings.TrimSpace(s))
+	if i, isNumber := parseNumber(s); isNumber {
+		s = strconv.FormatInt(i, 10)
 	}
-	if i < 0 || isNumber && i > 4 {
-		return errUnexpected
-	}
-	*to = &levels[i].level
-	return nil
+	level, ok := clientLogLevels[s]
+	*to = &level
+	return unexpectedIf(!ok)
 }
 
 // oldNames maps the option names of the Python driver, which are also accepted.
@@ -434,15 +424,20 @@ func (d *decoder) parameters(n *yaml.Node, prefix string) Parameters {
 			d.refuse(prefix+key, "bad value"+shown(key, value)+": "+err.Error())
 			continue
 		}
-		if name == "verbosity" {
-			name = "loglevel" // an alias
-		}
 		if other, twice := given[name]; twice && !reflect.DeepEqual(alone, values[name]) {
 			first, second := min(other, key), max(other, key)
 			d.wrong = append(d.wrong, mistake{line: n.Content[i].Line, text: fmt.Sprintf("%s%s and %s%s contradict each other; give one of them", prefix, first, prefix, second)})
 		}
 		given[name], values[name] = key, alone
 		_ = param.set(&p, value) // as above
+	}
+	// The Python driver's sample file sets both keys, and the driver reads only
+	// elliptics_verbosity.
+	if verbosity, loglevel := values["verbosity"], values["loglevel"]; verbosity != nil && loglevel != nil {
+		p.LogLevel = verbosity.LogLevel
+		if *verbosity.LogLevel != *loglevel.LogLevel {
+			d.warn(prefix+given["loglevel"], "ignored, because "+given["verbosity"]+" takes precedence; remove one of the two")
+		}
 	}
 	for _, node := range p.Nodes {
 		if err := checkNode(node); err != nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
@@ -190,9 +191,9 @@ var logLevels = func() (f struct {
 	bad  []any
 }) {
 	for v, want := range map[any]slog.Level{
-		"data": slog.LevelError, "error": slog.LevelError, "warning": slog.LevelWarn, "info": slog.LevelInfo,
-		"notice": slog.LevelInfo - 1, "debug": slog.LevelDebug, "DEBUG": slog.LevelDebug,
-		0: slog.LevelError, 1: slog.LevelError, 2: slog.LevelInfo, 3: slog.LevelInfo - 1, 4: slog.LevelDebug, "4": slog.LevelDebug,
+		"data": slog.LevelError, "error": slog.LevelWarn, "warning": slog.LevelWarn, "info": elliptics.LevelConnections,
+		"notice": elliptics.LevelFailures, "debug": slog.LevelDebug, "DEBUG": slog.LevelDebug,
+		0: slog.LevelError, 1: slog.LevelWarn, 2: elliptics.LevelConnections, 3: elliptics.LevelFailures, 4: slog.LevelDebug, "4": slog.LevelDebug,
 	} {
 		f.good = append(f.good, form{v, func(p config.Parameters) bool { return *p.LogLevel == want }})
 	}
@@ -292,8 +293,7 @@ func TestBothNames(t *testing.T) {
 	contradict(map[string]any{"nodes": "a:1:2", "elliptics_nodes": "b:1:2"}, "elliptics_nodes", "nodes")
 	contradict(map[string]any{"nodes": "a:1:2", "groups": "1", "elliptics_groups": "[1, 2]"}, "elliptics_groups", "groups")
 	contradict(map[string]any{"nodes": "a:1:2", "waittimeout": "5s", "elliptics_wait_timeout": 60}, "elliptics_wait_timeout", "waittimeout")
-	contradict(map[string]any{"nodes": "a:1:2", "loglevel": "debug", "verbosity": 1}, "loglevel", "verbosity")
-	contradict(map[string]any{"nodes": "a:1:2", "elliptics_loglevel": "debug", "elliptics_verbosity": "error"}, "elliptics_loglevel", "elliptics_verbosity")
+	contradict(map[string]any{"nodes": "a:1:2", "verbosity": "debug", "elliptics_verbosity": 1}, "elliptics_verbosity", "verbosity")
 
 	p, err := config.ParseParameters(map[string]any{ // the same by two names is no contradiction
 		"nodes": list("a:1:2", "b:1:2"), "elliptics_nodes": "a:1:2 b:1:2",
