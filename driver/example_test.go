@@ -40,7 +40,7 @@ func ExampleNew() {
 		panic(err)
 	}
 	defer client.Close()
-	if err := client.Wait(ctx, 1); err != nil { // until group 1 is reachable
+	if err := client.Settle(ctx); err != nil { // until every node has been tried
 		panic(err)
 	}
 	d, err := driver.New(ctx, client, driver.Parameters{Groups: []uint32{1}}, driver.Options{})

@@ -44,7 +44,9 @@ type Config struct {
 	// Dial opens connections; network is tcp4, tcp6 or unix. Default: the
 	// operating system's sockets.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
-	// Logger receives connection events. Default: nothing is logged.
+	// Logger receives a warning for each unreachable node, and details at
+	// LevelConnections, LevelFailures, and LevelRequests. Default: nothing is
+	// logged.
 	Logger *slog.Logger
 }
 
@@ -105,7 +107,7 @@ type Client struct {
 
 // New validates the configuration and starts to connect in the background. An
 // unreachable server is not an error: the client keeps trying, and requests
-// fail with ErrNoRoute until it connects.
+// fail with ErrNoRoute until it connects. Call Settle before the first request.
 func New(cfg Config) (*Client, error) {
 	if err := cfg.fill(); err != nil {
 		return nil, fmt.Errorf("elliptics: %w", err)
@@ -153,10 +155,14 @@ func (c *Client) spawn(f func()) {
 }
 
 // Wait returns when at least one node is connected and has announced its
-// backends. Given groups, it also waits until each of them has a backend or
-// every known node, from Config.Remotes and from a route list, was tried: an
-// unreachable group is not an error. If ctx ends before a node is connected,
-// the error holds the cause for each remote.
+// backends. Given groups, it also waits until each of them has a backend, or
+// until every known node has been tried; an unreachable group is not an error.
+// If ctx ends before a node is connected, the error holds the cause for each
+// remote.
+//
+// When Wait returns, the client may still be connecting to other nodes. A write
+// can then fail in groups that were not named, or reach the wrong node of a
+// group that has several. Call Settle instead before the first write.
 func (c *Client) Wait(ctx context.Context, groups ...uint32) error {
 	for {
 		c.mu.Lock()
@@ -179,8 +185,9 @@ func (c *Client) Wait(ctx context.Context, groups ...uint32) error {
 	}
 }
 
-// Settle returns when every known node, from Config.Remotes and from a route
-// list, was tried; Remotes then reports which of them are unreachable. It fails
+// Settle returns when the client has tried to connect to every known node, from
+// Config.Remotes and from a route list, so that the routing table is as complete
+// as it can be. Remotes then reports which nodes are unreachable. Settle fails
 // as Wait does.
 func (c *Client) Settle(ctx context.Context) error { return c.Wait(ctx, noGroup) }
 

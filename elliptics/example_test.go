@@ -41,7 +41,7 @@ func exampleClient() (n *elliptics.Client, stop func()) {
 	if err != nil {
 		panic(err)
 	}
-	if err := n.Wait(context.Background()); err != nil {
+	if err := n.Settle(context.Background()); err != nil {
 		panic(err)
 	}
 	return n, func() {
@@ -62,7 +62,7 @@ func Example() {
 	defer n.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	if err := n.Wait(ctx); err != nil {
+	if err := n.Settle(ctx); err != nil {
 		fmt.Println(err)
 		return
 	}

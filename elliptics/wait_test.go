@@ -38,6 +38,31 @@ func TestWaitForGroups(t *testing.T) {
 	}
 }
 
+// A group with two nodes has a backend as soon as one is connected. Settle also
+// waits for the second, without which keys would be routed to the wrong node.
+func TestSettleWaitsForEveryNodeOfAGroup(t *testing.T) {
+	t.Parallel()
+	second := startFake(t, nil)
+	first := startFake(t, func(f *fake) { f.nodes = append(f.nodes, second.addr()) })
+	release := make(chan struct{})
+	client := open(t, []string{first.remote()}, func(c *elliptics.Config) {
+		c.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+			if address != first.ln.Addr().String() {
+				select {
+				case <-release:
+				case <-ctx.Done():
+				}
+			}
+			return new(net.Dialer).DialContext(ctx, network, address)
+		}
+	})
+	require.NoError(t, client.Wait(t.Context(), 1))
+	require.Len(t, client.Backends(1), 1)
+	close(release)
+	require.NoError(t, client.Settle(t.Context()))
+	require.Len(t, client.Backends(1), 2)
+}
+
 // Waiting ends even if the node of a group is unreachable or no node has the
 // group.
 func TestWaitForUnreachableGroups(t *testing.T) {

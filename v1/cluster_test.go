@@ -41,6 +41,7 @@ func connect(t *testing.T, remotes []string, edit func(*elliptics.Config)) *elli
 		}
 		return true
 	}, patience, 5*time.Millisecond, "the nodes cannot be reached")
+	require.NoError(t, n.Settle(deadline(t))) // other groups may be on nodes from the route list
 	return n
 }
 
