@@ -7,7 +7,7 @@ GO ?= go
 # is linked by the system's linker.
 export CGO_ENABLED ?= 0
 
-.PHONY: help build test race clocks e2e-clocks lint e2e fuzz whole soak bench bench-compare cover dist clean
+.PHONY: help build test test-elliptics race clocks e2e-clocks lint e2e fuzz whole soak bench bench-compare cover dist clean
 
 help: ## say what there is
 	@sed -nE 's/^([a-z0-9-]+): ## (.*)/  make \1	\2/p' Makefile
@@ -17,6 +17,9 @@ build: ## build ./elliptics-registry
 
 test: ## run the tests: four minutes; they need only Go
 	$(GO) test ./...
+
+test-elliptics: ## test the client and the driver on three local groups, or on ELLIPTICS_TEST_REMOTES
+	GO="$(GO)" tools/test-elliptics.sh
 
 # The race detector needs cgo; pebble's tag keeps it from compiling Zstandard in C.
 # Each program would sleep for a second before it ends.

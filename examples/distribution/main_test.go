@@ -39,6 +39,7 @@ func TestServesFromElliptics(t *testing.T) {
 		require.NoError(t, os.WriteFile(config, []byte(edit.Replace(string(text))), 0o600))
 		var log bytes.Buffer
 		cmd := exec.Command(program, "serve", config)
+		cmd.Env = append(os.Environ(), "OTEL_TRACES_EXPORTER=none") // the default is a collector on localhost
 		cmd.Stderr = &log
 		require.NoError(t, cmd.Start())
 		t.Cleanup(func() {

@@ -1,0 +1,163 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"encoding/json"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// manualPage hands out the code blocks of a Markdown file in order.
+type manualPage struct {
+	t      *testing.T
+	blocks [][]string // each holds the whole block, its language, and its text
+}
+
+var codeBlock = regexp.MustCompile("(?ms)^```(\\w*)\n(.*?)^```$")
+
+// readManualPage reads a file of the repository. replace lists pairs of old and new
+// text, such as the addresses on the page and those of the test.
+func readManualPage(t *testing.T, path string, replace ...string) *manualPage {
+	text, err := os.ReadFile(filepath.Join("..", path))
+	require.NoError(t, err)
+	return &manualPage{t, codeBlock.FindAllStringSubmatch(strings.NewReplacer(replace...).Replace(string(text)), -1)}
+}
+
+// next returns the next block, which must be in the given language.
+func (p *manualPage) next(language string) string {
+	p.t.Helper()
+	require.NotEmpty(p.t, p.blocks, "a block of %s is missing", language)
+	block := p.blocks[0]
+	p.blocks = p.blocks[1:]
+	require.Equal(p.t, language, block[1], block[0])
+	return block[2]
+}
+
+// skipTo drops the blocks before the next one in the given language.
+func (p *manualPage) skipTo(language string) {
+	for len(p.blocks) > 0 && p.blocks[0][1] != language {
+		p.blocks = p.blocks[1:]
+	}
+}
+
+// save writes the next block to a file.
+func (p *manualPage) save(language, path string) {
+	p.t.Helper()
+	require.NoError(p.t, os.MkdirAll(filepath.Dir(path), 0o700))
+	require.NoError(p.t, os.WriteFile(path, []byte(p.next(language)), 0o600))
+}
+
+// run runs the commands of the next block in dir, and compares their output with the
+// block's, if it shows any. A command that ends with & runs until the test ends; run
+// waits until it prints a line that matches ready.
+func (p *manualPage) run(dir string, env []string, ready *regexp.Regexp) {
+	p.t.Helper()
+	var got, want string
+	for line := range strings.Lines(p.next("console")) {
+		script, isCommand := strings.CutPrefix(line, "$ ")
+		if !isCommand {
+			want += line
+			continue
+		}
+		script, inBackground := strings.CutSuffix(script, " &\n")
+		if inBackground {
+			script = "exec env " + script
+		}
+		cmd := exec.Command("sh", "-c", script)
+		cmd.Dir = dir
+		cmd.Env = append(append(os.Environ(), env...), "PATH="+bin+":"+os.Getenv("PATH"))
+		if inBackground {
+			_, err := launch(p.t, ready, cmd)
+			require.NoError(p.t, err)
+			continue
+		}
+		out, err := cmd.CombinedOutput()
+		require.NoError(p.t, err, "%s%s", line, out)
+		got += string(out)
+	}
+	if want != "" {
+		require.Equal(p.t, want, got)
+	}
+}
+
+// Every file and command of docs/elliptics.md works as printed, with other ports. Only
+// ioserv.json is merely parsed, because no distribution packages dnet_ioserv.
+func TestEllipticsPage(t *testing.T) {
+	t.Parallel()
+	var replace []string
+	ports := make(map[string]string)
+	for _, printed := range []string{":1025", ":1026", ":1027", ":5000", ":5001"} {
+		ports[printed] = ":" + freePort(t)
+		replace = append(replace, printed, ports[printed])
+	}
+	page := readManualPage(t, "docs/elliptics.md", replace...)
+	dir := t.TempDir()
+	docker := startDocker(t)
+	helloImage(t, docker, "my-image", 8<<20)
+	pushAndPull := func(registry string) {
+		t.Helper()
+		image := registry + "/my-image"
+		must(t, docker, "docker", "tag", "my-image", image)
+		must(t, docker, "docker", "push", image)
+		// Docker would not download layers that it already has.
+		must(t, nil, "skopeo", "copy", "--src-tls-verify=false", "docker://"+image, "dir:"+t.TempDir())
+	}
+
+	page.run(dir, nil, nodeLine)
+	page.save("yaml", filepath.Join(dir, "old.yml"))
+	page.run(dir, nil, registryLine)
+	page.run(dir, docker, nil)
+	pushAndPull("localhost" + ports[":5000"])
+	log, err := os.ReadFile(filepath.Join(dir, "elliptics.log"))
+	require.NoError(t, err)
+	require.Contains(t, string(log), "connected to an elliptics node")
+	page.run(dir, nil, nil) // convert-config
+
+	clone, err := filepath.Abs("..")
+	require.NoError(t, err)
+	require.NoError(t, os.Symlink(clone, filepath.Join(dir, "elliptics-registry")))
+	module := filepath.Join(dir, "module")
+	page.save("go", filepath.Join(module, "main.go"))
+	page.run(module, nil, nil)
+	page.save("yaml", filepath.Join(module, "distribution.yml"))
+	page.run(module, nil, regexp.MustCompile(`listening on (\S+)`))
+	pushAndPull("localhost" + ports[":5001"])
+
+	page.save("go", filepath.Join(module, "hello", "main.go"))
+	page.run(module, nil, nil)
+
+	require.True(t, json.Valid([]byte(page.next("json"))))
+	require.Empty(t, page.blocks, "the page has blocks that this test does not run")
+}
+
+// The README's configuration stores images in all three groups, and its import line is
+// the one that TestEllipticsPage compiles.
+func TestEllipticsInReadme(t *testing.T) {
+	t.Parallel()
+	var nodes []*process
+	var replace []string
+	for _, group := range []string{"1", "2", "3"} {
+		n := runNode(t, "--group", group, "--data", t.TempDir(), "--listen", "127.0.0.1:0")
+		nodes, replace = append(nodes, n), append(replace, "db"+group+":1025:2", n.addr)
+	}
+	readme := readManualPage(t, "README.md", replace...)
+	config := filepath.Join(t.TempDir(), "old.yml")
+	readme.skipTo("yaml")
+	readme.save("yaml", config)
+	registry := serve(t, "--config", config)
+	image := "docker://" + registry.addr + "/my-image"
+	must(t, nil, "skopeo", "copy", "--dest-tls-verify=false", "docker-archive:"+imageTar(t), image)
+	nodes[0].kill()
+	must(t, nil, "skopeo", "copy", "--src-tls-verify=false", image, "dir:"+t.TempDir())
+
+	page := readManualPage(t, "docs/elliptics.md")
+	page.skipTo("go")
+	require.Contains(t, page.next("go"), strings.TrimPrefix(readme.next("go"), "import "))
+}
