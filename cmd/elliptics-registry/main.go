@@ -59,8 +59,10 @@ func command() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "elliptics-registry",
 		Short: "A container registry that stores images in Elliptics",
-		Long: `elliptics-registry is a container registry that stores images in a local directory, or
-replicated on the nodes of an Elliptics cluster. To try it: elliptics-registry serve`,
+		Long: `elliptics-registry is a container registry that stores images in a local directory, on a
+self-forming cluster of registries, or on Elliptics servers.
+
+To try it: elliptics-registry serve`,
 		Version:           programVersion(),
 		SilenceErrors:     true,
 		SilenceUsage:      true,
