@@ -31,9 +31,9 @@ func healthCommand() *cobra.Command {
 		Use:   "health",
 		Short: "Check whether the registry on this machine is healthy",
 		Long: `Check the registry that runs on this machine with the same configuration or data directory.
-It is healthy if it can reach a majority of the groups (/readyz). If something is wrong
-nevertheless, such as a full disk, it says so. The health check of the container image uses
-this command.
+It is healthy if pulls work (/readyz). Other problems, such as a full disk or a group that is
+being backfilled, are printed as well. The health check of the container image uses this
+command.
 
 Exit status: 0 healthy, 1 not healthy or not running, 2 wrong usage.`,
 		Args: cobra.NoArgs,

@@ -15,8 +15,8 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} returns 503: too few groups respond."
-          description: "Restart the groups that /readyz lists as away."
+          summary: "{{ $labels.instance }} returns 503: too few groups are reachable and in sync."
+          description: "Run elliptics-registry health for the reasons, and restart the nodes that are down."
       - alert: RegistryClusterWeak
         expr: elliptics_registry_cluster_may_fail < 1 and elliptics_registry_cluster_machines > 2
         for: 5m
@@ -31,6 +31,13 @@ groups:
         annotations:
           summary: "Group {{ $labels.group }} does not respond; the loss of another group may stop the registry."
           description: "Restart it before another one fails. After days, run elliptics-registry scrub."
+      - alert: RegistryGroupBackfilling
+        expr: elliptics_registry_group_backfilling == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.group }} is not part of the quorum until it is backfilled."
+          description: "Keep all other nodes running. If the backfill does not end, the registry's log says why."
       - alert: RegistryNodeAway
         expr: elliptics_registry_node_up == 0
         for: 5m

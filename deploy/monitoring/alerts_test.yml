@@ -22,7 +22,7 @@ tests:
         alertname: RegistryNotReady
         exp_alerts:
           - exp_labels: {"instance": "a", "severity": "critical"}
-            exp_annotations: {"summary": "a returns 503: too few groups respond.", "description": "Restart the groups that /readyz lists as away."}
+            exp_annotations: {"summary": "a returns 503: too few groups are reachable and in sync.", "description": "Run elliptics-registry health for the reasons, and restart the nodes that are down."}
   - name: RegistryClusterWeak
     interval: 1m
     input_series:
@@ -44,6 +44,17 @@ tests:
         exp_alerts:
           - exp_labels: {"group": "2", "severity": "warning"}
             exp_annotations: {"summary": "Group 2 does not respond; the loss of another group may stop the registry.", "description": "Restart it before another one fails. After days, run elliptics-registry scrub."}
+  - name: RegistryGroupBackfilling
+    interval: 1m
+    input_series:
+      - {series: 'elliptics_registry_group_backfilling{group="2"}', values: '0 1x60'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: RegistryGroupBackfilling, exp_alerts: []}
+      - eval_time: 15m
+        alertname: RegistryGroupBackfilling
+        exp_alerts:
+          - exp_labels: {"group": "2", "severity": "warning"}
+            exp_annotations: {"summary": "Group 2 is not part of the quorum until it is backfilled.", "description": "Keep all other nodes running. If the backfill does not end, the registry's log says why."}
   - name: RegistryNodeAway
     interval: 1m
     input_series:
@@ -175,6 +186,7 @@ tests:
       - {series: 'elliptics_registry_cluster_may_fail{instance="a"}', values: '0x600'}
       - {series: 'elliptics_registry_cluster_machines{instance="a"}', values: '2x600'}
       - {series: 'elliptics_registry_group_up{group="2"}', values: '1x600'}
+      - {series: 'elliptics_registry_group_backfilling{group="2"}', values: '0x600'}
       - {series: 'elliptics_registry_node_up{node="n"}', values: '1x600'}
       - {series: 'elliptics_registry_group_full{group="2"}', values: '0x600'}
       - {series: 'elliptics_registry_disk_free_bytes{group="1"}', values: '50x600'}
@@ -194,6 +206,7 @@ tests:
       - {eval_time: 450m, alertname: RegistryNotReady, exp_alerts: []}
       - {eval_time: 450m, alertname: RegistryClusterWeak, exp_alerts: []}
       - {eval_time: 450m, alertname: RegistryGroupAway, exp_alerts: []}
+      - {eval_time: 450m, alertname: RegistryGroupBackfilling, exp_alerts: []}
       - {eval_time: 450m, alertname: RegistryNodeAway, exp_alerts: []}
       - {eval_time: 450m, alertname: RegistryGroupFull, exp_alerts: []}
       - {eval_time: 450m, alertname: RegistryDiskNearlyFull, exp_alerts: []}

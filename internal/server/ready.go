@@ -27,10 +27,22 @@ const (
 	statusUnavailable = "unavailable" // requests result in 503
 )
 
+// The states of a group.
+const (
+	groupUp          = "up"
+	groupAway        = "away"
+	groupReadOnly    = "read-only"
+	groupFull        = "full"
+	groupBackfilling = "backfilling" // takes writes, but is not part of the read quorum
+	groupPartial     = "partial"     // some of its nodes are missing
+)
+
 // GroupState is a group in /readyz.
 type GroupState struct {
 	Group uint32 `json:"group"`
-	State string `json:"state"` // up, full, read-only, or away
+	State string `json:"state"` // up, backfilling, partial, full, read-only, or away
+
+	backfilling bool // also set if State names a more urgent problem
 }
 
 // Condition is the response of /readyz. It is public, so it has no addresses.
@@ -93,27 +105,35 @@ func (r *readiness) condition(ctx context.Context) Condition {
 	c := Condition{Status: statusOK, Needed: len(probes)/2 + 1, Groups: []GroupState{}}
 	up, written := 0, 0
 	for _, p := range probes {
-		state := "up"
+		g := GroupState{Group: p.Group, State: groupUp, backfilling: p.Backfilling()}
+		problem := func(state, reason string) { // the last call determines the state
+			g.State = state
+			c.Reasons = append(c.Reasons, fmt.Sprintf("group %d %s", p.Group, reason))
+		}
+		if p.Gaps.Nodes > 0 {
+			problem(groupPartial, "has a node that is unreachable or has a different disk")
+		}
+		if g.backfilling {
+			problem(groupBackfilling, "is not part of the quorum until it is backfilled")
+		}
 		switch {
+		case p.Err != nil && r.cluster != nil:
+			g.State = groupAway
 		case p.Err != nil:
-			state = "away"
-			if r.cluster == nil {
-				c.Reasons = append(c.Reasons, fmt.Sprintf("group %d does not answer", p.Group))
-			}
+			problem(groupAway, "does not answer")
 		case slices.Contains(readOnly, p.Group):
-			state = "read-only"
-			c.Reasons = append(c.Reasons, fmt.Sprintf("group %d is read-only, as after a disk error", p.Group))
-			up++
+			problem(groupReadOnly, "is read-only, as after a disk error")
 		case slices.Contains(full, p.Group):
-			state = "full"
-			c.Reasons = append(c.Reasons, fmt.Sprintf("group %d has no space left", p.Group))
-			up++
+			problem(groupFull, "has no space left")
 		default:
-			up++
 			written++
 		}
-		c.Groups = append(c.Groups, GroupState{p.Group, state})
+		if p.Err == nil {
+			up++
+		}
+		c.Groups = append(c.Groups, g)
 	}
+	canRead := replica.CanRead(probes)
 	nodesAway := 0
 	for _, n := range r.nodes() {
 		if n.Connections == 0 {
@@ -123,7 +143,7 @@ func (r *readiness) condition(ctx context.Context) Condition {
 	if nodesAway > 0 {
 		c.Reasons = append(c.Reasons, fmt.Sprintf("unreachable nodes: %d", nodesAway))
 	}
-	if up >= c.Needed && written < c.Needed {
+	if canRead && written < c.Needed {
 		lack := "have space"
 		if len(readOnly) > 0 {
 			lack = "take writes"
@@ -142,11 +162,14 @@ func (r *readiness) condition(ctx context.Context) Condition {
 			c.Reasons = append(c.Reasons, "this machine does not have everything yet")
 		}
 	}
-	if up < c.Needed {
+	if !canRead {
 		c.Status = statusUnavailable
 		reason := fmt.Sprintf("%d of %d groups answer, but %d are needed", up, len(probes), c.Needed)
-		if r.cluster != nil {
+		switch {
+		case r.cluster != nil:
 			reason = "too few machines of the cluster answer"
+		case up >= c.Needed:
+			reason = "pulls fail because too few groups are in sync and have all their nodes"
 		}
 		c.Reasons = append(c.Reasons, reason)
 	}
@@ -199,7 +222,9 @@ func (r *readiness) numbers() metrics.Health {
 	c := r.condition(context.Background())
 	h := metrics.Health{Ready: c.Status != statusUnavailable, Degraded: c.Status == statusDegraded}
 	for _, g := range c.Groups {
-		h.Groups = append(h.Groups, metrics.GroupHealth{Group: g.Group, Up: g.State != "away", Full: g.State == "full", ReadOnly: g.State == "read-only"})
+		h.Groups = append(h.Groups, metrics.GroupHealth{
+			Group: g.Group, Up: g.State != groupAway, Full: g.State == groupFull, ReadOnly: g.State == groupReadOnly, Backfilling: g.backfilling,
+		})
 	}
 	return h
 }

@@ -15,9 +15,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
 )
 
 var update = flag.Bool("update", false, "write the golden lists of metrics")
@@ -47,7 +49,7 @@ func scrape(t *testing.T, debug string, c *ellipticstest.Cluster) map[string]str
 
 // states are the numbers whose value, and not just whose name, is in a golden
 // list.
-var states = regexp.MustCompile(`_(ready|degraded|group_up|group_full|group_read_only|node_up|groups|groups_needed)(\{|$)`)
+var states = regexp.MustCompile(`_(ready|degraded|group_up|group_backfilling|group_full|group_read_only|node_up|groups|groups_needed)(\{|$)`)
 
 // reviewed are the numbers that appear when the first review ends: on a slow machine, during
 // the test.
@@ -189,6 +191,66 @@ func TestReadyAndMetrics(t *testing.T) {
 	c.Restart(2)
 	requireReady(t, r, debug, http.StatusOK,
 		`{"status":"ok","groups_needed":2,"groups":[{"group":1,"state":"up"},{"group":2,"state":"up"},{"group":3,"state":"up"}]}`)
+}
+
+// A group that is being backfilled degrades the registry, and does not replace a group that is down.
+func TestReadyWhileBackfilling(t *testing.T) {
+	t.Parallel()
+	c := ellipticstest.Start(t, 1, 2, 3)
+	// Groups 2 and 3 were in sync before group 1 got an empty disk.
+	client, err := elliptics.New(elliptics.Config{Remotes: c.Remotes()})
+	require.NoError(t, err)
+	defer client.Close()
+	require.NoError(t, client.Wait(t.Context(), 1, 2, 3))
+	debug := freeAddress(t)
+	settings := configFile{
+		http:      "debug: {addr: " + debug + ", prometheus: {enabled: true}}",
+		elliptics: onCluster(c, 1, 2, 3),
+	}.load(t)
+	servers := groups.New(client, groups.OptionsFor(settings.Storage.Driver))
+	for _, g := range []uint32{2, 3} {
+		state, err := servers.Memory(t.Context(), g)
+		require.NoError(t, err)
+		require.NoError(t, servers.Remember(t.Context(), g, state.Lost, 3))
+	}
+	c.Fail(0, wire.CmdIterator, -1, node.Fault{Status: wire.ErrAgain}) // the backfill never ends
+	r := run(t, settings)
+	blob := pushBlob(t, r.url, []byte("hello"))
+
+	const backfilling = `"group 1 is not part of the quorum until it is backfilled"`
+	requireReady(t, r, debug, http.StatusOK,
+		`{"status":"degraded","groups_needed":2,"groups":[{"group":1,"state":"backfilling"},{"group":2,"state":"up"},{"group":3,"state":"up"}],"reasons":[`+backfilling+`]}`)
+	series := scrape(t, debug, c)
+	require.Equal(t, "1", series[`elliptics_registry_group_backfilling{group="1"}`])
+	require.Equal(t, "0", series[`elliptics_registry_group_backfilling{group="2"}`])
+
+	c.Stop(1)
+	requireReady(t, r, debug, http.StatusServiceUnavailable,
+		`{"status":"unavailable","groups_needed":2,"groups":[{"group":1,"state":"backfilling"},{"group":2,"state":"away"},{"group":3,"state":"up"}],"reasons":[`+backfilling+
+			`,"group 2 does not answer","unreachable nodes: 1","pulls fail because too few groups are in sync and have all their nodes"]}`)
+	resp, b := request(t, "GET", blob, nil)
+	require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode)
+	require.Contains(t, string(b), "group 1 has a new or wiped disk")
+}
+
+// Pulls fail while a node of the only group is down, whichever node owns the key that is probed.
+func TestNotReadyWithoutANode(t *testing.T) {
+	t.Parallel()
+	c := ellipticstest.Start(t, 1, 1)
+	r := run(t, configFile{elliptics: onCluster(c, 1)}.load(t))
+	becomes := func(status int) {
+		requireSoon(t, func() bool {
+			resp, _, err := try("GET", r.url+"/readyz", nil)
+			return err == nil && resp.StatusCode == status
+		}, fmt.Sprint("/readyz does not return ", status))
+	}
+	for i := range 2 {
+		becomes(http.StatusOK)
+		pushBlob(t, r.url, []byte{byte(i)})
+		c.Stop(i)
+		becomes(http.StatusServiceUnavailable)
+		c.Restart(i)
+	}
 }
 
 // Groups that have refused writes are tried again: they are well without a push.

@@ -188,6 +188,22 @@ func (s *Store) Nodes(group uint32) (remotes []string) {
 	return remotes
 }
 
+// Gaps implements replica.Placer.
+func (s *Store) Gaps(ctx context.Context, group uint32) (replica.Gaps, error) {
+	v, err := s.places[group].view(ctx)
+	if err != nil {
+		return replica.Gaps{}, err
+	}
+	gaps := replica.Gaps{Nodes: len(v.missing)}
+	const step = 256 / replica.GapSamples
+	for i := range replica.GapSamples {
+		if v.missingOwner(wire.ID{byte(i*step + step/2)}) != "" {
+			gaps.Keys |= 1 << i
+		}
+	}
+	return gaps, nil
+}
+
 // Settled implements replica.Placer.
 func (s *Store) Settled(ctx context.Context, group uint32) error {
 	v, err := s.places[group].refresh(ctx)

@@ -39,11 +39,12 @@ func truth(b bool) float64 {
 }
 
 var (
-	readyDesc     = desc("ready", "Whether the registry can serve requests, as in /readyz: 1 or 0.")
-	degradedDesc  = desc("degraded", "Whether a component that requests can do without is unreachable or full: 1 or 0.")
-	groupUpDesc   = desc("group_up", "Whether a group replied to the last check: 1 or 0.", "group")
-	groupFull     = desc("group_full", "Whether a group has no space for writes: 1 or 0.", "group")
-	groupReadOnly = desc("group_read_only", "Whether a group refuses writes because it is read-only, as after a disk error: 1 or 0.", "group")
+	readyDesc        = desc("ready", "Whether the registry can serve requests, as in /readyz: 1 or 0.")
+	degradedDesc     = desc("degraded", "Whether a component that requests can do without is unreachable or full: 1 or 0.")
+	groupUpDesc      = desc("group_up", "Whether a group replied to the last check: 1 or 0.", "group")
+	groupFull        = desc("group_full", "Whether a group has no space for writes: 1 or 0.", "group")
+	groupReadOnly    = desc("group_read_only", "Whether a group refuses writes because it is read-only, as after a disk error: 1 or 0.", "group")
+	groupBackfilling = desc("group_backfilling", "Whether a group has a new or wiped disk, and is not part of the quorum until it is backfilled: 1 or 0.", "group")
 
 	nodeUp       = desc("node_up", "Whether a node is connected: 1 or 0.", "node")
 	nodeConns    = desc("node_connections", "Connections to a node.", "node")
@@ -184,6 +185,7 @@ func collectHealth(ch chan<- prometheus.Metric, h Health) {
 		ch <- gauge(groupUpDesc, truth(g.Up), groupName(g.Group))
 		ch <- gauge(groupFull, truth(g.Full), groupName(g.Group))
 		ch <- gauge(groupReadOnly, truth(g.ReadOnly), groupName(g.Group))
+		ch <- gauge(groupBackfilling, truth(g.Backfilling), groupName(g.Group))
 	}
 }
 

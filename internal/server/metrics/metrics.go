@@ -49,8 +49,8 @@ type Cluster struct {
 
 // GroupHealth is the state of a group.
 type GroupHealth struct {
-	Group              uint32
-	Up, Full, ReadOnly bool
+	Group                           uint32
+	Up, Full, ReadOnly, Backfilling bool
 }
 
 // Check is the last run of fsck or scrub.

@@ -33,7 +33,7 @@ type Machine struct {
 // Replica is a group of nodes that holds one copy of everything.
 type Replica struct {
 	Group uint32 `json:"group"`
-	State string `json:"state"` // up, full or away
+	State string `json:"state"` // as in /readyz: up, backfilling, partial, full, read-only, or away
 }
 
 // Node is a server.
@@ -60,9 +60,10 @@ type Check struct {
 	Left     int64     `json:"left"` // problems that it could not repair
 }
 
+// up counts the replicas that can answer every read.
 func (c *Cluster) up() (n int) {
 	for _, r := range c.Replicas {
-		if r.State != "away" {
+		if r.State != "away" && r.State != "backfilling" && r.State != "partial" {
 			n++
 		}
 	}

@@ -58,13 +58,27 @@ func (c *Checker) Fill(ctx context.Context) (filled []uint32, err error) {
 	if !c.groups.Remembered(slices.Collect(maps.Values(all))) {
 		return nil, fmt.Errorf("groups %v %w", lost, ErrMajorityLost)
 	}
-	c.store.Options().Logger.Info("groups have a new disk, or were added; everything is copied to them", "groups", lost)
+	if filled, err = c.fill(ctx, all, lost); err != nil {
+		return nil, fmt.Errorf("groups %v %w: %w", lost, errIncomplete, err)
+	}
+	return filled, nil
+}
+
+// errIncomplete wraps the error that has interrupted a backfill.
+var errIncomplete = errors.New("could not be backfilled yet")
+
+// fill backfills the groups in lost. all holds the sync states from before the backfill.
+func (c *Checker) fill(ctx context.Context, all map[uint32]replica.Memory, lost []uint32) (filled []uint32, err error) {
 	// A write that the lost disk had taken may still be acknowledged, when it reaches another
 	// group. Wait until the last of these has expired.
 	for _, g := range lost {
-		if all[g].Lost != c.noted[g] {
-			remember(&c.noted, g, all[g].Lost)
+		noted, known := c.noted[g]
+		if all[g].Lost != noted {
 			c.noticed = time.Now()
+		}
+		if !known || all[g].Lost != noted {
+			remember(&c.noted, g, all[g].Lost)
+			c.store.Options().Logger.Info("a group was added or has a new or wiped disk; it is not part of the quorum until it is backfilled", "group", g)
 		}
 	}
 	select {

@@ -25,7 +25,8 @@ func KeepWhole(s *store.Store) (stop func()) {
 		log := s.Options().Logger
 		for ctx.Err() == nil {
 			switch filled, err := c.Fill(ctx); {
-			case errors.Is(err, ErrMajorityLost):
+			case ctx.Err() != nil:
+			case errors.Is(err, ErrMajorityLost), errors.Is(err, errIncomplete):
 				s.Groups().Warn("disks", err.Error())
 			case err != nil:
 				log.Debug("groups cannot be filled now", "error", err) // mostly since one is away

@@ -212,7 +212,7 @@ func (gs *Groups) swapBallots(ctx context.Context, key string, from, to ballots)
 		}
 		m, err := gs.memory(ctx, slices.Index(gs.IDs, g))
 		if err == nil && m.Lost != next.lost {
-			err = errForgot
+			err = ErrBackfilling
 		}
 		return err
 	}, nil)

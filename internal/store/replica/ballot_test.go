@@ -99,7 +99,7 @@ func TestNewDiskDoesNotVote(t *testing.T) {
 	store.SetDown(1, true)
 	for range 3 {
 		_, err = gs.Decide(t.Context(), "ballot:x", []byte("b"))
-		require.ErrorContains(t, err, "group 2: has a new disk")
+		require.ErrorContains(t, err, "group 2: has a new or wiped disk")
 	}
 	store.SetDown(1, false)
 	require.NoError(t, gs.Revote(t.Context(), "ballot:x"))

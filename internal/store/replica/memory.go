@@ -37,7 +37,8 @@ type Memory struct {
 	Of int
 }
 
-var errForgot = errors.New("has a new disk, and does not count until everything was copied to it")
+// ErrBackfilling is the error of a group whose answers do not count because it is not in sync.
+var ErrBackfilling = errors.New("has a new or wiped disk, and is not part of the quorum until it is backfilled")
 
 // memory returns the Memory of a group by its index. That of an only group, which nobody could
 // fill, is of no interest.
@@ -89,7 +90,14 @@ func (gs *Groups) Remembered(groups []Memory) bool {
 			whole++
 		}
 	}
-	return whole >= min(of-of/2, len(gs.IDs)-len(gs.IDs)/2)
+	return whole >= neededInSync(of, len(gs.IDs))
+}
+
+// neededInSync returns how many groups of a read quorum must be in sync so that one of them has
+// taken part in every write. of is Memory.Of, and configured is the current number of groups.
+func neededInSync(of, configured int) int {
+	n := min(of, configured)
+	return n - n/2
 }
 
 // countMore asks the groups that did not count whether they do now, and reports whether enough
@@ -160,7 +168,7 @@ func (gs *Groups) settledMemory(ctx context.Context) error {
 	}
 	for _, g := range gs.IDs {
 		if begun && !all[g].Whole {
-			return fmt.Errorf("group %d %w: %w", g, errForgot, ErrUnsettled)
+			return fmt.Errorf("group %d %w: %w", g, ErrBackfilling, ErrUnsettled)
 		}
 	}
 	return nil

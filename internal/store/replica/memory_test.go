@@ -31,7 +31,7 @@ func TestNewDiskProvesNothing(t *testing.T) {
 		_, err := newGroups(t, mem).ReadRecord(t.Context(), old.Name)
 		require.ErrorContains(t, err, "1 of 3 groups answered, 2 needed")
 		_, err = gs.ReadRecords(t.Context(), old.Name, "tag:r:v2", "tag:r:v3")
-		require.ErrorContains(t, err, "group 2: has a new disk")
+		require.ErrorContains(t, err, "group 2: has a new or wiped disk")
 	}
 	require.ErrorIs(t, gs.Settled(t.Context()), replica.ErrUnsettled)
 	mem.SetDown(1, false)

@@ -17,6 +17,9 @@ type Placer interface {
 	Scanner
 	// Nodes lists the nodes of a group that are connected.
 	Nodes(group uint32) []string
+	// Gaps returns the part of a group that cannot be read because nodes are missing. It
+	// normally sends no requests.
+	Gaps(ctx context.Context, group uint32) (Gaps, error)
 	// Settled asks every node of a group again for its notes on routes. It
 	// returns nil if a record that its owner lacks does not exist; otherwise an
 	// error that wraps ErrUnsettled and says what to do.

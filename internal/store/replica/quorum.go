@@ -55,7 +55,7 @@ func ask[T any](ctx context.Context, gs *Groups, want int, first []int, read fun
 		return []Answer[T]{{Value: v}}, nil
 	}
 	answers, errs := askOnce(ctx, gs, want, first, read, enough)
-	if slices.Contains(errs, errForgot) && gs.countMore(ctx) {
+	if slices.Contains(errs, ErrBackfilling) && gs.countMore(ctx) {
 		answers, errs = askOnce(ctx, gs, want, gs.all, read, enough)
 	}
 	if errs != nil {
@@ -147,7 +147,7 @@ func askOnce[T any](ctx context.Context, gs *Groups, want int, first []int, read
 	} else {
 		good = slices.DeleteFunc(good, func(a Answer[T]) bool {
 			if !a.memory.Whole {
-				errs[a.Index] = errForgot
+				errs[a.Index] = ErrBackfilling
 			}
 			return !a.memory.Whole
 		})

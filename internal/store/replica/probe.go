@@ -1,0 +1,120 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"time"
+)
+
+// Probe is the result of a health check of one group.
+type Probe struct {
+	Group uint32
+	Err   error // why the group does not answer; nil if it does
+	// State is the group's sync state. Its Of is the largest that any group has reported.
+	State Memory
+	Gaps  Gaps
+}
+
+// Backfilling reports whether the group answers, but is not part of the read quorum yet.
+func (p Probe) Backfilling() bool { return p.Err == nil && p.State.Of > 0 && !p.State.Whole }
+
+// Gaps describes the part of a group that cannot be read because nodes are missing.
+type Gaps struct {
+	Nodes int // the number of missing nodes
+	// Keys samples the key space at GapSamples evenly spaced ids. Bit i is set if a read of
+	// sample i would fail.
+	Keys uint64
+}
+
+// GapSamples is the number of bits in Gaps.Keys.
+const GapSamples = 64
+
+// CanRead reports whether the probed groups have a read quorum for every sampled key: a majority
+// answers, and enough of those groups are in sync.
+func CanRead(probes []Probe) bool {
+	for sample := range GapSamples {
+		answering, inSync, of := 0, 0, 0
+		for _, p := range probes {
+			of = max(of, p.State.Of)
+			if p.Err != nil || p.Gaps.Keys&(1<<sample) != 0 {
+				continue
+			}
+			answering++
+			if p.State.Whole {
+				inSync++
+			}
+		}
+		if answering <= len(probes)/2 || inSync < neededInSync(of, len(probes)) {
+			return false
+		}
+	}
+	return true
+}
+
+// probeGrace is how long Probe waits for the remaining groups after a majority has answered. It is
+// long enough that a slow disk does not count as unreachable.
+const probeGrace = time.Second
+
+// ErrSlow is the Probe.Err of a group that had not answered when Groups.Probe returned.
+var ErrSlow = errors.New("has not answered in time")
+
+// Probe reads a key, which need not exist, from every group. It returns when all groups have
+// answered, probeGrace after a majority has, or when ctx ends.
+func (gs *Groups) Probe(ctx context.Context, key string) []Probe {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	type answer struct {
+		index int
+		probe Probe
+	}
+	answers := make(chan answer, len(gs.IDs))
+	probes := make([]Probe, len(gs.IDs))
+	for i, g := range gs.IDs {
+		probes[i] = Probe{Group: g, Err: ErrSlow}
+		gs.Life.Begin()
+		go func() {
+			defer gs.Life.End()
+			answers <- answer{i, gs.probe(ctx, i, key)}
+		}()
+	}
+	good, of := 0, int(gs.of.Load())
+	var grace <-chan time.Time
+wait:
+	for range gs.IDs {
+		select {
+		case a := <-answers:
+			probes[a.index], of = a.probe, max(of, a.probe.State.Of)
+			if a.probe.Err == nil {
+				good++
+			}
+		case <-grace:
+			break wait
+		case <-ctx.Done():
+			break wait
+		}
+		if good >= gs.Need && grace == nil {
+			grace = time.After(probeGrace)
+		}
+	}
+	for i := range probes {
+		probes[i].State.Of = of
+	}
+	return probes
+}
+
+func (gs *Groups) probe(ctx context.Context, i int, key string) Probe {
+	p := Probe{Group: gs.IDs[i]}
+	v, err := gs.Store.Read(ctx, p.Group, key, 0, 1)
+	v.Release()
+	if err != nil && !IsNotFound(err) && !IsBehindEnd(err) {
+		p.Err = err
+		return p
+	}
+	if p.State, p.Err = gs.memory(ctx, i); p.Err == nil && !p.State.Whole {
+		p.State, p.Err = gs.recall(ctx, i) // another registry may have finished the backfill
+	}
+	if placer, ok := gs.Store.(Placer); ok && p.Err == nil {
+		p.Gaps, p.Err = placer.Gaps(ctx, p.Group)
+	}
+	return p
+}
