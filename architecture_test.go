@@ -106,7 +106,6 @@ var libraries = map[string][]string{
 	"internal/engine":                     {"github.com/cockroachdb/pebble/v2", "golang.org/x/sync", "golang.org/x/sys", "golang.org/x/time"},
 	"elliptics/internal/vectors":          {"github.com/stretchr/testify"},
 	"examples/distribution":               {"github.com/distribution/distribution/v3"},
-	"benchmarks/compare":                  {"github.com/distribution/distribution/v3", "golang.org/x/sync"},
 
 	"internal/store/replica/replicatest": {"github.com/anishathalye/porcupine", "github.com/stretchr/testify"}, // for tests
 }
