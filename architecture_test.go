@@ -38,7 +38,7 @@ var layers = [][]string{
 	{"v1"},
 	{"elliptics"},
 	{"internal/engine", "internal/formats"},
-	{"elliptics/wire"},
+	{"elliptics/wire", "internal/base"},
 }
 
 // layerOf returns the index in layers of the package in dir, or -1 if it has no layer.
@@ -58,8 +58,9 @@ func layerOf(dir string) int {
 // is not listed may import only the standard library.
 var libraries = map[string][]string{
 	"cmd/elliptics-registry":              {"github.com/distribution/reference", "github.com/dustin/go-humanize", "github.com/opencontainers/go-digest", "github.com/sirupsen/logrus", "github.com/spf13/cobra", "github.com/spf13/pflag", "golang.org/x/crypto/x509roots/fallback"},
+	"internal/base/throttle":              {"golang.org/x/time"},
 	"internal/cli":                        {"github.com/dustin/go-humanize", "github.com/opencontainers/go-digest", "github.com/sirupsen/logrus", "github.com/spf13/cobra", "github.com/spf13/pflag", "github.com/vbauerster/mpb/v8", "golang.org/x/term"},
-	"internal/server":                     {"github.com/distribution/distribution/v3", "github.com/docker/docker-credential-helpers", "github.com/dustin/go-humanize", "github.com/go-jose/go-jose/v4", "github.com/google/uuid", "github.com/sirupsen/logrus", "go.opentelemetry.io/contrib", "go.opentelemetry.io/otel", "golang.org/x/crypto"},
+	"internal/server":                     {"github.com/distribution/distribution/v3", "github.com/docker/docker-credential-helpers", "github.com/dustin/go-humanize", "github.com/go-jose/go-jose/v4", "github.com/google/uuid", "github.com/sirupsen/logrus", "go.opentelemetry.io/contrib", "go.opentelemetry.io/otel", "golang.org/x/crypto", "golang.org/x/sync"},
 	"internal/distribution/upgrade":       {"github.com/opencontainers/go-digest", "golang.org/x/sync"},
 	"internal/server/access":              {"github.com/go-jose/go-jose/v4", "github.com/opencontainers/go-digest", "golang.org/x/crypto"},
 	"internal/server/web":                 {"github.com/dustin/go-humanize", "github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "golang.org/x/sync"},
@@ -71,7 +72,7 @@ var libraries = map[string][]string{
 	"internal/backend/cluster":            {"go.etcd.io/raft/v3", "golang.org/x/sys"},
 	"internal/admin/containerd":           {"github.com/BurntSushi/toml", "github.com/distribution/reference", "oras.land/oras-go/v2"},
 	"internal/images/mirror":              {"github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "golang.org/x/sync", "oras.land/oras-go/v2"},
-	"internal/admin/fsck":                 {"golang.org/x/sync", "golang.org/x/time"},
+	"internal/admin/fsck":                 {"golang.org/x/sync"},
 	"driver":                              {"github.com/distribution/distribution/v3", "github.com/sirupsen/logrus", "golang.org/x/sync"},
 	"internal/server/access/oidc":         {"github.com/coreos/go-oidc/v3", "github.com/go-jose/go-jose/v4", "golang.org/x/oauth2"},
 	"internal/server/access/oidctest":     {"github.com/coreos/go-oidc/v3", "github.com/stretchr/testify"},
@@ -94,8 +95,8 @@ var libraries = map[string][]string{
 	"internal/config/policy":              {"github.com/bmatcuk/doublestar/v4"},
 	"internal/server/systemd":             {"github.com/coreos/go-systemd/v22"},
 	"internal/config/suggest":             {"github.com/agnivade/levenshtein"},
-	"internal/admin/importv1":             {"github.com/distribution/reference", "github.com/klauspost/compress", "github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "github.com/ulikunitz/xz", "golang.org/x/sync", "golang.org/x/time"},
-	"internal/admin/backup":               {"github.com/cenkalti/backoff/v5", "github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "golang.org/x/sync", "golang.org/x/sys", "golang.org/x/time"},
+	"internal/admin/importv1":             {"github.com/distribution/reference", "github.com/klauspost/compress", "github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "github.com/ulikunitz/xz", "golang.org/x/sync"},
+	"internal/admin/backup":               {"github.com/cenkalti/backoff/v5", "github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "golang.org/x/sync", "golang.org/x/sys"},
 	"internal/formats/ocilayout":          {"github.com/distribution/reference", "github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec"},
 	"internal/distribution/distfs":        {"github.com/opencontainers/go-digest"},
 	"internal/config/stabletest":          {"github.com/stretchr/testify"},

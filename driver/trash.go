@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 )
 
@@ -28,10 +29,8 @@ func (d *fileDriver) startTrash(ctx context.Context) {
 		defer check.KeepWhole(d.store)()
 		for {
 			pause := trashInterval*2/3 + rand.N(trashInterval*2/3)
-			select {
-			case <-ctx.Done():
+			if sleep.For(ctx, pause) != nil {
 				return
-			case <-time.After(pause):
 			}
 			r, err := d.store.EmptyTrash(ctx)
 			switch {

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 
 	"github.com/spf13/cobra"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/atomicfile"
 )
 
 // ReportFlags select the format of a long command's report: text, JSON, or text
@@ -56,11 +58,7 @@ func (f *ReportFlags) checkPlace() error {
 		}
 		return file.Close()
 	}
-	probe, err := createBeside(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(probe.Close(), os.Remove(probe.Name()))
+	return atomicfile.CheckWritable(path)
 }
 
 // Write prints the reports one after the other, or replaces the file with them
@@ -107,21 +105,7 @@ func replaceFile(name string, b []byte) error {
 	if direct {
 		return os.WriteFile(path, b, 0)
 	}
-	file, err := createBeside(path)
-	if err != nil {
-		return err
-	}
-	_, err = file.Write(b)
-	if err == nil {
-		err = file.Sync()
-	}
-	if err = errors.Join(err, file.Close()); err == nil {
-		err = os.Rename(file.Name(), path)
-	}
-	if err != nil {
-		return errors.Join(err, os.Remove(file.Name()))
-	}
-	return nil
+	return atomicfile.Write(path, b, 0o644)
 }
 
 // reportPlace follows symbolic links, which a rename would replace. direct is set
@@ -141,10 +125,4 @@ func reportPlace(name string) (path string, direct bool, err error) {
 		return "", false, fmt.Errorf("%s is a directory; give a file", name)
 	}
 	return path, !info.Mode().IsRegular(), nil
-}
-
-// createBeside creates a temporary file of this process that can be renamed to
-// path.
-func createBeside(path string) (*os.File, error) {
-	return os.OpenFile(fmt.Sprintf("%s.%d.new", path, os.Getpid()), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o644)
 }

@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
@@ -28,13 +30,13 @@ func isRefused(err error) bool {
 type compatibilityCheck struct {
 	run   func(context.Context) error
 	known atomic.Bool
-	turn  chan struct{} // guards the fields below
-	ended time.Time     // of the last check
+	lock  *semaphore.Weighted // guards the fields below
+	ended time.Time           // of the last check
 	err   error
 }
 
 func newCompatibilityCheck(test func(context.Context) error) *compatibilityCheck {
-	return &compatibilityCheck{run: test, turn: make(chan struct{}, 1)}
+	return &compatibilityCheck{run: test, lock: semaphore.NewWeighted(1)}
 }
 
 func (c *compatibilityCheck) check(ctx context.Context) error {
@@ -42,12 +44,10 @@ func (c *compatibilityCheck) check(ctx context.Context) error {
 		return nil
 	}
 	began := time.Now()
-	select {
-	case c.turn <- struct{}{}:
-		defer func() { <-c.turn }()
-	case <-ctx.Done():
+	if c.lock.Acquire(ctx, 1) != nil {
 		return ctx.Err()
 	}
+	defer c.lock.Release(1)
 	if c.known.Load() || c.ended.After(began) { // another request has checked it meanwhile
 		return c.err
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/distribution/distribution/v3/notifications"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
@@ -142,9 +143,7 @@ func (e *endpoint) run() {
 		if failures < e.Threshold {
 			pause = min(pause, 100*time.Millisecond<<min(failures, 6))
 		}
-		select {
-		case <-time.After(pause):
-		case <-e.ctx.Done():
+		if sleep.For(e.ctx, pause) != nil {
 			return
 		}
 	}

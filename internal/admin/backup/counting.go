@@ -5,39 +5,24 @@ import (
 	"io"
 	"sync/atomic"
 
-	"golang.org/x/time/rate"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/throttle"
 )
 
-// limiter bounds bytes in a second; nil: without a limit.
-func limiter(bytes int64) *rate.Limiter {
-	if bytes == 0 {
-		return nil
-	}
-	return rate.NewLimiter(rate.Limit(bytes), int(max(min(bytes, 1<<20), 1)))
-}
-
-// wait lets n bytes pass.
-func wait(ctx context.Context, limit *rate.Limiter, n int) error {
-	for limit != nil && n > 0 {
-		now := min(n, limit.Burst())
-		if err := limit.WaitN(ctx, now); err != nil {
-			return err
-		}
-		n -= now
-	}
-	return nil
+// limiter returns a rate limiter for bytesPerSecond; 0 means no limit.
+func limiter(bytesPerSecond int64) *throttle.Limiter {
+	return throttle.New(bytesPerSecond, min(bytesPerSecond, 1<<20))
 }
 
 // counting counts what is written, and bounds its rate.
 type counting struct {
 	ctx   context.Context
 	to    io.Writer
-	limit *rate.Limiter
+	limit *throttle.Limiter
 	bytes *atomic.Int64
 }
 
 func (c *counting) Write(b []byte) (int, error) {
-	if err := wait(c.ctx, c.limit, len(b)); err != nil {
+	if err := c.limit.Wait(c.ctx, len(b)); err != nil {
 		return 0, err
 	}
 	n, err := c.to.Write(b)

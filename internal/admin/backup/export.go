@@ -11,8 +11,8 @@ import (
 	"sync"
 
 	"github.com/opencontainers/go-digest"
-	"golang.org/x/time/rate"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/throttle"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/ocilayout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
@@ -46,7 +46,7 @@ type Exporter struct {
 	store *images.Store
 	opt   ExportOptions
 	slots chan struct{}
-	limit *rate.Limiter
+	limit *throttle.Limiter
 
 	progress progress
 

@@ -12,8 +12,8 @@ import (
 
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/errgroup"
-	"golang.org/x/time/rate"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/throttle"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
@@ -56,7 +56,7 @@ type Importer struct {
 	target *images.Store
 	opt    ImportOptions
 	slots  chan struct{} // of blobs that are transferred
-	limit  *rate.Limiter
+	limit  *throttle.Limiter
 	// origins are the registries that manifests of a backup are mirrored from, by
 	// REPOSITORY@DIGEST.
 	origins  map[string]string

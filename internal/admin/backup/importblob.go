@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 
 	"github.com/opencontainers/go-digest"
-	"golang.org/x/time/rate"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/throttle"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
@@ -158,7 +158,7 @@ func (r *importing) transfer(ctx context.Context, d digest.Digest) (ok bool, err
 type reader struct {
 	ctx   context.Context
 	from  io.ReadCloser
-	limit *rate.Limiter
+	limit *throttle.Limiter
 	count *atomic.Int64
 	err   error
 }
@@ -166,7 +166,7 @@ type reader struct {
 func (r *reader) Read(b []byte) (int, error) {
 	n, err := r.from.Read(b)
 	r.count.Add(int64(n))
-	if err := wait(r.ctx, r.limit, n); err != nil {
+	if err := r.limit.Wait(r.ctx, n); err != nil {
 		return n, err
 	}
 	if err != nil && !errors.Is(err, io.EOF) {

@@ -9,6 +9,7 @@ import (
 	"path"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/driverfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
@@ -116,10 +117,8 @@ func (r *run) isRecentTag(ctx context.Context, dir string) (bool, error) {
 		return young, err
 	}
 	// An empty directory has no age, but no push leaves one empty for long.
-	select {
-	case <-time.After(emptyDirTimeout):
-	case <-ctx.Done():
-		return false, context.Cause(ctx)
+	if err := sleep.For(ctx, emptyDirTimeout); err != nil {
+		return false, err
 	}
 	list, err := r.files.List(ctx, dir)
 	if isMissing(err) {

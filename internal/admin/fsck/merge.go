@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
@@ -235,9 +236,7 @@ func (m *merger) waitForRoutes(ctx context.Context, p replica.Placer, g uint32) 
 			return scan, err
 		}
 		m.phase(fmt.Sprintf("group %d: waiting for all registries to learn the routes", g), "", 0, 0)
-		select {
-		case <-time.After(pollInterval):
-		case <-ctx.Done():
+		if sleep.For(ctx, pollInterval) != nil {
 			return scan, err
 		}
 	}

@@ -12,9 +12,8 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/time/rate"
-
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/throttle"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/driverfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -79,7 +78,7 @@ type run struct {
 	files   *driverfs.FS
 	checker *driverfs.Checker
 	auditor *integrity.Auditor // only for Fsck
-	limiter *rate.Limiter
+	limiter *throttle.Limiter
 	census  check.Census
 	state   *state
 
@@ -108,9 +107,7 @@ func newRun(ctx context.Context, s *backend.Storage, command string, opt Options
 	}
 	r := &run{opt: opt, files: driverfs.New(s.Store())}
 	r.result = Report{Command: command, DryRun: opt.DryRun, Begun: opt.Now().UTC(), Problems: make(map[string]int), Findings: []check.Finding{}, Away: s.Away(ctx)}
-	if opt.Rate > 0 {
-		r.limiter = rate.NewLimiter(rate.Limit(opt.Rate), int(min(opt.Rate, burst)))
-	}
+	r.limiter = throttle.New(opt.Rate, min(opt.Rate, burst))
 	var err error
 	r.checker, err = driverfs.NewChecker(r.files, driverfs.CheckOptions{
 		Options: check.Options{
@@ -147,12 +144,8 @@ func (r *run) throttle(ctx context.Context, n int) error {
 	r.mu.Lock()
 	r.read += int64(n)
 	r.mu.Unlock()
-	for r.limiter != nil && n > 0 {
-		part := min(n, r.limiter.Burst())
-		if err := r.limiter.WaitN(ctx, part); err != nil {
-			return err
-		}
-		n -= part
+	if err := r.limiter.Wait(ctx, n); err != nil {
+		return err
 	}
 	return ctx.Err()
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/atomicfile"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 )
 
@@ -68,10 +69,7 @@ func (s *state) save() error {
 	if err != nil {
 		return fmt.Errorf("state: %w", err)
 	}
-	if err := os.WriteFile(s.file+".new", b, 0o600); err != nil {
-		return fmt.Errorf("state: %w", err)
-	}
-	if err := os.Rename(s.file+".new", s.file); err != nil {
+	if err := atomicfile.Write(s.file, b, 0o600); err != nil {
 		return fmt.Errorf("state: %w", err)
 	}
 	return nil

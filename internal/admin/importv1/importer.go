@@ -13,9 +13,9 @@ import (
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 	"golang.org/x/sync/errgroup"
-	"golang.org/x/time/rate"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/backup"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/throttle"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/v1"
 )
@@ -43,7 +43,7 @@ type Importer struct {
 	target   *Target
 	opt      Options
 	slots    chan struct{}
-	limit    *rate.Limiter
+	limit    *throttle.Limiter
 	layers   sync.Map // *layer by id
 	progress counters
 	failures atomic.Int64  // consecutive tags that failed because of the storage
@@ -62,9 +62,7 @@ func New(source *v1.Store, target *Target, opt Options) *Importer {
 		opt.Jobs = 4
 	}
 	im := &Importer{source: source, target: target, opt: opt, slots: make(chan struct{}, opt.Jobs), pause: backup.FirstPause}
-	if opt.Rate > 0 {
-		im.limit = rate.NewLimiter(rate.Limit(opt.Rate), copyBuffer)
-	}
+	im.limit = throttle.New(opt.Rate, copyBuffer)
 	return im
 }
 
@@ -273,10 +271,8 @@ func (r limited) Read(b []byte) (int, error) {
 		b = b[:copyBuffer]
 	}
 	n, err := r.r.Read(b)
-	if r.im.limit != nil && n > 0 {
-		if err := r.im.limit.WaitN(r.ctx, n); err != nil {
-			return 0, err
-		}
+	if err := r.im.limit.Wait(r.ctx, n); err != nil {
+		return 0, err
 	}
 	r.l.moved += int64(n)
 	r.im.progress.bytesDone.Add(int64(n))

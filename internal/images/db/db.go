@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -187,10 +188,8 @@ func (db *DB) RetryFrom(ctx context.Context, ts format.Timestamp, what string, f
 			return err
 		}
 		pause := ts.Spread(time.Millisecond << min(attempt, 6))
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return fmt.Errorf("%s: %w", what, context.Cause(ctx))
+		if err := sleep.For(ctx, pause); err != nil {
+			return fmt.Errorf("%s: %w", what, err)
 		}
 	}
 	return fmt.Errorf("%s: %w (%d attempts)", what, ErrConflict, maxAttempts)

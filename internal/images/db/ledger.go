@@ -14,6 +14,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -183,10 +184,8 @@ func (db *DB) Claim(ctx context.Context, repository string, items ...QuotaItem) 
 		if refused.definitive {
 			break
 		}
-		select {
-		case <-time.After(rand.N(10 * time.Millisecond << try)):
-		case <-ctx.Done():
-			return nil, context.Cause(ctx)
+		if err := sleep.For(ctx, rand.N(10*time.Millisecond<<try)); err != nil {
+			return nil, err
 		}
 	}
 	return nil, &refused.PolicyError

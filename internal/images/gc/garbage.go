@@ -7,6 +7,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -97,7 +98,7 @@ func (c *Collector) eachPendingCheck(ctx context.Context, f func(db.Check) error
 	if err != nil {
 		return err
 	}
-	turn := make(chan struct{}, 1) // f may take long
+	lock := semaphore.NewWeighted(1) // f may take long
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(maxConcurrentLists)
 	for hour, err := range c.checkHours(gctx, c.records.Groups().Need, cursor.due+1, c.NextCheckHour()) {
@@ -110,12 +111,10 @@ func (c *Collector) eachPendingCheck(ctx context.Context, f func(db.Check) error
 				if err != nil {
 					return err
 				}
-				select {
-				case turn <- struct{}{}:
-					defer func() { <-turn }()
-				case <-gctx.Done():
+				if lock.Acquire(gctx, 1) != nil {
 					return gctx.Err()
 				}
+				defer lock.Release(1)
 				for e := range list.All() {
 					if gctx.Err() != nil {
 						return gctx.Err()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
@@ -81,10 +82,8 @@ const orphanedNamesDelay = timescale.Hour / 360
 // removeOrphanedNamesAfterStart does not wait for the next run, since the process
 // that was killed may have been this registry.
 func (c *Collector) removeOrphanedNamesAfterStart(ctx context.Context) {
-	select {
-	case <-ctx.Done():
+	if sleep.For(ctx, c.pushTimeout()+orphanedNamesDelay) != nil {
 		return
-	case <-time.After(c.pushTimeout() + orphanedNamesDelay):
 	}
 	ctx = replica.Reclaim(ctx)
 	r := &collection{Collector: c, now: c.opt.Now()}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
@@ -186,9 +187,7 @@ func (u *upload) requests(ctx context.Context) (*images.Blob, error) {
 			return nil, err
 		}
 		u.careful = true
-		select {
-		case <-time.After(min(pause, left)):
-		case <-ctx.Done():
+		if sleep.For(ctx, min(pause, left)) != nil {
 			return nil, ctx.Err()
 		}
 		pause = min(2*pause, maxRetryPause)

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
 const (
@@ -69,9 +71,7 @@ func (m *Mirror) prefetch(ctx context.Context, list []Pull) {
 		} else if retry < pause {
 			pause, retry = retry, 2*retry
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if sleep.For(ctx, pause) != nil {
 			return
 		}
 	}

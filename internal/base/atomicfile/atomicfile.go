@@ -1,0 +1,44 @@
+// Package atomicfile replaces small files atomically: it writes a temporary file, syncs it,
+// and renames it.
+package atomicfile
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+)
+
+// Write replaces the file name with data. Readers see either the old or the new content,
+// even after a crash. perm is reduced by the umask. A caller that needs the new content to
+// survive a power loss must also sync the directory.
+func Write(name string, data []byte, perm os.FileMode) error {
+	f, err := createTemp(name, perm)
+	if err != nil {
+		return err
+	}
+	if _, err = f.Write(data); err == nil {
+		err = f.Sync()
+	}
+	if err = errors.Join(err, f.Close()); err == nil {
+		err = os.Rename(f.Name(), name)
+	}
+	if err != nil {
+		return errors.Join(err, os.Remove(f.Name()))
+	}
+	return nil
+}
+
+// CheckWritable returns an error if Write cannot create its temporary file next to name.
+func CheckWritable(name string) error {
+	f, err := createTemp(name, 0o600)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Close(), os.Remove(f.Name()))
+}
+
+// createTemp does not use os.CreateTemp, because that always creates files with mode 0600.
+func createTemp(name string, perm os.FileMode) (*os.File, error) {
+	return os.OpenFile(fmt.Sprintf("%s.%d.tmp", name, rand.Uint32()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, perm)
+}

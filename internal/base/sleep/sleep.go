@@ -1,0 +1,17 @@
+// Package sleep provides a time.Sleep that a context can interrupt.
+package sleep
+
+import (
+	"context"
+	"time"
+)
+
+// For waits until d has passed. If ctx ends first, it returns context.Cause(ctx).
+func For(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
