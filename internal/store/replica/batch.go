@@ -185,10 +185,10 @@ func (b *recordsBatch) agreed(answers []Answer[copies], name int) (rec *format.R
 	same := make([]Answer[Copy], 0, len(answers))
 	for _, a := range answers {
 		if c, ok := a.Value[name]; ok {
-			same = append(same, Answer[Copy]{Index: a.Index, Value: c})
+			same = append(same, Answer[Copy]{Index: a.Index, Value: c, memory: a.memory})
 		}
 	}
-	if len(same) < b.gs.Need {
+	if len(same) < b.gs.Need || !remember(b.gs, same) {
 		return nil, false
 	}
 	none := func(c Answer[Copy]) bool { return c.Value.Record == nil }

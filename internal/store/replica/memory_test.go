@@ -48,6 +48,27 @@ func TestNewDiskProvesNothing(t *testing.T) {
 	require.NoError(t, gs.WriteRecord(t.Context(), version(gs, "newest")))
 }
 
+// In a batch, each record needs a quorum of its own: the only group that has a record may fail for
+// that record alone, as when one of its nodes is down.
+func TestWipedGroupIsNotInQuorumOfBatch(t *testing.T) {
+	mem := replicatest.NewMem(1, 2, 3)
+	gs := newGroups(t, mem)
+	noteWhole(t, mem)
+	rec := version(gs, "new")
+	mem.SetDown(3, true)
+	require.NoError(t, gs.WriteRecord(t.Context(), rec))
+	mem.SetDown(3, false)
+	mem.ReplaceDisk(2)
+	mem.SetFaults(func(group uint32, _, key string) (before, after error) {
+		if group == 1 && key == format.RecordKey(rec.Name) {
+			return replicatest.ErrDown, nil
+		}
+		return nil, nil
+	}, nil)
+	_, err := gs.ReadRecords(t.Context(), rec.Name, "tag:r:v2", "tag:r:v3")
+	require.ErrorIs(t, err, replica.ErrBackfilling)
+}
+
 // outdated is the view of a registry that does not know yet that groups 2 and 3 are whole, which
 // another registry has noted.
 type outdated struct {
