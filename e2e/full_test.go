@@ -166,7 +166,7 @@ var waysToEmpty = map[string]func(f *filler){
 		require.NoError(f.t, err)
 		rule := "policy: {retention: [{name: newest, repositories: ['**'], tags: ['*'], newest: 1}]}\n"
 		require.NoError(f.t, os.WriteFile(f.config+".rule", append(b, rule...), 0o644))
-		must(f.t, nil, "elliptics-registry", "garbage-collect", "--now", "--config", f.config+".rule")
+		must(f.t, nil, "elliptics-registry", "garbage-collect", "--now", "--include-expired", "--config", f.config+".rule")
 	},
 }
 

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -69,7 +68,7 @@ const maxItems = 10_000
 func garbageCollectCommand() *cobra.Command {
 	var flags settingsFlags
 	var report cli.ReportFlags
-	var dry, now bool
+	var dry, now, includeExpired bool
 	cmd := &cobra.Command{
 		Use:     "garbage-collect",
 		Aliases: []string{"gc"},
@@ -88,9 +87,13 @@ Nothing is removed unless all groups can be read.
 --now frees the space of everything deleted before it returns. Deleted and overwritten
 images can then no longer be restored, pulls of them fail, and clients start again with
 uploads that have received nothing for 15 minutes. A push that relies on a layer of a
-deleted image may have to be repeated.` + cli.ExitHelp,
+deleted image may have to be repeated. Images that a retention rule deleted remain
+restorable for their full day, unless you add --include-expired.` + cli.ExitHelp,
 		Args: cobra.NoArgs,
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
+			if includeExpired && !now {
+				return cli.Usagef("--include-expired has no effect without --now")
+			}
 			settings, err := flags.loadFor(&report)
 			if err != nil {
 				return err
@@ -105,7 +108,7 @@ deleted image may have to be repeated.` + cli.ExitHelp,
 						return err
 					}
 				}
-				opt := gc.RunOptions{DryRun: dry, Now: now}
+				opt := gc.RunOptions{DryRun: dry, Now: now, IncludeExpired: includeExpired}
 				return collectGarbage(cmd, s, gc.New(store, gc.Options{}), opt, audit, &report)
 			})
 		}),
@@ -117,92 +120,55 @@ deleted image may have to be repeated.` + cli.ExitHelp,
 	_ = cmd.Flags().MarkDeprecated("offline", "clients can push and pull meanwhile") // fails for unknown flags only
 	cmd.Flags().BoolVarP(&dry, "dry-run", "d", false, "only list what would be removed")
 	cmd.Flags().BoolVar(&now, "now", false, "free the space immediately; deleted images can no longer be restored")
+	cmd.Flags().BoolVar(&includeExpired, "include-expired", false, "with --now, also destroy the images that retention rules deleted")
 	return cmd
 }
 
-// collectGarbage applies retention rules, runs the due checks, and empties the
-// trash.
-func collectGarbage(cmd *cobra.Command, s *backend.Storage, collector *gc.Collector, opt gc.RunOptions, audit *access.Audit, flags *cli.ReportFlags) error {
-	dry := opt.DryRun
+// collectGarbage runs a collection and reports its progress and result.
+func collectGarbage(cmd *cobra.Command, s *backend.Storage, collector *gc.Collector, run gc.RunOptions, audit *access.Audit, flags *cli.ReportFlags) error {
 	show := cli.StartProgress(cmd, flags.Quiet)
 	defer show.End()
-	report := collectReport{DryRun: dry, Now: opt.Now, Begun: time.Now().UTC(), Retention: []gc.Expired{}, Items: []collectItem{}}
-	show.Update(cli.Stage{Name: "applying retention rules"})
-	err := collector.ApplyRetention(cmd.Context(), dry, func(e gc.Expired) {
+	out := flags.Text(show.Stdout())
+	report := collectReport{DryRun: run.DryRun, Now: run.Now, Begun: time.Now().UTC(), Retention: []gc.Expired{}, Items: []collectItem{}}
+	opt := gc.CollectOptions{RunOptions: run, Compact: s.Compact}
+	opt.Stage = func(name gc.Stage) { show.Update(cli.Stage{Name: string(name)}) }
+	opt.Progress = func(done, all int) {
+		show.Update(cli.Stage{Name: string(gc.StageReviews), Done: int64(done), Total: int64(all), Unit: "checks"})
+	}
+	opt.Expired = func(e gc.Expired) {
 		audit.Write(server.ExpiredRecord(e))
 		if report.Expired++; report.Expired <= maxExpired {
 			report.Retention = append(report.Retention, e)
 		}
 		if !flags.Quiet {
-			printExpired(flags.Text(show.Stdout()), &e, dry)
+			printExpired(out, &e, run.DryRun)
 		}
-	})
-	out := flags.Text(show.Stdout())
-	deleted := false // whether anything can be undeleted
-	found := func(r gc.Decision) {
-		item := collectItem{Done: r.Done, Kind: r.Kind, Name: r.Name, Bytes: r.Bytes}
-		if !r.Until.IsZero() {
-			until := r.Until.UTC().Truncate(time.Second)
+	}
+	opt.Found = func(d gc.Decision) {
+		item := collectItem{Done: d.Done, Kind: d.Kind, Name: d.Name, Bytes: d.Bytes}
+		if !d.Until.IsZero() {
+			until := d.Until.UTC().Truncate(time.Second)
 			item.Until = &until
 		}
-		deleted = deleted || item.Kind == "manifest" && item.Done == gc.Kept
 		if len(report.Items) < maxItems {
 			report.Items = append(report.Items, item)
 		} else {
 			report.LeftOut++
 		}
 		if !flags.Quiet {
-			fmt.Fprintln(out, describeCollected(&item, dry))
+			fmt.Fprintln(out, describeCollected(&item, run.DryRun))
 		}
 	}
-	var r gc.Result
-	if err == nil {
-		const name = "checking for unreferenced data"
-		show.Update(cli.Stage{Name: name})
-		opt.Found = found
-		opt.Progress = func(done, all int) {
-			show.Update(cli.Stage{Name: name, Done: int64(done), Total: int64(all), Unit: "checks"})
-		}
-		r, err = collector.Run(cmd.Context(), opt)
-	}
-	if err == nil {
-		if dry && opt.Now {
-			found = nil // it would be removed, not kept
-		}
-		report.Waiting, report.First, report.Last, err = collector.Pending(cmd.Context(), found)
-		report.First, report.Last = report.First.UTC(), report.Last.UTC()
-	}
-	if deleted && !report.Last.IsZero() {
-		by := collector.FreeBy(report.Last)
-		report.FreeBy = &by
-	}
-	if err == nil && !dry {
-		show.Update(cli.Stage{Name: "emptying the trash", Unit: "chunks"})
-		report.Chunks, err = collector.EmptyTrash(cmd.Context())
-	}
-	if err == nil && !dry && opt.Now {
-		var more int
-		more, err = collector.EmptyTrashNow(cmd.Context())
-		report.Chunks += more
-	}
-	if err == nil && !dry && opt.Now {
-		show.Update(cli.Stage{Name: "compacting"})
-		err = s.Compact(cmd.Context())
-	}
-	report.Unfinished = []gc.UnfinishedUpload{}
-	if err == nil {
-		report.Unfinished, err = collector.UnfinishedUploads(cmd.Context())
-		removed := make(map[string]bool) // a dry run has not removed them
-		for _, i := range report.Items {
-			removed[i.Name] = i.Kind == "upload" && i.Done == gc.Removed
-		}
-		report.Unfinished = slices.DeleteFunc(report.Unfinished, func(u gc.UnfinishedUpload) bool { return removed[u.Repository+"/"+u.ID] })
-		report.Unfinished = report.Unfinished[:min(len(report.Unfinished), maxItems)]
-	}
+	r, err := collector.Collect(cmd.Context(), opt)
 	show.End()
 	report.Ended, report.Complete = time.Now().UTC(), err == nil
 	report.Notes, report.Memberships, report.Blobs, report.Bytes = r.Checks, r.Memberships, r.Blobs, r.Bytes
 	report.Manifests, report.Forgotten, report.Uploads, report.Condemned, report.Young = r.Manifests, r.Erased, r.Uploads, r.Condemned, r.Postponed
+	report.Chunks, report.Waiting, report.First, report.Last = r.Chunks, r.Waiting, r.First.UTC(), r.Last.UTC()
+	report.Unfinished = append([]gc.UnfinishedUpload{}, r.Unfinished[:min(len(r.Unfinished), maxItems)]...)
+	if !r.FreeBy.IsZero() {
+		report.FreeBy = &r.FreeBy
+	}
 	if err == nil && !flags.Quiet {
 		printCollection(flags.Text(cmd.OutOrStdout()), &report)
 	}
@@ -259,6 +225,10 @@ func printCollection(w io.Writer, r *collectReport) {
 	}
 	printUnfinished(w, r.Unfinished)
 	if r.FreeBy != nil {
-		fmt.Fprintf(w, "the space of deleted images and unfinished pushes will be free by %s; to free it immediately, use --now\n", r.FreeBy.Format(time.RFC3339))
+		flags := "--now"
+		if r.Now { // only images that retention rules deleted are left
+			flags = "--now --include-expired"
+		}
+		fmt.Fprintf(w, "the space of deleted images and unfinished pushes will be free by %s; to free it immediately, use %s\n", r.FreeBy.Format(time.RFC3339), flags)
 	}
 }

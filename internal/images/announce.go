@@ -52,7 +52,11 @@ func (p *put) announce(ctx context.Context, ts format.Timestamp, references []db
 	if len(p.Tags) > 0 {
 		entries := make([]format.ListEntry, 0, len(p.Tags))
 		for _, name := range p.Tags {
-			entries = append(entries, format.Add(db.TagUser(name), ts))
+			e := format.Add(db.TagUser(name), ts)
+			if p.restore != nil {
+				e.Note = db.TagNote(p.restore.tagPushed[name]) // see db.DB.LastPush
+			}
+			entries = append(entries, e)
 		}
 		lists = append(lists, store.Entries{List: db.UsersList(p.repository, p.Digest), Entries: entries})
 	}
@@ -111,6 +115,9 @@ func (p *put) check(ctx context.Context, references []db.Reference, keep bool) (
 	}
 	old, records = records[0], records[1:]
 	if tags, err = p.checkTags(records[:len(p.Tags)]); err != nil {
+		return nil, nil, err
+	}
+	if err := p.checkImmutable(ctx, tags); err != nil {
 		return nil, nil, err
 	}
 	records = records[len(p.Tags):]

@@ -2,6 +2,7 @@ package images
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/opencontainers/go-digest"
@@ -11,37 +12,69 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Before there were referrers, cosign attached signatures, attestations, and
-// SBOMs through tags named after the image's digest, such as sha256-0123….sig.
-// Such a tag is deleted and restored with its image. Its manifest is removed like
-// a referrer: when the image can no longer be restored and nothing else needs it.
+// An attached tag is named after the digest of the image that it belongs to:
+//
+//   - sha256-HEX.sig, .att, and .sbom hold cosign's signatures, attestations, and SBOMs
+//     in the format that predates referrers.
+//   - sha256-HEX holds an index of the image's referrers, if the image was copied from a
+//     registry without the referrers API. "cosign copy" points it to the image itself.
+//
+// Attached tags are deleted and restored with their image. Retention rules and tag counts
+// ignore them. Their manifests are removed like referrers: when the image can no longer be
+// restored and nothing else needs them.
 
-var attachmentSuffixes = []string{".sig", ".att", ".sbom"}
+var cosignSuffixes = []string{".sig", ".att", ".sbom"}
 
-// AttachedTags returns the possible names of tags that are attached to a
-// manifest.
-func AttachedTags(d digest.Digest) (names []string) {
-	for _, suffix := range attachmentSuffixes {
-		name := d.Algorithm().String() + "-" + d.Encoded() + suffix
-		if CheckTag(name) == nil { // sha512 makes the name too long
+// DigestTag returns the attached tag without a suffix, such as sha256-0123….
+func DigestTag(d digest.Digest) string { return d.Algorithm().String() + "-" + d.Encoded() }
+
+// CosignTags returns the tags under which cosign attaches documents to a manifest.
+func CosignTags(d digest.Digest) (names []string) {
+	for _, suffix := range cosignSuffixes {
+		if name := DigestTag(d) + suffix; CheckTag(name) == nil { // sha512 makes the name too long
 			names = append(names, name)
 		}
 	}
 	return names
 }
 
-// AttachedTo returns the manifest that a tag is attached to by its name; "" for
-// an ordinary tag.
+// AttachedTags returns the names of all tags that can be attached to a manifest.
+func AttachedTags(d digest.Digest) []string {
+	names := CosignTags(d)
+	if CheckTag(DigestTag(d)) == nil {
+		names = append(names, DigestTag(d))
+	}
+	return names
+}
+
+// AttachedTo returns the manifest that a tag is attached to by its name, or "" for an
+// ordinary tag.
 func AttachedTo(tag string) digest.Digest {
-	for _, suffix := range attachmentSuffixes {
-		name, ok := strings.CutSuffix(tag, suffix)
-		if algorithm, hash, cut := strings.Cut(name, "-"); ok && cut {
-			if d := digest.NewDigestFromEncoded(digest.Algorithm(algorithm), hash); d.Validate() == nil {
-				return d
-			}
-		}
+	name, suffix, dotted := strings.Cut(tag, ".")
+	algorithm, hash, ok := strings.Cut(name, "-")
+	if !ok || !strings.HasPrefix(algorithm, "sha") || dotted && !slices.Contains(cosignSuffixes, "."+suffix) {
+		return ""
+	}
+	if d := digest.NewDigestFromEncoded(digest.Algorithm(algorithm), hash); d.Validate() == nil {
+		return d
 	}
 	return ""
+}
+
+// GoesWithImage reports whether a tag that points to d is merely d's own DigestTag, which
+// does not keep the image when its other tags are deleted, unless it is immutable.
+func (s *Store) GoesWithImage(repository, tag string, d digest.Digest) bool {
+	return tag == DigestTag(d) && s.db.CheckDeletable(repository, tag) == nil
+}
+
+// CountTags returns the number of ordinary tags in the tag list of a repository.
+func CountTags(tags *store.List) (n int) {
+	for e := range tags.All() {
+		if AttachedTo(e.Name) == "" {
+			n++
+		}
+	}
+	return n
 }
 
 // UntagAttached deletes the tags attached to a deleted manifest. rec is the

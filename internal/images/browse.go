@@ -25,7 +25,7 @@ func (s *Store) Overview(ctx context.Context, repository string) (o Overview, er
 	if err != nil {
 		return o, err
 	}
-	if o.Tags, o.Manifests = tags.Len(), manifests.Len(); o.Tags+o.Manifests == 0 {
+	if o.Tags, o.Manifests = CountTags(tags), manifests.Len(); tags.Len()+manifests.Len() == 0 {
 		return o, fmt.Errorf("%s: %w", repository, ErrNameUnknown)
 	}
 	pulled, err := s.records.List(ctx, db.PulledList(repository))
@@ -48,6 +48,9 @@ func (s *Store) Overview(ctx context.Context, repository string) (o Overview, er
 	}
 	if last != 0 {
 		o.Pulled = last.Time()
+	}
+	if s.hasUnstoredPulls(repository) {
+		o.Pulled = s.opt.Now()
 	}
 	return o, nil
 }

@@ -65,6 +65,9 @@ func (s *Store) DeleteVersion(ctx context.Context, repository string, d digest.D
 // *InUseError if a tag points to it by now.
 func (s *Store) DeleteUntagged(ctx context.Context, repository string, d digest.Digest, rec *format.Record, by string) error {
 	return s.DeleteUnless(ctx, repository, d, rec, by, func(tag string) error {
+		if s.GoesWithImage(repository, tag, d) {
+			return nil
+		}
 		return &InUseError{Digest: d, User: tag}
 	})
 }
@@ -140,6 +143,9 @@ func (s *Store) DeleteUnless(ctx context.Context, repository string, d digest.Di
 	}
 	if err := g.Wait(); err != nil {
 		return err
+	}
+	if db.IsRuleActor(by) {
+		rec = db.MarkExpired(rec)
 	}
 	if rec, err = s.db.SetState(ctx, rec, format.StateDeleted, db.StepDeleted); err != nil {
 		return err

@@ -10,6 +10,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
 // maxPulled limits the manifests whose pulls are held in memory.
@@ -56,6 +57,7 @@ func (s *Store) Pulled(repository string, d digest.Digest) {
 
 // StorePulls stores the recorded pulls, once a day for each manifest.
 func (s *Store) StorePulls(ctx context.Context) error {
+	ctx = replica.UseReserve(ctx) // retention rules also run on a full disk
 	p := &s.pulls
 	p.mu.Lock()
 	waiting := p.waiting
@@ -74,6 +76,13 @@ func (s *Store) StorePulls(ctx context.Context) error {
 	p.storing = false
 	p.mu.Unlock()
 	return errors.Join(errs...)
+}
+
+// hasUnstoredPulls reports whether a repository was pulled from since the last StorePulls.
+func (s *Store) hasUnstoredPulls(repository string) bool {
+	s.pulls.mu.Lock()
+	defer s.pulls.mu.Unlock()
+	return len(s.pulls.waiting[repository]) > 0
 }
 
 func (s *Store) storePullsOf(ctx context.Context, repository string, digests map[digest.Digest]bool) error {

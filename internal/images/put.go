@@ -223,7 +223,7 @@ func (p *put) checkTags(records []*format.Record) ([]*db.Tag, error) {
 			tags = append(tags, t)
 		}
 	}
-	return tags, p.checkImmutable(tags)
+	return tags, nil
 }
 
 // nextVersion returns the record that the manifest is to have; old if that is good.

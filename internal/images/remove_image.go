@@ -62,7 +62,7 @@ func (s *Store) RemoveImage(ctx context.Context, request RemoveImage) (done Remo
 	}
 	if done.User == "" {
 		err = s.deleteManifestWith(ctx, request.Repository, done.Digest, request.By, func(tag string) error {
-			if tag != request.Tag {
+			if tag != request.Tag && !s.GoesWithImage(request.Repository, tag, done.Digest) {
 				return &InUseError{Digest: done.Digest, User: tag}
 			}
 			return s.db.CheckDeletable(request.Repository, tag)
@@ -91,7 +91,9 @@ func (s *Store) planRemoval(ctx context.Context, request *RemoveImage, done *Rem
 	}
 	for _, tag := range tags {
 		if request.Tag != "" && tag != request.Tag {
-			done.User = tag
+			if !s.GoesWithImage(request.Repository, tag, done.Digest) {
+				done.User = tag
+			}
 			continue
 		}
 		if err := s.db.CheckDeletable(request.Repository, tag); err != nil {

@@ -4,34 +4,78 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// checkImmutable refuses to change an immutable tag.
-func (p *put) checkImmutable(tags []*db.Tag) error {
+// checkImmutable refuses to change an immutable tag. An immutable attached tag is
+// append-only instead, because cosign adds a signature or attestation by replacing the
+// manifest with one that has an additional layer.
+func (p *put) checkImmutable(ctx context.Context, tags []*db.Tag) error {
 	for _, t := range tags {
 		if t.Digest == "" || t.Digest == p.Digest {
 			continue
 		}
-		if rule := p.store.db.Rules().ImmutableTag(p.repository, t.Name); rule != nil {
-			return immutableError(rule.Name, p.repository, t.Name, t.Digest)
+		rule := p.store.db.Rules().ImmutableTag(p.repository, t.Name)
+		if rule == nil {
+			continue
+		}
+		refusal := immutableError(rule.Name, p.repository, t.Name, t.Digest)
+		if !appendOnly(t.Name, t.Digest) {
+			return refusal
+		}
+		if extends, err := p.extends(ctx, t.Digest); err != nil {
+			return err
+		} else if !extends {
+			refusal.Message += `; signatures and attestations can be added, but to replace them the rule needs except: ["sha256-*"]`
+			return refusal
 		}
 	}
 	return nil
+}
+
+// appendOnly reports whether a tag that points to d holds the attachments of another manifest.
+func appendOnly(tag string, d digest.Digest) bool {
+	subject := AttachedTo(tag)
+	return subject != "" && subject != d
+}
+
+// extends reports whether the pushed manifest has all layers and children of an older one,
+// with the same annotations, in which cosign stores the signatures.
+func (p *put) extends(ctx context.Context, old digest.Digest) (bool, error) {
+	m, err := p.store.Manifest(ctx, p.repository, old)
+	if errors.Is(err, ErrManifestUnknown) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	before, err := p.store.db.ParseManifest(m.Content, m.MediaType)
+	if err != nil {
+		return false, nil //nolint:nilerr // an unreadable manifest stays immutable
+	}
+	key := func(x v1.Descriptor) string { return fmt.Sprintf("%s %q", x.Digest, x.Annotations) } // fmt sorts the keys
+	present := make(map[string]bool)
+	for _, x := range slices.Concat(p.doc.Layers, p.doc.Manifests) {
+		present[key(x)] = true
+	}
+	return !slices.ContainsFunc(slices.Concat(before.Layers, before.Manifests), func(x v1.Descriptor) bool { return !present[key(x)] }), nil
 }
 
 func immutableError(rule, repository, tag string, d digest.Digest) *db.PolicyError {
 	return &db.PolicyError{Rule: rule, Message: fmt.Sprintf("rule %q: tag %s:%s is immutable and points to %s", rule, repository, tag, d)}
 }
 
-// awaitsDecision reports whether an immutable tag is set for the first time.
+// awaitsDecision reports whether an immutable tag is set for the first time. Append-only
+// tags have no ballot, since they may change.
 func (p *put) awaitsDecision(t *db.Tag) bool {
-	return t.Digest == "" && p.store.db.Rules().ImmutableTag(p.repository, t.Name) != nil
+	return t.Digest == "" && !appendOnly(t.Name, p.Digest) && p.store.db.Rules().ImmutableTag(p.repository, t.Name) != nil
 }
 
 // decideImmutable makes sure that concurrent requests set a new immutable tag to

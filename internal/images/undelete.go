@@ -59,6 +59,8 @@ type restoration struct {
 	by     string                 // the user in the history
 	pushed time.Time              // when the manifest was first pushed
 	wanted func(now *db.Tag) bool // reports whether a tag is to be set, given its present state
+	// tagPushed holds the time of each tag's last push, which an undelete must not renew.
+	tagPushed map[string]time.Time
 }
 
 // tagger returns the user who sets the tags.
@@ -266,8 +268,16 @@ func (u *undeletion) push(ctx context.Context, p *put, set []*db.Tag) error {
 			return t.Name == now.Name && t.Digest == now.Digest && t.Set.Equal(now.Set)
 		})
 	}
+	users, err := u.records.List(ctx, db.UsersList(p.repository, p.Digest))
+	if err != nil {
+		return err
+	}
+	p.restore.tagPushed = make(map[string]time.Time, len(set))
 	for _, t := range set {
 		p.Tags = append(p.Tags, t.Name)
+		if e, ok := users.Get(db.TagUser(t.Name)); ok {
+			p.restore.tagPushed[t.Name] = db.TagSet(e)
+		}
 	}
 	slices.Sort(p.Tags)
 	p.Tags = slices.Compact(p.Tags)
@@ -376,7 +386,7 @@ func (u *undeletion) restoreAttached(ctx context.Context, d digest.Digest, subje
 		if err != nil {
 			return err
 		}
-		if before, ok := t.DeletedWith(d, subject); ok {
+		if before, ok := t.DeletedWith(d, subject); ok && before != d { // the manifest's own tags come last
 			if err := u.restoreManifest(ctx, before, t); err != nil {
 				return err
 			}

@@ -73,7 +73,7 @@ func TestExpire(t *testing.T) {
 	require.Equal(t, 30*day, e[0].Pulled)
 	require.Equal(t, "not pulled for 30 days", e[0].Why)
 	e = Expire([]*Retention{nightly}, tags, now)
-	require.Equal(t, "9 newer tags, 3 are kept, set 9 days ago, 7 days is kept", e[0].Why)
+	require.Equal(t, "9 newer tags, 3 are kept, pushed 9 days ago, the limit is 7 days", e[0].Why)
 	e = Expire([]*Retention{{Tags: Patterns{"*"}, Newest: 1}}, tags[:2], now)
 	require.Equal(t, "1 newer tag, 1 is kept", e[0].Why)
 }

@@ -11,7 +11,7 @@ import (
 // Tag is a tag to which retention rules apply.
 type Tag struct {
 	Name   string
-	Pushed time.Time // when it was last set
+	Pushed time.Time // the last push, even if it did not change the tag
 }
 
 // Expired is a tag that no rule keeps, unless it was pulled recently.
@@ -38,11 +38,12 @@ func Expire(rules []*Retention, tags []Tag, now time.Time) (expired []Expired) {
 		var names, why []string
 		kept := false
 		for i, r := range rules {
-			if !r.OfTags() || !r.Tags.Match(t.Name) || r.Except.Match(t.Name) {
+			if !r.AppliesTo(t.Name) {
 				continue
 			}
 			seen[i]++
-			kept = kept || seen[i] <= r.Newest || r.Pushed > 0 && now.Sub(t.Pushed) < r.Pushed
+			period := max(r.Pushed, r.Pulled) // a tag cannot have been unused for longer than since its push
+			kept = kept || seen[i] <= r.Newest || period > 0 && now.Sub(t.Pushed) < period
 			pulled = max(pulled, r.Pulled)
 			names, why = append(names, r.Name), append(why, r.reason(seen[i], now.Sub(t.Pushed)))
 		}
@@ -68,7 +69,7 @@ func (r *Retention) reason(n int, age time.Duration) string {
 		why = append(why, fmt.Sprintf("%d %s, %d %s", n-1, newer, r.Newest, kept))
 	}
 	if r.Pushed > 0 {
-		why = append(why, fmt.Sprintf("set %s ago, %s is kept", Days(age), Days(r.Pushed)))
+		why = append(why, fmt.Sprintf("pushed %s ago, the limit is %s", Days(age), Days(r.Pushed)))
 	}
 	if r.Pulled > 0 {
 		why = append(why, fmt.Sprintf("not pulled for %s", Days(r.Pulled)))

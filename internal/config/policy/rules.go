@@ -43,8 +43,8 @@ type Retention struct {
 	Tags         Patterns
 	Except       Patterns
 	// Newest is the number of newest matching tags to keep in each repository.
-	// Pushed and Pulled keep tags that were set or pulled within that period. A
-	// zero field keeps no tags.
+	// Pushed keeps tags that were pushed within that period, and Pulled those that
+	// were pushed or pulled within it. A zero field keeps no tags.
 	Newest         int
 	Pushed, Pulled time.Duration
 	// Untagged is how long to keep manifests that have no tag and no subject
@@ -55,6 +55,11 @@ type Retention struct {
 // OfTags reports whether the rule applies to tags, not only to untagged
 // manifests.
 func (r *Retention) OfTags() bool { return r.Newest > 0 || r.Pushed > 0 || r.Pulled > 0 }
+
+// AppliesTo reports whether the rule may delete a tag.
+func (r *Retention) AppliesTo(tag string) bool {
+	return r.OfTags() && r.Tags.Match(tag) && !r.Except.Match(tag)
+}
 
 // Patterns are glob patterns for names: * matches any characters except a
 // slash, ** any number of components, ? one character, [a-z] one character of a

@@ -50,5 +50,6 @@ const (
 	AttrPurged     = "purged"   // of a tombstone: removed without a grace period
 	AttrRefused    = "refused"  // of the tombstone of a manifest that never existed
 	AttrMirrored   = "mirrored" // of the tombstone of a manifest: see WasMirrored
+	attrExpired    = "expired"  // of a deleted manifest: a retention rule deleted it
 	AttrVersion    = "version"  // of a deleted manifest: see DeletedVersion
 )

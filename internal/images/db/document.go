@@ -59,7 +59,12 @@ type Document struct {
 	Subject      digest.Digest
 	Annotations  map[string]string
 	References   []Reference // each digest once
-	index        bool
+	// Config, Layers, and Manifests are the descriptors in their original order. Layers
+	// includes the blobs of an artifact manifest. Config is nil in an index.
+	Config    *v1.Descriptor
+	Layers    []v1.Descriptor
+	Manifests []v1.Descriptor
+	index     bool
 }
 
 // parsed is the union of the fields of images, artifacts, and indexes.
@@ -176,7 +181,9 @@ func (db *DB) Parse(content []byte, contentType string, strict bool) (*Document,
 		d.References = append(d.References, r)
 		return nil
 	}
+	d.Layers, d.Manifests = slices.Concat(p.Layers, p.Blobs), p.Manifests
 	if p.Config != nil && !d.index {
+		d.Config = p.Config
 		if err := add("config", p.Config, false); err != nil {
 			return nil, err
 		}

@@ -2,10 +2,13 @@ package db
 
 import (
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 // SetRules replaces the policies for subsequent operations. Registries on the
@@ -48,3 +51,23 @@ func (db *DB) CheckDeletable(repository, tag string) error {
 	return &PolicyError{Rule: rule.Name, Kept: true, Message: fmt.Sprintf(
 		"rule %q: tag %s:%s is immutable: neither it nor its manifest can be deleted while the rule exists", rule.Name, repository, tag)}
 }
+
+// ruleActorPrefix cannot begin the name of a real user, which has no parentheses.
+const ruleActorPrefix = "(rule "
+
+// RuleActor returns the user that histories show for deletions by a retention rule.
+func RuleActor(rule string) string { return ruleActorPrefix + rule + ")" }
+
+// IsRuleActor reports whether a user is the result of RuleActor.
+func IsRuleActor(user string) bool { return strings.HasPrefix(user, ruleActorPrefix) }
+
+// MarkExpired returns a copy of a manifest's record that says that a retention rule deleted it.
+func MarkExpired(rec *format.Record) *format.Record {
+	marked := *rec
+	marked.Attrs = map[string][]byte{attrExpired: {1}}
+	maps.Copy(marked.Attrs, rec.Attrs)
+	return &marked
+}
+
+// Expired reports whether a retention rule deleted a manifest that can still be restored.
+func Expired(rec *format.Record) bool { return Restorable(rec) && rec.Attrs[attrExpired] != nil }

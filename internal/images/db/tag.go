@@ -71,7 +71,7 @@ const ByUndelete = "(undelete)"
 // history; zero if unknown. An undelete of the deleted tag does not count.
 func (t *Tag) SetBefore(d digest.Digest) time.Time {
 	for i, c := range t.History {
-		restored := (c.Undeleted || c.By == ByUndelete) && i+1 < len(t.History) && t.History[i+1].Digest == ""
+		restored := c.undeleted() && i+1 < len(t.History) && t.History[i+1].Digest == ""
 		if c.Digest == d && !restored {
 			return c.Set
 		}
@@ -101,6 +101,29 @@ func TagSet(e format.ListEntry) time.Time {
 	}
 	return e.Timestamp.Time()
 }
+
+// LastPush returns when a tag was last pushed with the manifest that it points to, or zero if
+// that is unknown.
+//
+// Pushing the same manifest again changes neither the tag nor its history, but like every push
+// it first renews the tag's back-reference to the manifest. An undelete renews the
+// back-reference too, and stores the time of the last real push in its note.
+func (db *DB) LastPush(ctx context.Context, repository, tag string, state TagChange) (time.Time, error) {
+	users, err := db.records.List(ctx, UsersList(repository, state.Digest))
+	if err != nil {
+		return time.Time{}, err
+	}
+	e, ok := users.Get(TagUser(tag))
+	if !ok || e.Dropped() {
+		return time.Time{}, nil
+	}
+	if state.undeleted() && len(e.Note) == 0 && !e.Timestamp.Time().After(state.Set) { // earlier versions write no note
+		return time.Time{}, nil
+	}
+	return TagSet(e), nil
+}
+
+func (c *TagChange) undeleted() bool { return c.Undeleted || c.By == ByUndelete }
 
 // ReadTag returns the state of a tag. Digest is "" if the tag does not exist.
 func (db *DB) ReadTag(ctx context.Context, repository, tag string) (*Tag, error) {

@@ -64,14 +64,15 @@ func (c *Collector) begin(ctx context.Context) error {
 }
 
 // Start collects garbage, applies retention rules, and empties the trash in the
-// background. stop waits until it has ended. A read-only registry only records
-// pulls.
+// background. stop waits until it has ended. A read-only registry does none
+// of this.
 func (c *Collector) Start() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
 	var strays sync.WaitGroup
 	if !c.opt.ReadOnly {
 		strays.Go(func() { c.removeOrphanedNamesAfterStart(ctx) })
+		strays.Go(func() { c.storePullsPeriodically(ctx) })
 	}
 	go func() {
 		defer close(ended)
@@ -104,9 +105,6 @@ func (c *Collector) Start() (stop func()) {
 				}
 			}
 			reviewed = time.Now()
-			if err := c.images.StorePulls(ctx); err != nil && !replica.IsNoSpace(err) {
-				continue // the storage is unavailable; pulls are stored later
-			}
 			if c.opt.ReadOnly {
 				continue
 			}
@@ -185,6 +183,31 @@ func (c *Collector) runRetention(ctx context.Context) error {
 
 // maxExpiredLogged limits the log lines of one run.
 const maxExpiredLogged = 1000
+
+// storePullsInterval is how long a pull stays in memory, where the retention rules of other
+// processes cannot see it.
+const storePullsInterval = 10 * time.Second
+
+// storePullsPeriodically stores the recorded pulls until ctx ends.
+func (c *Collector) storePullsPeriodically(ctx context.Context) {
+	ticker := time.NewTicker(storePullsInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+		}
+		if c.opt.Now().Before(images.ClockFloor) {
+			continue // the clock is not set yet
+		}
+		attempt, cancel := context.WithTimeout(ctx, c.opt.Timeout)
+		if err := c.images.StorePulls(attempt); err != nil {
+			c.opt.Logger.Debug("cannot store the latest pulls; will try again", "error", err)
+		}
+		cancel()
+	}
+}
 
 // storeLastPulls records the latest pulls at shutdown.
 func (c *Collector) storeLastPulls() {

@@ -67,7 +67,7 @@ func (r *collection) usesEverywhere(ctx context.Context, list string, needs func
 		pending := r.mayArrive(e.Timestamp) && !db.Superseded(rec, e.Timestamp)
 		// A recently deleted manifest can be restored, with everything that it
 		// needs.
-		if pending || rec != nil && !db.Alive(rec) && r.withinGrace(rec.Mtime) {
+		if pending || rec != nil && !db.Alive(rec) && r.staysRestorable(rec) {
 			u.Pending = e.Name
 		}
 	}
@@ -250,6 +250,8 @@ func (r *collection) manifestNeeded(ctx context.Context, check db.Check, rec *fo
 		switch {
 		case err != nil:
 			return nil, true, nil //nolint:nilerr // a user of a later version of the format: it may need it
+		case r.images.GoesWithImage(check.Repository, tag, check.Digest):
+			return nil, false, nil
 		case tag != "":
 			t, err := r.ReadTag(ctx, check.Repository, tag)
 			if image := images.AttachedTo(tag); image != "" && !slices.Contains(attachedTo, image) {
@@ -293,7 +295,7 @@ func (r *collection) subjectGone(ctx context.Context, repository string, subject
 	if err != nil || rec == nil || db.Alive(rec) || db.Revivable(rec) || rec.Attrs[db.AttrRefused] != nil || pushed && db.WasMirrored(rec) {
 		return false, false, err
 	}
-	return true, r.withinGrace(rec.Mtime), nil
+	return true, r.staysRestorable(rec), nil
 }
 
 // eraseDeleted removes the content of a manifest that was deleted a grace period
@@ -314,8 +316,11 @@ func (r *collection) eraseDeleted(ctx context.Context, check db.Check, rec *form
 	if err != nil {
 		return err
 	}
-	if r.withinGrace(rec.Mtime) || !same {
+	if r.staysRestorable(rec) || !same {
 		r.Postponed++
+		if r.immediate { // a check is scheduled already, and Pending reports it
+			return nil
+		}
 		r.reportDecision(Kept, check, 0, r.RestorableUntil(rec))
 		return r.reschedule(ctx, check)
 	}

@@ -127,6 +127,18 @@ func (r *collection) withinGrace(ts format.Timestamp) bool {
 	return !r.immediate && ts.Time().Add(r.opt.Grace).After(r.now)
 }
 
+// staysRestorable reports whether a deleted manifest must remain restorable.
+func (r *collection) staysRestorable(rec *format.Record) bool {
+	return r.withinGrace(rec.Mtime) || r.spared(rec)
+}
+
+// spared reports whether a manifest keeps its grace period although the run ignores grace
+// periods. Nobody has chosen to delete what a retention rule deleted, so its owner gets the
+// time to notice.
+func (r *collection) spared(rec *format.Record) bool {
+	return r.sparesExpired && db.Expired(rec) && r.RestorableUntil(rec).After(r.now)
+}
+
 // mayArrive reports whether something announced at ts may still arrive.
 func (r *collection) mayArrive(ts format.Timestamp) bool {
 	if r.immediate {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -122,6 +123,9 @@ func (s *subject) findUsers(list *store.List) {
 	for e := range list.ByAge() {
 		d, tag, err := db.ParseUser(e.Name)
 		if err != nil || e.Dropped() || tag != "" && s.kind != db.CheckManifest {
+			continue
+		}
+		if tag == images.DigestTag(s.digest) { // it may not keep the manifest
 			continue
 		}
 		if len(s.users) == maxLookedAt {

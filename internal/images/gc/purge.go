@@ -300,7 +300,7 @@ func (p *purge) removeBlob(ctx context.Context, d digest.Digest) (user string, e
 				return nil, err != nil, nil //nolint:nilerr // a user of a later version of the format may need it
 			}
 			rec, err := p.records.ReadEverywhere(ctx, db.ManifestKey(repository, user))
-			return rec, db.Alive(rec) || db.Revivable(rec) || p.evicts && db.Restorable(rec) && !db.WasMirrored(rec), err
+			return rec, db.Alive(rec) || db.Revivable(rec) || p.spared(rec) || p.evicts && db.Restorable(rec) && !db.WasMirrored(rec), err
 		})
 	})
 	if err != nil || user != "" {

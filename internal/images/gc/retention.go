@@ -1,12 +1,15 @@
 package gc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/opencontainers/go-digest"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -25,7 +28,7 @@ type Expired struct {
 }
 
 // User returns the user in the history of what the rule deletes.
-func (e *Expired) User() string { return ruleActor(e.Rule) }
+func (e *Expired) User() string { return db.RuleActor(e.Rule) }
 
 func (e *Expired) String() string {
 	name := e.Repository + "@" + string(e.Digest)
@@ -55,6 +58,9 @@ func (c *Collector) ApplyRetention(ctx context.Context, dry bool, report func(Ex
 		if err := c.records.Settled(ctx); err != nil {
 			return err
 		}
+		if err := c.images.StorePulls(ctx); err != nil {
+			return err
+		}
 		list = c.records.ListEverywhere
 	}
 	repositories, err := list(ctx, db.CatalogList)
@@ -74,7 +80,7 @@ func (c *Collector) ApplyRetention(ctx context.Context, dry bool, report func(Ex
 	return nil
 }
 
-// retainer applies retention rules to a repository.
+// retainer applies retention rules to a repository. docs/policies.md lists its guarantees.
 type retainer struct {
 	*Collector
 	repository string
@@ -83,6 +89,13 @@ type retainer struct {
 	report     func(Expired)
 	now        time.Time
 	pulled     *store.List
+	tags       map[string]*candidate // by name
+}
+
+// candidate is a tag that a rule applies to, as it was when the rules were evaluated.
+type candidate struct {
+	db.TagChange           // Digest is "" if the name is listed but the tag does not exist
+	pushed       time.Time // the last push, including one of the same manifest
 }
 
 func (r *retainer) run(ctx context.Context) (err error) {
@@ -109,111 +122,172 @@ func (r *retainer) run(ctx context.Context) (err error) {
 	return r.deleteUntagged(ctx)
 }
 
-// expiredTags returns the tags that no rule keeps, oldest first. It spares
-// immutable tags, and those attached to an image by their name. An undeleted tag is as
-// old as before, so that newer ones do not go in its place, but stays for the grace
-// period.
-func (r *retainer) expiredTags(ctx context.Context) (expired []Expired, err error) {
+// maxConcurrentTags limits how many tags are read at the same time.
+const maxConcurrentTags = 16
+
+// readCandidates fills r.tags. Attached and immutable tags are not candidates, so they do
+// not count towards "newest" either.
+func (r *retainer) readCandidates(ctx context.Context) error {
 	list, err := r.records.List(ctx, db.TagsList(r.repository))
 	if err != nil {
+		return err
+	}
+	r.tags = make(map[string]*candidate)
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(maxConcurrentTags)
+	for e := range list.All() {
+		applies := slices.ContainsFunc(r.rules, func(rule *policy.Retention) bool { return rule.AppliesTo(e.Name) })
+		if !applies || images.AttachedTo(e.Name) != "" || r.CheckDeletable(r.repository, e.Name) != nil {
+			continue
+		}
+		c := new(candidate)
+		r.tags[e.Name] = c
+		g.Go(func() error {
+			t, err := r.ReadTag(ctx, r.repository, e.Name)
+			if err != nil || t.Digest == "" {
+				return err
+			}
+			pushed, err := r.LastPush(ctx, r.repository, t.Name, t.TagChange)
+			*c = candidate{t.TagChange, latest(db.TagSet(e), pushed)}
+			return err
+		})
+	}
+	return g.Wait()
+}
+
+func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
+
+// expiredTags returns the tags that no rule keeps, oldest first. An undeleted tag keeps its
+// original age, so that it does not displace newer tags, but it stays for the grace period.
+func (r *retainer) expiredTags(ctx context.Context) (expired []Expired, err error) {
+	if err := r.readCandidates(ctx); err != nil {
 		return nil, err
 	}
 	var tags []policy.Tag
-	for e := range list.All() {
-		if images.AttachedTo(e.Name) == "" && r.CheckDeletable(r.repository, e.Name) == nil {
-			tags = append(tags, policy.Tag{Name: e.Name, Pushed: db.TagSet(e)})
+	for name, c := range r.tags {
+		if c.Digest != "" {
+			tags = append(tags, policy.Tag{Name: name, Pushed: c.pushed})
 		}
 	}
 	for _, e := range policy.Expire(r.rules, tags, r.now) {
-		t, err := r.ReadTag(ctx, r.repository, e.Name)
-		if err != nil {
-			return nil, err
-		}
-		if t.Digest == "" || t.Set.After(e.Pushed) && r.now.Sub(t.Set) < r.opt.Grace { // undeleted, or changed since
+		c := r.tags[e.Name]
+		if c.Set.After(c.pushed) && r.now.Sub(c.Set) < r.opt.Grace { // undeleted, or changed since it was listed
 			continue
 		}
 		if e.Pulled > 0 {
-			kept, err := r.pulledWithin(ctx, t.Digest, e.Pulled)
+			pulled, err := r.lastPull(ctx, c.Digest)
 			if err != nil {
 				return nil, err
 			}
-			if kept {
+			if r.now.Sub(pulled) < e.Pulled {
 				continue
 			}
 		}
-		expired = append(expired, Expired{Repository: r.repository, Tag: e.Name, Digest: t.Digest, Rule: e.Rule, Why: e.Why})
+		expired = append(expired, Expired{Repository: r.repository, Tag: e.Name, Digest: c.Digest, Rule: e.Rule, Why: e.Why})
 	}
 	return expired, nil
 }
 
-// pulledWithin reports whether a manifest or one of its children was pulled
-// within a duration. Pulls are recorded with a precision of a day.
-func (r *retainer) pulledWithin(ctx context.Context, d digest.Digest, within time.Duration) (bool, error) {
-	lately := func(d digest.Digest) bool {
-		e, ok := r.pulled.Get(db.PackDigest(d))
-		return ok && r.now.Sub(e.Timestamp.Time()) < within+db.PulledPrecision
+// lastPull returns the latest time at which a manifest, or a manifest below it in an index,
+// may have been pulled. It is zero if there was no pull.
+func (r *retainer) lastPull(ctx context.Context, top digest.Digest) (last time.Time, err error) {
+	if r.pulled.Damaged() { // any pull may be missing
+		return r.now, nil
 	}
-	if lately(d) {
-		return true, nil
-	}
-	rec, err := r.records.Read(ctx, db.ManifestKey(r.repository, d))
-	if err != nil || !db.Alive(rec) {
-		return false, err
-	}
-	doc, err := r.Document(ctx, d, rec)
-	if err != nil {
-		return false, err
-	}
-	for _, c := range doc.References {
-		if c.Child && lately(c.Digest) {
-			return true, nil
+	seen := map[digest.Digest]bool{top: true}
+	for queue := []digest.Digest{top}; len(queue) > 0; queue = queue[1:] {
+		d := queue[0]
+		if e, ok := r.pulled.Get(db.PackDigest(d)); ok {
+			last = latest(last, e.Timestamp.Time().Add(db.PulledPrecision))
+		}
+		rec, err := r.records.Read(ctx, db.ManifestKey(r.repository, d))
+		if err != nil {
+			return last, err
+		}
+		if !db.Alive(rec) {
+			continue
+		}
+		doc, err := r.Document(ctx, d, rec)
+		if err != nil {
+			return last, err
+		}
+		for _, child := range doc.Manifests {
+			if !seen[child.Digest] {
+				seen[child.Digest] = true
+				queue = append(queue, child.Digest)
+			}
 		}
 	}
-	return false, nil
+	return last, nil
 }
 
-// ruleActor is the user in the history of what a rule deletes.
-func ruleActor(name string) string { return "(rule " + name + ")" }
+// renewed reports whether a candidate was pushed again after the rules were evaluated.
+func (r *retainer) renewed(ctx context.Context, tag string) (bool, error) {
+	c := r.tags[tag]
+	at, err := r.LastPush(ctx, r.repository, tag, c.TagChange)
+	return at.After(c.pushed), err
+}
 
 // expire deletes tags together with their manifest or, if another tag or an index
-// needs it, alone.
-func (r *retainer) expire(ctx context.Context, d digest.Digest, tags []Expired) error {
-	for _, e := range tags {
-		r.report(e)
-	}
-	if r.dry {
-		return nil
-	}
-	expiring := make(map[string]bool, len(tags))
-	for _, e := range tags {
-		expiring[e.Tag] = true
-	}
-	by := tags[0].User()
-	deleted, err := r.deleteUnlessUsed(ctx, d, by, func(tag string) bool { return expiring[tag] })
-	if err != nil || deleted {
-		return err
-	}
-	for _, e := range tags {
-		t, err := r.ReadTag(ctx, r.repository, e.Tag)
-		if err != nil {
+// needs it, alone. It reports only the tags that it has deleted.
+func (r *retainer) expire(ctx context.Context, d digest.Digest, tags []Expired) (err error) {
+	all := r.dry
+	if !r.dry {
+		expiring := make(map[string]bool, len(tags))
+		for _, e := range tags {
+			expiring[e.Tag] = true
+		}
+		if all, err = r.deleteUnlessUsed(ctx, d, tags[0].User(), expiring); err != nil {
 			return err
 		}
-		if t.Digest != d {
-			continue // it has changed since
+	}
+	for _, e := range tags {
+		deleted := all
+		if !all {
+			if deleted, err = r.untag(ctx, e); err != nil {
+				return err
+			}
 		}
-		if err := r.ScheduleChecks(ctx, r.records.Now(), db.Check{Kind: db.CheckManifest, Repository: r.repository, Digest: d}); err != nil {
-			return err
-		}
-		if err := r.images.Untag(ctx, r.repository, t, db.TagChange{By: by}, t.Record.Timestamp.Step(db.StepUntagged)); err != nil {
-			return err
+		if deleted {
+			r.report(e)
 		}
 	}
 	return nil
 }
 
+// untag deletes an expired tag but not its manifest, unless the tag was pushed again.
+//
+// A push renews the tag's back-reference and then reads the tag, while untag deletes the tag
+// and then reads the back-reference. So either the push sets the tag again, or untag restores it.
+func (r *retainer) untag(ctx context.Context, e Expired) (deleted bool, err error) {
+	ctx, cancel := r.Detach(ctx)
+	defer cancel()
+	t, err := r.ReadTag(ctx, r.repository, e.Tag)
+	if err != nil || t.Digest != e.Digest {
+		return false, err
+	}
+	if renewed, err := r.renewed(ctx, e.Tag); err != nil || renewed {
+		return false, err
+	}
+	if err := r.ScheduleChecks(ctx, r.records.Now(), db.Check{Kind: db.CheckManifest, Repository: r.repository, Digest: e.Digest}); err != nil {
+		return false, err
+	}
+	if err := r.images.Untag(ctx, r.repository, t, db.TagChange{By: e.User()}, t.Record.Timestamp.Step(db.StepUntagged)); err != nil {
+		return false, err
+	}
+	if renewed, err := r.renewed(ctx, e.Tag); err != nil || !renewed {
+		return err == nil, err
+	}
+	_, err = r.images.Undelete(ctx, images.Undelete{Repository: r.repository, Tag: e.Tag, Digest: e.Digest, IfDeleted: true, By: e.User()})
+	if errors.Is(err, images.ErrNotDeleted) || errors.Is(err, images.ErrPrecondition) { // the push has set it
+		err = nil
+	}
+	return false, err
+}
+
 // deleteUnlessUsed deletes a manifest unless an index, or a tag that is not
 // expiring, refers to it.
-func (r *retainer) deleteUnlessUsed(ctx context.Context, d digest.Digest, by string, expiring func(tag string) bool) (deleted bool, err error) {
+func (r *retainer) deleteUnlessUsed(ctx context.Context, d digest.Digest, by string, expiring map[string]bool) (deleted bool, err error) {
 	ctx, cancel := r.Detach(ctx)
 	defer cancel()
 	rec, err := r.records.Read(ctx, db.ManifestKey(r.repository, d))
@@ -221,8 +295,14 @@ func (r *retainer) deleteUnlessUsed(ctx context.Context, d digest.Digest, by str
 		return false, err
 	}
 	err = r.images.DeleteUnless(ctx, r.repository, d, rec, by, func(tag string) error {
-		if expiring(tag) {
-			return r.CheckDeletable(r.repository, tag)
+		if r.images.GoesWithImage(r.repository, tag, d) {
+			return nil
+		}
+		if expiring[tag] {
+			// The manifest is marked by now, so a push that this read misses writes it again.
+			if renewed, err := r.renewed(ctx, tag); err != nil || !renewed {
+				return cmp.Or(err, r.CheckDeletable(r.repository, tag))
+			}
 		}
 		return &images.InUseError{Digest: d, User: tag}
 	})
@@ -258,7 +338,7 @@ func (r *retainer) deleteUntagged(ctx context.Context) error {
 			continue
 		}
 		if !r.dry {
-			deleted, err := r.deleteUnlessUsed(ctx, d, ruleActor(rule.Name), func(string) bool { return false })
+			deleted, err := r.deleteUnlessUsed(ctx, d, db.RuleActor(rule.Name), nil)
 			if err != nil {
 				return err
 			}
@@ -272,8 +352,8 @@ func (r *retainer) deleteUntagged(ctx context.Context) error {
 	return nil
 }
 
-// untaggedSince returns since when nothing has referred to a manifest or pulled
-// it; zero if something refers to it.
+// untaggedSince returns the latest time at which a manifest may have been pushed, pulled, or
+// tagged. It is zero if a tag, an index, or a subject keeps the manifest.
 func (r *retainer) untaggedSince(ctx context.Context, d digest.Digest) (since time.Time, err error) {
 	rec, err := r.records.Read(ctx, db.ManifestKey(r.repository, d))
 	if err != nil || !db.Alive(rec) {
@@ -283,30 +363,23 @@ func (r *retainer) untaggedSince(ctx context.Context, d digest.Digest) (since ti
 	if err != nil || m.Subject != "" {
 		return since, err
 	}
-	u, err := r.ManifestUses(ctx, r.repository, d)
+	u, tags, err := r.Users(ctx, r.repository, d)
 	if err != nil || u.Current != "" || u.Pending != "" {
 		return since, err
 	}
-	at := m.Pushed
-	later := func(t time.Time) {
-		if t.After(at) {
-			at = t
-		}
-	}
-	later(rec.Mtime.Time()) // it may have been undeleted
-	if e, ok := r.pulled.Get(db.PackDigest(d)); ok {
-		later(e.Timestamp.Time().Add(db.PulledPrecision))
-	}
-	tags, err := r.TagsEverSet(ctx, r.repository, d)
-	if err != nil {
-		return since, err
-	}
+	// A push within Renewal of the last one does not change the record: see db.DB.NeedsRefresh.
+	at := latest(m.Pushed, rec.Mtime.Time().Add(r.opt.Renewal))
 	for _, name := range tags {
 		t, err := r.ReadTag(ctx, r.repository, name)
-		if err != nil || t.Digest == d {
+		if err != nil {
 			return since, err
 		}
-		later(t.Set)
+		// A digest tag that is the only name the image ever had was set to pin it.
+		if t.Digest == d && (len(tags) == 1 || !r.images.GoesWithImage(r.repository, name, d)) {
+			return since, nil
+		}
+		at = latest(at, t.Set)
 	}
-	return at, nil
+	pulled, err := r.lastPull(ctx, d)
+	return latest(at, pulled), err
 }

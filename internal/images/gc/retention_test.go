@@ -1,7 +1,9 @@
 package gc_test
 
 import (
+	"context"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -12,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 func TestRetentionOfTags(t *testing.T) {
@@ -87,7 +90,7 @@ func TestRetentionOfTags(t *testing.T) {
 	require.NoError(t, err)
 	_, err = a.Undelete(t.Context(), images.Undelete{Repository: "ci/other"})
 	require.NoError(t, err)
-	a.Advance(imagestest.Day)
+	a.Advance(10 * imagestest.Day)
 	require.Equal(t, []string{"n1"}, a.Retain())
 }
 
@@ -138,4 +141,124 @@ func TestRetentionOfPulledDigests(t *testing.T) {
 	}
 	a.Advance(2*imagestest.Day + 2*time.Hour)
 	require.Equal(t, []string{string(m.Digest)}, a.Retain())
+}
+
+func retentionRule(r policy.Retention) *policy.Rules {
+	r.Name, r.Repositories, r.Tags = "rule", policy.Patterns{"**"}, policy.Patterns{"*"}
+	return &policy.Rules{Retention: []policy.Retention{r}}
+}
+
+// A tag that is pushed again while the rules are being applied stays, whether it would have
+// been deleted with its image or alone.
+func TestRetentionSparesConcurrentPush(t *testing.T) {
+	for _, shared := range []bool{false, true} {
+		a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+		a.SetRules(retentionRule(policy.Retention{Pushed: imagestest.Day}))
+		imagestest.PutImage(t, a.Store, "r", 1, "first")
+		a.Advance(time.Minute)
+		imagestest.PutImage(t, a.Store, "r", 2, "second")
+		a.Advance(2 * imagestest.Day)
+		if shared {
+			imagestest.PutImage(t, a.Store, "r", 2, "new")
+		}
+		require.NoError(t, gc.New(a.Store, gc.Options{}).ApplyRetention(t.Context(), false, func(e gc.Expired) {
+			require.Equal(t, "first", e.Tag)
+			imagestest.PutImage(t, a.Store, "r", 2, "second")
+		}))
+		require.Contains(t, imagestest.TagsOf(t, a.Store, "r"), "second")
+	}
+}
+
+func TestFailedPushDoesNotCountAsNewest(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+	a.SetRules(retentionRule(policy.Retention{Newest: 1}))
+	imagestest.PutImage(t, a.Store, "r", 1, "release")
+	a.Advance(time.Minute)
+	records := a.DB().Records()
+	require.NoError(t, records.Append(t.Context(), db.TagsList("r"), format.Add("interrupted", records.Now())))
+	require.Empty(t, a.Retain())
+}
+
+func TestUntaggedManifestsInUseStay(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+	a.SetRules(retentionRule(policy.Retention{Untagged: time.Hour}))
+	child := imagestest.PutImage(t, a.Store, "r", 1)
+	inner := a.Put("r", imagestest.Index(t, imagestest.PointTo(child)))
+	a.Put("r", imagestest.Index(t, imagestest.PointTo(inner)))
+	a.Pulled("r", child.Digest)
+	require.NoError(t, a.StorePulls(t.Context()))
+	pinned := imagestest.PutImage(t, a.Store, "r", 2)
+	a.Put("r", pinned.Content, images.DigestTag(pinned.Digest))
+	repushed := imagestest.PutImage(t, a.Store, "r", 3)
+	a.Advance(5 * time.Minute) // too early to rewrite the record
+	a.Put("r", repushed.Content)
+	a.Advance(58 * time.Minute)
+	require.Empty(t, a.Retain())
+	a.Advance(time.Hour)
+	require.Equal(t, []string{string(repushed.Digest)}, a.Retain())
+}
+
+// The tag sha256-HEX is deleted and restored with its image, whether it points to the image
+// or to a list of its referrers.
+func TestDigestTagGoesWithItsImage(t *testing.T) {
+	for _, remove := range []func(*imagestest.Registry){
+		func(a *imagestest.Registry) { require.Equal(t, []string{"v1"}, a.Retain()) },
+		func(a *imagestest.Registry) {
+			_, err := a.RemoveImage(t.Context(), images.RemoveImage{Repository: "r", Tag: "v1"})
+			require.NoError(t, err)
+		},
+	} {
+		for _, list := range []bool{false, true} {
+			a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+			a.SetRules(retentionRule(policy.Retention{Newest: 1}))
+			image := imagestest.PutImage(t, a.Store, "r", 1, "v1")
+			content := image.Content
+			if list {
+				content = imagestest.Index(t, imagestest.PointTo(imagestest.Attach(t, a.Store, "r", image, "signature")))
+			}
+			imagestest.PutImage(t, a.Store, "r", 2, "v2")
+			a.Put("r", content, images.DigestTag(image.Digest))
+			before := imagestest.TagsOf(t, a.Store, "r")
+
+			remove(a)
+			require.Equal(t, []string{"v2"}, imagestest.TagsOf(t, a.Store, "r"))
+			_, err := a.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "v1"})
+			require.NoError(t, err)
+			require.Equal(t, before, imagestest.TagsOf(t, a.Store, "r"))
+
+			require.NoError(t, a.DeleteManifest(t.Context(), "r", image.Digest, ""))
+			a.Pass(imagestest.Long)
+			require.Len(t, slices.Collect(a.Alive("manifest:")), 1)
+		}
+	}
+}
+
+func TestCollectNowSparesExpiredImages(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+	a.SetRules(retentionRule(policy.Retention{Newest: 1}))
+	index := imagestest.PutIndex(t, a.Store, "r", "old", imagestest.PutImage(t, a.Store, "r", 1))
+	signature := imagestest.Sign(t, a.Store, "r", index, ".sig", 2)
+	a.Advance(2 * time.Hour)
+	imagestest.PutImage(t, a.Store, "r", 3, "new")
+	collect := func(includeExpired bool) gc.Collected {
+		done, err := gc.New(a.Store, gc.Options{}).Collect(t.Context(), gc.CollectOptions{
+			RunOptions: gc.RunOptions{Now: true, IncludeExpired: includeExpired},
+			Stage:      func(gc.Stage) {}, Expired: func(gc.Expired) {}, Compact: func(context.Context) error { return nil },
+		})
+		require.NoError(t, err)
+		return done
+	}
+	for range 2 {
+		done := collect(false)
+		require.Zero(t, done.Erased+done.Manifests+done.Blobs)
+		require.NotZero(t, done.FreeBy)
+		a.Advance(time.Hour)
+	}
+	_, err := a.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "old"})
+	require.NoError(t, err)
+	imagestest.RequireWhole(t, a.Store, "r", index)
+	imagestest.RequireWhole(t, a.Store, "r", signature)
+
+	a.Advance(imagestest.Day)
+	require.Equal(t, 4, collect(true).Blobs)
 }

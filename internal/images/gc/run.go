@@ -36,6 +36,9 @@ type RunOptions struct {
 	// periods. Deleted images can then no longer be restored, and readers of such
 	// content fail.
 	Now bool
+	// IncludeExpired extends Now to images that retention rules deleted. Otherwise they
+	// remain restorable for their grace period.
+	IncludeExpired bool
 	// Rate is the maximum number of checks per second; 0: unlimited.
 	Rate int
 	// Found, if not nil, is called for each thing that is removed or kept for
@@ -69,10 +72,12 @@ type collection struct {
 	dryRun bool
 	// immediate is set while grace periods are ignored.
 	immediate bool
-	rate      *rate.Limiter // nil: none
-	report    func(Decision)
-	seen      map[string]bool // checks that were executed in this run
-	now       time.Time
+	// sparesExpired exempts images that retention rules deleted from immediate.
+	sparesExpired bool
+	rate          *rate.Limiter // nil: none
+	report        func(Decision)
+	seen          map[string]bool // checks that were executed in this run
+	now           time.Time
 
 	progress  func(done, all int) // nil: none
 	done, all int                 // entries in the lists of checks
@@ -139,6 +144,7 @@ func (c *Collector) Run(ctx context.Context, opt RunOptions) (Result, error) {
 		}
 	}
 	if opt.Now {
+		r.sparesExpired = !opt.IncludeExpired
 		err = r.collectNow(ctx)
 	}
 	return r.Result, err

@@ -3,7 +3,6 @@ package mirror
 import (
 	"context"
 	"errors"
-	"strings"
 	"sync"
 
 	"github.com/opencontainers/go-digest"
@@ -82,8 +81,7 @@ func (c *attachments) fetch(ctx context.Context, repository string, d digest.Dig
 			return err
 		}
 	}
-	for _, suffix := range []string{".sig", ".att", ".sbom"} { // tags of cosign, from before the referrers API
-		tag := strings.Replace(string(d), ":", "-", 1) + suffix
+	for _, tag := range images.CosignTags(d) {
 		m, err := c.m.Tagged(ctx, repository, tag)
 		if errors.Is(err, images.ErrManifestUnknown) {
 			continue

@@ -57,7 +57,7 @@ func (h *Handler) attachments(ctx context.Context, t *target) (list []Attached, 
 		for _, x := range referrers {
 			add(Attached{Digest: x.Digest, ArtifactType: x.ArtifactType, Bytes: x.Size, Created: x.Annotations[v1.AnnotationCreated]})
 		}
-		for _, name := range images.AttachedTags(subject) {
+		for _, name := range images.CosignTags(subject) {
 			tag, err := h.opt.Images.Tag(ctx, repository, name)
 			if errors.Is(err, images.ErrTagUnknown) {
 				continue

@@ -139,8 +139,8 @@ func (h *Handler) image(r *request) (*page, error) {
 	if v.Kind = a.kind; v.Kind != kindImage {
 		v.ArtifactType = m.ArtifactType
 	}
-	if v.Subject == "" {
-		v.Subject = images.AttachedTo(t.tag)
+	if subject := images.AttachedTo(t.tag); v.Subject == "" && subject != t.digest {
+		v.Subject = subject
 	}
 	if v.Subject == "" && len(a.signatures) > 0 && len(a.signatures[0].Images) > 0 { // of cosign's old ones, the tag alone says it
 		v.Subject = a.signatures[0].Images[0]

@@ -1,0 +1,51 @@
+package images_test
+
+import (
+	"testing"
+
+	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+)
+
+func TestAttachedTagNames(t *testing.T) {
+	d := digest.FromString("image")
+	require.Len(t, images.AttachedTags(d), 4)
+	for _, tag := range images.AttachedTags(d) {
+		require.Equal(t, d, images.AttachedTo(tag))
+	}
+	name := images.DigestTag(d)
+	for _, tag := range []string{"latest", "v1.sig", "sha256-abc", name + ".", name + ".txt", name + ".sig.sig", name + "0"} {
+		require.Empty(t, images.AttachedTo(tag), tag)
+	}
+}
+
+func TestImmutableAttachedTagIsAppendOnly(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+	a.SetRules(&policy.Rules{Immutable: []policy.Immutable{{Name: "all", Repositories: policy.Patterns{"**"}, Tags: policy.Patterns{"*"}}}})
+	blob := func(s string) v1.Descriptor { return imagestest.PutBlob(t, a.Store, "r", []byte(s)) }
+	push := func(tag string, layers ...v1.Descriptor) error {
+		_, err := a.PutManifest(t.Context(), "r", images.PutManifest{Content: imagestest.Image(t, blob("{}"), nil, layers...), Tags: []string{tag}})
+		return err
+	}
+	layer, sbom, provenance := blob("layer"), blob("sbom"), blob("provenance")
+	image := a.Put("r", imagestest.Image(t, blob("{}"), nil, layer), "v1")
+	name := images.DigestTag(image.Digest)
+
+	require.NoError(t, push(name+".att", sbom))
+	require.NoError(t, push(name+".att", sbom, provenance))
+	require.ErrorContains(t, push(name+".att", provenance), `except: ["sha256-*"]`)
+	sbom.Annotations = map[string]string{"signature": "another"}
+	require.ErrorIs(t, push(name+".att", sbom, provenance), db.ErrDenied)
+	require.ErrorIs(t, a.DeleteTag(t.Context(), "r", name+".att", ""), db.ErrDenied)
+
+	require.NoError(t, push(name, layer))
+	for _, tag := range []string{"v1", name} {
+		require.ErrorIs(t, push(tag, layer, provenance), db.ErrDenied, "%s points to the image itself", tag)
+	}
+}

@@ -1,0 +1,100 @@
+package gc
+
+import (
+	"context"
+	"slices"
+	"time"
+)
+
+// Stage names a step of Collect.
+type Stage string
+
+// The steps of Collect, in their order.
+const (
+	StageRetention Stage = "applying retention rules"
+	StageReviews   Stage = "checking for unreferenced data"
+	StageTrash     Stage = "emptying the trash"
+	StageCompact   Stage = "compacting"
+)
+
+// CollectOptions configure Collect. No function may be nil, except those of RunOptions.
+type CollectOptions struct {
+	RunOptions
+	// Stage is called at the beginning of each step.
+	Stage func(Stage)
+	// Expired is called for each tag or manifest that a retention rule deletes.
+	Expired func(Expired)
+	// Compact returns free space to the file system. It is called only with Now.
+	Compact func(context.Context) error
+}
+
+// Collected is the result of Collect.
+type Collected struct {
+	Result
+	Chunks int // removed from the trash
+	// Waiting counts the reviews that are not due yet. First and Last are the times at
+	// which they will be.
+	Waiting     int
+	First, Last time.Time
+	// FreeBy is when the space of the images that remain restorable will be free. It is
+	// zero if there are none.
+	FreeBy time.Time
+	// Unfinished lists the uploads that clients can still continue, longest idle first.
+	Unfinished []UnfinishedUpload
+}
+
+// Collect applies the retention rules, runs the due reviews, and empties the trash. After
+// an error, the result describes the steps that were completed.
+func (c *Collector) Collect(ctx context.Context, opt CollectOptions) (done Collected, err error) {
+	opt.Stage(StageRetention)
+	if err := c.ApplyRetention(ctx, opt.DryRun, opt.Expired); err != nil {
+		return done, err
+	}
+
+	restorable := false
+	removed := make(map[string]bool) // a dry run leaves these in place, but must not list them as kept
+	run := opt.RunOptions
+	run.Found = func(d Decision) {
+		key := d.Kind + " " + d.Name
+		if d.Done == Kept && removed[key] {
+			return
+		}
+		if d.Done == Removed && opt.DryRun && d.Kind != "blob" {
+			removed[key] = true
+		}
+		restorable = restorable || d.Done == Kept && d.Kind == "manifest"
+		if opt.Found != nil {
+			opt.Found(d)
+		}
+	}
+	opt.Stage(StageReviews)
+	if done.Result, err = c.Run(ctx, run); err != nil {
+		return done, err
+	}
+	if done.Waiting, done.First, done.Last, err = c.Pending(ctx, run.Found); err != nil {
+		return done, err
+	}
+	if restorable && !done.Last.IsZero() {
+		done.FreeBy = c.FreeBy(done.Last)
+	}
+
+	if !opt.DryRun {
+		opt.Stage(StageTrash)
+		if done.Chunks, err = c.EmptyTrash(ctx); err != nil {
+			return done, err
+		}
+	}
+	if !opt.DryRun && opt.Now {
+		more, err := c.EmptyTrashNow(ctx)
+		if done.Chunks += more; err != nil {
+			return done, err
+		}
+		opt.Stage(StageCompact)
+		if err := opt.Compact(ctx); err != nil {
+			return done, err
+		}
+	}
+	done.Unfinished, err = c.UnfinishedUploads(ctx)
+	done.Unfinished = slices.DeleteFunc(done.Unfinished, func(u UnfinishedUpload) bool { return removed["upload "+u.Repository+"/"+u.ID] })
+	return done, err
+}
