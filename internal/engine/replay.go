@@ -122,10 +122,13 @@ func (l *replay) segment(g *segment, pos uint64) error {
 		l.last, l.lastIn = f.seq, g.id
 		if l.cut && f.kind != kindVoid {
 			dropped++
+			if s.opt.ReadOnly {
+				return nil
+			}
 			written = true
 			return g.void(at, *f)
 		}
-		if f.seq > l.durable {
+		if f.seq > l.durable && !s.opt.ReadOnly { // A read-only store acknowledges nothing.
 			written = true
 			l.rewrite(g, at, f)
 			if f.kind == kindPut || f.kind == kindDelete { // other kinds change no record
