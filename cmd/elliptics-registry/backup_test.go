@@ -270,7 +270,7 @@ func openRunning(t *testing.T, dir string) *images.Store {
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, opened.Close()) })
 	require.NoError(t, opened.WaitForTool(t.Context()))
-	records, err := opened.ReadOnly()
+	records, err := opened.ReadOnly(t.Context())
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, records.Close()) })
 	s, err := images.New(records, images.Options{})

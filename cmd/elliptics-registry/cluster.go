@@ -6,11 +6,9 @@ import (
 	"io"
 	"os"
 	"text/tabwriter"
-	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
@@ -112,39 +110,6 @@ knows the secret; see cluster secret.`,
 				return err
 			}
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s leaves once the others have everything. Switch it off when cluster status does not list it any more.\n", cli.Printable(args[0]))
-			return err
-		},
-	}
-	flags.add(cmd.Flags())
-	return cmd
-}
-
-func clusterRecoverCommand() *cobra.Command {
-	var flags settingsFlags
-	cmd := &cobra.Command{
-		Use:   "recover",
-		Short: "Make a new cluster of one machine after most others were lost",
-		Long: `Make a new cluster of the machine where it runs, after so many others were lost for good that
-the rest can neither push nor pull. The registry on it must be stopped. Changes that only the lost
-machines had are missing. Start it as before; machines with empty data directories then join it.
-
-While a majority is left, cluster remove is the right command.`,
-		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			settings, err := flags.loadExisting()
-			if err != nil {
-				return err
-			}
-			log, err := startToolLog(cmd, settings.Config.Log)
-			if err != nil {
-				return err
-			}
-			last, err := backend.Recover(cmd.Context(), settings.Storage, log)
-			if err != nil {
-				return err
-			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is a new cluster of one machine now. The newest change in it is of %s; later ones are missing.\n",
-				settings.Storage.Embedded, last.UTC().Format(time.RFC3339))
 			return err
 		},
 	}

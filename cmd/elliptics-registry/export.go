@@ -30,7 +30,8 @@ unchanged blobs are links to the previous one: it only takes space for new ones,
 old snapshots can be removed with rm.
 
 It needs no running registry, and changes nothing. --group exports from a single
-replica if the others are lost.
+replica if the others are lost. On a machine of a cluster that is stopped or has no
+quorum, it exports that machine's data, which may be out of date.
 
 If something cannot be read, it is listed, and the exit status is 1.` + cli.ExitHelp
 
@@ -193,7 +194,7 @@ func withReplicas(cmd *cobra.Command, settings *config.Settings, tool func(*imag
 		}
 		return err
 	}
-	records, err := s.ReadOnly()
+	records, err := s.ReadOnly(ctx)
 	if err != nil {
 		return err
 	}

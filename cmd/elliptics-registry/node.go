@@ -15,6 +15,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/procs"
@@ -86,6 +87,9 @@ registry, or name the other nodes with --peer: clients then learn about all from
 			}
 			if err := known.check(data); err != nil {
 				return err
+			}
+			if err := backend.CheckStandalone(data); err != nil {
+				return fmt.Errorf("%w; to read its images, use export --data", err)
 			}
 			// SIGHUP has nothing to reload here, and must not end the process.
 			defer onHangup(func() {})()

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -131,8 +132,27 @@ func openTool(cmd *cobra.Command, settings *config.Settings) (*backend.Storage, 
 	if settings.Storage.Embedded == "" && settings.Config.Log.Level != "debug" {
 		storageLog = slog.New(errorsOnly{log.Handler()}) // the tool reports unreachable nodes itself
 	}
-	s, err := backend.OpenBeside(cmd.Context(), settings.Storage, storageLog)
+	open := backend.OpenBeside
+	if onlyReads(cmd) {
+		open = backend.OpenForReading
+	}
+	s, err := open(cmd.Context(), settings.Storage, storageLog)
 	return s, log, explainPermission(err)
+}
+
+// onlyReads reports whether a command changes nothing with the flags that it was given. Such a
+// command also works on a stopped machine of a cluster.
+func onlyReads(cmd *cobra.Command) bool {
+	isSet := func(flag string) bool { return cmd.Flag(flag).Value.String() == "true" }
+	switch strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ") {
+	case "du", "export", "history", "ls", "mirror blocked", "token list":
+		return true
+	case "fsck":
+		return !isSet("repair") && !isSet("rewrite-future")
+	case "scrub":
+		return isSet("dry-run")
+	}
+	return false
 }
 
 // explainPermission adds advice to an error about a data directory of another

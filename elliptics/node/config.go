@@ -101,7 +101,11 @@ type Config struct {
 	// a failing disk or a snapshot. Changes then get status -30. Default: an error.
 	AllowReadOnly bool
 
-	// readOnly is set if it is on one.
+	// ReadOnly makes OpenDir treat the data directory as if it were on a read-only file
+	// system. No file in it changes, and the node has no socket there.
+	ReadOnly bool
+
+	// readOnly is set if OpenDir has opened the data directory read-only.
 	readOnly bool
 	// used lists the groups that the data directory has held before.
 	used []uint32

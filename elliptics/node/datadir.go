@@ -133,8 +133,11 @@ func openDir(dir string, groups []uint32, cfg Config) (*Node, error) {
 			}
 		}()
 	}
-	d, err := lockDir(abs)
-	if cfg.AllowReadOnly && errors.Is(err, syscall.EROFS) {
+	var d *dataDir
+	if !cfg.ReadOnly {
+		d, err = lockDir(abs)
+	}
+	if cfg.ReadOnly || cfg.AllowReadOnly && errors.Is(err, syscall.EROFS) {
 		if d, err = openReadOnly(abs); err == nil {
 			cfg.readOnly = true
 			for i, b := range cfg.Backends {
@@ -147,7 +150,7 @@ func openDir(dir string, groups []uint32, cfg Config) (*Node, error) {
 	}
 	held, err := readGroups(abs)
 	if err == nil {
-		err = held.check(dir, groups, cfg.AcceptLoss, cfg.Logger)
+		err = held.check(dir, groups, cfg.AcceptLoss && !cfg.ReadOnly, cfg.Logger)
 	}
 	if err != nil {
 		return nil, errors.Join(err, d.close())
@@ -161,7 +164,9 @@ func openDir(dir string, groups []uint32, cfg Config) (*Node, error) {
 	}
 	n.dir = d
 	if cfg.readOnly {
-		n.log.Warn("the data directory is on a read-only file system: nothing can be changed", "directory", dir)
+		if !cfg.ReadOnly {
+			n.log.Warn("the data directory is on a read-only file system: nothing can be changed", "directory", dir)
+		}
 		n.serve()
 		return n, nil
 	}

@@ -28,7 +28,7 @@ func openReadOnly(path string) (*dataDir, error) {
 		err = linkFiles(path, d.links)
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("node: data directory %s is on a read-only file system, and needs a temporary directory: %w", path, err), d.close())
+		return nil, errors.Join(fmt.Errorf("node: data directory %s needs a temporary directory to be opened read-only: %w", path, err), d.close())
 	}
 	return d, nil
 }

@@ -3,33 +3,48 @@ package backend
 import (
 	"context"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// ReadOnly returns another store on the same groups, which changes nothing: what it
-// finds damaged or outdated stays so. A tool that sees only some of the replicas must not
-// decide what is lost. Close it before the storage.
-func (s *Storage) ReadOnly() (*store.Store, error) {
+// ReadOnly returns a second store on the same groups that discards all writes, including read
+// repairs. A tool that sees only some of the replicas must not decide what is lost. Close the store
+// before the storage.
+//
+// Beside a running cluster member that cannot reach a quorum, the store reads that member's local
+// state, and a warning is logged.
+func (s *Storage) ReadOnly(ctx context.Context) (*store.Store, error) {
 	if own, ok := s.groups.(*local.Store); ok {
-		return store.New(unchangedLocal{own}, s.options())
+		return store.New(readOnlyLocal{own}, s.options())
 	}
-	return store.New(unchangedCluster{s.groups.(*groups.Store)}, s.options())
+	if dir := s.Parameters.Embedded; dir != "" && s.Node == nil && cluster.Belongs(dir) {
+		reader, reason, err := cluster.OpenLocalReader(ctx, dir, s.Parameters.WithDefaults().Groups[0])
+		switch {
+		case err != nil: // The member may be of an earlier version. Reads through its node work if it has a quorum.
+			s.logger.Debug("cannot ask the registry whether it has a quorum", "error", err)
+		case reader != nil:
+			s.logger.Warn("reading only the data of this machine, which may be out of date", "reason", reason)
+			s.localReader = reader
+			return store.New(reader, s.options())
+		}
+	}
+	return store.New(readOnlyGroups{s.groups.(*groups.Store)}, s.options())
 }
 
-// unchangedCluster and unchangedLocal ignore all changes.
+// readOnlyGroups and readOnlyLocal discard all writes.
 type (
-	unchangedCluster struct{ *groups.Store }
-	unchangedLocal   struct{ *local.Store }
+	readOnlyGroups struct{ *groups.Store }
+	readOnlyLocal  struct{ *local.Store }
 )
 
-func (unchangedCluster) Write(context.Context, uint32, string, replica.Write) error { return nil }
-func (unchangedCluster) Remove(context.Context, uint32, string) error               { return nil }
+func (readOnlyGroups) Write(context.Context, uint32, string, replica.Write) error { return nil }
+func (readOnlyGroups) Remove(context.Context, uint32, string) error               { return nil }
 
-func (unchangedLocal) Write(context.Context, uint32, string, replica.Write) error { return nil }
-func (unchangedLocal) Remove(context.Context, uint32, string) error               { return nil }
-func (unchangedLocal) WriteLocal(context.Context, uint32, string, replica.Write, func()) (func(context.Context) error, error) {
+func (readOnlyLocal) Write(context.Context, uint32, string, replica.Write) error { return nil }
+func (readOnlyLocal) Remove(context.Context, uint32, string) error               { return nil }
+func (readOnlyLocal) WriteLocal(context.Context, uint32, string, replica.Write, func()) (func(context.Context) error, error) {
 	return nil, replica.ErrNotLocal
 }

@@ -31,8 +31,13 @@ type Storage struct {
 	logger     *slog.Logger
 	// Cluster is this machine's part of a cluster; nil: there is none.
 	Cluster *cluster.Cluster
-	groups  replicas
-	store   *store.Store
+	// Stale is set if the storage is the data directory of a stopped cluster member. It is
+	// read-only, and may lack the latest changes.
+	Stale  bool
+	groups replicas
+	store  *store.Store
+
+	localReader *cluster.LocalReader // set by ReadOnly; may be nil
 }
 
 // replicas are a local.Store, a replicated.Store, or a groups.Store.
@@ -58,26 +63,14 @@ func Open(ctx context.Context, p config.Parameters, logger *slog.Logger) (*Stora
 }
 
 // open is Open, for a tool also of a data directory on a read-only file system.
-func open(ctx context.Context, p config.Parameters, readOnly bool, logger *slog.Logger) (*Storage, error) {
+func open(ctx context.Context, p config.Parameters, allowReadOnly bool, logger *slog.Logger) (*Storage, error) {
 	cfg, err := p.ClientConfig(logger)
 	if err != nil {
 		return nil, err
 	}
 	s := &Storage{Parameters: p, logger: logger}
 	if p.Embedded != "" {
-		if p.AcceptLoss && len(p.Cluster) > 0 {
-			return nil, errors.New("--accept-loss would make this machine another one than the rest of its cluster: start with an empty data directory, and it gets everything from the others")
-		}
-		if len(p.Cluster) > 0 { // before there is a data directory
-			if err := cluster.Check(p.Cluster, p.Secret); err != nil {
-				return nil, err
-			}
-		}
-		isReplica := cluster.Belongs(p.Embedded)
-		n, err := openNode(ctx, p, readOnly, isReplica, logger)
-		if isReplica && errors.Is(err, node.ErrLoss) {
-			err = fmt.Errorf("%w; if the other machines run, start with an empty data directory, and this one gets everything from them", err)
-		}
+		n, err := openForWriting(ctx, p, allowReadOnly, logger)
 		if err != nil {
 			return nil, err
 		}
@@ -126,13 +119,14 @@ func OpenBeside(ctx context.Context, p config.Parameters, logger *slog.Logger) (
 	return s, s.connect(cfg)
 }
 
-// openNode opens the embedded node.
-func openNode(ctx context.Context, p config.Parameters, readOnly, noGaps bool, logger *slog.Logger) (*node.Node, error) {
+// openNode opens the embedded node. The function adjust changes its configuration first.
+func openNode(ctx context.Context, p config.Parameters, logger *slog.Logger, adjust func(*node.Config)) (*node.Node, error) {
 	cfg, err := nodeConfig(p, logger)
 	if err != nil {
 		return nil, err
 	}
-	cfg.Starting, cfg.AllowReadOnly, cfg.NoGaps = ctx, readOnly, noGaps
+	cfg.Starting = ctx
+	adjust(&cfg)
 	return node.OpenDir(p.Embedded, p.Groups, cfg)
 }
 
@@ -173,24 +167,11 @@ func (s *Storage) localOptions() local.Options {
 	return local.Options{Namespace: p.Namespace, Timeout: p.WaitTimeout, NoChecksum: p.Flag(config.FlagNoChecksum)}
 }
 
-// Recover makes a new cluster of a machine whose registry is stopped; see cluster.Recover.
-func Recover(ctx context.Context, p config.Parameters, logger *slog.Logger) (last time.Time, err error) {
-	n, err := openNode(ctx, p, false, false, logger)
-	if _, running := errors.AsType[*node.InUseError](err); running {
-		return last, fmt.Errorf("a registry runs on %s: stop it first", p.Embedded)
-	}
-	if err != nil {
-		return last, err
-	}
-	defer func() { err = errors.Join(err, n.Close()) }()
-	return cluster.Recover(ctx, n, p.Embedded, p.WithDefaults().Groups[0])
-}
-
 // joinCluster makes the embedded node the replica of a cluster, if the parameters name one.
 func (s *Storage) joinCluster(ctx context.Context) (err error) {
 	p := s.Parameters
 	if len(p.Cluster) == 0 {
-		return cluster.Alone(p.Embedded)
+		return nil
 	}
 	s.Cluster, err = cluster.Open(ctx, s.Node, cluster.Config{
 		Names: p.Cluster, Secret: p.Secret, Listen: p.ClusterListen, Dir: p.Embedded, Group: p.WithDefaults().Groups[0], Local: s.localOptions(), Logger: s.logger, Waits: p.Waits,
@@ -291,6 +272,9 @@ func (s *Storage) Close() error {
 	var errs []error
 	if s.store != nil {
 		errs = append(errs, s.store.Close())
+	}
+	if s.localReader != nil {
+		s.localReader.Close()
 	}
 	if s.Client != nil {
 		errs = append(errs, s.Client.Close())

@@ -229,6 +229,7 @@ func (c *Cluster) enter(ctx context.Context) error {
 	}
 	err := c.store.Start(replicated.Config{
 		ID: uint64(c.own.Member), Voters: voters, Founder: c.own.Founder, Peers: transport{c.network}, Logger: c.log,
+		OnlyMember: func() bool { return IsOnlyMember(c.cfg.Dir) },
 	})
 	if err != nil {
 		return err

@@ -273,7 +273,7 @@ func TestRecover(t *testing.T) {
 		last, err := Recover(t.Context(), n, s.dirs[left], 1)
 		require.NoError(t, n.Close())
 		if err == nil {
-			require.WithinDuration(t, time.Now(), last, time.Hour)
+			require.WithinDuration(t, time.Now(), last.Newest, time.Hour)
 		}
 		return err
 	}

@@ -13,31 +13,90 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
 )
 
-// Recover makes the stopped replica in a data directory a new cluster, after most machines of its cluster
-// were lost for good. Last is when the newest change was made that this machine knows.
-func Recover(ctx context.Context, n *node.Node, dir string, group uint32) (last time.Time, err error) {
-	id, err := loadIdentity(dir)
+// Recovery describes the data of a member that is recovered.
+type Recovery = replicated.Recovery
+
+// DamageAdvice tells the operator what to do about a damaged member of a cluster with several members.
+const DamageAdvice = replicated.DamageAdvice
+
+// CheckRecover returns the report or the error that Recover would return. It writes nothing, so the node
+// may be read-only.
+func CheckRecover(ctx context.Context, n *node.Node, dir string, group uint32) (Recovery, error) {
+	if _, err := recoverable(ctx, dir); err != nil {
+		return Recovery{}, err
+	}
+	replica, err := replicated.OpenOffline(ctx, n, group)
 	if err != nil {
-		return last, err
+		return Recovery{}, err
 	}
-	if id.Cluster == 0 {
-		return last, fmt.Errorf("%s belongs to no cluster; start the registry with --cluster and --secret", dir)
-	}
-	if others := alive(ctx, &id); len(others) > 0 {
-		return last, fmt.Errorf("%s can still be reached: start this machine, and take lost ones out with cluster remove; if most are lost, stop all that are left, and recover the one with the newest changes", strings.Join(others, " and "))
-	}
-	next := identity{Member: newID(), Cluster: newID(), Founder: true, Address: id.Address, Secret: id.Secret, Name: id.Name}
-	r, err := json.Marshal(roster{Version: uint64(time.Now().UnixNano()), Formed: true, Members: []member{{ID: next.Member, Name: id.Name}}})
-	if err != nil {
-		return last, err
-	}
-	if last, err = replicated.Recover(ctx, n, group, uint64(next.Member), rosterNote, r); err != nil {
-		return last, err
-	}
-	return last, next.save(dir)
+	return replica.Check()
 }
 
-// alive names the other machines of the cluster that answer.
+// Recover turns the stopped member in a data directory into a new cluster of one, after its cluster has
+// permanently lost the quorum. It fails if another member answers. If it is interrupted, it can be run again.
+func Recover(ctx context.Context, n *node.Node, dir string, group uint32) (Recovery, error) {
+	id, err := recoverable(ctx, dir)
+	if err != nil {
+		return Recovery{}, err
+	}
+	next := identity{Member: newID(), Cluster: newID(), Founder: true, Address: id.Address, Secret: id.Secret, Name: id.Name}
+	report, err := restartAlone(ctx, n, group, &next)
+	if err != nil {
+		return Recovery{}, err
+	}
+	return report, next.save(dir)
+}
+
+// recoverable returns the identity of a data directory, or the reason why it must not be recovered.
+func recoverable(ctx context.Context, dir string) (identity, error) {
+	id, err := loadIdentity(dir)
+	if err != nil {
+		return id, err
+	}
+	if id.Cluster == 0 {
+		return id, fmt.Errorf("%s belongs to no cluster; start the registry with --cluster and --secret", dir)
+	}
+	if others := alive(ctx, &id); len(others) > 0 {
+		return id, fmt.Errorf("%s can still be reached, so nothing was changed; if cluster status there shows a quorum, the cluster needs no recovery; "+
+			"otherwise, stop all surviving machines, and recover the one with the newest change", strings.Join(others, " and "))
+	}
+	return id, nil
+}
+
+// IsOnlyMember reports whether a data directory belongs to a cluster without any other member. It reads
+// neither the log nor the records, which may be damaged.
+func IsOnlyMember(dir string) bool {
+	id, err := loadIdentity(dir)
+	return err == nil && id.Cluster != 0 && id.Name != "" && len(id.Others) == 0
+}
+
+// Salvage restarts the log of a cluster of one member after its data directory has lost data. Unlike
+// Recover, it keeps the IDs of the member and the cluster.
+func Salvage(ctx context.Context, n *node.Node, dir string, group uint32) error {
+	if !IsOnlyMember(dir) {
+		return fmt.Errorf("%s is not the only machine of its cluster; %s", dir, DamageAdvice)
+	}
+	id, err := loadIdentity(dir)
+	if err == nil {
+		_, err = restartAlone(ctx, n, group, &id)
+	}
+	return err
+}
+
+// restartAlone starts a new log and a new membership record, in which id is the only member.
+func restartAlone(ctx context.Context, n *node.Node, group uint32, id *identity) (Recovery, error) {
+	members, err := json.Marshal(roster{Version: uint64(time.Now().UnixNano()), Formed: true, Members: []member{{ID: id.Member, Name: id.Name}}})
+	if err != nil {
+		return Recovery{}, err
+	}
+	replica, err := replicated.OpenOffline(ctx, n, group)
+	if err != nil {
+		return Recovery{}, err
+	}
+	return replica.Recover(uint64(id.Member), rosterNote, members)
+}
+
+// alive returns the names of the other members that answer.
 func alive(ctx context.Context, id *identity) (names []string) {
 	keys, err := peers.ReadSecrets(id.Secret)
 	if err != nil {

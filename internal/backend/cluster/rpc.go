@@ -37,6 +37,7 @@ func (c *Cluster) handle(mux *http.ServeMux) {
 	peers.Handle(mux, c)
 	handleContent(mux, c)
 	c.handleCommands(mux)
+	c.handleLocalReads(mux)
 	mux.HandleFunc("GET "+helloPath, func(w http.ResponseWriter, _ *http.Request) { reply(w, c.hello.Load()) })
 	mux.HandleFunc("GET "+statePath, func(w http.ResponseWriter, _ *http.Request) { reply(w, c.Self()) })
 	mux.HandleFunc("GET "+rosterPath, func(w http.ResponseWriter, _ *http.Request) { reply(w, joined{c.hello.Load().Cluster, c.known()}) })

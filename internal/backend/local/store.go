@@ -75,6 +75,11 @@ func (s *Store) ReadLeft(ctx context.Context, _ uint32, key string, offset, size
 	return s.read(ctx, key, s.ID(key), offset, size, true)
 }
 
+// ReadLeftID returns all data of a record without verifying its checksums.
+func (s *Store) ReadLeftID(ctx context.Context, id wire.ID) (replica.Value, error) {
+	return s.read(ctx, "", id, 0, 0, true)
+}
+
 // ReadID implements replica.Scanner.
 func (s *Store) ReadID(ctx context.Context, _ uint32, id wire.ID, offset, size uint64) (replica.Value, error) {
 	return s.read(ctx, "", id, offset, size, false)

@@ -4,50 +4,196 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// Recover makes a new group of the records of a member, when a majority of the old one is lost for good.
-// Its only member has the ID of cfg, and all changes in the log, acknowledged or not. It lacks those that
-// only others had. Last is the newest timestamp in the log, and index that of the last entry.
-func Recover(cfg Config) (last, index uint64, err error) {
-	records := cfg.Records
-	l, err := openLog(records, cmp.Or(cfg.LogCapacity, defaultPlaces), nil)
+// ErrNeverSynced means that a member cannot be recovered because it never finished its first snapshot.
+var ErrNeverSynced = errors.New("this machine was still joining its cluster and never had all records; recover another machine, or save its images with export")
+
+// Recovery describes the state that Recover finds.
+type Recovery struct {
+	// Index is the index at which the new log starts. It is above that of every record.
+	Index uint64
+	// Newest is the highest timestamp in the records and the log.
+	Newest uint64
+	// LostChanges counts the log entries that are damaged or missing and may not have been applied, and
+	// the conditional changes that could not be applied because their record is damaged.
+	LostChanges int
+	// Incomplete is set if some records are newer than the log, as during a snapshot. Other records
+	// can then be much older.
+	Incomplete bool
+}
+
+// Recover makes cfg.ID the only voter of a new group that starts from a member's records. It applies
+// all entries of the old log, committed or not, and starts a new log. It skips log entries, records,
+// and Raft state for which isDamage reports true, and stops at any other error. It never uses the data
+// that cfg.Records.Scan returns.
+//
+// The caller must make sure that no other member of the old group will talk to this one again.
+func Recover(cfg Config, isDamage func(error) bool) (Recovery, error) {
+	r, err := planRecovery(cfg, isDamage)
 	if err != nil {
-		return 0, 0, err
+		return Recovery{}, err
 	}
-	if l.applied.index == 0 {
-		return 0, 0, errors.New("this member has never had all records: it was still joining")
-	}
-	for i := max(l.first, l.applied.index); i <= l.last(); i++ {
-		e, _, err := l.load(i)
-		if err != nil {
-			return 0, 0, err
+	for _, index := range r.replay {
+		if err := r.applyEntry(index); err != nil {
+			return Recovery{}, err
 		}
-		if e == nil || e.GetType() != pb.EntryNormal || len(e.GetData()) == 0 {
+	}
+	term := r.term + 1
+	r.log.state = state{
+		hard:    &pb.HardState{Term: new(term), Commit: new(r.Index)},
+		applied: position{r.Index, term, &pb.ConfState{Voters: []uint64{cfg.ID}}},
+	}
+	sync, err := r.log.save()
+	if err == nil && sync != nil {
+		err = sync.Wait(context.Background())
+	}
+	return r.Recovery, err
+}
+
+// CheckRecover returns what Recover would find, and writes nothing.
+func CheckRecover(cfg Config, isDamage func(error) bool) (Recovery, error) {
+	r, err := planRecovery(cfg, isDamage)
+	if err != nil {
+		return Recovery{}, err
+	}
+	return r.Recovery, nil
+}
+
+// recovery is the plan for Recover.
+type recovery struct {
+	Recovery
+	log      *log
+	isDamage func(error) bool
+	highest  uint64   // highest index of any record
+	term     uint64   // highest known term
+	replay   []uint64 // indexes of the entries to apply, in order
+}
+
+func planRecovery(cfg Config, isDamage func(error) bool) (*recovery, error) {
+	r := &recovery{log: &log{records: cfg.Records, places: cmp.Or(cfg.LogCapacity, defaultPlaces)}, isDamage: isDamage}
+	err := cfg.Records.Scan(Key{}, func(k Key, rec Record) bool {
+		if !IsReserved(&k) {
+			r.highest, r.Newest = max(r.highest, rec.Index), max(r.Newest, rec.Timestamp)
+		}
+		return true
+	})
+	if err != nil {
+		return nil, err
+	}
+	checkpoint, err := r.readCheckpoint()
+	if err != nil {
+		return nil, err
+	}
+	last, err := r.readLog(checkpoint)
+	if err != nil {
+		return nil, err
+	}
+	r.Incomplete = r.highest > last
+	r.Index = max(r.Index, r.highest, last) + 1
+	return r, nil
+}
+
+// readCheckpoint returns a position up to which the log is applied. Its term is 0 if it is unknown.
+func (r *recovery) readCheckpoint() (position, error) {
+	stored, err := r.log.records.Get(stateKey)
+	switch {
+	case err != nil && r.isDamage(err):
+		// Entries are applied in order, so only the entry of the newest record can be incomplete.
+		return position{index: max(r.highest, 1) - 1}, nil
+	case err != nil:
+		return position{}, err
+	case stored.Index == 0:
+		return position{}, ErrNeverSynced
+	}
+	var s state
+	if err := s.decode(stored.Data); err != nil {
+		return position{}, err
+	}
+	if s.applied.index == 0 {
+		return position{}, ErrNeverSynced
+	}
+	r.term = max(s.hard.GetTerm(), s.applied.term)
+	return s.applied, nil
+}
+
+// readLog finds the readable entries after the checkpoint, and returns the last index of the log.
+func (r *recovery) readLog(checkpoint position) (last uint64, err error) {
+	var stored []uint64
+	for slot := range r.log.places {
+		info, err := r.log.records.Info(reservedKey(slot))
+		if err != nil && !r.isDamage(err) {
+			return 0, err
+		}
+		if err == nil && info.Index > checkpoint.index {
+			stored = append(stored, info.Index)
+			r.Index = max(r.Index, info.Index) // No old entry may appear to follow the new log.
+		}
+	}
+	slices.Sort(stored)
+
+	last = checkpoint.index
+	previous := checkpoint // the last readable entry
+	lose := func(upTo uint64) {
+		// Entries below the newest record were applied, and are not needed any more.
+		if from := max(last+1, r.highest); from <= upTo {
+			r.LostChanges += int(upTo - from + 1)
+		}
+		last = upTo
+	}
+	for _, index := range stored {
+		e, termBefore, err := r.log.load(index)
+		if err != nil && !r.isDamage(err) {
+			return 0, err
+		}
+		if e == nil {
+			lose(index)
+			continue
+		}
+		adjacent := index == previous.index+1 && previous.term != 0
+		if termBefore < previous.term || adjacent && termBefore != previous.term {
+			break // The rest is left over from entries that a later leader replaced.
+		}
+		lose(index - 1)
+		last, previous = index, position{index: index, term: e.GetTerm()}
+		r.term = max(r.term, e.GetTerm())
+		if e.GetType() != pb.EntryNormal || len(e.GetData()) == 0 {
 			continue
 		}
 		_, changes, err := decode(e.GetData())
 		if err != nil {
-			return 0, 0, err
-		}
-		if i > l.applied.index {
-			if _, err := apply(records, i, changes); err != nil {
-				return 0, 0, err
-			}
+			return 0, err
 		}
 		for _, c := range changes {
-			last = max(last, c.Timestamp)
+			r.Newest = max(r.Newest, c.Timestamp)
+		}
+		r.replay = append(r.replay, index)
+	}
+	return last, nil
+}
+
+// applyEntry applies each change of an entry separately, so that a damaged record affects only its own.
+func (r *recovery) applyEntry(index uint64) error {
+	e, _, err := r.log.load(index)
+	if err != nil {
+		return err
+	}
+	_, changes, err := decode(e.GetData())
+	if err != nil {
+		return err
+	}
+	for i := range changes {
+		_, err := apply(r.log.records, index, changes[i:i+1])
+		switch {
+		case err == nil:
+		case !r.isDamage(err):
+			return err
+		case index >= r.highest:
+			r.LostChanges++
 		}
 	}
-	// The next election has a new term, so nothing of the old group fits to the log any more.
-	term := l.state.hard.GetTerm() + 1
-	index = l.last()
-	l.state = state{hard: &pb.HardState{Term: new(term), Commit: new(index)}, applied: position{index, l.terms[len(l.terms)-1], &pb.ConfState{Voters: []uint64{cfg.ID}}}}
-	sync, err := l.save()
-	if err == nil && sync != nil {
-		err = sync.Wait(context.Background())
-	}
-	return last, index, err
+	return nil
 }

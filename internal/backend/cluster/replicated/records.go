@@ -75,10 +75,7 @@ func (r records) Erase(k consensus.Key) error { return r.all.Erase(r.life, wire.
 
 func (r records) Scan(from consensus.Key, f func(consensus.Key, consensus.Record) bool) error {
 	var failed error
-	err := r.all.Scan(r.life, wire.ID(from), lastID, func(id wire.ID, s nodelink.State, data func() ([]byte, error)) bool {
-		if s.Index == 0 && !s.Exists || s.Exists && !isShared(s.UserFlags) || consensus.IsReserved((*consensus.Key)(&id)) {
-			return true
-		}
+	err := r.scanStates(wire.ID(from), lastID, func(id wire.ID, s nodelink.State, data func() ([]byte, error)) bool {
 		if s.Exists {
 			if s.Data, failed = data(); failed != nil {
 				if unreadable(failed) {
@@ -90,4 +87,14 @@ func (r records) Scan(from consensus.Key, f func(consensus.Key, consensus.Record
 		return f(consensus.Key(id), r.recordOf(s))
 	})
 	return cmp.Or(failed, err, r.all.Err())
+}
+
+// scanStates calls f for the replicated records and tombstones from first to last, until it returns false.
+func (r records) scanStates(first, last wire.ID, f func(wire.ID, nodelink.State, func() ([]byte, error)) bool) error {
+	return r.all.Scan(r.life, first, last, func(id wire.ID, s nodelink.State, data func() ([]byte, error)) bool {
+		if s.Index == 0 && !s.Exists || s.Exists && !isShared(s.UserFlags) || consensus.IsReserved((*consensus.Key)(&id)) {
+			return true
+		}
+		return f(id, s, data)
+	})
 }

@@ -2,28 +2,155 @@ package replicated
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// Recover makes the replica in a node a cluster of its own, with id as its only member, and replaces a note.
-// Last is when the newest change was made that is in its log.
-func Recover(ctx context.Context, n *node.Node, group uint32, id uint64, note string, text []byte) (last time.Time, err error) {
+// DamageAdvice tells the operator what to do about a damaged member of a cluster with several
+// members. The member may hold the last copy of some data, so the advice depends on the other voters.
+const DamageAdvice = "keep this data directory; if cluster status shows that the other machines have a quorum, run cluster rejoin here; " +
+	"otherwise, save the images with export, and run cluster recover"
+
+// Recovery describes the data of a member that is recovered.
+type Recovery struct {
+	// Newest is the time of the newest change, or the zero time if there is none.
+	Newest time.Time
+	// LostChanges counts the changes in the log that may be missing because of damage.
+	LostChanges int
+	// DamagedRecords counts the records that cannot be read. Chunks are not checked.
+	DamagedRecords int
+	// Incomplete is set if the member was receiving a snapshot, or has lost the end of its log.
+	Incomplete bool
+}
+
+// Offline is the replica of a member that is not running.
+type Offline struct {
+	records records
+}
+
+// OpenOffline takes over a group of a node, which then serves no requests for it.
+func OpenOffline(ctx context.Context, n *node.Node, group uint32) (*Offline, error) {
 	all, err := nodelink.Replicate(n, group, requests{&Store{ready: make(chan struct{}), life: ctx}})
 	if err != nil {
-		return last, err
+		return nil, err
 	}
-	newest, index, err := consensus.Recover(consensus.Config{ID: id, Records: records{all, ctx, true, func(wire.ID) {}}})
+	return &Offline{records{all: all, life: ctx, founder: true}}, nil
+}
+
+// Check returns what Recover would find, and writes nothing.
+func (o *Offline) Check() (Recovery, error) {
+	r, err := consensus.CheckRecover(consensus.Config{Records: withoutData{o.records}}, replica.IsDamage)
 	if err != nil {
-		return last, err
+		return Recovery{}, err
 	}
-	wait, err := all.Put(ctx, wire.ID(noteKey(note)), nodelink.State{Index: index, Exists: true, Data: text}, false, false)
+	return o.report(r)
+}
+
+// Recover makes the replica a new cluster whose only member is id, and replaces a note.
+func (o *Offline) Recover(id uint64, note string, text []byte) (Recovery, error) {
+	r, err := consensus.Recover(consensus.Config{ID: id, Records: withoutData{o.records}}, replica.IsDamage)
+	if err != nil {
+		return Recovery{}, err
+	}
+	sync, err := o.records.Put(noteKey(note), consensus.Record{Index: r.Index, Data: text})
 	if err == nil {
-		err = wait(ctx)
+		err = sync.Wait(o.records.life)
 	}
-	return time.Unix(0, int64(newest)), err
+	if err != nil {
+		return Recovery{}, err
+	}
+	return o.report(r)
+}
+
+// report adds the number of damaged records to the result of a recovery.
+func (o *Offline) report(r consensus.Recovery) (Recovery, error) {
+	report := Recovery{LostChanges: r.LostChanges, Incomplete: r.Incomplete}
+	if r.Newest != 0 {
+		report.Newest = time.Unix(0, int64(r.Newest))
+	}
+	err := o.records.scanStates(wire.ID{}, lastID, func(_ wire.ID, s nodelink.State, data func() ([]byte, error)) bool {
+		if s.Exists {
+			if _, err := data(); err != nil {
+				report.DamagedRecords++
+			}
+		}
+		return true
+	})
+	return report, err
+}
+
+// withoutData are records whose Scan reads only the index of the engine, so that damage cannot stop it.
+type withoutData struct{ records }
+
+func (r withoutData) Scan(from consensus.Key, f func(consensus.Key, consensus.Record) bool) error {
+	return r.scanStates(wire.ID(from), lastID, func(id wire.ID, s nodelink.State, _ func() ([]byte, error)) bool {
+		return f(consensus.Key(id), r.recordOf(s))
+	})
+}
+
+// runOrSalvage starts the Raft member. If its log is damaged and the cluster has no other member, it
+// restarts the log from the records: no peer could repair it, and none can disagree with the result.
+func (s *Store) runOrSalvage() error {
+	err := s.run()
+	if !replica.IsDamage(err) {
+		return err
+	}
+	if s.onlyMember == nil || !s.onlyMember() {
+		return fmt.Errorf("the Raft log of this machine is damaged (%w); %s", err, DamageAdvice)
+	}
+	cfg := s.config
+	cfg.Records = withoutData{records{all: s.records, life: s.life, founder: true}}
+	r, failed := consensus.Recover(cfg, replica.IsDamage)
+	if failed != nil {
+		return errors.Join(err, failed)
+	}
+	if r.LostChanges > 0 || r.Incomplete {
+		s.log.Error("the Raft log was damaged, and recent changes may be missing; run fsck", "changes", r.LostChanges, "error", err)
+	} else {
+		s.log.Warn("the Raft log was damaged, but all of its changes were applied; check the disk", "error", err)
+	}
+	return s.run()
+}
+
+// repairOrKeep repairs a damaged record that blocks the log or a snapshot.
+//
+// If no member has a good copy, it stores the damaged bytes again under a valid checksum of the engine.
+// The registry's records and journals have checksums of their own, so readers still find the damage,
+// and fsck can still salvage a journal, exactly as in a standalone registry.
+func (s *Store) repairOrKeep(ctx context.Context, id wire.ID) error {
+	err := s.repair(ctx, id)
+	if !replica.IsDamage(err) {
+		return err
+	}
+	state, failed := s.records.Get(ctx, id, true)
+	if !replica.IsDamage(failed) { // It was replaced meanwhile, or the disk error may be temporary.
+		return failed
+	}
+	if !state.Exists || format.RecordKindOf(state.UserFlags) == format.RecordForeign {
+		return err // Nothing else would detect the damage.
+	}
+	state.Data = []byte("lost")
+	if v, err := s.own.ReadLeftID(ctx, id); err == nil {
+		defer v.Release()
+		state.Data = v.Data
+	}
+	damaged := records{founder: true}.recordOf(state)
+	member := s.Member()
+	if member.Err() != nil {
+		err = member.RepairRecord(consensus.Key(id), damaged, 0)
+	} else {
+		err = member.Do(ctx, func(m *consensus.Member) error { return m.RepairRecord(consensus.Key(id), damaged, 0) })
+	}
+	if err == nil {
+		s.log.Error("a record is damaged, and no machine has a good copy; run fsck to see what is affected", "record", id.Short())
+	}
+	return err
 }

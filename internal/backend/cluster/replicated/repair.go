@@ -178,6 +178,8 @@ func (s *Store) repair(ctx context.Context, id wire.ID) error {
 		r, index, err := a.value.record, a.value.index, a.err
 		switch {
 		case err != nil:
+		case index == 0 && r.Index == 0:
+			continue // A new learner has no copy, and can only get one from a snapshot.
 		case member.Err() == nil:
 			err = member.Do(ctx, func(m *consensus.Member) error { return m.RepairRecord(consensus.Key(id), r, index) })
 		default: // it has stopped because of this record
@@ -207,8 +209,8 @@ func (s *Store) repairLater(id wire.ID) {
 		defer s.repairs.Store(false)
 		ctx, cancel := context.WithTimeout(s.life, contentTimeout)
 		defer cancel()
-		if err := s.repair(ctx, id); err != nil && s.life.Err() == nil {
-			s.log.Error("a damaged record keeps this machine from copying records: start the other machines, or run scrub", "record", id.Short(), "error", err)
+		if err := s.repairOrKeep(ctx, id); err != nil && s.life.Err() == nil {
+			s.log.Error("a damaged record blocks a snapshot for another machine; start all machines of the cluster, so that it can be repaired", "record", id.Short(), "error", err)
 			sleep(s.life, runAgain)
 		}
 	})

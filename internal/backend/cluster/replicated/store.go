@@ -37,6 +37,9 @@ type Config struct {
 	// Patience is how long the machine may be without a leader, or wait for its disk, before requests fail
 	// immediately instead of waiting. Default 15 s, which outlasts elections and quick restarts.
 	Patience time.Duration
+	// OnlyMember reports whether the cluster has no other member. It must not depend on the log, which
+	// may be damaged. If it is nil, other members are assumed to exist.
+	OnlyMember func() bool
 }
 
 // Store is a replica.Store with one group, which is the same on all machines of a cluster.
@@ -56,6 +59,8 @@ type Store struct {
 	refuses  atomic.Pointer[error]
 	life     context.Context
 	end      context.CancelFunc
+
+	onlyMember func() bool // see Config
 
 	// What is known about the disk.
 	readErrors readErrors
@@ -87,11 +92,10 @@ func New(n *node.Node, group uint32, opts local.Options) (*Store, error) {
 // Start makes the replica a member of a cluster. No other method but Close can be called before.
 func (s *Store) Start(cfg Config) error {
 	s.id, s.peers, s.log = cfg.ID, cfg.Peers, cfg.Logger
+	s.onlyMember = cfg.OnlyMember
 	s.patience = cmp.Or(cfg.Patience, defaultPatience)
 	s.config = consensus.Config{ID: cfg.ID, Voters: cfg.Voters, LogCapacity: cfg.LogCapacity, Records: records{s.records, s.life, cfg.Founder, s.repairLater}}
-	if err := s.run(); replica.IsDamage(err) {
-		return fmt.Errorf("the log of the cluster is damaged on this machine: start with an empty data directory, and it gets everything from the others: %w", err)
-	} else if err != nil {
+	if err := s.runOrSalvage(); err != nil {
 		return err
 	}
 	close(s.ready)
@@ -120,9 +124,9 @@ func (s *Store) supervise() {
 		case <-s.life.Done():
 			return
 		}
-		for err := s.Member().Err(); err != nil && s.life.Err() == nil; err = s.run() {
+		for err := s.Member().Err(); err != nil && s.life.Err() == nil; err = s.runOrSalvage() {
 			var damaged *consensus.RecordError
-			if errors.As(err, &damaged) && s.noteRead(wire.ID(damaged.Key), err) && s.repair(s.life, wire.ID(damaged.Key)) == nil {
+			if errors.As(err, &damaged) && s.noteRead(wire.ID(damaged.Key), err) && s.repairOrKeep(s.life, wire.ID(damaged.Key)) == nil {
 				continue
 			}
 			s.log.Error("this machine takes part in nothing until its storage works again; the others go on", "error", err)

@@ -1,0 +1,86 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+)
+
+func clusterRecoverCommand() *cobra.Command {
+	var flags settingsFlags
+	var dryRun, acceptLoss bool
+	cmd := &cobra.Command{
+		Use:   "recover",
+		Short: "Make a new cluster of one machine after most others were lost",
+		Long: `Turn this machine into a new cluster of one, after its cluster has permanently lost the
+quorum. Stop the registry on all surviving machines first. This cannot be undone, and
+changes that only the lost machines had are missing afterwards.
+
+Run it with --dry-run on each survivor, and recover the one with the newest change. Then
+start its registry as before, and run fsck. Keep the data of the other survivors until
+fsck finds nothing.
+
+While the cluster has a quorum, use cluster remove instead.`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			settings, err := flags.loadExisting()
+			if err != nil {
+				return err
+			}
+			log, err := startToolLog(cmd, settings.Config.Log)
+			if err != nil {
+				return err
+			}
+			settings.Storage.AcceptLoss = acceptLoss
+			r, err := backend.Recover(cmd.Context(), settings.Storage, dryRun, log)
+			if err != nil {
+				return err
+			}
+			_, err = io.WriteString(cmd.OutOrStdout(), describeRecovery(settings.Storage.Embedded, r, dryRun))
+			return err
+		},
+	}
+	flags.add(cmd.Flags())
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only check the data directory, and report what it has")
+	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false, "recover a data directory with missing files, whose records then count as lost")
+	return cmd
+}
+
+// describeRecovery returns the report of cluster recover.
+func describeRecovery(dir string, r cluster.Recovery, dryRun bool) string {
+	var b strings.Builder
+	if dryRun {
+		fmt.Fprintf(&b, "%s can be recovered. Nothing was changed.\n", dir)
+	} else {
+		fmt.Fprintf(&b, "%s is now a new cluster of one machine.\n", dir)
+	}
+	if r.Newest.IsZero() {
+		b.WriteString("It contains no changes.\n")
+	} else {
+		fmt.Fprintf(&b, "Its newest change was made at %s. Later changes are missing.\n", r.Newest.UTC().Format("2006-01-02T15:04:05.000Z07:00"))
+	}
+	if r.Incomplete {
+		b.WriteString("Warning: it was still catching up or has lost the end of its log, so earlier changes may be missing as well.\n")
+	}
+	if r.LostChanges > 0 {
+		fmt.Fprintf(&b, "Warning: damage affects %s in its log, which may be missing.\n", cli.Plural(r.LostChanges, "change"))
+	}
+	if r.DamagedRecords > 0 {
+		fmt.Fprintf(&b, "Warning: %s cannot be read.\n", cli.Plural(r.DamagedRecords, "record"))
+	}
+	if dryRun {
+		b.WriteString("Layers were not checked. Run fsck to find incomplete images.\n")
+		return b.String()
+	}
+	b.WriteString(`Layers were not checked. Start the registry, and run fsck to find incomplete images.
+Keep the data directories of the other survivors until then: export can read images from them.
+Do not start the other machines with their old data, because they could resume the old cluster.
+`)
+	return b.String()
+}

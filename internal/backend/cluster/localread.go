@@ -1,0 +1,174 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// Tools normally read through the node's socket, where every read waits for a read barrier. To export
+// from a member that has no quorum or has diverged, a tool uses the calls in this file instead.
+const (
+	localQuorumPath = "/local/quorum"
+	localValuePath  = "/local/value"
+
+	valueSizeHeader = "Elliptics-Size" // size of the entire value, in bytes
+
+	// localReadTimeout limits each call of a LocalReader.
+	localReadTimeout = 30 * time.Second
+	// maxLocalValue limits the size of a response to a LocalReader, in bytes.
+	maxLocalValue = 1 << 30
+)
+
+// localStatuses maps HTTP statuses to the results of a read. A plain 404 would be ambiguous, because a
+// server also sends it for a path that it does not know.
+var localStatuses = map[int]wire.Status{
+	http.StatusGone:                         wire.ErrNotFound,
+	http.StatusUnprocessableEntity:          wire.ErrChecksum,
+	http.StatusRequestedRangeNotSatisfiable: wire.ErrTooBig,
+}
+
+// quorumAnswer is the response to localQuorumPath.
+type quorumAnswer struct {
+	Error string `json:"error,omitempty"` // why a read barrier failed
+}
+
+// handleLocalReads adds the handlers that a LocalReader calls.
+func (c *Cluster) handleLocalReads(mux *http.ServeMux) {
+	mux.HandleFunc("GET "+localValuePath, c.afterStart(c.serveLocalValue))
+	mux.HandleFunc("GET "+localQuorumPath, c.afterStart(func(w http.ResponseWriter, r *http.Request) {
+		var answer quorumAnswer
+		if err := c.store.CheckQuorum(r.Context()); err != nil {
+			answer.Error = err.Error()
+		}
+		reply(w, answer)
+	}))
+}
+
+// afterStart returns a handler that responds with 503 until the store has started.
+func (c *Cluster) afterStart(f http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		select {
+		case <-c.ready:
+			f(w, r)
+		default:
+			http.Error(w, errStarting.Error(), http.StatusServiceUnavailable)
+		}
+	}
+}
+
+func (c *Cluster) serveLocalValue(w http.ResponseWriter, r *http.Request) {
+	query := r.URL.Query()
+	offset, badOffset := strconv.ParseUint(query.Get("offset"), 10, 63)
+	size, badSize := strconv.ParseUint(query.Get("size"), 10, 63)
+	if badOffset != nil || badSize != nil {
+		http.Error(w, "offset and size must be numbers", http.StatusBadRequest)
+		return
+	}
+	v, err := c.store.ReadLocal(r.Context(), query.Get("key"), offset, size)
+	if err != nil {
+		code := http.StatusServiceUnavailable
+		for candidate, status := range localStatuses {
+			if errors.Is(err, status) {
+				code = candidate
+			}
+		}
+		http.Error(w, err.Error(), code)
+		return
+	}
+	defer v.Release()
+	w.Header().Set(valueSizeHeader, strconv.FormatUint(v.Size, 10))
+	w.Header().Set("Content-Length", strconv.Itoa(len(v.Data)))
+	_, _ = w.Write(v.Data) // The reader notices a short response.
+}
+
+// LocalReader is a replica.Store that reads the local state of the member that runs on this machine,
+// without a read barrier. It discards writes.
+type LocalReader struct {
+	client  *peers.Client
+	address string
+	group   uint32
+}
+
+// OpenLocalReader returns a reader for the member that runs on a data directory, and the reason why that
+// member cannot serve linearizable reads. If it can, the reader is nil.
+func OpenLocalReader(ctx context.Context, dir string, group uint32) (reader *LocalReader, reason string, err error) {
+	client, address, err := connectLocal(dir)
+	if err != nil {
+		return nil, "", err
+	}
+	ctx, cancel := context.WithTimeout(ctx, localReadTimeout)
+	defer cancel()
+	var answer quorumAnswer
+	if err := callJSON(ctx, client, address, localQuorumPath, nil, &answer); err != nil || answer.Error == "" {
+		client.Close()
+		return nil, "", err
+	}
+	return &LocalReader{client, address, group}, answer.Error, nil
+}
+
+// connectLocal returns a client and the address for the member that runs on a data directory.
+func connectLocal(dir string) (client *peers.Client, address string, err error) {
+	id, err := loadIdentity(dir)
+	if err != nil {
+		return nil, "", err
+	}
+	keys, err := peers.ReadSecrets(id.Secret)
+	if err != nil {
+		return nil, "", err
+	}
+	host, port, err := net.SplitHostPort(id.Address)
+	if err != nil {
+		return nil, "", err
+	}
+	if ip := net.ParseIP(host); ip == nil || ip.IsUnspecified() {
+		host = "localhost"
+	}
+	greeting := func() peers.Greeting { return peers.Greeting{Format: 1, Cluster: uint64(id.Cluster)} }
+	return peers.NewClient(keys, greeting), net.JoinHostPort(host, port), nil
+}
+
+// Close closes the connections of the reader.
+func (r *LocalReader) Close() { r.client.Close() }
+
+// Groups implements replica.Store.
+func (r *LocalReader) Groups() []uint32 { return []uint32{r.group} }
+
+// Read implements replica.Store.
+func (r *LocalReader) Read(ctx context.Context, _ uint32, key string, offset, size uint64) (replica.Value, error) {
+	ctx, cancel := context.WithTimeout(ctx, localReadTimeout)
+	defer cancel()
+	resp, err := r.client.Call(ctx, r.address, fmt.Sprintf("%s?key=%s&offset=%d&size=%d", localValuePath, url.QueryEscape(key), offset, size), nil)
+	if refused, ok := errors.AsType[*peers.ResponseError](err); ok && localStatuses[refused.Status] != wire.OK {
+		return replica.Value{}, localStatuses[refused.Status]
+	}
+	if err != nil {
+		return replica.Value{}, fmt.Errorf("%w: %w", wire.ErrNoRoute, err)
+	}
+	defer resp.Body.Close()
+	total, err := strconv.ParseUint(resp.Header.Get(valueSizeHeader), 10, 64)
+	if err != nil || resp.ContentLength < 0 || resp.ContentLength > maxLocalValue {
+		return replica.Value{}, fmt.Errorf("%w: the registry sent a value with an invalid size", wire.ErrNoRoute)
+	}
+	data := make([]byte, resp.ContentLength)
+	if _, err := io.ReadFull(resp.Body, data); err != nil {
+		return replica.Value{}, fmt.Errorf("%w: %w", wire.ErrNoRoute, err)
+	}
+	return replica.NewValue(data, total, nil), nil
+}
+
+// Write implements replica.Store. It does nothing.
+func (r *LocalReader) Write(context.Context, uint32, string, replica.Write) error { return nil }
+
+// Remove implements replica.Store. It does nothing.
+func (r *LocalReader) Remove(context.Context, uint32, string) error { return nil }

@@ -1,0 +1,113 @@
+package backend
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+)
+
+// Opening a data directory for writing can hide damage: the engine skips what it cannot read, and
+// rebuilds its index. A member of a cluster would then differ from its peers without knowing it.
+// The functions in this file therefore decide whether they may go on before they open it that way.
+
+// CheckStandalone returns an error if a data directory belongs to a cluster. Such a directory must
+// change only through the Raft log.
+func CheckStandalone(dir string) error { return cluster.Alone(dir) }
+
+// openForWriting opens the embedded node for a registry or for a tool that changes data.
+func openForWriting(ctx context.Context, p config.Parameters, allowReadOnly bool, logger *slog.Logger) (*node.Node, error) {
+	standalone := CheckStandalone(p.Embedded)
+	if len(p.Cluster) == 0 {
+		if standalone != nil {
+			return nil, standalone
+		}
+		return openNode(ctx, p, logger, func(c *node.Config) { c.AllowReadOnly = allowReadOnly })
+	}
+	onlyMember := cluster.IsOnlyMember(p.Embedded)
+	if p.AcceptLoss && !onlyMember {
+		return nil, fmt.Errorf("--accept-loss would let this machine diverge from its cluster; %s", cluster.DamageAdvice)
+	}
+	if err := cluster.Check(p.Cluster, p.Secret); err != nil { // A failed start must not create the directory.
+		return nil, err
+	}
+	strict := func(c *node.Config) { c.NoGaps, c.AcceptLoss = standalone != nil, false }
+	n, err := openNode(ctx, p, logger, strict)
+	switch {
+	case !onlyMember && standalone != nil && errors.Is(err, node.ErrLoss):
+		return nil, fmt.Errorf("%w; %s", err, cluster.DamageAdvice)
+	case onlyMember && err != nil && (errors.Is(err, node.ErrLoss) || p.AcceptLoss):
+		if err := salvage(ctx, p, logger); err != nil {
+			return nil, err
+		}
+		return openNode(ctx, p, logger, strict)
+	}
+	return n, err
+}
+
+// salvage lets the only member of a cluster continue after damage, as a standalone registry would.
+// Log entries may be among the lost data, so it also restarts the log.
+func salvage(ctx context.Context, p config.Parameters, logger *slog.Logger) (err error) {
+	n, err := openNode(ctx, p, logger, func(*node.Config) {})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, n.Close()) }()
+	logger.Error("the data directory is damaged, and this cluster has no other machine; continuing with the data that can be read; run fsck to see what is missing")
+	return cluster.Salvage(ctx, n, p.Embedded, p.WithDefaults().Groups[0])
+}
+
+// OpenForReading is OpenBeside for a tool that changes nothing. It also opens the data directory of a
+// stopped cluster member, without changing any file in it; see Storage.Stale. The member cannot start
+// until the storage is closed.
+func OpenForReading(ctx context.Context, p config.Parameters, logger *slog.Logger) (*Storage, error) {
+	if p.Embedded == "" || CheckStandalone(p.Embedded) == nil {
+		return OpenBeside(ctx, p, logger)
+	}
+	if _, running, err := node.Running(p.Embedded); err != nil || running {
+		return OpenBeside(ctx, p, logger)
+	}
+	cfg, err := p.ClientConfig(logger)
+	if err != nil {
+		return nil, err
+	}
+	n, err := openNode(ctx, p, logger, func(c *node.Config) { c.ReadOnly, c.Listen = true, "" })
+	if errors.Is(err, node.ErrLoss) {
+		return nil, fmt.Errorf("%w (on a machine of a cluster, use export --accept-loss, which changes nothing)", err)
+	}
+	if err != nil {
+		return nil, err
+	}
+	logger.Warn("reading the data directory of a stopped machine of a cluster; it may be out of date", "directory", p.Embedded)
+	s := &Storage{Parameters: p, Node: n, Stale: true, logger: logger}
+	cfg.Remotes, cfg.Dial, cfg.KnownOnly = []string{n.Remote()}, n.Dial, true
+	return s, s.connect(cfg)
+}
+
+// Recover turns a stopped member into a new cluster of one; see cluster.Recover. It first runs all
+// checks on a read-only view of the data directory. With dryRun, it stops after them.
+func Recover(ctx context.Context, p config.Parameters, dryRun bool, logger *slog.Logger) (cluster.Recovery, error) {
+	run := func(readOnly bool, step func(context.Context, *node.Node, string, uint32) (cluster.Recovery, error)) (r cluster.Recovery, err error) {
+		n, err := openNode(ctx, p, logger, func(c *node.Config) { c.ReadOnly, c.Listen = readOnly, "" })
+		if _, running := errors.AsType[*node.InUseError](err); running {
+			return r, fmt.Errorf("a registry runs on %s: stop it first", p.Embedded)
+		}
+		if errors.Is(err, node.ErrLoss) {
+			return r, fmt.Errorf("%w (on a machine of a cluster, use cluster recover --accept-loss)", err)
+		}
+		if err != nil {
+			return r, err
+		}
+		defer func() { err = errors.Join(err, n.Close()) }()
+		return step(ctx, n, p.Embedded, p.WithDefaults().Groups[0])
+	}
+	r, err := run(true, cluster.CheckRecover)
+	if err != nil || dryRun {
+		return r, err
+	}
+	return run(false, cluster.Recover)
+}
