@@ -179,6 +179,9 @@ func printWelcome(w io.Writer, s *config.Settings, server *server.Server) {
 		} else {
 			fmt.Fprintf(w, "  push to    %s, as in: docker push %s/hello:1\n", here, here)
 		}
+		if prefix := strings.TrimRight(s.Config.HTTP.Prefix, "/"); prefix != "" {
+			fmt.Fprintf(w, "             only through a reverse proxy that rewrites /v2/ to %s/v2/ (http.prefix)\n", prefix)
+		}
 		fmt.Fprintf(w, "  browse at  %s://%s%s/ui/\n", scheme(&s.Config.HTTP), here, strings.TrimRight(s.Config.HTTP.Prefix, "/"))
 	} else {
 		fmt.Fprintf(w, "  listens on %s, a unix socket\n", server.Addr())

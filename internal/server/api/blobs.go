@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"strconv"
+	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
@@ -28,6 +29,10 @@ func (c *call) getBlob() error {
 	h.Set("ETag", etag(c.digest))
 	h.Set("Cache-Control", blobCacheControl)
 	h.Set("Accept-Ranges", "bytes")
+	if strings.HasPrefix(c.r.UserAgent(), "ollama/") {
+		// Ollama expects a redirect, and reads Location even from a response with status 200.
+		h.Set("Location", c.blobLocation(c.digest))
+	}
 	if done, err := c.conditions(c.digest); done || err != nil {
 		return err
 	}

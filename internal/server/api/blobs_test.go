@@ -231,3 +231,21 @@ func FuzzParseRange(f *testing.F) {
 		require.LessOrEqual(t, sum, size)
 	})
 }
+
+func TestBlobLocationForOllama(t *testing.T) {
+	g := newRegistry(t)
+	path := "/v2/ai/tiny/blobs/" + g.blob("ai/tiny", "weights").String()
+	a := g.do("GET", path, nil, "User-Agent", "ollama/0.24.0 (amd64 linux) Go/go1.26.3")
+	require.Equal(t, http.StatusOK, a.StatusCode)
+	require.Equal(t, g.url+path, g.resolve(a))
+	require.Empty(t, g.do("GET", path, nil).Header.Get("Location"))
+}
+
+func TestMissingPrefixIsExplained(t *testing.T) {
+	g := newRegistry(t, func(opt *Options) { opt.Prefix = "/registry/" })
+	for _, path := range []string{"/v2", "/v2/", "/v2/app/tags/list"} {
+		a := g.do("GET", path, nil)
+		g.refuses(a, http.StatusNotFound, "UNSUPPORTED")
+		require.Contains(t, string(a.body), "the API is at /registry/v2/")
+	}
+}

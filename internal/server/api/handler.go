@@ -120,6 +120,10 @@ func (c *call) serve() (err error) {
 		if ours && c.redirectTrailingSlash(path) {
 			return nil
 		}
+		if !ours && strings.HasPrefix(path+"/", "/v2/") {
+			return newProblem(http.StatusNotFound, codeUnsupported, fmt.Sprintf("the API is at %s/v2/ because http.prefix is set; "+
+				"container clients only use /v2/, so a reverse proxy must add the prefix", c.h.opt.Prefix), nil)
+		}
 		return newProblem(http.StatusNotFound, codeUnsupported, "unknown path: see the endpoints of the OCI distribution specification", nil)
 	}
 	if c.r.Method == http.MethodOptions {
