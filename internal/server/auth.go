@@ -91,9 +91,10 @@ func newAuthorizer(s *config.Settings, parts hostParts, stored *tokens.Store, se
 	opt := access.Options{
 		Rules: s.Policy.Access, Sources: append([]access.Source{stored}, parts.logins.sources...), External: parts.logins.external,
 		Secret: secret, SignOuts: stored, Host: parts.url, Prefix: s.Config.HTTP.Prefix, Audit: parts.audit, Logger: log,
-		Client:    func(r *http.Request) string { return exchangeOf(r).client },
-		ID:        func(r *http.Request) string { return exchangeOf(r).id },
-		Forwarded: parts.proxies.unconfirmed,
+		Client:        func(r *http.Request) string { return exchangeOf(r).client },
+		ID:            func(r *http.Request) string { return exchangeOf(r).id },
+		Forwarded:     parts.proxies.unconfirmed,
+		Authenticated: func(r *http.Request, user string) { exchangeOf(r).user = user },
 	}
 	opt.Realm = "elliptics-registry"
 	if h := s.Config.Auth.HTPasswd; h != nil {
@@ -102,16 +103,12 @@ func newAuthorizer(s *config.Settings, parts hostParts, stored *tokens.Store, se
 	return access.New(opt)
 }
 
-// authorize records the user of each request for the access log.
+// authorize returns api.Options.Authorize, which is nil if every client has full access.
 func authorize(a *access.Authorizer) func(*http.Request, []api.Access) (api.Grant, error) {
 	if a == nil {
 		return nil
 	}
-	return func(r *http.Request, wanted []api.Access) (api.Grant, error) {
-		grant, err := a.Authorize(r, wanted)
-		exchangeOf(r).user = grant.User
-		return grant, err
-	}
+	return a.Authorize
 }
 
 // newExternalTokens returns a function that authorizes requests according to

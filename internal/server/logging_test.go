@@ -291,3 +291,25 @@ func TestReloadNamesWhatNeedsARestart(t *testing.T) {
 	require.NoError(t, r.Reload())
 	require.Contains(t, log.String(), `keys="[auth http.addr]"`)
 }
+
+// The log names the authenticated user also if a request, or a part of it, is denied.
+func TestAccessLogNamesDeniedUsers(t *testing.T) {
+	_, stdout := capture(t)
+	r := run(t, configFile{
+		elliptics: onCluster(ellipticstest.Start(t)),
+		more:      "log: {formatter: json}" + fmt.Sprintf(accessRules, passwords(t, "alice", "bob")),
+	}.load(t))
+	for i, c := range []struct {
+		method, path string
+		status       float64
+	}{
+		{"POST", "/v2/home/bob/app/blobs/uploads/?from=home/alice/app&mount=" + digestOf(nil), http.StatusAccepted},
+		{"POST", "/v2/shop/app/blobs/uploads/", http.StatusForbidden},
+		{"GET", "/v2/token", http.StatusOK},
+	} {
+		as(t, "bob", c.method, r.url+c.path, nil)
+		line := stdout.requests(t, i+1)[i]
+		require.Equal(t, c.status, line["status"], c.path)
+		require.Equal(t, "bob", line["user"], c.path)
+	}
+}

@@ -45,8 +45,11 @@ type Options struct {
 	// Forwarded returns the address for which the client says that it forwards the
 	// request, as a proxy does, or "". It may be made up. Default: "".
 	Forwarded func(r *http.Request) string
-	Audit     *Audit
-	Logger    *slog.Logger
+	// Authenticated is called with the user of a request as soon as the credentials are
+	// accepted, even if the request is then denied. It may be nil.
+	Authenticated func(r *http.Request, user string)
+	Audit         *Audit
+	Logger        *slog.Logger
 }
 
 // Authorizer authenticates requests and applies the rules.
@@ -69,6 +72,9 @@ const loginAuditInterval = time.Hour
 
 // New returns an Authorizer.
 func New(opt Options) *Authorizer {
+	if opt.Authenticated == nil {
+		opt.Authenticated = func(*http.Request, string) {}
+	}
 	a := &Authorizer{opt: opt, tokens: tokens{secret: opt.Secret, opened: newSecretCache[claims]()}, logins: newSecretCache[login]()}
 	a.rules.Store(opt.Rules)
 	return a
@@ -126,11 +132,23 @@ func (a *Authorizer) Identify(r *http.Request) (Identity, error) {
 	return s.Identity, nil
 }
 
+// SecretPrefix starts the secret of a robot's or user's token. Most clients send such a
+// secret as a password, but some send it as a bearer token.
+const SecretPrefix = "ellreg_"
+
+// homebrewPlaceholder is the bearer token that Homebrew sends when it has no credentials.
+const homebrewPlaceholder = "QQ=="
+
 func (a *Authorizer) authenticate(r *http.Request) (s authentication, err error) {
 	scheme, rest, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	bearer, isBearer := strings.TrimSpace(rest), strings.EqualFold(scheme, "Bearer")
 	switch {
-	case scheme == "":
+	case scheme == "", isBearer && bearer == homebrewPlaceholder:
 		return s, nil
+	case isBearer && strings.HasPrefix(bearer, SecretPrefix):
+		s.header = true
+		s.Identity, err = a.login(r, "", bearer)
+		return s, err
 	case strings.EqualFold(scheme, "Basic"):
 		s.header = true
 		user, password, ok := r.BasicAuth()
@@ -139,10 +157,13 @@ func (a *Authorizer) authenticate(r *http.Request) (s authentication, err error)
 		}
 		s.Identity, err = a.login(r, user, password)
 		return s, err
-	case strings.EqualFold(scheme, "Bearer") && a.IssuesTokens():
+	case isBearer && a.IssuesTokens():
 		s.header, s.token = true, true
-		if s.Identity, s.scopes, err = a.tokens.open(r.Context(), strings.TrimSpace(rest), time.Now()); err == nil {
+		if s.Identity, s.scopes, err = a.tokens.open(r.Context(), bearer, time.Now()); err == nil {
 			err = a.check(r.Context(), s.Identity)
+		}
+		if err == nil {
+			a.opt.Authenticated(r, s.Name)
 		}
 		return s, err
 	}
@@ -158,11 +179,13 @@ func (a *Authorizer) login(r *http.Request, user, password string) (Identity, er
 	ctx := withOrigin(r.Context(), from)
 	at := a.logins.sum(from.address, user, password)
 	if found, known := a.logins.get(at); known && time.Since(found.at) < loginAuditInterval && a.check(ctx, found.id) == nil {
+		a.opt.Authenticated(r, found.id.Name)
 		return found.id, nil
 	}
 	id, err := a.askSources(ctx, user, password)
 	switch {
 	case err == nil:
+		a.opt.Authenticated(r, id.Name)
 		a.logins.put(at, login{id, time.Now()})
 		a.audit(r, Record{Action: ActionLogin, User: id.Name, Credential: id.Credential})
 	case errors.Is(err, ErrRefused):
@@ -253,6 +276,9 @@ func (a *Authorizer) authorizeExternally(r *http.Request, access []api.Access) (
 	if s.Name, err = a.opt.External(r, access); err == nil && strings.Contains(s.Name, ":") {
 		// Rules would mistake it for a robot, or the user of an issuer.
 		err = &api.Refusal{Status: http.StatusForbidden, Message: "the token is for a user with a colon in its name, which is reserved for robots and issuers"}
+	}
+	if err == nil {
+		a.opt.Authenticated(r, s.Name)
 	}
 	return s, err
 }

@@ -422,3 +422,33 @@ func TestExternalTokenForMirroredImage(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []string{"docker.io/team/app", "own"}, asked)
 }
+
+// oneSecret is a Source that knows one token of alice, which is limited to pulls.
+type oneSecret struct{ Source }
+
+func (oneSecret) Login(_ context.Context, _, password string) (Identity, error) {
+	if password != SecretPrefix+"VALID" {
+		return Identity{}, ErrUnknown
+	}
+	return Identity{User: policy.User{Name: "alice"}, Limits: &Limits{Actions: []policy.Action{policy.Pull}}}, nil
+}
+
+func (oneSecret) Check(context.Context, Identity) error { return nil }
+
+func TestSecretAsBearerToken(t *testing.T) {
+	for _, r := range []*policy.Access{rules, nil} {
+		f := newFixture(t, func(opt *Options) { opt.Rules, opt.Sources = r, []Source{oneSecret{}} })
+		status := func(bearer string, access []api.Access) int {
+			code, _ := f.status(bearer, access)
+			return code
+		}
+		require.Equal(t, http.StatusOK, status(SecretPrefix+"VALID", of("shop/app", "pull")))
+		require.Equal(t, http.StatusForbidden, status(SecretPrefix+"VALID", of("shop/app", "push")))
+		require.Equal(t, http.StatusUnauthorized, status(SecretPrefix+"WRONG", of("public/app", "pull")))
+		require.Equal(t, http.StatusUnauthorized, status(homebrewPlaceholder, of("shop/app", "pull")))
+		require.Equal(t, r != nil, status(homebrewPlaceholder, of("public/app", "pull")) == http.StatusOK)
+	}
+	_, err := newFixture(t, nil).Authorize(request("a.b.c"), of("shop/app", "pull"))
+	require.ErrorContains(t, err, "with Basic authentication")
+	require.NotContains(t, err.Error(), "expired")
+}

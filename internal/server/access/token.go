@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -129,8 +130,12 @@ func (t *tokens) sign(ctx context.Context, audience jwt.Audience, id Identity, s
 	return token, expires, err
 }
 
-// errToken refuses an expired token, and that of another registry.
-var errToken = errors.New("the token has expired, or belongs to another registry")
+var (
+	// errToken is wrapped by all errors for invalid bearer tokens.
+	errToken        = errors.New("invalid bearer token")
+	errExpiredToken = fmt.Errorf("%w: it has expired; request a new one", errToken)
+	errForeignToken = fmt.Errorf("%w: this registry did not issue it for the API; send a password or an OpenID Connect token with Basic authentication", errToken)
+)
 
 // open verifies a token for the API.
 func (t *tokens) open(ctx context.Context, token string, now time.Time) (id Identity, scopes []Scope, err error) {
@@ -148,12 +153,15 @@ func (t *tokens) verify(ctx context.Context, audience jwt.Audience, token string
 	if !known {
 		parsed, err := jwt.ParseSigned(token, []jose.SignatureAlgorithm{jose.HS256})
 		if err != nil || parsed.Claims(key, &c) != nil || c.Issuer != issuerName || c.Expiry == nil {
-			return claims{}, errToken
+			return claims{}, errForeignToken
 		}
 		t.opened.put(at, c)
 	}
-	if !slices.Equal(c.Audience, audience) || !now.Before(c.Expiry.Time()) {
-		return claims{}, errToken
+	if !slices.Equal(c.Audience, audience) {
+		return claims{}, errForeignToken
+	}
+	if !now.Before(c.Expiry.Time()) {
+		return claims{}, errExpiredToken
 	}
 	return c, nil
 }

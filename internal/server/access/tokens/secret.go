@@ -8,6 +8,8 @@ import (
 	"encoding/hex"
 	"hash/crc32"
 	"strings"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
 // A secret is
@@ -17,7 +19,7 @@ import (
 // the prefix, 26 random characters (130 bits), and a checksum of both. Scanners
 // for leaked secrets find it with ellreg_[A-Z2-7]{33}, without false positives.
 const (
-	secretPrefix = "ellreg_"
+	secretPrefix = access.SecretPrefix
 	sumLength    = 7 // of 32 bits in base32
 	secretLength = len(secretPrefix) + 26 + sumLength
 )
