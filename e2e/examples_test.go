@@ -168,12 +168,12 @@ cd /etc/elliptics-registry
 	}
 	run(blocks[0])
 	words := append(h.as("elliptics-registry"), h.execStart("elliptics-registry.service")...)
-	p, err := launch(t, registryLine, exec.Command(words[0], words[1:]...))
+	_, err = launch(t, registryLine, exec.Command(words[0], words[1:]...))
 	require.NoError(t, err)
 
 	run(blocks[1])
 	run("podman import -q /image.tar my-image\n" + blocks[2])
-	requireLog(t, p, `"action":"push","user":"alice"`)
+	require.Contains(t, run("cat /var/log/elliptics-registry/audit.log"), `"action":"push","user":"alice"`)
 	require.Regexp(t, `push +no`, run(blocks[3]))
 
 	skopeo := func(args ...string) string {

@@ -2,10 +2,10 @@
 # README.md has the commands for the whole server.
 #
 #   try a rule    elliptics-registry check-access --config config.yml alice team/app
-#   apply rules   systemctl reload elliptics-registry
+#   apply rules   elliptics-registry check-config && systemctl reload elliptics-registry
 version: 0.1
 log:
-  audit: stdout          # who changed what, and what was denied
+  audit: /var/log/elliptics-registry/audit.log   # who changed what, and what was denied
 http:
   addr: :443
   tls:
@@ -24,7 +24,7 @@ policy:
       repositories: ["public/**"]
       pull: [anonymous]
       push: ["group:leads"]
-    - name: team
+    - name: team images
       repositories: ["team/**"]
       pull: [users]
       push: ["group:developers", "robot:team-*"]
@@ -33,6 +33,8 @@ policy:
       repositories: ["home/{user}/**"]
       push: [users]
       delete: [users]
+    - name: administrators
+      admin: [alice]
 storage:
   delete:
     enabled: true
