@@ -25,8 +25,9 @@ const (
 // ExitHelp explains the statuses in the help of commands that check something.
 const ExitHelp = `
 
-Exit status: 0 no problems, 1 problems remain, 2 wrong usage (a flag, an argument,
-or the configuration), 3 not everything could be checked.`
+Exit status: 0 success, 1 the command finished but reported problems, 2 wrong usage
+or configuration, 3 the command did not finish, for example because it was
+interrupted or the storage was unreachable.`
 
 // UsageError is an error in the command line or the configuration.
 type UsageError struct{ Err error }
