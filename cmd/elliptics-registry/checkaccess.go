@@ -12,6 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/suggest"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
@@ -30,7 +31,8 @@ func checkAccessCommand() *cobra.Command {
 		Use:   "check-access USER REPOSITORY",
 		Short: "Show what a user may do with a repository, and by which rules",
 		Long: `Show what a user may do with a repository, and by which rules of policy.access. It
-only reads the configuration, so rules can be tested before a registry uses them.
+reads only the configuration and the htpasswd file, so rules can be tested before a
+registry uses them. For a user who cannot log in, it still lists the matching rules.
 
 USER is a name as in rules: alice, robot:shop-ci, keycloak:ann, or anonymous for
 clients without a login. A token may permit less than its user's rules.`,
@@ -59,8 +61,21 @@ clients without a login. A token may permit less than its user's rules.`,
 			for _, mistake := range settings.Tolerated {
 				fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cli.Printable(mistake))
 			}
-			repository, _ := server.FullName(settings, args[1])
+			repository, mirrored := server.FullName(settings, args[1])
 			list := permissions(settings, user, repository)
+			refusal, err := whyLoginFails(settings.Config, user.Name)
+			if err != nil {
+				fmt.Fprintf(cmd.ErrOrStderr(), "warning: cannot check whether %s exists: %v\n", cli.Printable(user.Name), explainPermission(err))
+			}
+			if refusal != "" {
+				fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s cannot log in, and has only anonymous access: %s\n", cli.Printable(user.Name), cli.Printable(refusal))
+				for i, anonymous := range permissions(settings, policy.User{}, repository) {
+					list[i].Allowed = anonymous.Allowed
+				}
+			}
+			for _, note := range overridingSettings(settings.Config, mirrored, list) {
+				fmt.Fprintln(cmd.ErrOrStderr(), "warning:", note)
+			}
 			out := cmd.OutOrStdout()
 			if json {
 				return (&cli.ReportFlags{JSON: true}).Write(out, list)
@@ -86,6 +101,46 @@ clients without a login. A token may permit less than its user's rules.`,
 	cmd.Flags().StringSliceVar(&groups, "group", nil, "a `group` of the user's issuer, such as keycloak:staff; can be repeated")
 	cmd.Flags().BoolVar(&json, "json", false, "print JSON instead of a table")
 	return cmd
+}
+
+// whyLoginFails returns why the configuration rules out a login by a user, or "" if it
+// does not. The users of token servers and issuers are not known here.
+func whyLoginFails(c *config.Config, user string) (string, error) {
+	issuer, _, hasIssuer := strings.Cut(user, ":")
+	switch {
+	case user == "" || c.Auth.Type() == "" || hasIssuer && issuer == "robot":
+		return "", nil
+	case hasIssuer:
+		if !slices.ContainsFunc(c.Auth.OIDC, func(o config.OIDC) bool { return o.Name == issuer }) {
+			return fmt.Sprintf("auth.oidc has no issuer named %q", issuer), nil
+		}
+		return "", nil
+	case c.Auth.Token != nil:
+		return "", nil
+	case c.Auth.HTPasswd == nil:
+		return fmt.Sprintf("all users come from auth.oidc, and have names such as %s:%s", c.Auth.OIDC[0].Name, user), nil
+	}
+	users, _, err := credentials.ReadPasswords(c.Auth.HTPasswd.Path)
+	if err != nil || users[user] != nil {
+		return "", err
+	}
+	return c.Auth.HTPasswd.Path + " has no valid line for this user", nil
+}
+
+// overridingSettings describes the settings that refuse an action which the rules allow.
+func overridingSettings(c *config.Config, mirrored bool, list []permission) (notes []string) {
+	for _, p := range list {
+		switch {
+		case !p.Allowed || p.Action != policy.Push && p.Action != policy.Delete:
+		case c.Storage.Maintenance.ReadOnly.Enabled:
+			notes = append(notes, fmt.Sprintf("%s is refused for everyone, because storage.maintenance.readonly is enabled", p.Action))
+		case p.Action == policy.Push && mirrored:
+			notes = append(notes, "push is refused for everyone, because the repository is mirrored")
+		case p.Action == policy.Delete && !c.Storage.Delete.Enabled:
+			notes = append(notes, "delete is refused for everyone, because storage.delete.enabled is not set")
+		}
+	}
+	return notes
 }
 
 // refuseGroup returns an error for a group in place of a user.

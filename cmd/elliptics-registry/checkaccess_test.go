@@ -50,3 +50,27 @@ policy: {access: [{name: hub, repositories: ["docker.io/library/*"], pull: [user
 	require.Contains(t, check(rules, "bob", "Shop"), "failed: elliptics-registry: ")
 	require.Contains(t, check(rules, "bob", "shop", "--group", "leads"), "local groups are in the configuration")
 }
+
+// The rules alone do not decide: a user must be able to log in, and the action must be enabled.
+func TestCheckAccessLooksBeyondRules(t *testing.T) {
+	dir := t.TempDir()
+	users, file := filepath.Join(dir, "htpasswd"), filepath.Join(dir, "config.yml")
+	require.NoError(t, os.WriteFile(users, []byte("alice:$2y$05$J5LyGbPHCTtFt8oSRsnWYOcGf1LBHfJD7OJMdTjnCSdvZTZX1Cu1i\n"), 0o600))
+	require.NoError(t, os.WriteFile(file, []byte(`version: 0.1
+storage: {elliptics: {embedded: /data}}
+auth: {htpasswd: {realm: r, path: `+users+`}}
+policy: {access: [{name: all, repositories: ["**"], pull: [anonymous], push: [users], delete: [alice]}]}
+`), 0o600))
+	for _, c := range []struct{ user, push, warning string }{
+		{"alice", "yes", "delete is refused for everyone"},
+		{"robot:ci", "yes", ""},
+		{"bob", "no", "bob cannot log in, and has only anonymous access: " + users + " has no valid line"},
+		{"company:ann", "no", `auth.oidc has no issuer named "company"`},
+	} {
+		r := runCommand(t, "check-access", "--config", file, c.user, "app")
+		require.Zero(t, r.status)
+		require.Regexp(t, `pull +yes +all\npush +`+c.push+` +all\n`, r.out, c.user)
+		require.Contains(t, r.errOut, c.warning)
+		require.Equal(t, c.warning == "", r.errOut == "")
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
@@ -21,22 +23,31 @@ func checkConfigCommand() *cobra.Command {
 	var connect bool
 	var timeout time.Duration
 	cmd := &cobra.Command{
-		Use:   "check-config FILE",
+		Use:   "check-config [FILE]",
 		Short: "Check a configuration file",
-		Long: `Check a configuration file, and the files that it names, without starting
-anything. Whatever would keep "serve" from starting is reported, except for an
-address or a data directory that is in use, and so are values that cannot mean what
-they seem to, of which "serve" only writes into its log.
+		Long: `Check a configuration file and the files that it names, without starting anything.
+Without FILE, check the configuration of the installed package.
+
+The command reports the errors that keep "serve" from starting, and values that
+cannot mean what they seem to, which "serve" only logs. It does not check whether an
+address or the data directory is in use, or whether other servers are reachable. It
+reads files with your permissions, so run it as the registry's user to check theirs.
 
 --connect also connects to the nodes and checks that each group of
 storage.elliptics.groups is on one of them. For an embedded node, it checks which
-groups the data directory has.
+groups the data directory has. To check a running cluster, use "cluster status".
 
 Exit status: 0 the configuration is good, 1 it has errors, 2 wrong use of this
 command. "serve" exits with 2 for a bad configuration.`,
-		Args: cobra.ExactArgs(1),
+		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			s, err := config.Load(args[0])
+			file := installedConfig
+			if len(args) > 0 {
+				file = args[0]
+			} else if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
+				return cli.Usagef("%s does not exist; name the file to check: check-config FILE", file)
+			}
+			s, err := config.Load(file)
 			if err != nil {
 				return err
 			}
@@ -48,7 +59,7 @@ command. "serve" exits with 2 for a bad configuration.`,
 			}
 			if s.Storage.Embedded != "" {
 				if _, err := node.Groups(s.Storage.Embedded); err != nil && !errors.Is(err, fs.ErrNotExist) {
-					return fmt.Errorf("%s: %w", args[0], err)
+					return fmt.Errorf("%s: %w", file, err)
 				}
 			}
 			found := "" // printed after "ok", which comes last: nothing after it may fail
@@ -56,26 +67,30 @@ command. "serve" exits with 2 for a bad configuration.`,
 				ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 				defer cancel()
 				if found, err = checkStorage(ctx, cmd, s); err != nil {
-					return fmt.Errorf("%s: %w", args[0], err)
+					return fmt.Errorf("%s: %w", file, err)
 				}
 			}
 			where := "embedded node in " + s.Storage.Embedded
 			if len(s.Storage.Nodes) > 0 {
 				where = "nodes " + strings.Join(s.Storage.Nodes, " ")
 			}
-			fmt.Fprintf(cmd.OutOrStdout(), "%s: ok: listens on %s; %s, groups %v, namespace %s\n",
-				args[0], s.Config.HTTP.Addr, where, s.Storage.Groups, s.Storage.Namespace)
+			cluster := ""
+			if machines := s.Storage.Cluster; len(machines) > 0 {
+				cluster = fmt.Sprintf("; cluster of %s (%s), not contacted", cli.Plural(len(machines), "machine"), strings.Join(machines, ", "))
+			}
+			fmt.Fprintf(cmd.OutOrStdout(), "%s: ok: listens on %s; %s, groups %v, namespace %s%s\n",
+				file, s.Config.HTTP.Addr, where, s.Storage.Groups, s.Storage.Namespace, cluster)
 			for _, w := range s.Warnings {
 				fmt.Fprintf(cmd.OutOrStdout(), "warning: %s\n", w)
 			}
 			for _, i := range s.Ignored {
-				fmt.Fprintf(cmd.OutOrStdout(), "%s: ignored: %s\n", args[0], i)
+				fmt.Fprintf(cmd.OutOrStdout(), "%s: ignored: %s\n", file, i)
 			}
 			for _, w := range server.Warnings(s) {
-				fmt.Fprintf(cmd.OutOrStdout(), "%s: warning: %s\n", args[0], w)
+				fmt.Fprintf(cmd.OutOrStdout(), "%s: warning: %s\n", file, w)
 			}
 			if found != "" {
-				fmt.Fprintf(cmd.OutOrStdout(), "%s: %s\n", args[0], found)
+				fmt.Fprintf(cmd.OutOrStdout(), "%s: %s\n", file, found)
 			}
 			return nil
 		},

@@ -123,7 +123,7 @@ func TestCheckConfigReadsKeysAndPasswords(t *testing.T) {
 	plain, empty := file("plain", "alice:secret\n"), file("empty", "")
 	quoted := file("quoted", `"a:$2y$05$J5LyGbPHCTtFt8oSRsnWYOcGf1LBHfJD7OJMdTjnCSdvZTZX1Cu1i"`)
 	for auth, want := range map[string]string{
-		"htpasswd: {realm: a, path: " + plain + "}":                               plain + " has no user with a bcrypt password; make one with htpasswd -B",
+		"htpasswd: {realm: a, path: " + plain + "}":                               plain + " has no user with a bcrypt password: line 1 is ignored because it has no bcrypt hash; create one with htpasswd -B",
 		"htpasswd: {realm: a, path: " + quoted + "}":                              quoted + " has no user with a bcrypt password",
 		"htpasswd: {realm: a, path: " + dir + "}":                                 "auth.htpasswd.path: read " + dir + ": is a directory",
 		"htpasswd: {realm: a, path: " + empty + "}":                               "",
@@ -150,5 +150,76 @@ func TestCheckConfigWarnsOfPasswords(t *testing.T) {
 	require.NoError(t, os.WriteFile(file, []byte("version: 0.1\nstorage: {elliptics: {embedded: /data}}\nauth: {htpasswd: {realm: r, path: "+passwords+"}}\n"), 0o600))
 	out, err := output("check-config", file)
 	require.NoError(t, err)
-	require.Equal(t, 1, strings.Count(out, "warning: auth.htpasswd.path: "+passwords+": line 2 has no colon"), out)
+	require.Equal(t, 1, strings.Count(out, "warning: auth.htpasswd.path: "+passwords+": line 2 is ignored because it has no colon"), out)
+}
+
+func TestCheckConfigOfCluster(t *testing.T) {
+	dir := t.TempDir()
+	secret, file := filepath.Join(dir, "secret"), filepath.Join(dir, "config.yml")
+	good := runCommand(t, "cluster", "secret").out
+	check := func(machines string) (string, error) {
+		text := fmt.Sprintf("version: 0.1\nstorage: {elliptics: {embedded: %s/data, secret: %s, cluster: %s}}\n", dir, secret, machines)
+		require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
+		return output("check-config", file)
+	}
+	const three = `[reg1, "reg_2.example.org:5011", "[::1]"]`
+	_, err := check(three)
+	require.ErrorContains(t, err, secret, "a missing secret")
+	require.NoError(t, os.WriteFile(secret, []byte(good[:60]), 0o600))
+	_, err = check(three)
+	require.ErrorContains(t, err, secret+": line 1", "a truncated secret")
+	require.NoError(t, os.WriteFile(secret, []byte(good), 0o600))
+	out, err := check(three)
+	require.NoError(t, err)
+	require.Contains(t, out, "; cluster of 3 machines (")
+	require.NotContains(t, out, "warning")
+	out, err = check(`"reg1;reg2"`)
+	require.NoError(t, err)
+	require.Contains(t, out, "; cluster of 2 machines (reg1, reg2)")
+	_, err = check("[reg1], clusterlisten: ':99999'")
+	require.ErrorContains(t, err, "storage.elliptics.clusterlisten: ")
+	for machines, want := range map[string]string{
+		`["reg1:abc"]`:              `"reg1:abc"`,
+		`["reg1:99999"]`:            `"reg1:99999"`,
+		`["reg1:0"]`:                `"reg1:0"`,
+		`["a<b>"]`:                  `"a<b>" is not a host name`,
+		`[reg1, reg2, "REG2:5010"]`: `"REG2:5010" is listed twice`,
+	} {
+		_, err := check(machines)
+		require.ErrorContains(t, err, want, machines)
+	}
+}
+
+func TestCheckConfigFindsInstalledFile(t *testing.T) {
+	before := installedConfig
+	t.Cleanup(func() { installedConfig = before })
+	installedConfig = filepath.Join(t.TempDir(), "config.yml")
+	_, err := output("check-config")
+	require.ErrorContains(t, err, installedConfig+" does not exist; name the file to check")
+	require.NoError(t, os.WriteFile(installedConfig, []byte("version: 0.1\nstorage: {elliptics: {embedded: /data}}\n"), 0o600))
+	out, err := output("check-config")
+	require.NoError(t, err)
+	require.Contains(t, out, installedConfig+": ok")
+}
+
+func TestCheckConfigExplainsMisunderstandings(t *testing.T) {
+	const start = "version: 0.1\nstorage: {elliptics: {embedded: /data}}\n"
+	const zot = `{"distSpecVersion": "1.1.1", "storage": {"rootDirectory": "/var/lib/zot"}}`
+	file := filepath.Join(t.TempDir(), "config.yml")
+	for text, want := range map[string]string{
+		zot: "this is a configuration of zot",
+		`{"storage": {"rootDirectory": "/var/lib/zot"}}`:                                                             "this is a configuration of zot",
+		"version: 0.1\nstorage: {filesystem: {rootdirectory: /var/lib/registry}}":                                    "elliptics-registry import",
+		start + "policy: {quotas: [{name: a, prefix: b, tags: 1.000}]}":                                              "1.000 is ambiguous; write 1 or 1000",
+		start + "policy: {access: [{name: a, repositories: [b], pull: [group: leads]}]}":                             `write "group:leads" without the space`,
+		start + "auth: {oidc: [{name: a, issuer: 'https://i.example', audience: r, claims: {ref: 'refs/tags/v*'}}]}": `"refs/tags/v*" is compared exactly`,
+		start + "mirror: {registries: [{name: docker.io, exec: {command: /no/such/helper}}]}":                        "install the credential helper",
+	} {
+		require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
+		out, err := output("check-config", file)
+		require.Contains(t, fmt.Sprint(out, err), want)
+	}
+	require.NoError(t, os.WriteFile(file, []byte(zot), 0o600))
+	_, err := output("convert-config", file)
+	require.ErrorContains(t, err, "this is a configuration of zot")
 }

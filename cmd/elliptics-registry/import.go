@@ -227,7 +227,7 @@ func printImported(w io.Writer, r *backup.ImportReport, quiet bool) {
 	if n := r.ProblemCount - len(r.Problems); n > 0 {
 		fmt.Fprintln(w, "and", cli.Plural(n, "other problem"))
 	}
-	if !quiet && listed != 1 {
+	if !quiet && (listed != 1 || len(r.Repositories) > 1) { // Unchanged repositories appear only in the total.
 		line("all", r.Total)
 	}
 	if !quiet && r.Tokens > 0 {

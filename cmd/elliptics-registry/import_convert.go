@@ -20,7 +20,7 @@ import (
 // isOwnStore reports whether a source is the command's own data directory.
 func (f *importFlags) isOwnStore(source string) bool {
 	there, err := os.Stat(source)
-	if err != nil {
+	if err != nil || server.HasDistributionImages(source) { // serve may have been started on the directory of a registry:2
 		return false
 	}
 	settings, err := f.settings.load()

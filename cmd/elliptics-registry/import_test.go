@@ -92,3 +92,13 @@ func TestImport(t *testing.T) {
 		require.Contains(t, r.message(t), want)
 	}
 }
+
+// A data directory with the files of a registry:2 is a source, as the warning of serve says.
+func TestImportFromOwnDataDirectory(t *testing.T) {
+	data := makeStore(t)
+	require.NoError(t, os.MkdirAll(filepath.Join(data, "docker/registry/v2/repositories"), 0o700))
+	require.NoError(t, os.MkdirAll(filepath.Join(data, "docker/registry/v2/blobs"), 0o700))
+	r := runCommand(t, "import", "--data", data, data)
+	require.NotContains(t, r.out, "nothing to convert")
+	require.Contains(t, r.out+r.errOut, "imported 0 manifests")
+}

@@ -191,6 +191,9 @@ func read(root *yaml.Node, environ []string, complete func(*yaml.Node)) (*Settin
 	case root.Kind != yaml.MappingNode:
 		return nil, mistakes{{line: root.Line, text: "this is not a configuration; expected keys with values, such as version: 0.1"}}
 	}
+	if isZot(root) {
+		return nil, mistakes{{text: errZot.Error()}}
+	}
 	d := &decoder{variables: make(map[*yaml.Node]string), places: make(places)}
 	if d.override(root, environ); len(d.wrong) > 0 {
 		return nil, d.wrong
@@ -227,6 +230,17 @@ func read(root *yaml.Node, environ []string, complete func(*yaml.Node)) (*Settin
 		rules.Access = access
 	}
 	return &Settings{Config: c, Storage: d.storage, Policy: rules, root: root, places: d.places, tolerated: d.tolerated, warnings: d.warnings}, nil
+}
+
+// errZot refuses zot's config.json, which is valid YAML but has other keys.
+var errZot = errors.New("this is a configuration of zot, which cannot be used or converted; start from one in examples/, and " + importAdvice)
+
+// isZot reports whether a document is zot's config.json.
+func isZot(root *yaml.Node) bool {
+	if root == nil || root.Kind != yaml.MappingNode || get(root, "version") != nil {
+		return false
+	}
+	return get(root, "distSpecVersion") != nil || get(get(root, "storage"), "rootDirectory") != nil
 }
 
 // applyDefaults sets missing values.

@@ -208,6 +208,9 @@ func (d *decoder) decode(n *yaml.Node, to reflect.Value, f field, key string) {
 	}
 }
 
+// thousandWithDot matches 1.000, which is a thousand in many countries and 1 in YAML.
+var thousandWithDot = regexp.MustCompile(`^[1-9][0-9]{0,2}\.000$`)
+
 // scalar reads a text, a number, or true and false.
 func (d *decoder) scalar(n *yaml.Node, to reflect.Value, f field, key string) {
 	s, ok := text(n)
@@ -218,6 +221,13 @@ func (d *decoder) scalar(n *yaml.Node, to reflect.Value, f field, key string) {
 			to.SetBool(b)
 		}
 	case reflect.Int:
+		if thousandWithDot.MatchString(s) {
+			report := d.tolerate
+			if isBelow(key, "policy") { // A limit that is a thousand times too low refuses or deletes images.
+				report = d.refuse
+			}
+			report(key, fmt.Sprintf("%s is ambiguous; write %s or %s", s, strings.TrimSuffix(s, ".000"), strings.Replace(s, ".", "", 1)))
+		}
 		var i int64
 		if i, ok = parseNumber(s); ok && math.Abs(float64(i)) <= math.MaxInt32 {
 			to.SetInt(i)
@@ -262,7 +272,9 @@ func (d *decoder) kind(s string, f field, key string) string {
 // list reads a list of texts.
 func (d *decoder) list(n *yaml.Node, f field, key string) []string {
 	list, ok := readList(n, itemOf(f.is))
-	if !ok {
+	if joined := splitAtColon(n); f.is == "clients" && joined != "" {
+		d.refuse(key, fmt.Sprintf("YAML reads a colon with a space after it as a key with a value; write %q without the space", joined))
+	} else if !ok {
 		d.bad(key, n, expected(f))
 	}
 	if n.Kind == yaml.ScalarNode {
@@ -428,7 +440,7 @@ func (d *decoder) section(n *yaml.Node, to reflect.Value, f field, key string) {
 		case ok:
 			d.decode(value, to.Field(f.index), f, at)
 		case key == "storage" && get(n, Name) == nil && !near:
-			d.refuse(at, "this registry stores images in Elliptics; set storage."+Name+".nodes or storage."+Name+".embedded")
+			d.refuse(at, "this registry stores images in Elliptics; set storage."+Name+".nodes or storage."+Name+".embedded to a new location, and "+importAdvice)
 		case i > 0 && belongsBelow(fields[n.Content[i-2].Value], n.Content[i-1], name):
 			d.refuse(at, fmt.Sprintf("unknown key; did you mean %s%s.%[3]s? Then indent the line", below, n.Content[i-2].Value, name))
 		default:
@@ -440,6 +452,9 @@ func (d *decoder) section(n *yaml.Node, to reflect.Value, f field, key string) {
 		}
 	}
 }
+
+// importAdvice ends the errors for the storage settings of another registry.
+const importAdvice = "copy existing images with elliptics-registry import (see docs/migration.md)"
 
 func slip(name string, fields map[string]field) bool {
 	_, ok := suggest.Slip(name, sortedKeys(fields))

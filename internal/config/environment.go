@@ -157,7 +157,7 @@ func (o *overrider) unknown(section reflect.Type, path []string, where string) e
 	case "":
 		return errUnrelated
 	case "storage":
-		return errors.New("this registry stores images in Elliptics; its variables begin with REGISTRY_STORAGE_ELLIPTICS_")
+		return errors.New("this registry stores images in Elliptics; its variables begin with REGISTRY_STORAGE_ELLIPTICS_; " + importAdvice)
 	}
 	var known []string
 	for _, key := range sortedKeys(fieldsOf(section)) {

@@ -149,3 +149,14 @@ var ofIssuer = regexp.MustCompile(`^[a-z0-9-]+:`)
 func separatesClients(before, after string) bool {
 	return !strings.Contains(before, ":") || strings.HasPrefix(strings.Trim(before, separators), "robot:") || ofIssuer.MatchString(after)
 }
+
+// splitAtColon returns the first entry of a list that was written like "group: leads",
+// without the space, or "" if there is none.
+func splitAtColon(list *yaml.Node) string {
+	for _, entry := range list.Content {
+		if entry.Kind == yaml.MappingNode && len(entry.Content) == 2 && entry.Content[1].Value != "" {
+			return entry.Content[0].Value + ":" + entry.Content[1].Value
+		}
+	}
+	return ""
+}

@@ -80,6 +80,9 @@ func (d *decoder) checkOIDC(c *Config) {
 				d.missing(at+"claims."+claim, "; give the required value, or a list of values")
 			}
 			for _, value := range o.Claims[claim] {
+				if strings.ContainsAny(value, "*?") || strings.HasPrefix(value, "^") {
+					d.warn(at+"claims."+claim, fmt.Sprintf("%q is compared exactly, not as a pattern; list each accepted value", value))
+				}
 				if b, ok := parseBool(value); ok { // also as the text that it is
 					o.Claims[claim] = append(o.Claims[claim], strconv.FormatBool(b))
 				}

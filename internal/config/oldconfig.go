@@ -38,6 +38,9 @@ type Converted struct {
 // why the file cannot be read.
 func IsOld(text []byte) (bool, error) {
 	root, err := readDocument(text)
+	if isZot(root) {
+		return false, errZot
+	}
 	return isOld(root), err
 }
 

@@ -54,18 +54,6 @@ type hostParts struct {
 	prefetched []mirror.Pull
 }
 
-// Check returns the errors that New would return before it opens the storage. It
-// neither listens nor changes anything.
-func Check(s *config.Settings) error {
-	if _, err := newHostParts(s, slog.New(slog.DiscardHandler)); err != nil {
-		return err
-	}
-	if err := s.Storage.CheckLogFile(); err != nil {
-		return s.InFile(err)
-	}
-	return checkTraces()
-}
-
 // newHostParts fails if the configuration is unusable.
 func newHostParts(s *config.Settings, log *slog.Logger) (p hostParts, err error) {
 	defer func() { err = s.InFile(err) }()
@@ -78,6 +66,9 @@ func newHostParts(s *config.Settings, log *slog.Logger) (p hostParts, err error)
 	}
 	if p.prefetched, err = prefetched(c); err != nil {
 		return p, err
+	}
+	for _, login := range upstreamLogins(c) {
+		login.warn(log)
 	}
 	if p.logins, err = newLogins(c, log); err != nil {
 		return p, err

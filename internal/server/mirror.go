@@ -26,7 +26,7 @@ func mirrorOptions(c *config.Config, log *slog.Logger) mirror.Options {
 		URL: p.RemoteURL, Aliases: p.Aliases, CheckInterval: p.CheckEvery(), FollowDeletions: p.FollowDeletions,
 		ReadOnly: readOnly(c), Logger: log,
 	}
-	opt.Credentials = upstreamLogin{"proxy", p.RemoteURL, p.Username, p.Password, p.PasswordFile, p.Exec}.credentials()
+	opt.Credentials = proxyLogin(c).credentials()
 	return opt
 }
 
@@ -42,7 +42,7 @@ func mirroredRegistries(c *config.Config, space *gc.Cache, log *slog.Logger) []m
 		if len(r.Repositories) > 0 {
 			one.Has = policy.Patterns(r.Repositories).Match
 		}
-		one.Credentials = upstreamLogin{fmt.Sprintf("mirror.registries[%d]", i), r.Address(), r.Username, r.Password, r.PasswordFile, r.Exec}.credentials()
+		one.Credentials = mirrorLogin(c, i).credentials()
 		list = append(list, one)
 	}
 	return list

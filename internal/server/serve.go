@@ -144,6 +144,12 @@ func warn(s *config.Settings, log *slog.Logger) {
 	for _, w := range slices.Concat(s.Tolerated, s.Warnings) {
 		log.Warn(w)
 	}
+	if err := checkMachines(s.Storage.Cluster); err != nil {
+		log.Warn("the list of cluster machines has a mistake: " + err.Error())
+	}
+	if message := foreignImages(s.Storage.Embedded, distributionRoot); message != "" {
+		log.Warn(message)
+	}
 }
 
 // listen starts the HTTP servers. Requests before Run are handled by starting.

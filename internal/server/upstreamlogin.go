@@ -3,9 +3,12 @@ package server
 import (
 	"context"
 	"fmt"
+	"log/slog"
+	"os/exec"
 	"strings"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
 )
@@ -19,6 +22,52 @@ type upstreamLogin struct {
 	exec               *struct {
 		Command  string
 		Lifetime *time.Duration
+	}
+}
+
+// proxyLogin returns the login of the section proxy.
+func proxyLogin(c *config.Config) upstreamLogin {
+	p := c.Proxy
+	return upstreamLogin{"proxy", p.RemoteURL, p.Username, p.Password, p.PasswordFile, p.Exec}
+}
+
+// mirrorLogin returns the login of entry i of mirror.registries.
+func mirrorLogin(c *config.Config, i int) upstreamLogin {
+	r := &c.Mirror.Registries[i]
+	return upstreamLogin{fmt.Sprintf("mirror.registries[%d]", i), r.Address(), r.Username, r.Password, r.PasswordFile, r.Exec}
+}
+
+// upstreamLogins returns the logins for all upstream registries.
+func upstreamLogins(c *config.Config) []upstreamLogin {
+	logins := []upstreamLogin{proxyLogin(c)}
+	for i := range c.Mirror.Registries {
+		logins = append(logins, mirrorLogin(c, i))
+	}
+	return logins
+}
+
+// warn logs why the login will probably fail. This does not prevent a start, because cached
+// images can still be served, and the file or program may appear later.
+func (l upstreamLogin) warn(log *slog.Logger) {
+	if l.exec != nil {
+		if _, err := exec.LookPath(l.exec.Command); err != nil {
+			log.Warn(fmt.Sprintf("%s.exec.command: %v; install the credential helper, or give its full path", l.section, err))
+		}
+	}
+	if l.passwordFile == "" {
+		return
+	}
+	_, password, err := l.read(context.Background(), false)
+	file := l.section + ".passwordfile: " + l.passwordFile
+	switch {
+	case err != nil:
+		log.Warn(err.Error())
+	case password == "":
+		log.Warn(file + " is empty; write the password into it")
+	case password != strings.TrimSpace(password):
+		log.Warn(file + " has white space around the password; remove it unless it is part of the password")
+	case len(password) > 1 && strings.ContainsAny(password[:1], `"'`) && strings.HasSuffix(password, password[:1]):
+		log.Warn(file + " has quotes around the password; remove them unless they are part of the password")
 	}
 }
 
@@ -43,5 +92,5 @@ func (l upstreamLogin) read(context.Context, bool) (user, password string, err e
 	if err != nil {
 		return "", "", fmt.Errorf("%s.passwordfile: %w", l.section, err)
 	}
-	return l.username, strings.TrimRight(string(text), "\n"), nil
+	return l.username, strings.TrimRight(string(text), "\r\n"), nil
 }

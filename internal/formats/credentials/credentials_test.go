@@ -53,9 +53,9 @@ func TestReadPasswords(t *testing.T) {
 		require.NoError(t, err, name)
 		require.Equal(t, credentials.Passwords{"анна": []byte(hash), "clara": []byte(hash)}, users, name)
 		require.Equal(t, []string{
-			file + ": line 4 has no colon between a user and a password",
-			file + ": line 6 has no bcrypt password, as htpasswd -B makes it",
-			file + ": line 7 has no bcrypt password, as htpasswd -B makes it",
+			file + ": line 4 is ignored because it has no colon between a user and a hash; create it with htpasswd -B",
+			file + ": line 6 is ignored because it has no bcrypt hash; create one with htpasswd -B",
+			file + ": line 7 is ignored because it has no bcrypt hash; create one with htpasswd -B",
 		}, ignored, name)
 	}
 	file := write(t, []byte("anna :"+hash+"\rbert:"+hash+":since May\r\"clara:"+hash+"\"\r'dora:x'\r"))
@@ -63,7 +63,7 @@ func TestReadPasswords(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, users, 2, "lines may end as on an old Mac")
 	require.Contains(t, users, "anna")
-	require.Equal(t, []string{file + ": line 3 is in quotes; remove them", file + ": line 4 is in quotes; remove them"}, ignored)
+	require.Equal(t, []string{file + ": line 3 is ignored because it is in quotes; remove them", file + ": line 4 is ignored because it is in quotes; remove them"}, ignored)
 	users, ignored, err = credentials.ReadPasswords(write(t, nil))
 	require.NoError(t, err)
 	require.Empty(t, users)
@@ -160,4 +160,22 @@ func FuzzPlain(f *testing.F) {
 			t.Errorf("%d bytes of %d", len(plain), len(text))
 		}
 	})
+}
+
+// Lines that were pasted from a Compose file, a shell script, or a label for Traefik.
+func TestPastedPasswords(t *testing.T) {
+	for line, want := range map[string]string{
+		"anna:" + hash + " bert:" + hash:              "has more than one user",
+		"anna:" + hash + ",bert:$apr1$salt$hash":      "has more than one user",
+		"anna:" + hash + "bert:" + hash:               "has more than one user",
+		"anna:" + strings.ReplaceAll(hash, "$", "$$"): "replace each $$ with $",
+		"anna:" + strings.ReplaceAll(hash, "$", `\$`): "remove the backslashes",
+		"anna: " + hash: "has a space after the colon",
+	} {
+		_, problems, err := credentials.ReadPasswords(write(t, []byte(line)))
+		require.NoError(t, err)
+		require.Len(t, problems, 1, line)
+		require.Contains(t, problems[0], want)
+		require.NotContains(t, problems[0], hash[7:])
+	}
 }

@@ -8,20 +8,23 @@ import (
 	"unicode/utf8"
 )
 
-// Passwords are the users of a file that htpasswd has made, each with a hash of
-// bcrypt.
+// Passwords maps the users of an htpasswd file to their bcrypt hashes.
 type Passwords map[string][]byte
 
-// ReadPasswords reads such a file. It leaves out a line that is no user with a
-// hash of bcrypt, so that a mistake in one line locks out only that user, and
-// names each of them in ignored.
-func ReadPasswords(path string) (users Passwords, ignored []string, err error) {
+// ReadPasswords reads an htpasswd file. It skips invalid lines, so that a mistake locks out
+// only one user, and describes the first 20 mistakes in problems.
+func ReadPasswords(path string) (users Passwords, problems []string, err error) {
 	text, err := ReadText(path)
 	if err != nil {
 		return nil, nil, err
 	}
 	users = make(Passwords)
 	number := 0
+	report := func(problem string) {
+		if len(problems) < maxProblems {
+			problems = append(problems, fmt.Sprintf("%s: line %d %s", path, number, problem))
+		}
+	}
 	for line := range bytes.Lines(text) {
 		number++
 		line = bytes.TrimSpace(line)
@@ -29,27 +32,32 @@ func ReadPasswords(path string) (users Passwords, ignored []string, err error) {
 			continue
 		}
 		user, hash, ok := bytes.Cut(line, []byte(":"))
-		reason := ""
+		skip := func(reason string) { report("is ignored because it " + reason) }
 		switch {
 		case !ok:
-			reason = "has no colon between a user and a password"
+			skip("has no colon between a user and a hash; create it with htpasswd -B")
 		case line[0] == '"' || line[0] == '\'':
-			reason = "is in quotes; remove them"
+			skip("is in quotes; remove them")
+		case bytes.HasPrefix(hash, []byte("$$")):
+			skip("has $$ in its hash, which is the escape for Compose files; replace each $$ with $")
+		case bytes.HasPrefix(hash, []byte(`\$`)):
+			skip(`has \$ in its hash, which is the escape for shells; remove the backslashes`)
+		case bcryptHash.Match(bytes.TrimSpace(hash)) && !bcryptHash.Match(hash):
+			skip("has a space after the colon; remove it")
 		case !bcryptHash.Match(hash):
-			reason = "has no bcrypt password, as htpasswd -B makes it"
+			skip("has no bcrypt hash; create one with htpasswd -B")
 		default:
 			name := string(bytes.TrimSpace(user))
 			users[name] = slices.Clone(hash)
 			if _, known := users[fromLatin1(name)]; !known && !utf8.ValidString(name) {
 				users[fromLatin1(name)] = users[name]
 			}
-			continue
-		}
-		if len(ignored) < maxIgnored {
-			ignored = append(ignored, fmt.Sprintf("%s: line %d %s", path, number, reason))
+			if anotherHash.Match(hash) {
+				report("has more than one user, and only the first can log in; put each user on a separate line")
+			}
 		}
 	}
-	return users, ignored, nil
+	return users, problems, nil
 }
 
 // fromLatin1 decodes a text that old editors have written.
@@ -61,9 +69,12 @@ func fromLatin1(s string) string {
 	return string(runes)
 }
 
-// maxIgnored bounds how many lines of a file are named.
-const maxIgnored = 20
+// maxProblems limits the lines of a file that are reported.
+const maxProblems = 20
 
 // bcryptHash matches $2y$05$ and 53 characters. What follows, such as :comment, counts
 // for nothing.
 var bcryptHash = regexp.MustCompile(`^\$2[a-z]?\$[0-9]{2}\$[./A-Za-z0-9]{53}`)
+
+// anotherHash matches the colon and the start of a hash in any of htpasswd's formats.
+var anotherHash = regexp.MustCompile(`:(\$+[0-9a-z]+\$|\{SHA\})`)

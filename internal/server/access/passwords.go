@@ -41,7 +41,7 @@ func NewPasswords(file string, log *slog.Logger) (*Passwords, error) {
 	case err != nil:
 		return nil, err
 	case len(users) == 0 && len(ignored) > 0:
-		return nil, fmt.Errorf("%s has no user with a bcrypt password; make one with htpasswd -B (%s)", file, strings.TrimPrefix(ignored[0], file+": "))
+		return nil, fmt.Errorf("%s has no user with a bcrypt password: %s", file, strings.TrimPrefix(ignored[0], file+": "))
 	case len(users) == 0:
 		log.Warn("auth.htpasswd.path: " + file + " has no users yet, so nobody can log in; add one with htpasswd -B")
 	}
@@ -66,7 +66,7 @@ func (p *Passwords) current() (credentials.Passwords, error) {
 			return nil, err
 		}
 		for _, line := range ignored {
-			p.log.Warn("auth.htpasswd.path: " + line + "; the line is ignored")
+			p.log.Warn("auth.htpasswd.path: " + line)
 		}
 		p.users, p.of = users, version
 	}

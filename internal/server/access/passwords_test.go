@@ -49,7 +49,7 @@ func testOneBadLineOfPasswords(t *testing.T) {
 	file := newPasswordFile(t, "\ufeffanna:"+hashed(t, "a")+"\nbert "+hashed(t, "b")+"\n")
 	p, err := NewPasswords(file.path, slog.New(slog.NewTextHandler(&log, nil)))
 	require.NoError(t, err)
-	require.Contains(t, log.String(), file.path+": line 2 has no colon")
+	require.Contains(t, log.String(), file.path+": line 2 is ignored because it has no colon")
 	require.NotContains(t, log.String(), "$2")
 	login := func(user, password string) error {
 		t.Helper()
@@ -69,7 +69,7 @@ func testOneBadLineOfPasswords(t *testing.T) {
 	file.write(t, "bert:"+hashed(t, "b")+"\nanna\n")
 	require.NoError(t, login("bert", "b"))
 	require.ErrorIs(t, login("anna", "a"), ErrUnknown)
-	require.Contains(t, log.String(), "line 2 has no colon")
+	require.Contains(t, log.String(), "line 2 is ignored because it has no colon")
 
 	file.write(t, "")
 	require.ErrorIs(t, login("bert", "b"), ErrUnknown)

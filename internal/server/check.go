@@ -1,0 +1,101 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/netip"
+	"regexp"
+	"strings"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+)
+
+// Check returns the errors that New would return before it opens the storage, and the
+// mistakes in the list of cluster machines, which New only logs. It neither listens nor
+// changes anything.
+func Check(s *config.Settings) error {
+	if _, err := newHostParts(s, slog.New(slog.DiscardHandler)); err != nil {
+		return err
+	}
+	if err := s.Storage.CheckLogFile(); err != nil {
+		return s.InFile(err)
+	}
+	if p := s.Storage; len(p.Cluster) > 0 && p.Secret != "" {
+		if err := cluster.Check(p.Cluster, p.Secret); err != nil {
+			return s.InFile(err)
+		}
+		if err := checkMachines(p.Cluster); err != nil {
+			return s.InFile(fmt.Errorf("storage.elliptics.cluster: %w", err))
+		}
+		if _, port, err := net.SplitHostPort(p.ClusterListen); err == nil {
+			if _, err := net.LookupPort("tcp", port); err != nil {
+				return s.InFile(fmt.Errorf("storage.elliptics.clusterlisten: %q is not a port; use a number up to 65535", port))
+			}
+		}
+	}
+	return checkTraces()
+}
+
+// validHostName matches the names that a resolver can look up.
+var validHostName = regexp.MustCompile(`^[\w-]+(\.[\w-]+)*\.?$`)
+
+// checkMachines returns an error for an entry that can never be reached, or that repeats
+// another entry. Either makes the cluster smaller than its operator believes. They do not
+// prevent a start, because an existing cluster needs only one usable entry.
+func checkMachines(machines []string) error {
+	seen := make(map[string]bool)
+	for _, machine := range machines {
+		machine = strings.TrimSpace(machine)
+		host, port, err := net.SplitHostPort(machine)
+		if err != nil {
+			host, port = strings.Trim(machine, "[]"), cluster.DefaultPort
+		}
+		if _, err := netip.ParseAddr(host); err != nil && !validHostName.MatchString(host) {
+			return fmt.Errorf("%q is not a host name or an IP address; separate machines with commas, as in reg1,reg2,reg3", machine)
+		}
+		if strings.TrimLeft(port, "0") == "" {
+			return fmt.Errorf("%q has no usable port; omit it to use port %s", machine, cluster.DefaultPort)
+		}
+		address := net.JoinHostPort(strings.ToLower(strings.TrimSuffix(host, ".")), port)
+		if seen[address] {
+			return fmt.Errorf("%q is listed twice; list each machine once", machine)
+		}
+		seen[address] = true
+	}
+	return nil
+}
+
+// Warnings returns the warnings that a start would log about the files that the
+// configuration names, such as ignored htpasswd lines or an expired certificate.
+func Warnings(s *config.Settings) []string {
+	var w warnings
+	log := slog.New(&w)
+	_, _ = newHostParts(s, log) // Check reports the errors.
+	_, _ = tlsConfig(s.Config, log, func(string, func() error) {})
+	if s.Storage.Secret != "" {
+		if keys, err := peers.ReadKeys(s.Storage.Secret); err == nil && keys.Warning() != "" {
+			log.Warn(keys.Warning())
+		}
+	}
+	if message := foreignImages(s.Storage.Embedded, distributionRoot); message != "" {
+		log.Warn(message)
+	}
+	return w.messages
+}
+
+// warnings is a slog.Handler that collects messages.
+type warnings struct{ messages []string }
+
+func (*warnings) Enabled(_ context.Context, level slog.Level) bool { return level >= slog.LevelWarn }
+
+func (w *warnings) Handle(_ context.Context, r slog.Record) error {
+	w.messages = append(w.messages, r.Message)
+	return nil
+}
+
+func (w *warnings) WithAttrs([]slog.Attr) slog.Handler { return w }
+func (w *warnings) WithGroup(string) slog.Handler      { return w }

@@ -1,0 +1,46 @@
+package server
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+)
+
+// distributionRoot is the volume in which the images registry:2 and registry:3 store data.
+const distributionRoot = "/var/lib/registry"
+
+// HasDistributionImages reports whether dir is the root directory of CNCF Distribution's
+// filesystem driver.
+func HasDistributionImages(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, "docker", "registry", "v2"))
+	return err == nil
+}
+
+// foreignImages returns a warning if the operator probably expects this registry to serve
+// the files of another registry, and "" otherwise. data is the data directory, or "" if
+// there is none, and volume is where Distribution's images would be mounted.
+func foreignImages(data, volume string) string {
+	if data == "" {
+		return ""
+	}
+	const advice = "which this registry does not serve; copy them with: elliptics-registry import "
+	if HasDistributionImages(data) {
+		return fmt.Sprintf("%s contains images of registry:2 or registry:3, %s%[1]s (and then move %[3]s away)", data, advice, filepath.Join(data, "docker"))
+	}
+	// The remaining signs are weak, so they count only when a new store is created.
+	if groups, _ := node.Groups(data); len(groups) > 0 {
+		return ""
+	}
+	for _, pattern := range []string{"oci-layout", "*/oci-layout", "*/*/oci-layout"} {
+		if found, _ := fs.Glob(os.DirFS(data), pattern); len(found) > 0 {
+			return fmt.Sprintf("%s contains images in OCI layouts, as zot stores them, %sDIRECTORY (after moving them out of the data directory)", data, advice)
+		}
+	}
+	if HasDistributionImages(volume) {
+		return fmt.Sprintf("a new, empty store is created in %s; %s contains images of registry:2 or registry:3, %s%[2]s", data, volume, advice)
+	}
+	return ""
+}
