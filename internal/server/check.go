@@ -77,7 +77,7 @@ func Warnings(s *config.Settings) []string {
 	_, _ = newHostParts(s, log) // Check reports the errors.
 	_, _ = tlsConfig(s.Config, log, func(string, func() error) {})
 	if s.Storage.Secret != "" {
-		if keys, err := peers.ReadKeys(s.Storage.Secret); err == nil && keys.Warning() != "" {
+		if keys, err := peers.ReadSecrets(s.Storage.Secret); err == nil && keys.Warning() != "" {
 			log.Warn(keys.Warning())
 		}
 	}
