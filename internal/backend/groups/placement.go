@@ -2,21 +2,15 @@ package groups
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
-	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
 // placement tracks whether the records of a group are on the nodes that own
@@ -58,27 +52,6 @@ type placement struct {
 	routes     elliptics.Routes               // the routes with which read and markers were filled
 	markers    map[elliptics.BackendRef]notes // the disk markers that were read from each node
 	markFailed time.Time                      // when writing a disk marker last failed
-}
-
-// view is an immutable snapshot of a placement.
-type view struct {
-	routes   elliptics.Routes
-	backends []elliptics.BackendRef // connected ones
-	print    string                 // fingerprint of the ids on the ring
-	missing  []string               // known nodes that are not connected
-	left     []string               // nodes that have left permanently
-	ring     []wire.ID              // all known ids, including those of missing nodes
-	gone     map[wire.ID]string     // ids in ring of missing nodes, with their addresses
-	past     [][]wire.ID            // if nodes are missing: the rings on which records may have been written
-	anywhere bool                   // if nodes are missing: some of those rings are unknown
-	settled  bool
-	young    time.Duration     // how much longer other registries may not know the latest change
-	former   []elliptics.Place // the ring that those use; nil if all use the present one
-	twice    time.Duration     // how much longer records are also written to their owners on the former ring
-	memory   replica.Memory
-	unread   error // why the notes of a node could not be read
-	pending  []format.ListEntry
-	again    time.Time // when to refresh the view even if routes are unchanged
 }
 
 const (
@@ -352,173 +325,8 @@ func (p *placement) formerRing(v *view, places []elliptics.Place, settled format
 	return ring
 }
 
-// has reports whether a node is connected.
-func (v *view) has(remote string) bool {
-	return slices.ContainsFunc(v.backends, func(ref elliptics.BackendRef) bool { return ref.Remote == remote })
-}
-
 // allConnected reports whether all known nodes are connected, so that no other
 // node can have a part of the group.
 func (p *placement) allConnected() bool {
 	return !slices.ContainsFunc(p.client.Remotes(), func(r elliptics.RemoteStatus) bool { return r.Connections == 0 })
-}
-
-// unsettled returns an error that explains why a group is not settled, or nil
-// if it is.
-func (v *view) unsettled() error {
-	switch {
-	case v.unread != nil:
-		return fmt.Errorf("a node of the group cannot be read: %w: %w", v.unread, replica.ErrUnsettled)
-	case len(v.missing) > 0:
-		return v.missingNodesError()
-	case v.young > 0:
-		return fmt.Errorf("other registries may not know the latest change for another %s: %w", v.young.Round(time.Second), replica.ErrYoung)
-	case len(v.backends) == 0:
-		return fmt.Errorf("no node of the group is connected: %w", replica.ErrUnsettled)
-	case !v.settled:
-		return fmt.Errorf("nodes have joined or left; run elliptics-registry merge, which moves records to the nodes that own them now: %w", replica.ErrUnsettled)
-	}
-	return nil
-}
-
-// missingNodesError explains why nodes are missing. A node is also missing if a node with other ids
-// is connected at its address, which is what a server does after its disk was replaced.
-func (v *view) missingNodesError() error {
-	unreachable := slices.DeleteFunc(slices.Clone(v.missing), v.has)
-	if len(unreachable) > 0 {
-		return fmt.Errorf("%s is unreachable and may have data that the other nodes lack; start it or, if it is gone permanently, run elliptics-registry merge --gone: %w",
-			strings.Join(unreachable, " "), replica.ErrUnsettled)
-	}
-	return fmt.Errorf("%s is running with a different disk, and its previous disk may have data that the other nodes lack; mount that disk or, if it is gone permanently, run elliptics-registry merge --gone: %w",
-		strings.Join(v.missing, " "), replica.ErrUnsettled)
-}
-
-// absent returns the error for a key that no connected node has: either the key
-// does not exist, or the node that may have it is unreachable.
-func (p *placement) absent(v *view, id wire.ID) error {
-	if err := p.away(v, id); err != nil {
-		return err
-	}
-	return &elliptics.Error{Op: "read", Group: p.group, Key: id, Err: wire.ErrNotFound}
-}
-
-// away returns an error if an unreachable node may have the newest version of a key.
-func (p *placement) away(v *view, id wire.ID) error {
-	if remote := v.missingOwner(id); remote != "" {
-		return &elliptics.Error{Op: "read", Group: p.group, Remote: remote, Key: id, Err: errAway}
-	}
-	return nil
-}
-
-// errAway means that an unreachable node may have a key, or a newer version of it.
-var errAway = fmt.Errorf("%w: the node that may have the record is unreachable or has a different disk", elliptics.ErrNoRoute)
-
-// missingOwner returns a missing node that owns a key, or has owned it since the group was
-// last balanced; "" if there is none.
-func (v *view) missingOwner(id wire.ID) string {
-	if len(v.gone) == 0 {
-		return ""
-	}
-	if v.anywhere {
-		return v.missing[0]
-	}
-	for _, ring := range v.past {
-		i, found := slices.BinarySearchFunc(ring, id, wire.ID.Compare)
-		if !found {
-			i += len(ring) - 1
-		}
-		if remote := v.gone[ring[i%len(ring)]]; remote != "" {
-			return remote
-		}
-	}
-	return ""
-}
-
-// readNotes reads the notes of the nodes that were not read since they joined.
-// It returns the error of one node that could not be read, if any.
-func (p *placement) readNotes(ctx context.Context, backends []elliptics.BackendRef) error {
-	type answer struct {
-		ref         elliptics.BackendRef
-		own, shared []byte
-		err         error
-	}
-	var list []elliptics.BackendRef
-	for _, ref := range backends {
-		if p.read[ref] == nil {
-			list = append(list, ref)
-		}
-	}
-	answers := make([]answer, len(list))
-	var all sync.WaitGroup
-	for i, ref := range list {
-		all.Go(func() {
-			a := answer{ref: ref}
-			if a.own, a.err = p.readJournal(ctx, ref, p.key); a.err == nil {
-				a.shared, a.err = p.readJournal(ctx, ref, p.shared)
-			}
-			answers[i] = a
-		})
-	}
-	all.Wait()
-	var failed error
-	for _, a := range answers {
-		if a.err != nil {
-			failed = a.err
-			continue
-		}
-		p.read[a.ref] = make(notes)
-		for _, journal := range [][]byte{a.own, a.shared} {
-			p.read[a.ref].take(journal)
-			p.notes.take(journal)
-		}
-	}
-	p.forgetLost()
-	return failed
-}
-
-// readJournal reads notes from one node. It returns nil if there are none.
-func (p *placement) readJournal(ctx context.Context, ref elliptics.BackendRef, key elliptics.Key) ([]byte, error) {
-	at := p.session.WithBackend(ref).WithTimeout(noteTimeout)
-	rec, err := at.Read(ctx, key, 0, 0)
-	if replica.IsDamage(err) { // each entry has its own checksum
-		rec, err = at.WithIOFlags(wire.IONoChecksum).Read(ctx, key, 0, 0)
-	}
-	switch {
-	case errors.Is(err, wire.ErrNotFound):
-		return nil, nil
-	case err != nil:
-		return nil, err
-	}
-	return rec.Data, nil
-}
-
-func fingerprint(ids []wire.ID) string {
-	h := sha256.New()
-	for i := range ids {
-		h.Write(ids[i][:])
-	}
-	return hex.EncodeToString(h.Sum(nil)[:16])
-}
-
-// isNext reports whether b directly follows a.
-func isNext(a, b wire.ID) bool { return after(a) == b }
-
-// after returns the next id, or the first one after the last.
-func after(id wire.ID) wire.ID {
-	for i := len(id) - 1; i >= 0; i-- {
-		if id[i]++; id[i] != 0 {
-			break
-		}
-	}
-	return id
-}
-
-// before returns the previous id, or the last one before the first.
-func before(id wire.ID) wire.ID {
-	for i := len(id) - 1; i >= 0; i-- {
-		if id[i]--; id[i] != 0xff {
-			break
-		}
-	}
-	return id
 }

@@ -2,6 +2,8 @@ package groups
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
 	"slices"
 	"strings"
 	"time"
@@ -109,4 +111,35 @@ func (p *placement) members() []*member {
 	}
 	slices.SortFunc(list, func(a, b *member) int { return cmp.Compare(a.joined, b.joined) })
 	return list
+}
+
+func fingerprint(ids []wire.ID) string {
+	h := sha256.New()
+	for i := range ids {
+		h.Write(ids[i][:])
+	}
+	return hex.EncodeToString(h.Sum(nil)[:16])
+}
+
+// isNext reports whether b directly follows a.
+func isNext(a, b wire.ID) bool { return after(a) == b }
+
+// after returns the next id, or the first one after the last.
+func after(id wire.ID) wire.ID {
+	for i := len(id) - 1; i >= 0; i-- {
+		if id[i]++; id[i] != 0 {
+			break
+		}
+	}
+	return id
+}
+
+// before returns the previous id, or the last one before the first.
+func before(id wire.ID) wire.ID {
+	for i := len(id) - 1; i >= 0; i-- {
+		if id[i]--; id[i] != 0xff {
+			break
+		}
+	}
+	return id
 }

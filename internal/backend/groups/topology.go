@@ -178,90 +178,6 @@ func stamp(ts format.Timestamp) elliptics.Time {
 
 func timestamp(t elliptics.Time) format.Timestamp { return format.Timestamp(t.Sec*1e9 + t.Nsec) }
 
-// Nodes implements replica.Placer.
-func (s *Store) Nodes(group uint32) (remotes []string) {
-	for _, pl := range s.places[group].client.Routes(group).Places() {
-		if !slices.Contains(remotes, pl.Backend.Remote) {
-			remotes = append(remotes, pl.Backend.Remote)
-		}
-	}
-	return remotes
-}
-
-// Gaps implements replica.Placer.
-func (s *Store) Gaps(ctx context.Context, group uint32) (replica.Gaps, error) {
-	v, err := s.places[group].view(ctx)
-	if err != nil {
-		return replica.Gaps{}, err
-	}
-	gaps := replica.Gaps{Nodes: len(v.missing)}
-	const step = 256 / replica.GapSamples
-	for i := range replica.GapSamples {
-		if v.missingOwner(wire.ID{byte(i*step + step/2)}) != "" {
-			gaps.Keys |= 1 << i
-		}
-	}
-	return gaps, nil
-}
-
-// Settled implements replica.Placer.
-func (s *Store) Settled(ctx context.Context, group uint32) error {
-	v, err := s.places[group].refresh(ctx)
-	if err != nil {
-		return err
-	}
-	return v.unsettled()
-}
-
-// BeginScan implements replica.Placer.
-func (s *Store) BeginScan(ctx context.Context, group uint32) (scan replica.Scan, err error) {
-	p := s.places[group]
-	if _, err := p.ready(ctx); err != nil {
-		return scan, err
-	}
-	v, err := p.refresh(ctx)
-	if err != nil {
-		return scan, err
-	}
-	if v.unread != nil || len(v.missing) > 0 || v.young > 0 || len(v.backends) == 0 {
-		return scan, v.unsettled()
-	}
-	p.turn <- struct{}{}
-	defer func() { <-p.turn }()
-	return replica.Scan{Group: group, Routes: v.print, Newest: p.notes[noteChanged].Timestamp}, nil
-}
-
-var errChangedMeanwhile = fmt.Errorf("nodes have joined or left in the meantime; run the command again: %w", replica.ErrUnsettled)
-
-// EndScan implements replica.Placer.
-func (s *Store) EndScan(ctx context.Context, scan replica.Scan) error {
-	p := s.places[scan.Group]
-	p.turn <- struct{}{}
-	defer func() { <-p.turn }()
-	v := p.update(ctx, true)
-	same := func() bool {
-		return v.unread == nil && v.print == scan.Routes && len(v.missing) == 0 && p.notes[noteChanged].Timestamp == scan.Newest
-	}
-	if !same() {
-		return errChangedMeanwhile
-	}
-	entries := []format.ListEntry{p.entry(noteClean, v.print)}
-	if v.memory.Whole { // so are nodes that have joined
-		entries = append(entries, p.whole(v, v.memory.Of)...)
-	}
-	v, err := p.note(ctx, v, entries...)
-	if err != nil {
-		return err
-	}
-	if !same() {
-		// Another process has noted a change concurrently, possibly with an
-		// older timestamp.
-		_, err := p.note(ctx, v, p.change(v)...)
-		return errors.Join(errChangedMeanwhile, err)
-	}
-	return v.unsettled()
-}
-
 // change returns the entries for writes with the routes of v. Called with p.turn held.
 func (p *placement) change(v *view) []format.ListEntry {
 	return []format.ListEntry{p.entry(noteChanged, v.print), p.entry(ringPrefix+v.print, "")}
@@ -272,4 +188,62 @@ func (p *placement) drop(name string) format.ListEntry {
 	e := p.entry(name, "")
 	e.Type, e.Note = format.ListDrop, nil
 	return e
+}
+
+// readNotes reads the notes of the nodes that were not read since they joined.
+// It returns the error of one node that could not be read, if any.
+func (p *placement) readNotes(ctx context.Context, backends []elliptics.BackendRef) error {
+	type answer struct {
+		ref         elliptics.BackendRef
+		own, shared []byte
+		err         error
+	}
+	var list []elliptics.BackendRef
+	for _, ref := range backends {
+		if p.read[ref] == nil {
+			list = append(list, ref)
+		}
+	}
+	answers := make([]answer, len(list))
+	var all sync.WaitGroup
+	for i, ref := range list {
+		all.Go(func() {
+			a := answer{ref: ref}
+			if a.own, a.err = p.readJournal(ctx, ref, p.key); a.err == nil {
+				a.shared, a.err = p.readJournal(ctx, ref, p.shared)
+			}
+			answers[i] = a
+		})
+	}
+	all.Wait()
+	var failed error
+	for _, a := range answers {
+		if a.err != nil {
+			failed = a.err
+			continue
+		}
+		p.read[a.ref] = make(notes)
+		for _, journal := range [][]byte{a.own, a.shared} {
+			p.read[a.ref].take(journal)
+			p.notes.take(journal)
+		}
+	}
+	p.forgetLost()
+	return failed
+}
+
+// readJournal reads notes from one node. It returns nil if there are none.
+func (p *placement) readJournal(ctx context.Context, ref elliptics.BackendRef, key elliptics.Key) ([]byte, error) {
+	at := p.session.WithBackend(ref).WithTimeout(noteTimeout)
+	rec, err := at.Read(ctx, key, 0, 0)
+	if replica.IsDamage(err) { // each entry has its own checksum
+		rec, err = at.WithIOFlags(wire.IONoChecksum).Read(ctx, key, 0, 0)
+	}
+	switch {
+	case errors.Is(err, wire.ErrNotFound):
+		return nil, nil
+	case err != nil:
+		return nil, err
+	}
+	return rec.Data, nil
 }
