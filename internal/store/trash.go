@@ -41,6 +41,24 @@ func (s *Store) TrashHours(ctx context.Context, want int, cursor, to int64) iter
 // trashHour is the hour whose log gets what is thrown away now.
 func (s *Store) trashHour() int64 { return format.TrashHour(format.Timestamp(s.opt.Now().UnixNano())) }
 
+// firstWaitingHour returns the oldest hour whose trash is still within the grace
+// period.
+func (s *Store) firstWaitingHour() int64 {
+	return format.TrashHour(format.Timestamp(s.opt.Now().UnixNano()) - format.Timestamp(s.opt.TrashGrace))
+}
+
+// InitTrash records that a new store has no trash from the past. Without a cursor,
+// every reader of the trash queries each hour since timescale.Epoch, until
+// EmptyTrash has run once. The caller must know that the store is new, because
+// older trash would never be emptied. An existing cursor is left unchanged.
+func (s *Store) InitTrash(ctx context.Context) error {
+	cursor, lost, err := s.TrashCursor(ctx)
+	if err != nil || cursor != 0 || lost {
+		return err
+	}
+	return s.writeTrashCursor(ctx, s.firstWaitingHour(), false)
+}
+
 // Reaped says what EmptyTrash removed.
 type Reaped struct {
 	Chunks     int
@@ -59,7 +77,7 @@ func (s *Store) EmptyTrash(ctx context.Context) (Reaped, error) {
 	if err := s.Settle(ctx); err != nil {
 		return total, fmt.Errorf("empty trash: %w", err)
 	}
-	limit := format.TrashHour(format.Timestamp(s.opt.Now().UnixNano()) - format.Timestamp(s.opt.TrashGrace))
+	limit := s.firstWaitingHour()
 	cursor, lost, err := s.TrashCursor(ctx)
 	if err != nil {
 		return total, fmt.Errorf("empty trash: %w", err)

@@ -41,8 +41,8 @@ func (c *Collector) readLastRun(ctx context.Context) {
 	}
 }
 
-// begin writes the cursor of a new storage. Without one, the first run and everybody who
-// measures garbage would look for checks of all hours since the registry exists.
+// begin writes the cursors of a new storage. Without them, the first run, fsck, scrub,
+// and du would query every hour since timescale.Epoch for reviews and for trash.
 func (c *Collector) begin(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, lastRunTimeout)
 	defer cancel()
@@ -59,6 +59,10 @@ func (c *Collector) begin(ctx context.Context) error {
 	hour := db.HourOf(now)
 	if now.Before(images.ClockFloor) {
 		return nil
+	}
+	// The collector's cursor comes last, because it marks the storage as initialized.
+	if err := c.records.InitTrash(ctx); err != nil {
+		return err
 	}
 	return (&collection{Collector: c, now: now}).writeCursor(ctx, checkCursor{due: hour, final: hour, orphansUntil: now})
 }

@@ -1,0 +1,54 @@
+package gc_test
+
+import (
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+)
+
+// Readers of the trash skip the hours before a store was created. A store that
+// already has images may have old trash, so every hour must be queried.
+func TestNewStoreHasNoOldTrash(t *testing.T) {
+	for _, isNew := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			now := func() time.Time { return images.ClockFloor.Add(100 * imagestest.Day) }
+			groups := imagestest.NewMemStore(1)
+			var queries atomic.Int64
+			groups.Count = func(_, key string) {
+				if strings.HasPrefix(key, "trash:") {
+					queries.Add(1)
+				}
+			}
+			records, err := store.New(groups, store.Options{Now: now})
+			require.NoError(t, err)
+			defer records.Close()
+			s, err := images.New(records, db.Options{Now: now})
+			require.NoError(t, err)
+			if !isNew {
+				imagestest.PutImage(t, s, "r", 1, "v1")
+			}
+			stop := gc.New(s, gc.Options{}).Start()
+			synctest.Wait()
+			stop()
+
+			queries.Store(0)
+			_, err = records.Trash(t.Context())
+			require.NoError(t, err)
+			if isNew {
+				require.Less(t, queries.Load(), int64(10))
+			} else {
+				require.Greater(t, queries.Load(), int64(100*24))
+			}
+		})
+	}
+}
