@@ -52,7 +52,7 @@ func template(t *testing.T, values string, cluster installed) (map[string]string
 	}
 	all, err := chartutil.ToRenderValues(chart, given, chartutil.ReleaseOptions{Name: "images", Namespace: "registry"}, nil)
 	if err != nil {
-		t.Fatal(err)
+		return nil, err // from values.schema.json
 	}
 	return engine.RenderWithClientProvider(chart, all, cluster)
 }

@@ -12,7 +12,12 @@
 {app.kubernetes.io/name: {{ $root.Chart.Name }}, app.kubernetes.io/instance: {{ $root.Release.Name }}, app.kubernetes.io/component: {{ index . 1 }}}
 {{- end -}}
 
+{{/* YAML turns an unquoted tag into a float: 1.10 into 1.1, 1.0 into 1, and 20261226 into 2.0261226e+07. */}}
 {{- define "registry.image" -}}
+{{- $tag := .Values.image.tag -}}
+{{- if and (kindIs "float64" $tag) (not (regexMatch "^[0-9]{2,}$" (toString $tag))) -}}
+{{- fail (printf "image.tag: YAML has read it as the number %v; put the tag in quotes" $tag) -}}
+{{- end -}}
 {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
 {{- end -}}
 

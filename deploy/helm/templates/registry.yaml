@@ -1,5 +1,9 @@
 {{- $name := include "registry.name" . -}}
 {{- $scheme := ternary "HTTPS" "HTTP" (not (empty .Values.tls.existingSecret)) -}}
+{{- /* 2 is the default, and 1 describes a single registry correctly. */ -}}
+{{- if and (not .Values.nodes) (gt (int .Values.replicas) 2) (ne (int .Values.replicas) (int .Values.cluster.replicas)) -}}
+{{- fail "replicas has no effect without nodes: set cluster.replicas to run several registries" -}}
+{{- end -}}
 {{- if not .Values.configSecret -}}
 apiVersion: v1
 kind: ConfigMap
