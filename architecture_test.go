@@ -64,8 +64,8 @@ var libraries = map[string][]string{
 	"internal/distribution/upgrade":       {"github.com/opencontainers/go-digest", "golang.org/x/sync"},
 	"internal/server/access":              {"github.com/go-jose/go-jose/v4", "github.com/opencontainers/go-digest", "golang.org/x/crypto"},
 	"internal/server/web":                 {"github.com/dustin/go-humanize", "github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "golang.org/x/sync"},
-	"internal/formats/signature":          {"github.com/bmatcuk/doublestar/v4", "github.com/notaryproject/tspclient-go", "github.com/opencontainers/go-digest", "github.com/veraison/go-cose"},
-	"internal/formats/sbom":               {"github.com/go-json-experiment/json"},
+	"internal/formats/signature":          {"github.com/bmatcuk/doublestar/v4", "github.com/notaryproject/notation-core-go", "github.com/notaryproject/tspclient-go", "github.com/opencontainers/go-digest", "github.com/veraison/go-cose"},
+	"internal/formats/sbom":               {"github.com/go-json-experiment/json", "golang.org/x/text"},
 	"internal/server/metrics":             {"github.com/prometheus/client_golang"},
 	"internal/backend/cluster/consensus":  {"go.etcd.io/raft/v3", "google.golang.org/protobuf"},
 	"internal/backend/cluster/replicated": {"golang.org/x/sync"},
@@ -109,6 +109,8 @@ var libraries = map[string][]string{
 	"examples/distribution":               {"github.com/distribution/distribution/v3"},
 
 	"internal/store/replica/replicatest": {"github.com/anishathalye/porcupine", "github.com/stretchr/testify"}, // for tests
+
+	"internal/formats/signature/signaturetest": {"github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "github.com/stretchr/testify"}, // for tests
 }
 
 // without are packages of the standard library that a package does without.

@@ -6,14 +6,21 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 )
 
-// checkSignatures reads the keys and certificates.
+// checkSignatures loads the trust store, and reports the settings that have no effect.
 func (d *decoder) checkSignatures(list []Authority) {
 	for i, a := range list {
-		at := fmt.Sprintf("signatures[%d].file", i)
+		at := fmt.Sprintf("signatures[%d].", i)
 		if a.File == "" {
-			d.missing(at, "; give a public key, certificates, or a trusted root of Sigstore's")
-		} else if _, err := signature.New([]signature.Source{signature.Source(a)}); err != nil {
-			d.refuse(at, err.Error())
+			d.missing(at+"file", "; give a public key, CA certificates, or a Sigstore trusted root")
+			continue
+		}
+		store, err := signature.New([]signature.Source{signature.Source(a)})
+		if err != nil {
+			d.refuse(at+"file", err.Error())
+			continue
+		}
+		for _, m := range store.Mistakes() {
+			d.tolerate(at+m.Field, m.Text)
 		}
 	}
 }

@@ -34,9 +34,11 @@ func (s *Server) newPages(parts hostParts) (*web.Handler, error) {
 	if err != nil {
 		return nil, fmt.Errorf("signatures: %w", err)
 	}
+	logins := &sessions{config: c, rules: s.settings.Policy.Access != nil, authorizer: s.host.authorizer, issuers: parts.logins.issuers, host: parts.url, log: s.log}
 	opt := web.Options{
-		Images: s.host.store, Collector: s.host.collector, Sessions: &sessions{config: c, rules: s.settings.Policy.Access != nil, authorizer: s.host.authorizer, issuers: parts.logins.issuers, host: parts.url, log: s.log},
-		Prefix: c.HTTP.Prefix, Version: s.version, Cluster: s.cluster, Trust: trusted, Logger: s.log,
+		Images: s.host.store, Collector: s.host.collector, Sessions: logins,
+		PublicPath: logins.publicPath, SharedStorage: s.storage.Cluster != nil || s.storage.Node == nil,
+		Version: s.version, Cluster: s.cluster, Trust: trusted, Logger: s.log,
 		Done: func(r *http.Request, done web.Change) {
 			record := access.Record{Action: done.Action, User: done.User, Repository: done.Repository, Digest: done.Digest, Denied: done.Denied != "", Reason: done.Denied}
 			if done.Tag != "" {
@@ -122,6 +124,11 @@ type sessions struct {
 
 const sessionCookie = "elliptics-registry"
 
+// publicPath returns the path before /ui/ in the browser's URL.
+func (s *sessions) publicPath(r *http.Request) string {
+	return api.PublicPath(r, s.host, s.config.HTTP.Prefix)
+}
+
 // Viewer returns the user of a page.
 func (s *sessions) Viewer(r *http.Request) *web.Viewer {
 	v := &web.Viewer{Why: whyReadOnly(s.config)}
@@ -179,12 +186,12 @@ func isLocal(r *http.Request) bool {
 }
 
 // Providers returns the issuers for signing in.
-func (s *sessions) Providers() (list []web.Provider) {
+func (s *sessions) Providers(r *http.Request) (list []web.Provider) {
 	if s.issuers == nil {
 		return nil
 	}
 	for _, name := range s.issuers.SignIns() {
-		list = append(list, web.Provider{Name: name, URL: strings.TrimRight(s.config.HTTP.Prefix, "/") + signin.PagesLink(name)})
+		list = append(list, web.Provider{Name: name, URL: s.publicPath(r) + signin.PagesLink(name)})
 	}
 	return list
 }
@@ -224,7 +231,7 @@ func (s *sessions) Logout(w http.ResponseWriter, r *http.Request) error {
 
 func (s *sessions) setCookie(w http.ResponseWriter, r *http.Request, value string, age int) {
 	http.SetCookie(w, &http.Cookie{
-		Name: sessionCookie, Value: value, Path: strings.TrimRight(s.config.HTTP.Prefix, "/") + "/ui/", MaxAge: age,
+		Name: sessionCookie, Value: value, Path: s.publicPath(r) + "/ui/", MaxAge: age,
 		HttpOnly: true, Secure: s.isEncrypted(r), SameSite: http.SameSiteLaxMode,
 	})
 }

@@ -32,6 +32,38 @@ func TestPagesAreFound(t *testing.T) {
 	require.Contains(t, string(b), `href="/registry/ui/assets/style.css`)
 }
 
+// Behind a proxy that strips a path, links, redirects, and cookies need that path.
+func TestPagesUseThePublicPath(t *testing.T) {
+	t.Parallel()
+	for settings, forwarded := range map[string]string{"host: 'https://example.com/registry'": "", "host: 'https://example.com'": "/registry"} {
+		r := run(t, configFile{http: settings, elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))
+		send := func(method, path string) (*http.Response, string) {
+			req, err := http.NewRequestWithContext(t.Context(), method, r.url+path, nil)
+			require.NoError(t, err)
+			req.Header = http.Header{"Accept": {"text/html"}, "X-Forwarded-Prefix": {forwarded}}
+			req.Close = true
+			resp, err := http.DefaultTransport.RoundTrip(req) // without following redirects
+			require.NoError(t, err)
+			defer resp.Body.Close()
+			body, err := io.ReadAll(resp.Body)
+			require.NoError(t, err)
+			return resp, string(body)
+		}
+		resp, _ := send("GET", "/")
+		require.Equal(t, "/registry/ui/", resp.Header.Get("Location"))
+		_, body := send("GET", "/ui/")
+		require.Contains(t, body, `href="/registry/ui/assets/style.css`)
+		require.NotContains(t, body, `="/ui/`)
+		resp, _ = send("POST", "/ui/logout")
+		require.Equal(t, "/registry/ui/login", resp.Header.Get("Location"))
+		require.Equal(t, "/registry/ui/", resp.Cookies()[0].Path)
+		if forwarded == "" {
+			resp, _ = send("GET", "/registry/ui/assets/style.css")
+			require.Equal(t, http.StatusOK, resp.StatusCode, "the links work without the proxy, too")
+		}
+	}
+}
+
 // Without authentication, only this machine may change anything.
 func TestPagesWithoutAuthentication(t *testing.T) {
 	t.Parallel()

@@ -29,14 +29,18 @@ func (s *Server) routes(checks *health.Registry) http.Handler {
 	table := map[string]http.Handler{
 		"/":           images, // /v2/, and 404 for unknown paths
 		root + "/ui/": gate(http.StripPrefix(prefix, s.pages), known),
-		root + "/ui":  gate(toPages(prefix, images), known),
+		root + "/ui":  gate(s.toPages(images), known),
 	}
 	if root != "" {
 		table[root] = table[root+"/ui"]
 		table[root+"/{$}"] = table[root+"/ui"]
 	}
+	// The pages link to the path in http.host. A browser that bypasses the proxy sends it on.
+	if host, err := url.Parse(c.HTTP.Host); err == nil && strings.Trim(host.Path, "/") != "" {
+		table[literal(host.Path)+"/ui/"] = gate(http.StripPrefix(strings.TrimRight(host.Path, "/"), s.pages), known)
+	}
 	alive := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}) // load balancers check it
-	table["/{$}"] = gate(toPages(prefix, alive), known)
+	table["/{$}"] = gate(s.toPages(alive), known)
 	if h.authorizer.IssuesTokens() {
 		table[root+access.TokenPath] = ready(withHeader(c.HTTP.Headers, h.authorizer))
 	}
@@ -74,12 +78,12 @@ func literal(p string) string {
 }
 
 // toPages redirects browsers to the web pages, and passes other clients to next.
-func toPages(prefix string, next http.Handler) http.Handler {
+func (s *Server) toPages(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-cache")
 		w.Header().Set("Vary", "Accept")
 		if (r.Method == http.MethodGet || r.Method == http.MethodHead) && strings.Contains(r.Header.Get("Accept"), "text/html") {
-			http.Redirect(w, r, prefix+"/ui/", http.StatusFound)
+			http.Redirect(w, r, s.pages.Base(r), http.StatusFound)
 			return
 		}
 		next.ServeHTTP(w, r)

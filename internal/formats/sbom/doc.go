@@ -1,8 +1,10 @@
-// Package sbom reads what was attached to an image about it: the packages that an SBOM
-// lists, in SPDX or CycloneDX, and where and how the image was built, in SLSA
-// provenance. Either may be in an in-toto statement, an envelope, or a Sigstore bundle.
+// Package sbom reads the package list of an SBOM and the origin of a build from SLSA
+// provenance.
 //
-// Anybody who may push can write such documents. Reading one takes bounded memory and
-// no recursion that the document decides; what has another type than expected is left
-// out. Nothing is verified.
+// It supports SPDX 2 in JSON and tag-value, SPDX 3 in JSON-LD, CycloneDX in JSON, and
+// Syft's JSON, encoded in UTF-8 or UTF-16. A document may be wrapped in an in-toto
+// statement, a DSSE envelope, a Sigstore bundle, or the output of common tools.
+//
+// Anyone with push access can write these documents, so memory and recursion are
+// bounded, and a Document says when a limit was reached. Nothing is verified.
 package sbom

@@ -6,144 +6,168 @@ import (
 	"strings"
 )
 
-// Package is something that an image has in it.
+// Package is a software package in an image.
 type Package struct {
 	Name    string `json:"name"`
 	Version string `json:"version,omitempty"`
-	Type    string `json:"type,omitempty"` // as in "deb" or "npm"
+	Type    string `json:"type,omitempty"` // the type of its package URL, such as "deb" or "npm"
 	License string `json:"license,omitempty"`
 }
 
-// onePackage reads a package of SPDX or a component of CycloneDX.
-func (r *reader) onePackage() error {
-	if r.nesting++; r.nesting > maxNesting {
-		return r.SkipValue()
-	}
-	defer func() { r.nesting-- }()
-	var p Package
-	var id, group, kind, url, concluded string
-	err := r.members(func(name string) error {
-		switch name {
-		case "name":
-			return r.text(&p.Name)
-		case "versionInfo", "version":
-			return r.text(&p.Version)
-		case "licenseConcluded":
-			return r.text(&concluded)
-		case "licenseDeclared":
-			return r.text(&p.License)
-		case "licenses":
-			return r.licenses(&p.License)
-		case "SPDXID":
-			return r.text(&id)
-		case "group":
-			return r.text(&group)
-		case "type", "primaryPackagePurpose":
-			return r.text(&kind)
-		case "purl":
-			return r.text(&url)
-		case "externalRefs":
-			return r.elements(func() error { return r.externalReference(&url) })
-		case "components":
-			return r.elements(r.onePackage)
-		}
-		return r.SkipValue()
-	})
-	if err != nil {
-		return err
-	}
-	// The image itself is listed, and so may be its files.
-	if p.Name == "" || strings.HasPrefix(id, "SPDXRef-DocumentRoot") || slices.Contains([]string{"file", "FILE", "container", "CONTAINER"}, kind) {
-		return nil
-	}
-	if r.doc.More = len(r.doc.Packages) >= MaxPackages; r.doc.More {
-		return nil
-	}
-	if group != "" {
-		p.Name = group + "/" + p.Name
-	}
-	if rest, ok := strings.CutPrefix(url, "pkg:"); ok {
-		p.Type, _, _ = strings.Cut(rest, "/")
-	}
-	if known(concluded) != "" {
-		p.License = concluded
-	}
-	p.License = known(p.License)
-	r.doc.Packages = append(r.doc.Packages, p)
-	return nil
+const (
+	// maxDepth bounds the nesting of components within components.
+	maxDepth = 64
+	// maxLicenses bounds the licenses of one package. More are shown as an ellipsis.
+	maxLicenses = 20
+)
+
+// entry is a package as the formats describe it.
+type entry struct {
+	id, group, name, version, purpose, purl string
+	declaredLicense, concludedLicense       string
 }
 
-// known returns a license, or "" for the ways of SPDX to name none.
-func known(license string) string {
+// add appends an entry to the packages, unless it describes a file or the image itself.
+// It reports whether it did.
+func (b *builder) add(e *entry) bool {
+	switch {
+	case strings.HasPrefix(e.id, "SPDXRef-DocumentRoot"), strings.EqualFold(e.purpose, "file"), strings.EqualFold(e.purpose, "container"):
+		return false
+	case e.name == "" && e.purl == "":
+		b.incomplete("some entries have no name")
+		return false
+	case len(b.doc.Packages) >= MaxPackages:
+		b.incomplete("only the first %d packages were read", MaxPackages)
+		return false
+	}
+	p := Package{Name: cmp.Or(e.name, e.purl), Version: e.version, License: cmp.Or(asserted(e.concludedLicense), asserted(e.declaredLicense))}
+	if e.group != "" {
+		p.Name = e.group + "/" + p.Name
+	}
+	if rest, ok := strings.CutPrefix(e.purl, "pkg:"); ok {
+		p.Type, _, _ = strings.Cut(rest, "/")
+	}
+	b.doc.Packages = append(b.doc.Packages, p)
+	return true
+}
+
+// asserted returns a license, or "" for SPDX's placeholders.
+func asserted(license string) string {
 	if license == "NOASSERTION" || license == "NONE" {
 		return ""
 	}
 	return license
 }
 
-// externalReference reads the package URL of a package, if the reference is one.
-func (r *reader) externalReference(url *string) error {
-	var kind, locator string
-	err := r.members(func(name string) error {
-		switch name {
-		case "referenceType":
-			return r.text(&kind)
-		case "referenceLocator":
-			return r.text(&locator)
-		}
-		return r.SkipValue()
-	})
-	if kind == "purl" && *url == "" {
-		*url = locator
+// nested reads a package that may contain other packages.
+func (d *decoder) nested(member func(name string) error) error {
+	if d.depth >= maxDepth {
+		d.incomplete("packages that are nested more than %d levels deep were not read", maxDepth)
+		return d.SkipValue()
 	}
+	d.depth++
+	defer func() { d.depth-- }()
+	return d.members(member)
+}
+
+// onePackage reads an SPDX 2 package, a CycloneDX component, or a Syft artifact. Their
+// member names do not conflict, and the format may be declared only after the list.
+func (d *decoder) onePackage() error {
+	if d.PeekKind() == 'n' { // Go programs write null for an empty list.
+		return d.SkipValue()
+	}
+	var e entry
+	err := d.nested(func(name string) error {
+		switch name {
+		case "name":
+			return d.text(&e.name)
+		case "versionInfo", "version":
+			return d.text(&e.version)
+		case "licenseConcluded":
+			return d.text(&e.concludedLicense)
+		case "licenseDeclared":
+			return d.text(&e.declaredLicense)
+		case "licenses":
+			return d.licenses(&e.declaredLicense)
+		case "SPDXID":
+			return d.text(&e.id)
+		case "group":
+			return d.text(&e.group)
+		case "type", "primaryPackagePurpose":
+			return d.text(&e.purpose)
+		case "purl":
+			return d.text(&e.purl)
+		case "externalRefs":
+			return d.packageURL(&e.purl, "referenceType", "purl", "referenceLocator")
+		case "components":
+			return d.each(d.onePackage)
+		}
+		return d.SkipValue()
+	})
+	d.add(&e)
 	return err
 }
 
-// licenses reads the licenses of a component, joined by commas.
-func (r *reader) licenses(all *string) error {
-	var list []string
-	one := func() error {
-		var license string
-		name := func(name string) error {
-			if name == "id" || name == "name" {
-				return r.text(&license)
-			}
-			return r.SkipValue()
+// packageURL reads a list of references, and keeps the value of the first one whose
+// member typeKey is purlType.
+func (d *decoder) packageURL(purl *string, typeKey, purlType, valueKey string) error {
+	return d.each(func() error {
+		var kind, value string
+		err := d.fields(map[string]*string{typeKey: &kind, valueKey: &value})
+		if kind == purlType && *purl == "" {
+			*purl = value
 		}
-		err := r.members(func(kind string) error {
-			switch kind {
-			case "expression":
-				return r.text(&license)
-			case "license":
-				return r.members(name)
-			}
-			return r.SkipValue()
-		})
-		if license != "" && len(list) < 10 {
+		return err
+	})
+}
+
+// licenses reads the licenses of a CycloneDX component or a Syft artifact, and joins
+// them with commas.
+func (d *decoder) licenses(joined *string) error {
+	var list []string
+	err := d.each(func() (err error) {
+		var license string
+		if d.PeekKind() == '"' {
+			err = d.text(&license)
+		} else {
+			err = d.members(func(name string) error {
+				switch name {
+				case "expression", "value":
+					return d.text(&license)
+				case "license":
+					return d.fields(map[string]*string{"id": &license, "name": &license})
+				}
+				return d.SkipValue()
+			})
+		}
+		switch {
+		case license == "", len(list) > maxLicenses:
+		case len(list) == maxLicenses:
+			list = append(list, "…")
+		default:
 			list = append(list, license)
 		}
 		return err
-	}
-	err := r.elements(one)
-	if *all == "" {
-		*all = strings.Join(list, ", ")
-	}
+	})
+	*joined = cmp.Or(*joined, clip(strings.Join(list, ", ")))
 	return err
 }
 
-// finish sorts the packages by name, each once.
-func (d *Document) finish() {
-	slices.SortFunc(d.Packages, func(a, b Package) int {
+// finish returns the collected document.
+func (b *builder) finish() *Document {
+	doc := b.doc
+	b.graph.resolveLicenses(doc.Packages)
+	if doc.Format == "" { // Other JSON files have members named "packages", too.
+		doc.Packages, doc.Incomplete = nil, ""
+	}
+	slices.SortFunc(doc.Packages, func(a, b Package) int {
 		return cmp.Or(strings.Compare(strings.ToLower(a.Name), strings.ToLower(b.Name)), strings.Compare(a.Name, b.Name),
-			strings.Compare(a.Version, b.Version), strings.Compare(a.Type, b.Type), strings.Compare(a.License, b.License))
+			strings.Compare(a.Version, b.Version), strings.Compare(a.Type, b.Type),
+			strings.Compare(b.License, a.License)) // Of duplicates, one with a license is kept.
 	})
-	d.Packages = slices.CompactFunc(d.Packages, func(a, b Package) bool {
+	doc.Packages = slices.CompactFunc(doc.Packages, func(a, b Package) bool {
 		return a.Name == b.Name && a.Version == b.Version && a.Type == b.Type
 	})
-	if d.Source == "" {
-		d.Source = d.source
-	}
-	if d.Commit == "" {
-		d.Commit = cmp.Or(d.commit, d.dependency)
-	}
+	doc.Provenance = Provenance{Source: cmp.Or(doc.Source, doc.source), Commit: cmp.Or(doc.Commit, doc.commit, doc.dependency), Builder: doc.Builder}
+	return &doc
 }

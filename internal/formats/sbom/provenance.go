@@ -2,32 +2,32 @@ package sbom
 
 import "strings"
 
-// Provenance is where and how an image was built.
+// Provenance is the origin of an image, as its builder reports it.
 type Provenance struct {
-	Source  string `json:"source,omitempty"` // the address of the repository
+	Source  string `json:"source,omitempty"` // the URL of the source repository
 	Commit  string `json:"commit,omitempty"`
-	Builder string `json:"builder,omitempty"` // the address of the build, or of what ran it
+	Builder string `json:"builder,omitempty"` // the URL of the build or of the build platform
 
-	// What the client has told BuildKit of a directory, and the first dependency, which is
-	// the source in provenance of GitHub's.
+	// Fallbacks for Source and Commit: BuildKit's metadata for a build from a local
+	// directory, and the first resolved dependency, which is the source on GitHub Actions.
 	source, commit, dependency string
 }
 
 const (
-	buildKit  = "metadata/https://mobyproject.org/buildkit@v1#metadata/vcs/"
-	buildKit1 = "runDetails/metadata/buildkit_metadata/vcs/"
-	given     = "buildDefinition/externalParameters/"
+	buildKit   = "metadata/https://mobyproject.org/buildkit@v1#metadata/vcs/"
+	buildKit1  = "runDetails/metadata/buildkit_metadata/vcs/"
+	parameters = "buildDefinition/externalParameters/"
 )
 
-// places are the paths of the fields in SLSA provenance 0.2 and 1.
-var places = map[string]func(*Provenance) *string{
+// provenanceFields maps the JSON paths of SLSA provenance 0.2 and 1 to fields.
+var provenanceFields = map[string]func(*Provenance) *string{
 	"builder/id":                                            func(p *Provenance) *string { return &p.Builder },
 	"runDetails/builder/id":                                 func(p *Provenance) *string { return &p.Builder },
 	"invocation/configSource/uri":                           func(p *Provenance) *string { return &p.Source },
-	given + "configSource/uri":                              func(p *Provenance) *string { return &p.Source },
-	given + "workflow/repository":                           func(p *Provenance) *string { return &p.Source },
+	parameters + "configSource/uri":                         func(p *Provenance) *string { return &p.Source },
+	parameters + "workflow/repository":                      func(p *Provenance) *string { return &p.Source },
 	"invocation/configSource/digest/sha1":                   func(p *Provenance) *string { return &p.Commit },
-	given + "configSource/digest/sha1":                      func(p *Provenance) *string { return &p.Commit },
+	parameters + "configSource/digest/sha1":                 func(p *Provenance) *string { return &p.Commit },
 	"buildDefinition/resolvedDependencies/digest/gitCommit": func(p *Provenance) *string { return &p.dependency },
 	buildKit + "source":                                     func(p *Provenance) *string { return &p.source },
 	buildKit1 + "source":                                    func(p *Provenance) *string { return &p.source },
@@ -35,10 +35,10 @@ var places = map[string]func(*Provenance) *string{
 	buildKit1 + "revision":                                  func(p *Provenance) *string { return &p.commit },
 }
 
-// onTheWay are the paths of the objects and arrays that lead to places.
-var onTheWay = func() map[string]bool {
-	all := make(map[string]bool)
-	for path := range places {
+// parentPaths are the paths of the objects and arrays that contain a wanted value.
+var parentPaths = func() map[string]bool {
+	all := map[string]bool{"metadata/component": true}
+	for path := range provenanceFields {
 		for i := strings.LastIndexByte(path, '/'); i > 0; i = strings.LastIndexByte(path, '/') {
 			path = path[:i]
 			all[path] = true
@@ -47,17 +47,18 @@ var onTheWay = func() map[string]bool {
 	return all
 }()
 
-// provenance reads the value at a path.
-func (r *reader) provenance(path string) error {
-	if place := places[path]; place != nil {
-		return r.text(place(&r.doc.Provenance))
+// provenance reads the value at a path, if it is or contains a field of Provenance.
+func (d *decoder) provenance(path string) error {
+	if path == "metadata/component/components" { // CycloneDX lists the parts of the subject here.
+		return d.each(d.onePackage)
 	}
-	if !onTheWay[path] {
-		return r.SkipValue()
+	if field := provenanceFields[path]; field != nil {
+		return d.text(field(&d.doc.Provenance))
 	}
-	below := func(name string) error { return r.provenance(path + "/" + name) }
-	if r.PeekKind() == '[' {
-		return r.elements(func() error { return r.members(below) })
+	if !parentPaths[path] {
+		return d.SkipValue()
 	}
-	return r.members(below)
+	return d.each(func() error {
+		return d.members(func(name string) error { return d.provenance(path + "/" + name) })
+	})
 }

@@ -1,7 +1,9 @@
 package sbom
 
 import (
+	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -9,170 +11,185 @@ import (
 	"strings"
 
 	"github.com/go-json-experiment/json/jsontext"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
-// Document is what a document says, as far as it is known here.
+// Document is the content of an SBOM, of provenance, or of a file with both.
 type Document struct {
-	Format   string // as in "SPDX 2.3"; "" if it is no SBOM
+	// Format is the format and version of the SBOM, such as "SPDX 2.3". It is "" if the
+	// document is not an SBOM in a supported format; Packages is then empty.
+	Format string
+	// Packages are sorted by name and version, without duplicates.
 	Packages []Package
-	More     bool // there are more packages than MaxPackages
+	// Incomplete is the reason why Packages lacks some of the SBOM's data, or "".
+	Incomplete string
 	Provenance
 }
 
 const (
-	// MaxBytes bounds a document.
+	// MaxBytes bounds the size of a document.
 	MaxBytes = 32 << 20
 	// MaxPackages bounds Document.Packages.
 	MaxPackages = 50_000
-	// maxText bounds each text in bytes; the rest is cut.
+	// maxText bounds each text in bytes. Longer ones end in an ellipsis.
 	maxText = 500
-	// maxPayload bounds a document in an envelope, which is in memory as a whole.
-	maxPayload = 16 << 20
-	// maxNesting bounds envelopes in statements, and packages in packages.
-	maxNesting = 8
+	// maxWrappers bounds the nesting of statements, envelopes, and other wrappers.
+	maxWrappers = 8
+	// maxEmbeddedBytes bounds the total size of documents that are embedded as strings,
+	// which are held in memory. It allows a string predicate inside an envelope.
+	maxEmbeddedBytes = 2 * MaxBytes
 )
 
-// What may be wrong with a document.
+// Read wraps one of these errors if the document is at fault.
 var (
-	ErrTooLarge = errors.New("it is too large")
-	ErrInvalid  = errors.New("it is no JSON")
+	ErrTooLarge    = fmt.Errorf("it is larger than %d MiB", MaxBytes>>20)
+	ErrInvalid     = errors.New("it is malformed")
+	ErrUnsupported = errors.New("its format is not supported")
 )
 
-// reader reads one document.
-type reader struct {
-	*jsontext.Decoder
-	doc     *Document
-	nesting int
+// builder collects a Document across nested decoders.
+type builder struct {
+	doc           Document
+	graph         spdxGraph
+	wrappers      int // the current nesting of wrappers
+	depth         int // the current nesting of packages
+	embeddedBytes int
 }
 
-// Read reads a document in JSON. It fails with ErrInvalid, ErrTooLarge, or the error of
-// the reader.
+// incomplete records the first reason why the package list is incomplete.
+func (b *builder) incomplete(format string, args ...any) {
+	if b.doc.Incomplete == "" {
+		b.doc.Incomplete = fmt.Sprintf(format, args...)
+	}
+}
+
+// Read reads a document. It fails with ErrTooLarge, ErrInvalid, ErrUnsupported, or the
+// error of r.
 func Read(r io.Reader) (*Document, error) {
 	limited := &io.LimitedReader{R: r, N: MaxBytes + 1}
-	doc := new(Document)
-	err := (&reader{Decoder: newDecoder(limited), doc: doc}).document()
+	b := new(builder)
+	err := b.read(limited)
 	var syntax *jsontext.SyntacticError
 	switch {
 	case limited.N <= 0:
 		return nil, ErrTooLarge
-	case errors.As(err, &syntax), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
+	case errors.As(err, &syntax):
+		return nil, fmt.Errorf("%w: invalid JSON at byte %d: %w", ErrInvalid, syntax.ByteOffset, syntax.Err)
 	case err != nil:
 		return nil, err
 	}
-	doc.finish()
-	return doc, nil
+	return b.finish(), nil
 }
 
-func newDecoder(r io.Reader) *jsontext.Decoder {
-	return jsontext.NewDecoder(r, jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
-}
-
-// members calls f for each member of an object. f reads its value. Any other value is
-// skipped.
-func (r *reader) members(f func(name string) error) error {
-	if r.PeekKind() != '{' {
-		return r.SkipValue()
-	}
-	if _, err := r.ReadToken(); err != nil {
+// read detects the encoding and the syntax of a stream, and reads it to its end.
+func (b *builder) read(r io.Reader) error {
+	// Windows tools write byte-order marks and UTF-16.
+	text := bufio.NewReader(transform.NewReader(r, unicode.BOMOverride(transform.Nop)))
+	head, err := text.Peek(text.Size())
+	if err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
-	for r.PeekKind() != '}' {
-		name, err := r.ReadToken()
-		if err != nil {
-			return err
-		}
-		if err := f(name.String()); err != nil {
-			return err
-		}
+	switch start := bytes.TrimSpace(head); {
+	case len(head) == 0:
+		return fmt.Errorf("%w: it is empty", ErrInvalid)
+	case bytes.HasPrefix(head, []byte("\x1f\x8b")):
+		return fmt.Errorf("%w: it is compressed; attach it without gzip", ErrUnsupported)
+	case bytes.IndexByte(head[:min(len(head), 2)], 0) >= 0:
+		return fmt.Errorf("%w: it is binary, or UTF-16 without a byte-order mark; attach it in UTF-8", ErrUnsupported)
+	case bytes.HasPrefix(start, []byte("<")):
+		return fmt.Errorf("%w: it is XML; attach it as JSON", ErrUnsupported)
+	case len(start) > 0 && start[0] != '{' && start[0] != '[':
+		return b.readTagValue(text)
 	}
-	_, err := r.ReadToken()
-	return err
-}
-
-// elements calls f for each element of an array. f reads it. Any other value is
-// skipped.
-func (r *reader) elements(f func() error) error {
-	if r.PeekKind() != '[' {
-		return r.SkipValue()
-	}
-	if _, err := r.ReadToken(); err != nil {
-		return err
-	}
-	for r.PeekKind() != ']' {
-		if err := f(); err != nil {
+	d := &decoder{jsontext.NewDecoder(text, jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true)), b}
+	// "cosign download attestation" and .intoto.jsonl files have one document per line.
+	for d.PeekKind() != 0 {
+		if err := d.each(d.document); err != nil {
 			return err
 		}
 	}
-	_, err := r.ReadToken()
-	return err
-}
-
-// text reads a string into s, unless s has one already.
-func (r *reader) text(s *string) error {
-	if r.PeekKind() != '"' || *s != "" {
-		return r.SkipValue()
-	}
-	token, err := r.ReadToken()
-	if err != nil {
+	if _, err := d.ReadToken(); !errors.Is(err, io.EOF) {
 		return err
 	}
-	text := token.String()
-	*s = strings.ToValidUTF8(strings.Clone(text[:min(len(text), maxText)]), "")
 	return nil
 }
 
-// document reads an SBOM, provenance, or what has one of them in it.
-func (r *reader) document() error {
-	if r.nesting++; r.nesting > maxNesting {
-		return r.SkipValue()
+// document reads an SBOM, provenance, or a wrapper around them.
+func (d *decoder) document() error {
+	if d.wrappers >= maxWrappers {
+		return fmt.Errorf("%w: it is wrapped more than %d times", ErrUnsupported, maxWrappers)
 	}
-	defer func() { r.nesting-- }()
-	var version string // of CycloneDX
-	err := r.members(func(name string) error {
+	d.wrappers++
+	defer func() { d.wrappers-- }()
+	var spdxVersion, bomFormat, specVersion, tool, graphFormat string
+	err := d.members(func(name string) error {
 		switch name {
-		case "predicate", "dsseEnvelope":
-			return r.document()
-		case "payload":
-			return r.payload()
-		case "spdxVersion":
-			if err := r.text(&r.doc.Format); err != nil {
-				return err
+		case "predicate", "dsseEnvelope", "bundle", "Data", "sbom", "bom", "SPDX", "SLSA":
+			// "cosign attest --type spdx" stores the document as a string.
+			if d.PeekKind() == '"' && (name == "predicate" || name == "Data" || name == "sbom") {
+				return d.embedded(false)
 			}
-			r.doc.Format = strings.Replace(r.doc.Format, "SPDX-", "SPDX ", 1)
-			return nil
+			return d.document()
+		case "payload":
+			return d.embedded(true)
+		case "spdxVersion":
+			return d.text(&spdxVersion)
 		case "bomFormat":
-			return r.text(&r.doc.Format)
+			return d.text(&bomFormat)
 		case "specVersion":
-			return r.text(&version)
-		case "packages", "components":
-			return r.elements(r.onePackage)
+			return d.text(&specVersion)
+		case "descriptor":
+			return d.fields(map[string]*string{"name": &tool})
+		case "@context":
+			return d.spdxContext(&graphFormat)
+		case "packages", "components", "artifacts":
+			return d.each(d.onePackage)
+		case "@graph", "element":
+			return d.each(d.spdxElement)
 		}
-		return r.provenance(name)
+		return d.provenance(name)
 	})
-	if r.doc.Format == "CycloneDX" && version != "" {
-		r.doc.Format += " " + version
+	format := graphFormat
+	switch {
+	case spdxVersion != "":
+		format = spdxFormat(spdxVersion)
+	case strings.EqualFold(bomFormat, "CycloneDX"):
+		format = strings.TrimSpace("CycloneDX " + specVersion)
+	case tool == "syft":
+		format = "Syft JSON"
 	}
+	d.doc.Format = cmp.Or(d.doc.Format, format)
 	return err
 }
 
-// payload reads the document in an envelope.
-func (r *reader) payload() error {
-	if r.PeekKind() != '"' {
-		return r.SkipValue()
+func spdxFormat(version string) string { return "SPDX " + strings.TrimPrefix(version, "SPDX-") }
+
+// embedded reads a document from a JSON string, which is optionally in base64.
+func (d *decoder) embedded(isBase64 bool) error {
+	if d.PeekKind() != '"' {
+		return d.SkipValue()
 	}
-	token, err := r.ReadToken()
+	quoted, err := d.ReadValue() // valid until d reads again, which saves a copy
 	if err != nil {
 		return err
 	}
-	text := token.String()
-	if base64.StdEncoding.DecodedLen(len(text)) > maxPayload {
+	if d.embeddedBytes += len(quoted); d.embeddedBytes > maxEmbeddedBytes {
 		return ErrTooLarge
 	}
-	content, err := base64.StdEncoding.DecodeString(text)
-	if err != nil {
-		return nil //nolint:nilerr // it says nothing about an image
+	content := []byte(quoted[1 : len(quoted)-1])
+	if bytes.IndexByte(content, '\\') >= 0 {
+		// The decoder has checked the syntax, and invalid UTF-8 is replaced.
+		content, _ = jsontext.AppendUnquote(make([]byte, 0, len(quoted)), quoted)
 	}
-	inner := &reader{Decoder: newDecoder(bytes.NewReader(content)), doc: r.doc, nesting: r.nesting}
-	return inner.document()
+	if isBase64 {
+		encoding := base64.RawStdEncoding
+		if bytes.ContainsAny(content, "-_") { // DSSE allows both alphabets.
+			encoding = base64.RawURLEncoding
+		}
+		if content, err = encoding.AppendDecode(nil, bytes.TrimRight(content, "=\r\n")); err != nil {
+			return fmt.Errorf("%w: the payload of its envelope is not base64", ErrInvalid)
+		}
+	}
+	return d.read(bytes.NewReader(content))
 }

@@ -2,9 +2,15 @@ package sbom
 
 import (
 	"encoding/base64"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"testing"
+	"testing/iotest"
+	"unicode/utf16"
 
 	"github.com/stretchr/testify/require"
 )
@@ -30,19 +36,76 @@ func envelope(content string) string {
 	return fmt.Sprintf(`{"payloadType":"application/vnd.in-toto+json","payload":%q,"signatures":[{"sig":"MEUC"}]}`, base64.StdEncoding.EncodeToString([]byte(content)))
 }
 
-func TestPackages(t *testing.T) {
-	wantSPDX := Document{Format: "SPDX 2.3", Packages: []Package{{Name: "Abc", Version: "2"}, {"zlib", "1.3", "deb", "Zlib"}}}
-	wantCycloneDX := Document{Format: "CycloneDX 1.6", Packages: []Package{{"@babel/core", "7.1.0", "npm", "MIT, own"}, {Name: "inner", Version: "1", License: "MIT OR Apache-2.0"}}}
-	for name, content := range map[string]func(string) string{
-		"alone":          func(s string) string { return s },
-		"in a statement": statement,
-		"in an envelope": func(s string) string { return envelope(statement(s)) },
-		"in a bundle": func(s string) string {
-			return `{"verificationMaterial":{},"dsseEnvelope":` + envelope(statement(s)) + `}`
-		},
+const tagValue = "# A comment\r\nSPDXVersion: SPDX-2.3\r\n" + `
+PackageName: zlib
+PackageVersion: 1.3
+PackageComment: <text>Lines of a text
+PackageName: are not tags</text>
+PackageLicenseConcluded: NOASSERTION
+PackageLicenseDeclared: Zlib
+ExternalRef: PACKAGE-MANAGER purl pkg:deb/debian/zlib@1.3
+FileName: /a
+SPDXID: SPDXRef-DocumentRoot-of-the-file
+PackageName: Abc
+PackageVersion: 2`
+
+const spdx3 = `{"@context":"https://spdx.org/rdf/3.0.1/spdx-context.jsonld","@graph":[
+	{"type":"Relationship","relationshipType":"hasConcludedLicense","from":"z","to":["l"]},
+	{"type":"Relationship","relationshipType":"hasDeclaredLicense","from":"z","to":["https://spdx.org/licenses/MIT"]},
+	{"type":"software_Package","spdxId":"z","name":"zlib","software_packageVersion":"1.3",
+		"externalIdentifier":[{"externalIdentifierType":"packageUrl","identifier":"pkg:deb/debian/zlib@1.3"}]},
+	{"type":"simplelicensing_LicenseExpression","spdxId":"l","simplelicensing_licenseExpression":"Zlib"},
+	{"type":"software_File","name":"/a"},{"type":"Person","name":"Alice"},
+	{"type":"software_Sbom","element":["z",{"type":"ai_AIPackage","name":"Abc","software_packageVersion":"2"}]}]}`
+
+const syft = `{"artifacts":[{"name":"zlib","version":"1.3","type":"deb","purl":"pkg:deb/debian/zlib@1.3","licenses":[{"value":"Zlib"}],"metadata":{"name":"x"}},
+	{"name":"Abc","version":"2","licenses":[]}],"descriptor":{"name":"syft","version":"1.20.0"}}`
+
+func quote(text string) string {
+	quoted, _ := json.Marshal(text)
+	return string(quoted)
+}
+
+func utf16Text(order binary.AppendByteOrder) func(string) string {
+	return func(text string) string {
+		var encoded []byte
+		for _, unit := range utf16.Encode([]rune("\ufeff" + text)) {
+			encoded = order.AppendUint16(encoded, unit)
+		}
+		return string(encoded)
+	}
+}
+
+func TestEveryFormatInEveryWrapper(t *testing.T) {
+	packages := []Package{{Name: "Abc", Version: "2"}, {"zlib", "1.3", "deb", "Zlib"}}
+	formats := map[string]Document{
+		spdx: {Format: "SPDX 2.3", Packages: packages}, tagValue: {Format: "SPDX 2.3", Packages: packages},
+		spdx3: {Format: "SPDX 3.0.1", Packages: packages}, syft: {Format: "Syft JSON", Packages: packages},
+		cycloneDX: {Format: "CycloneDX 1.6", Packages: []Package{{"@babel/core", "7.1.0", "npm", "MIT, own"}, {Name: "inner", Version: "1", License: "MIT OR Apache-2.0"}}},
+	}
+	asJSON := func(s string) string {
+		if s == tagValue {
+			return quote(s)
+		}
+		return s
+	}
+	attested := func(s string) string { return envelope(statement(asJSON(s))) }
+	for name, wrap := range map[string]func(string) string{
+		"alone":            func(s string) string { return s },
+		"byte-order mark":  func(s string) string { return "\ufeff" + s },
+		"UTF-16LE":         utf16Text(binary.LittleEndian),
+		"UTF-16BE":         utf16Text(binary.BigEndian),
+		"statement":        func(s string) string { return statement(asJSON(s)) },
+		"string predicate": func(s string) string { return envelope(statement(quote(s))) },
+		"cosign 1":         func(s string) string { return statement(`{"Data":` + asJSON(s) + `,"Timestamp":""}`) },
+		"GitHub's export":  func(s string) string { return `{"sbom":` + asJSON(s) + `}` },
+		"envelope":         attested,
+		"bundle":           func(s string) string { return `{"verificationMaterial":{},"dsseEnvelope":` + attested(s) + `}` },
+		"JSON Lines":       func(s string) string { return attested("{}") + "\n" + attested(s) + "\n" },
+		"array":            func(s string) string { return "[" + attested(s) + "]" },
 	} {
-		for text, want := range map[string]Document{spdx: wantSPDX, cycloneDX: wantCycloneDX} {
-			got, err := Read(strings.NewReader(content(text)))
+		for text, want := range formats {
+			got, err := Read(strings.NewReader(wrap(text)))
 			require.NoError(t, err, name)
 			require.Equal(t, &want, got, name)
 		}
@@ -70,50 +133,70 @@ func TestProvenance(t *testing.T) {
 	}
 }
 
-// However large, deep, or wrong a document is, reading it ends soon and takes little
-// memory.
-func TestHostile(t *testing.T) {
-	many := strings.Repeat(`{"name":"a","versionInfo":"1"},`, MaxPackages+1)
-	got, err := Read(strings.NewReader(`{"packages":[` + strings.TrimSuffix(many, ",") + `]}`))
-	require.NoError(t, err)
-	require.True(t, got.More)
-
-	got, err = Read(strings.NewReader(`{"components":[{"name":"` + strings.Repeat("ä", maxText) + `"}]}`))
-	require.NoError(t, err)
-	require.Len(t, got.Packages[0].Name, maxText)
-
-	_, err = Read(strings.NewReader(`{"x":"` + strings.Repeat("a", MaxBytes) + `"}`))
-	require.ErrorIs(t, err, ErrTooLarge)
-	_, err = Read(strings.NewReader(`{"payload":"` + strings.Repeat("aaaa", maxPayload/3+1) + `"}`))
-	require.ErrorIs(t, err, ErrTooLarge)
-
-	for _, open := range []string{`{"predicate":`, `{"components":[{"components":[`, `{"components":[{"licenses":[{"license":`, `[`} {
-		_, err = Read(strings.NewReader(strings.Repeat(open, 1_000_000)))
-		require.Error(t, err)
+func TestUnknownJSONHasNoFormat(t *testing.T) {
+	for _, text := range []string{`{}`, `[]`, `{"packages":[{"name":"a"}]}`, `{"other":` + spdx + `}`, `{"spdxVersion":[1],"payload":7,"builder":[[{"id":"x"}]],"runDetails":1}`} {
+		got, err := Read(strings.NewReader(text))
+		require.NoError(t, err, text)
+		require.Equal(t, &Document{}, got, text)
 	}
-	_, err = Read(strings.NewReader(strings.Repeat(`{"predicate":`, 1000) + "1" + strings.Repeat("}", 1000)))
-	require.NoError(t, err)
-	nested := statement(spdx)
-	for range maxNesting {
-		nested = envelope(nested)
-	}
-	got, err = Read(strings.NewReader(nested))
-	require.NoError(t, err)
-	require.Empty(t, got.Packages)
+}
 
-	for _, wrong := range []string{`{"packages":{"name":1},"components":"x","spdxVersion":[1],"payload":7}`, `{"packages":[1,null,"a",{"name":{}},{"licenses":3,"externalRefs":{}}]}`, `{"builder":[[{"id":"x"}]],"runDetails":1}`, `{"payload":"%"}`, `null`} {
-		got, err = Read(strings.NewReader(wrong))
-		require.NoError(t, err, wrong)
-		require.Empty(t, got.Packages, wrong)
+func TestOmissionsAreReported(t *testing.T) {
+	const bom = `{"bomFormat":"CycloneDX","components":`
+	nested := func(depth int) string {
+		return bom + strings.Repeat(`[{"name":"a","components":`, depth) + "null" + strings.Repeat("}]", depth) + "}"
 	}
-	for _, broken := range []string{``, `{`, `{"packages":[`, `{"packages":[{"name":`, "\x00", `{"payload":"e30","x`} {
-		_, err = Read(strings.NewReader(broken))
-		require.Error(t, err, broken)
+	many := func(n int) string { return bom + "[" + strings.Repeat(`{"name":"a"},`, n) + `{"type":"file"}]}` }
+	for want, texts := range map[string][]string{
+		"": {many(MaxPackages), nested(maxDepth)},
+		"only the first 50000 packages were read":                         {many(MaxPackages + 1)},
+		"packages that are nested more than 64 levels deep were not read": {nested(maxDepth + 1)},
+		"some entries have no name":                                       {bom + `["a"]}`, bom + `{"a":{"name":"a"}}}`, bom + `[{"Name":"a"}]}`},
+	} {
+		for _, text := range texts {
+			got, err := Read(strings.NewReader(text))
+			require.NoError(t, err)
+			require.Equal(t, want, got.Incomplete)
+		}
+	}
+	got, err := Read(strings.NewReader(bom + `[{"name":"` + strings.Repeat("ä", maxText) + `"}]}`))
+	require.NoError(t, err)
+	require.Equal(t, strings.Repeat("ä", 248)+"…", got.Packages[0].Name)
+}
+
+func TestUnreadableDocuments(t *testing.T) {
+	wrapped := spdx
+	for range maxWrappers {
+		wrapped = envelope(wrapped)
+	}
+	for want, texts := range map[error][]string{
+		ErrTooLarge:    {`{"x":"` + strings.Repeat("a", MaxBytes) + `"}`},
+		ErrUnsupported: {`<?xml version="1.0"?><bom/>`, "\x1f\x8b\x08", "{\x00}\x00", "spdxVersion: SPDX-2.3", statement(`"text"`), wrapped, strings.Repeat(`{"predicate":`, 100_000)},
+		ErrInvalid: {
+			``, `{`, `{"packages":[`, `{"packages":[{"name":`, `{"payload":"e30","x`, `{"payload":"%"}`, spdx + "}", envelope("{"), "SPDXVersion: SPDX-2.3\nA: <text>",
+			strings.Repeat(`{"components":[`, 100_000), strings.Repeat(`[`, 100_000),
+		},
+	} {
+		for _, text := range texts {
+			_, err := Read(strings.NewReader(text))
+			require.ErrorIs(t, err, want, text[:min(len(text), 50)])
+		}
+	}
+}
+
+// A failure of the storage must not be blamed on the document.
+func TestReadErrorIsPassedOn(t *testing.T) {
+	failure := errors.New("the storage failed")
+	padding := strings.Repeat(" ", 10_000)
+	for _, start := range []string{"", `{"packages":[` + padding, spdx + padding, tagValue + padding} {
+		_, err := Read(io.MultiReader(strings.NewReader(start), iotest.ErrReader(failure)))
+		require.ErrorIs(t, err, failure)
+		require.NotErrorIs(t, err, ErrInvalid)
 	}
 }
 
 func FuzzRead(f *testing.F) {
-	for _, s := range []string{spdx, cycloneDX, statement(spdx), envelope(statement(cycloneDX)), `{"runDetails":{"metadata":{"buildkit_metadata":{"vcs":{"source":"x"}}}}}`} {
+	for _, s := range []string{spdx, spdx3, syft, tagValue, statement(quote(spdx)), cycloneDX, statement(spdx), envelope(statement(cycloneDX)), `{"runDetails":{"metadata":{"buildkit_metadata":{"vcs":{"source":"x"}}}}}`} {
 		f.Add([]byte(s))
 	}
 	f.Fuzz(func(t *testing.T, content []byte) {

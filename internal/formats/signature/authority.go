@@ -11,43 +11,59 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"slices"
-	"time"
+	"regexp"
 
 	"github.com/bmatcuk/doublestar/v4"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 )
 
-// Source says where an authority is, and whom it may vouch for.
+// Source is one entry of the trust store.
 type Source struct {
-	// File has a public key or certificates in PEM, or a trusted root of Sigstore's.
+	// File contains public keys or CA certificates in PEM, or a Sigstore trusted root.
 	File string
-	// Timestamps has certificates of timestamp authorities in PEM; "" for none but those of
-	// a trusted root.
+	// Timestamps is an optional PEM file with the certificates of timestamp authorities.
 	Timestamps string
-	// Issuer is the service where signers must have been logged in, and Identities are
-	// patterns of them; none: any. A trusted root needs both, since everybody gets a
-	// certificate there.
+	// Issuer is the required OIDC issuer of signing certificates, and Identities are glob
+	// patterns for their subjects. Empty values allow any. A trusted root requires both,
+	// because anyone can get a certificate from Sigstore.
 	Issuer     string
 	Identities []string
 }
 
-// authority is a Source that was read.
+// authority is the trust material of one Source.
 type authority struct {
 	Source
-	name   string // of the file
-	keys   []crypto.PublicKey
-	roots  *x509.CertPool // nil: it has keys
-	stamps []stampAuthority
-	logs   map[string]crypto.PublicKey // transparency logs by their ID
+	name     string // the base name of the file
+	keys     []crypto.PublicKey
+	cas      []*certificateAuthority
+	tsas     []*certificateAuthority    // timestamp authorities
+	logs     map[string]transparencyLog // by hexadecimal log ID
+	mistakes []Mistake
 }
 
-// New reads authorities.
+// certificateAuthority is a set of trust anchors with one validity period.
+type certificateAuthority struct {
+	roots, intermediates []*x509.Certificate
+	validFor             period
+}
+
+type transparencyLog struct {
+	key      crypto.PublicKey
+	validFor period
+}
+
+// Mistake is a part of a Source that has no effect.
+type Mistake struct {
+	Field string // "file", "timestamps", "issuer", or "identities"
+	Text  string
+}
+
+// New reads the files of the sources. It fails if a source provides no usable key or CA.
 func New(sources []Source) (*Store, error) {
 	s := new(Store)
 	for _, source := range sources {
-		a, err := read(source)
+		a, err := load(source)
 		if err != nil {
 			return nil, err
 		}
@@ -56,37 +72,82 @@ func New(sources []Source) (*Store, error) {
 	return s, nil
 }
 
-func read(source Source) (*authority, error) {
+// Mistakes returns the parts of the sources that New accepted but that have no effect.
+func (s *Store) Mistakes() (all []Mistake) {
+	for _, a := range s.authorities {
+		all = append(all, a.mistakes...)
+	}
+	return all
+}
+
+func (a *authority) mistake(field, format string, args ...any) {
+	a.mistakes = append(a.mistakes, Mistake{field, fmt.Sprintf(format, args...)})
+}
+
+// regexpSyntax matches the parts of a regular expression that make no sense in a glob
+// pattern. It does not match "v1.*", which is a common glob.
+var regexpSyntax = regexp.MustCompile(`^\^|\$$|(^|[/@])\.[*+]|\(.*\|.*\)|\][+]|\\[dws]`)
+
+func load(source Source) (*authority, error) {
 	a := &authority{Source: source, name: filepath.Base(source.File)}
 	content, err := credentials.ReadText(source.File)
 	if err != nil {
 		return nil, err
 	}
 	if bytes.HasPrefix(bytes.TrimSpace(content), []byte("{")) {
-		err = a.readTrustedRoot(content)
+		err = a.loadTrustedRoot(content)
 	} else {
-		err = a.readPEM(content)
+		err = a.loadPEM(content)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", source.File, err)
 	}
 	if source.Timestamps != "" {
-		certificates, err := credentials.ReadCertificates(source.Timestamps)
-		if err != nil {
+		if err := a.loadTimestampAuthorities(); err != nil {
 			return nil, err
 		}
-		a.stamps = append(a.stamps, newStampAuthority(certificates))
 	}
 	for _, pattern := range source.Identities {
 		if !doublestar.ValidatePattern(pattern) {
-			return nil, fmt.Errorf("%q is no pattern: check its brackets, braces, and backslashes", pattern)
+			return nil, fmt.Errorf("%q is not a valid pattern: check its brackets, braces, and backslashes", pattern)
+		}
+		if regexpSyntax.MatchString(pattern) {
+			a.mistake("identities", "%q looks like a regular expression, but this is a glob pattern: write https://github.com/acme/** or *@example.com", pattern)
+		}
+	}
+	if len(a.cas) == 0 && len(a.keys) > 0 {
+		const text = "no effect, because it applies only to certificates and %s has only public keys; remove it"
+		if a.Issuer != "" {
+			a.mistake("issuer", text, a.name)
+		}
+		if len(a.Identities) > 0 {
+			a.mistake("identities", text, a.name)
+		}
+		if a.Timestamps != "" {
+			a.mistake("timestamps", text, a.name)
 		}
 	}
 	return a, nil
 }
 
-func (a *authority) readPEM(content []byte) error {
+var indentation = regexp.MustCompile(`(?m)^[ \t]+`)
+
+// decodePEM returns the blocks of a file. Unlike pem.Decode it accepts indented blocks,
+// as pasted from YAML, and reports the blocks that it cannot decode.
+func (a *authority) decodePEM(field string, content []byte) (blocks []*pem.Block) {
+	content = indentation.ReplaceAll(content, nil)
 	for block, rest := pem.Decode(content); block != nil; block, rest = pem.Decode(rest) {
+		blocks = append(blocks, block)
+	}
+	if total := bytes.Count(append([]byte("\n"), content...), []byte("\n-----BEGIN ")); total > len(blocks) {
+		a.mistake(field, "%d of the %d PEM blocks are damaged and were ignored; copy them again", total-len(blocks), total)
+	}
+	return blocks
+}
+
+func (a *authority) loadPEM(content []byte) error {
+	ca := new(certificateAuthority)
+	for _, block := range a.decodePEM("file", content) {
 		switch block.Type {
 		case "PUBLIC KEY":
 			key, err := x509.ParsePKIXPublicKey(block.Bytes)
@@ -99,147 +160,112 @@ func (a *authority) readPEM(content []byte) error {
 			if err != nil {
 				return err
 			}
-			a.add(c)
+			ca.roots = append(ca.roots, c)
 		default:
-			return fmt.Errorf("it has a %s; give a public key or certificates", block.Type)
+			return fmt.Errorf("it contains a %s; use a public key or certificates", block.Type)
 		}
 	}
-	if len(a.keys) == 0 && a.roots == nil {
-		return errors.New("it has no public key and no certificate in PEM, and is no trusted root of Sigstore's")
+	if len(ca.roots) > 0 {
+		a.cas = append(a.cas, ca)
+	} else if len(a.keys) == 0 {
+		return errors.New("it contains no public key or certificate in PEM, and is not a Sigstore trusted root")
 	}
 	return nil
 }
 
-func (a *authority) add(certificates ...*x509.Certificate) {
-	if a.roots == nil {
-		a.roots = x509.NewCertPool()
+func (a *authority) loadTimestampAuthorities() error {
+	content, err := credentials.ReadText(a.Timestamps)
+	if err != nil {
+		return err
 	}
-	for _, c := range certificates {
-		a.roots.AddCert(c)
+	tsa := new(certificateAuthority)
+	for _, block := range a.decodePEM("timestamps", content) {
+		if block.Type != "CERTIFICATE" {
+			continue
+		}
+		c, err := x509.ParseCertificate(block.Bytes)
+		if err != nil {
+			return fmt.Errorf("%s: %w", a.Timestamps, err)
+		}
+		tsa.roots = append(tsa.roots, c)
 	}
+	if len(tsa.roots) == 0 {
+		return fmt.Errorf("%s holds no certificate in PEM", a.Timestamps)
+	}
+	a.tsas = append(a.tsas, tsa)
+	return nil
 }
 
-// rawKey is a key or a certificate in Sigstore's JSON.
-type rawKey struct {
-	RawBytes []byte `json:"rawBytes"`
+// rawBytes is a DER-encoded key or certificate in Sigstore's JSON.
+type rawBytes struct {
+	DER []byte `json:"rawBytes"`
 }
 
-// readTrustedRoot reads what "cosign trusted-root create" writes.
-func (a *authority) readTrustedRoot(content []byte) error {
-	type chain struct {
-		CertChain struct {
-			Certificates []rawKey `json:"certificates"`
-		} `json:"certChain"`
-	}
+// trustedRootCA is a certificate authority or a timestamp authority in a trusted root.
+type trustedRootCA struct {
+	CertChain struct {
+		Certificates []rawBytes `json:"certificates"` // the root is last
+	} `json:"certChain"`
+	ValidFor json.RawMessage `json:"validFor"`
+}
+
+// loadTrustedRoot reads the output of "cosign trusted-root create".
+func (a *authority) loadTrustedRoot(content []byte) (err error) {
 	var root struct {
 		Logs []struct {
-			PublicKey rawKey `json:"publicKey"`
+			PublicKey struct {
+				rawBytes
+				ValidFor json.RawMessage `json:"validFor"`
+			} `json:"publicKey"`
 		} `json:"tlogs"`
-		Authorities []chain `json:"certificateAuthorities"`
-		Timestamps  []chain `json:"timestampAuthorities"`
+		CAs  []trustedRootCA `json:"certificateAuthorities"`
+		TSAs []trustedRootCA `json:"timestampAuthorities"`
 	}
 	if err := json.Unmarshal(content, &root); err != nil {
 		return err
 	}
-	if len(root.Authorities) == 0 {
+	if len(root.CAs) == 0 {
 		return errors.New("it has no certificateAuthorities")
 	}
 	if a.Issuer == "" || len(a.Identities) == 0 {
-		return errors.New("everybody can get a certificate of this authority: give issuer and identities, to say whose signatures count")
+		return errors.New("anyone can get a certificate from this CA: set issuer and identities to say whose signatures you trust")
 	}
-	for _, c := range root.Authorities {
-		certificates, err := parseCertificates(c.CertChain.Certificates)
-		if err != nil {
-			return err
-		}
-		a.add(certificates...)
+	if a.cas, err = a.loadCAs("certificateAuthorities", root.CAs); err != nil {
+		return err
 	}
-	for _, c := range root.Timestamps {
-		certificates, err := parseCertificates(c.CertChain.Certificates)
-		if err != nil {
-			return err
-		}
-		a.stamps = append(a.stamps, newStampAuthority(certificates))
+	if a.tsas, err = a.loadCAs("timestampAuthorities", root.TSAs); err != nil {
+		return err
 	}
-	a.logs = make(map[string]crypto.PublicKey)
-	for _, l := range root.Logs {
-		key, err := x509.ParsePKIXPublicKey(l.PublicKey.RawBytes)
+	a.logs = make(map[string]transparencyLog)
+	for i, l := range root.Logs {
+		key, err := x509.ParsePKIXPublicKey(l.PublicKey.DER)
 		if err != nil {
-			continue // of a kind that is not known here, as new logs may have
+			continue // A future log may use an unknown key type; the other logs remain usable.
 		}
-		id := sha256.Sum256(l.PublicKey.RawBytes)
-		a.logs[hex.EncodeToString(id[:])] = key
+		validFor, err := parsePeriod(l.PublicKey.ValidFor)
+		if err != nil || validFor.start.IsZero() {
+			a.mistake("file", "tlogs[%d] is ignored, because publicKey.validFor needs a start such as 2026-01-01T00:00:00Z", i)
+			continue
+		}
+		id := sha256.Sum256(l.PublicKey.DER)
+		a.logs[hex.EncodeToString(id[:])] = transparencyLog{key, validFor}
 	}
 	return nil
 }
 
-// accepts returns an error unless the authority vouches for a signature. ends is as in
-// Signature.
-func (a *authority) accepts(now time.Time, p *proof, found *Signature) (ends time.Time, err error) {
-	if len(p.chain) == 0 {
-		if !slices.ContainsFunc(a.keys, func(key crypto.PublicKey) bool { return p.verifies(key) }) {
-			return ends, errNoAuthority
-		}
-		return ends, nil
-	}
-	if a.roots == nil {
-		return ends, errNoAuthority
-	}
-	signer := p.chain[0]
-	between := x509.NewCertPool()
-	for _, c := range p.chain[1:] {
-		between.AddCert(c)
-	}
-	valid := func(at time.Time) error {
-		_, err := signer.Verify(x509.VerifyOptions{Roots: a.roots, Intermediates: between, CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageCodeSigning}})
-		return err
-	}
-	if valid(signer.NotBefore) != nil && valid(signer.NotAfter) != nil && valid(now) != nil {
-		return ends, errNoAuthority
-	}
-	if a.Issuer != "" && found.Issuer != a.Issuer {
-		return ends, fmt.Errorf("signers must log in at %s", a.Issuer)
-	}
-	if len(a.Identities) > 0 && !slices.ContainsFunc(a.Identities, func(pattern string) bool { return doublestar.MatchUnvalidated(pattern, found.Identity) }) {
-		return ends, errors.New("this signer is not among the identities")
-	}
-	var late error
-	for _, at := range p.times {
-		made, err := at(a)
+func (a *authority) loadCAs(section string, entries []trustedRootCA) (cas []*certificateAuthority, err error) {
+	for i, entry := range entries {
+		chain, err := parseCertificates(entry.CertChain.Certificates)
 		if err != nil {
-			continue // from another authority, or not about this signature
+			return nil, fmt.Errorf("%s[%d]: %w", section, i, err)
 		}
-		if late = valid(made); late == nil {
-			return ends, nil
-		}
-	}
-	switch {
-	case late != nil:
-		return ends, errors.New("the certificate was not valid when the signature was made")
-	case now.After(signer.NotAfter):
-		return ends, errors.New(expired(signer.NotAfter))
-	}
-	return signer.NotAfter, valid(now)
-}
-
-// parseCertificates reads certificates. Keys with which a check would take long are
-// refused.
-func parseCertificates(list []rawKey) (chain []*x509.Certificate, err error) {
-	if len(list) == 0 || len(list) > maxChain {
-		return nil, fmt.Errorf("it has %d certificates, where 1 to %d can be", len(list), maxChain)
-	}
-	for _, raw := range list {
-		c, err := x509.ParseCertificate(raw.RawBytes)
+		validFor, err := parsePeriod(entry.ValidFor)
 		if err != nil {
-			return nil, err
+			a.mistake("file", "%s[%d] is ignored, because validFor needs times such as 2026-01-01T00:00:00Z", section, i)
+			continue
 		}
-		if !isQuick(c.PublicKey) {
-			return nil, errors.New("the key of a certificate is too long")
-		}
-		chain = append(chain, c)
+		root := len(chain) - 1
+		cas = append(cas, &certificateAuthority{chain[root:], chain[:root], validFor})
 	}
-	return chain, nil
+	return cas, nil
 }
-
-// maxChain bounds the certificates of a signature.
-const maxChain = 10

@@ -2,31 +2,27 @@ package signature
 
 import (
 	"crypto"
+	"crypto/x509"
 	"encoding/base64"
-	"encoding/hex"
 	"encoding/json"
 	"encoding/pem"
-	"fmt"
-	"strings"
+	"errors"
 	"time"
 
 	"github.com/opencontainers/go-digest"
 )
 
-// plainStatement is the type of a statement of cosign's that is a signature.
-const plainStatement = "https://sigstore.dev/cosign/sign/v1"
-
-// The annotations of a signature from before cosign had bundles.
+// The layer annotations of cosign's legacy format.
 const (
 	annotationSignature   = "dev.cosignproject.cosign/signature"
 	annotationCertificate = "dev.sigstore.cosign/certificate"
 	annotationChain       = "dev.sigstore.cosign/chain"
-	annotationLog         = "dev.sigstore.cosign/bundle"
-	annotationStamp       = "dev.sigstore.cosign/rfc3161timestamp"
+	annotationLogEntry    = "dev.sigstore.cosign/bundle"
+	annotationTimestamp   = "dev.sigstore.cosign/rfc3161timestamp"
 )
 
-// Cosign reads a signature from before cosign had bundles: a payload, signed in the
-// annotations of its layer. It returns nil for anything else.
+// Cosign verifies a signature in cosign's legacy format, in which a layer is the payload
+// and its annotations hold the signature. It returns nil if the layer is not in that format.
 func (s *Store) Cosign(now time.Time, payload []byte, annotations map[string]string) *Signature {
 	var doc struct {
 		Critical struct {
@@ -35,157 +31,71 @@ func (s *Store) Cosign(now time.Time, payload []byte, annotations map[string]str
 			} `json:"image"`
 		} `json:"critical"`
 	}
-	_ = json.Unmarshal(payload, &doc) // what is no JSON names no image
 	signature, err := base64.StdEncoding.DecodeString(annotations[annotationSignature])
-	if err != nil || len(signature) == 0 || doc.Critical.Image.Digest.Validate() != nil {
+	if err != nil || len(signature) == 0 || json.Unmarshal(payload, &doc) != nil || doc.Critical.Image.Digest.Validate() != nil {
 		return nil
 	}
-	found := &Signature{Images: []digest.Digest{doc.Critical.Image.Digest}}
-	p := &proof{signature: signature, verifies: func(key any) bool { return verifies(key, payload, signature) }}
-	if text := annotations[annotationCertificate]; text != "" {
-		var chain []rawKey
-		for block, rest := pem.Decode([]byte(text + "\n" + annotations[annotationChain])); block != nil && len(chain) <= maxChain; block, rest = pem.Decode(rest) {
-			chain = append(chain, rawKey{block.Bytes})
-		}
-		if p.chain, err = parseCertificates(chain); err != nil {
-			found.Problem = "its certificate cannot be read: " + err.Error()
-			return found
-		}
+	result := &Signature{Format: FormatCosign, Images: []digest.Digest{doc.Critical.Image.Digest}}
+	if annotations[annotationCertificate] == "" {
+		// With a key, cosign's --signature-digest-algorithm allows the other hashes.
+		return s.verify(now, &evidence{signedBy: func(key crypto.PublicKey) bool {
+			return verifySignature(key, payload, signature, crypto.SHA384, crypto.SHA512)
+		}}, result)
+	}
+
+	var raw []rawBytes
+	text := []byte(annotations[annotationCertificate] + "\n" + annotations[annotationChain])
+	for block, rest := pem.Decode(text); block != nil && len(raw) <= maxChain; block, rest = pem.Decode(rest) {
+		raw = append(raw, rawBytes{block.Bytes})
+	}
+	chain, err := parseCertificates(raw)
+	if err != nil {
+		return result.reject(err)
+	}
+	result.setSigner(chain[0])
+	e, err := sigstoreEvidence(chain[0], chain[1:], payload, signature)
+	if err != nil {
+		return result.reject(err)
 	}
 	var entry struct {
-		Promise []byte `json:"SignedEntryTimestamp"`
-		Payload struct {
-			Body  []byte `json:"body"`
-			Time  int64  `json:"integratedTime"`
-			Index int64  `json:"logIndex"`
-			Log   string `json:"logID"`
+		SignedEntryTimestamp []byte
+		Payload              struct {
+			Body                     []byte
+			IntegratedTime, LogIndex int64
+			LogID                    string
 		}
 	}
-	if json.Unmarshal([]byte(annotations[annotationLog]), &entry) == nil {
-		id, _ := hex.DecodeString(entry.Payload.Log)
-		p.addLogEntry(&logEntry{entry.Payload.Body, id, entry.Payload.Index, entry.Payload.Time, entry.Promise})
+	if json.Unmarshal([]byte(annotations[annotationLogEntry]), &entry) == nil {
+		p := &entry.Payload
+		logged := &logEntry{body: p.Body, logID: p.LogID, index: p.LogIndex, integratedTime: p.IntegratedTime, promise: entry.SignedEntryTimestamp}
+		e.times = append(e.times, logged.timeSource(payload, signature, e.certificate))
 	}
 	var stamp struct{ SignedRFC3161Timestamp []byte }
-	if json.Unmarshal([]byte(annotations[annotationStamp]), &stamp) == nil {
-		p.addStamp(stamp.SignedRFC3161Timestamp)
+	if json.Unmarshal([]byte(annotations[annotationTimestamp]), &stamp) == nil {
+		e.times = append(e.times, sigstoreTimestamp(stamp.SignedRFC3161Timestamp, signature))
 	}
-	s.judge(now, p, found)
-	return found
+	return s.verify(now, e, result)
 }
 
-// bundle is a Sigstore bundle in JSON, of any version so far.
-type bundle struct {
-	Material struct {
-		Certificate *rawKey `json:"certificate"`
-		Chain       struct {
-			Certificates []rawKey `json:"certificates"`
-		} `json:"x509CertificateChain"`
-		Logs []struct {
-			Index json.Number `json:"logIndex"`
-			Time  json.Number `json:"integratedTime"`
-			Log   struct {
-				ID []byte `json:"keyId"`
-			} `json:"logId"`
-			Promise struct {
-				Signature []byte `json:"signedEntryTimestamp"`
-			} `json:"inclusionPromise"`
-			Body []byte `json:"canonicalizedBody"`
-		} `json:"tlogEntries"`
-		Stamps struct {
-			List []struct {
-				Stamp []byte `json:"signedTimestamp"`
-			} `json:"rfc3161Timestamps"`
-		} `json:"timestampVerificationData"`
-	} `json:"verificationMaterial"`
-	Message *struct {
-		Digest struct {
-			Algorithm string `json:"algorithm"`
-			Digest    []byte `json:"digest"`
-		} `json:"messageDigest"`
-		Signature []byte `json:"signature"`
-	} `json:"messageSignature"`
-	Envelope struct {
-		Payload     []byte `json:"payload"`
-		PayloadType string `json:"payloadType"`
-		Signatures  []struct {
-			Signature []byte `json:"sig"`
-		} `json:"signatures"`
-	} `json:"dsseEnvelope"`
-}
-
-// Bundle reads a signature in a Sigstore bundle, as of cosign 3. It returns nil for
-// anything else.
-func (s *Store) Bundle(now time.Time, content []byte) *Signature {
-	var b bundle
-	_ = json.Unmarshal(content, &b) // what is no JSON has none of it
-	found := new(Signature)
-	var p *proof
-	switch e := &b.Envelope; {
-	case b.Message != nil && len(b.Message.Signature) > 0:
-		m := b.Message
-		if m.Digest.Algorithm == "SHA2_256" {
-			found.Images = []digest.Digest{digest.NewDigestFromEncoded(digest.SHA256, hex.EncodeToString(m.Digest.Digest))}
-		}
-		p = &proof{signature: m.Signature, verifies: func(key any) bool {
-			return len(m.Digest.Digest) == crypto.SHA256.Size() && verifiesHash(key, crypto.SHA256, m.Digest.Digest, m.Signature)
-		}}
-	case len(e.Signatures) > 0 && len(e.Signatures[0].Signature) > 0:
-		var known bool
-		if found.Images, found.Statement, known = readStatement(e.Payload); !known {
+// sigstoreEvidence checks a signature against its certificate, for both of cosign's formats.
+func sigstoreEvidence(c *x509.Certificate, intermediates []*x509.Certificate, message, signature []byte) (*evidence, error) {
+	switch {
+	case !verifySignature(c.PublicKey, message, signature):
+		return nil, errMismatch
+	case len(c.URIs) == 0 && len(c.EmailAddresses) == 0:
+		return nil, errors.New("its certificate has no URI or email address as its subject alternative name")
+	case c.IsCA || c.KeyUsage != 0 && c.KeyUsage&x509.KeyUsageDigitalSignature == 0:
+		// cosign does not check this, but RFC 5280 does not let such a key sign data.
+		return nil, errors.New("its certificate is not allowed to sign code")
+	}
+	return &evidence{certificate: c, chainTo: func(ca *certificateAuthority, at time.Time) []*x509.Certificate {
+		chains, err := c.Verify(x509.VerifyOptions{
+			Roots: newPool(ca.roots), Intermediates: newPool(ca.intermediates, intermediates),
+			CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageCodeSigning},
+		})
+		if err != nil {
 			return nil
 		}
-		signature := e.Signatures[0].Signature
-		said := fmt.Appendf(nil, "DSSEv1 %d %s %d %s", len(e.PayloadType), e.PayloadType, len(e.Payload), e.Payload)
-		p = &proof{signature: signature, verifies: func(key any) bool { return verifies(key, said, signature) }}
-	}
-	if p == nil {
-		return nil
-	}
-	chain := b.Material.Chain.Certificates
-	if b.Material.Certificate != nil {
-		chain = []rawKey{*b.Material.Certificate}
-	}
-	if len(chain) > 0 {
-		var err error
-		if p.chain, err = parseCertificates(chain); err != nil {
-			found.Problem = "its certificate cannot be read: " + err.Error()
-			return found
-		}
-	}
-	for _, l := range b.Material.Logs {
-		index, _ := l.Index.Int64()
-		at, _ := l.Time.Int64()
-		p.addLogEntry(&logEntry{l.Body, l.Log.ID, index, at, l.Promise.Signature})
-	}
-	for _, t := range b.Material.Stamps.List {
-		p.addStamp(t.Stamp)
-	}
-	s.judge(now, p, found)
-	return found
-}
-
-// maxSubjects bounds the images of a statement.
-const maxSubjects = 100
-
-// readStatement returns what an in-toto statement is about, and its type, unless that
-// only says that it is a signature. known is false for anything else.
-func readStatement(payload []byte) (images []digest.Digest, kind string, known bool) {
-	var statement struct {
-		Subject []struct {
-			Digest map[string]string `json:"digest"`
-		} `json:"subject"`
-		PredicateType string `json:"predicateType"`
-	}
-	_ = json.Unmarshal(payload, &statement)
-	for _, subject := range statement.Subject[:min(len(statement.Subject), maxSubjects)] {
-		for algorithm, sum := range subject.Digest {
-			if d := digest.NewDigestFromEncoded(digest.Algorithm(algorithm), strings.ToLower(sum)); d.Validate() == nil {
-				images = append(images, d)
-			}
-		}
-	}
-	if statement.PredicateType == plainStatement {
-		return images, "", true
-	}
-	return images, statement.PredicateType, statement.PredicateType != ""
+		return chains[0]
+	}}, nil
 }

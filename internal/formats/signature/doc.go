@@ -1,10 +1,17 @@
-// Package signature tells who has signed an image, and whether keys or certificate
-// authorities of the operator's say so, too. It reads signatures of cosign, with a key
-// or a certificate, in both of its forms, and of the Notary Project.
+// Package signature verifies image signatures against the keys and certificate
+// authorities (CAs) that the operator trusts. It reads Sigstore bundles, cosign's legacy
+// format, and Notary Project envelopes.
 //
-// What a signature says was written by anybody who may push. So a signature without an
-// authority's word is never Verified, and reading one takes bounded time.
+// A signature is verified only if cosign or notation would accept it with the same trust
+// material. Package signaturetest has the cases on which the verdicts are compared.
+// Verification is offline and corresponds to these settings:
 //
-// A certificate counts at the time that a trusted timestamp or transparency log gives,
-// and otherwise now. Whether it was revoked, or is in a log, is not asked.
+//   - cosign verify --insecure-ignore-sct. The transparency log is consulted only to
+//     date a signature whose certificate has expired; otherwise --insecure-ignore-tlog
+//     applies.
+//   - notation verify with "verifyTimestamp": "afterCertExpiry", and without revocation
+//     checks.
+//
+// Anyone with push access can write a signature, so time and memory are bounded for
+// every input.
 package signature

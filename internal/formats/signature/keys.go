@@ -4,53 +4,90 @@ import (
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/ed25519"
+	"crypto/elliptic"
 	"crypto/rsa"
-	_ "crypto/sha512" // for crypto.SHA384 and SHA512
+	_ "crypto/sha512" // for crypto.SHA384 and crypto.SHA512
 	"crypto/x509"
 	"encoding/asn1"
+	"fmt"
 	"slices"
 )
 
-// maxRSA bounds RSA keys in bits. The time of a check grows with the square.
-const maxRSA = 8192
+const (
+	// maxRSABits bounds RSA keys, because verification time is quadratic in their size.
+	maxRSABits = 8192
+	// maxChain bounds the length of a certificate chain.
+	maxChain = 10
+)
 
-// isQuick reports whether a check with a key takes little time.
-func isQuick(key crypto.PublicKey) bool {
+func isOversized(key crypto.PublicKey) bool {
 	k, isRSA := key.(*rsa.PublicKey)
-	return !isRSA || k.N.BitLen() <= maxRSA
+	return isRSA && k.N.BitLen() > maxRSABits
 }
 
-// verifies reports whether a key has made a signature of a message, with a hash that its
-// kind of key is used with.
-func verifies(key crypto.PublicKey, message, signature []byte) bool {
-	if k, ok := key.(ed25519.PublicKey); ok {
-		return ed25519.Verify(k, message, signature)
+// parseCertificates parses a chain, and rejects chains that would be slow to verify.
+func parseCertificates(list []rawBytes) (chain []*x509.Certificate, err error) {
+	if len(list) == 0 || len(list) > maxChain {
+		return nil, fmt.Errorf("the certificate chain must have 1 to %d certificates", maxChain)
 	}
-	return slices.ContainsFunc([]crypto.Hash{crypto.SHA256, crypto.SHA384, crypto.SHA512}, func(hash crypto.Hash) bool {
+	for _, raw := range list {
+		c, err := x509.ParseCertificate(raw.DER)
+		if err != nil {
+			return nil, fmt.Errorf("a certificate cannot be parsed: %w", err)
+		}
+		if isOversized(c.PublicKey) {
+			return nil, fmt.Errorf("a certificate has an RSA key of more than %d bits", maxRSABits)
+		}
+		chain = append(chain, c)
+	}
+	return chain, nil
+}
+
+func newPool(lists ...[]*x509.Certificate) *x509.CertPool {
+	pool := x509.NewCertPool()
+	for _, c := range slices.Concat(lists...) {
+		pool.AddCert(c)
+	}
+	return pool
+}
+
+// verifySignature checks a signature with Sigstore's algorithms: Ed25519, RSA PKCS #1
+// v1.5, or ECDSA. It tries SHA-256, the hash that matches the curve, and extraHashes.
+func verifySignature(key crypto.PublicKey, message, signature []byte, extraHashes ...crypto.Hash) bool {
+	hashes := append([]crypto.Hash{crypto.SHA256}, extraHashes...)
+	var verify func(hash crypto.Hash, sum []byte) bool
+	switch k := key.(type) {
+	case ed25519.PublicKey:
+		return ed25519.Verify(k, message, signature)
+	case *ecdsa.PublicKey:
+		switch k.Curve {
+		case elliptic.P384():
+			hashes = append(hashes, crypto.SHA384)
+		case elliptic.P521():
+			hashes = append(hashes, crypto.SHA512)
+		}
+		verify = func(_ crypto.Hash, sum []byte) bool { return ecdsa.VerifyASN1(k, sum, signature) }
+	case *rsa.PublicKey:
+		verify = func(hash crypto.Hash, sum []byte) bool {
+			return !isOversized(k) && rsa.VerifyPKCS1v15(k, hash, sum, signature) == nil
+		}
+	default:
+		return false
+	}
+	return slices.ContainsFunc(hashes, func(hash crypto.Hash) bool {
 		h := hash.New()
 		_, _ = h.Write(message)
-		return verifiesHash(key, hash, h.Sum(nil), signature)
+		return verify(hash, h.Sum(nil))
 	})
 }
 
-// verifiesHash is verifies for a message of which only the hash is known.
-func verifiesHash(key crypto.PublicKey, hash crypto.Hash, sum, signature []byte) bool {
-	switch k := key.(type) {
-	case *ecdsa.PublicKey:
-		return ecdsa.VerifyASN1(k, sum, signature)
-	case *rsa.PublicKey:
-		return isQuick(k) && (rsa.VerifyPKCS1v15(k, hash, sum, signature) == nil || rsa.VerifyPSS(k, hash, sum, signature, nil) == nil)
-	}
-	return false
-}
-
-// Extensions of the certificates that Sigstore issues.
+// The extensions in which Fulcio records the OIDC issuer.
 var (
-	issuerOID    = asn1.ObjectIdentifier{1, 3, 6, 1, 4, 1, 57264, 1, 8}
-	oldIssuerOID = asn1.ObjectIdentifier{1, 3, 6, 1, 4, 1, 57264, 1, 1} // text without a type
+	issuerOID       = asn1.ObjectIdentifier{1, 3, 6, 1, 4, 1, 57264, 1, 8}
+	legacyIssuerOID = asn1.ObjectIdentifier{1, 3, 6, 1, 4, 1, 57264, 1, 1} // raw text, not DER
 )
 
-// identityOf returns who a certificate names, and where they were logged in.
+// identityOf returns the subject of a certificate and its OIDC issuer, if it has one.
 func identityOf(c *x509.Certificate) (identity, issuer string) {
 	switch {
 	case len(c.URIs) > 0:
@@ -65,9 +102,15 @@ func identityOf(c *x509.Certificate) (identity, issuer string) {
 		case e.Id.Equal(issuerOID):
 			_, _ = asn1.Unmarshal(e.Value, &issuer)
 			return identity, issuer
-		case e.Id.Equal(oldIssuerOID):
+		case e.Id.Equal(legacyIssuerOID):
 			issuer = string(e.Value)
 		}
 	}
 	return identity, issuer
+}
+
+// setSigner records the identity that a certificate claims.
+func (s *Signature) setSigner(c *x509.Certificate) {
+	identity, issuer := identityOf(c)
+	s.Identity, s.Issuer = clip(identity), clip(issuer)
 }

@@ -1,139 +1,128 @@
 package signature
 
 import (
-	"encoding/base64"
+	"crypto/x509"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
 
+	notary "github.com/notaryproject/notation-core-go/signature"
+	notarycose "github.com/notaryproject/notation-core-go/signature/cose"
+	notaryjws "github.com/notaryproject/notation-core-go/signature/jws"
 	"github.com/opencontainers/go-digest"
 	"github.com/veraison/go-cose"
 )
 
-// notationPrefix begins the names of the headers of the Notary Project.
-const notationPrefix = "io.cncf.notary."
+const (
+	notationPayloadType = "application/vnd.cncf.notary.payload.v1+json"
+	// maxEnvelope bounds an envelope in bytes. Real ones have less than 20 KiB.
+	maxEnvelope = 256 << 10
+)
 
-// notationEnvelope is what signatures of the Notary Project have in both of their forms.
-type notationEnvelope struct {
-	payload  []byte // JSON
-	scheme   string
-	critical []string // names of headers that a verifier must know
-	expiry   time.Time
-	chain    []rawKey
-	stamp    []byte // of a timestamp authority
-	// signature was made with the key for which verifies is true.
-	signature []byte
-	verifies  func(key any) bool
+// Notation verifies a Notary Project envelope of the media type application/jose+json or
+// application/cose. It returns nil if content is not such an envelope.
+func (s *Store) Notation(now time.Time, mediaType string, content []byte) *Signature {
+	result := &Signature{Format: FormatNotation}
+	if len(content) > maxEnvelope {
+		return result.reject(fmt.Errorf("the envelope was not read, because it is larger than %d KiB", maxEnvelope>>10))
+	}
+	raw, isEnvelope := peekCertificates(mediaType, content)
+	if !isEnvelope {
+		return nil
+	}
+	chain, err := parseCertificates(raw)
+	if err != nil {
+		return result.reject(err)
+	}
+	result.setSigner(chain[0])
+	signer, err := result.openEnvelope(mediaType, content)
+	if err != nil {
+		return result.reject(err)
+	}
+	chain = signer.CertificateChain
+	s.verify(now, &evidence{
+		certificate: chain[0],
+		times:       []timeSource{notationTimestamp(signer.UnsignedAttributes.TimestampSignature, signer.Signature)},
+		chainTo: func(ca *certificateAuthority, _ time.Time) []*x509.Certificate {
+			// The library has validated the chain up to its root. A trust store of
+			// notation can hold CAs and self-signed certificates, but no other leaves.
+			trusted, err := notary.VerifyAuthenticity(signer, ca.roots)
+			if err != nil || !trusted.IsCA && len(chain) > 1 {
+				return nil
+			}
+			return chain
+		},
+	}, result)
+	if expiry := signer.SignedAttributes.Expiry; result.Verified != "" && !expiry.IsZero() && (result.Expires.IsZero() || expiry.Before(result.Expires)) {
+		result.Expires, result.Problem = expiry, "the signature expired on "+day(expiry)
+	}
+	return result
 }
 
-// Notation reads a signature of the Notary Project, in JWS or COSE. It returns nil for
-// anything else.
-func (s *Store) Notation(now time.Time, content []byte) *Signature {
-	e := readCOSE(content)
-	if e == nil {
-		e = readJWS(content)
+// openEnvelope has notation's library check the signature, the headers, and the
+// certificate requirements, and records the signed manifest.
+func (s *Signature) openEnvelope(mediaType string, content []byte) (*notary.SignerInfo, error) {
+	envelope, err := notary.ParseEnvelope(mediaType, content)
+	if err != nil {
+		return nil, err
 	}
-	if e == nil {
-		return nil
+	opened, err := envelope.Verify()
+	var mismatch *notary.SignatureIntegrityError
+	if errors.As(err, &mismatch) {
+		return nil, errMismatch
+	}
+	if err != nil {
+		return nil, err
+	}
+	attributes := &opened.SignerInfo.SignedAttributes
+	if attributes.SigningScheme != notary.SigningSchemeX509 || slices.ContainsFunc(attributes.ExtendedAttributes, func(a notary.Attribute) bool { return a.Critical }) {
+		return nil, errors.New("it needs a notation plugin or an unsupported signing scheme")
 	}
 	var payload struct {
 		Target struct {
-			Digest digest.Digest `json:"digest"`
+			MediaType string        `json:"mediaType"`
+			Digest    digest.Digest `json:"digest"`
+			Size      int64         `json:"size"`
 		} `json:"targetArtifact"`
 	}
-	found := new(Signature)
-	if json.Unmarshal(e.payload, &payload) == nil && payload.Target.Digest.Validate() == nil {
-		found.Images = []digest.Digest{payload.Target.Digest}
+	if opened.Payload.ContentType != notationPayloadType || json.Unmarshal(opened.Payload.Content, &payload) != nil || payload.Target.Digest.Validate() != nil {
+		return nil, errors.New("its payload does not describe an image")
 	}
-	p := &proof{signature: e.signature, verifies: e.verifies}
-	var err error
-	if p.chain, err = parseCertificates(e.chain); err != nil {
-		found.Problem = "its certificate cannot be read: " + err.Error()
-		return found
-	}
-	unknown := func(name string) bool {
-		return name != notationPrefix+"signingScheme" && name != notationPrefix+"expiry"
-	}
-	if e.scheme != "notary.x509" || slices.ContainsFunc(e.critical, unknown) {
-		found.Identity, _ = identityOf(p.chain[0])
-		found.Problem = "it needs a plugin of notation's, or has a form that is not known here"
-		return found
-	}
-	p.addStamp(e.stamp)
-	s.judge(now, p, found)
-	if found.Verified != "" && !e.expiry.IsZero() && (found.Ends.IsZero() || e.expiry.Before(found.Ends)) {
-		found.Ends, found.Problem = e.expiry, "the signer let it end on "+day(e.expiry)
-	}
-	return found
+	s.Images, s.MediaType, s.Size = []digest.Digest{payload.Target.Digest}, clip(payload.Target.MediaType), payload.Target.Size
+	return &opened.SignerInfo, nil
 }
 
-// readJWS reads a signature in JSON; nil for anything else.
-func readJWS(content []byte) *notationEnvelope {
-	var jws struct {
-		Payload   string `json:"payload"`
-		Protected string `json:"protected"`
-		Signature string `json:"signature"`
-		Header    struct {
-			Chain [][]byte `json:"x5c"`
-			Stamp []byte   `json:"io.cncf.notary.timestampSignature"`
-		} `json:"header"`
+// peekCertificates returns the unverified chain of an envelope. The library computes with
+// keys of any size, so the chain must pass parseCertificates first.
+func peekCertificates(mediaType string, content []byte) (chain []rawBytes, isEnvelope bool) {
+	switch mediaType {
+	case notaryjws.MediaTypeEnvelope:
+		var jws struct {
+			Payload, Protected, Signature string
+			Header                        struct {
+				Chain [][]byte `json:"x5c"`
+			}
+		}
+		if json.Unmarshal(content, &jws) != nil || jws.Payload == "" || jws.Protected == "" || jws.Signature == "" {
+			return nil, false
+		}
+		for _, der := range jws.Header.Chain {
+			chain = append(chain, rawBytes{der})
+		}
+		return chain, true
+	case notarycose.MediaTypeEnvelope:
+		var m cose.Sign1Message
+		if m.UnmarshalCBOR(content) != nil {
+			return nil, false
+		}
+		list, _ := m.Headers.Unprotected[cose.HeaderLabelX5Chain].([]any)
+		for _, c := range list {
+			der, _ := c.([]byte)
+			chain = append(chain, rawBytes{der})
+		}
+		return chain, true
 	}
-	_ = json.Unmarshal(content, &jws) // other content leaves it empty
-	signature, err := base64.RawURLEncoding.DecodeString(jws.Signature)
-	if jws.Payload == "" || jws.Protected == "" || len(signature) == 0 || err != nil {
-		return nil
-	}
-	var header struct {
-		Algorithm string    `json:"alg"`
-		Critical  []string  `json:"crit"`
-		Scheme    string    `json:"io.cncf.notary.signingScheme"`
-		Expiry    time.Time `json:"io.cncf.notary.expiry"`
-	}
-	payload, _ := base64.RawURLEncoding.DecodeString(jws.Payload) // otherwise it names no image
-	e := &notationEnvelope{payload: payload, stamp: jws.Header.Stamp, signature: signature, verifies: func(key any) bool {
-		verifier, err := cose.NewVerifier(algorithms[header.Algorithm], key)
-		return err == nil && verifier.Verify([]byte(jws.Protected+"."+jws.Payload), signature) == nil
-	}}
-	if text, err := base64.RawURLEncoding.DecodeString(jws.Protected); err == nil && json.Unmarshal(text, &header) == nil {
-		e.scheme, e.critical, e.expiry = header.Scheme, header.Critical, header.Expiry
-	}
-	for _, der := range jws.Header.Chain {
-		e.chain = append(e.chain, rawKey{der})
-	}
-	return e
-}
-
-// algorithms are those that the Notary Project allows, by their names in a JWS. COSE has
-// the same ones.
-var algorithms = map[string]cose.Algorithm{
-	"PS256": cose.AlgorithmPS256, "PS384": cose.AlgorithmPS384, "PS512": cose.AlgorithmPS512,
-	"ES256": cose.AlgorithmES256, "ES384": cose.AlgorithmES384, "ES512": cose.AlgorithmES512,
-}
-
-// readCOSE reads a signature in CBOR; nil for anything else.
-func readCOSE(content []byte) *notationEnvelope {
-	var m cose.Sign1Message
-	if m.UnmarshalCBOR(content) != nil {
-		return nil
-	}
-	protected, others := m.Headers.Protected, m.Headers.Unprotected
-	e := &notationEnvelope{payload: m.Payload, signature: m.Signature, verifies: func(key any) bool {
-		algorithm, _ := protected.Algorithm() // 0 is none
-		verifier, err := cose.NewVerifier(algorithm, key)
-		return err == nil && m.Verify(nil, verifier) == nil
-	}}
-	e.scheme, _ = protected[notationPrefix+"signingScheme"].(string)
-	e.expiry, _ = protected[notationPrefix+"expiry"].(time.Time)
-	e.stamp, _ = others[notationPrefix+"timestampSignature"].([]byte)
-	critical, _ := protected[cose.HeaderLabelCritical].([]any)
-	for _, name := range critical {
-		e.critical = append(e.critical, fmt.Sprint(name))
-	}
-	chain, _ := others[cose.HeaderLabelX5Chain].([]any)
-	for _, c := range chain {
-		der, _ := c.([]byte)
-		e.chain = append(e.chain, rawKey{der})
-	}
-	return e
+	return nil, false
 }

@@ -1,103 +1,107 @@
 package signature
 
 import (
-	"bytes"
 	"context"
 	"crypto/x509"
-	"encoding/base64"
-	"encoding/hex"
-	"errors"
-	"fmt"
+	"encoding/json"
 	"slices"
 	"time"
 
+	notaryx509 "github.com/notaryproject/notation-core-go/x509"
 	"github.com/notaryproject/tspclient-go"
 )
 
-// stampAuthority issues timestamps as in RFC 3161.
-type stampAuthority struct {
-	certificates []*x509.Certificate
-	roots        *x509.CertPool
-}
+// period is a closed interval. A zero start or end means that it is unbounded.
+type period struct{ start, end time.Time }
 
-func newStampAuthority(certificates []*x509.Certificate) stampAuthority {
-	s := stampAuthority{certificates, x509.NewCertPool()}
-	for _, c := range certificates {
-		s.roots.AddCert(c)
+// parsePeriod parses the validFor of a trusted root, which may be absent.
+func parsePeriod(raw json.RawMessage) (p period, err error) {
+	var times struct{ Start, End time.Time }
+	if raw != nil {
+		err = json.Unmarshal(raw, &times)
 	}
-	return s
+	return period{times.Start, times.End}, err
 }
 
-var errNoTime = errors.New("no configured authority has issued this timestamp for this signature")
+func (p period) contains(t time.Time) bool {
+	return !t.Before(p.start) && (p.end.IsZero() || !t.After(p.end))
+}
 
-// maxTimes bounds the timestamps, and the log entries, of a signature.
-const maxTimes = 4
+// intersect returns the overlap of p and the bounded period q.
+func (p period) intersect(q period) period {
+	if q.start.After(p.start) {
+		p.start = q.start
+	}
+	if p.end.IsZero() || q.end.Before(p.end) {
+		p.end = q.end
+	}
+	return p
+}
 
-// stampedBy returns when a signature existed, according to a timestamp.
-func stampedBy(token *tspclient.SignedToken, signature []byte) func(*authority) (time.Time, error) {
-	return func(a *authority) (time.Time, error) {
-		info, err := token.Info()
+// timeSource returns when a signature is known to have existed. It returns false if the
+// authority does not trust the source, or if the source is about another signature.
+type timeSource func(*authority) (period, bool)
+
+// maxTimeSources bounds the timestamps, and the log entries, of one signature.
+const maxTimeSources = 8
+
+// sigstoreTimestamp returns the time source for an RFC 3161 response.
+func sigstoreTimestamp(der, signature []byte) timeSource {
+	return func(a *authority) (period, bool) {
+		var response tspclient.Response
+		if response.UnmarshalBinary(der) != nil {
+			return period{}, false
+		}
+		token, err := response.SignedToken()
 		if err != nil {
-			return time.Time{}, err
+			return period{}, false
 		}
-		stamp, err := info.Validate(signature)
-		if err != nil {
-			return time.Time{}, err
-		}
-		if len(token.Certificates) > maxChain || slices.ContainsFunc(token.Certificates, func(c *x509.Certificate) bool { return !isQuick(c.PublicKey) }) {
-			return time.Time{}, errNoTime
-		}
-		for _, s := range a.stamps {
-			signed := *token
-			signed.Certificates = slices.Concat(token.Certificates, s.certificates) // some leave theirs out
-			if _, err := signed.Verify(context.Background(), x509.VerifyOptions{Roots: s.roots, CurrentTime: stamp.Value}); err == nil {
-				return stamp.Value, nil
+		for _, tsa := range a.tsas {
+			// Sigstore's timestamps may omit the certificates that the trusted root has.
+			if stamp, _ := tsa.verifyTimestamp(*token, signature, slices.Concat(tsa.roots, tsa.intermediates)); stamp != nil {
+				return period{stamp.Value, stamp.Value}, true
 			}
 		}
-		return time.Time{}, errNoTime
+		return period{}, false
 	}
 }
 
-// addStamp adds a timestamp to a signature, in a response of an authority or alone.
-func (p *proof) addStamp(der []byte) {
-	if len(p.times) >= maxTimes {
-		return
+// notationTimestamp returns the time source for an RFC 3161 token.
+func notationTimestamp(der, signature []byte) timeSource {
+	return func(a *authority) (period, bool) {
+		token, err := tspclient.ParseSignedToken(der)
+		if err != nil {
+			return period{}, false
+		}
+		for _, tsa := range a.tsas {
+			stamp, chain := tsa.verifyTimestamp(*token, signature, nil)
+			if stamp != nil && notaryx509.ValidateTimestampingCertChain(chain) == nil {
+				return period{stamp.Value.Add(-stamp.Accuracy), stamp.Value.Add(stamp.Accuracy)}, true
+			}
+		}
+		return period{}, false
 	}
-	var response tspclient.Response
-	token, err := tspclient.ParseSignedToken(der)
+}
+
+// verifyTimestamp returns the timestamp and its certificate chain if this timestamp
+// authority issued the token for the signature, and nil otherwise.
+func (ca *certificateAuthority) verifyTimestamp(token tspclient.SignedToken, signature []byte, extra []*x509.Certificate) (*tspclient.Timestamp, []*x509.Certificate) {
+	if len(token.Certificates) > maxChain || len(token.SignerInfos) > maxChain ||
+		slices.ContainsFunc(token.Certificates, func(c *x509.Certificate) bool { return isOversized(c.PublicKey) }) {
+		return nil, nil
+	}
+	info, err := token.Info()
 	if err != nil {
-		if response.UnmarshalBinary(der) != nil {
-			return
-		}
-		if token, err = response.SignedToken(); err != nil {
-			return
-		}
+		return nil, nil
 	}
-	p.times = append(p.times, stampedBy(token, p.signature))
-}
-
-// logEntry is an entry of a transparency log, with the promise of the log to keep it.
-type logEntry struct {
-	body      []byte
-	log       []byte // its ID
-	index, at int64  // at is in seconds since 1970
-	promise   []byte
-}
-
-// addLogEntry adds an entry to a signature. What has the signature in it was written
-// after the signature.
-func (p *proof) addLogEntry(e *logEntry) {
-	once := base64.StdEncoding.EncodeToString(p.signature)
-	twice := base64.StdEncoding.EncodeToString([]byte(once))
-	if len(p.times) >= maxTimes || len(p.signature) == 0 || !bytes.Contains(e.body, []byte(once)) && !bytes.Contains(e.body, []byte(twice)) {
-		return
+	stamp, err := info.Validate(signature)
+	if err != nil || !ca.validFor.contains(stamp.Value) {
+		return nil, nil
 	}
-	id := hex.EncodeToString(e.log)
-	said := fmt.Appendf(nil, `{"body":%q,"integratedTime":%d,"logID":%q,"logIndex":%d}`, base64.StdEncoding.EncodeToString(e.body), e.at, id, e.index)
-	p.times = append(p.times, func(a *authority) (time.Time, error) {
-		if key, known := a.logs[id]; !known || !verifies(key, said, e.promise) {
-			return time.Time{}, errNoTime
-		}
-		return time.Unix(e.at, 0), nil
-	})
+	token.Certificates = slices.Concat(token.Certificates, extra)
+	chain, err := token.Verify(context.Background(), x509.VerifyOptions{Roots: newPool(ca.roots), CurrentTime: stamp.Value})
+	if err != nil {
+		return nil, nil
+	}
+	return stamp, chain
 }

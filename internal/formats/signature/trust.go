@@ -1,36 +1,55 @@
 package signature
 
 import (
+	"crypto"
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
+	"github.com/bmatcuk/doublestar/v4"
 	"github.com/opencontainers/go-digest"
 )
 
-// Signature is what is known of a signature.
+// Format is the encoding of a signature.
+type Format int
+
+// The supported formats.
+const (
+	FormatCosign   Format = iota + 1 // cosign's legacy "simple signing" payload
+	FormatBundle                     // a Sigstore bundle
+	FormatNotation                   // a Notary Project envelope
+)
+
+// Signature is the result of verifying one signature. The caller must check that Images
+// contains the image in question.
 type Signature struct {
-	// Images are the manifests that are signed.
+	Format Format
+	// Images are the digests of the signed manifests.
 	Images []digest.Digest
-	// Identity is who the certificate names; "" if there is none. Issuer is the service
-	// where the signer was logged in; "" if unknown.
+	// MediaType and Size describe the signed manifest. Only FormatNotation has them, and
+	// requires that they match.
+	MediaType string
+	Size      int64
+	// Identity is the subject of the signing certificate, and Issuer is its OIDC issuer.
+	// Both are unauthenticated claims unless Verified is set, and may be empty.
 	Identity, Issuer string
-	// Statement is the type of what is signed, if it says more than "this image"; "" for a
-	// plain signature.
+	// Statement is the predicate type of an attestation, or "" for a plain signature.
 	Statement string
-	// Verified names the authority that the signature was verified with; "" for none.
+	// Verified is the name of the file whose key or CA verified the signature, or "".
 	Verified string
-	// Ends is when Verified no longer counts, since the certificate ends and nothing says
-	// when the signature was made; zero: never.
-	Ends time.Time
-	// Problem says why it is not verified, or will not be after Ends.
+	// Expires is the time after which the signature is no longer valid, or zero.
+	Expires time.Time
+	// Problem is the reason why the signature is not verified, or will not be after
+	// Expires.
 	Problem string
 }
 
-// Check returns the signature as it counts now.
-func (s Signature) Check(now time.Time) Signature {
-	if s.Verified != "" && !s.Ends.IsZero() && now.After(s.Ends) {
+// At returns the verdict at a later time, so that callers can cache a Signature.
+func (s Signature) At(now time.Time) Signature {
+	if !s.Expires.IsZero() && now.After(s.Expires) {
 		s.Verified = ""
 	}
 	if s.Verified != "" {
@@ -39,53 +58,144 @@ func (s Signature) Check(now time.Time) Signature {
 	return s
 }
 
-func expired(end time.Time) string {
-	return "the certificate ended on " + day(end) + ", and no trusted timestamp says that the signature is older"
+// reject records why s is not verified, and returns s.
+func (s *Signature) reject(reason error) *Signature {
+	s.Problem = clip(reason.Error())
+	return s
+}
+
+// maxText bounds, in bytes, the texts that are copied from a signature.
+const maxText = 500
+
+func clip(text string) string {
+	if len(text) <= maxText {
+		return text
+	}
+	return strings.ToValidUTF8(text[:maxText], "") + "…"
 }
 
 func day(t time.Time) string { return t.UTC().Format("2 January 2006") }
 
-// Store has the authorities of the operator's. The nil Store has none.
-type Store struct{ authorities []*authority }
-
-// proof is a signature with what belongs to it, as all forms have it.
-type proof struct {
-	signature []byte
-	// verifies reports whether the signature was made with a key.
-	verifies func(key any) bool
-	chain    []*x509.Certificate // the signer's certificate first; empty: made with a key alone
-	times    []func(*authority) (time.Time, error)
+func expiredReason(end time.Time) string {
+	return "the certificate or its CA expired on " + day(end) + ", and no trusted timestamp shows that the signature is older"
 }
 
-// errNoAuthority is the reason if nothing is closer to the truth.
-var errNoAuthority = errors.New("no configured key or authority has made it")
+var (
+	errUntrusted = errors.New("not signed by a trusted key or CA")
+	errMismatch  = errors.New("it does not match its certificate")
+)
 
-// judge asks all authorities for a signature.
-func (s *Store) judge(now time.Time, p *proof, found *Signature) {
-	if len(p.chain) > 0 {
-		found.Identity, found.Issuer = identityOf(p.chain[0])
-		if !p.verifies(p.chain[0].PublicKey) {
-			found.Problem = "it does not match its certificate"
-			return
-		}
-	}
+// Store is a trust store. A nil Store trusts nothing.
+type Store struct{ authorities []*authority }
+
+// evidence is the part of a signature that verification needs, in any format.
+type evidence struct {
+	// certificate is the signing certificate, and has been checked against the
+	// signature. It is nil for a signature with a bare key.
+	certificate *x509.Certificate
+	// signedBy reports whether a key made the signature. It is used if there is no
+	// certificate.
+	signedBy func(crypto.PublicKey) bool
+	// chainTo returns the chain from certificate to a CA, or nil if there is none. It
+	// need not be valid at the given time, which only helps to choose among chains.
+	chainTo func(ca *certificateAuthority, at time.Time) []*x509.Certificate
+	// times are the timestamps and transparency log entries.
+	times []timeSource
+}
+
+// verify stores the verdict of the first authority that accepts e in result.
+func (s *Store) verify(now time.Time, e *evidence, result *Signature) *Signature {
 	if s == nil || len(s.authorities) == 0 {
-		found.Problem = "no keys are configured"
-		return
+		return result.reject(errors.New("no keys are configured"))
 	}
-	problem := errNoAuthority
+	reason := errUntrusted
 	for _, a := range s.authorities {
-		ends, err := a.accepts(now, p, found)
+		expires, err := a.verify(now, e)
 		if err == nil {
-			found.Verified, found.Ends = a.name, ends
-			if !ends.IsZero() {
-				found.Problem = expired(ends)
+			result.Verified, result.Expires = a.name, expires
+			if !expires.IsZero() {
+				result.Problem = expiredReason(expires)
 			}
-			return
+			return result
 		}
-		if !errors.Is(err, errNoAuthority) {
-			problem = fmt.Errorf("%s: %w", a.name, err)
+		if !errors.Is(err, errUntrusted) {
+			reason = fmt.Errorf("%s: %w", a.name, err)
 		}
 	}
-	found.Problem = problem.Error()
+	return result.reject(reason)
+}
+
+// verify returns an error unless the authority accepts a signature. The returned time is
+// Signature.Expires.
+func (a *authority) verify(now time.Time, e *evidence) (time.Time, error) {
+	if e.certificate == nil {
+		if !slices.ContainsFunc(a.keys, e.signedBy) {
+			return time.Time{}, errUntrusted
+		}
+		return time.Time{}, nil
+	}
+	var trustedTimes []period
+	for _, source := range e.times {
+		if signed, ok := source(a); ok {
+			trustedTimes = append(trustedTimes, signed)
+		}
+	}
+	reason := errUntrusted
+	for _, ca := range a.cas {
+		expires, err := ca.verify(now, e, trustedTimes)
+		if err == nil {
+			return expires, a.checkIdentity(e.certificate)
+		}
+		if !errors.Is(err, errUntrusted) {
+			reason = err
+		}
+	}
+	return time.Time{}, reason
+}
+
+func (a *authority) checkIdentity(c *x509.Certificate) error {
+	identity, issuer := identityOf(c)
+	if a.Issuer != "" && issuer != a.Issuer {
+		return fmt.Errorf("the signer's OIDC issuer is not %s", a.Issuer)
+	}
+	matches := func(pattern string) bool { return doublestar.MatchUnvalidated(pattern, identity) }
+	if len(a.Identities) > 0 && !slices.ContainsFunc(a.Identities, matches) {
+		return errors.New("the signer is not among the identities")
+	}
+	return nil
+}
+
+// verify checks that the CA issued the certificate, and that the CA and the whole chain
+// were valid at every trusted signing time. Without a trusted time they must be valid
+// now, and the signature expires with them.
+func (ca *certificateAuthority) verify(now time.Time, e *evidence, trustedTimes []period) (expires time.Time, err error) {
+	at := now
+	if len(trustedTimes) > 0 {
+		at = trustedTimes[0].start
+	}
+	var chain []*x509.Certificate
+	// The other times find an expired chain, which gets a better message than errUntrusted.
+	for _, t := range []time.Time{at, e.certificate.NotBefore, e.certificate.NotAfter} {
+		if chain = e.chainTo(ca, t); chain != nil {
+			break
+		}
+	}
+	if chain == nil {
+		return time.Time{}, errUntrusted
+	}
+	valid := ca.validFor
+	for _, c := range chain {
+		valid = valid.intersect(period{c.NotBefore, c.NotAfter})
+	}
+	switch {
+	case slices.ContainsFunc(trustedTimes, func(signed period) bool { return !valid.contains(signed.start) || !valid.contains(signed.end) }):
+		return time.Time{}, errors.New("the certificate or its CA was not valid when the signature was made")
+	case len(trustedTimes) > 0:
+		return time.Time{}, nil
+	case now.After(valid.end):
+		return time.Time{}, errors.New(expiredReason(valid.end))
+	case now.Before(valid.start):
+		return time.Time{}, errors.New("the certificate or its CA is not valid before " + day(valid.start))
+	}
+	return valid.end, nil
 }

@@ -17,12 +17,18 @@ const (
 	auditReadBlock = 256 << 10
 )
 
-// Backward calls each for the records before a time, the latest first, until that
-// returns false or 8 MiB are read. Zero is the end of the log. A log that is not a file
-// has none.
+// Errors of Backward.
+var (
+	ErrNoAuditFile = errors.New("the audit log is not written to a file")
+	ErrAuditLimit  = errors.New("only 8 MiB of the audit log were read")
+)
+
+// Backward calls each for the records before a time, newest first, until each returns
+// false. The zero time is the end of the log. It returns ErrAuditLimit if it stops after
+// 8 MiB, and ErrNoAuditFile if the log is not a file.
 func (a *Audit) Backward(before time.Time, each func(Record) bool) error {
 	if a == nil || a.out != nil {
-		return nil
+		return ErrNoAuditFile
 	}
 	f, err := os.Open(a.path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -60,6 +66,9 @@ func (a *Audit) Backward(before time.Time, each func(Record) bool) error {
 				return nil
 			}
 		}
+	}
+	if end > 0 {
+		return ErrAuditLimit
 	}
 	return nil
 }

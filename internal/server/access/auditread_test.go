@@ -37,7 +37,7 @@ func TestAuditBackward(t *testing.T) {
 		require.Equal(t, min(end, records, 5000), n)
 	}
 	n := 0
-	require.NoError(t, a.Backward(time.Time{}, func(Record) bool { n++; return true }))
+	require.ErrorIs(t, a.Backward(time.Time{}, func(Record) bool { n++; return true }), ErrAuditLimit)
 	require.Greater(t, n, 10_000)
 	require.Less(t, n, records)
 }

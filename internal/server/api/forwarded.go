@@ -11,7 +11,6 @@ type origin struct {
 	scheme string // "http" or "https"
 	host   string // with a port
 	port   string // sent separately, maybe by another proxy
-	prefix string // path removed by a proxy, as in "/a/b"
 }
 
 // forwarded parses Forwarded (RFC 7239) and the X-Forwarded headers. In a list,
@@ -46,7 +45,6 @@ func forwarded(h http.Header) origin {
 	if o.scheme == "https" && o.port == "80" {
 		o.scheme = ""
 	}
-	o.prefix = cleanPrefix(first(h.Get("X-Forwarded-Prefix")))
 	return o
 }
 

@@ -194,7 +194,7 @@ func (c *call) redirectTrailingSlash(path string) bool {
 	if _, ok := parseRoute(short); !slash || !ok || c.r.Method != http.MethodGet && c.r.Method != http.MethodHead {
 		return false
 	}
-	u := url.URL{Path: c.base(forwarded(c.r.Header)) + short, RawQuery: c.r.URL.RawQuery}
+	u := url.URL{Path: c.base() + short, RawQuery: c.r.URL.RawQuery}
 	c.w.Header().Set("Location", u.String())
 	_ = c.empty(http.StatusMovedPermanently)
 	return true

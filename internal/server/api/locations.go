@@ -17,7 +17,7 @@ import (
 // behind a proxy.
 func (c *call) location(path string, query url.Values) string {
 	o := forwarded(c.r.Header)
-	u := url.URL{Path: c.base(o) + path, RawQuery: query.Encode()}
+	u := url.URL{Path: c.base() + path, RawQuery: query.Encode()}
 	switch configured := c.h.opt.Host; {
 	case c.h.opt.RelativeLocations:
 	case configured != nil:
@@ -37,13 +37,16 @@ func (c *call) location(path string, query url.Values) string {
 	return u.String()
 }
 
-// base returns the path before "/v2/". A path in the configured host replaces it,
-// as in Distribution.
-func (c *call) base(o origin) string {
-	if host := c.h.opt.Host; host != nil && strings.Trim(host.Path, "/") != "" {
+func (c *call) base() string { return PublicPath(c.r, c.h.opt.Host, c.h.opt.Prefix) }
+
+// PublicPath returns the path before "/v2/" in the client's URL, without a trailing
+// slash. host (which may be nil) and prefix are the values of http.host and http.prefix.
+// A path in host takes precedence, as in Distribution.
+func PublicPath(r *http.Request, host *url.URL, prefix string) string {
+	if host != nil && strings.Trim(host.Path, "/") != "" {
 		return strings.TrimRight(host.Path, "/")
 	}
-	return o.prefix + c.h.opt.Prefix
+	return cleanPrefix(first(r.Header.Get("X-Forwarded-Prefix"))) + strings.TrimRight(prefix, "/")
 }
 
 // absolute returns an absolute URL for recipients without a request to resolve it
@@ -129,6 +132,6 @@ func (c *call) link(path, last string, n int) {
 			q.Set(key, c.query.Get(key))
 		}
 	}
-	u := url.URL{Path: c.base(forwarded(c.r.Header)) + path, RawQuery: q.Encode()}
+	u := url.URL{Path: c.base() + path, RawQuery: q.Encode()}
 	c.w.Header().Set("Link", "<"+u.String()+`>; rel="next"`)
 }

@@ -137,11 +137,12 @@ func FuzzForwarded(f *testing.F) {
 	}
 	f.Add("", "", "", "", "/a//b")
 	f.Fuzz(func(t *testing.T, header, proto, host, port, prefix string) {
-		o := forwarded(http.Header{"Forwarded": {header}, "X-Forwarded-Proto": {proto}, "X-Forwarded-Host": {host}, "X-Forwarded-Port": {port}, "X-Forwarded-Prefix": {prefix}})
+		o := forwarded(http.Header{"Forwarded": {header}, "X-Forwarded-Proto": {proto}, "X-Forwarded-Host": {host}, "X-Forwarded-Port": {port}})
 		require.Contains(t, []string{"", "http", "https"}, o.scheme)
-		require.NotContains(t, o.prefix, "//")
+		prefix = PublicPath(&http.Request{Header: http.Header{"X-Forwarded-Prefix": {prefix}}}, nil, "")
+		require.NotContains(t, prefix, "//")
 		require.NotContains(t, o.host, "/")
-		u := url.URL{Scheme: o.scheme, Host: o.host, Path: o.prefix + "/v2/"}
+		u := url.URL{Scheme: o.scheme, Host: o.host, Path: prefix + "/v2/"}
 		require.False(t, strings.ContainsAny(u.String(), "\r\n<>\" "))
 	})
 }

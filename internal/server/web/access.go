@@ -3,6 +3,7 @@ package web
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -10,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
 // Access is the page for tokens and, for those who manage the registry, the audit
@@ -24,6 +27,8 @@ type Access struct {
 	Since string `json:"since,omitempty"`
 	Until string `json:"until,omitempty"`
 	Rows  int    `json:"-"`
+	// AuditNotices say which events the list lacks.
+	AuditNotices Notices `json:"audit_notices,omitempty"`
 	// MayCreate says that the viewer can make tokens, at least for itself.
 	MayCreate bool   `json:"may_create"`
 	Secret    string `json:"secret,omitempty"` // of a token that was just made; it is shown once
@@ -61,8 +66,8 @@ type Tokens interface {
 	// Create returns the secret of a new token. By and r are for the audit log.
 	Create(r *http.Request, t Token, by string) (secret string, err error)
 	Revoke(r *http.Request, id, by string) error
-	// Events calls each for the lines of the audit log before a time, the newest first,
-	// until that returns false or a part of the log is read. Zero is the end of the log.
+	// Events calls each for the audit events before a time, newest first, until each
+	// returns false. It behaves like access.Audit.Backward, and returns the same errors.
 	Events(before time.Time, each func(Event) bool) error
 }
 
@@ -126,18 +131,35 @@ func (h *Handler) readAudit(v *Access) error {
 		return &Problem{http.StatusBadRequest, "A day is written as in 2026-12-01."}
 	}
 	v.Rows = cmp.Or(v.Rows, shownEvents)
-	words := strings.Fields(strings.ToLower(v.Search))
+	words, err := searchWords(v.Search)
+	if err != nil {
+		return err
+	}
 	err = h.opt.Tokens.Events(before, func(e Event) bool {
-		if e.Time.Before(from) {
+		switch {
+		case e.Time.Before(from):
 			return false
-		}
-		if e.matches(words) {
+		case !e.matches(words):
+		case len(v.Audit) == v.Rows:
+			v.AuditNotices.add("Only the newest %d matching events are shown.", v.Rows)
+			return false
+		default:
 			v.Audit = append(v.Audit, e)
 		}
-		return len(v.Audit) < v.Rows
+		return true
 	})
-	if err != nil {
-		h.opt.Logger.Warn("the audit log cannot be shown", "error", err)
+	switch {
+	case errors.Is(err, access.ErrNoAuditFile):
+		v.AuditNotices.add("There is no audit log to show. Set log.audit to the name of a file.")
+		return nil
+	case errors.Is(err, access.ErrAuditLimit):
+		v.AuditNotices.add("Only 8 MiB of the log were searched. Choose an earlier end date to search older events.")
+	case err != nil:
+		h.opt.Logger.Warn("cannot read the audit log", "error", err)
+		v.AuditNotices.add("The audit log could not be read. The registry's log has the reason.")
+	}
+	if h.opt.SharedStorage {
+		v.AuditNotices.add("This log has only the requests that this machine served. Every machine keeps its own audit log.")
 	}
 	return nil
 }

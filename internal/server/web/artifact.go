@@ -2,7 +2,6 @@ package web
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"slices"
 	"strings"
@@ -28,8 +27,8 @@ const (
 	kindArtifact    = "artifact"
 )
 
-// kindOf tells the kind of an artifact type or the media type of a config. See
-// Handler.kind for signatures.
+// kindOf returns the kind that an artifact type or the media type of a configuration
+// claims. See classify for the kind of a manifest.
 func kindOf(artifactType string) string {
 	switch t := strings.ToLower(artifactType); {
 	case t == "", t == v1.MediaTypeImageConfig, t == "application/vnd.docker.container.image.v1+json":
@@ -50,23 +49,42 @@ func kindOf(artifactType string) string {
 	return kindArtifact
 }
 
-// manifest has the fields of images, artifacts and indexes that pages show.
+// manifest has the fields of images, artifacts, and indexes that the pages show.
 type manifest struct {
-	MediaType    string            `json:"mediaType"`
-	ArtifactType string            `json:"artifactType"`
-	Config       *v1.Descriptor    `json:"config"`
-	Layers       []v1.Descriptor   `json:"layers"`
-	Blobs        []v1.Descriptor   `json:"blobs"`
-	Manifests    []v1.Descriptor   `json:"manifests"`
-	Annotations  map[string]string `json:"annotations"`
+	Config      *v1.Descriptor    `json:"config"`
+	Layers      []v1.Descriptor   `json:"layers"`
+	Blobs       []v1.Descriptor   `json:"blobs"` // the layers of a withdrawn draft of OCI 1.1
+	Manifests   []v1.Descriptor   `json:"manifests"`
+	Annotations map[string]string `json:"annotations"`
+
+	isIndex bool
+	problem error // why some or all of the fields are missing
 }
 
-// parse reads a manifest. What a registry has stored is valid JSON; fields of
-// another type than expected are left out.
+// readManifest reads and decodes a manifest.
+func (h *Handler) readManifest(ctx context.Context, repository string, d digest.Digest) (*images.Manifest, *manifest, error) {
+	m, err := h.opt.Images.Manifest(ctx, repository, d)
+	if err != nil {
+		return nil, nil, err
+	}
+	parsed, err := withReader(ctx, h.readers.manifests, 1, func() (*manifest, error) { return parse(m), nil })
+	return m, parsed, err
+}
+
 func parse(m *images.Manifest) *manifest {
 	parsed := new(manifest)
-	_ = json.Unmarshal(m.Content, parsed)
-	parsed.Layers = append(parsed.Layers, parsed.Blobs...)
+	parsed.problem = decodeJSON(m.Content, parsed, maxManifestEntries)
+	// Clients go by the media type and ignore the other fields, so the pages must too.
+	parsed.isIndex = m.MediaType == v1.MediaTypeImageIndex || m.MediaType == "application/vnd.docker.distribution.manifest.list.v2+json"
+	if parsed.isIndex {
+		parsed.Config, parsed.Layers = nil, nil
+	} else {
+		parsed.Manifests = nil
+		if parsed.Config == nil {
+			parsed.Layers = append(parsed.Layers, parsed.Blobs...)
+		}
+	}
+	parsed.Blobs = nil
 	return parsed
 }
 
@@ -110,24 +128,36 @@ func (m *manifest) size() (bytes int64) {
 	return bytes
 }
 
-// artifact is what a list shows of a manifest. It never changes.
+// artifact is the cacheable summary of a manifest.
 type artifact struct {
 	kind      string
 	platforms []string
-	bytes     int64 // that a pull transfers; of an index, for the largest image
+	bytes     int64 // the size of a pull; for an index, that of its largest image
 	documents []Document
-	// signatures are in it, if it is one or an attestation.
-	signatures []signature.Signature
+	// signatures are those that the manifest contains, if it is a signature or an attestation.
+	signatures       []signature.Signature
+	isCosignReferrer bool    // it has the artifact type by which cosign finds legacy signatures
+	notices          Notices // about signatures and documents that were left out
 }
 
-// artifacts remembers artifacts by repository and digest.
+// weight estimates the memory of an artifact, in units of about a kilobyte.
+func (a *artifact) weight() int {
+	n := 1 + len(a.documents)/4 + len(a.platforms)/8
+	for _, s := range a.signatures {
+		n += 1 + len(s.Images)/8
+	}
+	return n
+}
+
+// artifacts caches artifacts by repository and digest. It is cleared when it is full.
 type artifacts struct {
-	mu    sync.Mutex
-	known map[string]artifact
+	mu     sync.Mutex
+	known  map[string]artifact
+	weight int
 }
 
-// maxArtifacts bounds the artifacts that are remembered.
-const maxArtifacts = 20_000
+// maxArtifacts bounds the total weight of the cached artifacts.
+const maxArtifacts = 30_000
 
 func (a *artifacts) get(key string) (artifact, bool) {
 	a.mu.Lock()
@@ -139,57 +169,100 @@ func (a *artifacts) get(key string) (artifact, bool) {
 func (a *artifacts) put(key string, value artifact) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.known == nil || len(a.known) >= maxArtifacts {
-		a.known = make(map[string]artifact)
+	if a.known == nil || a.weight >= maxArtifacts {
+		a.known, a.weight = make(map[string]artifact), 0
 	}
 	a.known[key] = value
+	a.weight += value.weight()
 }
 
-// maxChildren bounds the images of an index that are read.
+// maxChildren bounds the images of an index that are read for its summary.
 const maxChildren = 32
 
-// artifact describes a manifest.
+// artifact returns the summary of a manifest, from the cache if possible.
 func (h *Handler) artifact(ctx context.Context, repository string, d digest.Digest) (artifact, error) {
 	key := repository + "@" + string(d)
 	if a, ok := h.artifacts.get(key); ok {
 		return a, nil
 	}
-	m, err := h.opt.Images.Manifest(ctx, repository, d)
+	return withReader(ctx, h.readers.artifacts, 1, func() (artifact, error) {
+		a, final, err := h.summarize(ctx, repository, d)
+		if err == nil && final {
+			h.artifacts.put(key, a)
+		}
+		return a, err
+	})
+}
+
+// summarize reads a manifest and the blobs that describe it. final is false if a blob was
+// unavailable, so that a later call may return more.
+func (h *Handler) summarize(ctx context.Context, repository string, d digest.Digest) (a artifact, final bool, err error) {
+	m, parsed, err := h.readManifest(ctx, repository, d)
 	if err != nil {
-		return artifact{}, err
+		return artifact{}, false, err
 	}
-	parsed := parse(m)
-	a := artifact{bytes: parsed.size(), documents: documents(parsed)}
-	complete := false
-	a.kind, a.signatures, complete = h.kind(ctx, repository, m, parsed)
+	a = artifact{bytes: parsed.size(), isCosignReferrer: m.ArtifactType == typeCosignReferrer}
+	if parsed.problem != nil {
+		a.notices.add(unreadManifest, short(d), parsed.problem)
+	}
+	final = true
+	claimsSignature := len(parsed.Layers) > 0 && signatureFormat(m.ArtifactType, &parsed.Layers[0]) != 0
+	if claimsSignature {
+		final = h.readSignatures(ctx, repository, m, parsed, &a)
+	}
+	a.kind = classify(m.ArtifactType, parsed, claimsSignature, a.signatures)
+	a.listDocuments(m, parsed)
+
 	addPlatform := func(name string, image *manifest) {
 		if name == "" && image != nil {
-			config, ok := h.readConfig(ctx, repository, image)
-			name, complete = platformName(&config.Platform), complete && ok
+			config, err := h.readConfig(ctx, repository, image)
+			name, final = platformName(&config.Platform), final && (err == nil || isPermanent(err))
 		}
 		if name != "" {
 			a.platforms = append(a.platforms, name)
 		}
 	}
-	if len(parsed.Manifests) == 0 {
+	if !parsed.isIndex {
 		addPlatform("", parsed)
 	}
 	for i := range parsed.Manifests[:min(len(parsed.Manifests), maxChildren)] {
 		child := &parsed.Manifests[i]
-		var image *manifest
-		switch m, err := h.opt.Images.Manifest(ctx, repository, child.Digest); {
+		_, image, err := h.readManifest(ctx, repository, child.Digest)
+		switch {
 		case err == nil:
-			image = parse(m)
 			a.bytes = max(a.bytes, image.size())
-		case !errors.Is(err, images.ErrManifestUnknown): // an index may name images that were never pushed
-			return artifact{}, err
+		case !errors.Is(err, images.ErrManifestUnknown): // An index may name images that were never pushed.
+			return artifact{}, false, err
 		}
 		if isPlatform(child) {
 			addPlatform(platformName(child.Platform), image)
 		}
 	}
-	if complete {
-		h.artifacts.put(key, a)
+	return a, final, nil
+}
+
+// unreadManifest is the format of the notice for manifest.problem.
+const unreadManifest = "The manifest %s was not read completely, because %s."
+
+// classify returns the kind of a manifest. It is a signature only if its content is one,
+// whatever its media types claim.
+func classify(artifactType string, m *manifest, claimsSignature bool, signatures []signature.Signature) string {
+	kind := kindOf(artifactType)
+	switch {
+	case len(signatures) > 0 && signatures[0].Statement != "":
+		return kindAttestation
+	case len(signatures) > 0:
+		return kindSignature
+	case claimsSignature, kind == kindSignature:
+		return kindArtifact
+	case kind != kindImage || len(m.Layers) == 0:
+		return kind
+	case isOllamaModel(m):
+		return kindModel
 	}
-	return a, nil
+	// cosign's legacy SBOMs and attestations have the configuration type of an image.
+	if inner := kindOf(m.Layers[0].MediaType); inner == kindSBOM || inner == kindAttestation {
+		return inner
+	}
+	return kindImage
 }

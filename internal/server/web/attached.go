@@ -14,75 +14,105 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// Attached is a signature, an SBOM or another referrer.
+// Attached is a signature, an SBOM, or another artifact that refers to an image.
 type Attached struct {
-	Digest       digest.Digest `json:"digest"`
+	Digest digest.Digest `json:"digest"`
+	// Subject is the manifest that it is attached to: the index, or the selected image.
+	Subject      digest.Digest `json:"subject"`
 	Kind         string        `json:"kind"`
 	ArtifactType string        `json:"artifact_type,omitempty"`
 	Bytes        int64         `json:"bytes"`
-	Created      string        `json:"created,omitempty"` // as its annotation says
-	At           time.Time     `json:"-"`                 // Created, if it is a time
-	// Documents are the SBOMs and the provenance in it.
+	Created      string        `json:"created,omitempty"` // the value of its annotation
+	At           time.Time     `json:"-"`                 // Created, if it is a valid time
+	// Documents are the SBOMs and the provenance that it contains.
 	Documents []Document `json:"documents,omitempty"`
-	// Signatures are in a signature or an attestation.
+	// Signatures are the verdicts for Subject, if it is a signature or an attestation.
 	Signatures []Signature `json:"signatures,omitempty"`
+
+	location location
 }
 
-// maxAttached bounds the referrers on a page.
+// maxAttached bounds the referrers of one manifest that are read.
 const maxAttached = 100
 
-// attachments lists what refers to an index, and to the image of it that is shown. In
-// its entries, BuildKit puts provenance and SBOMs beside the images.
-func (h *Handler) attachments(ctx context.Context, t *target) (list []Attached, err error) {
-	repository := t.repository
-	add := func(a Attached) { // BuildKit's are also referrers
-		if !slices.ContainsFunc(list, func(b Attached) bool { return a.Digest == b.Digest }) {
-			list = append(list, a)
-		}
+// attachments reads the artifacts that are attached to the target, newest first. For an
+// index, it includes those of the selected image.
+func (h *Handler) attachments(ctx context.Context, t *target) ([]Attached, Notices, error) {
+	list, notices, err := h.findAttachments(ctx, t)
+	if err != nil {
+		return nil, nil, err
 	}
-	for i := range t.parsed.Manifests {
-		if e := &t.parsed.Manifests[i]; !isPlatform(e) && e.Annotations["vnd.docker.reference.digest"] == string(t.shown) && len(list) < maxAttached {
-			add(Attached{Digest: e.Digest, ArtifactType: "BuildKit", Bytes: e.Size})
-		}
-	}
-	subjects := slices.Compact([]digest.Digest{t.digest, t.shown})
-	for _, subject := range subjects {
-		if subject == "" {
-			continue
-		}
-		referrers, _, err := h.opt.Images.Referrers(ctx, repository, subject, "", "", maxAttached)
-		if err != nil {
-			return nil, err
-		}
-		for _, x := range referrers {
-			add(Attached{Digest: x.Digest, ArtifactType: x.ArtifactType, Bytes: x.Size, Created: x.Annotations[v1.AnnotationCreated]})
-		}
-		for _, name := range images.CosignTags(subject) {
-			tag, err := h.opt.Images.Tag(ctx, repository, name)
-			if errors.Is(err, images.ErrTagUnknown) {
-				continue
-			}
-			if err != nil {
-				return nil, err
-			}
-			add(Attached{Digest: tag.Digest, ArtifactType: "cosign", Created: tag.Set.UTC().Format(time.RFC3339)})
-		}
-	}
+	omissions := make([]Notices, len(list))
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(16)
 	for i := range list {
-		list[i].At, _ = time.Parse(time.RFC3339, list[i].Created) // people write what they like
+		item := &list[i]
+		item.At, _ = time.Parse(time.RFC3339, item.Created) // The annotation can be any text.
 		g.Go(func() error {
-			a, err := h.artifact(ctx, repository, list[i].Digest)
-			list[i].Kind, list[i].Documents = cmp.Or(a.kind, kindArtifact), a.documents
-			list[i].Signatures = signaturesOf(a.signatures, h.opt.Now(), t.digest, t.shown)
-			if errors.Is(err, images.ErrManifestUnknown) { // it has just been deleted
+			a, err := h.artifact(ctx, t.repository, item.Digest)
+			item.Kind, item.Documents, omissions[i] = cmp.Or(a.kind, kindArtifact), a.documents, a.notices
+			item.Signatures = a.verdicts(h.opt.Now(), item.Subject, item.location)
+			if errors.Is(err, images.ErrManifestUnknown) {
+				omissions[i].add("The attachment %s was not read, because it is not stored in this registry.", short(item.Digest))
 				return nil
 			}
 			return err
 		})
 	}
-	err = g.Wait()
+	if err := g.Wait(); err != nil {
+		return nil, nil, err
+	}
+	notices.merge(slices.Concat(omissions...))
 	slices.SortStableFunc(list, func(a, b Attached) int { return b.At.Compare(a.At) })
-	return list, err
+	return list, notices, nil
+}
+
+// findAttachments looks in the three places where tools attach artifacts: the entries of
+// the index (BuildKit), the referrers, and cosign's tags.
+func (h *Handler) findAttachments(ctx context.Context, t *target) (list []Attached, notices Notices, err error) {
+	add := func(a Attached) {
+		if i := slices.IndexFunc(list, func(b Attached) bool { return a.Digest == b.Digest && a.Subject == b.Subject }); i >= 0 {
+			list[i].location |= a.location
+		} else {
+			list = append(list, a)
+		}
+	}
+	cut := false
+	for i := range t.parsed.Manifests {
+		e := &t.parsed.Manifests[i]
+		if isPlatform(e) || t.shown == "" || e.Annotations["vnd.docker.reference.digest"] != string(t.shown) {
+			continue
+		}
+		if cut = len(list) == maxAttached; cut {
+			break
+		}
+		add(Attached{Digest: e.Digest, Subject: t.shown, ArtifactType: "BuildKit", Bytes: e.Size})
+	}
+	for _, subject := range slices.Compact([]digest.Digest{t.digest, t.shown}) {
+		if subject == "" {
+			continue
+		}
+		referrers, more, err := h.opt.Images.Referrers(ctx, t.repository, subject, "", "", maxAttached)
+		if err != nil {
+			return nil, nil, err
+		}
+		cut = cut || more
+		for _, x := range referrers {
+			add(Attached{Digest: x.Digest, Subject: subject, ArtifactType: x.ArtifactType, Bytes: x.Size, Created: x.Annotations[v1.AnnotationCreated], location: inReferrers})
+		}
+		for _, name := range images.CosignTags(subject) {
+			tag, err := h.opt.Images.Tag(ctx, t.repository, name)
+			if errors.Is(err, images.ErrTagUnknown) {
+				continue
+			}
+			if err != nil {
+				return nil, nil, err
+			}
+			add(Attached{Digest: tag.Digest, Subject: subject, ArtifactType: "cosign", Created: tag.Set.UTC().Format(time.RFC3339), location: locationOfTag(name)})
+		}
+	}
+	if cut {
+		notices.add("Only %d attachments were read. The others may contain signatures, SBOMs, or provenance.", maxAttached)
+	}
+	return list, notices, nil
 }

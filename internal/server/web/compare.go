@@ -9,24 +9,31 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// Comparison says what is different in two images.
+// Comparison is the page with the differences between two images.
 type Comparison struct {
 	From Compared `json:"from"`
 	To   Compared `json:"to"`
-	// Platforms are those of To, if it is an index.
+	// Platforms are the images of To, if it is an index.
 	Platforms []Platform `json:"platforms,omitempty"`
-	// New are the bytes of To that a pull transfers where From is already.
+	// New is the number of bytes that a pull of To transfers to a client that has From.
 	New int64 `json:"new"`
-	// Both begin or end with SameLayers layers. Layers are those between, side by side.
+	// SameLayers counts the common layers at the start and at the end. Layers pairs the rest.
 	SameLayers int          `json:"same_layers"`
 	Layers     []LayerPair  `json:"layers"`
 	Packages   []Difference `json:"packages"`
-	Config     []Difference `json:"config"` // and labels and annotations
+	Config     []Difference `json:"config"` // including labels and annotations
+	// An empty list means "no differences" only if its flag is true. The flag is false
+	// if that part of either image could not be read completely.
+	LayersCompared   bool    `json:"layers_compared"`
+	PackagesCompared bool    `json:"packages_compared"`
+	ConfigCompared   bool    `json:"config_compared"`
+	Notices          Notices `json:"notices,omitempty"`
 }
 
 // Compared is one of two images.
@@ -37,7 +44,8 @@ type Compared struct {
 	Platform   string        `json:"platform,omitempty"`
 	Bytes      int64         `json:"bytes"`
 	Pushed     time.Time     `json:"pushed"`
-	SBOM       digest.Digest `json:"sbom,omitempty"` // "": the packages are unknown
+	SBOM       digest.Digest `json:"sbom,omitempty"` // "" if no SBOM was read completely
+	Packages   int           `json:"-"`              // the number of packages in SBOM
 }
 
 // Reference names the image in addresses of pages.
@@ -58,13 +66,13 @@ type Difference struct {
 	To   string `json:"to,omitempty"`
 }
 
-// side is what is read of one of two images.
+// side is the data of one image in a comparison.
 type side struct {
 	Compared
 	*target
-	layers   []Layer
-	fields   map[string]string
-	packages map[string]string
+	layers []Layer
+	// fields and packages map names to values. They are nil if they could not be read.
+	fields, packages map[string][]string
 }
 
 func (h *Handler) compare(r *request) (*page, error) {
@@ -85,17 +93,28 @@ func (h *Handler) compare(r *request) (*page, error) {
 	}
 	from, to := &sides[0], &sides[1]
 	v := &Comparison{
-		From: from.Compared, To: to.Compared, Platforms: to.platforms,
-		Packages: []Difference{}, Config: differences(from.fields, to.fields),
+		From: from.Compared, To: to.Compared, Platforms: to.platforms, Layers: []LayerPair{}, Packages: []Difference{}, Config: []Difference{},
+		LayersCompared:   from.imageWasRead() && to.imageWasRead(),
+		PackagesCompared: from.packages != nil && to.packages != nil,
+		ConfigCompared:   from.fields != nil && to.fields != nil,
 	}
-	v.SameLayers, v.Layers = pairs(from.layers, to.layers)
-	for _, l := range to.layers {
-		if !slices.ContainsFunc(from.layers, func(o Layer) bool { return o.Digest == l.Digest }) {
-			v.New += l.Bytes
-		}
+	v.Notices.merge(slices.Concat(from.notices, to.notices))
+	if from.Digest != to.Digest && max(len(from.platforms), len(to.platforms)) > 1 {
+		v.Notices.add("Only one platform is compared at a time. The others may differ.")
 	}
-	if from.SBOM != "" && to.SBOM != "" {
+	if v.LayersCompared {
+		v.SameLayers, v.Layers = pairs(from.layers, to.layers)
+		v.Layers = firstRows(v.Layers, maxRows, "differing layers", &v.Notices)
+		v.New = missingBytes(from.layers, to.layers)
+	}
+	if v.ConfigCompared {
+		v.Config = firstRows(differences(from.fields, to.fields), maxRows, "configuration differences", &v.Notices)
+	}
+	if v.PackagesCompared {
 		v.Packages = differences(from.packages, to.packages)
+		if !wantsJSON(r.Header.Get("Accept")) {
+			v.Packages = firstRows(v.Packages, maxRows, "package differences", &v.Notices)
+		}
 	}
 	return &page{Title: "Compare " + from.reference() + " and " + to.reference(), Section: "repositories", template: "compare.html", view: v}, nil
 }
@@ -114,39 +133,87 @@ func (r *request) completed(reference string) string {
 	return reference
 }
 
-// side reads an image to compare.
+// side reads one image of a comparison. It adds to the notices of t.
 func (h *Handler) side(ctx context.Context, t *target) (s side, err error) {
-	config, _ := h.readConfig(ctx, t.repository, t.image)
+	config, err := h.readConfig(ctx, t.repository, t.image)
 	s = side{
 		Compared: Compared{Repository: t.repository, Tag: t.tag, Digest: t.digest, Platform: platformName(&config.Platform), Bytes: t.image.size(), Pushed: t.manifest.Pushed},
-		target:   t, layers: layersOf(t.image, config), fields: make(map[string]string), packages: make(map[string]string),
-	}
-	for _, f := range slices.Concat(annotate(t.parsed.Annotations, t.image.Annotations, config.Config.Labels), fields(config)) {
-		s.fields[f.Name] = f.Value
-	}
-	sboms, err := h.sboms(ctx, t)
-	if err != nil || len(sboms) == 0 {
-		return s, err
-	}
-	doc, err := h.readDocument(ctx, t.repository, sboms[0].Digest)
-	if isUnreadable(err) {
-		return s, nil
+		target:   t, layers: layersOf(t.image, config),
 	}
 	if err != nil {
-		return s, err
+		t.notices.add("The configuration of %s was not read, because %s.", t.reference(), whyUnreadable(err))
+	} else if t.imageWasRead() && t.parsed.problem == nil {
+		s.fields = comparableFields(t, config)
 	}
-	s.SBOM = sboms[0].Digest
-	for _, p := range doc.Packages { // by name, then by version
-		name := p.Name
-		if p.Type != "" {
-			name += " (" + p.Type + ")"
-		}
-		if s.packages[name] != "" {
-			s.packages[name] += ", "
-		}
-		s.packages[name] += cmp.Or(p.Version, "no version")
+	return s, h.readPackages(ctx, &s)
+}
+
+// comparableFields lists the configuration, labels, and annotations. A name that occurs
+// in several of them keeps all of its distinct values, so that none hides a difference.
+func comparableFields(t *target, config *v1.Image) map[string][]string {
+	list := slices.Concat(annotate(t.parsed.Annotations), annotate(t.image.Annotations), annotate(config.Config.Labels), fields(config))
+	if t.image.Config != nil && !t.image.hasImageConfig() {
+		list = append(list, Field{Name: "Configuration digest", Value: string(t.image.Config.Digest)})
 	}
-	return s, nil
+	values := make(map[string][]string)
+	for _, f := range list {
+		values[f.Name] = append(values[f.Name], cmp.Or(f.Value, `""`))
+	}
+	for name := range values {
+		values[name] = slices.Compact(values[name])
+	}
+	return values
+}
+
+// readPackages reads the newest SBOM of an image that can be read completely. A partial
+// list would show packages as added or removed that are not.
+func (h *Handler) readPackages(ctx context.Context, s *side) error {
+	const maxAttempts = 3
+	sboms, err := h.sboms(ctx, s.target, &s.notices)
+	if err != nil {
+		return err
+	}
+	for _, d := range sboms[:min(len(sboms), maxAttempts)] {
+		doc, problem, err := h.readSBOM(ctx, s.target.repository, d.Digest)
+		if err != nil {
+			return err
+		}
+		if doc == nil || doc.Incomplete != "" {
+			if doc != nil {
+				problem = doc.Incomplete
+			}
+			s.notices.add("The SBOM %s of %s was not compared, because %s.", short(d.Digest), s.reference(), problem)
+			continue
+		}
+		if len(sboms) > 1 {
+			s.notices.add("%s has %d SBOMs. Only %s was compared.", s.reference(), len(sboms), short(d.Digest))
+		}
+		s.SBOM, s.Packages, s.packages = d.Digest, len(doc.Packages), make(map[string][]string)
+		for _, p := range doc.Packages {
+			name := p.Name
+			if p.Type != "" {
+				name += " (" + p.Type + ")"
+			}
+			s.packages[name] = append(s.packages[name], cmp.Or(p.Version, "no version"))
+		}
+		break
+	}
+	return nil
+}
+
+// missingBytes returns the size of the distinct layers in to that from lacks.
+func missingBytes(from, to []Layer) (bytes int64) {
+	present := make(map[digest.Digest]bool, len(from))
+	for _, l := range from {
+		present[l.Digest] = true
+	}
+	for _, l := range to {
+		if !present[l.Digest] {
+			present[l.Digest] = true
+			bytes += l.Bytes
+		}
+	}
+	return bytes
 }
 
 // pairs puts the layers of two images side by side, without those that both begin or end
@@ -172,17 +239,17 @@ func pairs(from, to []Layer) (same int, list []LayerPair) {
 	return same, list
 }
 
-// differences lists the names that do not have the same value in both.
-func differences(from, to map[string]string) []Difference {
+// differences lists the names whose values differ, sorted by name.
+func differences(from, to map[string][]string) []Difference {
 	list := []Difference{}
-	for name, value := range from {
-		if to[name] != value {
-			list = append(list, Difference{name, value, to[name]})
+	for name, values := range from {
+		if !slices.Equal(values, to[name]) {
+			list = append(list, Difference{name, strings.Join(values, ", "), strings.Join(to[name], ", ")})
 		}
 	}
-	for name, value := range to {
-		if _, known := from[name]; !known {
-			list = append(list, Difference{Name: name, To: value})
+	for name, values := range to {
+		if from[name] == nil {
+			list = append(list, Difference{Name: name, To: strings.Join(values, ", ")})
 		}
 	}
 	slices.SortFunc(list, func(a, b Difference) int { return strings.Compare(a.Name, b.Name) })

@@ -32,7 +32,7 @@ func TestCompare(t *testing.T) {
 	require.Empty(t, v.Config)
 	require.Empty(t, v.From.SBOM)
 	_, body := s.get("/ui/compare?from=app:1&to=app:2")
-	require.Contains(t, body, "They have no SBOM")
+	require.Contains(t, body, "neither image has an SBOM")
 
 	s.refer("app", first, "application/spdx+json", spdx("1.2"))
 	s.refer("app", second, "application/vnd.cyclonedx+json", `{"bomFormat":"CycloneDX","components":[{"name":"zlib","version":"1.3","purl":"pkg:deb/zlib"},{"name":"zlib","version":"1.4","purl":"pkg:deb/zlib"},{"name":"new"},{"name":"tini","version":"0.19.0-1+b3"}]}`)

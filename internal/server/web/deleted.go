@@ -17,6 +17,7 @@ type Deleted struct {
 	// Read is when the list was read; what was deleted elsewhere since then is
 	// missing. Zero: it is still being read.
 	Read    time.Time `json:"read,omitzero"`
+	Notices Notices   `json:"notices,omitempty"`
 	Reading bool      `json:"-"` // a newer list follows
 }
 
@@ -49,6 +50,9 @@ func (h *Handler) deletedImages(r *request) (*page, error) {
 		return nil, now.Err
 	}
 	v := &Deleted{Images: []DeletedImage{}, Read: now.At, Reading: now.Old || now.At.IsZero()}
+	if now.Err != nil {
+		v.Notices.add("The list could not be refreshed, so recent deletions may be missing.")
+	}
 	for _, d := range now.Value {
 		if !r.viewer.mayPull(d.Repository) || !r.viewer.mayRestore(d.Repository) || !d.Until.After(h.opt.Now()) {
 			continue
@@ -60,5 +64,7 @@ func (h *Handler) deletedImages(r *request) (*page, error) {
 			Repository: d.Repository, Tags: d.Tags, Digest: d.Digest, Images: d.Manifests, Deleted: d.Deleted, By: d.By, Until: d.Until,
 		})
 	}
+	// The list was cut before it was filtered for this viewer.
+	v.More = v.More || len(now.Value) >= maxDeleted
 	return &page{Title: "Deleted", Section: "deleted", template: "deleted.html", view: v}, nil
 }

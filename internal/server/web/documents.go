@@ -8,122 +8,161 @@ import (
 	"strings"
 
 	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/sbom"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// Document is an SBOM, or says how an image was built.
+// Document is a file with an SBOM or with provenance.
 type Document struct {
 	Kind   string        `json:"kind"`   // "SBOM" or "provenance"
 	Digest digest.Digest `json:"digest"` // of the file
 	Bytes  int64         `json:"bytes"`
-	Format string        `json:"format,omitempty"` // of an SBOM: "SPDX" or "CycloneDX"; "" if its types do not say it
+	Format string        `json:"format,omitempty"` // "SPDX" or "CycloneDX", if the media types declare it
 }
 
-// maxDocuments bounds the documents of an artifact that are remembered.
+// maxDocuments bounds the documents that are listed for one artifact, and the provenance
+// documents that are tried for one page.
 const maxDocuments = 8
 
-// documents lists the documents of an artifact. BuildKit, cosign, and oras say in
-// different places what they are.
-func documents(m *manifest) (list []Document) {
-	for i := range m.Layers {
-		l := &m.Layers[i]
-		said := strings.ToLower(cmp.Or(l.Annotations["in-toto.io/predicate-type"], l.Annotations["predicateType"], m.Annotations["dev.sigstore.bundle.predicateType"], l.MediaType))
-		kind := ""
-		switch {
-		case strings.Contains(said, "slsa.dev/provenance"):
-			kind = kindProvenance
-		case kindOf(said) == kindSBOM, i == 0 && m.ArtifactType != "" && kindOf(m.ArtifactType) == kindSBOM:
-			kind = kindSBOM
+// predicateType returns the declared type of an attestation, or "". BuildKit and the two
+// formats of cosign each have their own annotation for it.
+func predicateType(m *manifest, layer *v1.Descriptor) string {
+	return cmp.Or(layer.Annotations["in-toto.io/predicate-type"], layer.Annotations["predicateType"], m.Annotations["dev.sigstore.bundle.predicateType"])
+}
+
+// listDocuments finds the documents of a manifest by their declared types, and stores them
+// in a. The signatures of a must have been read.
+func (a *artifact) listDocuments(m *images.Manifest, parsed *manifest) {
+	for i := range parsed.Layers {
+		layer := &parsed.Layers[i]
+		predicate := predicateType(parsed, layer)
+		if predicate == "" && len(a.signatures) > 0 {
+			predicate = a.signatures[0].Statement
 		}
-		if kind != "" && len(list) < maxDocuments {
-			d := Document{Kind: kind, Digest: l.Digest, Bytes: l.Size}
+		declared := strings.ToLower(cmp.Or(predicate, layer.MediaType))
+		d := Document{Digest: layer.Digest, Bytes: layer.Size}
+		switch {
+		case strings.Contains(declared, "slsa.dev/provenance"):
+			d.Kind = kindProvenance
+		case kindOf(declared) == kindSBOM, i == 0 && kindOf(m.ArtifactType) == kindSBOM:
+			d.Kind = kindSBOM
 			for _, format := range []string{"SPDX", "CycloneDX"} {
-				if kind == kindSBOM && strings.Contains(said+m.ArtifactType, strings.ToLower(format)) {
+				if strings.Contains(declared+m.ArtifactType, strings.ToLower(format)) {
 					d.Format = format
 				}
 			}
-			list = append(list, d)
+		case predicate == "" && a.kind == kindAttestation:
+			a.notices.add("The attestation %s was not read, because it does not declare its predicate type.", short(m.Digest))
+			continue
+		default:
+			continue
+		}
+		if len(a.documents) == maxDocuments {
+			a.notices.add("Only %d of the documents in %s are listed.", maxDocuments, short(m.Digest))
+			return
+		}
+		a.documents = append(a.documents, d)
+	}
+}
+
+// documentsIn returns the distinct documents of one kind in the attachments.
+func documentsIn(attached []Attached, kind string) []Document {
+	list := []Document{}
+	for _, a := range attached {
+		for _, d := range a.Documents {
+			if d.Kind == kind && !slices.Contains(list, d) {
+				list = append(list, d)
+			}
 		}
 	}
 	return list
 }
 
-// Provenance is where and how an image was built, as whoever pushed it says.
+// Provenance is the origin of an image as it was pushed. It is not verified.
 type Provenance struct {
 	sbom.Provenance
-	// Link and BuilderLink say that the source and the builder are addresses of pages.
+	// Link and BuilderLink report whether the source and the builder are web URLs.
 	Link, BuilderLink bool `json:"-"`
 }
 
-// provenance reads where an image comes from; nil if nothing says so.
-func (h *Handler) provenance(ctx context.Context, repository string, attached []Attached) *Provenance {
-	for _, a := range attached {
-		for _, d := range a.Documents {
-			if d.Kind != kindProvenance {
-				continue
-			}
-			doc, err := h.readDocument(ctx, repository, d.Digest)
-			if err == nil && doc.Provenance != (sbom.Provenance{}) {
-				return &Provenance{doc.Provenance, isPage(doc.Source), isPage(doc.Builder)}
-			}
-			return nil
+// provenance returns the newest readable provenance, or nil. It adds a notice for each
+// document that it tried and could not read.
+func (h *Handler) provenance(ctx context.Context, repository string, attached []Attached, notices *Notices) *Provenance {
+	list := documentsIn(attached, kindProvenance)
+	for _, d := range list[:min(len(list), maxDocuments)] {
+		doc, err := h.readDocument(ctx, repository, d.Digest)
+		if err == nil && doc.Provenance != (sbom.Provenance{}) {
+			return &Provenance{doc.Provenance, isWebURL(doc.Source), isWebURL(doc.Builder)}
 		}
+		if err == nil {
+			err = contentError("it names no source, commit, or builder in a known format")
+		}
+		h.logStorageFailure(err, repository, d.Digest)
+		notices.add("The provenance %s cannot be shown, because %s.", short(d.Digest), whyUnreadable(err))
 	}
 	return nil
 }
 
-// readDocument reads an SBOM or provenance. Few are read at a time, since they may be
-// large.
+// readDocument parses an SBOM or provenance.
 func (h *Handler) readDocument(ctx context.Context, repository string, d digest.Digest) (*sbom.Document, error) {
-	select {
-	case h.reading <- struct{}{}:
-		defer func() { <-h.reading }()
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
 	blob, err := h.opt.Images.Blob(ctx, repository, d)
 	if err != nil {
 		return nil, err
 	}
-	content := blob.Reader(ctx, 0, -1)
-	doc, err := sbom.Read(content)
-	return doc, errors.Join(err, content.Close())
+	if blob.Size > sbom.MaxBytes {
+		return nil, sbom.ErrTooLarge
+	}
+	return withReader(ctx, h.readers.documents, 1, func() (*sbom.Document, error) {
+		content := blob.Reader(ctx, 0, -1)
+		doc, err := sbom.Read(content)
+		return doc, errors.Join(err, content.Close())
+	})
 }
 
-// isUnreadable reports whether it is the document's fault that it cannot be read.
-func isUnreadable(err error) bool {
-	return errors.Is(err, sbom.ErrInvalid) || errors.Is(err, sbom.ErrTooLarge) || errors.Is(err, images.ErrBlobUnknown)
+// readSBOM returns an SBOM, or the reason why this document cannot be read. An error is a
+// failure of the registry.
+func (h *Handler) readSBOM(ctx context.Context, repository string, d digest.Digest) (doc *sbom.Document, problem string, err error) {
+	switch doc, err = h.readDocument(ctx, repository, d); {
+	case isPermanent(err), errors.Is(err, images.ErrBlobUnknown):
+		return nil, whyUnreadable(err), nil
+	case err != nil:
+		return nil, "", err
+	case doc.Format == "":
+		return nil, "its format is unknown (SPDX, CycloneDX, and Syft JSON are supported)", nil
+	}
+	return doc, "", nil
 }
 
-// Packages lists what is in an image, according to an SBOM.
+// Packages is the page that lists the packages in an SBOM of an image.
 type Packages struct {
 	Repository string        `json:"repository"`
 	Tag        string        `json:"tag,omitempty"`
-	Digest     digest.Digest `json:"digest"`             // of the image, also if the tag points to an index
+	Digest     digest.Digest `json:"digest"`             // of the image, even if the tag points to an index
 	Platform   string        `json:"platform,omitempty"` // of the image
 	Platforms  []Platform    `json:"platforms,omitempty"`
-	// SBOMs are those of the image; Selected is the one that is shown.
+	// SBOMs are all SBOMs of the image, and Selected is the one that is shown.
 	SBOMs    []Document    `json:"sboms"`
 	Selected digest.Digest `json:"selected,omitempty"`
-	Format   string        `json:"format,omitempty"` // as in "SPDX 2.3"
+	Format   string        `json:"format,omitempty"` // such as "SPDX 2.3"; "" if no SBOM was read
 	Search   string        `json:"search,omitempty"`
-	// Packages are those that match, by name.
+	// Packages are the packages that match Search, sorted by name.
 	Packages []sbom.Package `json:"packages"`
-	Problem  string         `json:"problem,omitempty"` // why the SBOM could not be read
+	// Problem is the reason why the SBOM could not be read at all, and Incomplete is the
+	// reason why only a part of it was read.
+	Problem    string  `json:"problem,omitempty"`
+	Incomplete string  `json:"incomplete,omitempty"`
+	Notices    Notices `json:"notices,omitempty"`
 }
 
-// shownPackages bounds the lines of the page.
-const shownPackages = 1000
-
-// Reference names the image in addresses of pages.
+// Reference returns the image's name for use in links.
 func (p *Packages) Reference() string {
 	return (&target{repository: p.Repository, tag: p.Tag, digest: p.Digest}).reference()
 }
 
-// Shown are the packages on the page.
-func (p *Packages) Shown() []sbom.Package { return p.Packages[:min(len(p.Packages), shownPackages)] }
+// Shown returns the packages for the HTML page. The JSON document has all of them.
+func (p *Packages) Shown() []sbom.Package { return p.Packages[:min(len(p.Packages), maxRows)] }
 
 func (h *Handler) packages(r *request) (*page, error) {
 	t, err := h.target(r, r.PathValue("reference"), r.query("platform"))
@@ -131,11 +170,14 @@ func (h *Handler) packages(r *request) (*page, error) {
 		return nil, err
 	}
 	v := &Packages{
-		Repository: t.repository, Tag: t.tag, Digest: cmp.Or(t.shown, t.digest), Platforms: t.platforms,
-		Search: strings.ToLower(strings.TrimSpace(r.query("q"))), SBOMs: []Document{}, Packages: []sbom.Package{},
+		Repository: t.repository, Tag: t.tag, Digest: cmp.Or(t.shown, t.digest), Platforms: t.platforms, Platform: selectedName(t.platforms),
+		Search: strings.ToLower(strings.TrimSpace(r.query("q"))), Packages: []sbom.Package{}, Notices: t.notices,
 	}
-	v.Platform = selectedName(t.platforms)
-	if v.SBOMs, err = h.sboms(r.Context(), t); err != nil {
+	words, err := searchWords(v.Search)
+	if err != nil {
+		return nil, err
+	}
+	if v.SBOMs, err = h.sboms(r.Context(), t, &v.Notices); err != nil {
 		return nil, err
 	}
 	for _, d := range v.SBOMs {
@@ -143,30 +185,38 @@ func (h *Handler) packages(r *request) (*page, error) {
 			v.Selected = d.Digest
 		}
 	}
+	var doc *sbom.Document
 	if v.Selected != "" {
-		doc, err := h.readDocument(r.Context(), t.repository, v.Selected)
-		switch {
-		case isUnreadable(err):
-			v.Problem = err.Error()
-		case err != nil:
+		if doc, v.Problem, err = h.readSBOM(r.Context(), t.repository, v.Selected); err != nil {
 			return nil, err
-		default:
-			words := strings.Fields(v.Search)
-			v.Format, v.Packages = doc.Format, slices.DeleteFunc(doc.Packages, func(p sbom.Package) bool {
-				line := strings.ToLower(strings.Join([]string{p.Name, p.Version, p.Type, p.License}, " "))
-				return slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(line, w) })
-			})
+		}
+	}
+	if doc != nil {
+		v.Format, v.Incomplete = doc.Format, doc.Incomplete
+		for _, p := range doc.Packages {
+			line := strings.ToLower(strings.Join([]string{p.Name, p.Version, p.Type, p.License}, " "))
+			if !slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(line, w) }) {
+				v.Packages = append(v.Packages, p)
+			}
 		}
 	}
 	return &page{Title: "Packages of " + t.reference(), Section: "repositories", template: "packages.html", view: v}, nil
 }
 
-// sboms lists the SBOMs of an image; an SBOM has itself.
-func (h *Handler) sboms(ctx context.Context, t *target) ([]Document, error) {
-	attached, err := h.attachments(ctx, t)
-	list := documents(t.image)
-	for _, a := range attached {
-		list = append(list, a.Documents...)
+// sboms lists the SBOMs of an image, newest first. If the target is an SBOM, it comes first.
+func (h *Handler) sboms(ctx context.Context, t *target, notices *Notices) ([]Document, error) {
+	attached, omissions, err := h.attachments(ctx, t)
+	if err != nil {
+		return nil, err
 	}
-	return slices.DeleteFunc(list, func(d Document) bool { return d.Kind != kindSBOM }), err
+	notices.merge(omissions)
+	if t.shown != "" {
+		own, err := h.artifact(ctx, t.repository, t.shown)
+		if err != nil {
+			return nil, err
+		}
+		notices.merge(own.notices)
+		attached = slices.Insert(attached, 0, Attached{Documents: own.documents})
+	}
+	return documentsIn(attached, kindSBOM), nil
 }

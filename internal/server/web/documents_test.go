@@ -64,7 +64,7 @@ func TestPackagesOfReferrers(t *testing.T) {
 	}
 
 	// Others stay reachable beside one that cannot be read.
-	broken := s.refer("app", image, "application/spdx+json", "SPDXVersion: SPDX-2.3")
+	broken := s.refer("app", image, "application/spdx+json", "<rdf:RDF/>")
 	var v Packages
 	s.view("/ui/packages/app:1", &v)
 	require.Len(t, v.SBOMs, 2)
@@ -79,7 +79,7 @@ func TestPackagesOfReferrers(t *testing.T) {
 		require.Equal(t, v.Problem == "", len(v.Packages) == 1, v.Problem)
 	}
 	_, body = s.get("/ui/packages/app@" + string(broken.Digest))
-	require.Contains(t, body, "it is no JSON")
+	require.Contains(t, body, "it is XML")
 
 	s.people.viewer.May = func(string, string) bool { return false }
 	for _, path := range []string{"app:1", "app@" + string(attached.Digest), "", "app", strings.Repeat("x", 5000)} {

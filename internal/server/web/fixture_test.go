@@ -38,7 +38,9 @@ type site struct {
 type people struct{ viewer Viewer }
 
 func (p *people) Viewer(*http.Request) *Viewer { v := p.viewer; return &v }
-func (p *people) Providers() []Provider        { return []Provider{{Name: "Example", URL: "login/example"}} }
+func (p *people) Providers(*http.Request) []Provider {
+	return []Provider{{Name: "Example", URL: "login/example"}}
+}
 func (p *people) Logout(http.ResponseWriter, *http.Request) error {
 	p.viewer = Viewer{May: func(string, string) bool { return false }}
 	return nil

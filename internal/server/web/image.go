@@ -3,9 +3,7 @@ package web
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
-	"io"
 	"net/http"
 	"net/url"
 	"slices"
@@ -45,9 +43,16 @@ type Image struct {
 	Annotations []Field     `json:"annotations,omitempty"`
 	Attached    []Attached  `json:"attached,omitempty"`
 	Provenance  *Provenance `json:"provenance,omitempty"`
-	// Signatures are those of the image; of a signature, what is in it.
-	Signatures []Signature  `json:"signatures,omitempty"`
-	History    []TagVersion `json:"history,omitempty"`
+	// Signatures are the verdicts for Digest. On the page of a signature or an
+	// attestation, they are its own verdicts for Subject.
+	Signatures []Signature `json:"signatures,omitempty"`
+	// PlatformSignatures are the verdicts for the selected image of an index. They say
+	// nothing about the index or its other images.
+	PlatformSignatures []Signature  `json:"platform_signatures,omitempty"`
+	History            []TagVersion `json:"history,omitempty"`
+	Notices            Notices      `json:"notices,omitempty"`
+	// SignsSubject reports whether Signatures are for Subject instead of Digest.
+	SignsSubject bool `json:"-"`
 
 	MayDelete  bool `json:"may_delete"`
 	MayRestore bool `json:"may_restore"`
@@ -107,12 +112,8 @@ type TagVersion struct {
 	There      bool          `json:"-"` // it can be compared
 }
 
-const (
-	// maxConfig bounds what is read of an image or a signature to show it.
-	maxConfig = 4 << 20
-	// maxSharing bounds the repositories that are listed for a layer.
-	maxSharing = 20
-)
+// maxSharing bounds the repositories that are listed for a layer.
+const maxSharing = 20
 
 func (h *Handler) image(r *request) (*page, error) {
 	t, err := h.target(r, r.PathValue("reference"), r.query("platform"))
@@ -130,7 +131,7 @@ func (h *Handler) image(r *request) (*page, error) {
 	m, repository := t.manifest, t.repository
 	v := &Image{
 		Repository: repository, Tag: t.tag, Digest: t.digest, MediaType: m.MediaType, Pushed: m.Pushed, By: m.By, Subject: m.Subject,
-		Platforms: t.platforms, MayDelete: r.viewer.mayDelete(repository), MayRestore: r.viewer.mayRestore(repository),
+		Platforms: t.platforms, Notices: t.notices, MayDelete: r.viewer.mayDelete(repository), MayRestore: r.viewer.mayRestore(repository),
 	}
 	a, err := h.artifact(r.Context(), repository, t.digest)
 	if err != nil {
@@ -142,17 +143,19 @@ func (h *Handler) image(r *request) (*page, error) {
 	if subject := images.AttachedTo(t.tag); v.Subject == "" && subject != t.digest {
 		v.Subject = subject
 	}
-	if v.Subject == "" && len(a.signatures) > 0 && len(a.signatures[0].Images) > 0 { // of cosign's old ones, the tag alone says it
+	// Without its tag, only the payload of a legacy cosign signature names the subject.
+	if v.Subject == "" && len(a.signatures) > 0 && len(a.signatures[0].Images) > 0 {
 		v.Subject = a.signatures[0].Images[0]
 	}
-	v.Signatures = signaturesOf(a.signatures, h.opt.Now(), v.Subject)
+	v.Notices.merge(a.notices)
 	v.Commands = pullCommands(v.Kind, t.parsed, h.host(r.Request)+"/"+repository, t.tag, v.Digest)
 	v.Command = v.Commands[0].Command
+	var attachmentNotices Notices
 	g, ctx := errgroup.WithContext(r.Context())
 	g.Go(func() error { return h.contents(ctx, r.viewer, v, t) })
 	g.Go(func() (err error) {
-		if v.Attached, err = h.attachments(ctx, t); err == nil {
-			v.Provenance = h.provenance(ctx, repository, v.Attached)
+		if v.Attached, attachmentNotices, err = h.attachments(ctx, t); err == nil {
+			v.Provenance = h.provenance(ctx, repository, v.Attached, &attachmentNotices)
 		}
 		return err
 	})
@@ -162,31 +165,49 @@ func (h *Handler) image(r *request) (*page, error) {
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
-	for _, a := range v.Attached {
-		if a.Kind == kindSignature {
-			v.Signatures = append(v.Signatures, a.Signatures...)
-		}
+	v.Notices.merge(attachmentNotices)
+	if err := h.addSignatures(r.Context(), v, t, &a); err != nil {
+		return nil, err
 	}
-	slices.SortFunc(v.Signatures, func(a, b Signature) int { // the verified ones first
-		return cmp.Or(cmp.Compare(min(len(b.Verified), 1), min(len(a.Verified), 1)), cmp.Compare(a.Verified, b.Verified),
-			cmp.Compare(a.Identity, b.Identity), cmp.Compare(a.Issuer, b.Issuer), cmp.Compare(a.Problem, b.Problem))
-	})
-	v.Signatures = slices.Compact(v.Signatures) // a release that was built again is signed again
 	return &page{Title: t.reference(), Section: "repositories", template: "image.html", view: v}, nil
 }
 
-// contents fills in layers, configuration and annotations.
+// addSignatures fills in the verdicts. a is the summary of the target.
+func (h *Handler) addSignatures(ctx context.Context, v *Image, t *target, a *artifact) (err error) {
+	if v.SignsSubject = len(a.signatures) > 0; v.SignsSubject {
+		var where location
+		if v.Subject != "" {
+			where, err = h.locate(ctx, t.repository, t.manifest, v.Subject)
+		}
+		v.Signatures = a.verdicts(h.opt.Now(), v.Subject, where)
+		return err
+	}
+	v.Signatures = signaturesOn(t.digest, v.Attached)
+	if t.shown != t.digest {
+		v.PlatformSignatures = signaturesOn(t.shown, v.Attached)
+	}
+	return nil
+}
+
+// contents fills in the layers, the configuration, and the annotations.
 func (h *Handler) contents(ctx context.Context, viewer *Viewer, v *Image, t *target) error {
 	m := t.image
 	v.Bytes = m.size()
-	config, _ := h.readConfig(ctx, v.Repository, m)
+	config, err := h.readConfig(ctx, v.Repository, m)
 	v.Platform = platformName(&config.Platform)
-	v.Config = fields(config)
-	if v.Kind == kindModel {
-		v.Config = h.modelFields(ctx, v.Repository, m)
+	v.Layers = firstRows(layersOf(m, config), maxRows, "layers", &v.Notices)
+	v.Annotations = firstRows(annotate(t.parsed.Annotations, m.Annotations, config.Config.Labels), maxRows, "labels and annotations", &v.Notices)
+	switch {
+	case m.Config != nil && v.Kind == kindModel:
+		v.Config, err = h.modelFields(ctx, v.Repository, m.Config)
+	case m.Config != nil && v.Kind == kindChart:
+		v.Config, err = h.chartFields(ctx, v.Repository, m.Config, v.Layers)
+	default:
+		v.Config = firstRows(fields(config), maxRows, "configuration fields", &v.Notices)
 	}
-	v.Annotations = annotate(t.parsed.Annotations, m.Annotations, config.Config.Labels)
-	v.Layers = layersOf(m, config)
+	if err != nil {
+		v.Notices.add("The configuration cannot be shown completely, because %s.", whyUnreadable(err))
+	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(16)
 	for i := range v.Layers {
@@ -212,23 +233,26 @@ func layersOf(m *manifest, config *v1.Image) []Layer {
 	list := make([]Layer, len(m.Layers))
 	for i, l := range m.Layers {
 		list[i] = Layer{Digest: l.Digest, MediaType: l.MediaType, Bytes: l.Size, Command: cmp.Or(l.Annotations[v1.AnnotationTitle], l.Annotations["org.cncf.model.filepath"], commands[i])}
+		if part, ok := strings.CutPrefix(l.MediaType, ollamaLayer); ok && list[i].Command == "" {
+			list[i].Command = part
+		}
 	}
 	return list
 }
 
-// readConfig reads the configuration of an image. One that is too large or no JSON is
-// empty. One that is missing or cannot be read now is empty and not ok.
-func (h *Handler) readConfig(ctx context.Context, repository string, m *manifest) (config *v1.Image, ok bool) {
-	config = new(v1.Image)
-	if m.Config == nil || kindOf(m.Config.MediaType) != kindImage || m.Config.Size > maxConfig {
-		return config, true
+// hasImageConfig reports whether the configuration is that of a container image.
+func (m *manifest) hasImageConfig() bool {
+	return m.Config != nil && kindOf(m.Config.MediaType) == kindImage && !isOllamaModel(m)
+}
+
+// readConfig reads the configuration of a container image. The result is never nil: it
+// is empty for other artifacts, and empty or partial after an error.
+func (h *Handler) readConfig(ctx context.Context, repository string, m *manifest) (*v1.Image, error) {
+	config := new(v1.Image)
+	if !m.hasImageConfig() {
+		return config, nil
 	}
-	content, err := h.readBlob(ctx, repository, m.Config.Digest)
-	if err != nil && !errors.Is(err, images.ErrBlobUnknown) {
-		h.opt.Logger.Warn("the configuration of an image cannot be read", "repository", repository, "digest", m.Config.Digest, "error", err)
-	}
-	_ = json.Unmarshal(content, config)
-	return config, err == nil
+	return config, h.decodeBlob(ctx, repository, m.Config.Digest, config)
 }
 
 // maxFile bounds a file that the page sends. For larger ones there is a client.
@@ -249,16 +273,6 @@ func (h *Handler) file(r *request) (*page, error) {
 		return nil, &Problem{http.StatusForbidden, "This file is too large for the page. Get it with the command on the page of the artifact."}
 	}
 	return &page{file: blob}, err
-}
-
-func (h *Handler) readBlob(ctx context.Context, repository string, d digest.Digest) ([]byte, error) {
-	blob, err := h.opt.Images.Blob(ctx, repository, d)
-	if err != nil {
-		return nil, err
-	}
-	r := blob.Reader(ctx, 0, -1)
-	content, err := io.ReadAll(io.LimitReader(r, maxConfig))
-	return content, errors.Join(err, r.Close())
 }
 
 // commands returns for each layer the command that made it. Steps that changed
@@ -358,16 +372,16 @@ func annotate(maps ...map[string]string) (list []Field) {
 func pageLink(name, value string) string {
 	switch name {
 	case v1.AnnotationSource, v1.AnnotationURL, v1.AnnotationDocumentation:
-		if isPage(value) {
+		if isWebURL(value) {
 			return value
 		}
 	}
 	return ""
 }
 
-// isPage reports whether a text is the address of a page that a browser can open without
+// isWebURL reports whether a text is the address of a page that a browser can open without
 // harm.
-func isPage(text string) bool {
+func isWebURL(text string) bool {
 	u, err := url.Parse(text)
 	return err == nil && (u.Scheme == "https" || u.Scheme == "http") && u.Host != ""
 }

@@ -16,8 +16,8 @@ type Login struct {
 
 // next returns the page to go to after signing in: one of ours, whatever a link
 // says.
-func (h *Handler) next(s string) string {
-	rest, ok := strings.CutPrefix(s, h.opt.Prefix+"/ui/")
+func (h *Handler) next(r *request, s string) string {
+	rest, ok := strings.CutPrefix(s, h.Base(r.Request))
 	if !ok || strings.HasPrefix(rest, "log") || strings.ContainsAny(rest, "\\\r\n") || strings.HasPrefix(rest, "/") || strings.Contains(rest, "..") {
 		return ""
 	}
@@ -27,10 +27,10 @@ func (h *Handler) next(s string) string {
 func (h *Handler) canSignIn(r *request) bool { return r.viewer.Name == "" && r.viewer.Users }
 
 // providers returns other ways to sign in, which lead to the page next as well.
-func (h *Handler) providers(next string) []Provider {
-	list := h.opt.Sessions.Providers()
+func (h *Handler) providers(r *request, next string) []Provider {
+	list := h.opt.Sessions.Providers(r.Request)
 	for i := range list {
-		if u, err := url.Parse(list[i].URL); err == nil && h.next(next) != "" {
+		if u, err := url.Parse(list[i].URL); err == nil && h.next(r, next) != "" {
 			q := u.Query()
 			q.Set("next", next)
 			u.RawQuery = q.Encode()
@@ -42,7 +42,7 @@ func (h *Handler) providers(next string) []Provider {
 
 func (h *Handler) loginPage(r *request) (*page, error) {
 	v := &Login{Next: r.query("next")}
-	v.Providers = h.providers(v.Next)
+	v.Providers = h.providers(r, v.Next)
 	return &page{Title: "Sign in", template: "login.html", view: v}, nil
 }
 
@@ -51,12 +51,12 @@ func (h *Handler) login(r *request) (*page, error) {
 		return nil, &Problem{http.StatusBadRequest, "This form cannot be read."}
 	}
 	v := &Login{Next: r.PostForm.Get("next"), Name: r.PostForm.Get("name")}
-	v.Providers = h.providers(v.Next)
+	v.Providers = h.providers(r, v.Next)
 	if err := h.opt.Sessions.Login(r.w, r.Request, v.Name, r.PostForm.Get("password")); err != nil {
 		v.Error = err.Error()
 		return &page{Title: "Sign in", template: "login.html", view: v}, nil
 	}
-	return &page{redirect: h.next(v.Next)}, nil
+	return &page{redirect: h.next(r, v.Next)}, nil
 }
 
 func (h *Handler) logout(r *request) (*page, error) {

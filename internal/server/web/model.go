@@ -3,38 +3,48 @@ package web
 import (
 	"cmp"
 	"context"
-	"encoding/json"
+	"slices"
+	"strings"
+
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-// modelFields lists what the configuration of an AI model says of it. Those of CNCF's
-// ModelPack and of Docker have the same form.
-func (h *Handler) modelFields(ctx context.Context, repository string, m *manifest) (list []Field) {
-	if m.Config == nil || m.Config.Size > maxConfig {
-		return nil
-	}
-	content, err := h.readBlob(ctx, repository, m.Config.Digest)
-	if err != nil {
-		return nil // the page still lists its files
-	}
+// ollamaLayer is the prefix of Ollama's layer types. Its configuration has the media type
+// of a Docker image, so only the layers identify a model.
+const ollamaLayer = "application/vnd.ollama.image."
+
+func isOllamaModel(m *manifest) bool {
+	return slices.ContainsFunc(m.Layers, func(l v1.Descriptor) bool { return strings.HasPrefix(l.MediaType, ollamaLayer) })
+}
+
+// modelFields reads the configuration of an AI model in the format of CNCF ModelPack,
+// Docker, or Ollama.
+func (h *Handler) modelFields(ctx context.Context, repository string, config *v1.Descriptor) ([]Field, error) {
 	var doc struct {
 		Config struct {
 			Architecture string `json:"architecture"`
-			Parameters   string `json:"parameters"` // of Docker
-			ParamSize    string `json:"paramSize"`  // of ModelPack
+			Parameters   string `json:"parameters"` // Docker
+			ParamSize    string `json:"paramSize"`  // ModelPack
 			Precision    string `json:"precision"`
 			Quantization string `json:"quantization"`
 			Format       string `json:"format"`
 		} `json:"config"`
+		OllamaFamily       string `json:"model_family"`
+		OllamaParameters   string `json:"model_type"`
+		OllamaQuantization string `json:"file_type"`
+		OllamaFormat       string `json:"model_format"`
 	}
-	_ = json.Unmarshal(content, &doc) // what has another type is left out
+	err := h.decodeBlob(ctx, repository, config.Digest, &doc)
 	c := &doc.Config
-	for _, f := range []Field{
-		{Name: "Architecture", Value: c.Architecture}, {Name: "Parameters", Value: cmp.Or(c.Parameters, c.ParamSize)}, {Name: "Precision", Value: c.Precision},
-		{Name: "Quantization", Value: c.Quantization}, {Name: "Format", Value: c.Format},
-	} {
-		if f.Value != "" {
-			list = append(list, f)
-		}
-	}
-	return list
+	return nonEmpty(
+		Field{Name: "Architecture", Value: cmp.Or(c.Architecture, doc.OllamaFamily)},
+		Field{Name: "Parameters", Value: cmp.Or(c.Parameters, c.ParamSize, doc.OllamaParameters)},
+		Field{Name: "Precision", Value: c.Precision},
+		Field{Name: "Quantization", Value: cmp.Or(c.Quantization, doc.OllamaQuantization)},
+		Field{Name: "Format", Value: cmp.Or(c.Format, doc.OllamaFormat)},
+	), err
+}
+
+func nonEmpty(fields ...Field) []Field {
+	return slices.DeleteFunc(fields, func(f Field) bool { return f.Value == "" })
 }

@@ -11,7 +11,7 @@ import (
 
 // PullCommand gets an image or an artifact.
 type PullCommand struct {
-	Client  string `json:"client"` // docker, podman, helm, modctl or oras
+	Client  string `json:"client"` // docker, podman, helm, modctl, ollama, or oras
 	By      string `json:"by"`     // "tag" or "digest"
 	Command string `json:"command"`
 }
@@ -39,6 +39,8 @@ func pullCommands(kind string, m *manifest, name, tag string, d digest.Digest) (
 	case kindModel: // its clients take a tag
 		switch {
 		case tag == "" || m.Config == nil:
+		case isOllamaModel(m):
+			list = append(list, PullCommand{"ollama", "tag", "ollama pull " + name + ":" + tag})
 		case strings.HasPrefix(m.Config.MediaType, "application/vnd.docker."):
 			list = append(list, PullCommand{"docker", "tag", "docker model pull " + name + ":" + tag})
 		case strings.HasPrefix(m.Config.MediaType, "application/vnd.cncf."):

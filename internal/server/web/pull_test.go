@@ -1,6 +1,8 @@
 package web
 
 import (
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -68,4 +70,36 @@ func TestPageLinks(t *testing.T) {
 	s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("1")}, "1")
 	_, body := s.get("/ui/image/app:1")
 	require.Contains(t, body, `<a href="https://git.example.com/app" rel="nofollow noopener noreferrer">https://git.example.com/app</a>`)
+}
+
+func TestHostHeaderCannotInjectACommand(t *testing.T) {
+	s := newSite(t, func(o *Options) { o.Host = "" })
+	s.put("app", s.manifestWith("{}"), "ci", "1")
+	for header, want := range map[string]string{"a;id": "HOST", "$(id)": "HOST", "-v": "HOST", "reg1.example.com:5000": "reg1.example.com:5000", "[::1]:5000": "[::1]:5000"} {
+		r, w := httptest.NewRequest(http.MethodGet, "/ui/image/app:1", nil), httptest.NewRecorder()
+		r.Host = header
+		s.handler.ServeHTTP(w, r)
+		require.Contains(t, w.Body.String(), "docker pull "+want+"/app:1")
+	}
+}
+
+func TestOllamaModel(t *testing.T) {
+	s := newSite(t)
+	m := s.manifestWith(`{"model_format":"gguf","model_family":"llama","os":"linux","architecture":"amd64"}`, s.blob("app", []byte("weights"), ollamaLayer+"model"))
+	m.Config.MediaType = "application/vnd.docker.container.image.v1+json"
+	s.put("app", m, "ci", "1")
+	var v Image
+	s.view("/ui/image/app:1", &v)
+	require.Equal(t, []string{kindModel, "ollama pull registry.example.com/app:1", "model", ""}, []string{v.Kind, v.Command, v.Layers[0].Command, v.Platform})
+	require.Equal(t, []Field{{Name: "Architecture", Value: "llama"}, {Name: "Format", Value: "gguf"}}, v.Config)
+}
+
+func TestChartHasItsFileName(t *testing.T) {
+	s := newSite(t)
+	m := s.manifestWith(`{"name":"shop","version":"1.2.0+b1"}`, s.blob("app", []byte("chart"), "application/vnd.cncf.helm.chart.content.v1.tar+gzip"))
+	m.Config.MediaType = "application/vnd.cncf.helm.config.v1+json"
+	s.put("app", m, "ci", "1.2.0_b1")
+	var v Image
+	s.view("/ui/image/app:1.2.0_b1", &v)
+	require.Equal(t, "shop-1.2.0+b1.tgz", v.Layers[0].Command)
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
@@ -41,9 +42,9 @@ func TestSignatures(t *testing.T) {
 		"a type alone":                      {bundleType, v1.MediaTypeEmptyJSON, `{}`, nil, kindArtifact},
 		"something with cosign in the type": {"x/cosign", v1.MediaTypeEmptyJSON, `{}`, nil, kindArtifact},
 		"notation, JWS":                     {typeNotation, typeNotationJWS, jws, nil, kindSignature},
-		"notation, COSE":                    {typeNotation, typeNotationCWS, "\xd2\x84\x40\xa0\x40\x41x", nil, kindSignature},
+		"notation, COSE":                    {typeNotation, typeNotationCOSE, "\xd2\x84\x40\xa0\x40\x41x", nil, kindSignature},
 		"notation, junk":                    {typeNotation, typeNotationJWS, `[]`, nil, kindArtifact},
-		"notation, junk instead of COSE":    {typeNotation, typeNotationCWS, `{}`, nil, kindArtifact},
+		"notation, junk instead of COSE":    {typeNotation, typeNotationCOSE, `{}`, nil, kindArtifact},
 		"a JWS that signs something else":   {"application/vnd.example.token", typeNotationJWS, jws, nil, kindArtifact},
 		"cosign 1":                          {"application/vnd.dev.cosign.artifact.sig.v1+json", typeCosign, payload, signed, kindSignature},
 		"cosign 1 without a signature":      {"application/vnd.dev.cosign.artifact.sig.v1+json", typeCosign, payload, nil, kindArtifact},
@@ -120,6 +121,7 @@ func TestVerified(t *testing.T) {
 	m := v1.Manifest{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest, Config: s.blob("app", []byte("{}"), v1.MediaTypeImageConfig), Layers: []v1.Descriptor{layer}}
 	attached := s.put("app", m, "ci", images.AttachedTags(image.Digest)[0], images.AttachedTags(other.Digest)[0])
 	again := m
+	again.ArtifactType = typeCosignReferrer
 	again.Subject = &v1.Descriptor{MediaType: image.MediaType, Digest: image.Digest, Size: image.Size}
 	s.put("app", again, "ci")
 
@@ -135,9 +137,45 @@ func TestVerified(t *testing.T) {
 	s.refer("app", other, bundleType, `{"messageSignature":{"signature":"MEUCIQ=="}}`)
 	v = Image{}
 	s.view("/ui/image/app:2", &v)
-	require.Contains(t, v.Signatures, Signature{Problem: "it names no image"})
+	require.Contains(t, v.Signatures, Signature{Problem: "it is a blob signature, which cosign does not accept for an image"})
 	_, body := s.get("/ui/image/app:1")
 	require.Contains(t, body, "Verified</b> with release.pub")
 	_, body = s.get("/ui/image/app@" + string(attached.Digest))
 	require.Contains(t, body, `<a href="/ui/image/app@`+string(image.Digest)+`">`)
+}
+
+// Anyone who may push can wrap a signed image and an unsigned one in an index.
+func TestSignedImageDoesNotVerifyItsIndex(t *testing.T) {
+	valid := signaturetest.Cases()[0]
+	require.Equal(t, "legacy/key", valid.Name)
+	var opt *Options
+	s := newSite(t, func(o *Options) { opt = o })
+	image := s.image("app", "ci", amd64, nil, nil)
+	signed := valid.Sign(t, image)
+	var err error
+	opt.Trust, err = signature.New([]signature.Source{{File: signed.Key}})
+	require.NoError(t, err)
+	s.handler = New(*opt)
+	t.Cleanup(s.handler.Close)
+
+	index := s.put("app", indexOf(image, s.image("app", "ci", arm64, nil, nil)), "ci", "1")
+	layer := s.blob("app", signed.Content, typeCosign)
+	layer.Annotations = signed.Annotations
+	attach := func(tag string) { s.put("app", s.manifestWith("{}", layer), "ci", tag) }
+	view := func() (v Image) {
+		s.view("/ui/image/app:1", &v)
+		_, body := s.get("/ui/image/app:1")
+		require.NotContains(t, body, ">Verified<")
+		return v
+	}
+
+	attach(images.CosignTags(image.Digest)[1])
+	require.Contains(t, view().PlatformSignatures[0].Problem, "would not find it", "under the tag for attestations")
+	attach(images.CosignTags(image.Digest)[0])
+	require.Empty(t, view().Signatures)
+	require.Equal(t, []Signature{{Verified: "release.pub"}}, view().PlatformSignatures)
+	_, body := s.get("/ui/image/app:1")
+	require.Contains(t, body, "The tag is not signed.")
+	attach(images.CosignTags(index.Digest)[0])
+	require.Equal(t, []Signature{{Problem: "it signs another image"}}, view().Signatures)
 }

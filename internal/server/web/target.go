@@ -1,13 +1,13 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
 	"strings"
 
 	"github.com/opencontainers/go-digest"
-	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
@@ -20,8 +20,9 @@ type target struct {
 	parsed          *manifest
 	platforms       []Platform // of an index, the selected one marked
 	// image is the selected image of an index, or the same as parsed.
-	image *manifest
-	shown digest.Digest // of image; "" if it was never pushed
+	image   *manifest
+	shown   digest.Digest // the digest of image; "" if it was never pushed
+	notices Notices
 }
 
 // reference names the target as people do.
@@ -55,59 +56,68 @@ func (h *Handler) target(r *request, reference, platform string) (t *target, err
 		}
 		t.digest = now.Digest
 	}
-	if t.manifest, err = h.opt.Images.Manifest(r.Context(), t.repository, t.digest); err != nil {
+	if t.manifest, t.parsed, err = h.readManifest(r.Context(), t.repository, t.digest); err != nil {
 		return t, err
 	}
-	t.parsed = parse(t.manifest)
 	t.image, t.shown = t.parsed, t.digest
-	if len(t.parsed.Manifests) > 0 {
-		t.platforms = platforms(t.parsed.Manifests, platform)
-		t.image, t.shown, err = h.selected(r.Context(), t.repository, t.platforms)
+	if t.parsed.problem != nil {
+		t.notices.add(unreadManifest, short(t.digest), t.parsed.problem)
+	}
+	if t.parsed.isIndex {
+		err = h.selectImage(r.Context(), t, platform)
 	}
 	return t, err
 }
 
-// platforms lists the images of an index. Without a wish, the one for linux/amd64
-// is selected, or the first.
-func platforms(entries []v1.Descriptor, wanted string) (list []Platform) {
-	for i := range entries {
-		if !isPlatform(&entries[i]) {
-			continue
+// imageWasRead reports whether image is a complete image manifest.
+func (t *target) imageWasRead() bool {
+	return t.shown != "" && !t.image.isIndex && t.image.problem == nil
+}
+
+// maxPlatforms bounds the images of an index that a page links to.
+const maxPlatforms = 100
+
+// selectImage lists the images of an index, and reads the one for the wanted platform or
+// digest. The default is linux/amd64, or else the first image.
+func (h *Handler) selectImage(ctx context.Context, t *target, wanted string) error {
+	t.image, t.shown = new(manifest), ""
+	var list []Platform
+	for i := range t.parsed.Manifests {
+		if e := &t.parsed.Manifests[i]; isPlatform(e) {
+			list = append(list, Platform{Name: cmp.Or(platformName(e.Platform), short(e.Digest)), Digest: e.Digest})
 		}
-		name := platformName(entries[i].Platform)
-		if name == "" {
-			name = short(entries[i].Digest)
-		}
-		list = append(list, Platform{Name: name, Digest: entries[i].Digest})
 	}
 	if len(list) == 0 {
 		return nil
 	}
 	at := slices.IndexFunc(list, func(p Platform) bool { return p.Name == wanted || string(p.Digest) == wanted })
 	if at < 0 {
-		at = slices.IndexFunc(list, func(p Platform) bool { return p.Name == "linux/amd64" })
+		at = max(slices.IndexFunc(list, func(p Platform) bool { return p.Name == "linux/amd64" }), 0)
+		if wanted != "" {
+			t.notices.add("%s has no image for the requested platform, so %s is shown.", t.reference(), list[at].Name)
+		}
 	}
-	list[max(at, 0)].Selected = true
-	return list
-}
-
-// selected reads the selected image of an index.
-func (h *Handler) selected(ctx context.Context, repository string, list []Platform) (*manifest, digest.Digest, error) {
-	for i := range list {
-		if !list[i].Selected {
-			continue
-		}
-		m, err := h.opt.Images.Manifest(ctx, repository, list[i].Digest)
-		if errors.Is(err, images.ErrManifestUnknown) {
-			list[i].Missing = true
-			break
-		}
-		if err != nil {
-			return nil, "", err
-		}
-		return parse(m), m.Digest, nil
+	if last := maxPlatforms - 1; at > last { // The selected image stays in the list.
+		list[last], at = list[at], last
 	}
-	return new(manifest), "", nil
+	t.platforms = firstRows(list, maxPlatforms, "platforms", &t.notices)
+	selected := &t.platforms[at]
+	selected.Selected = true
+	_, image, err := h.readManifest(ctx, t.repository, selected.Digest)
+	switch {
+	case errors.Is(err, images.ErrManifestUnknown):
+		selected.Missing = true
+		t.notices.add("The image of %s for %s was not pushed to this repository.", t.reference(), selected.Name)
+		return nil
+	case err != nil:
+		return err
+	case image.problem != nil:
+		t.notices.add(unreadManifest, short(selected.Digest), image.problem)
+	case image.isIndex:
+		t.notices.add("The entry %s is another index, whose images were not read. Open it by its digest, %s.", selected.Name, selected.Digest)
+	}
+	t.image, t.shown = image, selected.Digest
+	return nil
 }
 
 // selectedName returns the name of the selected platform; "" for none.

@@ -48,7 +48,7 @@ type Sessions interface {
 	// anonymous.
 	Viewer(r *http.Request) *Viewer
 	// Providers are the names of other ways to sign in, with their addresses.
-	Providers() []Provider
+	Providers(r *http.Request) []Provider
 	// Login checks a name and a password, and sets the cookie. Its error is a
 	// sentence for the person.
 	Login(w http.ResponseWriter, r *http.Request, name, password string) error

@@ -12,6 +12,7 @@ import (
 	"log/slog"
 	"net/http"
 	"path"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -62,8 +63,9 @@ type Options struct {
 	Images    Images
 	Collector Collector
 	Sessions  Sessions
-	// Prefix is a path that stands before /ui/, as in "/registry"; "" for none.
-	Prefix string
+	// PublicPath returns the path before /ui/ in the browser's URL, such as "/registry",
+	// without a trailing slash. If it is nil, there is no such path.
+	PublicPath func(*http.Request) string
 	// Host is the registry's name in commands, as in "registry.example.com";
 	// default: the one that the browser uses.
 	Host    string
@@ -76,6 +78,9 @@ type Options struct {
 	Trust *signature.Store
 	// Tokens manages tokens; nil: there are no users.
 	Tokens Tokens
+	// SharedStorage is true if other machines may serve the same registry. Each has its
+	// own audit log.
+	SharedStorage bool
 	// Done is told of each change, and of each that was denied; nil: nobody is.
 	Done func(r *http.Request, done Change)
 	// Logger gets failures; nil discards them.
@@ -107,7 +112,7 @@ type Handler struct {
 	guarded   http.Handler
 	catalog   *catalog
 	artifacts artifacts
-	reading   chan struct{} // has an entry for each document that is being read
+	readers   readers
 	deleted   *snapshot[[]gc.DeletedImage]
 	space     *snapshot[spaceReport]
 }
@@ -123,17 +128,19 @@ func New(opt Options) *Handler {
 	if opt.Now == nil {
 		opt.Now = time.Now
 	}
-	opt.Prefix = strings.TrimRight(opt.Prefix, "/")
-	h := &Handler{opt: opt, mux: http.NewServeMux(), reading: make(chan struct{}, 2)}
+	if opt.PublicPath == nil {
+		opt.PublicPath = func(*http.Request) string { return "" }
+	}
+	h := &Handler{opt: opt, mux: http.NewServeMux(), readers: newReaders()}
 	h.catalog = newCatalog(opt.Images, opt.Now)
 	h.deleted = newSnapshot(opt.Now, deletedAge, h.readDeleted)
 	h.space = newSnapshot(opt.Now, spaceAge, h.readSpace)
 
 	h.page("GET /ui/{$}", h.repositories)
-	h.page("GET /ui/repository/{name...}", h.repository)
-	h.page("GET /ui/image/{reference...}", h.image)
-	h.page("GET /ui/packages/{reference...}", h.packages)
-	h.page("GET /ui/compare", h.compare)
+	h.page("GET /ui/repository/{name...}", limited(h.readers.imagePages, h.repository))
+	h.page("GET /ui/image/{reference...}", limited(h.readers.imagePages, h.image))
+	h.page("GET /ui/packages/{reference...}", limited(h.readers.sbomPages, h.packages))
+	h.page("GET /ui/compare", limited(h.readers.sbomPages, h.compare))
 	h.page("GET /ui/file/{reference...}", h.file)
 	h.page("GET /ui/deleted", h.deletedImages)
 	h.page("GET /ui/space", h.spacePage)
@@ -239,7 +246,7 @@ func (h *Handler) page(pattern string, serve func(*request) (*page, error)) {
 			return
 		}
 		if p.template == "" {
-			http.Redirect(w, r, h.opt.Prefix+"/ui/"+p.redirect, http.StatusSeeOther)
+			http.Redirect(w, r, h.Base(r)+p.redirect, http.StatusSeeOther)
 			return
 		}
 		h.send(q, p)
@@ -335,8 +342,8 @@ type frame struct {
 
 func (h *Handler) frame(r *request, p *page) *frame {
 	f := &frame{
-		page: p, View: p.view, Base: h.opt.Prefix + "/ui/", Host: h.host(r.Request), Version: h.opt.Version,
-		Viewer: r.viewer, Path: r.URL.RequestURI(), SignIn: h.canSignIn(r), Assets: assetsVersion(),
+		page: p, View: p.view, Base: h.Base(r.Request), Host: h.host(r.Request), Version: h.opt.Version,
+		Viewer: r.viewer, Path: h.opt.PublicPath(r.Request) + r.URL.RequestURI(), SignIn: h.canSignIn(r), Assets: assetsVersion(),
 	}
 	f.Note = h.note(r.Context(), r.URL.Query())
 	if h.opt.Cluster != nil {
@@ -349,12 +356,22 @@ func (h *Handler) frame(r *request, p *page) *frame {
 	return f
 }
 
-// host is the registry's name in commands.
+// Base returns the path of /ui/ in the browser's URL.
+func (h *Handler) Base(r *http.Request) string { return h.opt.PublicPath(r) + "/ui/" }
+
+// plainHost matches a host name or IP address with an optional port.
+var plainHost = regexp.MustCompile(`^([A-Za-z0-9_][A-Za-z0-9._-]*|\[[0-9A-Fa-f:.]+\])(:[0-9]+)?$`)
+
+// host returns the registry's name for commands. Users paste these into a shell, so a
+// Host header with other characters is replaced by a placeholder.
 func (h *Handler) host(r *http.Request) string {
-	if h.opt.Host != "" {
+	switch {
+	case h.opt.Host != "":
 		return h.opt.Host
+	case plainHost.MatchString(r.Host):
+		return r.Host
 	}
-	return r.Host
+	return "HOST"
 }
 
 //go:embed templates assets

@@ -267,7 +267,7 @@ func TestOtherSites(t *testing.T) {
 }
 
 func TestLogin(t *testing.T) {
-	s := newSite(t, func(o *Options) { o.Prefix = "/registry/" })
+	s := newSite(t, func(o *Options) { o.PublicPath = func(*http.Request) string { return "/registry" } })
 	s.people.viewer = Viewer{May: func(string, string) bool { return false }}
 	status, _, body := s.post("/ui/login", url.Values{"name": {"alice"}, "password": {"wrong"}})
 	require.Equal(t, http.StatusOK, status)

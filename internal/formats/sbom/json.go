@@ -1,0 +1,83 @@
+package sbom
+
+import (
+	"strings"
+
+	"github.com/go-json-experiment/json/jsontext"
+)
+
+// decoder reads one JSON stream into a builder. Values of an unexpected type are skipped.
+type decoder struct {
+	*jsontext.Decoder
+	*builder
+}
+
+// members calls f for each member of an object. f must read the member's value.
+func (d *decoder) members(f func(name string) error) error {
+	if d.PeekKind() != '{' {
+		return d.SkipValue()
+	}
+	if _, err := d.ReadToken(); err != nil {
+		return err
+	}
+	for d.PeekKind() != '}' {
+		name, err := d.ReadToken()
+		if err != nil {
+			return err
+		}
+		if err := f(name.String()); err != nil {
+			return err
+		}
+	}
+	_, err := d.ReadToken()
+	return err
+}
+
+// each calls f for each element of an array, or once for any other value. f must read
+// the value.
+func (d *decoder) each(f func() error) error {
+	if d.PeekKind() != '[' {
+		return f()
+	}
+	if _, err := d.ReadToken(); err != nil {
+		return err
+	}
+	for d.PeekKind() != ']' {
+		if err := f(); err != nil {
+			return err
+		}
+	}
+	_, err := d.ReadToken()
+	return err
+}
+
+// text reads a string or a number into s, unless s is already set.
+func (d *decoder) text(s *string) error {
+	if kind := d.PeekKind(); kind != '"' && kind != '0' || *s != "" {
+		return d.SkipValue()
+	}
+	token, err := d.ReadToken()
+	if err == nil {
+		*s = clip(token.String())
+	}
+	return err
+}
+
+// fields reads the named members of an object as text.
+func (d *decoder) fields(into map[string]*string) error {
+	return d.members(func(name string) error {
+		if s := into[name]; s != nil {
+			return d.text(s)
+		}
+		return d.SkipValue()
+	})
+}
+
+// clip returns valid UTF-8 of at most maxText bytes that shares no memory with text.
+func clip(text string) string {
+	const ellipsis = "…"
+	if len(text) > maxText {
+		text = text[:maxText-len(ellipsis)] + ellipsis
+	}
+	return strings.Clone(strings.ToValidUTF8(text, ""))
+}

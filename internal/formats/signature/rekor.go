@@ -1,0 +1,138 @@
+package signature
+
+import (
+	"bytes"
+	"crypto"
+	"crypto/sha256"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/hex"
+	"encoding/pem"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/jsonlimit"
+)
+
+// logEntry is an entry of a Rekor v1 transparency log. Rekor v2 entries carry no time;
+// signatures that use them have an RFC 3161 timestamp.
+type logEntry struct {
+	body           []byte
+	logID          string // in hexadecimal
+	index          int64
+	integratedTime int64           // in Unix seconds
+	promise        []byte          // the signed entry timestamp
+	proof          *inclusionProof // optional
+}
+
+// timeSource returns the time at which the log recorded the signature of a payload.
+func (e *logEntry) timeSource(payload, signature []byte, certificate *x509.Certificate) timeSource {
+	return func(a *authority) (period, bool) {
+		log, known := a.logs[e.logID]
+		at := time.Unix(e.integratedTime, 0)
+		if !known || !log.validFor.contains(at) || !e.records(payload, signature, certificate) {
+			return period{}, false
+		}
+		promised := fmt.Appendf(nil, `{"body":%q,"integratedTime":%d,"logID":%q,"logIndex":%d}`, base64.StdEncoding.EncodeToString(e.body), e.integratedTime, e.logID, e.index)
+		return period{at, at}, verifySignature(log.key, promised, e.promise) && (e.proof == nil || e.proof.verify(log.key, e.body))
+	}
+}
+
+// records reports whether the entry is about this payload, signature, and certificate.
+func (e *logEntry) records(payload, signature []byte, certificate *x509.Certificate) bool {
+	type hash struct{ Value string }
+	var body struct {
+		Kind string
+		Spec struct {
+			// The kind "hashedrekord":
+			Data      struct{ Hash hash }
+			Signature struct {
+				Content   []byte
+				PublicKey struct{ Content []byte }
+			}
+			// The kind "dsse":
+			PayloadHash hash
+			Signatures  []struct{ Signature, Verifier []byte }
+			// The kind "intoto":
+			Content struct {
+				PayloadHash hash
+				Envelope    struct {
+					Signatures []struct{ Sig, PublicKey []byte }
+				}
+			}
+		}
+	}
+	if jsonlimit.Unmarshal(e.body, &body, maxEntries) != nil {
+		return false
+	}
+	matches := func(h hash, loggedSignature, loggedCertificate []byte) bool {
+		sum := sha256.Sum256(payload)
+		block, _ := pem.Decode(loggedCertificate)
+		return h.Value == hex.EncodeToString(sum[:]) && bytes.Equal(loggedSignature, signature) && block != nil && bytes.Equal(block.Bytes, certificate.Raw)
+	}
+	switch spec := &body.Spec; {
+	case body.Kind == "hashedrekord":
+		return matches(spec.Data.Hash, spec.Signature.Content, spec.Signature.PublicKey.Content)
+	case body.Kind == "dsse" && len(spec.Signatures) > 0:
+		return matches(spec.PayloadHash, spec.Signatures[0].Signature, spec.Signatures[0].Verifier)
+	case body.Kind == "intoto" && len(spec.Content.Envelope.Signatures) > 0:
+		first := spec.Content.Envelope.Signatures[0]
+		decoded, err := base64.StdEncoding.DecodeString(string(first.Sig)) // This kind encodes it twice.
+		return err == nil && matches(spec.Content.PayloadHash, decoded, first.PublicKey)
+	}
+	return false
+}
+
+// inclusionProof is a Merkle audit path with the signed tree head that it leads to.
+type inclusionProof struct {
+	Index      protoInt `json:"logIndex"`
+	TreeSize   protoInt `json:"treeSize"`
+	RootHash   []byte   `json:"rootHash"`
+	Hashes     [][]byte `json:"hashes"`
+	Checkpoint struct {
+		Note string `json:"envelope"`
+	} `json:"checkpoint"`
+}
+
+func (p *inclusionProof) verify(logKey crypto.PublicKey, body []byte) bool {
+	return p.leadsToRoot(body) && p.rootIsSigned(logKey)
+}
+
+// leadsToRoot implements RFC 9162, section 2.1.3.2.
+func (p *inclusionProof) leadsToRoot(leaf []byte) bool {
+	if p.Index < 0 || p.Index >= p.TreeSize {
+		return false
+	}
+	node, last := p.Index, p.TreeSize-1
+	sum := sha256.Sum256(slices.Concat([]byte{0}, leaf))
+	for _, sibling := range p.Hashes {
+		if last == 0 {
+			return false
+		}
+		if node&1 == 1 || node == last {
+			sum = sha256.Sum256(slices.Concat([]byte{1}, sibling, sum[:]))
+			for node&1 == 0 && node != 0 {
+				node, last = node>>1, last>>1
+			}
+		} else {
+			sum = sha256.Sum256(slices.Concat([]byte{1}, sum[:], sibling))
+		}
+		node, last = node>>1, last>>1
+	}
+	return last == 0 && bytes.Equal(sum[:], p.RootHash)
+}
+
+// rootIsSigned checks the checkpoint. Its text has the lines origin, tree size, and root
+// hash. After an empty line follows "— NAME BASE64", with a four-byte key hint before the
+// signature.
+func (p *inclusionProof) rootIsSigned(logKey crypto.PublicKey) bool {
+	text, signatures, _ := strings.Cut(p.Checkpoint.Note, "\n\n")
+	lines := strings.SplitN(text, "\n", 4)
+	first, _, _ := strings.Cut(signatures, "\n")
+	signature, err := base64.StdEncoding.DecodeString(first[strings.LastIndexByte(first, ' ')+1:])
+	const hint = 4
+	return err == nil && len(signature) > hint && len(lines) >= 3 && lines[2] == base64.StdEncoding.EncodeToString(p.RootHash) &&
+		verifySignature(logKey, []byte(text+"\n"), signature[hint:])
+}

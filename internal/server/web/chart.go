@@ -1,0 +1,34 @@
+package web
+
+import (
+	"context"
+
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+)
+
+// chartSuffixes maps the layer types of a Helm chart to the endings of their file names.
+var chartSuffixes = map[string]string{
+	"application/vnd.cncf.helm.chart.content.v1.tar+gzip": ".tgz",
+	"application/vnd.cncf.helm.chart.provenance.v1.prov":  ".tgz.prov",
+}
+
+// chartFields reads the metadata of a Helm chart. Helm does not annotate its layers, so
+// chartFields also gives them the names that "helm pull" uses.
+func (h *Handler) chartFields(ctx context.Context, repository string, config *v1.Descriptor, layers []Layer) ([]Field, error) {
+	var chart struct {
+		Name       string `json:"name"`
+		Version    string `json:"version"`
+		AppVersion string `json:"appVersion"`
+	}
+	err := h.decodeBlob(ctx, repository, config.Digest, &chart)
+	// The length limit keeps a huge name from being repeated for every layer.
+	const maxFileName = 255
+	if name := chart.Name + "-" + chart.Version; chart.Name != "" && chart.Version != "" && len(name) <= maxFileName {
+		for i := range layers {
+			if suffix := chartSuffixes[layers[i].MediaType]; suffix != "" && layers[i].Command == "" {
+				layers[i].Command = name + suffix
+			}
+		}
+	}
+	return nonEmpty(Field{Name: "Chart", Value: chart.Name}, Field{Name: "Version", Value: chart.Version}, Field{Name: "App version", Value: chart.AppVersion}), err
+}

@@ -1,0 +1,177 @@
+package web
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/dustin/go-humanize"
+	"github.com/opencontainers/go-digest"
+	"golang.org/x/sync/semaphore"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/jsonlimit"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/sbom"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+)
+
+// Anyone with push access controls the content that the pages read, so its size, the
+// number of its entries, and the number of concurrent readers are all bounded.
+const (
+	// maxBlob bounds a configuration or a signature in bytes.
+	maxBlob = 4 << 20
+	// maxConfigEntries and maxManifestEntries bound the JSON values of one document.
+	maxConfigEntries   = 20_000
+	maxManifestEntries = 100_000
+	// maxRows bounds each list on a page.
+	maxRows = 1000
+)
+
+// readers bounds the concurrent work on user content. To rule out deadlocks, a goroutine
+// acquires the semaphores in the order of the fields.
+type readers struct {
+	imagePages, sbomPages *semaphore.Weighted // requests
+	artifacts             *semaphore.Weighted // manifests that are being summarized
+	documents             *semaphore.Weighted // SBOMs and provenance that are being parsed
+	blobBytes             *semaphore.Weighted // configurations and signatures in memory
+	manifests             *semaphore.Weighted // manifests that are being decoded
+}
+
+func newReaders() readers {
+	return readers{
+		imagePages: semaphore.NewWeighted(16), sbomPages: semaphore.NewWeighted(4), artifacts: semaphore.NewWeighted(16),
+		documents: semaphore.NewWeighted(2), blobBytes: semaphore.NewWeighted(4 * maxBlob), manifests: semaphore.NewWeighted(2),
+	}
+}
+
+// errBusy is the response if a request times out while it waits for other readers.
+var errBusy = &Problem{http.StatusServiceUnavailable, "The registry is busy reading other images. Try again in a moment."}
+
+// withReader calls read while it holds weight units of a semaphore.
+func withReader[T any](ctx context.Context, s *semaphore.Weighted, weight int64, read func() (T, error)) (result T, err error) {
+	if s.Acquire(ctx, weight) != nil {
+		return result, errBusy
+	}
+	defer s.Release(weight)
+	return read()
+}
+
+// limited bounds the concurrent requests for a page.
+func limited(s *semaphore.Weighted, serve func(*request) (*page, error)) func(*request) (*page, error) {
+	return func(r *request) (*page, error) {
+		return withReader(r.Context(), s, 1, func() (*page, error) { return serve(r) })
+	}
+}
+
+// Notices are sentences that tell what a page could not read or has left out.
+type Notices []string
+
+func (n *Notices) add(format string, args ...any) { n.merge(Notices{fmt.Sprintf(format, args...)}) }
+
+func (n *Notices) merge(other Notices) {
+	for _, text := range other {
+		if !slices.Contains(*n, text) {
+			*n = append(*n, text)
+		}
+	}
+}
+
+// firstRows returns at most limit items, and adds a notice if it drops any.
+func firstRows[T any](items []T, limit int, noun string, notices *Notices) []T {
+	if len(items) <= limit {
+		return items
+	}
+	notices.add("Only %s of the %s %s are shown.", humanize.Comma(int64(limit)), humanize.Comma(int64(len(items))), noun)
+	return items[:limit]
+}
+
+// searchWords splits a query. Each word is compared with every row, so they are bounded.
+func searchWords(query string) ([]string, error) {
+	const maxWords = 20
+	words := strings.Fields(strings.ToLower(query))
+	if len(words) > maxWords {
+		return nil, &Problem{http.StatusBadRequest, fmt.Sprintf("A search can have at most %d words.", maxWords)}
+	}
+	return words, nil
+}
+
+// contentError says why the content of a blob cannot be read. A retry would not help.
+type contentError string
+
+func (e contentError) Error() string { return string(e) }
+
+var errBlobTooLarge = contentError(fmt.Sprintf("it is larger than %d MiB", maxBlob>>20))
+
+// isPermanent reports whether the content itself is the cause of an error.
+func isPermanent(err error) bool {
+	var content contentError
+	return errors.As(err, &content) || errors.Is(err, sbom.ErrInvalid) || errors.Is(err, sbom.ErrTooLarge) || errors.Is(err, sbom.ErrUnsupported)
+}
+
+// whyUnreadable turns the error of reading a blob into a clause for the viewer.
+func whyUnreadable(err error) string {
+	switch {
+	case isPermanent(err):
+		return err.Error()
+	case errors.Is(err, images.ErrBlobUnknown): // A mirror has only the blobs that were pulled.
+		return "it is not stored in this registry"
+	case errors.Is(err, images.ErrManifestUnknown):
+		return "it refers to another image, which is not stored in this repository"
+	case errors.Is(err, errBusy):
+		return "the registry is busy; try again in a moment"
+	}
+	return "the storage failed; the registry's log has the reason"
+}
+
+// logStorageFailure logs the error of reading a blob, unless whyUnreadable explains it.
+func (h *Handler) logStorageFailure(err error, repository string, d digest.Digest) {
+	explained := []error{images.ErrBlobUnknown, images.ErrManifestUnknown, errBusy, context.Canceled}
+	if err != nil && !isPermanent(err) && !slices.ContainsFunc(explained, func(e error) bool { return errors.Is(err, e) }) {
+		h.opt.Logger.Warn("cannot read a blob for a page", "repository", repository, "digest", d, "error", err)
+	}
+}
+
+// withBlob passes the content of a small blob to use, which must not retain it.
+func (h *Handler) withBlob(ctx context.Context, repository string, d digest.Digest, use func(content []byte) error) (err error) {
+	defer func() { h.logStorageFailure(err, repository, d) }()
+	blob, err := h.opt.Images.Blob(ctx, repository, d)
+	if err != nil {
+		return err
+	}
+	if blob.Size > maxBlob {
+		return errBlobTooLarge
+	}
+	if h.readers.blobBytes.Acquire(ctx, blob.Size) != nil {
+		return errBusy
+	}
+	defer h.readers.blobBytes.Release(blob.Size)
+	content, r := make([]byte, blob.Size), blob.Reader(ctx, 0, -1)
+	_, err = io.ReadFull(r, content)
+	if err = errors.Join(err, r.Close()); err != nil {
+		return err
+	}
+	return use(content)
+}
+
+// decodeBlob decodes a JSON configuration into v. After an error, v may be partly filled.
+func (h *Handler) decodeBlob(ctx context.Context, repository string, d digest.Digest, v any) error {
+	return h.withBlob(ctx, repository, d, func(content []byte) error { return decodeJSON(content, v, maxConfigEntries) })
+}
+
+// decodeJSON returns nil or a contentError.
+func decodeJSON(content []byte, v any, limit int) error {
+	var syntax *json.SyntaxError
+	switch err := jsonlimit.Unmarshal(content, v, limit); {
+	case err == nil:
+		return nil
+	case errors.Is(err, jsonlimit.ErrTooManyValues):
+		return contentError("it has more than " + humanize.Comma(int64(limit)) + " entries")
+	case errors.As(err, &syntax):
+		return contentError("it is not valid JSON")
+	}
+	return contentError("one of its fields has an invalid value")
+}

@@ -1,0 +1,221 @@
+package web
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"github.com/opencontainers/image-spec/specs-go"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/semaphore"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/sbom"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+)
+
+// manifestWith returns an image manifest in the repository "app".
+func (s *site) manifestWith(config string, layers ...v1.Descriptor) v1.Manifest {
+	return v1.Manifest{
+		Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest,
+		Config: s.blob("app", []byte(config), v1.MediaTypeImageConfig), Layers: append([]v1.Descriptor{}, layers...),
+	}
+}
+
+func indexOf(children ...v1.Descriptor) v1.Index {
+	return v1.Index{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageIndex, Manifests: children}
+}
+
+// requireNotice checks that the HTML and the JSON of a page both contain a text. It
+// returns the HTML.
+func (s *site) requireNotice(path, text string) string {
+	s.t.Helper()
+	_, document := s.get(path, "Accept", "application/json")
+	require.Contains(s.t, document, text, path)
+	status, body := s.get(path)
+	require.Equal(s.t, http.StatusOK, status, body)
+	require.Contains(s.t, body, text, path)
+	return body
+}
+
+func repeat(item string, n int) string { return strings.TrimSuffix(strings.Repeat(item+",", n), ",") }
+
+func TestUnreadableConfigIsReported(t *testing.T) {
+	for reason, config := range map[string]string{
+		"it has more than 20,000 entries":        `{"history":[` + repeat("{}", maxConfigEntries) + `]}`,
+		"it is larger than 4 MiB":                `{"author":"` + strings.Repeat("a", maxBlob) + `"}`,
+		"it is not valid JSON":                   `{`,
+		"one of its fields has an invalid value": `{"config":{"Env":"A=1"}}`,
+	} {
+		s := newSite(t)
+		s.put("app", s.manifestWith(config), "ci", "1")
+		s.put("app", s.manifestWith("{}"), "ci", "2")
+		s.requireNotice("/ui/image/app:1", reason)
+		body := s.requireNotice("/ui/compare?from=app:1&to=app:2", reason)
+		require.NotContains(t, body, "Both have the same")
+	}
+}
+
+// brokenBlobs is a storage that cannot read blobs while it is broken.
+type brokenBlobs struct {
+	Images
+	broken bool
+}
+
+func (b *brokenBlobs) Blob(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error) {
+	if b.broken {
+		return nil, errors.New("the disk failed")
+	}
+	return b.Images.Blob(ctx, repository, d)
+}
+
+func TestStorageFailureIsReportedAndNotCached(t *testing.T) {
+	storage := &brokenBlobs{broken: true}
+	s := newSite(t, func(o *Options) { storage.Images, o.Images = o.Images, storage })
+	image := s.put("app", s.manifestWith("{}"), "ci", "1")
+	s.refer("app", image, bundleType, bundle(cosignPredicate))
+	s.attest("app", image, map[string]string{"https://slsa.dev/provenance/v1": built})
+	for _, text := range []string{"The configuration cannot be shown completely", "The provenance", "it was not checked, because the storage failed"} {
+		s.requireNotice("/ui/image/app:1", text)
+	}
+	storage.broken = false
+	var v Image
+	s.view("/ui/image/app:1", &v)
+	require.Empty(t, v.Notices)
+	require.NotContains(t, v.Signatures[0].Problem, "storage")
+}
+
+func TestLongListsAreCutWithANotice(t *testing.T) {
+	s := newSite(t)
+	layer := s.blob("app", []byte("layer"), v1.MediaTypeImageLayer)
+	m := s.manifestWith(`{"config":{"Env":[` + repeat(`"A=1"`, maxRows+1) + `]}}`)
+	m.Annotations = make(map[string]string)
+	for i := range maxRows + 1 {
+		m.Layers, m.Annotations[fmt.Sprint(i)] = append(m.Layers, layer), "x"
+	}
+	long := s.put("app", m, "ci", "long")
+	small := s.put("app", s.manifestWith("{}"), "ci", "small")
+	for _, list := range []string{"layers", "labels and annotations", "configuration fields"} {
+		s.requireNotice("/ui/image/app:long", "Only 1,000 of the 1,001 "+list)
+	}
+	s.requireNotice("/ui/compare?from=app:small&to=app:long", "Only 1,000 of the 1,001 differing layers")
+	s.requireNotice("/ui/compare?from=app:small&to=app:long", "Only 1,000 of the 1,002 configuration differences")
+
+	var children []v1.Descriptor
+	for range maxPlatforms {
+		children = append(children, long)
+	}
+	small.Platform = &amd64
+	s.put("app", indexOf(append(children, small)...), "ci", "index")
+	var v Image
+	s.view("/ui/image/app:index", &v)
+	require.Equal(t, Notices{"Only 100 of the 101 platforms are shown."}, v.Notices)
+	require.Equal(t, "linux/amd64", v.Selected())
+
+	for i := range maxAttached + 1 {
+		s.refer("app", small, "application/example", fmt.Sprint(i))
+	}
+	s.requireNotice("/ui/image/app:small", "Only 100 attachments were read")
+	require.NotContains(t, s.requireNotice("/ui/packages/app:small", "Only 100 attachments were read"), "No SBOM is attached")
+
+	s.put("app", struct {
+		v1.Manifest
+		Padding json.RawMessage `json:"padding"`
+	}{s.manifestWith("{}"), []byte("[" + repeat("0", maxManifestEntries) + "]")}, "ci", "huge")
+	s.requireNotice("/ui/image/app:huge", "it has more than 100,000 entries")
+
+	status, _ := s.get("/ui/packages/app:small?q=" + strings.Repeat("a+", 21))
+	require.Equal(t, http.StatusBadRequest, status)
+}
+
+func TestUnreadSBOMIsNeverAnEmptyList(t *testing.T) {
+	for reason, content := range map[string]string{
+		"its format is unknown": `{"dependencies":[{"name":"openssl"}]}`,
+		"it is XML":             `<bom/>`,
+		"it is malformed":       `{"spdxVersion":`,
+		"only the first 50000 packages were read": `{"spdxVersion":"SPDX-2.3","packages":[` + repeat(`{"name":"a"}`, sbom.MaxPackages) + `,{"name":"log4j"}]}`,
+	} {
+		s := newSite(t)
+		s.refer("app", s.put("app", s.manifestWith("{}"), "ci", "1"), "application/spdx+json", content)
+		body := s.requireNotice("/ui/packages/app:1?q=log4j", reason)
+		require.NotContains(t, body, "No package matches")
+		require.NotContains(t, body, ">0 packages")
+		require.NotContains(t, s.requireNotice("/ui/compare?from=app:1&to=app:1", reason), "the same packages")
+	}
+}
+
+func TestUnreadAttestationsAreReported(t *testing.T) {
+	s := newSite(t)
+	image := s.put("app", s.manifestWith("{}"), "ci", "1")
+	s.attest("app", image, map[string]string{"https://slsa.dev/provenance/v9": `{"origin":"x"}`})
+	s.refer("app", image, "application/vnd.in-toto+json", `{"predicate":`+spdx("1")+`}`)
+	s.requireNotice("/ui/image/app:1", "it names no source, commit, or builder")
+	require.NotContains(t, s.requireNotice("/ui/packages/app:1", "does not declare its predicate type"), "No SBOM is attached")
+}
+
+func TestCompareDoesNotCallUnreadImagesTheSame(t *testing.T) {
+	s := newSite(t)
+	image := s.put("app", s.manifestWith("{}"), "ci", "image")
+	s.put("app", indexOf(s.put("app", indexOf(image), "ci")), "ci", "nested")
+	var v Comparison
+	s.view("/ui/compare?from=app:image&to=app:nested", &v)
+	require.False(t, v.LayersCompared || v.ConfigCompared || v.PackagesCompared)
+	require.NotContains(t, s.requireNotice("/ui/compare?from=app:image&to=app:nested", "is another index"), "Both have the same")
+
+	// An empty value differs from none, and an annotation does not hide a label of its name.
+	for i, config := range []string{`{"config":{"Env":["A="],"Labels":{"l":"1"}}}`, `{"config":{"Labels":{"l":"2"}}}`} {
+		m := s.manifestWith(config)
+		m.Annotations = map[string]string{"l": "0"}
+		s.put("app", m, "ci", fmt.Sprint(i))
+	}
+	s.view("/ui/compare?from=app:0&to=app:1", &v)
+	require.Equal(t, []Difference{{"$A", `""`, ""}, {"l", "0, 1", "0, 2"}}, v.Config)
+}
+
+func TestBusyPageTimesOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		serve := limited(semaphore.NewWeighted(2), func(*request) (*page, error) {
+			time.Sleep(2 * pageTimeout)
+			return new(page), nil
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), pageTimeout)
+		defer cancel()
+		results := make(chan error)
+		for range 3 {
+			go func() {
+				_, err := serve(&request{Request: httptest.NewRequestWithContext(ctx, http.MethodGet, "/", nil)})
+				results <- err
+			}()
+		}
+		require.Equal(t, []error{errBusy, nil, nil}, []error{<-results, <-results, <-results})
+	})
+}
+
+// failingAudit has an audit log that ends with an error.
+type failingAudit struct {
+	clerk
+	err error
+}
+
+func (f *failingAudit) Events(time.Time, func(Event) bool) error { return f.err }
+
+func TestAuditLogSaysWhatItLacks(t *testing.T) {
+	for text, err := range map[string]error{"no audit log to show": access.ErrNoAuditFile, "Only 8 MiB": access.ErrAuditLimit, "could not be read": errors.New("I/O error")} {
+		newSite(t, func(o *Options) { o.Tokens = &failingAudit{err: err} }).requireNotice("/ui/access", text)
+	}
+	s := newSite(t, func(o *Options) { o.Tokens, o.SharedStorage = new(clerk), true })
+	s.requireNotice("/ui/access", "only the requests that this machine served")
+	s.requireNotice("/ui/access", "Only the newest 100")
+	var v Access
+	newSite(t, func(o *Options) { o.Tokens = new(clerk) }).view("/ui/access?n=1000", &v)
+	require.Empty(t, v.AuditNotices)
+}
