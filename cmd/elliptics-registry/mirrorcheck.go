@@ -18,13 +18,14 @@ func mirrorCheckCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check IMAGE",
 		Short: "Find out whether this machine's containerd pulls an image through a mirror",
-		Long: `Find out whether the containerd of this machine pulls an image through a mirror. It reads
-the configuration of containerd, asks the mirrors for the image as containerd would, and
-says what to change. Run it on a node; it needs no registry there, and asks no other
-servers.
+		Long: `Find out whether the containerd of this machine pulls an image through a mirror.
+containerd itself gives no sign when it ignores its mirrors and pulls from the image's
+own registry.
 
-containerd itself gives no sign when it ignores its mirrors, and pulls from the image's
-own registry.` + cli.ExitHelp,
+Run this command on a node. It reads containerd's configuration, requests the image's
+manifest from the mirrors as containerd would, and says what to change. It does not
+download layers, and cannot tell whether containerd was restarted after the last change
+to config.toml. With --hosts-dir, config.toml is not checked.` + cli.ExitHelp,
 		Example: `  elliptics-registry mirror check docker.io/library/alpine:3`,
 		Args:    cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
@@ -32,8 +33,9 @@ own registry.` + cli.ExitHelp,
 			if err != nil {
 				return cli.Usagef("%q: %w; expected an image, such as docker.io/library/alpine:3", args[0], err)
 			}
+			node := containerd.Config{HostsDirs: dirs}
 			if len(dirs) == 0 {
-				dirs, err = containerd.HostsDirs(cmd.Context(), config)
+				node, err = containerd.ReadConfig(cmd.Context(), config)
 				if errors.Is(err, exec.ErrNotFound) {
 					return cli.Usagef("containerd is not on this machine's PATH: run this on a node, or name its directories with --hosts-dir")
 				}
@@ -41,18 +43,21 @@ own registry.` + cli.ExitHelp,
 					return cli.ProblemsError{Err: err}
 				}
 			}
-			file, asked, err := containerd.FindImage(cmd.Context(), dirs, image)
+			r, err := containerd.Resolve(cmd.Context(), node, image)
 			if err != nil {
 				return cli.ProblemsError{Err: err}
 			}
-			out := cli.PrintableLines(cmd.OutOrStdout())
-			fmt.Fprintf(out, "containerd reads %s\n", file)
-			for _, a := range asked {
+			out := cmd.OutOrStdout()
+			fmt.Fprintln(out, "containerd reads", cli.Printable(r.HostsFile))
+			for _, a := range r.Attempts {
 				if a.Err == nil {
-					fmt.Fprintf(out, "%s has %s\n", a.Mirror, image)
+					fmt.Fprintln(out, cli.Printable(a.Mirror), "has", image)
 					return nil
 				}
-				fmt.Fprintf(out, "%s %v\n", a.Mirror, a.Err)
+				fmt.Fprintln(out, cli.Printable(a.Mirror), cli.Printable(a.Err.Error()))
+			}
+			if !r.FallsBack {
+				return cli.ProblemsError{Err: fmt.Errorf("containerd cannot pull %s, and does not fall back to %s", image, reference.Domain(image))}
 			}
 			return cli.ProblemsError{Err: fmt.Errorf("containerd pulls %s from %s itself", image, reference.Domain(image))}
 		}),

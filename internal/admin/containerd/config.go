@@ -1,97 +1,139 @@
-// Package containerd finds out how the containerd of this machine pulls an image: which
-// mirrors it asks, whether they have the image, and why it may ignore its configuration.
+// Package containerd predicts how the containerd of this machine pulls an image: which
+// mirrors it queries, whether they have the image, and why it may ignore its configuration.
 package containerd
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/BurntSushi/toml"
 )
 
-// imagesPlugin is what a plugin of containerd knows of registries.
-type imagesPlugin struct {
-	Registry struct {
-		ConfigPath string `toml:"config_path"`
-	} `toml:"registry"`
-	// Without this, containerd 2.1 and later take a list in config_path for one
-	// directory (github.com/containerd/containerd/issues/12808).
-	LocalPull *bool `toml:"use_local_image_pull"`
+const (
+	defaultConfigFile = "/etc/containerd/config.toml"
+	// The plugin that pulls images for Kubernetes, in containerd 1 and in containerd 2.
+	criPlugin    = "io.containerd.grpc.v1.cri"
+	imagesPlugin = "io.containerd.cri.v1.images"
+
+	dumpTimeout = 30 * time.Second
+)
+
+// Config is the part of containerd's configuration that decides which mirrors it uses.
+type Config struct {
+	// HostsDirs are the directories in which containerd looks for hosts.toml.
+	HostsDirs []string
+	// Version2 is true if containerd is known to be version 2 or later. Otherwise, a
+	// hosts.toml must also work with containerd 1.6.
+	Version2 bool
 }
 
-// HostsDirs asks the program containerd, which adds its defaults and imported files, in
-// which directories it looks for hosts.toml. An empty file stands for containerd's own
-// configuration.
-func HostsDirs(ctx context.Context, file string) ([]string, error) {
+// configFile is a config.toml, or the output of "containerd config dump".
+type configFile struct {
+	Version         int
+	DisabledPlugins []string `toml:"disabled_plugins"`
+	Plugins         map[string]struct {
+		Registry struct {
+			ConfigPath string `toml:"config_path"`
+			// Mirrors and Configs are the deprecated predecessors of hosts.toml.
+			Mirrors map[string]any
+			Configs map[string]struct{ TLS map[string]any }
+		}
+		// Without this, containerd 2.1 and later treat a list in config_path as one
+		// directory (github.com/containerd/containerd/issues/12808).
+		LocalPull *bool `toml:"use_local_image_pull"`
+	}
+}
+
+// ReadConfig has the program containerd merge a config.toml with its imports and defaults.
+// An empty file stands for containerd's default file. The error says what to change if
+// containerd would not read any hosts.toml.
+func ReadConfig(ctx context.Context, file string) (Config, error) {
 	args := []string{"config", "dump"}
 	if file != "" {
 		args = append([]string{"--config", file}, args...)
+	} else {
+		file = defaultConfigFile
 	}
-	out, err := exec.CommandContext(ctx, "containerd", args...).Output()
+	ctx, cancel := context.WithTimeout(ctx, dumpTimeout)
+	defer cancel()
+	dump, err := exec.CommandContext(ctx, "containerd", args...).Output()
 	var failed *exec.ExitError
-	if errors.As(err, &failed) {
-		return nil, fmt.Errorf("containerd config dump: %s", strings.TrimSpace(string(failed.Stderr)))
+	if errors.As(err, &failed) && len(failed.Stderr) > 0 {
+		return Config{}, fmt.Errorf("containerd config dump: %s", strings.Join(strings.Fields(string(failed.Stderr)), " "))
 	}
 	if err != nil {
-		return nil, err
+		return Config{}, fmt.Errorf("containerd config dump: %w", err)
 	}
-	return hostsDirs(out)
+	return parseDump(dump, file)
 }
 
-func hostsDirs(dump []byte) ([]string, error) {
-	var config struct {
-		Plugins struct {
-			Version2 imagesPlugin `toml:"io.containerd.grpc.v1.cri"`
-			Version3 imagesPlugin `toml:"io.containerd.cri.v1.images"`
-		} `toml:"plugins"`
+// parseDump interprets the effective configuration that containerd derived from file.
+func parseDump(dump []byte, file string) (Config, error) {
+	var effective configFile
+	if err := toml.Unmarshal(dump, &effective); err != nil {
+		return Config{}, fmt.Errorf("containerd config dump: %w", err)
 	}
-	metadata, err := toml.Decode(string(dump), &config)
-	if err != nil {
-		return nil, fmt.Errorf("containerd config dump: %w", err)
-	}
-	section, plugin := "io.containerd.grpc.v1.cri", config.Plugins.Version2
-	if metadata.IsDefined("plugins", "io.containerd.cri.v1.images") {
-		section, plugin = "io.containerd.cri.v1.images", config.Plugins.Version3
-	}
-	path := plugin.Registry.ConfigPath
-	dirs := filepath.SplitList(path)
-	wanted := fmt.Sprintf(`set config_path = "/etc/containerd/certs.d" in the section [plugins.%q.registry] of its config.toml, and restart it`, section)
-	if len(dirs) == 0 {
-		return nil, fmt.Errorf("containerd reads no hosts.toml: %s", wanted)
-	}
-	if len(dirs) > 1 && plugin.LocalPull != nil && !*plugin.LocalPull {
-		return nil, fmt.Errorf("containerd takes the list %q for one directory, and so finds no hosts.toml: %s", path, wanted)
-	}
-	return dirs, nil
-}
-
-// hostsFile returns the hosts.toml that containerd reads for a registry. It takes the
-// first directory that exists, even if that has only certificates.
-func hostsFile(dirs []string, registry string) (string, error) {
-	names := []string{registry, "_default"}
-	if name, port, ok := strings.Cut(registry, ":"); ok {
-		names = append([]string{name + "_" + port + "_"}, names...)
-	}
-	for _, dir := range dirs {
-		for _, name := range names {
-			found := filepath.Join(dir, name)
-			if _, err := os.Stat(found); errors.Is(err, fs.ErrNotExist) {
-				continue
-			} else if err != nil {
-				return "", err
-			}
-			file := filepath.Join(found, "hosts.toml")
-			if _, err := os.Stat(file); err != nil {
-				return "", fmt.Errorf("containerd finds no mirror of %s in %s: write %s", registry, found, file)
-			}
-			return file, nil
+	for _, name := range []string{"cri", criPlugin, imagesPlugin} {
+		if slices.Contains(effective.DisabledPlugins, name) {
+			return Config{}, fmt.Errorf("containerd's plugin for Kubernetes is disabled, so config_path has no effect: remove %q from disabled_plugins in %s, and restart containerd", name, file)
 		}
 	}
-	return "", fmt.Errorf("containerd has no mirror of %s: write %s", registry, filepath.Join(dirs[0], "_default", "hosts.toml"))
+	name := criPlugin
+	if _, ok := effective.Plugins[imagesPlugin]; ok || effective.Version >= 3 {
+		name = imagesPlugin
+	}
+	plugin, section := effective.Plugins[name], fmt.Sprintf("[plugins.%q.registry]", name)
+	config := Config{HostsDirs: filepath.SplitList(plugin.Registry.ConfigPath), Version2: name == imagesPlugin}
+	setPath := fmt.Sprintf(`set config_path = "/etc/containerd/certs.d" in the section %s of %s, and restart containerd`, section, file)
+
+	deprecated := ""
+	for host, c := range plugin.Registry.Configs {
+		if c.TLS != nil && !config.Version2 {
+			deprecated = fmt.Sprintf("registry.configs.%q.tls", host)
+		}
+	}
+	if len(plugin.Registry.Mirrors) > 0 {
+		deprecated = "registry.mirrors"
+	}
+	switch {
+	case deprecated != "" && len(config.HostsDirs) > 0:
+		return config, fmt.Errorf("containerd does not load its plugin for Kubernetes, because config_path and %s exclude each other: move the latter from %s to hosts.toml, and restart containerd", deprecated, file)
+	case deprecated != "":
+		return config, fmt.Errorf("containerd reads no hosts.toml, and the deprecated %s is not checked here: move it to hosts.toml, then %s", deprecated, setPath)
+	case len(config.HostsDirs) == 0:
+		if cause := whyPathIsIgnored(file, name); cause != "" {
+			return config, fmt.Errorf("containerd reads no hosts.toml, because it ignores the config_path in %s: %s, and restart containerd", file, cause)
+		}
+		return config, fmt.Errorf("containerd reads no hosts.toml: %s", setPath)
+	case len(config.HostsDirs) > 1 && plugin.LocalPull != nil && !*plugin.LocalPull:
+		return config, fmt.Errorf("containerd treats the list %q as one directory, and therefore finds no hosts.toml: %s", plugin.Registry.ConfigPath, setPath)
+	}
+	return config, nil
+}
+
+// whyPathIsIgnored returns the remedy if file sets a config_path that containerd does not
+// apply, and "" if it sets none. plugin is the name that containerd expects.
+func whyPathIsIgnored(file, plugin string) string {
+	var written configFile
+	if _, err := toml.DecodeFile(file, &written); err != nil {
+		return ""
+	}
+	for name, p := range written.Plugins {
+		switch {
+		case p.Registry.ConfigPath == "":
+		case written.Version < 2 && name == criPlugin:
+			return "add version = 2 as the first line"
+		case written.Version < 2:
+			return fmt.Sprintf("add version = 2 as the first line, rename the section to [plugins.%q.registry]", criPlugin)
+		case name != plugin:
+			return fmt.Sprintf("rename the section [plugins.%q.registry] to [plugins.%q.registry]", name, plugin)
+		}
+	}
+	return ""
 }

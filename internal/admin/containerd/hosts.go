@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net/http"
 	"net/url"
 	"os"
@@ -16,102 +17,212 @@ import (
 	"github.com/BurntSushi/toml"
 )
 
-// mirror is a server that containerd asks for images of another registry.
-type mirror struct {
-	url          *url.URL // of its API
-	capabilities []string
-	header       http.Header
-	tls          *tls.Config
+// findHostsFile returns the hosts.toml that containerd reads for a registry. containerd
+// uses the first directory that exists, even if that contains only certificates.
+func findHostsFile(dirs []string, registry string) (string, error) {
+	names := []string{registry, "_default"}
+	if i := strings.LastIndexByte(registry, ':'); i > 0 {
+		names = slices.Insert(names, 0, registry[:i]+"_"+registry[i+1:]+"_")
+	}
+	for _, dir := range dirs {
+		for _, name := range names {
+			found := filepath.Join(dir, name)
+			if _, err := os.Stat(found); errors.Is(err, fs.ErrNotExist) {
+				continue
+			} else if err != nil {
+				return "", err
+			}
+			file := filepath.Join(found, "hosts.toml")
+			if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
+				return "", fmt.Errorf("containerd finds no mirror of %s in %s: write %s", registry, found, file)
+			}
+			return file, nil
+		}
+	}
+	return "", fmt.Errorf("containerd has no mirror of %s: write %s", registry, filepath.Join(dirs[0], "_default", "hosts.toml"))
 }
 
-// oneOrMore is a string, or a list of strings.
-type oneOrMore []string
+// hostsFile is a hosts.toml. Its top-level settings apply to Server only.
+type hostsFile struct {
+	hostSettings
+	Server string                  `toml:"server"`
+	Host   map[string]hostSettings `toml:"host"`
+}
 
-func (list *oneOrMore) UnmarshalTOML(value any) error {
-	values, ok := value.([]any)
-	if !ok {
-		values = []any{value}
-	}
-	for _, v := range values {
+type hostSettings struct {
+	Capabilities []string              `toml:"capabilities"`
+	CA           stringList            `toml:"ca"`
+	Client       keyPairs              `toml:"client"`
+	SkipVerify   bool                  `toml:"skip_verify"`
+	Header       map[string]stringList `toml:"header"`
+	OverridePath bool                  `toml:"override_path"`
+}
+
+// stringList is a string, or a list of strings.
+type stringList []string
+
+func (list *stringList) UnmarshalTOML(value any) error {
+	for _, v := range asList(value) {
 		text, ok := v.(string)
 		if !ok {
-			return fmt.Errorf("%v is not a text", v)
+			return errors.New("expected a string or a list of strings")
 		}
 		*list = append(*list, text)
 	}
 	return nil
 }
 
-type mirrorConfig struct {
-	Capabilities []string             `toml:"capabilities"`
-	CA           oneOrMore            `toml:"ca"`
-	SkipVerify   bool                 `toml:"skip_verify"`
-	Header       map[string]oneOrMore `toml:"header"`
-	OverridePath bool                 `toml:"override_path"`
+// keyPairs are the files of client certificates. Each entry names either one file with
+// the certificate and the key, or two files. A key file of "" also means one file.
+type keyPairs []stringList
+
+func (pairs *keyPairs) UnmarshalTOML(value any) error {
+	for _, v := range asList(value) {
+		var files stringList
+		if err := files.UnmarshalTOML(v); err != nil {
+			return err
+		}
+		if _, isPair := v.([]any); isPair && len(files) != 2 {
+			return errors.New(`expected pairs such as [["client.crt", "client.key"]]`)
+		}
+		if len(files) == 2 && files[1] == "" {
+			files = files[:1]
+		}
+		*pairs = append(*pairs, files)
+	}
+	return nil
 }
 
-// readMirrors returns the mirrors of a hosts.toml in the order of the file, which is the
-// one in which containerd asks them.
-func readMirrors(file string) ([]mirror, error) {
-	var config struct {
-		Host map[string]mirrorConfig `toml:"host"`
+func asList(value any) []any {
+	if list, ok := value.([]any); ok {
+		return list
 	}
-	metadata, err := toml.DecodeFile(file, &config)
-	if err != nil { // containerd logs it, and goes on without the file
-		return nil, fmt.Errorf("containerd ignores %s: %w", file, err)
+	return []any{value}
+}
+
+// host is a server that containerd queries for an image.
+type host struct {
+	url          *url.URL // of its API; nil for the image's own registry
+	capabilities []string // in lower case; empty means all
+	header       http.Header
+	tls          *tls.Config
+}
+
+// readHosts returns the entries of a hosts.toml in the order in which containerd queries
+// them. The last one stands for the key server.
+func readHosts(file string, version2 bool) ([]host, error) {
+	// containerd only logs errors in the file, and pulls from the image's own registry.
+	ignored := func(err error) error { return fmt.Errorf("containerd ignores %s: %w", file, err) }
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return nil, err
 	}
-	var mirrors []mirror
-	var names []string
+	var parsed hostsFile
+	metadata, err := toml.Decode(string(text), &parsed)
+	if err != nil {
+		return nil, ignored(err)
+	}
+	var addresses []string
+	var settings []hostSettings
+	hasHostTable := false
 	for _, key := range metadata.Keys() {
-		if len(key) < 2 || key[0] != "host" || slices.Contains(names, key[1]) {
+		if name := key[len(key)-1]; !version2 && isMisspelled(name) && (len(key) == 1 || len(key) == 3) {
+			return nil, fmt.Errorf("containerd 1 ignores the key %s in %s: write %s", name, file, strings.ToLower(name))
+		}
+		if key[0] != "host" {
 			continue
 		}
-		names = append(names, key[1])
-		m, err := config.Host[key[1]].mirror(key[1], filepath.Dir(file))
-		if err != nil {
-			return nil, fmt.Errorf("%s: %s: %w", file, key[1], err)
+		if hasHostTable = true; len(key) > 1 && !slices.Contains(addresses, key[1]) {
+			addresses, settings = append(addresses, key[1]), append(settings, parsed.Host[key[1]])
 		}
-		mirrors = append(mirrors, m)
 	}
-	if len(mirrors) == 0 {
-		return nil, fmt.Errorf(`%s names no mirror: add [host."https://mirror.example.com"]`, file)
+	if !hasHostTable && !version2 && parsed.Server != "" {
+		return nil, fmt.Errorf(`containerd 1.6 ignores %s, because it has no host table: add [host."https://mirror.example.com"], or the line [host] at its end`, file)
 	}
-	return mirrors, nil
+	addresses, settings = append(addresses, parsed.Server), append(settings, parsed.hostSettings)
+
+	hosts := make([]host, len(addresses))
+	for i := range hosts {
+		if hosts[i], err = settings[i].host(addresses[i], version2); err != nil {
+			return nil, ignored(err)
+		}
+	}
+	// containerd loads the certificates of all entries before it sends a request.
+	for i := range hosts {
+		if hosts[i].tls, err = settings[i].tlsConfig(filepath.Dir(file)); err != nil {
+			return nil, fmt.Errorf("containerd cannot pull at all with %s: %w", file, err)
+		}
+	}
+	return hosts, nil
 }
 
-func (c mirrorConfig) mirror(address, dir string) (m mirror, err error) {
+// isMisspelled reports whether a key is a known one in mixed case, which our TOML parser
+// accepts and that of containerd 1 does not.
+func isMisspelled(key string) bool {
+	known := []string{"host", "server", "capabilities", "ca", "client", "skip_verify", "header", "override_path"}
+	return slices.Contains(known, strings.ToLower(key)) && key != strings.ToLower(key) && key != strings.ToUpper(key)
+}
+
+// host converts all settings except those for TLS.
+func (s *hostSettings) host(address string, version2 bool) (h host, err error) {
+	for _, name := range s.Capabilities {
+		lower := strings.ToLower(name)
+		if !slices.Contains([]string{"pull", "resolve", "push"}, lower) && (lower != "referrers" || !version2) {
+			return h, fmt.Errorf(`unknown capability %q; write capabilities = ["pull", "resolve"]`, name)
+		}
+		h.capabilities = append(h.capabilities, lower)
+	}
+	h.header = make(http.Header)
+	for name, values := range s.Header {
+		h.header[http.CanonicalHeaderKey(name)] = values
+	}
+	if address == "" {
+		return h, nil
+	}
 	if !strings.HasPrefix(address, "http") {
 		address = "https://" + address
 	}
-	if m.url, err = url.Parse(address); err != nil {
-		return m, errors.Unwrap(err)
+	if h.url, err = url.Parse(address); err != nil {
+		return h, fmt.Errorf("invalid address: %w", errors.Unwrap(err))
 	}
-	if !c.OverridePath && path.Base(m.url.Path) != "v2" {
-		m.url = m.url.JoinPath("v2")
+	h.url = &url.URL{Scheme: h.url.Scheme, Host: h.url.Host, Path: path.Clean("/" + h.url.Path)}
+	if !s.OverridePath && path.Base(h.url.Path) != "v2" {
+		h.url = h.url.JoinPath("v2")
 	}
-	m.capabilities = c.Capabilities
-	m.header = make(http.Header)
-	for name, values := range c.Header {
-		m.header[http.CanonicalHeaderKey(name)] = values
-	}
-	m.tls = &tls.Config{InsecureSkipVerify: c.SkipVerify} //nolint:gosec // as containerd does
-	if len(c.CA) == 0 {
-		return m, nil
-	}
-	if m.tls.RootCAs, err = x509.SystemCertPool(); err != nil {
-		return m, err
-	}
-	for _, name := range c.CA {
-		if !filepath.IsAbs(name) {
-			name = filepath.Join(dir, name)
+	return h, nil
+}
+
+// tlsConfig loads the certificates. Relative names are resolved against dir. Unlike the
+// registry's own files, these must be plain PEM, because containerd converts nothing.
+func (s *hostSettings) tlsConfig(dir string) (config *tls.Config, err error) {
+	resolve := func(name string) string {
+		if filepath.IsAbs(name) {
+			return name
 		}
-		pem, err := os.ReadFile(name)
+		return filepath.Join(dir, name)
+	}
+	config = &tls.Config{InsecureSkipVerify: s.SkipVerify} //nolint:gosec // The file asks for it.
+	for _, files := range s.Client {
+		pair, err := tls.LoadX509KeyPair(resolve(files[0]), resolve(files[len(files)-1]))
 		if err != nil {
-			return m, err
+			return nil, fmt.Errorf(`client %s: %w; name one file with the certificate and its key, or write client = [["client.crt", "client.key"]]`, files[0], err)
 		}
-		if !m.tls.RootCAs.AppendCertsFromPEM(pem) {
-			return m, fmt.Errorf("%s has no certificate", name)
+		config.Certificates = append(config.Certificates, pair)
+	}
+	if len(s.CA) == 0 {
+		return config, nil
+	}
+	if config.RootCAs, err = x509.SystemCertPool(); err != nil {
+		return nil, err
+	}
+	for _, name := range s.CA {
+		pem, err := os.ReadFile(resolve(name))
+		if err != nil {
+			return nil, fmt.Errorf("ca: %w", err)
+		}
+		if !config.RootCAs.AppendCertsFromPEM(pem) {
+			return nil, fmt.Errorf("ca: %s contains no certificate in PEM; save it as ASCII text without a byte-order mark", resolve(name))
 		}
 	}
-	return m, nil
+	return config, nil
 }

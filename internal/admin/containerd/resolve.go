@@ -4,9 +4,11 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"mime"
 	"net/http"
 	"net/url"
 	"slices"
@@ -17,87 +19,167 @@ import (
 	"oras.land/oras-go/v2/registry/remote/auth"
 )
 
-// patience is how long a mirror may take to answer: it may have to ask upstream.
-const patience = 30 * time.Second
+const (
+	// requestTimeout is long because a mirror may have to query its upstream registry.
+	requestTimeout = 30 * time.Second
+	maxErrorBody   = 64 << 10
+)
 
-// mediaTypes are the manifests that containerd accepts.
-const mediaTypes = "application/vnd.oci.image.index.v1+json, application/vnd.docker.distribution.manifest.list.v2+json, " +
-	"application/vnd.oci.image.manifest.v1+json, application/vnd.docker.distribution.manifest.v2+json"
-
-var errLogin = errors.New("refuses to serve it without a login: containerd has none for mirrors, so let anonymous clients pull it")
-
-// Asked is what a mirror answered.
-type Asked struct {
-	Mirror string // its address
-	Err    error  // why containerd does not get the image there
+// manifestTypes are the media types that containerd accepts.
+var manifestTypes = []string{
+	"application/vnd.oci.image.index.v1+json", "application/vnd.docker.distribution.manifest.list.v2+json",
+	"application/vnd.oci.image.manifest.v1+json", "application/vnd.docker.distribution.manifest.v2+json",
 }
 
-// FindImage asks the mirrors that containerd would ask for an image, such as
-// docker.io/library/alpine:3, until one has it, and never the image's own registry. It
-// returns the hosts.toml that names them.
-func FindImage(ctx context.Context, hostsDirs []string, image reference.Named) (file string, asked []Asked, err error) {
-	file, err = hostsFile(hostsDirs, reference.Domain(image))
-	if err != nil {
-		return "", nil, err
+var (
+	errLogin       = errors.New("refuses to serve it without a login: containerd has no credentials for mirrors, so allow anonymous pulls")
+	errNotManifest = errors.New("instead of a manifest: check that this is the address of a registry")
+)
+
+// Attempt is the result of querying one mirror.
+type Attempt struct {
+	Mirror string // its address
+	Err    error  // why containerd does not get the image from it; nil if it does
+}
+
+// Resolution describes how containerd looks for an image.
+type Resolution struct {
+	HostsFile string
+	// Attempts has at least one entry. Only the last one can be a success.
+	Attempts []Attempt
+	// FallsBack is true if containerd goes on to query the image's own registry.
+	FallsBack bool
+}
+
+// Resolve queries the mirrors that containerd would query for an image, such as
+// docker.io/library/alpine:3, until one has its manifest. It does not follow containerd's
+// fallback to the image's own registry. The error says why containerd uses no mirror.
+func Resolve(ctx context.Context, config Config, image reference.Named) (r Resolution, err error) {
+	registry := reference.Domain(image)
+	if r.HostsFile, err = findHostsFile(config.HostsDirs, registry); err != nil {
+		return r, err
 	}
-	mirrors, err := readMirrors(file)
+	mirrors, err := readHosts(r.HostsFile, config.Version2)
 	if err != nil {
-		return file, nil, err
+		return r, err
+	}
+	if r.FallsBack = mirrors[len(mirrors)-1].isUpstream(registry); r.FallsBack {
+		mirrors = mirrors[:len(mirrors)-1]
+	}
+	if len(mirrors) == 0 {
+		return r, fmt.Errorf(`%s names no mirror: add [host."https://mirror.example.com"]`, r.HostsFile)
 	}
 	for _, m := range mirrors {
-		err := m.find(ctx, image)
-		asked = append(asked, Asked{strings.TrimSuffix(m.url.String(), "/v2"), err})
-		if err == nil {
+		if m.url == nil {
+			return r, fmt.Errorf(`%s has a host without an address: write [host."https://mirror.example.com"]`, r.HostsFile)
+		}
+		err := m.resolve(ctx, image)
+		r.Attempts = append(r.Attempts, Attempt{strings.TrimSuffix(m.url.String(), "/v2"), err})
+		if err == nil || errors.Is(err, errNotManifest) { // containerd accepts any response with status 200.
+			r.FallsBack = false
 			break
 		}
 	}
-	return file, asked, nil
+	return r, nil
 }
 
-// find resolves an image as containerd does. Mirrors get no login, except in a header.
-func (m *mirror) find(ctx context.Context, image reference.Named) error {
-	if len(m.capabilities) > 0 && !slices.Contains(m.capabilities, "resolve") {
-		return errors.New(`is not asked for tags: add "resolve" to its capabilities`)
+// isUpstream reports whether a host is a registry itself rather than a mirror of it.
+func (h *host) isUpstream(registry string) bool {
+	if h.url == nil {
+		return true
 	}
+	name := strings.TrimSuffix(h.url.Host, ":443")
+	return name == registry || name == "docker.io" || strings.HasSuffix(name, ".docker.io")
+}
+
+// resolve requests the manifest of an image as containerd does.
+func (h *host) resolve(ctx context.Context, image reference.Named) error {
 	var version string
+	needed := []string{"pull"}
 	switch image := reference.TagNameOnly(image).(type) {
 	case reference.Digested:
 		version = string(image.Digest())
 	case reference.Tagged:
-		version = image.Tag()
+		version, needed = image.Tag(), append(needed, "resolve")
 	}
-	u := m.url.JoinPath(reference.Path(image), "manifests", version)
-	u.RawQuery = "ns=" + reference.Domain(image)
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	for _, name := range needed {
+		if len(h.capabilities) > 0 && !slices.Contains(h.capabilities, name) {
+			return fmt.Errorf("is skipped: add %q to its capabilities", name)
+		}
+	}
+	u := h.url.JoinPath(reference.Path(image), "manifests", version)
+	if u.Host != reference.Domain(image) {
+		u.RawQuery = url.Values{"ns": {reference.Domain(image)}}.Encode()
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodHead, u.String(), http.NoBody)
+	head, err := h.request(ctx, http.MethodHead, u)
 	if err != nil {
-		return err
+		return explainTransportError(err)
 	}
-	req.Header = m.header.Clone()
-	req.Header.Set("Accept", mediaTypes)
-	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: m.tls}
+	if head.status != http.StatusOK && head.status != http.StatusNotFound {
+		// Only GET returns the reason. containerd itself retries with GET after status 405.
+		if get, err := h.request(ctx, http.MethodGet, u); err == nil && (get.status == head.status || head.status == http.StatusMethodNotAllowed) {
+			head = get
+		}
+	}
+	return h.explainResponse(head, reference.Domain(image))
+}
+
+// response is a response with the start of its body.
+type response struct {
+	status    int
+	mediaType string
+	body      []byte
+}
+
+// request sends a request without credentials, unless hosts.toml has a header with some.
+func (h *host) request(ctx context.Context, method string, u *url.URL) (r response, err error) {
+	req, err := http.NewRequestWithContext(ctx, method, u.String(), http.NoBody)
+	if err != nil {
+		return r, err
+	}
+	req.Header = h.header.Clone()
+	req.Header.Set("Accept", strings.Join(manifestTypes, ", "))
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: h.tls}
 	defer transport.CloseIdleConnections()
 	resp, err := (&auth.Client{Client: &http.Client{Transport: transport}}).Do(req)
 	if err != nil {
-		return explain(err)
+		return r, err
 	}
 	defer resp.Body.Close()
-	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, 64<<10))
-	switch resp.StatusCode {
-	case http.StatusOK:
-		return nil
-	case http.StatusUnauthorized, http.StatusForbidden:
-		return errLogin
-	case http.StatusNotFound:
-		return fmt.Errorf("does not have it: see whether it mirrors %s, and whether the image exists", reference.Domain(image))
-	default:
-		return fmt.Errorf("answers with status %s", resp.Status)
-	}
+	r.status = resp.StatusCode
+	r.mediaType, _, _ = mime.ParseMediaType(resp.Header.Get("Content-Type"))
+	r.body, _ = io.ReadAll(io.LimitReader(resp.Body, maxErrorBody)) // The body only improves a message.
+	return r, nil
 }
 
-// explain says what to change when a mirror cannot be asked.
-func explain(err error) error {
+// explainResponse returns nil if containerd can use a response, and otherwise the remedy.
+func (h *host) explainResponse(r response, registry string) error {
+	switch {
+	case r.status == http.StatusOK && slices.Contains(manifestTypes, r.mediaType):
+		return nil
+	case r.status == http.StatusOK:
+		return fmt.Errorf("responds with %q %w", r.mediaType, errNotManifest)
+	case r.status == http.StatusUnauthorized && h.header.Get("Authorization") != "":
+		return errors.New("rejects the Authorization header in hosts.toml: correct it, or remove it and allow anonymous pulls")
+	case r.status == http.StatusUnauthorized:
+		return errLogin
+	case r.status == http.StatusNotFound:
+		return fmt.Errorf("does not have it: see whether it mirrors %s, and whether the image exists", registry)
+	case r.status == http.StatusBadRequest && h.url.Scheme == "http" && strings.Contains(string(r.body), "HTTPS"):
+		return errors.New("expects TLS: write https:// before its name")
+	}
+	var body struct{ Errors []struct{ Message string } }
+	reason := http.StatusText(r.status)
+	if json.Unmarshal(r.body, &body) == nil && len(body.Errors) > 0 {
+		reason = strings.Join(strings.Fields(body.Errors[0].Message), " ")
+	}
+	return fmt.Errorf("responds with status %d: %.500s", r.status, reason)
+}
+
+// explainTransportError adds the remedy to the error of a request that got no response.
+func explainTransportError(err error) error {
 	var unknown x509.UnknownAuthorityError
 	var name x509.HostnameError
 	var plain tls.RecordHeaderError
@@ -105,15 +187,15 @@ func explain(err error) error {
 	case errors.Is(err, auth.ErrBasicCredentialNotFound):
 		return errLogin
 	case errors.As(err, &unknown):
-		return errors.New("has a certificate that is not trusted: name that of its authority as ca")
+		return errors.New(`has an untrusted certificate: set ca = "/path/to/ca.crt" in its section of hosts.toml`)
 	case errors.As(err, &name):
 		return fmt.Errorf("has a certificate for another name: %w", name)
 	case errors.As(err, &plain), errors.Is(err, http.ErrSchemeMismatch):
-		return errors.New("has no TLS: write http:// before its name")
+		return errors.New("does not use TLS: write http:// before its name")
 	}
 	var request *url.Error
 	if errors.As(err, &request) {
 		err = request.Err
 	}
-	return fmt.Errorf("cannot be asked: %w", err)
+	return fmt.Errorf("cannot be queried: %w", err)
 }
