@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
 // updateAttempts is the default number of attempts of Update.
@@ -45,12 +46,10 @@ func (s *Session) Update(ctx context.Context, key Key, attempts int, change func
 		if done || attempt == attempts {
 			return results, s.checkResults("update", key, results)
 		}
-		select {
-		case <-time.After(jitter(pause)):
-			pause = min(2*pause, 200*time.Millisecond)
-		case <-ctx.Done():
-			return results, fmt.Errorf("update %s: %w", key.Short(), context.Cause(ctx))
+		if err := sleep.For(ctx, jitter(pause)); err != nil {
+			return results, fmt.Errorf("update %s: %w", key.Short(), err)
 		}
+		pause = min(2*pause, 200*time.Millisecond)
 	}
 }
 

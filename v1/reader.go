@@ -9,6 +9,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
 // pieceSize is the number of bytes that one request reads. It is a multiple of
@@ -199,12 +200,10 @@ func (f *fetcher) fetch(ctx context.Context, offset, size int64) (rec *elliptics
 		if elliptics.Retry(err) == wire.RetryNever {
 			return nil, err
 		}
-		select {
-		case <-time.After(pause):
-			pause *= 2
-		case <-ctx.Done():
-			return nil, context.Cause(ctx)
+		if err := sleep.For(ctx, pause); err != nil {
+			return nil, err
 		}
+		pause *= 2
 	}
 	return nil, err
 }

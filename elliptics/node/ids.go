@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/atomicfile"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
@@ -91,19 +92,7 @@ func readFile(name string) ([]byte, error) {
 
 // writeFile replaces a small file atomically.
 func writeFile(name string, b []byte) error {
-	tmp, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+".*.tmp")
-	if err != nil {
-		return err
-	}
-	defer func() { _ = os.Remove(tmp.Name()) }() // fails after the rename
-	_, err = tmp.Write(b)
-	if err == nil {
-		err = tmp.Sync()
-	}
-	if err = errors.Join(err, tmp.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(tmp.Name(), name); err != nil {
+	if err := atomicfile.Write(name, b, 0o600); err != nil {
 		return err
 	}
 	return syncDir(filepath.Dir(name))

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
 const (
@@ -40,10 +42,8 @@ func (s *Store) compactor() {
 	told := false // whether a full disk was logged
 	for {
 		s.diskReserve.refill()
-		select {
-		case <-ctx.Done():
+		if sleep.For(ctx, compactInterval) != nil {
 			return
-		case <-time.After(compactInterval):
 		}
 		percent, rate := int64(compactBelow), int64(compactRate)
 		if s.almostFull() {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
@@ -47,9 +48,7 @@ func (j *Journal[S]) tidyLater() {
 	s.groups.Life.Start(delay+s.opt.Timeout, func(ctx context.Context) {
 		length := uint64(0)
 		defer func() { done(length) }()
-		select {
-		case <-time.After(delay):
-		case <-ctx.Done():
+		if sleep.For(ctx, delay) != nil {
 			return
 		}
 		var err error

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
@@ -182,10 +183,8 @@ func (s *Store) Retry(ctx context.Context, op, name string, f func(ts format.Tim
 		if !errors.Is(err, replica.ErrStale) {
 			return pathError(op, name, err)
 		}
-		select {
-		case <-time.After(ts.Spread(time.Millisecond << min(attempt, 8))):
-		case <-ctx.Done():
-			return pathError(op, name, context.Cause(ctx))
+		if err := sleep.For(ctx, ts.Spread(time.Millisecond<<min(attempt, 8))); err != nil {
+			return pathError(op, name, err)
 		}
 	}
 	return pathError(op, name, replica.ErrConcurrent)
