@@ -14,7 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
 )
 
-// backend is one directory of records, open or not.
+// backend is one directory of records, which may be enabled or disabled.
 type backend struct {
 	node  *Node
 	id    uint32
@@ -23,23 +23,23 @@ type backend struct {
 	queue *keyQueue
 
 	readOnly  atomic.Bool
-	delay     atomic.Int64 // time.Duration before each request
-	prefix    string       // of the names of its files
-	control   sync.Mutex   // one change of the backend at a time
+	delay     atomic.Int64 // artificial delay before each request, as a time.Duration
+	prefix    string       // absolute directory, prepended to file names in replies
+	control   sync.Mutex   // serializes state changes of the backend
 	iterators iterators
 
-	replicator atomic.Pointer[nodelink.Replicator] // nil: the group's changes are made here alone
+	replicator atomic.Pointer[nodelink.Replicator] // nil unless the group is replicated
 
 	mu       sync.Mutex
 	store    *engine.Store // nil: disabled or closing
-	users    int           // of the store, which is closed without users
-	unused   sync.Cond     // users is 0
+	users    int           // reference count of store
+	unused   sync.Cond     // signaled when users reaches 0
 	ids      []wire.ID
 	state    wire.BackendState
-	started  time.Time // of the last opening
+	started  time.Time // when the backend was last opened
 	startErr wire.Status
-	compact  context.CancelFunc // while a requested compaction is running
-	reopened time.Time          // last time, because of a damaged index; guarded by control
+	compact  context.CancelFunc // non-nil while a requested compaction is running
+	reopened time.Time          // when a corrupted index last caused a reopen; guarded by control
 }
 
 func newBackend(n *Node, cfg Backend) *backend {
@@ -150,7 +150,7 @@ func (b *backend) acquire() *engine.Store {
 	return b.store
 }
 
-// hold is acquire for a caller that already uses the store.
+// hold adds a reference for a caller that has already acquired the store.
 func (b *backend) hold() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -176,8 +176,8 @@ func (b *backend) announced() []wire.ID {
 	return b.ids
 }
 
-// backendFor returns and acquires the backend for a request: the one that it
-// names, or the owner of its ID in its group.
+// backendFor acquires the backend for a request. That is the backend named in the header,
+// or else the one that owns the ID in the request's group.
 func (n *Node) backendFor(h *wire.Header) (*backend, *engine.Store) {
 	var b *backend
 	if h.Flags&wire.FlagDirectBackend != 0 {

@@ -9,8 +9,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// backendControl changes a backend and responds with its new state. If the change
-// is refused, the status follows the state. Only changed IDs survive a restart.
+// backendControl executes BACKEND_CONTROL and replies with the new state of the backend.
+// If the change is refused, an error packet follows that reply. Only changes of IDs
+// survive a restart.
 func backendControl(r *request) wire.Status {
 	n := r.conn.node
 	var ask wire.BackendControl
@@ -45,8 +46,8 @@ func backendControl(r *request) wire.Status {
 	return s
 }
 
-// maxDelay is longer than the timeout of any client. Disabling a backend waits
-// for delayed requests.
+// maxDelay limits the artificial delay, because disabling a backend waits for delayed
+// requests. It is longer than the timeout of any client.
 const maxDelay = time.Minute
 
 // change executes a command; b.control must be locked.
@@ -107,8 +108,8 @@ func (b *backend) disable() wire.Status {
 	return wire.OK
 }
 
-// minReopenInterval prevents a disk that damages everything from interrupting the
-// backend again and again.
+// minReopenInterval limits how often a failing disk can interrupt the backend with a
+// rebuild of the index.
 const minReopenInterval = time.Hour
 
 // reopenDamaged reopens a backend with a damaged index, which rebuilds the index.
@@ -165,7 +166,7 @@ func (b *backend) startCompaction() wire.Status {
 	case b.compact != nil:
 		return wire.ErrAlready
 	}
-	ctx, cancel := context.WithCancel(b.node.life)
+	ctx, cancel := context.WithCancel(b.node.ctx)
 	b.compact = cancel
 	b.users++
 	store := b.store

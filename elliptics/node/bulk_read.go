@@ -14,11 +14,11 @@ func bulkRead(r *request) wire.Status {
 		if err := r.io.Decode(attrs); err != nil {
 			return wire.ErrInvalid
 		}
-		if !r.takeTurn() {
+		if !r.acquireSlot() {
 			break
 		}
 		p, s := r.readRecord(&r.io)
-		r.endTurn()
+		r.releaseSlot()
 		p.hdr = r.answer()
 		p.hdr.Command = wire.CmdRead
 		p.hdr.Status = s

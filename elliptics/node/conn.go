@@ -20,9 +20,8 @@ const (
 	// receiveTimeout is how long each receiveStep bytes of a payload may take.
 	receiveTimeout = 60 * time.Second
 	receiveStep    = 64 << 10
-	// After an oversized request, input is drained for a limited time and size
-	// before the connection is closed: closing it with unread bytes would discard
-	// the response.
+	// After an oversized request, input is drained for a limited time and size before the
+	// connection is closed. Closing it with unread bytes would discard the reply.
 	drainTimeout = time.Second
 	maxDrain     = 1 << 20
 )
@@ -32,58 +31,57 @@ type conn struct {
 	node *Node
 	nc   net.Conn
 	out  *outbox
-	addr wire.Addr // of the node, as this client knows it
-	name string    // of the client, for logs
+	addr wire.Addr // the node's address as this client sees it
+	name string    // identifies the client in logs
 
-	// shares provides the memory for payloads. A peer is an untrusted connection
+	// budgets provides the memory for payloads. external is set for untrusted connections
 	// from outside the process.
-	shares *shares
-	peer   bool
+	budgets  *budgets
+	external bool
 
 	v3             atomic.Bool // the client uses protocol 3.0
-	receivedPacket atomic.Bool // at least one complete packet
-	since          int64       // start, by clock
+	receivedPacket atomic.Bool // at least one complete packet has arrived
+	since          int64       // when the connection was accepted; see clock
 
-	// keepsUp is set once the peer has proved to be fast enough, see known.
+	// keepsUp is set once the client has proved to be fast enough; see isFast.
 	keepsUp  atomic.Bool
 	incoming pace
 	// longRead is held while a long record is read for this connection, so that a
 	// client cannot occupy all lanes.
 	longRead chan struct{}
 
-	// notify is set once the node's IDs were sent to the client, which then needs
-	// all changes. notifying keeps the notifications in the order of the changes:
-	// it is held from reading the IDs until they are queued.
+	// notify is set once the node's IDs were sent to the client, which must then be told
+	// of every change. notifying keeps the notifications in order: it is held from
+	// reading the IDs until they are queued.
 	notify    atomic.Bool
 	notifying sync.Mutex
 
-	// reading ends when the connection does, or when the node stops reading from
-	// it.
+	// reading is canceled when the connection closes or the node stops reading from it.
 	reading context.Context
 	stop    context.CancelFunc
-	// alive ends when responses are no longer possible: with the connection, or
-	// with the node.
+	// alive is canceled when replies can no longer be sent, because the connection or the
+	// node has closed.
 	alive  context.Context
 	cancel context.CancelFunc
 
 	mu       sync.Mutex
 	stopping bool
-	yielding bool // the reader must release its memory
+	yielding bool // the reader must release its buffer
 
-	// Used by the reader only.
-	br       *bufio.Reader // nil until the first header: a silent client needs little memory
+	// Only the reader uses the fields below.
+	br       *bufio.Reader // allocated after the first header, so that a silent client needs little memory
 	head     [wire.HeaderSize]byte
 	gathered gathered
 }
 
 func newConn(n *Node, nc net.Conn, addr wire.Addr) *conn {
-	c := &conn{node: n, nc: nc, addr: addr, name: nameOf(nc), since: clock(), shares: n.inside, longRead: make(chan struct{}, 1)}
+	c := &conn{node: n, nc: nc, addr: addr, name: nameOf(nc), since: clock(), budgets: n.internal, longRead: make(chan struct{}, 1)}
 	c.reading, c.stop = context.WithCancel(context.Background())
-	c.alive, c.cancel = context.WithCancel(n.life)
+	c.alive, c.cancel = context.WithCancel(n.ctx)
 	if nc.RemoteAddr().Network() != "pipe" {
-		c.peer, c.shares = true, n.peers
+		c.external, c.budgets = true, n.external
 	}
-	c.out = newOutbox(nc, c.peer, c.cancel)
+	c.out = newOutbox(nc, c.external, c.cancel)
 	return c
 }
 
@@ -113,7 +111,7 @@ func (c *conn) serve() {
 var (
 	errTooLarge        = errors.New("request is too large")
 	errUnsupportedPeer = errors.New("unsupported client or server")
-	errYielded         = errors.New("released the memory of a payload")
+	errYielded         = errors.New("the payload was skipped to free its buffer")
 )
 
 func (c *conn) read() error {
@@ -171,7 +169,7 @@ func (c *conn) read() error {
 			return errUnsupportedPeer
 		}
 		if r.hdr.Command == wire.CmdJoin {
-			// An embedded node cannot be part of a cluster.
+			// An embedded node cannot join a cluster of dnet_ioserv servers.
 			c.node.log.Warn("closing the connection of a server that wants to join: an embedded node is not part of a cluster", "server", c.name)
 			r.end()
 			r.recycle()

@@ -155,12 +155,12 @@ func TestClientLeaves(t *testing.T) {
 // requireNothingLent waits until all payload memory was given back.
 func requireNothingLent(t testing.TB, n *Node) {
 	t.Helper()
-	for _, m := range []*memory{n.inside.requests, n.inside.answers, n.tables,
-		n.peers.requests, n.peers.answers, n.peers.small, n.peers.newPeers, n.peers.huge, n.peers.newPeerAnswers} {
+	for _, m := range []*memory{n.internal.requests, n.internal.replies, n.tables,
+		n.external.requests, n.external.replies, n.external.small, n.external.newRequests, n.external.huge, n.external.newReplies} {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
-		require.NoError(t, m.lent.Acquire(ctx, m.limit), "memory is still lent")
-		m.lent.Release(m.limit)
+		require.NoError(t, m.inUse.Acquire(ctx, m.limit), "memory is still lent")
+		m.inUse.Release(m.limit)
 	}
 }
 

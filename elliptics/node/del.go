@@ -5,7 +5,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// del removes the record of the header's id, committed or not.
+// del executes DEL: it removes the record with the header's ID, whether it is committed or not.
 func del(r *request) wire.Status {
 	if !r.hasAttr {
 		return wire.ErrInvalid
@@ -20,7 +20,7 @@ func del(r *request) wire.Status {
 	if err != nil {
 		return r.conn.node.statusOf(r, err)
 	}
-	return r.settle(commit)
+	return r.awaitDurable(commit)
 }
 
 func (r *request) remove() (*engine.Commit, error) {
@@ -32,7 +32,7 @@ func (r *request) remove() (*engine.Commit, error) {
 
 // remove deletes a record of any kind.
 func (n *Node) remove(store *engine.Store, id wire.ID) (*engine.Commit, error) {
-	return store.Update(n.life, engine.Key(id), func(old *engine.Snapshot) (*engine.Change, error) {
+	return store.Update(n.ctx, engine.Key(id), func(old *engine.Snapshot) (*engine.Change, error) {
 		if old == nil {
 			return nil, wire.ErrNotFound
 		}
@@ -45,17 +45,17 @@ func (r *request) isReadOnly() bool {
 	return r.backend.readOnly.Load() || r.conn.node.readOnly.Load()
 }
 
-// settle releases the key and waits until a change is durable.
-func (r *request) settle(commit *engine.Commit) wire.Status {
+// awaitDurable unlocks the key and waits until the change is durable.
+func (r *request) awaitDurable(commit *engine.Commit) wire.Status {
 	r.unlock()
 	n := r.conn.node
-	return settled(n.statusOf(r, commit.Wait(n.life)))
+	return commitStatus(n.statusOf(r, commit.Wait(n.ctx)))
 }
 
-// settled returns the status of a change that was waited for.
-func settled(s wire.Status) wire.Status {
+// commitStatus adjusts the status of a change that is already in the log.
+func commitStatus(s wire.Status) wire.Status {
 	if s == wire.ErrAgain {
-		return wire.ErrIO // The change may still succeed, which ErrAgain would deny.
+		return wire.ErrIO // the change may still take effect, but ErrAgain promises that it did not
 	}
 	return s
 }

@@ -20,12 +20,12 @@ type command struct {
 	acks    acks
 }
 
-// acks says when a command without a response is acknowledged.
+// acks specifies when a command that sends no reply is acknowledged.
 type acks uint8
 
 const (
-	acksIfAsked  acks = iota // with NEED_ACK
-	acksFailures             // failures always, success with NEED_ACK
+	acksIfAsked  acks = iota // only if the request has NEED_ACK
+	acksFailures             // always on failure, and on success with NEED_ACK
 	acksAlways
 )
 
@@ -60,7 +60,7 @@ func hasIOAttr(c wire.Command) bool {
 	return c == wire.CmdWrite || c == wire.CmdRead || c == wire.CmdDel || c == wire.CmdReadRange
 }
 
-// isIndexes reports whether the 3.0 protocol lacks the command.
+// isIndexes reports whether c is a secondary-index command, which protocol 3.0 does not have.
 func isIndexes(c wire.Command) bool {
 	return c == wire.CmdIndexesUpdate || c == wire.CmdIndexesInternal || c == wire.CmdIndexesFind
 }
@@ -68,7 +68,7 @@ func isIndexes(c wire.Command) bool {
 // dispatch queues or starts a request. It never waits for other requests.
 func (n *Node) dispatch(r *request) {
 	r.began = time.Now()
-	if !r.conn.peer {
+	if !r.conn.external {
 		n.ownRequest.Store(clock())
 	}
 	r.cmd = commands[r.hdr.Command]
@@ -120,8 +120,8 @@ func (n *Node) start(do func()) {
 // maxIdle limits the idle goroutines.
 const maxIdle = 64
 
-// work calls do and then other functions, because its stack has already grown: a
-// new goroutine would have to grow one for each.
+// work calls do and then waits for more functions. Reusing the goroutine avoids growing a
+// new stack for each request.
 func (n *Node) work(do func()) {
 	for {
 		do()
@@ -166,14 +166,14 @@ func (r *request) delay() time.Duration {
 	return d
 }
 
-// wait waits for d, but not longer than the client waits for the answer.
+// wait sleeps for d, or until the node stops reading from the connection.
 func (r *request) wait(d time.Duration) {
 	ctx, cancel := context.WithTimeout(r.conn.reading, d)
 	defer cancel()
 	<-ctx.Done()
 }
 
-// pause waits for d, but not longer than the node runs.
+// pause sleeps for d, or until the node stops.
 func (n *Node) pause(d time.Duration) {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -183,7 +183,7 @@ func (n *Node) pause(d time.Duration) {
 	}
 }
 
-// statusOf returns the status that reports an error of the store to a client.
+// statusOf converts an engine error to the status for the client, and logs unexpected errors.
 func (n *Node) statusOf(r *request, err error) wire.Status {
 	var s wire.Status
 	switch {
@@ -200,7 +200,7 @@ func (n *Node) statusOf(r *request, err error) wire.Status {
 	case errors.Is(err, engine.ErrReadOnly):
 		s = wire.ErrReadOnly
 	case errors.Is(err, engine.ErrClosed), errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
-		return wire.ErrAgain // the node or the backend is closing, or who has asked is gone
+		return wire.ErrAgain // the node or the backend is closing, or the client has disconnected
 	default:
 		s = wire.ErrIO
 	}

@@ -8,15 +8,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// Fault says how a request is spoiled, for tests of clients (see
-// Config.Intercept). The zero Fault leaves it alone. Of the fields that
-// contradict each other the first one counts.
+// Fault describes a fault to inject into a request, for tests of clients (see
+// Config.Intercept). The zero Fault does nothing. If fields conflict, the one declared
+// first wins.
 type Fault struct {
 	Delay time.Duration // wait before the execution; later requests for the key wait too
 
 	Drop   bool        // neither execute nor answer
 	Reset  bool        // reset the connection instead of executing
-	Status wire.Status // answer this instead of executing
+	Status wire.Status // reply with this status instead of executing
 
 	DropAnswer  bool          // execute, do not answer
 	ResetAnswer bool          // execute, and reset the connection instead of answering
@@ -97,7 +97,7 @@ func (p *packet) encode() ([]byte, error) {
 	return b, err
 }
 
-// slowBytes are sent one by one, or all at once without a pause.
+// slowBytes sends its bytes one at a time with a pause, or all at once if the pause is zero.
 type slowBytes struct {
 	b     []byte
 	pause time.Duration
@@ -119,7 +119,7 @@ func (s *slowBytes) writeTo(write func(...[]byte) error) error {
 
 func (s *slowBytes) free() {}
 
-var errReset = errors.New("connection reset on demand")
+var errReset = errors.New("connection reset by an injected fault")
 
 // reset breaks the connection without an orderly end.
 func (c *conn) reset() {

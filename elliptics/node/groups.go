@@ -49,8 +49,8 @@ func readGroups(dir string) (h groupList, err error) {
 	return h, nil
 }
 
-// check returns an error for a group that would start empty although it existed
-// before, or although there are only other groups.
+// check returns an error if a requested group would start empty although it existed
+// before, or although the directory holds only other groups.
 func (h groupList) check(dir string, asked []uint32, acceptLoss bool, log *slog.Logger) error {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
@@ -95,14 +95,14 @@ func isDir(path string) bool {
 	return err == nil && info.IsDir()
 }
 
-// moveAside renames whatever has the name of a group's directory, such as a file,
-// or a link to a missing disk.
+// moveAside renames anything that occupies the name of a group's directory, such as a
+// file or a dangling link.
 func moveAside(path string, log *slog.Logger) error {
 	if _, err := os.Lstat(path); err != nil {
 		return nil
 	}
 	kept := fmt.Sprintf("%s.%s", path, time.Now().UTC().Format("20060102T150405.000"))
-	log.Warn("renamed the file in the place of a group's directory", "was", path, "is", kept)
+	log.Warn("renamed a file that had the name of a group's directory", "was", path, "is", kept)
 	return os.Rename(path, kept)
 }
 

@@ -116,7 +116,7 @@ func hostiles() []hostile {
 		}},
 		{"iterates and reads nothing", func(nc net.Conn) error {
 			ask := start(wire.IteratorData)
-			for range 2 * maxPeerIterators {
+			for range 2 * maxExternalIterators {
 				p := ask.Append(nil)
 				if err := sendTo(nc, iteratorHeader(), len(p), p); err != nil {
 					return err

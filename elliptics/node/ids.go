@@ -17,10 +17,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// idsFile contains the IDs of a backend, 64 bytes each, like the file of this
-// name in a real backend's history directory. Without it, the backend would move
-// on the ring of its group, and clients would ask the wrong backends. So idsCopy
-// has the same content with a CRC-32C, and takes precedence while that is valid.
+// idsFile contains the ring positions of a backend, 64 bytes each, like the file of this
+// name in dnet_ioserv's history directory. If it were lost, the backend would move on the
+// ring, and clients would query the wrong backends. idsCopy therefore holds the same
+// content with a CRC-32C, and takes precedence if that is valid.
 const (
 	idsFile = "ids"
 	idsCopy = "ids.copy"
@@ -39,10 +39,10 @@ func loadIDs(dir string, log *slog.Logger) ([]wire.ID, error) {
 	copied, _ := readFile(filepath.Join(dir, idsCopy))
 	n := len(copied) - crc32.Size
 	intact := n > 0 && crc32.Checksum(copied[:n], castagnoli) == binary.LittleEndian.Uint32(copied[n:])
-	mend := !intact
+	repair := !intact
 	if intact && !bytes.Equal(b, copied[:n]) {
-		log.Warn("the IDs of a backend differ from their copy; using the copy. To use the others, remove the copy", "file", name, "copy", idsCopy, "error", err)
-		b, err, mend = copied[:n], nil, true
+		log.Warn("the ids file of a backend differs from its checksummed copy; using the copy. To use the ids file instead, remove the copy", "file", name, "copy", idsCopy, "error", err)
+		b, err, repair = copied[:n], nil, true
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		ids := make([]wire.ID, 1)
@@ -59,7 +59,7 @@ func loadIDs(dir string, log *slog.Logger) ([]wire.ID, error) {
 	for i := range ids {
 		copy(ids[i][:], b[i*wire.IDSize:])
 	}
-	if mend {
+	if repair {
 		if err := storeIDs(dir, ids); err != nil {
 			log.Warn("cannot write the copy of a backend's IDs", "error", err)
 		}

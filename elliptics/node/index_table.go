@@ -10,15 +10,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// An index table is an ordinary record, which clients can read. It is changed
-// by reading and writing all of it, one change after the other.
+// An index table is an ordinary record, which clients can read. Each change rewrites the
+// entire table, and changes are serialized.
 //
-// A real server takes a table that it cannot read for an empty one, and
-// replaces it with the next change. This node answers an error and leaves the
-// table alone.
+// dnet_ioserv treats an unreadable table as empty, and overwrites it with the next
+// change. This node returns an error and leaves the table unchanged.
 
-// readTable reads a table into b, which has its size; an error says why it is
-// none.
+// readTable reads a record into b, which must have the record's size, and decodes it into t.
 func (n *Node) readTable(snap *engine.Snapshot, b []byte, t *wire.IndexTable) error {
 	if err := n.readAt(snap, b, 0); err != nil {
 		return err
@@ -33,25 +31,25 @@ func (n *Node) readTable(snap *engine.Snapshot, b []byte, t *wire.IndexTable) er
 	return nil
 }
 
-// isTable reports whether a record has any contents.
+// isTable reports whether a record is committed and not empty.
 func isTable(snap *engine.Snapshot) bool {
 	return snap != nil && snap.Info().Flags&wire.RecordUncommitted == 0 && snap.Info().Size > 0
 }
 
-// edit is what happens to a table.
+// edit tells changeTable whether to write the table back.
 type edit int
 
 const (
-	editWrite edit = iota // written, unless its bytes are the same
+	editWrite edit = iota // write the table unless its encoding is unchanged
 	editNone
 )
 
-// changeTable changes the table of key in store. empty is the table
-// that a missing record stands for; more is how many bytes the change may add.
+// changeTable performs a read-modify-write of the table at key. empty is used if the
+// record is missing. more is the number of bytes that the change may add.
 func (n *Node) changeTable(store *engine.Store, key wire.ID, empty wire.IndexTable, more int, change func(*wire.IndexTable) edit) (*engine.Commit, error) {
 	var buf *buffer
-	defer func() { buf.free() }() // not before the store has taken the new table
-	return store.Update(n.life, engine.Key(key), func(snap *engine.Snapshot) (*engine.Change, error) {
+	defer func() { buf.free() }() // the store uses buf until Update returns
+	return store.Update(n.ctx, engine.Key(key), func(snap *engine.Snapshot) (*engine.Change, error) {
 		size := int64(0)
 		if isTable(snap) {
 			size = int64(snap.Info().Size)
@@ -62,7 +60,7 @@ func (n *Node) changeTable(store *engine.Store, key wire.ID, empty wire.IndexTab
 			return nil, fmt.Errorf("%w: index table of %d bytes", wire.ErrNoMemory, size)
 		}
 		var err error
-		if buf, err = n.tables.get(n.life, size+need, nil); err != nil {
+		if buf, err = n.tables.get(n.ctx, size+need, nil); err != nil {
 			return nil, err
 		}
 		old, table := buf.b[:size:size], empty
@@ -90,13 +88,11 @@ func (n *Node) changeTable(store *engine.Store, key wire.ID, empty wire.IndexTab
 	})
 }
 
-// maxTables is how many bytes the tables may have that a search reads at one
-// time: its answer can be twice as long. A single table does not grow beyond
-// that.
+// maxTables limits the total size of the tables that one search reads, in bytes, because
+// the reply can be twice as long. It also limits the size of a single table.
 func (n *Node) maxTables() int64 { return n.tables.limit / 4 }
 
-// The overhead of a table without its entries, and of an entry without its
-// data, at most and in bytes.
+// The maximum encoding overhead of a table and of an entry, in bytes.
 const (
 	tableRoom = 64
 	entryRoom = 2 * wire.IDSize
@@ -115,9 +111,8 @@ type shardChange struct {
 	data   []byte
 }
 
-// changeShard changes an index shard. Objects that were pushed out of
-// a capped collection are added to out. Removing a shard that is not there is
-// an error.
+// changeShard changes an index shard. It appends the objects that were evicted from a
+// capped collection to out. Removing a shard that does not exist is an error.
 func (n *Node) changeShard(store *engine.Store, shard wire.ID, number, count uint32, c *shardChange, out *[]wire.IndexResult) (*engine.Commit, error) {
 	if c.flags&wire.EntryDropAll != 0 {
 		return n.remove(store, shard)
@@ -155,11 +150,11 @@ func (n *Node) changeShard(store *engine.Store, shard wire.ID, number, count uin
 	})
 }
 
-// settleAll is settle for several changes.
-func (r *request) settleAll(commits []*engine.Commit) wire.Status {
+// awaitAllDurable calls awaitDurable for each commit, and returns the first error status.
+func (r *request) awaitAllDurable(commits []*engine.Commit) wire.Status {
 	s := wire.OK
 	for _, c := range commits {
-		if one := r.settle(c); one != wire.OK && s == wire.OK {
+		if one := r.awaitDurable(c); one != wire.OK && s == wire.OK {
 			s = one
 		}
 	}

@@ -7,9 +7,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// indexesFind answers with the objects that have all, or any, of some tags: a
-// packet for each index shard that is asked for and has been written to. It
-// looks into the backend of the header's id only.
+// indexesFind executes INDEXES_FIND, which returns the objects that have all, or any, of
+// the given tags. It sends one packet for each requested index shard that exists. It
+// searches only the backend that owns the header's ID.
 func indexesFind(r *request) wire.Status {
 	var ask wire.IndexFind
 	if err := ask.Decode(r.payload()); err != nil {
@@ -47,7 +47,8 @@ func indexesFind(r *request) wire.Status {
 	return failed
 }
 
-// findBlock looks into the shards that a block names and prepares its packet.
+// findBlock searches the shards that one block of the request names, and returns the
+// reply packet.
 func (r *request) findBlock(b *wire.IndexRequest) (p packet, s wire.Status) {
 	n := r.conn.node
 	intersect := b.Flags&wire.IndexIntersect != 0
@@ -74,17 +75,16 @@ func (r *request) findBlock(b *wire.IndexRequest) (p packet, s wire.Status) {
 		}
 		shards = append(shards, b.Entries[i].ID)
 		if size += int64(min(snap.Info().Size, uint64(n.tables.limit))); size > n.maxTables() {
-			return p, n.statusOf(r, fmt.Errorf("%w: index tables of %d bytes and more", wire.ErrNoMemory, size))
+			return p, n.statusOf(r, fmt.Errorf("%w: index tables of at least %d bytes", wire.ErrNoMemory, size))
 		}
 	}
 	if len(shards) == 0 {
 		return p, wire.ErrNotFound
 	}
-	// The answer goes into the front of the buffer, the tables are behind it.
-	// An entry of a table takes at least 69 bytes, and at most 74 more in the
-	// answer.
+	// The reply goes at the front of the buffer, followed by the tables. A table entry
+	// takes at least 69 bytes, and at most 74 more in the reply.
 	room := 2*size + size/8 + tableRoom
-	buf, err := r.lend(room + size)
+	buf, err := r.allocate(room + size)
 	if err != nil {
 		return p, n.statusOf(r, err)
 	}
@@ -116,7 +116,7 @@ func (r *request) findBlock(b *wire.IndexRequest) (p packet, s wire.Status) {
 	return packet{data: buf}, wire.OK
 }
 
-// intersection returns the objects that are in all tables, by their ids.
+// intersection returns the objects that are in all tables, sorted by ID.
 func intersection(shards []wire.ID, tables []wire.IndexTable) []wire.FoundObject {
 	var objects []wire.FoundObject
 next:
@@ -134,7 +134,7 @@ next:
 	return objects
 }
 
-// unite returns the objects that are in any table, as they appear.
+// unite returns the objects that are in any table, in order of first appearance.
 func unite(shards []wire.ID, tables []wire.IndexTable) []wire.FoundObject {
 	var objects []wire.FoundObject
 	seen := make(map[wire.ID]int)

@@ -8,9 +8,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// indexesInternal puts an object into an index shard, takes it out, or removes
-// whole shards. The shard is the record of the header's id; one request that
-// removes an index names all of its shards here.
+// indexesInternal executes INDEXES_INTERNAL, which adds an object to an index shard,
+// removes it, or removes entire shards. The shard is the record with the header's ID. A
+// request that removes an index may list all of its shards on this backend.
 func indexesInternal(r *request) wire.Status {
 	n := r.conn.node
 	var ask wire.IndexRequest
@@ -26,18 +26,18 @@ func indexesInternal(r *request) wire.Status {
 	if r.isReadOnly() {
 		return wire.ErrReadOnly
 	}
-	var told wire.IndexReply
+	var reply wire.IndexReply
 	var commits []*engine.Commit
 	var failed wire.Status
 	for i := range ask.Entries {
 		e := &ask.Entries[i]
-		at := len(told.Entries)
-		told.Entries = append(told.Entries, wire.IndexResult{ID: e.ID})
+		at := len(reply.Entries)
+		reply.Entries = append(reply.Entries, wire.IndexResult{ID: e.ID})
 		c := shardChange{object: ask.ID, flags: e.Flags, limit: e.Limit, data: e.Data}
-		commit, err := n.changeShard(r.store, e.ID, e.Shard, e.ShardCount, &c, &told.Entries)
+		commit, err := n.changeShard(r.store, e.ID, e.Shard, e.ShardCount, &c, &reply.Entries)
 		if err != nil {
 			s := n.statusOf(r, err)
-			told.Entries[at].Status = int32(s)
+			reply.Entries[at].Status = int32(s)
 			failed = cmp.Or(failed, s)
 			continue
 		}
@@ -46,10 +46,10 @@ func indexesInternal(r *request) wire.Status {
 	if len(commits) == 0 {
 		return failed
 	}
-	if s := r.settleAll(commits); s != wire.OK {
+	if s := r.awaitAllDurable(commits); s != wire.OK {
 		return s
 	}
-	answer := packet{hdr: r.answer(), body: &told}
+	answer := packet{hdr: r.answer(), body: &reply}
 	if r.needAck() {
 		r.sendMore(answer)
 	} else {

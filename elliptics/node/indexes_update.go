@@ -8,12 +8,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// indexesUpdate sets the tags of an object to exactly those of the request,
-// adds those, or removes them. Only in the first case it also changes the tags'
-// index shards; otherwise the client does that (see indexesInternal).
+// indexesUpdate executes INDEXES_UPDATE, which replaces, adds, or removes the tags of an
+// object. Only a replacement also updates the tags' index shards; otherwise the client
+// does that (see indexesInternal).
 //
-// A real server changes the shards here without their lock, so that changes at
-// the same time are lost. This node loses none.
+// dnet_ioserv updates the shards without locking them, and so loses concurrent changes.
+// This node does not.
 func indexesUpdate(r *request) wire.Status {
 	var ask wire.IndexRequest
 	if err := ask.Decode(r.payload()); err != nil {
@@ -22,22 +22,22 @@ func indexesUpdate(r *request) wire.Status {
 	if ask.Flags&wire.IndexAdd != 0 && ask.Flags&wire.IndexRemove != 0 {
 		return wire.ErrInvalid
 	}
-	var told wire.IndexReply
+	var reply wire.IndexReply
 	s := wire.ErrReadOnly
 	if !r.isReadOnly() {
-		s = r.updateIndexes(&ask, &told)
+		s = r.updateIndexes(&ask, &reply)
 	}
-	r.sendMore(packet{hdr: r.answer(), body: &told})
+	r.sendMore(packet{hdr: r.answer(), body: &reply})
 	return s
 }
 
-func (r *request) updateIndexes(ask *wire.IndexRequest, told *wire.IndexReply) wire.Status {
+func (r *request) updateIndexes(ask *wire.IndexRequest, reply *wire.IndexReply) wire.Status {
 	n := r.conn.node
 	count := uint32(n.cfg.IndexShards)
 	number := r.hdr.ID.ShardOf(count)
 	empty := wire.IndexTable{Shard: number, ShardCount: count}
 	given, more := sortedTags(ask.Entries)
-	var put []wire.TableEntry // tags that are new, or whose data is
+	var put []wire.TableEntry // tags that are new or have new data
 	var gone []wire.ID
 	commit, err := n.changeTable(r.store, r.hdr.ID, empty, more, func(t *wire.IndexTable) edit {
 		old := t.Entries
@@ -80,7 +80,7 @@ func (r *request) updateIndexes(ask *wire.IndexRequest, told *wire.IndexReply) w
 		if s != wire.OK && failed == wire.OK {
 			failed = s
 		}
-		told.Entries = append(told.Entries, wire.IndexResult{ID: shard, Status: int32(s)})
+		reply.Entries = append(reply.Entries, wire.IndexResult{ID: shard, Status: int32(s)})
 	}
 	for _, e := range put {
 		change(e.ID, shardChange{flags: wire.EntryInsert, data: e.Data})
@@ -88,16 +88,16 @@ func (r *request) updateIndexes(ask *wire.IndexRequest, told *wire.IndexReply) w
 	for _, tag := range gone {
 		change(tag, shardChange{flags: wire.EntryRemove})
 	}
-	// The object's key is held until here: of two sets of one object the shards
-	// show the later one, as its own table does.
-	if s := r.settleAll(commits); failed == wire.OK {
+	// The object's key stays locked until here, so that the shards and the object's table
+	// agree on the order of two replacements.
+	if s := r.awaitAllDurable(commits); failed == wire.OK {
 		failed = s
 	}
 	return failed
 }
 
-// sortedTags returns entries of an object table, one for each tag: the last one
-// given counts. more is how many bytes they take at most.
+// sortedTags converts entries to a sorted object table. If a tag occurs twice, the last
+// entry wins. more is an upper bound for the encoded size, in bytes.
 func sortedTags(entries []wire.IndexEntry) (given []wire.TableEntry, more int) {
 	given = make([]wire.TableEntry, 0, len(entries))
 	for _, e := range slices.Backward(entries) {
@@ -108,7 +108,7 @@ func sortedTags(entries []wire.IndexEntry) (given []wire.TableEntry, more int) {
 	return slices.CompactFunc(given, func(a, b wire.TableEntry) bool { return a.ID == b.ID }), more
 }
 
-// without returns what is in old and not in given.
+// without returns the entries of old whose tags are not in given.
 func without(old, given []wire.TableEntry) []wire.TableEntry {
 	rest := make([]wire.TableEntry, 0, len(old))
 	for _, e := range old {
@@ -119,17 +119,16 @@ func without(old, given []wire.TableEntry) []wire.TableEntry {
 	return rest
 }
 
-// union returns what is in either, sorted; for a tag that is in both, what is
-// given.
+// union returns the sorted entries of both tables. For a tag that is in both, given wins.
 func union(old, given []wire.TableEntry) []wire.TableEntry {
 	all := append(without(old, given), given...)
 	slices.SortFunc(all, func(a, b wire.TableEntry) int { return a.ID.Compare(b.ID) })
 	return all
 }
 
-// storeOf returns the store that keeps an index shard of the request's group,
-// which may be another backend; nil when that is disabled. The store stays open
-// until release.
+// storeOf returns the store that holds an index shard of the request's group, which may
+// belong to another backend. It returns nil if that backend is disabled. The store stays
+// open until release is called.
 func (r *request) storeOf(shard *wire.ID) (store *engine.Store, release func()) {
 	owner := r.conn.node.ring.Load().owner(r.backend.group, shard)
 	if owner == nil || owner == r.backend {

@@ -28,9 +28,9 @@ func Groups(dir string) ([]uint32, error) {
 	return slices.Compact(groups), nil
 }
 
-// InUse returns the *InUseError that OpenDir would return, without creating or
-// locking anything; nil if no node is running there. The directory of a single
-// group is a different error.
+// InUse returns the *InUseError that OpenDir would return, or nil if no node is running
+// on dir. It creates and locks nothing. If dir is the directory of a single group, it
+// returns a different error.
 func InUse(dir string) error {
 	// This comes first, because a running node has also locked the directories of its groups.
 	if _, err := Groups(dir); err != nil {

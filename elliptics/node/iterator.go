@@ -13,20 +13,20 @@ import (
 )
 
 const (
-	// iteratorBatch is how many records are read before the engine's iterator is
-	// closed and reopened, so that slow or paused clients occupy nothing.
+	// iteratorBatch is how many records are read before the engine's iterator is closed
+	// and reopened, so that slow or paused clients pin no resources.
 	iteratorBatch = 4096
-	// keepAliveInterval is the longest silence of a running iterator, before
-	// clients give up.
+	// keepAliveInterval is how often a running iterator sends a packet at least, so that
+	// clients do not time out.
 	keepAliveInterval = time.Second
 )
 
-// iterate sends all records of a backend that a request wants, in the order of
-// their keys, one packet each, or pauses, continues or cancels another
-// iterator. What changes meanwhile may or may not show.
+// iterate executes ITERATOR. It either sends the matching records of a backend in key
+// order, one packet each, or pauses, continues, or cancels another iterator. Concurrent
+// changes may or may not be included.
 //
-// A record that is damaged is sent without data and with the status of the
-// damage; a real server sends what it finds.
+// A corrupted record is sent with an error status and without data, whereas dnet_ioserv
+// sends the corrupted bytes.
 func iterate(r *request) wire.Status {
 	var ask wire.IteratorRequest
 	if err := ask.Decode(r.payload()); err != nil {
@@ -62,8 +62,8 @@ func iterate(r *request) wire.Status {
 	return wire.OK
 }
 
-// keyRanges returns the ranges of keys in a request, in order and without
-// overlaps; false when one of them, or the times, are the wrong way round.
+// keyRanges returns the key ranges of a request, sorted and merged. It returns false if a
+// key range or the time range is reversed.
 func keyRanges(ask *wire.IteratorRequest) ([]wire.IDRange, bool) {
 	if ask.Flags&wire.IteratorTimeRange != 0 && ask.Begin.Compare(ask.End) > 0 {
 		return nil, false
@@ -96,7 +96,7 @@ func keyRanges(ask *wire.IteratorRequest) ([]wire.IDRange, bool) {
 	return merged, true
 }
 
-// walk is the work of one iterator.
+// walk is the state of one running iterator.
 type walk struct {
 	*request
 	it           *iterator
@@ -104,17 +104,17 @@ type walk struct {
 	total        atomic.Uint64
 	iterated     atomic.Uint64
 	sentRecently atomic.Bool // something was sent since the last keep-alive
-	row          []byte      // entries that are sent together
+	batch        []byte      // encoded entries that are sent as one batch
 }
 
-// rowSize is the length at which gathered entries are sent, in bytes.
-const rowSize = 32 << 10
+// flushSize is the length at which batched entries are sent, in bytes.
+const flushSize = 32 << 10
 
 var errBatchFull = errors.New("batch is full")
 
 func (w *walk) iterateRange(rg wire.IDRange) error {
 	next := func() error {
-		if !w.sendRow() {
+		if !w.sendBatch() {
 			return context.Canceled
 		}
 		return w.it.wait()
@@ -125,34 +125,35 @@ func (w *walk) iterateRange(rg wire.IDRange) error {
 		}
 		return errBatchFull
 	})
-	w.sendRow()
+	w.sendBatch()
 	return err
 }
 
-// gather adds an entry without data to the row, which saves a system call. It returns false if
-// the connection is broken.
+// gather adds an entry without data to the batch, which saves a system call. It returns
+// false if the connection is broken.
 func (w *walk) gather(a *wire.IteratorReply) bool {
-	h, start := w.answer(), len(w.row)
-	w.row = a.Append(append(w.row, noHeader[:]...))
+	h, start := w.answer(), len(w.batch)
+	w.batch = a.Append(append(w.batch, noHeader[:]...))
 	h.Flags |= wire.FlagMore
-	h.Size = uint64(len(w.row) - start - wire.HeaderSize)
-	h.Append(w.row[:start]) // over the room that was left for it
-	return len(w.row) < rowSize || w.sendRow()
+	h.Size = uint64(len(w.batch) - start - wire.HeaderSize)
+	h.Append(w.batch[:start]) // overwrite the placeholder header
+	return len(w.batch) < flushSize || w.sendBatch()
 }
 
-// sendRow sends the gathered entries.
-func (w *walk) sendRow() (sent bool) {
-	if len(w.row) == 0 {
+// sendBatch sends the gathered entries.
+func (w *walk) sendBatch() (sent bool) {
+	if len(w.batch) == 0 {
 		return true
 	}
-	w.withoutTurn(func() { sent = w.conn.out.putRow(w.row) })
-	w.row = w.row[:0]
+	w.withoutSlot(func() { sent = w.conn.out.putEncoded(w.batch) })
+	w.batch = w.batch[:0]
 	w.sentRecently.Store(true)
 	return sent
 }
 
-// eachRecord calls f for the records in a range, in batches, each of which ends early if f
-// returns errBatchFull. Between them, when next is called, it occupies nothing.
+// eachRecord calls f for the records in a range, in batches. f can end a batch early by
+// returning errBatchFull. next is called before each batch, while no engine iterator is
+// open, so it may block.
 func eachRecord(ctx context.Context, store *engine.Store, rg wire.IDRange, next func() error, f func(engine.Key, *engine.Snapshot) error) error {
 	for {
 		if err := next(); err != nil {
@@ -191,12 +192,12 @@ func successor(id wire.ID) wire.ID {
 	return id
 }
 
-// record sends a record, if the request wants it.
+// record sends a record if it matches the request.
 func (w *walk) record(key engine.Key, snap *engine.Snapshot) error {
-	if !w.takeTurn() {
+	if !w.acquireSlot() {
 		return context.Canceled
 	}
-	defer w.endTurn()
+	defer w.releaseSlot()
 	if w.iterated.Add(1) == 1 {
 		w.total.Store(uint64(w.store.Stats().Records))
 	}
@@ -222,8 +223,8 @@ func (w *walk) record(key engine.Key, snap *engine.Snapshot) error {
 		return nil
 	}
 	p.hdr, p.body = w.answer(), &a
-	if !w.sendRow() || !w.sendMore(p) {
-		return context.Canceled // the connection is broken: no client gets this
+	if !w.sendBatch() || !w.sendMore(p) {
+		return context.Canceled // the connection is broken, so no client sees this error
 	}
 	w.sentRecently.Store(true)
 	return nil
@@ -235,8 +236,8 @@ func (w *walk) reply(status int32) wire.IteratorReply {
 	return wire.IteratorReply{Number: w.it.number, Status: status, Iterated: iterated, Total: max(w.total.Load(), iterated)}
 }
 
-// recordData reads a record from an offset on, which is not behind its end. A
-// long one outlives snap, so it is looked up again and may have changed.
+// recordData reads a record from offset, which must not be past its end. A long record is
+// streamed after snap is closed, so it is looked up again and may have changed.
 func (r *request) recordData(key engine.Key, snap *engine.Snapshot, offset uint64) (p packet, info engine.Info, err error) {
 	info = snap.Info()
 	size := info.Size - offset
@@ -244,7 +245,7 @@ func (r *request) recordData(key engine.Key, snap *engine.Snapshot, offset uint6
 		return packet{}, info, nil
 	}
 	if size <= r.conn.maxBuffered() {
-		if p.data, err = r.lend(int64(size)); err != nil {
+		if p.data, err = r.allocate(int64(size)); err != nil {
 			return packet{}, info, err
 		}
 		if err = r.conn.node.readAt(snap, p.data.b, offset); err != nil {
@@ -262,7 +263,7 @@ func (r *request) recordData(key engine.Key, snap *engine.Snapshot, offset uint6
 		own.Close()
 		return packet{}, info, nil
 	}
-	s, err := r.verified(own, offset, info.Size-offset, nil)
+	s, err := r.verifiedStream(own, offset, info.Size-offset, nil)
 	if err != nil {
 		own.Close()
 		return packet{}, info, err

@@ -75,8 +75,8 @@ func TestIteratorKeepsAlive(t *testing.T) {
 	n := startNode(t, listening)
 	c := dial(t, n)
 	require.Equal(t, wire.OK, c.write("record", wire.IOAttr{}, "data").Status)
-	for range cap(n.turns) { // others work, and it has to wait
-		n.turns <- struct{}{}
+	for range cap(n.cpuSlots) { // others work, and it has to wait
+		n.cpuSlots <- struct{}{}
 	}
 	ask := start(0)
 	c.send(iteratorHeader(), ask.Append(nil))
@@ -84,8 +84,8 @@ func TestIteratorKeepsAlive(t *testing.T) {
 		_, r := c.nextPacket()
 		require.True(t, r.keepsAlive())
 	}
-	for range cap(n.turns) {
-		<-n.turns
+	for range cap(n.cpuSlots) {
+		<-n.cpuSlots
 	}
 	f, _ := c.nextFound()
 	require.Equal(t, key("record"), f.Key)
@@ -442,14 +442,14 @@ func TestTooManyIterators(t *testing.T) {
 	manyRecords(t, dial(t, n))
 	c := dial(t, n)
 	ask := start(wire.IteratorData)
-	for range maxPeerIterators {
+	for range maxExternalIterators {
 		c.send(iteratorHeader(), ask.Append(nil))
 	}
 	require.Eventually(t, func() bool {
 		s := &n.backend(1).iterators
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		return len(s.byID) == maxPeerIterators
+		return len(s.byID) == maxExternalIterators
 	}, 10*time.Second, time.Millisecond)
 	last := c.send(iteratorHeader(), ask.Append(nil))
 	for {

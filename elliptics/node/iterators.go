@@ -7,11 +7,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// maxIterators limits the iterators of a backend, and maxPeerIterators those of
-// one peer connection.
+// maxIterators limits the iterators of a backend, and maxExternalIterators those of one
+// external connection.
 const (
-	maxIterators     = 2048
-	maxPeerIterators = 8
+	maxIterators         = 2048
+	maxExternalIterators = 8
 )
 
 // iterators contains the running iterators of a backend.
@@ -23,8 +23,8 @@ type iterators struct {
 	closed bool // until the backend is opened again
 }
 
-// iterator is a running one. Pause, continue and cancel come from other
-// requests.
+// iterator is a running ITERATOR or READ_RANGE request. Other requests can pause,
+// continue, or cancel it.
 type iterator struct {
 	number uint64
 	owner  *iterators
@@ -50,7 +50,7 @@ func (s *iterators) begin(c *conn) *iterator {
 			own++
 		}
 	}
-	if c.peer && own >= maxPeerIterators {
+	if c.external && own >= maxExternalIterators {
 		return nil
 	}
 	if s.byID == nil {
@@ -65,7 +65,7 @@ func (s *iterators) begin(c *conn) *iterator {
 	return it
 }
 
-// end frees the number.
+// end unregisters the iterator and frees its number.
 func (it *iterator) end() {
 	it.owner.mu.Lock()
 	delete(it.owner.byID, it.number)

@@ -7,9 +7,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// keyQueue serializes requests for the same key in the order of their arrival.
-// Consecutive readers run concurrently. A waiting request needs no goroutine:
-// whoever unlocks the key starts it.
+// keyQueue is a FIFO read-write lock for each key. Consecutive readers run concurrently.
+// A waiting request needs no goroutine, because the request that unlocks the key starts
+// it.
 type keyQueue struct {
 	start  func(*request)
 	shards [64]keyShard
@@ -25,7 +25,7 @@ type keyShard struct {
 type keyState struct {
 	readers     int
 	writer      bool
-	first, last *request // waiting, linked by request.behind
+	first, last *request // waiting requests, linked by request.next
 }
 
 // lockMode is how a request holds its key.
@@ -52,8 +52,8 @@ func (q *keyQueue) shard(key *wire.ID) *keyShard {
 	return &q.shards[(h^h>>7)%uint64(len(q.shards))]
 }
 
-// lock locks the key of r, or queues r and returns false; r is then started when
-// its turn comes.
+// lock locks the key of r. If the key is busy, it queues r and returns false; unlock
+// starts r later.
 func (q *keyQueue) lock(r *request) bool {
 	s := q.shard(&r.hdr.ID)
 	s.mu.Lock()
@@ -70,7 +70,7 @@ func (q *keyQueue) lock(r *request) bool {
 	if k.last == nil {
 		k.first = r
 	} else {
-		k.last.behind = r
+		k.last.next = r
 	}
 	k.last = r
 	return false
@@ -91,8 +91,8 @@ func (q *keyQueue) unlock(r *request) {
 	for k.first != nil && k.admits(k.first.lock) {
 		next := k.first
 		k.admit(next.lock)
-		k.first, next.behind = next.behind, nil
-		*tail, tail = next, &next.behind
+		k.first, next.next = next.next, nil
+		*tail, tail = next, &next.next
 	}
 	if k.first == nil {
 		k.last = nil
@@ -104,7 +104,7 @@ func (q *keyQueue) unlock(r *request) {
 	s.mu.Unlock()
 	for ready != nil {
 		next := ready
-		ready, next.behind = next.behind, nil
+		ready, next.next = next.next, nil
 		q.start(next)
 	}
 }
@@ -144,7 +144,7 @@ func (q *keyQueue) waiting() (n int) {
 		s := &q.shards[i]
 		s.mu.Lock()
 		for _, k := range s.keys {
-			for r := k.first; r != nil; r = r.behind {
+			for r := k.first; r != nil; r = r.next {
 				n++
 			}
 		}

@@ -24,8 +24,8 @@ func (n *Node) listen() error {
 			return fmt.Errorf("node: cannot listen at unix socket %s: %w", n.cfg.Socket, err)
 		}
 		n.socket = l
-		// A socket cannot be announced to clients. Port 0 is an address that no
-		// client connects to.
+		// A Unix socket cannot be advertised to clients, so advertise port 0, to which no
+		// client connects.
 		n.addr = wire.AddrFrom(netip.AddrPortFrom(loopback, 0))
 	}
 	if n.cfg.Listen == "" {
@@ -52,7 +52,7 @@ func (c *Config) listenTCP() (net.Listener, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The keep-alive of the original server: it is what finds dead clients.
+	// TCP keep-alive detects dead clients, with the same settings as dnet_ioserv.
 	lc := net.ListenConfig{KeepAliveConfig: net.KeepAliveConfig{
 		Enable: true, Idle: 10 * time.Second, Interval: 10 * time.Second, Count: 3,
 	}}
@@ -74,7 +74,7 @@ func (n *Node) closeListeners() error {
 	return errors.Join(errs...)
 }
 
-// serve starts the accept loops, and the lookups of peers.
+// serve starts the accept loops and the resolution of Config.Peers.
 func (n *Node) serve() {
 	if peers, _ := parsePeers(n.cfg.Peers); len(peers) > 0 {
 		n.running.Go(func() { n.resolvePeers(peers) })
@@ -109,16 +109,16 @@ func (n *Node) accept(l net.Listener) {
 			}
 			addr = wire.AddrFrom(ap)
 		}
-		n.take(nc, addr)
+		n.addConn(nc, addr)
 	}
 }
 
-// take serves a connection. It returns false, and closes it, if the node is
-// closing or has too many.
-func (n *Node) take(nc net.Conn, addr wire.Addr) bool {
+// addConn starts serving a connection. If the node is closing or has too many
+// connections, it closes nc and returns false.
+func (n *Node) addConn(nc net.Conn, addr wire.Addr) bool {
 	c := newConn(n, nc, addr)
 	n.mu.Lock()
-	full := c.peer && n.outside >= n.cfg.maxConnections
+	full := c.external && n.externalConns >= n.cfg.maxConnections
 	var silent *conn
 	if full {
 		if silent = n.oldestSilent(); silent != nil {
@@ -135,8 +135,8 @@ func (n *Node) take(nc net.Conn, addr wire.Addr) bool {
 		return false
 	}
 	n.conns[c] = struct{}{}
-	if c.peer {
-		n.outside++
+	if c.external {
+		n.externalConns++
 	}
 	n.running.Add(1)
 	n.mu.Unlock()
@@ -148,20 +148,20 @@ func (n *Node) take(nc net.Conn, addr wire.Addr) bool {
 		c.serve()
 		n.mu.Lock()
 		delete(n.conns, c)
-		if c.peer {
-			n.outside--
+		if c.external {
+			n.externalConns--
 		}
 		n.mu.Unlock()
 	}()
 	return true
 }
 
-// oldestSilent returns the oldest peer connection that has never sent a packet;
-// nil if there is none. n.mu must be held.
+// oldestSilent returns the oldest external connection that has never sent a packet, or
+// nil. n.mu must be held.
 func (n *Node) oldestSilent() *conn {
 	var oldest *conn
 	for c := range n.conns {
-		if c.peer && !c.receivedPacket.Load() && c.alive.Err() == nil && (oldest == nil || c.since < oldest.since) {
+		if c.external && !c.receivedPacket.Load() && c.alive.Err() == nil && (oldest == nil || c.since < oldest.since) {
 			oldest = c
 		}
 	}

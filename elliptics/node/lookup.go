@@ -8,8 +8,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// lookup answers with the place and the state of a record. Records that are
-// uncommitted or empty count as missing, as on a real server.
+// lookup executes LOOKUP, which rebuffers the location and attributes of a record.
+// Uncommitted and empty records count as missing, as in dnet_ioserv.
 func lookup(r *request) wire.Status {
 	n := r.conn.node
 	snap, err := r.store.Get(r.conn.alive, engine.Key(r.hdr.ID))
@@ -34,7 +34,7 @@ func lookup(r *request) wire.Status {
 	return wire.OK
 }
 
-// describe fills in the answer of LOOKUP and WRITE.
+// describe fills in the reply to LOOKUP and WRITE.
 func (r *request) describe(info engine.Info, position func() (file string, offset uint64)) {
 	file, offset := position()
 	if file != "" {
@@ -50,26 +50,26 @@ func (r *request) describe(info engine.Info, position func() (file string, offse
 	}
 }
 
-// pieceSize is the size of the pieces in which a long record is read, and
-// peerPiece the size for peers, which take turns after each piece.
+// pieceSize is the size of the pieces in which a long record is read. externalPiece is
+// the size for external clients, which yield after each piece.
 const (
-	pieceSize = 1 << 20
-	peerPiece = 256 << 10
+	pieceSize     = 1 << 20
+	externalPiece = 256 << 10
 )
 
-// lane bounds how many records are read piece by piece at one time: it holds the
-// memory for that. Those who wait take turns.
+// lane is a pool of buffers that limits how many records are read piece by piece at the
+// same time. Readers return their buffer after each piece, so they share the lane fairly.
 type lane chan []byte
 
 func newLane(n int) lane {
 	l := make(lane, n)
 	for range n {
-		l <- nil // memory is made when it is needed
+		l <- nil // buffers are allocated on first use
 	}
 	return l
 }
 
-// checksum returns the SHA-512 of a whole record; 64 zero bytes for an empty
+// checksum rebuffers the SHA-512 of a whole record; 64 zero bytes for an empty
 // one.
 func (c *conn) checksum(snap *engine.Snapshot) (sum [64]byte, err error) {
 	size := snap.Info().Size
@@ -85,14 +85,14 @@ func (c *conn) checksum(snap *engine.Snapshot) (sum [64]byte, err error) {
 	return sum, err
 }
 
-// eachPiece reads a range that may be long, for as long as the connection lives.
-// A connection reads one long range at a time.
+// eachPiece reads a range piece by piece, and stops if the connection closes. An external
+// connection reads only one long range at a time.
 func (c *conn) eachPiece(snap *engine.Snapshot, offset, size uint64, use func([]byte) error) error {
-	turns, most := c.node.insideLane, uint64(pieceSize)
-	if c.peer {
-		turns, most = c.node.peersLane, peerPiece
+	buffers, most := c.node.internalLane, uint64(pieceSize)
+	if c.external {
+		buffers, most = c.node.externalLane, externalPiece
 	}
-	if c.peer && size > most {
+	if c.external && size > most {
 		select {
 		case c.longRead <- struct{}{}:
 			defer func() { <-c.longRead }()
@@ -102,7 +102,7 @@ func (c *conn) eachPiece(snap *engine.Snapshot, offset, size uint64, use func([]
 	}
 	for size > 0 {
 		n := min(size, most)
-		if err := c.piece(turns, snap, offset, n, most, use); err != nil {
+		if err := c.piece(buffers, snap, offset, n, most, use); err != nil {
 			return err
 		}
 		offset += n
@@ -111,21 +111,21 @@ func (c *conn) eachPiece(snap *engine.Snapshot, offset, size uint64, use func([]
 	return nil
 }
 
-func (c *conn) piece(turns lane, snap *engine.Snapshot, offset, n, most uint64, use func([]byte) error) error {
+func (c *conn) piece(buffers lane, snap *engine.Snapshot, offset, n, most uint64, use func([]byte) error) error {
 	if err := context.Cause(c.alive); err != nil {
 		return err
 	}
 	select {
-	case buf := <-turns:
+	case buf := <-buffers:
 		if buf == nil {
 			buf = make([]byte, most)
 		}
 		began := clock()
 		defer func() {
-			if c.peer {
+			if c.external {
 				c.node.yieldToOwn(clock() - began)
 			}
-			turns <- buf
+			buffers <- buf
 		}()
 		if err := c.node.readAt(snap, buf[:n], offset); err != nil {
 			return err
@@ -136,13 +136,13 @@ func (c *conn) piece(turns lane, snap *engine.Snapshot, offset, n, most uint64, 
 	}
 }
 
-// readAt reads from the disk when it is its turn.
+// readAt reads from a snapshot, within the limit on concurrent disk reads.
 func (n *Node) readAt(snap *engine.Snapshot, p []byte, offset uint64) error {
-	return n.inTurn(func() error { return snap.ReadAt(p, int64(offset)) })
+	return n.withDiskSlot(func() error { return snap.ReadAt(p, int64(offset)) })
 }
 
-// inTurn calls read when it is its turn at the disk.
-func (n *Node) inTurn(read func() error) error {
+// withDiskSlot calls read, within the limit on concurrent disk reads.
+func (n *Node) withDiskSlot(read func() error) error {
 	n.disk <- struct{}{}
 	defer func() { <-n.disk }()
 	return read()

@@ -11,48 +11,48 @@ import (
 	"golang.org/x/sync/semaphore"
 )
 
-// memory provides buffers for payloads and limits their total size, over all
-// connections that share it. Buffers are reused, because touching fresh memory
-// costs several times as much as copying into warm memory.
+// memory provides buffers for payloads, and limits their total size across all
+// connections that share it. Buffers are pooled, because touching fresh memory costs
+// several times as much as copying into warm memory.
 //
-// While a request waits for memory, slow peers lose theirs: see
+// While a request waits for memory, slow external clients lose their buffers: see
 // conn.reclaimMemory.
 type memory struct {
 	limit int64
-	lent  *semaphore.Weighted
+	inUse *semaphore.Weighted
 
 	mu         sync.Mutex
-	holders    map[*conn]int // number of buffers by peer
+	holders    map[*conn]int // number of buffers that each external client holds
 	waiting    int
 	reclaiming bool
 }
 
-// bufferPools are those of all memories.
+// bufferPools has one pool for each size class, shared by all budgets.
 var bufferPools [maxClass]sync.Pool
 
 // buffer must be freed exactly once.
 type buffer struct {
-	b      []byte // as long as was asked for
+	b      []byte // has the requested length
 	class  int
 	owner  *memory
 	holder *conn
-	// ahead is the connection's own budget, from which a part of it was taken
-	// as well: see outbox.lend.
+	// ahead is the connection's own budget, to which part bytes were charged as well: see
+	// outbox.allocate.
 	ahead *semaphore.Weighted
 	part  int64
 }
 
 func newMemory(limit int64) *memory {
-	return &memory{limit: limit, lent: semaphore.NewWeighted(limit), holders: make(map[*conn]int)}
+	return &memory{limit: limit, inUse: semaphore.NewWeighted(limit), holders: make(map[*conn]int)}
 }
 
 // get waits for n bytes. A request above the limit waits until nothing else is in
 // use. A non-nil holder may be forced to release the buffer.
 func (m *memory) get(ctx context.Context, n int64, holder *conn) (*buffer, error) {
 	_, capacity := classOf(n)
-	if part := min(capacity, m.limit); !m.lent.TryAcquire(part) {
+	if part := min(capacity, m.limit); !m.inUse.TryAcquire(part) {
 		m.wait(1)
-		err := m.lent.Acquire(ctx, part)
+		err := m.inUse.Acquire(ctx, part)
 		m.wait(-1)
 		if err != nil {
 			return nil, err
@@ -68,7 +68,7 @@ func (m *memory) get(ctx context.Context, n int64, holder *conn) (*buffer, error
 	return buf, nil
 }
 
-// newBuffer returns n bytes of memory that no limit counts.
+// newBuffer returns a pooled buffer of n bytes that is not charged to any budget.
 func newBuffer(n int64) *buffer {
 	class, capacity := classOf(n)
 	buf, ok := bufferPools[class].Get().(*buffer)
@@ -101,14 +101,13 @@ func (b *buffer) free() {
 	}
 	b.owner, b.holder = nil, nil
 	bufferPools[b.class].Put(b) // b may now belong to another request
-	m.lent.Release(lent)
+	m.inUse.Release(lent)
 }
 
-// reclaimInterval is how often slow peers are checked while a request waits for
-// memory.
+// reclaimInterval is how often slow clients are checked while a request waits for memory.
 const reclaimInterval = 50 * time.Millisecond
 
-// wait updates the number of waiting requests, and starts the checks of peers.
+// wait adds n to the number of waiting requests, and schedules reclaim while there are any.
 func (m *memory) wait(n int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -118,7 +117,7 @@ func (m *memory) wait(n int) {
 	}
 }
 
-// reclaim makes slow peers release their memory.
+// reclaim makes slow clients release their memory.
 func (m *memory) reclaim() {
 	m.mu.Lock()
 	var holders []*conn
@@ -132,39 +131,35 @@ func (m *memory) reclaim() {
 	}
 }
 
-// shares is the memory of one kind of connections: those from inside the
-// process, or those of peers.
-type shares struct {
-	requests *memory // payloads of requests; for peers, only of those that have shown that they keep up
-	answers  *memory // likewise
+// budgets holds the memory for one class of connections, either in-process or external.
+type budgets struct {
+	requests *memory // request payloads; external clients use it once they have proved to be fast
+	replies  *memory // reply payloads, under the same condition
 
-	// For peers only. small is for the first bytes of a payload: a request that
-	// has none of it waits without holding anything. fresh and newPeerAnswers are
-	// for connections that have not shown yet that they keep up, so that they
-	// wait for each other only, and huge is for their payloads beyond
-	// hugeRequest.
-	small, newPeers, huge, newPeerAnswers *memory
+	// The remaining budgets are only for external clients that have not proved to be
+	// fast, so that these compete only with each other. small holds the first bytes of a
+	// request, so a waiting request holds no other memory. newRequests holds the rest,
+	// and huge does so for payloads above hugeRequest. newReplies holds replies.
+	small, newRequests, huge, newReplies *memory
 }
 
 const hugeRequest = 8 << 20
 
-// insideShares returns those of the process's own connections, which can be
-// relied on.
-func insideShares(limit int64) *shares {
-	return &shares{requests: newMemory(limit), answers: newMemory(limit)}
+// internalBudgets returns the budgets for in-process connections, which are trusted.
+func internalBudgets(limit int64) *budgets {
+	return &budgets{requests: newMemory(limit), replies: newMemory(limit)}
 }
 
-func peerShares(limit int64) *shares {
-	return &shares{
-		requests: newMemory(limit / 2), answers: newMemory(limit / 2),
-		small: newMemory(limit / 8), newPeers: newMemory(limit / 4), huge: newMemory(limit / 8),
-		newPeerAnswers: newMemory(limit / 4),
+func externalBudgets(limit int64) *budgets {
+	return &budgets{
+		requests: newMemory(limit / 2), replies: newMemory(limit / 2),
+		small: newMemory(limit / 8), newRequests: newMemory(limit / 4), huge: newMemory(limit / 8),
+		newReplies: newMemory(limit / 4),
 	}
 }
 
-// Buffers come in four sizes for each power of two, so that at most a fifth
-// of one is wasted: a chunk with a small header around it does not take twice
-// its size.
+// There are four size classes for each power of two, so at most a fifth of a buffer is
+// wasted. In particular, a chunk with its small header does not take twice its size.
 const (
 	minBuffer = 1 << 10
 	maxClass  = 4 * 54

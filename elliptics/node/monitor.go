@@ -8,8 +8,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// monitorStat answers with statistics: the part of a real server's document
-// that applies to this node. Unknown categories are empty.
+// monitorStat executes MONITOR_STAT. It returns the parts of dnet_ioserv's statistics
+// that apply to this node. Other categories are empty.
 func monitorStat(r *request) wire.Status {
 	var ask wire.MonitorRequest
 	if err := ask.Decode(r.payload()); err != nil {
@@ -28,7 +28,7 @@ func monitorStat(r *request) wire.Status {
 	return wire.OK
 }
 
-// The document, with the names of the original.
+// These types mirror the JSON document of dnet_ioserv.
 type (
 	monitorDoc struct {
 		Timestamp monitorTime               `json:"timestamp"`
@@ -90,9 +90,9 @@ type (
 	monitorSummary struct {
 		Records     int64 `json:"records_total"`
 		Removed     int64 `json:"records_removed"`      // not counted by this node
-		RemovedSize int64 `json:"records_removed_size"` // what compaction would free, bytes
+		RemovedSize int64 `json:"records_removed_size"` // bytes that compaction would free
 		Corrupted   int64 `json:"records_corrupted"`    // not counted by this node
-		BaseSize    int64 `json:"base_size"`            // of all segments, bytes
+		BaseSize    int64 `json:"base_size"`            // total size of all segments, in bytes
 	}
 	monitorConfig struct {
 		Group uint32 `json:"group"`
@@ -109,7 +109,7 @@ type (
 	monitorCounts struct {
 		Successes uint64 `json:"successes"`
 		Failures  uint64 `json:"failures"`
-		Size      uint64 `json:"size"` // of the requests' payloads, bytes
+		Size      uint64 `json:"size"` // total bytes of request payloads
 		Time      uint64 `json:"time"` // microseconds
 	}
 )
@@ -187,7 +187,7 @@ func (n *Node) monitorIO() *monitorIO {
 	defer n.mu.Unlock()
 	for c := range n.conns {
 		addr := c.nc.RemoteAddr().String()
-		s := io.States[addr] // connections from inside have one address
+		s := io.States[addr] // all in-process connections have the same address
 		c.out.mu.Lock()
 		s.SendQueue += c.out.size
 		s.InFlight += c.out.inflight
@@ -198,8 +198,8 @@ func (n *Node) monitorIO() *monitorIO {
 	return io
 }
 
-// monitor returns the counts by command. All requests came from outside, and no
-// cache answered any.
+// monitor returns the counters for each command. It reports all of them under
+// disk.outside, because the node has no cache and no server-to-server traffic.
 func (s *stats) monitor() map[string]any {
 	type place struct {
 		Outside  monitorCounts `json:"outside"`

@@ -18,60 +18,60 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// Node is a running server. All methods may be used by several goroutines.
+// Node is a running server. It is safe for concurrent use.
 type Node struct {
 	cfg      Config
 	log      *slog.Logger
-	failures rate.Sometimes     // logs those of requests
-	addr     wire.Addr          // advertised; zero port and all when each connection has its own
+	failures rate.Sometimes     // rate-limits the logging of failed requests
+	addr     wire.Addr          // advertised address; zero if it depends on the connection
 	listener net.Listener       // TCP; nil: none
 	socket   *unixsock.Listener // nil: none
-	dir      *dataDir           // of OpenDir; nil for Open
+	dir      *dataDir           // set by OpenDir; nil for Open
 
-	others   atomic.Pointer[[]wire.Addr] // of the configured peers
-	backends []*backend                  // in the order of the configuration
-	ring     atomic.Pointer[ring]
+	peerAddrs atomic.Pointer[[]wire.Addr] // resolved addresses of Config.Peers
+	backends  []*backend                  // in the order of the configuration
+	ring      atomic.Pointer[ring]
 
-	readOnly atomic.Bool // the whole node, by STATUS
+	readOnly atomic.Bool // set for the whole node by the STATUS command
 
-	inside, peers *shares // of memory for payloads
-	tables        *memory // for changes of index tables, which hold up other changes
-	insideLane    lane    // reading records piece by piece, for this process
-	peersLane     lane    // and for peers
-	disk          chan struct{}
-	turns         chan struct{} // see request.takeTurn
-	ownRequest    atomic.Int64  // when the last request came from inside the process, by clock
-	owedRest      atomic.Int64  // the rest that peers owe to those, ns
-	stats         *stats
-	started       time.Time
+	internal, external *budgets // memory for payloads
+	tables             *memory  // memory for changes of index tables; separate because they block other changes
+	internalLane       lane     // buffers for long in-process reads
+	externalLane       lane     // buffers for long reads of external clients
+	disk               chan struct{}
+	cpuSlots           chan struct{} // see request.acquireSlot
+	ownRequest         atomic.Int64  // time of the last in-process request; see clock
+	owedRest           atomic.Int64  // accumulated pause that external clients must take, in nanoseconds
+	stats              *stats
+	started            time.Time
 
-	idle   chan func()  // to a goroutine that waits, see work
-	idlers atomic.Int32 // how many of them there are
+	idle   chan func()  // passes work to an idle goroutine; see work
+	idlers atomic.Int32 // number of idle goroutines
 
-	own      *conn         // stands for this process, see records.go
+	own      *conn         // pseudo-connection for in-process calls; see records.go
 	ownCalls chan struct{} // see maxOwnCalls
 
-	// life is the context of the store's operations; it ends when Close stops
-	// waiting for them. stopping is closed as soon as the node stops.
-	life     context.Context
-	kill     context.CancelFunc
+	// ctx is the context of engine operations. It is canceled when Close stops waiting
+	// for them. stopping is closed as soon as the shutdown begins.
+	ctx      context.Context
+	cancel   context.CancelFunc
 	stopping chan struct{}
 	// opening is the context of backends that are being opened.
-	opening context.Context
-	giveUp  context.CancelFunc
+	opening       context.Context
+	cancelOpening context.CancelFunc
 
-	mu      sync.Mutex
-	conns   map[*conn]struct{}
-	outside int // how many of them are peers
-	closing bool
-	closed  chan struct{} // everything is closed, with closeErr
-	err     error
-	running sync.WaitGroup // accept loop and connections
+	mu            sync.Mutex
+	conns         map[*conn]struct{}
+	externalConns int // number of external connections
+	closing       bool
+	closed        chan struct{} // closed when the shutdown has finished and err is set
+	err           error
+	running       sync.WaitGroup // accept loop and connections
 }
 
 const (
-	// maxConnections bounds the connections of peers. A further one takes the
-	// place of one that never sent anything; if there is none, it is closed.
+	// maxConnections limits the external connections. At the limit, a new connection
+	// replaces one that has never sent a packet, or is closed if there is none.
 	maxConnections = 4096
 	// maxDiskReads bounds the reads that occupy an operating system thread.
 	maxDiskReads = 64
@@ -90,7 +90,7 @@ func Open(cfg Config) (*Node, error) {
 	return n, nil
 }
 
-// open does all of Open that can fail.
+// open is Open without starting to serve.
 func open(cfg Config) (*Node, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -99,16 +99,16 @@ func open(cfg Config) (*Node, error) {
 	n := &Node{
 		cfg: cfg,
 		log: cfg.Logger,
-		// Each of the first ones, then one in ten seconds.
+		// Log the first 20 failures, and then one every ten seconds.
 		failures: rate.Sometimes{First: 20, Interval: 10 * time.Second},
-		inside:   insideShares(cfg.MaxMemory),
-		peers:    peerShares(cfg.MaxPeerMemory),
+		internal: internalBudgets(cfg.MaxMemory),
+		external: externalBudgets(cfg.MaxPeerMemory),
 		tables:   newMemory(cfg.MaxMemory),
 		disk:     make(chan struct{}, maxDiskReads),
 
-		insideLane: newLane(2 * runtime.GOMAXPROCS(0)),
-		peersLane:  newLane(max(1, runtime.GOMAXPROCS(0)/2)),
-		turns:      newTurns(runtime.GOMAXPROCS(0)),
+		internalLane: newLane(2 * runtime.GOMAXPROCS(0)),
+		externalLane: newLane(max(1, runtime.GOMAXPROCS(0)/2)),
+		cpuSlots:     newCPUSlots(runtime.GOMAXPROCS(0)),
 
 		stats:    newStats(),
 		started:  time.Now(),
@@ -118,16 +118,16 @@ func open(cfg Config) (*Node, error) {
 		closed:   make(chan struct{}),
 		conns:    make(map[*conn]struct{}),
 	}
-	n.life, n.kill = context.WithCancel(context.Background())
-	n.opening, n.giveUp = context.WithCancel(context.Background())
-	n.own = &conn{node: n, name: "inside", shares: n.inside, reading: n.life, alive: n.life}
-	defer context.AfterFunc(cfg.Starting, n.giveUp)()
-	n.others.Store(new([]wire.Addr))
+	n.ctx, n.cancel = context.WithCancel(context.Background())
+	n.opening, n.cancelOpening = context.WithCancel(context.Background())
+	n.own = &conn{node: n, name: "inside", budgets: n.internal, reading: n.ctx, alive: n.ctx}
+	defer context.AfterFunc(cfg.Starting, n.cancelOpening)()
+	n.peerAddrs.Store(new([]wire.Addr))
 	for _, b := range cfg.Backends {
 		n.backends = append(n.backends, newBackend(n, b))
 	}
 	for _, b := range n.backends {
-		b.control.Lock() // a damaged index is made anew when it is open
+		b.control.Lock() // delays reopenDamaged until the backend is open
 		err := b.open()
 		b.control.Unlock()
 		if err != nil {
@@ -141,8 +141,8 @@ func open(cfg Config) (*Node, error) {
 	return n, nil
 }
 
-// Addr returns the TCP address that the node listens on; without one, an
-// address that means nothing outside the process.
+// Addr returns the TCP address that the node listens on. Without a TCP listener, it
+// returns a placeholder that is meaningful only inside the process.
 func (n *Node) Addr() netip.AddrPort {
 	if n.listener != nil {
 		return n.listener.Addr().(*net.TCPAddr).AddrPort()
@@ -151,10 +151,10 @@ func (n *Node) Addr() netip.AddrPort {
 	return ap
 }
 
-// Remote returns what clients put into elliptics.Config.Remotes:
-// `host:port:family` of the TCP address, `unix:PATH` when there is a socket
-// only. A node that listens on all addresses returns its loopback address, one
-// without any listener an address that only Dial understands.
+// Remote returns the address for elliptics.Config.Remotes: `host:port:family` for TCP, or
+// `unix:PATH` if there is only a socket. A node that listens on all addresses returns its
+// loopback address. A node without any listener returns an address that only Dial
+// accepts.
 func (n *Node) Remote() string { return n.remote().String() }
 
 func (n *Node) remote() wire.Remote {
@@ -172,40 +172,40 @@ func (n *Node) remote() wire.Remote {
 	return wire.Remote{Host: ap.Addr().String(), Port: ap.Port(), Family: family}
 }
 
-// Dial connects to the node from inside the process, without a socket of the
-// operating system; it fits elliptics.Config.Dial. The address must be the
-// node's own: a client that wants another one must not end up here.
+// Dial opens an in-process connection to the node, without a socket. It can be used as
+// elliptics.Config.Dial. It rejects any address but the node's own, so that a client
+// never reaches the wrong node.
 func (n *Node) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
 	ownNetwork, own := n.remote().Dial()
 	if address != own || (network == "unix") != (ownNetwork == "unix") {
-		return nil, fmt.Errorf("dial %s: this process holds only the embedded node %s", address, own)
+		return nil, fmt.Errorf("dial %s: only the embedded node %s can be dialed", address, own)
 	}
 	client, nc := net.Pipe()
 	addr := n.addr
 	if addr.IsZero() {
 		addr = wire.AddrFrom(netip.MustParseAddrPort(own))
 	}
-	if !n.take(nc, addr) {
+	if !n.addConn(nc, addr) {
 		return nil, &net.OpError{Op: "dial", Net: network, Addr: client.RemoteAddr(), Err: net.ErrClosed}
 	}
 	return client, nil
 }
 
-// Close stops the node at once: connections are cut, requests that are being
-// executed end without an answer. What was answered is on stable storage as
-// the sync mode says. Further calls wait for the first one.
+// Close stops the node immediately. It closes all connections, so running requests get no
+// reply. Acknowledged writes are as durable as the sync mode promises. Further calls wait
+// for the first one to finish.
 func (n *Node) Close() error {
 	gone, cancel := context.WithCancel(context.Background())
 	cancel()
 	return n.shutdown(gone)
 }
 
-// Shutdown stops the node in order: it accepts no connections and reads no
-// requests any more, answers those that it has read, and closes its backends.
-// When ctx ends before that, it goes on as Close does and returns ctx's error.
+// Shutdown stops the node gracefully. It stops accepting connections and reading
+// requests, answers the requests that it has read, and closes its backends. If ctx ends
+// first, it continues like Close and returns the context's error.
 func (n *Node) Shutdown(ctx context.Context) error {
 	return n.shutdown(ctx)
 }
@@ -223,8 +223,8 @@ func (n *Node) shutdown(ctx context.Context) error {
 	}
 	n.mu.Unlock()
 	close(n.stopping)
-	n.giveUp()
-	var impatient error
+	n.cancelOpening()
+	var timeoutErr error
 	var errs []error
 	errs = append(errs, n.closeListeners())
 
@@ -238,9 +238,9 @@ func (n *Node) shutdown(ctx context.Context) error {
 	case <-drained:
 	case <-ctx.Done():
 		if !immediate {
-			impatient = fmt.Errorf("node: connections were cut while requests were unanswered: %w", context.Cause(ctx))
+			timeoutErr = fmt.Errorf("node: closed connections with unanswered requests: %w", context.Cause(ctx))
 		}
-		n.kill()
+		n.cancel()
 		n.mu.Lock()
 		for c := range n.conns {
 			c.out.abort(net.ErrClosed)
@@ -248,20 +248,20 @@ func (n *Node) shutdown(ctx context.Context) error {
 		n.mu.Unlock()
 		<-drained
 	}
-	n.kill()
+	n.cancel()
 	errs = append(errs, n.closeBackends())
 	if n.dir != nil {
 		errs = append(errs, n.dir.close())
 	}
 	n.err = errors.Join(errs...)
 	close(n.closed)
-	return errors.Join(impatient, n.err)
+	return errors.Join(timeoutErr, n.err)
 }
 
 func (n *Node) closeBackends() error {
 	var errs []error
 	for _, b := range n.backends {
-		b.control.Lock() // from here on nothing opens it again
+		b.control.Lock() // nothing reopens the backend after this
 		err := b.close()
 		b.control.Unlock()
 		if err != nil {

@@ -11,9 +11,8 @@ import (
 	"syscall"
 )
 
-// tryLock locks f for this open file, exclusively or shared; it reports false
-// when another open file's lock forbids it. The lock ends when f is closed,
-// also by the death of the process.
+// tryLock takes an exclusive or shared lock on f without blocking. It returns false if a
+// conflicting lock exists. The lock is released when f is closed or the process dies.
 func tryLock(f *os.File, exclusive bool) (bool, error) {
 	how := syscall.LOCK_SH
 	if exclusive {
@@ -41,13 +40,12 @@ func syncDir(path string) error {
 	return errors.Join(dir.Sync(), dir.Close())
 }
 
-// unlock gives back what tryLock took.
+// unlock releases the lock of tryLock.
 func unlock(f *os.File) { _ = syscall.Flock(int(f.Fd()), syscall.LOCK_UN) }
 
-// withOwner adds to an error about missing permissions which user runs this
-// process, and who owns the file, or the nearest directory above it that exists.
-// dir counts if the error names no file. In a container neither user may have a
-// name.
+// withOwner adds two facts to a permission error: the user that runs this process, and
+// the owner of the file or of its nearest existing parent. If the error names no file, it
+// uses dir. It prints numeric IDs, because users in a container may have no names.
 func withOwner(dir string, user int, err error) error {
 	if !errors.Is(err, fs.ErrPermission) || user == 0 {
 		return err
@@ -72,15 +70,14 @@ func withOwner(dir string, user int, err error) error {
 	}
 }
 
-// keepOwner gives what root has made in dir to the owner of dir, whose own node
-// could not open it otherwise. What cannot be given away stays: the next start
-// names it.
+// keepOwner transfers the files that root has created in dir to the owner of dir, who
+// could not open them otherwise. It ignores errors, because the next start reports an
+// inaccessible file.
 func keepOwner(dir string) {
 	if os.Geteuid() != 0 {
 		return
 	}
-	// The owner may be hostile: nothing outside dir is touched, whatever links
-	// there are.
+	// The owner may be hostile, so never follow a link out of dir.
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return

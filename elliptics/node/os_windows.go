@@ -7,13 +7,12 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// lockOffset is where the locked byte lies: locks of Windows forbid reading
-// what they cover, so it is one that no file has.
+// lockOffset is the offset of the locked byte. Locks on Windows block reads of their
+// range, so it lies past the end of the file.
 const lockOffset = 1 << 30
 
-// tryLock locks f for this open file, exclusively or shared; it reports false
-// when another open file's lock forbids it. The lock ends when f is closed, also
-// by the death of the process.
+// tryLock takes an exclusive or shared lock on f without blocking. It returns false if a
+// conflicting lock exists. The lock is released when f is closed or the process dies.
 func tryLock(f *os.File, exclusive bool) (bool, error) {
 	flags := uint32(windows.LOCKFILE_FAIL_IMMEDIATELY)
 	if exclusive {
@@ -26,7 +25,7 @@ func tryLock(f *os.File, exclusive bool) (bool, error) {
 	return err == nil, err
 }
 
-// unlock gives back what tryLock took.
+// unlock releases the lock of tryLock.
 func unlock(f *os.File) {
 	_ = windows.UnlockFileEx(windows.Handle(f.Fd()), 0, 1, 0, &windows.Overlapped{Offset: lockOffset})
 }
@@ -35,8 +34,8 @@ func unlock(f *os.File) {
 // order of its names in a journal.
 func syncDir(string) error { return nil }
 
-// withOwner returns err: files of Windows have no numbers of users.
+// withOwner returns err unchanged, because Windows has no numeric user IDs.
 func withOwner(_ string, _ int, err error) error { return err }
 
-// keepOwner does nothing: files of Windows inherit who may open them.
+// keepOwner does nothing, because files on Windows inherit their permissions.
 func keepOwner(string) {}

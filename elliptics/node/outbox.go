@@ -12,87 +12,87 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// outbox sends the packets of one connection in the order in which they were
-// put into it. There is no goroutine for it: a caller that puts a packet while
-// none is being sent becomes the sender, and also sends what others put
-// meanwhile, with one system call.
+// outbox is the FIFO send queue of one connection. It has no goroutine of its own. A
+// caller that queues a packet while nothing is being sent becomes the sender, and also
+// sends the packets that others queue meanwhile, in batches (flat combining).
 //
-// Its size is bounded by what may be in flight (admit) and by the memory that
-// payloads are lent from; a peer that does not read for sendTimeout is cut off.
+// Its size is limited by admit and by the memory budgets. A client that does not read for
+// sendTimeout is disconnected.
 type outbox struct {
 	nc     net.Conn
-	step   int    // bytes that are sent at once
+	step   int    // maximum bytes in one write
 	broken func() // called once, when the connection breaks
 
-	// For peers: whether they take what is sent, and how much they have taken.
-	outside bool
-	pace    pace
-	taken   atomic.Int64
+	// For external clients, pace tracks how fast they read, and taken counts the bytes.
+	external bool
+	pace     pace
+	taken    atomic.Int64
 
 	mu       sync.Mutex
 	changed  sync.Cond // inflight or queued went down, or err was set
-	queued   batch     // what the sender takes next
+	queued   batch     // the next batch to send
 	sending  bool
-	ahead    *semaphore.Weighted // memory for answers that this connection may have
+	ahead    *semaphore.Weighted // this connection's budget for reply payloads
 	size     int64               // bytes that are queued or being sent
 	inflight int                 // requests that were admitted and are not finished
 	err      error               // the connection is broken; nothing is sent any more
 
-	// Used by the sender only.
+	// Only the sender uses the fields below.
 	sent     batch
 	vec      [][]byte
-	rest     net.Buffers // of vec, while it is being written
+	rest     net.Buffers // unwritten part of vec
 	deadline time.Time
 }
 
-// batch is a run of packets: bytes in a row, with large payloads between them.
+// batch is a sequence of packets: one buffer of small data, with large payloads inserted
+// by reference.
 type batch struct {
-	row      []byte
+	inline   []byte
 	parts    []part
 	finished int // requests whose last packet is in here
 }
 
-// part is sent before byte number at of the row: a lent buffer, or a stream.
+// part is a large payload, either a buffer or a stream, that is inserted at offset at of
+// the batch's inline data.
 type part struct {
 	at     int
 	buf    *buffer
 	stream stream
 }
 
-// stream is a payload that is made while it is sent.
+// stream is a payload that is produced while it is sent.
 type stream interface {
 	writeTo(write func(...[]byte) error) error
-	free() // called once, when it was sent or never will be
+	free() // called exactly once, whether or not the stream was sent
 }
 
 const (
-	// inlinePayload is the length up to which a payload is copied into the row
-	// instead of being sent from where it is.
+	// inlinePayload is the largest payload that is copied into the batch instead of being
+	// sent by reference.
 	inlinePayload = 8 << 10
-	// maxInflight bounds the requests of one connection that are executed or
-	// wait at one time. Further ones stay in the socket.
+	// maxInflight limits the running and queued requests of one connection. Further
+	// requests wait in the socket.
 	maxInflight = 512
-	// sendTimeout is how long a client may take for sendStep bytes, a peer for
-	// peerStep.
-	sendTimeout = 60 * time.Second
-	sendStep    = 4 << 20
-	peerStep    = 256 << 10
-	// An answer of many packets pauses while more than streamBacklog bytes
-	// wait.
+	// sendTimeout is how long a client may take to read sendStep bytes, or externalStep
+	// bytes if it is external.
+	sendTimeout  = 60 * time.Second
+	sendStep     = 4 << 20
+	externalStep = 256 << 10
+	// A reply of many packets pauses while more than streamBacklog bytes are queued.
 	streamBacklog = 1 << 20
-	// maxAhead bounds the memory for payloads of answers of a connection: one
-	// large payload is read while another is sent. More would not make it
-	// faster, and a client that does not read would keep it from others.
+	// maxAhead limits the reply payloads of one connection, in bytes. It is enough to
+	// read one large payload while another is sent. More would not be faster, and would
+	// let a stalled client hold memory that others need.
 	maxAhead   = 8 << 20
 	freshAhead = 512 << 10
-	// keepRow is the size up to which the memory of a row is kept for the next.
-	keepRow = 256 << 10
+	// maxKeptBuffer is the largest batch buffer that is kept for reuse.
+	maxKeptBuffer = 256 << 10
 )
 
 func newOutbox(nc net.Conn, outside bool, broken func()) *outbox {
-	o := &outbox{nc: nc, outside: outside, step: sendStep, broken: broken, ahead: semaphore.NewWeighted(maxAhead)}
+	o := &outbox{nc: nc, external: outside, step: sendStep, broken: broken, ahead: semaphore.NewWeighted(maxAhead)}
 	if outside {
-		o.step = peerStep
+		o.step = externalStep
 	}
 	o.changed.L = &o.mu
 	return o
@@ -113,12 +113,12 @@ func (o *outbox) admit() bool {
 	return true
 }
 
-// lend waits for memory for the payload of an answer, which is put into this
-// outbox or given back. A broken connection gets none. A connection that has
-// not shown yet that it keeps up has only a part of what others have.
-func (o *outbox) lend(ctx context.Context, m *memory, n int64, holder *conn) (*buffer, error) {
+// allocate waits for a buffer for a reply payload. The caller must queue or free it. It
+// fails if the connection is broken. A client that has not proved to be fast gets only
+// freshAhead bytes instead of maxAhead.
+func (o *outbox) allocate(ctx context.Context, m *memory, n int64, holder *conn) (*buffer, error) {
 	part := min(n, maxAhead)
-	if holder != nil && !holder.known() {
+	if holder != nil && !holder.isFast() {
 		part = min(n*(maxAhead/freshAhead), maxAhead)
 	}
 	if err := o.ahead.Acquire(ctx, part); err != nil {
@@ -139,7 +139,7 @@ func (o *outbox) lend(ctx context.Context, m *memory, n int64, holder *conn) (*b
 	return buf, nil
 }
 
-// finish ends a request that sends nothing (more).
+// finish ends a request that sends no further packet.
 func (o *outbox) finish() {
 	o.mu.Lock()
 	o.inflight--
@@ -147,13 +147,13 @@ func (o *outbox) finish() {
 	o.mu.Unlock()
 }
 
-// packet is what put sends: a header, a structure behind it, and the rest of
-// the payload. Header.Size is set by put.
+// packet is a header, an optional structure, and an optional payload. The outbox sets
+// Header.Size.
 type packet struct {
-	hdr  *wire.Header // nil: the stream begins with it
-	body appender     // nil: none
-	data *buffer      // given away; nil: none
-	// stream makes streamed further bytes of payload; given away.
+	hdr  *wire.Header // nil if the stream includes the header
+	body appender     // optional
+	data *buffer      // optional; the outbox takes ownership
+	// stream produces streamed more bytes of payload. The outbox takes ownership.
 	stream   stream
 	streamed uint64
 	last     bool // the last packet of its request
@@ -161,7 +161,7 @@ type packet struct {
 
 type appender interface{ Append([]byte) []byte }
 
-// free gives back the memory of a packet that is not sent.
+// free releases the memory of a packet that is not sent.
 func (p *packet) free() {
 	p.data.free()
 	if p.stream != nil {
@@ -178,7 +178,7 @@ func (o *outbox) put(p packet) {
 	}
 }
 
-// queue reports whether the caller has to send, since there is no other sender.
+// queue adds p to the next batch. It returns true if the caller has become the sender.
 func (o *outbox) queue(p packet) (send bool) {
 	o.mu.Lock()
 	if o.err != nil {
@@ -190,32 +190,32 @@ func (o *outbox) queue(p packet) (send bool) {
 		return false
 	}
 	b := &o.queued
-	start := len(b.row)
+	start := len(b.inline)
 	if p.hdr != nil {
-		b.row = append(b.row, noHeader[:]...)
+		b.inline = append(b.inline, noHeader[:]...)
 	}
 	if p.body != nil {
-		b.row = p.body.Append(b.row)
+		b.inline = p.body.Append(b.inline)
 	}
 	var lent *buffer
 	large := uint64(0)
 	if p.data != nil {
 		if len(p.data.b) <= inlinePayload {
-			b.row = append(b.row, p.data.b...)
+			b.inline = append(b.inline, p.data.b...)
 			lent = p.data
 		} else {
-			b.parts = append(b.parts, part{at: len(b.row), buf: p.data})
+			b.parts = append(b.parts, part{at: len(b.inline), buf: p.data})
 			large = uint64(len(p.data.b))
 		}
 	}
 	if p.stream != nil {
-		b.parts = append(b.parts, part{at: len(b.row), stream: p.stream})
+		b.parts = append(b.parts, part{at: len(b.inline), stream: p.stream})
 	}
 	if p.hdr != nil {
-		p.hdr.Size = uint64(len(b.row)-start-wire.HeaderSize) + large + p.streamed
-		p.hdr.Append(b.row[:start]) // over the room that was left for it
+		p.hdr.Size = uint64(len(b.inline)-start-wire.HeaderSize) + large + p.streamed
+		p.hdr.Append(b.inline[:start]) // overwrite the placeholder header
 	}
-	o.size += int64(len(b.row)-start) + int64(large)
+	o.size += int64(len(b.inline)-start) + int64(large)
 	if p.last {
 		b.finished++
 	}
@@ -226,8 +226,9 @@ func (o *outbox) queue(p packet) (send bool) {
 	return send
 }
 
-// putAnswers queues the last packets of n requests, and sends them if there is no other
-// sender. The caller does not go on to send what others put meanwhile.
+// putAnswers queues the encoded last packets of n requests, and sends them if there is no
+// other sender. It hands packets that others queue meanwhile to a new goroutine, so that
+// the caller does not block on them.
 func (o *outbox) putAnswers(row []byte, n int) {
 	o.mu.Lock()
 	if o.err != nil {
@@ -236,7 +237,7 @@ func (o *outbox) putAnswers(row []byte, n int) {
 		o.mu.Unlock()
 		return
 	}
-	o.queued.row = append(o.queued.row, row...)
+	o.queued.inline = append(o.queued.inline, row...)
 	o.queued.finished += n
 	o.size += int64(len(row))
 	send := !o.sending
@@ -247,23 +248,23 @@ func (o *outbox) putAnswers(row []byte, n int) {
 	}
 	o.pace.reset()
 	for o.sendQueued() {
-		if o.backlog() > 0 { // of others, and maybe large
+		if o.backlog() > 0 { // packets of other requests, which may be large
 			go o.send()
 			return
 		}
 	}
 }
 
-// putStream is put for answers of many packets: it waits while too much is
-// queued, and returns false when the connection is broken.
+// putStream is like put, for replies of many packets. It blocks while too much is queued,
+// and returns false if the connection is broken.
 func (o *outbox) putStream(p packet) bool {
 	ok := o.awaitRoom()
 	o.put(p)
 	return ok
 }
 
-// putRow is putStream for a row of packets.
-func (o *outbox) putRow(row []byte) bool {
+// putEncoded is like putStream, for packets that are already encoded.
+func (o *outbox) putEncoded(row []byte) bool {
 	ok := o.awaitRoom()
 	o.putAnswers(row, 0)
 	return ok
@@ -278,18 +279,18 @@ func (o *outbox) awaitRoom() bool {
 	return o.err == nil
 }
 
-// send writes what is queued until nothing is.
+// send writes batches until the queue is empty.
 func (o *outbox) send() {
 	o.pace.reset()
 	for o.sendQueued() {
 	}
 }
 
-// sendQueued writes what is queued. If nothing is, the caller is no longer the sender, and
-// it returns false.
+// sendQueued writes one batch. If the queue is empty, it returns false, and the caller is
+// no longer the sender.
 func (o *outbox) sendQueued() bool {
 	o.mu.Lock()
-	if o.err != nil || (len(o.queued.row) == 0 && len(o.queued.parts) == 0) {
+	if o.err != nil || (len(o.queued.inline) == 0 && len(o.queued.parts) == 0) {
 		o.sending = false
 		o.drop(&o.queued)
 		o.size = 0
@@ -314,8 +315,7 @@ func (o *outbox) sendQueued() bool {
 	return true
 }
 
-// drop empties b, gives back what it was lent and ends its requests. It runs
-// with mu locked.
+// drop empties b, frees its buffers, and finishes its requests. o.mu must be held.
 func (o *outbox) drop(b *batch) {
 	for i := range b.parts {
 		p := &b.parts[i]
@@ -325,15 +325,14 @@ func (o *outbox) drop(b *batch) {
 		}
 		*p = part{}
 	}
-	if cap(b.row) > keepRow {
-		b.row = nil
+	if cap(b.inline) > maxKeptBuffer {
+		b.inline = nil
 	}
 	o.inflight -= b.finished
-	b.row, b.parts, b.finished = b.row[:0], b.parts[:0], 0
+	b.inline, b.parts, b.finished = b.inline[:0], b.parts[:0], 0
 }
 
-// fail notes that the connection is broken and closes it, which ends its
-// reader. It runs with mu locked.
+// fail marks the connection as broken and closes it, which stops its reader. o.mu must be held.
 func (o *outbox) fail(err error) {
 	if o.err == nil {
 		o.err = err
@@ -350,7 +349,7 @@ func (o *outbox) backlog() int64 {
 	return o.size
 }
 
-// abort breaks the connection from outside.
+// abort is like fail, for callers that do not hold o.mu.
 func (o *outbox) abort(err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -387,7 +386,7 @@ func (o *outbox) write(b *batch) error {
 	}
 	for i := range b.parts {
 		p := &b.parts[i]
-		if err := add(b.row[pos:p.at]); err != nil {
+		if err := add(b.inline[pos:p.at]); err != nil {
 			return err
 		}
 		pos = p.at
@@ -405,7 +404,7 @@ func (o *outbox) write(b *batch) error {
 			return err
 		}
 	}
-	if err := add(b.row[pos:]); err != nil {
+	if err := add(b.inline[pos:]); err != nil {
 		return err
 	}
 	err := o.writeVec(vec)
@@ -425,7 +424,7 @@ func (o *outbox) writeVec(vec [][]byte) error {
 			return err
 		}
 	}
-	if o.outside {
+	if o.external {
 		o.pace.resume()
 		n, err := o.writeTo(vec)
 		o.pace.pause(n)
@@ -436,7 +435,7 @@ func (o *outbox) writeVec(vec [][]byte) error {
 	return err
 }
 
-// writeAll is for streams: it sends pieces of any size.
+// writeAll writes buffers of any size, in steps. Streams use it.
 func (o *outbox) writeAll(bufs ...[]byte) error {
 	for _, b := range bufs {
 		for len(b) > 0 {

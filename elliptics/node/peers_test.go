@@ -34,9 +34,9 @@ func TestSlowSenderYields(t *testing.T) {
 	slow, other := dial(t, n), dial(t, n)
 	slow.announce("slow", size, 100<<10)
 	require.Eventually(t, func() bool {
-		n.peers.newPeers.mu.Lock()
-		defer n.peers.newPeers.mu.Unlock()
-		return len(n.peers.newPeers.holders) == 1
+		n.external.newRequests.mu.Lock()
+		defer n.external.newRequests.mu.Unlock()
+		return len(n.external.newRequests.holders) == 1
 	}, 10*time.Second, time.Millisecond)
 	require.Equal(t, wire.OK, other.write("other", wire.IOAttr{}, strings.Repeat("y", size)).Status)
 

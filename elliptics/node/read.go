@@ -12,22 +12,21 @@ import (
 // sent. A larger one is verified first and read again while it is sent.
 const maxBuffered = 16 << 20
 
-// maxBuffered returns that limit for this connection: a peer that has not shown
-// yet that it takes what it asks for has little memory.
+// maxBuffered returns the limit for this connection, which is much lower until the client
+// has proved to be fast.
 func (c *conn) maxBuffered() uint64 {
-	if c.known() {
+	if c.isFast() {
 		return maxBuffered
 	}
-	return peerPiece
+	return externalPiece
 }
 
-// read answers with the bytes of a record. The record is the one that the io
-// attribute names; the header's id has decided on the backend and the queue.
+// read executes READ. The ID in the I/O attribute selects the record; the ID in the
+// header has selected the backend and the key lock.
 //
-// Damage is found before anything is sent: bytes that do not match their
-// checksum are never sent. A client that verifies what it gets itself (NOCSUM)
-// gets what is on the disk, with zeros in the place of what is missing there,
-// unless the record is too large for memory.
+// Checksums are verified before anything is sent. A client that verifies data itself
+// (NOCSUM) gets the bytes on disk, with zeros for lost parts, unless the record is too
+// large to buffer.
 func read(r *request) wire.Status {
 	if !r.hasAttr {
 		return wire.ErrInvalid
@@ -45,9 +44,8 @@ func read(r *request) wire.Status {
 	return wire.OK
 }
 
-// readRecord reads what io asks for, makes io the attribute of the answer, and
-// prepares its packet. The key is given back as soon as the record's contents
-// are settled.
+// readRecord reads the range in io, updates io for the reply, and returns the reply
+// packet. It unlocks the key as soon as it has a snapshot of the record.
 func (r *request) readRecord(io *wire.IOAttr) (packet, wire.Status) {
 	if by := r.backend.replicator.Load(); by != nil {
 		return r.readReplicated(*by, io)
@@ -55,7 +53,7 @@ func (r *request) readRecord(io *wire.IOAttr) (packet, wire.Status) {
 	return r.readStored(io)
 }
 
-// readStored is readRecord for what this node has.
+// readStored is like readRecord, but uses only the local store.
 func (r *request) readStored(io *wire.IOAttr) (packet, wire.Status) {
 	n := r.conn.node
 	if io.Flags&wire.IOCacheOnly != 0 {
@@ -77,9 +75,9 @@ func (r *request) readStored(io *wire.IOAttr) (packet, wire.Status) {
 	}
 	p := packet{body: io}
 	if size > 0 {
-		p.data, err = r.lend(int64(size))
+		p.data, err = r.allocate(int64(size))
 		if err == nil {
-			err = n.inTurn(func() error { return snap.Read(p.data.b, int64(offset), io.Flags&wire.IONoChecksum != 0) })
+			err = n.withDiskSlot(func() error { return snap.Read(p.data.b, int64(offset), io.Flags&wire.IONoChecksum != 0) })
 		}
 	}
 	snap.Close()
@@ -88,8 +86,8 @@ func (r *request) readStored(io *wire.IOAttr) (packet, wire.Status) {
 		return packet{}, n.statusOf(r, err)
 	}
 	if io.Flags&wire.IOChecksum != 0 {
-		// For an empty record the real server sends the checksum of what
-		// happens to follow it on disk. 64 zero bytes is what the same server
+		// For an empty record, dnet_ioserv sends the checksum of the bytes that happen to
+		// follow it on disk. Send 64 zero bytes instead, which is what dnet_ioserv
 		// expects in a compare-and-swap.
 		io.Parent = [64]byte{}
 		if size > 0 {
@@ -99,13 +97,13 @@ func (r *request) readStored(io *wire.IOAttr) (packet, wire.Status) {
 	return p, wire.OK
 }
 
-// describeRead makes the attribute of a request for a record that of its answer.
+// describeRead turns the I/O attribute of a request into that of the reply.
 func describeRead(io *wire.IOAttr, info engine.Info) wire.Status {
 	total := info.Size
 	switch {
 	case info.Flags&wire.RecordUncommitted != 0:
 		return wire.ErrNotFound
-	case io.Offset >= max(total, 1): // from the start an empty record can be read
+	case io.Offset >= max(total, 1): // an empty record can be read at offset 0
 		return wire.ErrTooBig
 	}
 	size := total - min(io.Offset, total)
@@ -126,7 +124,7 @@ func (r *request) streamRecord(io *wire.IOAttr, snap *engine.Snapshot, offset ui
 	if io.Flags&wire.IOChecksum != 0 {
 		h = sha512.New()
 	}
-	s, err := r.verified(snap, offset, io.Size, h)
+	s, err := r.verifiedStream(snap, offset, io.Size, h)
 	if err != nil {
 		snap.Close()
 		return packet{}, r.conn.node.statusOf(r, err)
@@ -137,11 +135,11 @@ func (r *request) streamRecord(io *wire.IOAttr, snap *engine.Snapshot, offset ui
 	return packet{body: io, streamed: io.Size, stream: s}, wire.OK
 }
 
-// verified reads a range of a record, into h unless that is nil, and prepares
-// to send it. It takes ownership of snap unless it fails.
-func (r *request) verified(snap *engine.Snapshot, offset, size uint64, h hash.Hash) (*recordStream, error) {
+// verifiedStream verifies a range of a record, hashes it into h unless h is nil, and
+// returns a stream that sends it. On success, it takes ownership of snap.
+func (r *request) verifiedStream(snap *engine.Snapshot, offset, size uint64, h hash.Hash) (*recordStream, error) {
 	var err error
-	r.withoutTurn(func() {
+	r.withoutSlot(func() {
 		err = r.conn.eachPiece(snap, offset, size, func(piece []byte) error {
 			if h != nil {
 				h.Write(piece)
@@ -153,10 +151,10 @@ func (r *request) verified(snap *engine.Snapshot, offset, size uint64, h hash.Ha
 		return nil, err
 	}
 	piece := int64(pieceSize)
-	if !r.conn.known() {
-		piece = peerPiece
+	if !r.conn.isFast() {
+		piece = externalPiece
 	}
-	buf, err := r.lend(piece)
+	buf, err := r.allocate(piece)
 	if err != nil {
 		return nil, err
 	}
@@ -164,8 +162,8 @@ func (r *request) verified(snap *engine.Snapshot, offset, size uint64, h hash.Ha
 	return &recordStream{node: r.conn.node, backend: r.backend, snap: snap, buf: buf, offset: offset, size: size}, nil
 }
 
-// recordStream is a range of a record that is read while it is sent. It holds
-// the backend and memory for one piece until then.
+// recordStream reads a range of a record while it is sent. Until it is freed, it holds a
+// reference to the backend and a buffer for one piece.
 type recordStream struct {
 	node         *Node
 	backend      *backend

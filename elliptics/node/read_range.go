@@ -8,18 +8,20 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// rangeOnlyCounts is the io flag of a READ_RANGE that wants no records. In
-// writes its bit has another meaning.
+// rangeOnlyCounts makes READ_RANGE return only the count. In writes, the same bit has
+// another meaning.
 const rangeOnlyCounts = wire.IOPlainWrite
 
-// readRange sends the records of a backend whose keys lie between two, one
-// packet each, and finally their number in a packet without data. The io
-// attribute has the first key in ID, the last one in Parent, the number of
-// records to skip in Start, the largest number to send in Num (0: all), and the
-// offset to read from in Offset: shorter records are left out. The records come
-// in the order of their keys, which a real server does for flag SORT only, and
-// a record that does not match its checksum ends the answer. It counts as an
-// iterator.
+// readRange executes READ_RANGE. It sends the records in a key range, one packet each,
+// and then their count in a packet without data. The fields of the I/O attribute are:
+//
+//   - ID and Parent: the first and the last key
+//   - Start: the number of records to skip
+//   - Num: the maximum number of records to send, or 0 for all
+//   - Offset: where to start reading each record; shorter records are skipped
+//
+// Records are always sent in key order, which dnet_ioserv does only with the flag SORT. A
+// corrupted record ends the reply. The request counts toward the limit on iterators.
 func readRange(r *request) wire.Status {
 	if !r.hasAttr {
 		return wire.ErrInvalid
@@ -46,7 +48,7 @@ func readRange(r *request) wire.Status {
 	return wire.OK
 }
 
-// rangeRead is the work of one READ_RANGE.
+// rangeRead is the state of one READ_RANGE.
 type rangeRead struct {
 	*request
 	ask         wire.IOAttr
@@ -54,10 +56,10 @@ type rangeRead struct {
 }
 
 func (g *rangeRead) record(key engine.Key, snap *engine.Snapshot) error {
-	if !g.takeTurn() {
+	if !g.acquireSlot() {
 		return context.Canceled
 	}
-	defer g.endTurn()
+	defer g.releaseSlot()
 	info := snap.Info()
 	if info.Flags&wire.RecordUncommitted != 0 || g.ask.Offset > info.Size {
 		return nil
@@ -70,7 +72,7 @@ func (g *rangeRead) record(key engine.Key, snap *engine.Snapshot) error {
 	p, info, err := g.recordData(key, snap, g.ask.Offset)
 	if errors.Is(err, engine.ErrNotFound) || err == nil && info.Size < g.ask.Offset {
 		p.free()
-		return nil // removed or cut meanwhile
+		return nil // removed or truncated concurrently
 	}
 	if err != nil {
 		return err

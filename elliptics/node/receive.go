@@ -9,20 +9,20 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// How the payload of a request gets into memory. For the process's own
-// connections all memory is taken at once. For a peer none is taken before
-// bytes have come. A peer that has not shown yet that it keeps up then gets
-// firstStep from a share of its own, and the rest when those bytes have come:
-// so a request that holds a part of a larger share waits for nothing but its
-// bytes. While others wait, a peer that does not keep up loses what it holds:
-// its payload is skipped, and answered with ErrAgain.
+// This file reads request payloads into memory. In-process connections allocate the
+// entire buffer at once. External clients get no memory until their first bytes arrive,
+// which defends against slowloris attacks.
+//
+// A client that has not proved to be fast first gets firstStep bytes from a separate
+// budget, and the full buffer only after it has filled those. A request that holds part
+// of a large budget therefore never waits for more memory. While others wait, a slow
+// client loses its buffer: its payload is skipped, and the request fails with ErrAgain.
 
-// firstStep is how much memory a peer that is not known yet gets for its first
-// readBuffer bytes.
+// firstStep is the size of the first buffer of a client that has not proved to be fast.
 const firstStep = 64 << 10
 
-// receive reads the payload of r. It returns errYielded for a payload that was
-// skipped; the connection goes on.
+// receive reads the payload of r. It returns errYielded if the payload was skipped; the
+// connection then stays usable.
 func (c *conn) receive(r *request) error {
 	size, extended := r.hdr.Size, false
 	if size == 0 {
@@ -39,8 +39,7 @@ func (c *conn) receive(r *request) error {
 	}
 	defer func() { c.endReceive(extended) }()
 	if hasIOAttr(r.hdr.Command) && size >= wire.IOAttrSize {
-		// The attribute goes next to the header, so that the data alone fills
-		// its buffer.
+		// Store the attribute in the request, so that the buffer holds only the data.
 		if _, err := io.ReadFull(c.br, r.attr[:]); err != nil {
 			return err
 		}
@@ -50,10 +49,10 @@ func (c *conn) receive(r *request) error {
 			return nil
 		}
 	}
-	if c.peer {
+	if c.external {
 		return c.receiveSteps(r, int64(size))
 	}
-	buf, err := c.shares.requests.get(c.reading, int64(size), nil)
+	buf, err := c.budgets.requests.get(c.reading, int64(size), nil)
 	if err != nil {
 		return err
 	}
@@ -65,17 +64,17 @@ func (c *conn) receive(r *request) error {
 	return nil
 }
 
-// receiveSteps is receive for a peer.
+// receiveSteps implements receive for an external client.
 func (c *conn) receiveSteps(r *request, size int64) error {
 	if _, err := c.br.Peek(int(min(size, readBuffer))); err != nil {
 		return err
 	}
 	var buf *buffer
 	var err error
-	if c.known() {
-		buf, err = c.shares.requests.get(c.reading, size, c)
+	if c.isFast() {
+		buf, err = c.budgets.requests.get(c.reading, size, c)
 	} else {
-		buf, err = c.shares.small.get(c.reading, min(size, firstStep), c)
+		buf, err = c.budgets.small.get(c.reading, min(size, firstStep), c)
 	}
 	if err != nil {
 		return err
@@ -86,9 +85,9 @@ func (c *conn) receiveSteps(r *request, size int64) error {
 		n, err := c.fill(buf.b[have:])
 		have += int64(n)
 		if err == nil && have < size {
-			larger := c.shares.newPeers
+			larger := c.budgets.newRequests
 			if size > hugeRequest {
-				larger = c.shares.huge
+				larger = c.budgets.huge
 			}
 			var next *buffer
 			if next, err = larger.get(c.reading, size, c); err == nil {
@@ -107,7 +106,7 @@ func (c *conn) receiveSteps(r *request, size int64) error {
 		}
 		buf.free()
 		if c.yielded(err) {
-			c.node.log.Warn("passing over what a peer sends too slowly: others wait for memory",
+			c.node.log.Warn("skipping the request of a slow client, because other clients are waiting for memory",
 				"client", c.name, "command", r.hdr.Command, "bytes", r.hdr.Size, "received", have)
 			if err := c.extend(); err != nil {
 				return err
@@ -121,8 +120,8 @@ func (c *conn) receiveSteps(r *request, size int64) error {
 	}
 }
 
-// endReceive clears the deadline. A peer that was asked to give its memory
-// back a moment too late keeps it.
+// endReceive clears the read deadline. If the client was asked to release its buffer
+// after the payload was complete, it keeps the buffer.
 func (c *conn) endReceive(extended bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -132,7 +131,7 @@ func (c *conn) endReceive(extended bool) {
 	c.yielding = false
 }
 
-// fill reads p whole, as long as its bytes keep coming.
+// fill reads len(p) bytes, and extends the deadline while they keep arriving.
 func (c *conn) fill(p []byte) (int, error) {
 	n, fresh := 0, 0 // bytes since the deadline was moved
 	for n < len(p) {
@@ -178,8 +177,7 @@ func (c *conn) extend() error {
 	return c.setReadDeadline(time.Now().Add(c.node.cfg.receiveTimeout))
 }
 
-// yielded reports whether err means that the reader has to give its memory
-// back, and takes note of it.
+// yielded reports whether err was caused by reclaimMemory. If so, it marks the client as slow.
 func (c *conn) yielded(err error) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -191,22 +189,22 @@ func (c *conn) yielded(err error) bool {
 	return true
 }
 
-// known reports whether the peer has shown that it keeps up: it has sent a
-// large payload, or taken more than any socket holds for it. Its requests then
-// do not wait for those of peers that are not known yet.
-func (c *conn) known() bool {
-	return !c.peer || c.keepsUp.Load() || c.out.taken.Load() >= keepUpBytes
+// isFast reports whether the client has proved to be fast, by sending a large payload or
+// by reading more than a socket can buffer. Its requests then do not compete with those
+// of new clients.
+func (c *conn) isFast() bool {
+	return !c.external || c.keepsUp.Load() || c.out.taken.Load() >= keepUpBytes
 }
 
-// keepUpBytes is more than the buffers of a connection in the operating system hold.
+// keepUpBytes is larger than the kernel's socket buffers for one connection.
 const keepUpBytes = 16 << 20
 
-var errSlow = errors.New("others waited for the memory that the peer held")
+var errSlow = errors.New("the client is too slow and holds memory that others need")
 
-// reclaimMemory takes back memory that the peer does not use.
+// reclaimMemory makes the client release its buffers if it is too slow.
 func (c *conn) reclaimMemory() {
 	if c.out.pace.late() {
-		c.node.log.Warn("cutting off a peer that does not take its answers: others wait for memory", "client", c.name)
+		c.node.log.Warn("disconnecting a client that does not read its replies, because other clients are waiting for memory", "client", c.name)
 		c.out.abort(errSlow)
 		return
 	}

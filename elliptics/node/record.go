@@ -7,18 +7,17 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// Record reads a record that the operating system has in memory, from inside the
-// process and without requests. It holds nothing between two reads: compaction,
-// deletions and the end of the node do not wait for who keeps one. It is used by
-// one goroutine.
+// Record is an in-process handle that reads a record from the page cache. It pins nothing
+// between reads, so it never delays compaction, deletions, or shutdown. It is not safe
+// for concurrent use.
 type Record struct {
 	backend *backend
 	store   *engine.Store
 	snap    *engine.Snapshot
 }
 
-// OpenRecord finds a record, or gives up when ctx ends. When it fails, or a read
-// does, Read says why, and may succeed.
+// OpenRecord looks up a record, and returns early if ctx ends. If it or a later ReadAt
+// fails, fall back to [Node.Read], which either succeeds or reports the actual cause.
 func (n *Node) OpenRecord(ctx context.Context, group uint32, key wire.ID) (*Record, error) {
 	r, err := n.begin(wire.Header{Command: wire.CmdLookup, Group: group, ID: key})
 	if err != nil {
@@ -42,9 +41,9 @@ func (n *Node) OpenRecord(ctx context.Context, group uint32, key wire.ID) (*Reco
 	return record, nil
 }
 
-// ReadAt implements io.ReaderAt; it never waits for the disk. The caller verifies the
-// bytes, as after a READ with NOCSUM. Once the record was moved, or its backend
-// closed, ReadAt fails, and OpenRecord may find it again.
+// ReadAt implements io.ReaderAt, and never waits for the disk. It does not verify
+// checksums, like a READ with NOCSUM. It fails once compaction has moved the record or
+// its backend has closed; OpenRecord may then find the record again.
 func (r *Record) ReadAt(p []byte, offset int64) (int, error) {
 	store := r.backend.acquire()
 	if store == nil {

@@ -9,27 +9,26 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// The process that runs a node reads and changes its records with the methods in this file.
-// They share their functions with the requests of connected clients, so all clients see the
-// changes of a record in the same order.
+// This file is the in-process API of a node. It shares its code with the requests of
+// connected clients, so everyone sees the changes of a record in the same order.
 //
-// A disk may never answer. Calls that wait for it run on another goroutine, and the caller
-// returns when its context ends.
+// A disk may hang. Disk I/O therefore runs on another goroutine, and the caller returns
+// when its context ends.
 
-// maxOwnCalls bounds the calls that occupy an operating system thread, or wait for the disk.
+// maxOwnCalls limits the in-process calls that may block an operating system thread on the disk.
 const maxOwnCalls = 256
 
-// ErrNeedsRequest means that only a request can do this, or say why it is impossible: the
-// node has no open backend for it, or several for the group of a change, or
-// Config.Intercept is set.
-var ErrNeedsRequest = errors.New("node: this needs a request")
+// ErrNeedsRequest means that the in-process API cannot serve a call, so the caller must
+// send it through a client instead. That happens if the group has no open backend, if a
+// write goes to a group with several backends, or if Config.Intercept is set.
+var ErrNeedsRequest = errors.New("node: this call must be sent through a client connection")
 
 // ErrNotCached means that ReadCached would have to wait.
 var ErrNotCached = engine.ErrNotCached
 
-// Read does what a READ does, and makes io the attribute of the answer. free gives the
-// memory of data back; calling it is optional. More than Config.MaxRequest bytes have to be
-// read in parts.
+// Read is the in-process equivalent of READ. It updates io to describe the result.
+// Calling free, which is optional, returns the memory of data to a pool. Ranges longer
+// than Config.MaxRequest must be read in parts.
 func (n *Node) Read(ctx context.Context, group uint32, io *wire.IOAttr) (data []byte, free func(), err error) {
 	if data, free, err = n.ReadCached(group, io); !errors.Is(err, ErrNotCached) {
 		return data, free, err
@@ -56,7 +55,7 @@ func (n *Node) Read(ctx context.Context, group uint32, io *wire.IOAttr) (data []
 	return buf.b, buf.free, nil
 }
 
-// ReadCached is Read for a record in memory. It does not wait, but fails with ErrNotCached.
+// ReadCached is like Read, but returns ErrNotCached instead of waiting for the disk.
 func (n *Node) ReadCached(group uint32, io *wire.IOAttr) (data []byte, free func(), err error) {
 	r, err := n.begin(wire.Header{Command: wire.CmdRead, Group: group, ID: io.ID})
 	if err != nil {
@@ -81,8 +80,8 @@ func (n *Node) ReadCached(group uint32, io *wire.IOAttr) (data []byte, free func
 	return buf.b, buf.free, nil
 }
 
-// readAll reads what r.io asks for, makes that the attribute of the answer, and closes snap,
-// which is nil for a missing record.
+// readAll reads the range in r.io, updates r.io for the reply, and closes snap. snap is
+// nil for a missing record.
 func (r *request) readAll(snap *engine.Snapshot) (*buffer, error) {
 	if snap == nil {
 		return nil, engine.ErrNotFound
@@ -103,16 +102,17 @@ func (r *request) readAll(snap *engine.Snapshot) (*buffer, error) {
 	return buf, nil
 }
 
-// Write does what a WRITE does, without a copy of data: its io flags say how, and
-// wire.FlagUseReserve and wire.FlagReclaim in flags what space it may use. It sets the size
-// in io.
+// Write is the in-process equivalent of WRITE, and does not copy data. io.Flags selects
+// the kind of write, and io.Size is ignored. wire.FlagUseReserve and wire.FlagReclaim in
+// flags let the write use reserved disk space.
 //
-// It returns when the write has its place in the log: after a power failure, no later
-// write of the group is there without it. The write counts as stored once wait has
-// returned nil.
+// Write returns once the write is ordered in the log: after a power failure, no later
+// write to the group survives without it. The write is durable when wait has returned
+// nil.
 //
-// The data must not change until done was called, which may be after Write has returned,
-// since the disk may still take it. Only after ErrNeedsRequest, done is not called.
+// The caller must not modify data until done is called. That may be after Write has
+// returned, because the disk may still be writing it. done is always called, unless the
+// error is ErrNeedsRequest.
 func (n *Node) Write(ctx context.Context, group uint32, flags wire.Flags, io wire.IOAttr, data [][]byte, done func()) (wait func(context.Context) error, err error) {
 	io.Size = 0
 	for _, d := range data {
@@ -142,7 +142,7 @@ func (n *Node) WriteRecord(ctx context.Context, group uint32, io wire.IOAttr, da
 	return n.Write(ctx, group, 0, io, data, done)
 }
 
-// Remove does what a DEL does, and returns when the record is gone for good.
+// Remove is the in-process equivalent of DEL. It returns when the deletion is durable.
 func (n *Node) Remove(ctx context.Context, group uint32, id wire.ID) error {
 	r, err := n.begin(wire.Header{Command: wire.CmdDel, Group: group, ID: id})
 	if err != nil {
@@ -159,8 +159,9 @@ func (n *Node) Remove(ctx context.Context, group uint32, id wire.ID) error {
 	return n.awaitCommit(ctx, commit)
 }
 
-// Scan calls f for each record of a group whose id is from first to last, without the
-// records' data; it ends with f's error. What changes meanwhile may or may not show.
+// Scan calls f with the attributes of each record of a group whose ID is in [first,
+// last]. It stops at the first error from f and returns it. Concurrent changes may or may
+// not be included.
 func (n *Node) Scan(ctx context.Context, group uint32, first, last wire.ID, f func(*wire.IOAttr) error) error {
 	for _, b := range n.backends {
 		if b.group != group {
@@ -207,7 +208,7 @@ func (n *Node) Scan(ctx context.Context, group uint32, first, last wire.ID, f fu
 // ownBatch is how many records Scan finds before it calls f for them.
 const ownBatch = 512
 
-// begin makes a request of this process. It must be finished.
+// begin creates an in-process request. The caller must finish it.
 func (n *Node) begin(h wire.Header) (*request, error) {
 	n.ownRequest.Store(clock())
 	r := newRequest(n.own)
@@ -223,7 +224,7 @@ func (n *Node) begin(h wire.Header) (*request, error) {
 	return r, nil
 }
 
-// finish ends a request of this process, and returns the status that err leads to, if any.
+// finish ends an in-process request. It returns err converted to a wire.Status, or nil.
 func (r *request) finish(err error) error {
 	s := r.conn.node.statusOf(r, err)
 	r.conn.node.stats.count(r, s)
@@ -234,8 +235,8 @@ func (r *request) finish(err error) error {
 	return s
 }
 
-// await has another goroutine do what may wait for the disk, and then finish the request. It
-// waits for that, or for the end of ctx.
+// await runs do, which may block on the disk, on another goroutine and then finishes the
+// request. It returns early if ctx ends.
 func (r *request) await(ctx context.Context, do func() error) error {
 	n := r.conn.node
 	ended := make(chan error, 1)
@@ -267,7 +268,7 @@ func (n *Node) awaitCommit(ctx context.Context, commit *engine.Commit) error {
 	if err == nil || ctx.Err() != nil {
 		return err
 	}
-	return settled(n.statusOf(&request{hdr: wire.Header{Command: wire.CmdWrite}}, err))
+	return commitStatus(n.statusOf(&request{hdr: wire.Header{Command: wire.CmdWrite}}, err))
 }
 
 // hasOneLog reports whether a group has only one backend, so that its changes have one order.

@@ -17,7 +17,7 @@ func init() {
 	}
 }
 
-// records are those of a group that is replicated.
+// records implements nodelink.Records for a replicated group.
 type records struct {
 	node    *Node
 	backend *backend
@@ -25,7 +25,7 @@ type records struct {
 
 func (n *Node) replicate(group uint32, r nodelink.Replicator) (nodelink.Records, error) {
 	if !n.hasOneLog(group) {
-		return nil, fmt.Errorf("node: group %d has no backend or several, so it cannot be replicated", group)
+		return nil, fmt.Errorf("node: group %d cannot be replicated, because it does not have exactly one backend", group)
 	}
 	for _, b := range n.backends {
 		if b.group == group && b.replicator.CompareAndSwap(nil, &r) {
@@ -68,7 +68,7 @@ func (r *records) Put(ctx context.Context, id wire.ID, s nodelink.State, more, l
 	c := engine.Change{
 		Size: uint64(len(s.Data)), Timestamp: engine.Time(s.Timestamp), UserFlags: s.UserFlags,
 		Flags: wire.RecordExtHeader | wire.RecordChunkedCsum, Index: s.Index, Lazy: lazy,
-		// Whoever had room for it has decided already, and now all nodes must take it.
+		// The change is already committed, so every replica must store it, even on a full disk.
 		UseReserve: true, Reclaim: true,
 	}
 	if s.Exists {
@@ -175,8 +175,9 @@ func withStatus(err error) error {
 	return err
 }
 
-// replicated lets the Replicator of the request's group do what concerns others, and returns
-// false if the node does the rest.
+// replicated passes writes and deletions to the Replicator of the request's group, and
+// runs a read barrier before other commands. done is false if the node must execute the
+// command itself.
 func (r *request) replicated() (s wire.Status, done bool) {
 	if r.backend == nil {
 		return wire.OK, false
@@ -189,7 +190,7 @@ func (r *request) replicated() (s wire.Status, done bool) {
 	var err error
 	switch r.hdr.Command {
 	case wire.CmdWrite, wire.CmdDel:
-		r.unlock() // the replicator has an order of its own
+		r.unlock() // the replicator orders writes itself
 		if s := r.replicatedIO(); s != wire.OK {
 			return s, true
 		}
@@ -212,9 +213,10 @@ func (r *request) replicated() (s wire.Status, done bool) {
 	return s, s != wire.OK
 }
 
-// readReplicated is readStored for a replicated group. It always verifies checksums, and restores a
-// damaged record from another node. It restores a missing one only for a NOCSUM read, which is how
-// chunks are read: after Settle only chunks can be missing, and tools probe thousands of absent records.
+// readReplicated is like readStored, for a replicated group. It always verifies
+// checksums, and restores a corrupted record from another member. It restores a missing
+// record only for a NOCSUM read, which is how chunks are read. After the read barrier
+// only chunks can be missing, and tools probe thousands of absent records.
 func (r *request) readReplicated(by nodelink.Replicator, io *wire.IOAttr) (packet, wire.Status) {
 	asked := *io
 	io.Flags &^= wire.IONoChecksum
@@ -232,7 +234,7 @@ func (r *request) readReplicated(by nodelink.Replicator, io *wire.IOAttr) (packe
 	return r.readStored(io)
 }
 
-// replicatedIO parses the attribute of a change.
+// replicatedIO decodes and validates the I/O attribute of a write or a deletion.
 func (r *request) replicatedIO() wire.Status {
 	const known = wire.IOAppend | wire.IONoChecksum | wire.IOCASTimestamp | wire.IOCompareAndSwap | wire.IOWriteNoFileInfo | emptyWrite
 	switch {

@@ -8,33 +8,33 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// request is one request from the packet's arrival until its last answer is
-// queued. It is used again afterwards.
+// request holds the state of a request from its arrival until its last reply is queued.
+// Requests are pooled.
 type request struct {
 	conn *conn
 	hdr  wire.Header
-	cmd  *command // nil: unknown
+	cmd  *command // nil for an unknown command
 
-	// The payload: for commands that begin with an io attribute, attr has its
-	// bytes and data the rest.
+	// If the payload begins with an I/O attribute, attr holds it and data holds the rest.
+	// Otherwise data holds the entire payload.
 	attr    [wire.IOAttrSize]byte
 	hasAttr bool
 	data    *buffer
-	done    func() // called when a request of this process does not use its data any more; may be nil
+	done    func() // optional; called when an in-process request no longer uses its data
 
-	backend *backend      // held until the last answer; nil: none
-	store   *engine.Store // of backend
+	backend *backend      // referenced until the last reply; nil if the command needs no backend
+	store   *engine.Store // the backend's store
 	lock    lockMode
 	locked  bool
-	behind  *request // the next one in the key's queue
+	next    *request // next request in the key's queue
 
 	began    time.Time
 	fault    Fault
 	answered bool
-	turn     bool  // see takeTurn
-	since    int64 // when it began, by clock
+	hasSlot  bool  // see acquireSlot
+	since    int64 // when the slot was acquired; see clock
 
-	// Memory for building answers.
+	// Scratch space for building replies.
 	reply wire.Header
 	io    wire.IOAttr
 	info  wire.FileInfo
@@ -48,7 +48,7 @@ func newRequest(c *conn) *request {
 	return r
 }
 
-// recycle gives r back for further requests.
+// recycle returns r to the pool.
 func (r *request) recycle() {
 	r.release()
 	if r.done != nil {
@@ -58,7 +58,7 @@ func (r *request) recycle() {
 	requests.Put(r)
 }
 
-// payload returns what followed the header, or the io attribute.
+// payload returns the bytes after the header and after the I/O attribute, if there is one.
 func (r *request) payload() []byte {
 	if r.data == nil {
 		return nil
@@ -66,25 +66,25 @@ func (r *request) payload() []byte {
 	return r.data.b
 }
 
-// lend waits for memory for the payload of an answer.
-func (r *request) lend(n int64) (buf *buffer, err error) {
+// allocate waits for a buffer for a reply payload.
+func (r *request) allocate(n int64) (buf *buffer, err error) {
 	c := r.conn
-	if !c.peer {
-		return c.out.lend(c.alive, c.shares.answers, n, nil)
+	if !c.external {
+		return c.out.allocate(c.alive, c.budgets.replies, n, nil)
 	}
-	share := c.shares.newPeerAnswers
-	if c.known() {
-		share = c.shares.answers
+	share := c.budgets.newReplies
+	if c.isFast() {
+		share = c.budgets.replies
 	}
-	r.withoutTurn(func() { buf, err = c.out.lend(c.alive, share, n, c) })
+	r.withoutSlot(func() { buf, err = c.out.allocate(c.alive, share, n, c) })
 	return buf, err
 }
 
-// needAck reports whether the client asked for an acknowledge.
+// needAck reports whether the client asked for an acknowledgement.
 func (r *request) needAck() bool { return r.hdr.Flags&wire.FlagNeedAck != 0 }
 
-// unlock lets the next request for the key run. A command calls it before its
-// end once it has settled what it changes or reads.
+// unlock lets the next request for the key run. Commands call it early, as soon as their
+// write is ordered or their snapshot is taken.
 func (r *request) unlock() {
 	if r.locked {
 		r.locked = false
@@ -92,9 +92,9 @@ func (r *request) unlock() {
 	}
 }
 
-// release gives back everything that other requests may wait for.
+// release frees every resource that other requests may be waiting for.
 func (r *request) release() {
-	r.endTurn()
+	r.releaseSlot()
 	r.unlock()
 	r.data.free()
 	r.data = nil
@@ -104,8 +104,8 @@ func (r *request) release() {
 	}
 }
 
-// answer prepares the header of an answer: the request's with REPLY instead of
-// NEED_ACK. MORE is never copied from a request: the answer would have no end.
+// answer returns the header for a reply: that of the request, with REPLY instead of
+// NEED_ACK. It clears MORE, because the reply would otherwise never end.
 func (r *request) answer() *wire.Header {
 	r.reply = r.hdr
 	r.reply.Flags = r.hdr.Flags&^(wire.FlagNeedAck|wire.FlagMore) | wire.FlagReply
@@ -113,8 +113,8 @@ func (r *request) answer() *wire.Header {
 	return &r.reply
 }
 
-// send queues the last packet of the answer. The caller may find itself
-// sending for the whole connection, so nothing is held meanwhile.
+// send queues the last packet of the reply. It releases the request's resources first,
+// because the caller may become the sender for the entire connection.
 func (r *request) send(p packet) {
 	r.release()
 	r.answered = true
@@ -126,12 +126,12 @@ func (r *request) send(p packet) {
 	r.conn.out.put(p)
 }
 
-// sendMore queues a packet that others follow, and returns false when the
+// sendMore queues a packet that is not the last of the reply. It returns false if the
 // connection is broken.
 func (r *request) sendMore(p packet) bool {
 	p.hdr.Flags |= wire.FlagMore
 	sent := false
-	r.withoutTurn(func() {
+	r.withoutSlot(func() {
 		if r.fault.affectsAnswer() {
 			sent = r.sendFaulty(p)
 		} else {
@@ -148,7 +148,7 @@ func (r *request) ack(s wire.Status) {
 	r.send(packet{hdr: h})
 }
 
-// end finishes a request that gets no answer, or no further one.
+// end finishes a request without sending another packet.
 func (r *request) end() {
 	r.release()
 	r.answered = true

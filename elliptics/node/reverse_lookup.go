@@ -6,10 +6,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// checkVersion looks at the version of a handshake before anything else of the
-// connection is executed. It returns false for a version that is neither 2.26
-// nor 3.0: the connection is closed without an answer, on which a client tries
-// another version.
+// checkVersion checks the protocol version of a handshake before any later request is
+// executed. It returns false unless the version is 2.26 or 3.0. The connection is then
+// closed without a reply, which makes a client try another version.
 func (c *conn) checkVersion(r *request) bool {
 	h := wire.HandshakeOf(r.hdr.ID)
 	switch {
@@ -18,16 +17,16 @@ func (c *conn) checkVersion(r *request) bool {
 	case h.Version.Same(wire.Version300):
 		c.v3.Store(true)
 	default:
-		c.node.log.Info("hanging up on a client of another version", "client", c.name, "version", h.Version)
+		c.node.log.Info("disconnecting a client with an unsupported protocol version", "client", c.name, "version", h.Version)
 		return false
 	}
 	return true
 }
 
-// reverseLookup answers the handshake in the version that the client asked for:
-// version, addresses, and the ids of all enabled backends. A 2.26 client gets
-// the number of index shards; a 3.0 client gets back what it sent, which means
-// that there are no indexes.
+// reverseLookup executes REVERSE_LOOKUP, the handshake. It replies in the client's
+// protocol version, with the node's address and the IDs of all enabled backends. A 2.26
+// client also gets the number of index shards. A 3.0 client gets its own value back,
+// which means that there are no indexes.
 func reverseLookup(r *request) wire.Status {
 	n := r.conn.node
 	c := r.conn
@@ -77,20 +76,20 @@ func (n *Node) pushIDs(b *backend) {
 	defer n.mu.Unlock()
 	for c := range n.conns {
 		if c.notify.Load() {
-			// One client that does not read must not hold up the rest.
+			// A client that does not read must not delay the notifications of other clients.
 			n.running.Go(func() { c.push(b) })
 		}
 	}
 }
 
-// maxNotificationBacklog bounds the bytes that may wait for a client when a change is
-// announced to it.
+// maxNotificationBacklog is the most bytes that may be queued for a client when a
+// notification is added.
 const maxNotificationBacklog = 4 << 20
 
-var errNotReading = errors.New("the peer takes no notifications")
+var errNotReading = errors.New("the client does not read its notifications")
 
-// push sends UPDATE_IDS for one backend. A client that does not read is cut
-// off: the node cannot keep all changes for it.
+// push sends UPDATE_IDS for one backend. It disconnects a client that does not read,
+// because notifications cannot be queued without limit.
 func (c *conn) push(b *backend) {
 	c.notifying.Lock()
 	defer c.notifying.Unlock()
@@ -108,8 +107,8 @@ func (c *conn) push(b *backend) {
 	c.out.put(packet{hdr: &h, body: &wire.UpdateIDs{Backends: []wire.BackendIDs{u}}})
 }
 
-// updateIDs ignores what servers announce to each other. It sends no answer,
-// and nothing that a client sends changes this node's ids.
+// updateIDs ignores UPDATE_IDS, which servers send to each other. It sends no reply, and
+// does not change this node's IDs.
 func updateIDs(r *request) wire.Status {
 	r.end()
 	return wire.OK

@@ -7,46 +7,46 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// ring maps keys to the backends of a group. It is never changed; a change of
-// backends makes a new one.
+// ring maps keys to the backends of each group by consistent hashing. It is immutable; a
+// change of backends creates a new ring.
 type ring struct {
-	groups map[uint32][]place
+	groups map[uint32][]ringEntry
 }
 
-// place is an id that a backend has on the ring of its group.
-type place struct {
+// ringEntry is one position of a backend on the ring of its group.
+type ringEntry struct {
 	id      wire.ID
 	backend *backend
 }
 
-// newRing makes the ring of those backends that are enabled. An id that another
-// backend of the group has already is skipped.
+// newRing builds the ring of the enabled backends. If two backends of a group have the
+// same ID, the first keeps it.
 func newRing(backends []*backend) *ring {
-	r := &ring{groups: make(map[uint32][]place)}
+	r := &ring{groups: make(map[uint32][]ringEntry)}
 	for _, b := range backends {
 		for _, id := range b.announced() {
-			places := r.groups[b.group]
-			i, found := slices.BinarySearchFunc(places, id, func(p place, id wire.ID) int { return p.id.Compare(id) })
+			entries := r.groups[b.group]
+			i, found := slices.BinarySearchFunc(entries, id, func(p ringEntry, id wire.ID) int { return p.id.Compare(id) })
 			if !found {
-				r.groups[b.group] = slices.Insert(places, i, place{id: id, backend: b})
+				r.groups[b.group] = slices.Insert(entries, i, ringEntry{id: id, backend: b})
 			}
 		}
 	}
 	return r
 }
 
-// owner returns the backend with the greatest id that is not greater than key,
-// or with the greatest of all when there is none; nil for an unknown group.
+// owner returns the backend with the greatest ID that is not greater than key, wrapping
+// around if there is none. It returns nil for an unknown group.
 func (r *ring) owner(group uint32, key *wire.ID) *backend {
-	places := r.groups[group]
-	if len(places) == 0 {
+	entries := r.groups[group]
+	if len(entries) == 0 {
 		return nil
 	}
-	i := sort.Search(len(places), func(i int) bool { return places[i].id.Compare(*key) > 0 })
+	i := sort.Search(len(entries), func(i int) bool { return entries[i].id.Compare(*key) > 0 })
 	if i == 0 {
-		i = len(places)
+		i = len(entries)
 	}
-	return places[i-1].backend
+	return entries[i-1].backend
 }
 
 func (n *Node) updateRing() { n.ring.Store(newRing(n.backends)) }

@@ -12,11 +12,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// routeList answers with the addresses of all nodes that this one knows:
-// itself, and its configured peers. It never talks to those.
+// routeList executes ROUTE_LIST. It returns the addresses of this node and of Config.Peers.
 func routeList(r *request) wire.Status {
 	addrs := []wire.Addr{r.conn.addr}
-	for _, a := range *r.conn.node.others.Load() {
+	for _, a := range *r.conn.node.peerAddrs.Load() {
 		if !r.conn.node.isOwn(a) && !slices.Contains(addrs, a) {
 			addrs = append(addrs, a)
 		}
@@ -25,8 +24,8 @@ func routeList(r *request) wire.Status {
 	return wire.OK
 }
 
-// isOwn reports whether a is an address of this node: the same list of peers can
-// be given to all of them.
+// isOwn reports whether a is an address of this node. Filtering those out lets all nodes
+// use the same list of peers.
 func (n *Node) isOwn(a wire.Addr) bool {
 	if a == n.addr {
 		return true
@@ -88,20 +87,20 @@ func (n *Node) resolvePeers(peers []wire.Remote) {
 				all = append(all, wire.AddrFrom(netip.AddrPortFrom(ip, p.Port)))
 			}
 		}
-		n.others.Store(&all)
+		n.peerAddrs.Store(&all)
 		if !names {
 			return
 		}
 		n.pause(resolveInterval)
-		if n.life.Err() != nil || n.isStopping() {
+		if n.ctx.Err() != nil || n.isStopping() {
 			return
 		}
 	}
 }
 
-// lookUp finds the addresses of a peer that has a name; none when that fails.
+// lookUp resolves the host name of a peer. On failure, it logs the error and returns nil.
 func (n *Node) lookUp(p wire.Remote) []netip.Addr {
-	ctx, cancel := context.WithTimeout(n.life, resolveTimeout)
+	ctx, cancel := context.WithTimeout(n.ctx, resolveTimeout)
 	defer cancel()
 	network := "ip"
 	switch p.Family {
@@ -112,7 +111,7 @@ func (n *Node) lookUp(p wire.Remote) []netip.Addr {
 	}
 	found, err := net.DefaultResolver.LookupNetIP(ctx, network, p.Host)
 	if err != nil && !errors.Is(err, context.Canceled) {
-		n.log.Warn("cannot find a peer by its name; trying again", "peer", p.String(), "error", err)
+		n.log.Warn("cannot resolve the host name of a peer; will retry", "peer", p.String(), "error", err)
 	}
 	return found
 }

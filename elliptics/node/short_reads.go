@@ -7,12 +7,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// A short record that is in memory is read by the goroutine that has received the request:
-// it would take longer to wake another one. The answers to requests that came together
-// are sent together.
+// This file is the fast path for short records in the page cache. The goroutine that
+// received the request reads them itself, because waking another goroutine would take
+// longer. Replies to pipelined requests are sent as one batch.
 
-// Answers are sent without waiting for the next request once there are maxGathered of them,
-// or gatheredBytes.
+// A batch is sent as soon as it has maxGathered replies or gatheredBytes bytes.
 const (
 	maxGathered   = 64
 	gatheredBytes = 64 << 10
@@ -20,11 +19,11 @@ const (
 
 // gathered holds answers that are not in the outbox yet.
 type gathered struct {
-	row []byte
-	n   int
+	encoded []byte
+	n       int
 }
 
-// answerAtOnce answers a READ that has to wait for nothing, or returns false.
+// answerAtOnce answers a READ if that is possible without blocking. Otherwise it returns false.
 func (c *conn) answerAtOnce(r *request) bool {
 	if r.hdr.Command != wire.CmdRead || r.backend.replicator.Load() != nil || !r.hasAttr || r.data != nil || r.delay() > 0 || r.fault.affectsAnswer() {
 		return false
@@ -42,7 +41,7 @@ func (c *conn) answerAtOnce(r *request) bool {
 		status = wire.ErrNotFound
 		h := r.answer()
 		h.Status, h.Size = status, 0
-		c.gathered.row = h.Append(c.gathered.row)
+		c.gathered.encoded = h.Append(c.gathered.encoded)
 	} else if !c.gather(r, snap) {
 		return false
 	}
@@ -62,20 +61,20 @@ func (c *conn) gather(r *request, snap *engine.Snapshot) bool {
 	}
 	h := r.answer()
 	h.ID, h.Size = r.io.ID, wire.IOAttrSize+r.io.Size
-	row := r.io.Append(h.Append(c.gathered.row))
+	row := r.io.Append(h.Append(c.gathered.encoded))
 	start := len(row)
 	row = slices.Grow(row, int(r.io.Size))[:start+int(r.io.Size)]
 	if snap.ReadAt(row[start:], int64(offset)) != nil {
 		return false
 	}
-	c.gathered.row = row
+	c.gathered.encoded = row
 	return true
 }
 
-// mayGather reports whether the answers can wait for the next request: a READ that has been
-// received completely.
+// mayGather reports whether the batch can wait for the next request, which is the case if
+// that is a READ that has already been received completely.
 func (c *conn) mayGather() bool {
-	if c.gathered.n >= maxGathered || len(c.gathered.row) >= gatheredBytes || c.br == nil || c.br.Buffered() < wire.HeaderSize+wire.IOAttrSize {
+	if c.gathered.n >= maxGathered || len(c.gathered.encoded) >= gatheredBytes || c.br == nil || c.br.Buffered() < wire.HeaderSize+wire.IOAttrSize {
 		return false
 	}
 	var h wire.Header
@@ -86,7 +85,7 @@ func (c *conn) mayGather() bool {
 // sendGathered sends the gathered answers.
 func (c *conn) sendGathered() {
 	if g := &c.gathered; g.n > 0 {
-		c.out.putAnswers(g.row, g.n)
-		g.row, g.n = g.row[:0], 0
+		c.out.putAnswers(g.encoded, g.n)
+		g.encoded, g.n = g.encoded[:0], 0
 	}
 }

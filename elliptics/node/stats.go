@@ -7,19 +7,19 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// stats counts what was executed, by command.
+// stats counts the executed requests for each command.
 type stats struct {
 	commands [maxCommand + 1]commandStats
 }
 
-// maxCommand is the highest command number that is counted by itself; others
-// share number 0.
+// maxCommand is the highest command number with its own counters. Unknown commands are
+// counted under 0.
 const maxCommand = wire.CmdSend
 
 type commandStats struct {
 	successes, failures atomic.Uint64
-	bytes               atomic.Uint64 // of the requests' payloads
-	micros              atomic.Uint64 // from the arrival to the answer
+	bytes               atomic.Uint64 // total size of request payloads
+	micros              atomic.Uint64 // total time from arrival to reply
 }
 
 func newStats() *stats { return &stats{} }

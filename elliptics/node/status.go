@@ -6,10 +6,9 @@ import "github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 // which is what clients expect.
 const nodeFlags = 1
 
-// nodeStatus answers with the state of the node, and makes it read-only or
-// writable again. Ending the process or changing what it logs is left to the
-// program that embeds the node: otherwise a peer could hide what it does. Such
-// a request is refused and changes nothing.
+// nodeStatus executes STATUS. It returns the state of the node, and can make the node
+// read-only or writable. It refuses to stop the process or change the log level, because
+// a client could otherwise hide its actions. A refused request changes nothing.
 func nodeStatus(r *request) wire.Status {
 	n := r.conn.node
 	var ask wire.NodeStatus
@@ -25,7 +24,7 @@ func nodeStatus(r *request) wire.Status {
 	case ask.Status != keep.Status:
 		readOnly := ask.Status == wire.NodeReadOnly
 		if n.readOnly.Swap(readOnly) != readOnly {
-			n.log.Warn("a client has changed the node", "client", r.conn.name, "read-only", readOnly)
+			n.log.Warn("a client changed the read-only state of the node", "client", r.conn.name, "read-only", readOnly)
 		}
 	}
 	now := wire.NodeStatus{Flags: nodeFlags, LogLevel: logInfo}

@@ -2,15 +2,15 @@ package node
 
 import "github.com/elliptics-registry/elliptics-registry/internal/engine"
 
-// SyncMode says when a write counts as stored.
+// SyncMode selects when a write is acknowledged.
 type SyncMode int
 
 const (
 	// SyncAlways acknowledges a write once it is on stable storage. One sync
 	// serves all writes that wait for it.
 	SyncAlways = SyncMode(engine.SyncAlways)
-	// SyncInterval acknowledges at once and syncs every Config.SyncInterval: a
-	// power failure can lose that much.
+	// SyncInterval acknowledges writes immediately and syncs every Config.SyncInterval. A
+	// power failure can lose the writes of one interval.
 	SyncInterval = SyncMode(engine.SyncInterval)
 	// SyncNone acknowledges at once and leaves syncing to the engine. It is for
 	// tests.

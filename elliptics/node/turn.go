@@ -2,54 +2,53 @@ package node
 
 import "time"
 
-// Peers could keep all processors busy with requests that read many records, so
-// that everything else would wait in the scheduler. These requests therefore take
-// turns after each record, and only a limited number runs at a time. A request
-// gives up its turn while it waits for memory or for its client.
+// External clients could saturate all CPUs with requests that read many records, and
+// starve everything else. Such requests therefore need one of a limited number of CPU
+// slots. They release it after each record, and while they wait for memory or for their
+// client.
 
-// newTurns allows half of the processors to be used.
-func newTurns(processors int) chan struct{} { return make(chan struct{}, max(1, processors/2)) }
+// newCPUSlots returns a semaphore with a slot for every second CPU.
+func newCPUSlots(processors int) chan struct{} { return make(chan struct{}, max(1, processors/2)) }
 
-// takeTurn waits for the request's turn; it returns false if the connection is
-// closed.
-func (r *request) takeTurn() bool {
+// acquireSlot waits for a CPU slot. It returns false if the connection is closed.
+func (r *request) acquireSlot() bool {
 	c := r.conn
-	if !c.peer || r.turn {
+	if !c.external || r.hasSlot {
 		return c.alive.Err() == nil
 	}
 	select {
-	case c.node.turns <- struct{}{}:
-		r.turn, r.since = true, clock()
+	case c.node.cpuSlots <- struct{}{}:
+		r.hasSlot, r.since = true, clock()
 		return true
 	case <-c.alive.Done():
 		return false
 	}
 }
 
-// endTurn ends the request's turn, and reports whether it had one.
-func (r *request) endTurn() bool {
-	had := r.turn
+// releaseSlot releases the request's CPU slot, and reports whether it had one.
+func (r *request) releaseSlot() bool {
+	had := r.hasSlot
 	if had {
-		r.turn = false
+		r.hasSlot = false
 		n := r.conn.node
 		n.yieldToOwn(clock() - r.since)
-		<-n.turns
+		<-n.cpuSlots
 	}
 	return had
 }
 
-// withoutTurn calls a function that may block, and gives up the turn meanwhile.
-func (r *request) withoutTurn(wait func()) {
-	had := r.endTurn()
+// withoutSlot releases the CPU slot while it calls a function that may block.
+func (r *request) withoutSlot(wait func()) {
+	had := r.releaseSlot()
 	wait()
 	if had {
-		r.takeTurn()
+		r.acquireSlot()
 	}
 }
 
 const (
-	// ownPriorityTime is how long peers yield after a request from inside the
-	// process, and restFactor how many times longer they rest than they worked.
+	// ownPriorityTime is how long external clients are throttled after an in-process
+	// request. restFactor is the ratio of their pauses to their work.
 	ownPriorityTime = 200 * time.Millisecond
 	restFactor      = 3
 	// minRest and maxRest limit a single pause, in nanoseconds.
@@ -57,8 +56,9 @@ const (
 	maxRest = int64(100 * time.Millisecond)
 )
 
-// yieldToOwn makes peers rest after this much work on long reads if the process
-// has requests of its own. The caller keeps its turn, so that all peers rest.
+// yieldToOwn pauses in proportion to worked, in nanoseconds, if there were recent
+// in-process requests. The caller keeps its slot, so the pause throttles all external
+// clients.
 func (n *Node) yieldToOwn(worked int64) {
 	if clock()-n.ownRequest.Load() > int64(ownPriorityTime) {
 		return

@@ -10,8 +10,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// write changes a record in one of the ways that the io flags name, all or
-// nothing. The answer goes out when the change is on stable storage.
+// write executes WRITE atomically, in the mode that the I/O flags select. It replies when
+// the change is durable.
 func write(r *request) wire.Status {
 	if !r.hasAttr {
 		return wire.ErrInvalid
@@ -22,7 +22,7 @@ func write(r *request) wire.Status {
 	io := &r.io
 	data := r.payload()
 	if io.Size > uint64(len(data)) || io.ID != r.hdr.ID {
-		// A real server locks and compares one record and changes the other.
+		// With different IDs, dnet_ioserv would lock and compare one record but change the other.
 		return wire.ErrInvalid
 	}
 	data = data[:io.Size]
@@ -34,7 +34,7 @@ func write(r *request) wire.Status {
 	if s != wire.OK {
 		return s
 	}
-	if s := r.settle(commit); s != wire.OK {
+	if s := r.awaitDurable(commit); s != wire.OK {
 		return s
 	}
 	if io.Flags&wire.IOWriteNoFileInfo != 0 {
@@ -46,8 +46,8 @@ func write(r *request) wire.Status {
 	return wire.OK
 }
 
-// change writes data, io.Size bytes, as the io attribute says. After it, the change
-// precedes all later ones of the record.
+// change writes data as the I/O attribute specifies. When it returns, the change is
+// ordered before all later changes of the record.
 func (r *request) change(data [][]byte) (w writePlan, commit *engine.Commit, err error) {
 	n, io := r.conn.node, &r.io
 	switch {
@@ -60,7 +60,7 @@ func (r *request) change(data [][]byte) (w writePlan, commit *engine.Commit, err
 	}
 	var known checksummed
 	update := func(old *engine.Snapshot) (*engine.Change, error) {
-		if err := n.permitted(io, old, &known); err != nil {
+		if err := n.checkConditions(io, old, &known); err != nil {
 			return nil, err
 		}
 		info := infoOf(old)
@@ -84,10 +84,10 @@ func (r *request) change(data [][]byte) (w writePlan, commit *engine.Commit, err
 		w.change.Reclaim = r.hdr.Flags&wire.FlagReclaim != 0
 		return &w.change, nil
 	}
-	commit, err = r.store.Update(n.life, engine.Key(io.ID), update)
+	commit, err = r.store.Update(n.ctx, engine.Key(io.ID), update)
 	for errors.Is(err, errChanged) {
 		if err = r.readCurrent(&known); err == nil {
-			commit, err = r.store.Update(n.life, engine.Key(io.ID), update)
+			commit, err = r.store.Update(n.ctx, engine.Key(io.ID), update)
 		}
 	}
 	if err == nil && w.position == nil {
@@ -96,9 +96,9 @@ func (r *request) change(data [][]byte) (w writePlan, commit *engine.Commit, err
 	return w, commit, err
 }
 
-// permitted checks the conditions of a write. A missing or
-// uncommitted record is always accepted.
-func (n *Node) permitted(io *wire.IOAttr, old *engine.Snapshot, known *checksummed) error {
+// checkConditions checks the compare-and-swap and timestamp conditions of a write. They
+// always hold for a missing or uncommitted record.
+func (n *Node) checkConditions(io *wire.IOAttr, old *engine.Snapshot, known *checksummed) error {
 	if io.Flags&(wire.IOCompareAndSwap|wire.IOCASTimestamp) == 0 || old == nil {
 		return nil
 	}
@@ -132,24 +132,24 @@ func (n *Node) permitted(io *wire.IOAttr, old *engine.Snapshot, known *checksumm
 	return nil
 }
 
-// maxCompared is the length up to which a compare-and-swap reads the record
-// while changes of other records may wait for it. A longer one is read before,
-// and once more if it has changed since.
+// maxCompared is the largest record that a compare-and-swap hashes while holding the
+// striped key lock, which blocks other keys too. A larger record is hashed outside the
+// lock, and again if it has changed since.
 const maxCompared = 64 << 10
 
 var errChanged = errors.New("the record has changed since it was read")
 
-// checksummed is the state of a record when it was read.
+// checksummed holds the SHA-512 of one version of a record.
 type checksummed struct {
 	version uint64
 	sum     [64]byte
 }
 
-// readCurrent reads the record that a request wants to replace.
+// readCurrent hashes the current version of the request's record into known.
 func (r *request) readCurrent(known *checksummed) error {
 	snap, err := r.store.Get(r.conn.alive, engine.Key(r.hdr.ID))
 	if errors.Is(err, engine.ErrNotFound) {
-		return nil // removed since
+		return nil // removed concurrently
 	}
 	if err != nil {
 		return err
@@ -160,7 +160,7 @@ func (r *request) readCurrent(known *checksummed) error {
 	return err
 }
 
-// tooLong reports whether a change makes a record longer than records may be.
+// tooLong reports whether a change grows a record beyond Config.MaxRecord.
 func (n *Node) tooLong(old *engine.Info, c *engine.Change) bool {
 	is, was := max(c.Size, c.Reserved), uint64(0)
 	if old != nil {
@@ -169,9 +169,9 @@ func (n *Node) tooLong(old *engine.Info, c *engine.Change) bool {
 	return is > was && is > uint64(n.cfg.MaxRecord)
 }
 
-// writtenChecksum returns the SHA-512 of the record after the write, if the
-// header asked for it. (The real server hashes the written range, or beyond it,
-// depending on the kind of write.) For an uncommitted record it is zero.
+// writtenChecksum returns the SHA-512 of the record after the write, if the header
+// requests it. It is zero for an uncommitted record. dnet_ioserv instead hashes the
+// written range, or more, depending on the kind of write.
 func (r *request) writtenChecksum(w *writePlan, data []byte) (sum [64]byte, s wire.Status) {
 	n := r.conn.node
 	switch {
@@ -193,20 +193,20 @@ func (r *request) writtenChecksum(w *writePlan, data []byte) (sum [64]byte, s wi
 // writePlan is the effect of a WRITE on a record.
 type writePlan struct {
 	change  engine.Change // without the data
-	take    uint64        // bytes of the data that are kept
-	nothing bool          // nothing changes
-	answer  uint64        // the size in the answer
+	take    uint64        // bytes of the request's data that are stored
+	nothing bool          // the write has no effect
+	answer  uint64        // size to report in the reply
 
-	position func() (file string, offset uint64) // of the record afterwards
+	position func() (file string, offset uint64) // location of the record after the write
 }
 
-// planWrite decides what a write does to old, nil for a missing record. All
-// rules of the io flags are here, except those of conditional writes.
+// planWrite computes the effect of a write on old, which is nil for a missing record. It
+// implements all I/O flags except the conditions.
 //
-// In a record that is not committed yet, Info.Size is how far it was written,
-// and Info.Reserved how far it may be. Elsewhere it keeps the bytes of the
-// version before, and zeros behind those. A committed record keeps its
-// reservation until it outgrows it.
+// In an uncommitted record, Info.Size is the end of the written data, and Info.Reserved
+// is the limit for further writes. Unwritten ranges keep the bytes of the previous
+// version, or are zero beyond those. A committed record keeps its reservation until it
+// outgrows it.
 func planWrite(old *engine.Info, io *wire.IOAttr) (w writePlan, s wire.Status) {
 	end := io.Offset + io.Size
 	if end < io.Offset || end > math.MaxInt64 || io.Num > math.MaxInt64 {
@@ -214,7 +214,7 @@ func planWrite(old *engine.Info, io *wire.IOAttr) (w writePlan, s wire.Status) {
 	}
 	uncommitted := old != nil && old.Flags&wire.RecordUncommitted != 0
 	committed := old != nil && !uncommitted
-	var room uint64 // that the record has
+	var room uint64 // the record's current capacity
 	if old != nil {
 		room = max(old.Size, old.Reserved)
 	}
@@ -239,7 +239,7 @@ func planWrite(old *engine.Info, io *wire.IOAttr) (w writePlan, s wire.Status) {
 
 	switch {
 	case prepare && (plain || io.Size == 0):
-		// A record that has more room than is asked for keeps it.
+		// A prepare never shrinks the reservation.
 		c.Reserved = max(io.Num, room)
 		if end > c.Reserved {
 			return w, wire.ErrTooBig
@@ -264,8 +264,8 @@ func planWrite(old *engine.Info, io *wire.IOAttr) (w writePlan, s wire.Status) {
 		case committed:
 			return w, wire.ErrPermission
 		case commit && io.Num > old.Reserved:
-			// The real server accepts a little more than was reserved, and
-			// cannot read the record afterwards.
+			// dnet_ioserv accepts a little more than was reserved, and cannot read the
+			// record afterwards.
 			return w, wire.ErrRange
 		case commit:
 			c.Size, c.Reserved = io.Num, old.Reserved
@@ -311,8 +311,8 @@ func planWrite(old *engine.Info, io *wire.IOAttr) (w writePlan, s wire.Status) {
 	return w, wire.OK
 }
 
-// reservation returns the room of a record that is written in place; 0 for one that is
-// written anew because it has outgrown its room.
+// reservation returns the reservation after a write: room if size fits in it, and
+// otherwise 0, because dnet_ioserv would relocate the record.
 func reservation(room, size uint64) uint64 {
 	if size > room {
 		return 0
@@ -320,7 +320,7 @@ func reservation(room, size uint64) uint64 {
 	return room
 }
 
-// infoOf returns what a change needs to know of a record; nil for a missing one.
+// infoOf returns the attributes of old, or nil for a missing record.
 func infoOf(old *engine.Snapshot) *engine.Info {
 	if old == nil {
 		return nil

@@ -19,8 +19,8 @@ const (
 	FamilyIPv6 = 10
 )
 
-// Addr is the address of a node: a raw Linux socket address of 28 bytes, its
-// length and its family. Two addresses are the same when their bytes are.
+// Addr is the address of a node: a raw Linux socket address of 28 bytes, its length, and
+// its family. Addresses can be compared with ==.
 type Addr [AddrSize]byte
 
 // AddrFrom converts an address and a port. IPv4-mapped IPv6 becomes IPv4.
@@ -77,7 +77,7 @@ type Remote struct {
 	Path   string // of a unix socket; empty for the other families
 }
 
-// unixPrefix begins the remote of a unix socket.
+// unixPrefix is the prefix of a Remote that names a Unix socket.
 const unixPrefix = "unix:"
 
 // ParseRemote reads `host:port:family` (family 2 is IPv4, 10 is IPv6), or

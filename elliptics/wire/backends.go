@@ -38,7 +38,7 @@ type DefragState uint32
 const (
 	DefragNone       DefragState = 0
 	DefragRunning    DefragState = 1
-	DefragSorting    DefragState = 2 // the index
+	DefragSorting    DefragState = 2 // sorting the index
 	DefragCompacting DefragState = 3
 )
 
@@ -48,9 +48,9 @@ type BackendStatus struct {
 	State      BackendState
 	Defrag     DefragState
 	LastStart  Time
-	StartError int32 // of the last start: 0 or a negative errno number
+	StartError int32 // result of the last start: 0 or a negative errno
 	ReadOnly   bool
-	Delay      uint32 // before each request, in milliseconds
+	Delay      uint32 // artificial delay before each request, in milliseconds
 }
 
 const backendStatusSize = 96
@@ -147,7 +147,7 @@ type BackendControl struct {
 	Backend     uint32
 	Command     BackendCommand
 	DefragLevel uint32 // 0: full, 1: compaction only
-	Delay       uint32 // before each request, in milliseconds
+	Delay       uint32 // artificial delay before each request, in milliseconds
 	IDs         []ID
 }
 

@@ -10,10 +10,10 @@ type FileInfo struct {
 	Addr        Addr // first advertised address of the node that holds the record
 	Checksum    [64]byte
 	RecordFlags uint64
-	Size        uint64 // of the record; unreliable in WRITE replies
-	Offset      uint64 // of the data in the blob file
+	Size        uint64 // size of the record; unreliable in WRITE replies
+	Offset      uint64 // offset of the data in the blob file
 	Timestamp   Time
-	Path        string // of the blob file on the server; empty if the reply came from its cache
+	Path        string // path of the blob file on the server; empty if the reply came from its cache
 }
 
 // Append writes f to dst: address, structure and NUL-terminated path. An empty

@@ -23,7 +23,7 @@ const (
 const (
 	EntryInsert  uint64 = 1
 	EntryRemove  uint64 = 2
-	EntryDropAll uint64 = 4  // the whole shard table
+	EntryDropAll uint64 = 4  // remove the entire shard table
 	EntryCapped  uint64 = 32 // with EntryInsert: keep the newest IndexEntry.Limit entries
 )
 
@@ -46,9 +46,9 @@ type IndexRequest struct {
 
 // IndexEntry is a tag in a request.
 type IndexEntry struct {
-	ID                ID     // of the tag in INDEXES_UPDATE, otherwise of its index shard
+	ID                ID     // ID of the tag in INDEXES_UPDATE, otherwise of its index shard
 	Flags             uint64 // INDEXES_INTERNAL: EntryInsert and so on
-	Limit             uint32 // with EntryCapped
+	Limit             uint32 // maximum number of entries, with EntryCapped
 	Shard, ShardCount uint32
 	Data              []byte // stored for this pair of object and tag
 }
@@ -83,7 +83,7 @@ func (r *IndexRequest) append(dst []byte, flags IndexFlags) []byte {
 func (r *IndexRequest) Decode(src []byte) error {
 	rest, err := r.decode(src)
 	if err == nil && len(rest) != 0 {
-		err = malformed("%d bytes behind an index request", len(rest))
+		err = malformed("%d trailing bytes after an index request", len(rest))
 	}
 	return err
 }
@@ -158,7 +158,7 @@ func (f *IndexFind) Decode(src []byte) error {
 		f.Blocks = append(f.Blocks, b)
 	}
 	if len(src) != 0 {
-		return malformed("%d bytes behind the last block of a search", len(src))
+		return malformed("%d trailing bytes after the last block of a search", len(src))
 	}
 	return nil
 }

@@ -13,7 +13,7 @@ type IndexTable struct {
 type TableEntry struct {
 	ID   ID
 	Data []byte
-	Time Time // of the insertion, by the server's clock; zero in object tables
+	Time Time // insertion time by the server's clock; zero in object tables
 }
 
 // tableMagic starts every index record.
@@ -44,7 +44,7 @@ func (t *IndexTable) Append(dst []byte) []byte {
 func (t *IndexTable) Decode(src []byte) error {
 	rest, ok := bytes.CutPrefix(src, tableMagic)
 	if !ok {
-		return malformed("a record of %d bytes does not begin as an index table", len(src))
+		return malformed("a record of %d bytes lacks the magic number of an index table", len(src))
 	}
 	u := unpacker{rest: rest, what: "index table"}
 	u.array(4, 4)

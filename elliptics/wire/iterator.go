@@ -46,12 +46,12 @@ var EndOfTime = Time{Sec: 1<<64 - 1, Nsec: 1<<64 - 1}
 
 // IteratorRequest is the payload of an ITERATOR request.
 type IteratorRequest struct {
-	Number      uint64 // of the iterator to pause, continue or cancel; 0 to start one
+	Number      uint64 // the iterator to pause, continue, or cancel; 0 to start one
 	Action      IteratorAction
 	Begin, End  Time // with IteratorTimeRange; both included
 	Type        IteratorType
 	Flags       IteratorFlags
-	SendTimeout uint32    // of a single copy, in seconds, with IteratorServerSend
+	SendTimeout uint32    // timeout for copying one record, in seconds, with IteratorServerSend
 	Ranges      []IDRange // with IteratorKeyRange
 	Groups      []uint32  // with IteratorServerSend
 }
@@ -122,14 +122,14 @@ func (r *IteratorRequest) Decode(src []byte) error {
 // IteratorReply is one record returned by an iterator. With IteratorData, its
 // data follows in the packet.
 type IteratorReply struct {
-	Number      uint64 // of the iterator
+	Number      uint64 // number of the iterator
 	Key         ID
 	Status      int32 // 0, or IteratorKeepAlive: the packet has no record
 	Timestamp   Time
 	UserFlags   uint64
-	Size        uint64 // of the record, whether its data is sent or not
+	Size        uint64 // size of the record, even if its data is not sent
 	Iterated    uint64 // records visited so far
-	Total       uint64 // all records of the backend
+	Total       uint64 // number of records in the backend
 	RecordFlags uint64
 }
 

@@ -83,7 +83,7 @@ func (u *unpacker) fail(format string, args ...any) {
 // end returns the first error, if any. Trailing bytes are an error.
 func (u *unpacker) end() error {
 	if len(u.rest) != 0 {
-		u.fail("%d bytes too many", len(u.rest))
+		u.fail("%d trailing bytes", len(u.rest))
 	}
 	return u.err
 }
@@ -91,7 +91,7 @@ func (u *unpacker) end() error {
 // take returns the next n bytes.
 func (u *unpacker) take(n uint64) []byte {
 	if n > uint64(len(u.rest)) {
-		u.fail("ends early")
+		u.fail("truncated")
 		return nil
 	}
 	b := u.rest[:n:n]

@@ -86,7 +86,7 @@ func (r *Routes) Decode(src []byte) error {
 		return err
 	}
 	if len(rest) != 0 {
-		return malformed("%d bytes behind the list of backends", len(rest))
+		return malformed("%d trailing bytes after the list of backends", len(rest))
 	}
 	r.Addrs, r.Backends = addrs, backends
 	return nil
@@ -108,7 +108,7 @@ func (u *UpdateIDs) Decode(src []byte) error {
 		return err
 	}
 	if len(rest) != 0 {
-		return malformed("%d bytes behind the list of backends", len(rest))
+		return malformed("%d trailing bytes after the list of backends", len(rest))
 	}
 	u.Backends = backends
 	return nil
@@ -134,7 +134,7 @@ func (r *RouteList) Decode(src []byte) error {
 		return malformed("route list of %d addresses with %d for each node", len(addrs), perNode)
 	}
 	if len(rest) != 0 {
-		return malformed("%d bytes behind the route list", len(rest))
+		return malformed("%d trailing bytes after the route list", len(rest))
 	}
 	r.PerNode, r.Addrs = int(perNode), addrs
 	return nil

@@ -15,8 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// bench is what the choice of the engine was made between; docs/design.md has
-// the numbers. Both sync every put, and share syncs between writers.
+// bench is the interface of the compared engines; docs/design.md has the results. All of
+// them sync every put, with group commit.
 type bench interface {
 	put(k Key, v []byte) error
 	get(k Key) (int, error)

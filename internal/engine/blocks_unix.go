@@ -7,8 +7,8 @@ import (
 	"syscall"
 )
 
-// bytesOnDisk returns the allocated size of a file; 0 if it is much less than
-// wanted, and want if unknown.
+// bytesOnDisk returns the allocated size of a file. It returns 0 if that is much less
+// than want, and want if it is unknown.
 func bytesOnDisk(info os.FileInfo, want int64) int64 {
 	st, ok := info.Sys().(*syscall.Stat_t)
 	if !ok {

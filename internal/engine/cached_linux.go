@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// readCached fills b from the page cache, and reports whether that had
-// everything.
+// readCached fills b from the page cache without blocking, and reports whether all of it
+// was cached.
 func readCached(f vfs.File, b []byte, pos int64) bool {
 	if f.Fd() == vfs.InvalidFd {
 		return false

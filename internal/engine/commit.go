@@ -77,7 +77,7 @@ func (s *Store) append(ctx context.Context, old *record, f *frame, data [][]byte
 	default:
 		c.record = old
 	}
-	awaited := s.awaited >= c.seq // a later one may have waited for this one
+	awaited := s.awaited >= c.seq // a later change that is not lazy may be waiting for this one
 	s.mu.Unlock()
 	if awaited || s.syncRequests.Load() > 0 {
 		s.wakeSyncer()
@@ -93,7 +93,7 @@ func (s *Store) append(ctx context.Context, old *record, f *frame, data [][]byte
 	return c, nil
 }
 
-// lazySync is how long lazy changes wait for a sync if there are no others.
+// lazySync is the longest delay before a lazy change is synced.
 const lazySync = time.Second
 
 // requestSync makes the syncer sync without delay until done is called. A single
@@ -111,7 +111,8 @@ func (s *Store) wakeSyncer() {
 	}
 }
 
-// syncer makes pending changes durable, in batches as large as possible.
+// syncer implements group commit: it makes pending changes durable, in batches as large
+// as possible.
 func (s *Store) syncer() {
 	defer s.wg.Done()
 	for {
@@ -137,7 +138,7 @@ func (s *Store) syncer() {
 func (s *Store) awaitSync() {
 	interval := s.opt.SyncInterval
 	if s.opt.Sync == SyncNone {
-		interval = 30 * time.Second // only for the index
+		interval = 30 * time.Second // needed only to keep the index current
 	}
 	due := time.NewTimer(interval)
 	defer due.Stop()
@@ -156,8 +157,8 @@ func (s *Store) awaitSync() {
 	}
 }
 
-// syncOnce syncs all written changes without a gap before them. It returns false
-// if there are none.
+// syncOnce syncs the longest prefix of the pending changes that is completely written. It
+// returns false if that prefix is empty.
 func (s *Store) syncOnce() bool {
 	// Let other goroutines write first: a sync costs the same for more changes.
 	runtime.Gosched()

@@ -19,7 +19,7 @@ const (
 	// compactBelow is the percentage of live bytes below which a segment is
 	// compacted.
 	compactBelow = 50
-	// compactBelowFull is the same for an almost full disk.
+	// compactBelowFull replaces compactBelow when the disk is almost full.
 	compactBelowFull = 80
 	// compactRate limits the writes of background compaction, in bytes per
 	// second.
@@ -39,7 +39,7 @@ func (s *Store) compactor() {
 		case <-ctx.Done():
 		}
 	}()
-	told := false // whether a full disk was logged
+	loggedFull := false // whether a full disk was logged
 	for {
 		s.diskReserve.refill()
 		if sleep.For(ctx, compactInterval) != nil {
@@ -50,10 +50,10 @@ func (s *Store) compactor() {
 			percent, rate = compactBelowFull, 0
 		}
 		err := s.compactSegments(ctx, percent, rate)
-		if err != nil && ctx.Err() == nil && (!told || !isNoSpace(err)) {
+		if err != nil && ctx.Err() == nil && (!loggedFull || !isNoSpace(err)) {
 			s.opt.Logger.Warn("compaction failed; will try again", "directory", s.dir, "error", err)
 		}
-		told = isNoSpace(err)
+		loggedFull = isNoSpace(err)
 	}
 }
 
@@ -70,10 +70,10 @@ func (s *Store) Compact(ctx context.Context) error {
 	return err
 }
 
-// retireActive makes the active segment available for compaction if it has more
-// dead bytes: on a small disk, it is a large part of the store.
+// retireActive closes the active segment, so that it can be compacted, if it has more
+// than dead bytes of garbage. On a small disk, it is a large part of the store.
 func (s *Store) retireActive(ctx context.Context, dead int64) error {
-	if err := s.settle(ctx); err != nil { // unsynced data would count as dead
+	if err := s.flush(ctx); err != nil { // unsynced data would count as dead
 		return err
 	}
 	s.mu.Lock()
@@ -84,30 +84,30 @@ func (s *Store) retireActive(ctx context.Context, dead int64) error {
 	return nil
 }
 
-// ignoredDead is the number of dead bytes to ignore: each compaction leaves some
-// at its end.
+// ignoredDead is the amount of garbage, in bytes, that is not worth compacting. Every
+// compaction leaves a little.
 const ignoredDead = 4 << 10
 
-var errNoRoomToCompact = fmt.Errorf("%w: not enough to move live data; delete more, or free disk space", ErrNoSpace)
+var errNoRoomToCompact = fmt.Errorf("%w: not enough to compact a segment; delete more, or free disk space", ErrNoSpace)
 
 const (
-	// roomTimeout is how long a change that frees space waits for its turn to
-	// compact, and roomPollInterval how often it checks whether others have freed
+	// roomTimeout is how long a change that frees space waits for the compaction lock.
+	// roomPollInterval is how often it checks whether another compaction has freed
 	// enough.
 	roomTimeout      = 10 * time.Second
 	roomPollInterval = 10 * time.Millisecond
-	// minDeadShare is the part of a segment, 1/64, that must be dead for
-	// compaction on behalf of a single change.
+	// minDeadShare means that 1/64 of a segment must be garbage before a blocked change
+	// compacts it.
 	minDeadShare = 64
-	// maxIdleMoves limits compactions that free nothing. Joining the parts of a
-	// record may only pay off with the next segments.
+	// maxIdleMoves limits consecutive compactions that free nothing. Some are allowed,
+	// because merging the extents of a record may pay off only in later segments.
 	maxIdleMoves = 16
 )
 
-// spaceRequest is the space that a change lacks.
+// spaceRequest describes the space that a change needs after it failed on a full disk.
 type spaceRequest struct {
-	size  uint64 // of the frame, in bytes
-	files int    // of the reserve that it may use; 0: it does not wait
+	size  uint64 // frame size in bytes
+	files int    // number of reserve files that the change may use; with 0, it does not wait for space
 	freed int64  // Store.freed before the attempt
 }
 
@@ -140,7 +140,7 @@ func (s *Store) makeRoom(ctx context.Context, n spaceRequest) bool {
 		}
 	}
 	least, idle := s.fileBytes(), 0
-	for !s.hasRoomFor(n) { // others may have freed it meanwhile
+	for !s.hasRoomFor(n) { // another compaction may have freed enough already
 		g := s.bestToCompact(ctx)
 		if g == nil && s.index.db.shrinks() && wait.Err() == nil {
 			<-look.C
@@ -168,8 +168,8 @@ func (s *Store) fileBytes() (n int64) {
 	return n
 }
 
-// bestToCompact returns the segment that frees most for the bytes written; nil if
-// none is worthwhile, or fits.
+// bestToCompact returns the segment with the highest share of garbage. It returns nil if
+// no segment is worth compacting, or if there is no room to do so.
 func (s *Store) bestToCompact(ctx context.Context) *segment {
 	worth := s.opt.SegmentSize / minDeadShare
 	if s.retireActive(ctx, worth) != nil {
@@ -188,12 +188,12 @@ func (s *Store) bestToCompact(ctx context.Context) *segment {
 	})
 	s.mu.Unlock()
 	for _, g := range todo {
-		graves, err := s.neededTombstones(ctx, g)
+		tombstoneBytes, err := s.neededTombstones(ctx, g)
 		if err != nil {
 			return nil
 		}
 		s.mu.Lock()
-		enough := dead(g)-graves >= worth
+		enough := dead(g)-tombstoneBytes >= worth
 		s.mu.Unlock()
 		if enough && s.fits(g) {
 			return g
@@ -209,7 +209,7 @@ func (s *Store) fits(g *segment) bool {
 	live := s.live[g.id]
 	s.mu.Unlock()
 	spare, ok := s.diskReserve.available(reserveForStore)
-	return !ok || live == 0 || spare > live+s.diskReserve.fileSize // for the index
+	return !ok || live == 0 || spare > live+s.diskReserve.fileSize // one reserve file is left for the index
 }
 
 // compactSegments compacts the segments with less than percent live bytes.
@@ -234,22 +234,22 @@ func (s *Store) compactSegments(ctx context.Context, percent int64, rate int64) 
 			todo = append(todo, g)
 		}
 	}
-	// On a full disk, the first ones make room for the others.
+	// Compact the emptiest segments first, because on a full disk they make room for the rest.
 	slices.SortFunc(todo, func(a, b *segment) int { return cmp.Compare(s.live[a.id], s.live[b.id]) })
 	s.mu.Unlock()
 	for _, g := range todo {
-		graves, err := s.neededTombstones(ctx, g)
+		tombstoneBytes, err := s.neededTombstones(ctx, g)
 		if err != nil {
 			return err
 		}
 		s.mu.Lock()
-		worth := (s.live[g.id]+graves)*100 < int64(g.end)*percent
+		worth := (s.live[g.id]+tombstoneBytes)*100 < int64(g.end)*percent
 		s.mu.Unlock()
 		if !worth {
 			continue
 		}
 		if !s.fits(g) {
-			return errNoRoomToCompact // the others need more
+			return errNoRoomToCompact // the remaining segments need even more room
 		}
 		if err := s.compactSegment(ctx, g, rate); err != nil {
 			return err
@@ -262,7 +262,7 @@ func (s *Store) compactSegments(ctx context.Context, percent int64, rate int64) 
 // Concurrent changes win. After a crash, there may be two copies, of which the
 // index refers to one.
 func (s *Store) compactSegment(ctx context.Context, g *segment, rate int64) error {
-	if err := s.settle(ctx); err != nil { // the counters only cover durable changes
+	if err := s.flush(ctx); err != nil { // the counters only cover durable changes
 		return err
 	}
 	s.mu.Lock()
@@ -307,7 +307,7 @@ func (s *Store) compactSegment(ctx context.Context, g *segment, rate int64) erro
 	if err != nil {
 		return err
 	}
-	if err := s.settle(ctx); err != nil {
+	if err := s.flush(ctx); err != nil {
 		return err
 	}
 	// The index on disk must no longer refer to the file.
@@ -330,8 +330,8 @@ func (s *Store) compactSegment(ctx context.Context, g *segment, rate int64) erro
 	return nil
 }
 
-// settle waits until all changes so far are durable and in the index.
-func (s *Store) settle(ctx context.Context) error {
+// flush waits until all changes so far are durable and in the index.
+func (s *Store) flush(ctx context.Context) error {
 	s.mu.Lock()
 	last := s.newest
 	s.mu.Unlock()
@@ -347,7 +347,8 @@ func (s *Store) settle(ctx context.Context) error {
 	}
 }
 
-// move copies what a key needs from a segment, and returns the number of bytes.
+// move copies the live data that the key of f has in segment g to the end of the log, and
+// returns the number of bytes copied. needed reports whether a tombstone must be kept.
 func (s *Store) move(ctx context.Context, g *segment, f *frame, needed bool) (moved int64, err error) {
 	if f.kind == kindVoid {
 		return 0, nil
@@ -382,7 +383,7 @@ func (s *Store) move(ctx context.Context, g *segment, f *frame, needed bool) (mo
 		return 0, err
 	}
 	parts := cur.runsIn(g.id)
-	stays := len(parts) == 0 // it needs only headers from this segment
+	stays := len(parts) == 0 // the record needs only frame headers from this segment
 	for i := 0; i < len(parts); i++ {
 		p := parts[i]
 		piece := make([]byte, min(copyPiece, p.to-p.from))
@@ -417,7 +418,7 @@ func (s *Store) move(ctx context.Context, g *segment, f *frame, needed bool) (mo
 // a snapshot: concurrent changes may or may not appear. The Snapshot is only
 // valid within f.
 func (s *Store) Iterate(ctx context.Context, from, to Key, f func(Key, *Snapshot) error) error {
-	if err := s.settle(ctx); err != nil && s.failure() == nil {
+	if err := s.flush(ctx); err != nil && s.failure() == nil {
 		return err
 	}
 	upper := append(recordKey(to), 0)
@@ -452,15 +453,15 @@ func (s *Store) Iterate(ctx context.Context, from, to Key, f func(Key, *Snapshot
 type Stats struct {
 	Records   int64
 	Segments  int
-	LiveBytes int64 // used by records
+	LiveBytes int64 // bytes used by records
 	FileBytes int64 // total size of segments
-	FreeBytes int64 // in the file system
+	FreeBytes int64 // free space in the file system
 	DiskBytes int64 // size of the file system
 	Copied    int64 // bytes written by compaction since Open
 	ReadOnly  error // why the store is read-only; nil: it is not
 }
 
-// Stats returns the store's figures.
+// Stats returns the current statistics.
 func (s *Store) Stats() Stats {
 	st := Stats{Copied: s.copied.Load(), ReadOnly: s.failure()}
 	s.mu.Lock()

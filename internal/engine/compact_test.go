@@ -11,9 +11,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// settleDown compacts as an idle store does, until there is nothing to do any
-// more. It returns what that wrote.
-func settleDown(t testing.TB, s *Store) int64 {
+// compactUntilDone runs background compaction until it finds no more work, and returns
+// the bytes written.
+func compactUntilDone(t testing.TB, s *Store) int64 {
 	t.Helper()
 	for range 30 {
 		before, segments := s.Stats().Copied, s.Stats().Segments
@@ -26,8 +26,8 @@ func settleDown(t testing.TB, s *Store) int64 {
 	return 0
 }
 
-// Compaction of an idle store ends, however much was deleted: also where old
-// segments stay for what else is in them, and after a restart.
+// Compaction of an idle store terminates however much was deleted, even if old segments
+// keep other live data, and after a restart.
 func TestCompactionOfDeletionsEnds(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -54,9 +54,9 @@ func TestCompactionOfDeletionsEnds(t *testing.T) {
 					require.NoError(t, remove(s, key(i)))
 				}
 			}
-			copied := settleDown(t, s)
+			copied := compactUntilDone(t, s)
 			require.Less(t, copied, int64(2*records*headerSize))
-			require.Equal(t, copied, settleDown(t, s), "it is done for good")
+			require.Equal(t, copied, compactUntilDone(t, s), "it is done for good")
 			st := s.Stats()
 			if name == "all deleted" || name == "the newest stays" {
 				require.LessOrEqual(t, st.Segments, 2)
@@ -64,7 +64,7 @@ func TestCompactionOfDeletionsEnds(t *testing.T) {
 			require.NoError(t, s.Close())
 
 			s = newStore(t, opt)
-			settleDown(t, s)
+			compactUntilDone(t, s)
 			require.NoError(t, s.Close())
 			require.NoError(t, fs.RemoveAll(filepath.Join("store", indexDir)))
 			s = newStore(t, opt)
@@ -79,9 +79,9 @@ func TestCompactionOfDeletionsEnds(t *testing.T) {
 	}
 }
 
-// A deletion outlives the compaction of its segment as long as an older one
-// holds what was deleted: the index may get lost.
-func TestCompactionRemembersDeletions(t *testing.T) {
+// A tombstone survives compaction while an older segment holds its key, because the index
+// may be lost.
+func TestCompactionKeepsTombstones(t *testing.T) {
 	fs := vfs.NewMem()
 	opt := Options{FS: fs, SegmentSize: 32 << 10}
 	s := newStore(t, opt)
@@ -106,8 +106,7 @@ func TestCompactionRemembersDeletions(t *testing.T) {
 	requireRecord(t, s, key(1), pattern(1, 5000))
 }
 
-// A crash right after a compaction: the index on the disk must not speak of
-// the files that it has removed.
+// After a crash right after a compaction, the index on disk must not refer to removed files.
 func TestCrashAfterCompaction(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -119,8 +118,8 @@ func TestCrashAfterCompaction(t *testing.T) {
 		for i := range 100 {
 			require.NoError(t, set(s, key(i), pattern(i, 3000)))
 		}
-		require.NoError(t, s.index.flush(context.Background())) // it knows the old places
-		for _, n := range []int{3000, 100} {                    // also what the index knows of last goes
+		require.NoError(t, s.index.flush(context.Background())) // the index on disk has the old locations
+		for _, n := range []int{3000, 100} {                    // also removes the segment of the index's log position
 			for i := range 100 {
 				if i%3 > 0 {
 					require.NoError(t, set(s, key(i), pattern(i+1000, n)))
@@ -181,9 +180,8 @@ func TestAppendsToLongRecords(t *testing.T) {
 	}
 }
 
-// Records change in every way, segments are compacted in any order, and the
-// index gets lost again and again: every byte of every record is there, and
-// nothing that was cut off or deleted comes back.
+// Random changes, compactions, and losses of the index lose no data, and never bring back
+// truncated or deleted data.
 func TestCompactionAndLostIndex(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -218,7 +216,7 @@ func TestCompactionAndLostIndex(t *testing.T) {
 				case 1, 2:
 					c = Change{Data: [][]byte{part}, Size: uint64(len(part))}
 					model[i] = append([]byte{}, part...)
-				case 3: // cut, or filled with zeros
+				case 3: // truncate, or extend with zeros
 					size := rng.IntN(len(old) + 2000)
 					c = Change{Size: uint64(size)}
 					model[i] = append(append([]byte{}, old[:min(len(old), size)]...), make([]byte, max(size-len(old), 0))...)

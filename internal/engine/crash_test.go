@@ -20,8 +20,8 @@ type history struct {
 	acked    int // index of the newest acknowledged version, -1: none
 }
 
-// check reports whether a content is one that may be there after a crash: the
-// newest acknowledged one, or one that came later, whole.
+// check returns an error unless the content is valid after a crash: it must be the newest
+// acknowledged version, or a later complete one.
 func (h *history) check(got []byte, exists bool) error {
 	first := max(h.acked, 0)
 	if h.acked < 0 && !exists {
@@ -35,8 +35,8 @@ func (h *history) check(got []byte, exists bool) error {
 	return fmt.Errorf("%d bytes (exists: %v) are none of the versions %d to %d", len(got), exists, first, len(h.versions)-1)
 }
 
-// A crash at any instant leaves every acknowledged change, and no part of any
-// other: whatever of the unsynced bytes had reached the disk.
+// A crash at any moment keeps every acknowledged change and no partial change, whichever
+// unsynced bytes reached the disk.
 func TestCrash(t *testing.T) {
 	rounds := 30
 	if testing.Short() {
@@ -65,8 +65,8 @@ func crash(t *testing.T, seed uint64) {
 	var clone *crashed
 	var cloneMu sync.Mutex
 	var done int
-	// maybeCrash takes the picture of the disk: acknowledgements that were
-	// seen before it must hold.
+	// maybeCrash copies the disk as a crash would leave it. Changes that were
+	// acknowledged before must be in the copy.
 	maybeCrash := func() {
 		cloneMu.Lock()
 		defer cloneMu.Unlock()
@@ -144,7 +144,7 @@ func crash(t *testing.T, seed uint64) {
 			seen := history{versions: h.versions, acked: clone.acked[n]}
 			require.NoError(t, seen.check(got, err == nil), "key %d in round %d", n, round)
 		}
-		// It is a store like any other.
+		// The recovered store accepts writes.
 		require.NoError(t, set(r, key(1000+round), pattern(round, 1000)))
 		requireRecord(t, r, key(1000+round), pattern(round, 1000))
 		require.NoError(t, r.Close())
@@ -192,8 +192,8 @@ func TestCrashWithHole(t *testing.T) {
 	}
 }
 
-// copyFiles is a picture of a directory of segments as a killed process leaves
-// it, without the index's last changes.
+// copyFiles copies a store as a killed process would leave it, without the latest changes
+// of the index.
 func copyFiles(t *testing.T, from vfs.FS, dir string) vfs.FS {
 	t.Helper()
 	to := vfs.NewMem()

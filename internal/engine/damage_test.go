@@ -63,8 +63,8 @@ func TestFlippedBytes(t *testing.T) {
 	require.Zero(t, check(s))
 }
 
-// Damage in the middle of what was durable does not take along what came
-// later: that is not what a crash leaves.
+// Corruption in the middle of the durable log is not mistaken for a crash, so later
+// frames are kept.
 func TestDamageIsNotACrash(t *testing.T) {
 	fs := vfs.NewMem()
 	s := newStore(t, Options{FS: fs})
@@ -82,8 +82,7 @@ func TestDamageIsNotACrash(t *testing.T) {
 	}
 }
 
-// The end of the log looks alike after a crash and after damage: it is named,
-// so that nothing is lost in silence.
+// A torn last frame looks the same after a crash and after corruption, so it is always logged.
 func TestEndOfTheLogIsIncomplete(t *testing.T) {
 	for _, size := range []int{0, 10, 9000} {
 		for _, short := range []int64{0, 1, 100} {
@@ -110,7 +109,7 @@ func TestEndOfTheLogIsIncomplete(t *testing.T) {
 	}
 }
 
-// A lost or damaged index is made anew.
+// A lost or corrupted index is rebuilt.
 func TestIndexIsRebuilt(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")

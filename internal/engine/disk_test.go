@@ -29,8 +29,8 @@ func (d *badDisk) on(fs vfs.FS) vfs.FS {
 	}))
 }
 
-// A disk that fails a sync, or a write that cannot be undone: nothing is
-// acknowledged any more, what was is read, and is there after the next start.
+// After a failed sync, or a failed write that cannot be undone, no more changes are
+// acknowledged. Acknowledged data stays readable, also after a restart.
 func TestDiskFails(t *testing.T) {
 	for name, kind := range map[string]errorfs.OpKind{"sync": errorfs.OpFileSyncData, "write": errorfs.OpFileWriteAt} {
 		t.Run(name, func(t *testing.T) {
@@ -69,8 +69,8 @@ func TestDiskFails(t *testing.T) {
 	}
 }
 
-// A full disk refuses what needs space, and nothing else changes: reads and
-// deletions go on, and so do writes when there is space again.
+// A full disk refuses only changes that need space. Reads and deletions work, and writes
+// work again once there is space.
 func TestDiskFull(t *testing.T) {
 	fs := vfs.NewMem()
 	disk := &badDisk{kind: errorfs.OpFilePreallocate, err: syscall.ENOSPC}
@@ -80,7 +80,7 @@ func TestDiskFull(t *testing.T) {
 	}
 	disk.bad.Store(true)
 	var full error
-	for i := 0; full == nil && i < 100; i++ { // until what was set aside is used up
+	for i := 0; full == nil && i < 100; i++ { // until the preallocated space is used up
 		full = set(s, key(100+i), pattern(i, 5000))
 	}
 	require.ErrorIs(t, full, ErrNoSpace)

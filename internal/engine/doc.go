@@ -1,4 +1,5 @@
-// Package engine durably stores the records of one backend of the embedded node.
+// Package engine is a log-structured key-value store that keeps values apart from its
+// index, like Bitcask and WiscKey. It stores the records of one backend of the node.
 // It is independent of the protocol. A record is a value of any length with a
 // timestamp and some flags; a Change of it is atomic.
 //

@@ -12,9 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// crowd is a disk with a hard limit that is full of small records, as a registry
-// leaves them: images, each with a record that its removal replaces, some that only
-// its collection removes, and a journal that all of this appends to.
+// crowd simulates a registry whose small records fill a disk. Each image has one record
+// that a deletion replaces, and several that only garbage collection removes. Every step
+// also appends to a journal.
 type crowd struct {
 	t    *testing.T
 	rng  *rand.Rand
@@ -98,8 +98,7 @@ func (c *crowd) write(k Key, b []byte, appends, reclaims bool) error {
 	})
 }
 
-// remove is what a removal does that can be undone: the record is written twice,
-// and the journal grows.
+// remove simulates a reversible deletion: it writes the record twice and appends to the journal.
 func (c *crowd) remove(n int) error {
 	for i := range 2 {
 		b := pattern(n+i+7, 420)
@@ -152,10 +151,10 @@ func (c *crowd) check() {
 	}
 }
 
-// A disk that is full of small things can be emptied, however far removals came
-// that give nothing back: what collects garbage always finds room, before and
-// after a restart, and then almost as much fits as before.
-func TestFullOfSmallThings(t *testing.T) {
+// A disk that is full of small records can be emptied, even after deletions have used
+// their part of the reserve. Garbage collection always finds room, before and after a
+// restart, and afterwards almost as much fits as before.
+func TestDiskFullOfSmallRecords(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one thing after the other, for minutes with the race detector")
 	}

@@ -24,11 +24,10 @@ var (
 	faultSeed   = flag.Uint64("fault-seed", 1, "the first seed of TestFaults")
 )
 
-// TestFaults lets clients change records while the disk fails in one of the
-// ways of liveFaults, ends the store by a stop or a loss of power, damages one
-// of its files in one of the ways of restFaults, and starts it again on a disk
-// that works. There must be no wrong bytes, no hang, no panic and no start that
-// hides a loss; and everything must work again.
+// TestFaults changes records while one of liveFaults is active, stops the store or cuts
+// its power, applies one of restFaults to its files, and restarts it on a healthy disk.
+// There must be no wrong bytes, hangs, panics, or unreported losses, and the store must
+// work again.
 func TestFaults(t *testing.T) {
 	rounds := *faultRounds
 	if testing.Short() {
@@ -36,7 +35,7 @@ func TestFaults(t *testing.T) {
 	}
 	for i := range rounds {
 		seed := *faultSeed + uint64(i)
-		// The lengths have no common divisor, so that in the end each meets each.
+		// The lengths are coprime, so every pair of faults is eventually tested.
 		live, rest := liveFaults[i%len(liveFaults)], restFaults[i%len(restFaults)]
 		t.Run(fmt.Sprintf("%d %s, %s", seed, live.name, rest.name), func(t *testing.T) {
 			(&faultRound{t: t, rng: rand.New(rand.NewPCG(seed, 5)), seed: seed, live: live, rest: rest}).run()
@@ -152,7 +151,7 @@ func (r *faultRound) run() {
 	requireNoSpin(t)
 	if !durable {
 		for _, h := range r.histories {
-			h.acked = -1 // it may be anything that was
+			h.acked = -1 // any earlier version is acceptable
 		}
 	}
 	r.again(disk)
@@ -261,7 +260,7 @@ func (r *faultRound) reads(s *Store, failing bool) (bad []error) {
 	return bad
 }
 
-// again damages a file, starts on a disk that is well, and checks everything.
+// again corrupts a file, restarts on a healthy disk, and checks all records.
 func (r *faultRound) again(disk *vfs.MemFS) {
 	t := r.t
 	var files []string
@@ -321,7 +320,7 @@ func (r *faultRound) again(disk *vfs.MemFS) {
 		require.Empty(t, bad, where)
 	}
 
-	// It is a store like any other.
+	// The recovered store accepts writes.
 	for n := range r.histories {
 		require.NoError(t, set(s, key(n), pattern(n, 3000)), where)
 	}
@@ -341,8 +340,8 @@ func (r *faultRound) again(disk *vfs.MemFS) {
 
 var goroutineHead = regexp.MustCompile(`(?m)^goroutine (\d+) .*\[(running|runnable)`)
 
-// requireNoSpin fails when a goroutine of the engine or of pebble is busy
-// whenever one looks, though there is nothing to do.
+// requireNoSpin fails if a goroutine of the engine or of pebble keeps running while the
+// store is idle.
 func requireNoSpin(t testing.TB) {
 	t.Helper()
 	var always map[string]string

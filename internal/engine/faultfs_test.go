@@ -13,24 +13,23 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// faultFS is a file system that fails as it is told to. It lies on one in
-// memory, which knows what a loss of power takes along.
+// faultFS injects faults into an in-memory file system that can simulate a power loss.
 type faultFS struct {
 	vfs.FS
 
 	mu     sync.Mutex
 	fault  fault
 	rng    *rand.Rand
-	after  int // operations that still go well
+	after  int // operations that succeed before the fault begins
 	struck int // operations that were failed
 	room   int64
 	total  int64            // size of the disk
-	sizes  map[string]int64 // what files take of the room
+	sizes  map[string]int64 // disk space used by each file
 	cache  *pageCache       // nil: a sync that failed can be repeated
 	delay  time.Duration    // see delayIndex
 }
 
-// fault is what fails, from some operation on.
+// fault describes which operations fail.
 type fault struct {
 	name  string
 	match func(path string) bool // of the files; nil: all
@@ -48,7 +47,7 @@ func (f *faultFS) set(fl fault, after int) {
 	f.fault, f.after, f.struck = fl, after, 0
 }
 
-// strike reports how an operation fails.
+// strike returns the error to inject into an operation, or nil.
 func (f *faultFS) strike(op, path string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -9,9 +9,9 @@ import (
 
 const (
 	headerSize  = 160
-	blockSize   = 64 << 10 // of data, under one checksum
+	blockSize   = 64 << 10 // bytes of data covered by one checksum
 	frameMagic  = "ELS\x01"
-	maxDataSize = 1 << 32 // of one frame
+	maxDataSize = 1 << 32 // maximum data in one frame, in bytes
 )
 
 type frameKind uint8
@@ -29,7 +29,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // errNoFrame means that there is no valid frame at a position.
 var errNoFrame = errors.New("no frame")
 
-// frame is a header without its data.
+// frame is the decoded header of a log entry.
 type frame struct {
 	seq      uint64
 	key      Key
@@ -37,19 +37,19 @@ type frame struct {
 	dataLen  uint64
 	offset   uint64
 	info     Info
-	keep     uint64 // of a put
-	prev     uint64 // of a put with keep > 0: tag of the version that it changes; 0: unknown
-	version  uint64 // of a delete or a copy; of a put it is seq
-	durable  uint64 // frames up to this one were already on stable storage
+	keep     uint64 // put only: bytes of the previous version that are kept
+	prev     uint64 // put with keep > 0: tag of the version that it changes; 0 if unknown
+	version  uint64 // sequence number of the change that a delete or copy refers to; equal to seq for a put
+	durable  uint64 // frames up to this sequence number were durable when this frame was written
 	tableSum uint32
-	parts    *record // of a map
-	reserve  int     // files of the reserve that it may use; not stored
+	parts    *record // map only: the locations of the record's extents
+	reserve  int     // number of reserve files that the write may use; not stored
 	lazy     bool    // see Change.Lazy; not stored
 	cold     bool    // see Change.Cold; not stored
 }
 
-// markVersion distinguishes a void that was written as such from one that
-// replaces another frame and keeps its version.
+// markVersion distinguishes a marker, which is written as a void from the start, from a
+// void that replaces another frame and keeps its version.
 const markVersion = 1
 
 // isMark reports whether the frame is a void that replaces nothing.
@@ -67,7 +67,7 @@ func frameSize(dataLen uint64) uint64 { return headerSize + tableSize(dataLen) +
 // any length.
 type table struct {
 	sums []byte
-	sum  uint32 // of the incomplete block
+	sum  uint32 // running checksum of the incomplete block
 	fill int    // size of the incomplete block
 }
 
@@ -90,7 +90,7 @@ func (t *table) end() {
 	}
 }
 
-// maxBehind is the largest distance to the durable frames that a header holds.
+// maxBehind is the largest value of seq - durable that fits in a header.
 const maxBehind = 1<<24 - 1
 
 // The lowest lengthBits of the header's length field are the length; the rest
@@ -101,8 +101,8 @@ const lengthBits = 40
 // changes.
 func tagOf(version uint64) uint64 { return version%(1<<24-1) + 1 }
 
-// seal writes the header to h, where the table already follows it, for a segment
-// with this salt.
+// seal encodes the header into h, for a segment with this salt. h must already hold the
+// checksum table after the header.
 func (f *frame) seal(h []byte, salt uint32) {
 	le := binary.LittleEndian
 	f.tableSum = crc32.Checksum(h[headerSize:], castagnoli)
@@ -165,7 +165,7 @@ func checkBlocks(table []byte, first uint64, data []byte) error {
 	for i := uint64(0); i*blockSize < uint64(len(data)); i++ {
 		block := data[i*blockSize : min((i+1)*blockSize, uint64(len(data)))]
 		if binary.LittleEndian.Uint32(table[4*(first+i):]) != crc32.Checksum(block, castagnoli) {
-			return fmt.Errorf("%w: block %d of a frame", ErrCorrupt, first+i)
+			return fmt.Errorf("%w: checksum mismatch in block %d of a frame", ErrCorrupt, first+i)
 		}
 	}
 	return nil

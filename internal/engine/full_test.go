@@ -66,9 +66,9 @@ func TestFullToTheLastByte(t *testing.T) {
 	}
 }
 
-// The same without anything set aside, as after others have taken it: nothing
-// hangs, nothing panics, and all is there afterwards.
-func TestFullWithNothingSetAside(t *testing.T) {
+// The same without a reserve, as when other programs have taken its space: nothing hangs
+// or panics, and no data is lost.
+func TestFullDiskWithoutReserve(t *testing.T) {
 	s, fs, opt := fullStore(t)
 	for s.diskReserve.releaseFile() {
 	}
@@ -154,9 +154,8 @@ func TestNoInodes(t *testing.T) {
 	within(t, 10*time.Second, "stopping", func() { _ = s.Close() })
 }
 
-// Pebble takes a failed write of its MANIFEST for the end of the process, and a
-// failed table for a reason to try again for ever. For the store either means
-// that it takes no changes any more.
+// Pebble exits the process after a failed write of its MANIFEST, and retries a failed
+// table forever. In both cases the store must become read-only instead.
 func TestIndexCannotBeWritten(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -203,7 +202,7 @@ func TestIndexCannotBeWritten(t *testing.T) {
 	}
 }
 
-// setFreeing is set for something that frees space.
+// setFreeing is like set, for a write that belongs to an operation that frees space.
 func setFreeing(s *Store, k Key, data []byte) error {
 	return update(s, k, func(*Snapshot) *Change {
 		return &Change{Data: [][]byte{data}, Size: uint64(len(data)), UseReserve: true}

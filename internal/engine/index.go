@@ -28,13 +28,13 @@ type index struct {
 	damaged atomic.Bool // marked for a rebuild at the next start
 }
 
-// The index's keys: one byte of kind, then the rest.
+// Each index key starts with one of these bytes.
 const (
 	keyRecord   = 'r' // record's key → record
-	keySegment  = 's' // segment, big-endian → living bytes
+	keySegment  = 's' // segment number, big-endian → live bytes
 	keyPosition = 'p' // → log position up to which the index is complete
 	keyRecords  = 'n' // → number of records
-	keySources  = 'b' // → segments that it is made from, while it is rebuilt
+	keySources  = 'b' // → the source segments of a rebuild in progress
 )
 
 // The directories of the index. A rebuilt one replaces the old one only when
@@ -63,7 +63,7 @@ func (s *Store) openIndex(name string, create bool) (x *index, err error) {
 		Cache:                       cache,
 		DisableWAL:                  true, // the segments are the log
 		MemTableStopWritesThreshold: 4,
-		L0StopWritesThreshold:       1 << 20, // a compaction may wait until writes free space
+		L0StopWritesThreshold:       1 << 20, // never stall writes, because a compaction may be waiting for them to free space
 		MaxOpenFiles:                200,
 		L0CompactionThreshold:       4, // keys are random, so each compaction rewrites the next level
 		Logger:                      pebbleLogger{log, h},
@@ -105,9 +105,9 @@ func (s *Store) openIndex(name string, create bool) (x *index, err error) {
 	return x, nil
 }
 
-// indexSizes limits what the index writes before it removes old files, so that
-// this fits into the reserve regardless of its size: a flush takes 1/16, and a
-// compaction about ten tables, since each level is ten times the previous one.
+// indexSizes sizes pebble's memtable and tables so that the index always fits its
+// temporary files into the reserve. A flush takes 1/16 of the reserve. A compaction takes
+// about ten tables, because each level is ten times as large as the previous one.
 func indexSizes(opt *pebble.Options, reserve int64) {
 	fit := func(share, least, most int64) int64 { return min(max(reserve/share, least), most) }
 	opt.MemTableSize = uint64(fit(16, 256<<10, 4<<20))
@@ -135,7 +135,8 @@ var errIndex = errors.New("the index is damaged; the next start rebuilds it")
 // damagedMark is a file that makes the next Open rebuild the index.
 const damagedMark = "index-damaged"
 
-// markDamaged may be called by pebble while it holds locks.
+// markDamaged schedules a rebuild of the index for the next start. Pebble may call it
+// while holding its locks.
 func (s *Store) markDamaged(path string, why error) {
 	s.opt.Logger.Error("the index is damaged: some records cannot be found until the next start, which rebuilds it", "file", path, "error", why)
 	err := s.diskReserve.use(func() error {
@@ -161,8 +162,8 @@ func (s *Store) reportDamage(x *index) {
 // indexCloseTimeout limits each step of closing a store.
 const indexCloseTimeout = 3 * time.Second
 
-// close closes the database. After a timeout, its goroutines are left behind
-// without access to the disk.
+// close closes the database. If that times out, it detaches the index from the disk and
+// abandons pebble's goroutines.
 func (x *index) close() error {
 	if x.fsys.full() || x.fsys.delayed.Load() > 0 || x.fsys.noCompactions.Load() || x.fsys.detached() != nil {
 		x.fsys.end(ErrClosed)
@@ -194,7 +195,7 @@ func (x *index) flush(ctx context.Context) error {
 	select {
 	case <-done:
 		return x.fsys.detached()
-	case <-x.fsys.cut:
+	case <-x.fsys.detachedCh:
 		return x.fsys.detached()
 	case <-ctx.Done():
 		return context.Cause(ctx)
@@ -210,9 +211,9 @@ func (x *index) get(key Key) (*record, error) {
 	return x.recent.get(key, func() (*record, error) { return x.read(key) })
 }
 
-// read is get from the database. It uses an iterator, since pebble's Get ignores the
-// filters of the last level, which has most records: each new record would need a disk
-// read.
+// read looks up a key in the database, bypassing the cache. It uses an iterator, because
+// pebble's Get ignores the Bloom filters of the last level, where most records are. Each
+// new record would then cost a disk read.
 func (x *index) read(key Key) (r *record, err error) {
 	err = guard(func() error {
 		it, err := x.db.newIter(context.Background(), &pebble.IterOptions{UseL6Filters: true})
@@ -256,7 +257,7 @@ func (x *index) position() (p position, err error) {
 	err = x.view([]byte{keyPosition}, func(v []byte) error {
 		var ok bool
 		if p, ok = decodePosition(v); !ok {
-			return fmt.Errorf("%w: log position", errIndex)
+			return fmt.Errorf("%w: invalid log position", errIndex)
 		}
 		return nil
 	})
@@ -295,7 +296,7 @@ type batch struct {
 	index   *index
 	b       writeBatch
 	changed []*recentRecord
-	touched map[uint64]int64 // living bytes of the segments
+	touched map[uint64]int64 // live bytes of each changed segment
 	records int64
 }
 
@@ -330,7 +331,7 @@ func (b *batch) commit(p position) error {
 	return err
 }
 
-// pebbleLogger logs what matters to an operator.
+// pebbleLogger forwards pebble's errors to the log, and drops its other messages.
 type pebbleLogger struct {
 	log  *slog.Logger
 	fsys *indexFS
@@ -341,8 +342,9 @@ func (l pebbleLogger) Errorf(format string, args ...any) {
 	l.log.Error("index: " + fmt.Sprintf(format, args...))
 }
 
-// Fatalf must not return. It makes the current call of pebble return an error, or
-// ends a goroutine of pebble's own, which releases its locks.
+// Fatalf must not return. Inside guard it panics, so that the current call returns an
+// error. On one of pebble's background goroutines it calls runtime.Goexit, which releases
+// that goroutine's locks.
 func (l pebbleLogger) Fatalf(format string, args ...any) {
 	err := fmt.Errorf("%w: "+format, append([]any{errIndex}, args...)...)
 	l.fsys.noCompactions.Store(true)

@@ -36,25 +36,25 @@ type indexFS struct {
 	waiting       atomic.Int32
 	delayed       atomic.Int32 // compactions waiting for room
 
-	mu     sync.Mutex
-	why    error
-	cut    chan struct{} // closed when detached
-	ending chan struct{} // closed before the database
-	memory map[string]*partialFile
-	size   int64 // of memory, bytes
+	mu           sync.Mutex
+	detachReason error
+	detachedCh   chan struct{} // closed when detached
+	ending       chan struct{} // closed before the database
+	memory       map[string]*partialFile
+	size         int64 // total bytes in memory
 }
 
 // partialFile is a file that is partly or completely in memory.
 type partialFile struct {
-	path string // on the disk
+	path string // name of the part on disk
 	disk int64  // bytes on the disk
 	tail []byte
 }
 
-func newIndexFS(fs vfs.FS, dir string, aside *diskReserve, log *slog.Logger, onSever func(error)) *indexFS {
+func newIndexFS(fs vfs.FS, dir string, reserve *diskReserve, log *slog.Logger, onDetach func(error)) *indexFS {
 	return &indexFS{
-		FS: fs, log: log, dir: dir, reserve: aside, onDetach: onSever,
-		cut: make(chan struct{}), ending: make(chan struct{}), memory: make(map[string]*partialFile),
+		FS: fs, log: log, dir: dir, reserve: reserve, onDetach: onDetach,
+		detachedCh: make(chan struct{}), ending: make(chan struct{}), memory: make(map[string]*partialFile),
 	}
 }
 
@@ -62,11 +62,11 @@ func newIndexFS(fs vfs.FS, dir string, aside *diskReserve, log *slog.Logger, onS
 func (fsys *indexFS) detach(why error) {
 	fsys.mu.Lock()
 	defer fsys.mu.Unlock()
-	if fsys.why != nil {
+	if fsys.detachReason != nil {
 		return
 	}
-	fsys.why = why
-	close(fsys.cut)
+	fsys.detachReason = why
+	close(fsys.detachedCh)
 	if !errors.Is(why, ErrClosed) {
 		go fsys.onDetach(why)
 	}
@@ -76,7 +76,7 @@ func (fsys *indexFS) detach(why error) {
 func (fsys *indexFS) detached() error {
 	fsys.mu.Lock()
 	defer fsys.mu.Unlock()
-	return fsys.why
+	return fsys.detachReason
 }
 
 // full reports whether a write waits for room.
@@ -89,7 +89,7 @@ func (fsys *indexFS) inMemory() int64 {
 	return fsys.size
 }
 
-// end ends all waiting before pebble is closed.
+// end detaches the index and wakes all waiting operations, so that pebble can be closed.
 func (fsys *indexFS) end(why error) {
 	fsys.detach(why)
 	fsys.mu.Lock()
@@ -104,8 +104,8 @@ func (fsys *indexFS) end(why error) {
 // roomRetryInterval is how often a write to a full disk is retried.
 const roomRetryInterval = 250 * time.Millisecond
 
-// try runs a write operation. It returns false if the index is detached, before
-// or because of it.
+// try runs a write operation, and retries it while the disk is full. It returns false if
+// the index was already detached, or if the operation's error detached it.
 func (fsys *indexFS) try(do func() error) bool {
 	if fsys.detached() != nil {
 		return false
@@ -133,7 +133,7 @@ func (fsys *indexFS) try(do func() error) bool {
 			fsys.log.Warn("the index is waiting for disk space; refusing changes meanwhile", "directory", fsys.dir, "error", err)
 		}
 		select {
-		case <-fsys.cut:
+		case <-fsys.detachedCh:
 			return false
 		case <-time.After(roomRetryInterval):
 		}
@@ -161,7 +161,8 @@ func (fsys *indexFS) once(do func() error) {
 	}
 }
 
-// toMemory continues a file in memory.
+// toMemory makes further writes to a file go to memory. disk is the number of bytes
+// already on disk.
 func (fsys *indexFS) toMemory(name string, disk int64) *partialFile {
 	r := &partialFile{path: name, disk: disk}
 	fsys.mu.Lock()
@@ -184,8 +185,8 @@ var errNoCompactions = errors.New("no more compactions: the index is closed, or 
 // Create creates a file, if necessary in memory.
 func (fsys *indexFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	if category == compactionCategory && (fsys.noCompactions.Load() || fsys.detached() != nil) && !fsys.starting.Load() {
-		// A compaction into memory could grow without limit, and a failed one
-		// would be retried at once: wait until the end.
+		// A compaction into memory could grow without limit, and pebble would retry a
+		// failed one immediately. So block until the index is closed.
 		<-fsys.ending
 		return nil, errNoCompactions
 	}
@@ -200,13 +201,12 @@ func (fsys *indexFS) Create(name string, category vfs.DiskWriteCategory) (vfs.Fi
 	return f, nil
 }
 
-// errNoIndexRoom aborts a compaction of the index without room. Pebble retries
-// it.
+// errNoIndexRoom aborts a compaction of the index when the disk is full. Pebble retries it.
 var errNoIndexRoom = errors.New("no room to compact the index")
 
-// awaitCompactionRoom waits until a compaction leaves enough room for flushes,
-// and for the compaction of segments, which frees space. It returns false at the
-// end.
+// awaitCompactionRoom waits until the disk has room for a compaction of the index, in
+// addition to the room kept for flushes and for compacting segments. It returns false if
+// the index is closed first.
 func (fsys *indexFS) awaitCompactionRoom() bool {
 	fsys.delayed.Add(1)
 	defer fsys.delayed.Add(-1)
@@ -258,16 +258,16 @@ func (fsys *indexFS) OpenDir(name string) (vfs.File, error) {
 	return f, nil
 }
 
-// Remove ignores errors, since the next start removes the rest.
+// Remove only logs most errors, because the next start removes leftover files.
 func (fsys *indexFS) Remove(name string) error {
 	fsys.mu.Lock()
-	severed := fsys.why != nil
+	detached := fsys.detachReason != nil
 	if r := fsys.memory[name]; r != nil {
 		fsys.size -= int64(len(r.tail))
 		delete(fsys.memory, name)
 	}
 	fsys.mu.Unlock()
-	if severed {
+	if detached {
 		return nil // the index on disk may still need it
 	}
 	if err := fsys.FS.Remove(name); err != nil {
@@ -324,7 +324,7 @@ func (fsys *indexFS) List(dir string) ([]string, error) {
 	names, err := fsys.FS.List(dir)
 	fsys.mu.Lock()
 	defer fsys.mu.Unlock()
-	if err != nil && fsys.why == nil {
+	if err != nil && fsys.detachReason == nil {
 		return nil, err
 	}
 	have := make(map[string]bool, len(names))
@@ -377,7 +377,7 @@ type indexFile struct {
 	disk int64        // bytes written to the disk
 	rest *partialFile // nil: everything is on disk
 	at   int64        // position of Read
-	// compacts marks files of a compaction, whose writes may fail.
+	// compacts is set for output files of a compaction, whose writes are allowed to fail.
 	compacts bool
 }
 

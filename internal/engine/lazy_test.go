@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A replicated log relies on this: a crash undoes lazy changes from some point on, and none
-// before a change that was acknowledged. Each record keeps the index of its last change.
+// A crash undoes only a suffix of the lazy changes, and none that precede an acknowledged
+// change. Each record keeps the index of its last change. The Raft log relies on this.
 func TestCrashOfLazyChanges(t *testing.T) {
 	for seed := range 20 {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -86,8 +86,8 @@ func TestCrashOfLazyChanges(t *testing.T) {
 	}
 }
 
-// Whoever waits for a change does not wait for ever, in whatever order those around it end.
-func TestNobodyWaitsForLazyChanges(t *testing.T) {
+// Waiting for a change always returns, in whichever order concurrent changes finish.
+func TestWaitReturnsAmongLazyChanges(t *testing.T) {
 	s := newStore(t, Options{})
 	var writers sync.WaitGroup
 	for w := range 8 {

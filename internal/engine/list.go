@@ -11,26 +11,26 @@ import (
 	"strings"
 )
 
-// listFile lists every segment of the store, so that Open notices missing or
-// truncated ones even without the index. A line is
+// listFile is the manifest of all segments. It lets Open detect missing or truncated
+// segments even without the index. Each line has the form
 //
 //	number salt size
 //
-// with the minimum size. The last line is a checksum. A segment is listed before
-// any change in it is acknowledged, and until its file is removed.
+// where size is the minimum length of the file. The last line is a checksum. A segment is
+// listed before any change in it is acknowledged, and until its file is removed.
 const listFile = "segments"
 
-// listed is a line of the list.
-type listed struct {
+// listEntry is one line of listFile.
+type listEntry struct {
 	id   uint64
 	salt uint32
-	size uint64 // at least
+	size uint64 // minimum length in bytes
 }
 
-func (l listed) name() string { return segmentName(l.id, l.salt) }
+func (l listEntry) name() string { return segmentName(l.id, l.salt) }
 
 // readList returns nil if there is no list. A damaged list is an error.
-func (s *Store) readList() (map[uint64]listed, error) {
+func (s *Store) readList() (map[uint64]listEntry, error) {
 	b, err := s.readSmall(listFile)
 	if err != nil || b == nil {
 		return nil, err
@@ -41,20 +41,20 @@ func (s *Store) readList() (map[uint64]listed, error) {
 		return nil, fmt.Errorf("%w: %s has no checksum", ErrCorrupt, listFile)
 	}
 	if _, err := fmt.Sscanf(string(b[end:]), "sum %08x\n", &sum); err != nil || sum != crc32.Checksum(b[:end], castagnoli) {
-		return nil, fmt.Errorf("%w: checksum of %s", ErrCorrupt, listFile)
+		return nil, fmt.Errorf("%w: checksum mismatch in the file %q", ErrCorrupt, listFile)
 	}
-	list := make(map[uint64]listed)
+	list := make(map[uint64]listEntry)
 	for lines := bufio.NewScanner(bytes.NewReader(b[:end])); lines.Scan(); {
-		var l listed
+		var l listEntry
 		if _, err := fmt.Sscanf(lines.Text(), "%d %08x %d", &l.id, &l.salt, &l.size); err != nil {
-			return nil, fmt.Errorf("%w: line %q of %s", ErrCorrupt, lines.Text(), listFile)
+			return nil, fmt.Errorf("%w: invalid line %q in the file %q", ErrCorrupt, lines.Text(), listFile)
 		}
 		list[l.id] = l
 	}
 	return list, nil
 }
 
-// maxSmallFile limits the list, which has a line per segment.
+// maxSmallFile limits how much readSmall reads, in bytes.
 const maxSmallFile = 64 << 20
 
 // readSmall reads a whole file; nil if there is none.
@@ -76,20 +76,20 @@ func (s *Store) writeList() error {
 	s.listing.Lock()
 	defer s.listing.Unlock()
 	s.mu.Lock()
-	lines := make([]listed, 0, len(s.segments)+len(s.missing))
+	lines := make([]listEntry, 0, len(s.segments)+len(s.missing))
 	for _, g := range s.segments {
 		if g.unlisted {
 			continue
 		}
-		lines = append(lines, listed{id: g.id, salt: g.salt, size: g.synced})
+		lines = append(lines, listEntry{id: g.id, salt: g.salt, size: g.synced})
 	}
 	for id, l := range s.missing {
-		if s.live[id] > 0 { // something still needs it
+		if s.live[id] > 0 { // records still refer to the missing segment
 			lines = append(lines, l)
 		}
 	}
 	s.mu.Unlock()
-	slices.SortFunc(lines, func(a, b listed) int { return int(int64(a.id) - int64(b.id)) })
+	slices.SortFunc(lines, func(a, b listEntry) int { return int(int64(a.id) - int64(b.id)) })
 	var text strings.Builder
 	for _, l := range lines {
 		fmt.Fprintf(&text, "%d %08x %d\n", l.id, l.salt, l.size)

@@ -40,7 +40,7 @@ func threeSegments(t *testing.T, killed bool) vfs.FS {
 	return fs
 }
 
-// within fails a test that takes as long as nothing should.
+// within fails the test if f does not return within d.
 func within(t testing.TB, d time.Duration, what string, f func()) {
 	t.Helper()
 	done := make(chan struct{})
@@ -70,8 +70,7 @@ func cut(t testing.TB, fs vfs.FS, path string, size int64) {
 	require.NoError(t, f.Close())
 }
 
-// survey reads every record. What is neither right nor known to be damaged
-// fails.
+// survey reads every record, and fails the test if one has wrong bytes.
 func survey(t testing.TB, s *Store) (right, damaged, missing int) {
 	t.Helper()
 	for i := range lossRecords {
@@ -92,8 +91,8 @@ func survey(t testing.TB, s *Store) (right, damaged, missing int) {
 	return right, damaged, missing
 }
 
-// A segment in the middle is missing or cut: the store says so when it starts,
-// what was in it is known to be damaged, and everything else works.
+// If a segment in the middle is missing or truncated, the store logs that at startup,
+// reports its records as corrupted, and otherwise works.
 func TestSegmentIsMissing(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -165,7 +164,7 @@ func TestEndOfTheLogIsMissing(t *testing.T) {
 	} {
 		for _, killed := range []bool{false, true} {
 			if killed && (strings.Contains(name, "emptied") || strings.Contains(name, "last cut") || strings.Contains(name, "list")) {
-				continue // not to be told from a crash
+				continue // indistinguishable from a crash
 			}
 			t.Run(name, func(t *testing.T) {
 				fs := threeSegments(t, killed)
@@ -265,7 +264,7 @@ func TestIndexIsDamaged(t *testing.T) {
 
 // The old index stays until the new one is complete, and a crash at any moment
 // of the exchange leaves one of them.
-func TestIndexIsExchanged(t *testing.T) {
+func TestIndexReplacementSurvivesCrash(t *testing.T) {
 	for name, change := range map[string]func(fs vfs.FS, at func(string) string){
 		"begun": func(fs vfs.FS, at func(string) string) {
 			require.NoError(t, fs.MkdirAll(at(indexNewDir), 0o700))

@@ -11,8 +11,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// plainFS only opens files and directories. Opening a named pipe blocks, and
-// reading a device may never end.
+// plainFS refuses to open anything but regular files and directories. Opening a named
+// pipe blocks, and reading a device may never end.
 type plainFS struct{ vfs.FS }
 
 // CheckPlain returns an error if path exists and is neither a file nor a
@@ -83,7 +83,7 @@ func (p plainFS) Lock(name string) (io.Closer, error) {
 	return p.FS.Lock(name)
 }
 
-// RemoveAll also removes the user's own directories without permissions.
+// RemoveAll also removes a directory that the user owns but has no permissions on.
 func (p plainFS) RemoveAll(name string) error {
 	err := p.FS.RemoveAll(name)
 	if errors.Is(err, fs.ErrPermission) && os.Chmod(name, 0o700) == nil {

@@ -106,10 +106,11 @@ func (s *Store) resumeRebuild() (from position, err error) {
 	return from, nil
 }
 
-// sourceSize is the length of an entry of sources.
+// sourceSize is the length of one entry in the result of sources, in bytes.
 const sourceSize = 20
 
-// sources lists the segments up to a number, with their sizes.
+// sources encodes the number, salt, and size of each segment up to number last. A resumed
+// rebuild compares them to detect changes.
 func (s *Store) sources(last uint64) (list []byte, err error) {
 	for _, id := range s.segmentIDs() {
 		if id > last {
@@ -146,7 +147,7 @@ func (s *Store) saveRebuild() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), indexCloseTimeout)
 	defer cancel()
-	_ = s.index.flush(ctx) // otherwise the next start repeats it
+	_ = s.index.flush(ctx) // on failure, the next start repeats the unsaved work
 }
 
 // openExistingIndex opens the existing index. It returns nil, or the reason why
@@ -224,7 +225,7 @@ func (s *Store) finishIndex() error {
 		if err := s.startCanceled(); err != nil {
 			return err
 		}
-		// The store continues in memory; the next start repeats all this.
+		// Continue read-only with the index in memory. The next start repeats the replay.
 		s.indexFailed(err)
 		return nil
 	}

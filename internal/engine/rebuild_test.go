@@ -102,7 +102,7 @@ func TestRebuildReadsHeaders(t *testing.T) {
 }
 
 // A rebuild that is stopped goes on at the next start where it was.
-func TestRebuildGoesOn(t *testing.T) {
+func TestRebuildResumes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}

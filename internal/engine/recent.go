@@ -5,20 +5,20 @@ import (
 	"sync/atomic"
 )
 
-// recentRecords caches the latest entries of the index, since requests for the same record
-// often follow each other. Its size is fixed: a key replaces another one.
+// recentRecords is a direct-mapped cache of index entries, because requests for the same
+// record often follow each other.
 type recentRecords [4096]atomic.Pointer[recentRecord]
 
 type recentRecord struct {
 	key    Key
-	record *record // never changes; nil: there is none
-	void   bool    // nothing is known
+	record *record // immutable; nil if the key does not exist
+	void   bool    // the slot was invalidated
 }
 
-// maxRecentExtents bounds the memory of a record, at 48 bytes for an extent.
+// maxRecentExtents is the most extents that a cached record may have. Each takes 48 bytes.
 const maxRecentExtents = 64
 
-func (r *recentRecords) place(key *Key) *atomic.Pointer[recentRecord] {
+func (r *recentRecords) slot(key *Key) *atomic.Pointer[recentRecord] {
 	// Derived keys may differ in only a few bytes.
 	n := binary.LittleEndian.Uint16(key[:]) ^ binary.LittleEndian.Uint16(key[30:]) ^ binary.LittleEndian.Uint16(key[62:])
 	return &r[int(n)%len(r)]
@@ -27,7 +27,7 @@ func (r *recentRecords) place(key *Key) *atomic.Pointer[recentRecord] {
 // get returns a cached record, or calls read and caches the result unless the record has
 // changed in the meantime.
 func (r *recentRecords) get(key Key, read func() (*record, error)) (*record, error) {
-	place := r.place(&key)
+	place := r.slot(&key)
 	old := place.Load()
 	if old != nil && !old.void && old.key == key {
 		return old.record, nil
@@ -41,7 +41,7 @@ func (r *recentRecords) get(key Key, read func() (*record, error)) (*record, err
 
 // peek returns a record if it is cached.
 func (r *recentRecords) peek(key *Key) (rec *record, known bool) {
-	if c := r.place(key).Load(); c != nil && !c.void && c.key == *key {
+	if c := r.slot(key).Load(); c != nil && !c.void && c.key == *key {
 		return c.record, true
 	}
 	return nil, false
@@ -49,7 +49,7 @@ func (r *recentRecords) peek(key *Key) (rec *record, known bool) {
 
 // changed updates the cache after a change of the index, or forgets the key if that failed.
 func (r *recentRecords) changed(c *recentRecord, err error) {
-	place := r.place(&c.key)
+	place := r.slot(&c.key)
 	if err != nil || !c.record.isShort() {
 		c = &recentRecord{void: true} // makes a concurrent get discard its result
 	}

@@ -8,8 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Whatever changes while a record is read, the next reader gets what the index has. Keys
-// share places.
+// The cache never returns a stale record, even with concurrent changes and colliding keys.
 func TestRecentRecords(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 1))
 	var recent recentRecords

@@ -6,26 +6,26 @@ import (
 	"slices"
 )
 
-// extent is a part of a record within one frame.
+// extent is a byte range of a record that is stored in a single frame.
 type extent struct {
-	at      uint64 // in the record
+	at      uint64 // offset in the record
 	n       uint64
-	segment uint64 // 0: these bytes are lost
-	pos     uint64 // of the frame
-	dataLen uint64 // of the frame
-	skip    uint64 // in the frame's data
+	segment uint64 // 0 if these bytes are lost
+	pos     uint64 // offset of the frame in the segment
+	dataLen uint64 // length of the frame's data
+	skip    uint64 // offset of the extent in the frame's data
 }
 
 // record is the immutable index entry of a key.
 type record struct {
 	info    Info
 	version uint64 // sequence number of the last change
-	segment uint64 // where the frame of the last change is
+	segment uint64 // segment with the frame of the last change
 	pos     uint64
 	extents []extent // in order, without overlaps; gaps are zeros
-	// base lists the segments with the last frame of the whole record and all
-	// changes since. A rebuild of the index needs these frames, even if all their
-	// bytes were replaced.
+	// base lists the segments that hold the last complete version of the record and all
+	// changes since. Rebuilding the index needs these frames, even if all their bytes
+	// were overwritten.
 	base []uint64
 }
 
@@ -112,7 +112,7 @@ func (r *record) apply(f *frame, segment, pos uint64) (*record, bool) {
 		if f.version < have.version {
 			return r, false
 		}
-		if f.dataLen == f.info.Size { // all of it
+		if f.dataLen == f.info.Size { // a copy of the entire record
 			next.extents = overlay(nil, data)
 			break
 		}
@@ -170,7 +170,7 @@ func decodeRecord(b []byte) (*record, error) {
 	r.version, r.segment, r.pos = next(), next(), next()
 	count := next()
 	if bad || count > uint64(len(b)) {
-		return nil, fmt.Errorf("%w: an entry", errIndex)
+		return nil, fmt.Errorf("%w: invalid entry", errIndex)
 	}
 	r.extents = make([]extent, 0, count)
 	for range count {
@@ -183,7 +183,7 @@ func decodeRecord(b []byte) (*record, error) {
 		r.base = []uint64{r.segment}
 	}
 	if bad {
-		return nil, fmt.Errorf("%w: an entry", errIndex)
+		return nil, fmt.Errorf("%w: invalid entry", errIndex)
 	}
 	return r, nil
 }
@@ -258,8 +258,8 @@ func (r *record) partsIn(segment uint64, p part) (parts []part) {
 }
 
 const (
-	// maxExtents is how many extents a record may have before an append
-	// merges the last of them, which keeps their number logarithmic.
+	// maxExtents is the number of extents above which an append merges the last extents.
+	// This keeps their number logarithmic.
 	maxExtents = 32
 	// mergeSize limits what one append rewrites, in bytes.
 	mergeSize = 4 << 20

@@ -48,7 +48,7 @@ func (s *Store) recover() error {
 	if n := len(ids); n > 0 && !unread {
 		// Never append to a truncated segment: the index may refer to the missing
 		// part.
-		if g := s.segments[ids[n-1]]; !g.cut && g.id+1 == s.nextID() {
+		if g := s.segments[ids[n-1]]; !g.truncated && g.id+1 == s.nextID() {
 			s.active = g
 		}
 	}
@@ -66,10 +66,11 @@ func (s *Store) recover() error {
 	return nil
 }
 
-// openAndReplay opens the index and replays the rest of the log. useless is the
-// reason to rebuild an index whose damage was only found later.
-func (s *Store) openAndReplay(ids []uint64, useless error) (unread bool, err error) {
-	from, err := s.startIndex(ids, useless)
+// openAndReplay opens the index and replays the log after its position. If rebuildReason
+// is not nil, it rebuilds the index instead, because an earlier replay found it
+// corrupted.
+func (s *Store) openAndReplay(ids []uint64, rebuildReason error) (unread bool, err error) {
+	from, err := s.startIndex(ids, rebuildReason)
 	if err != nil {
 		return false, err
 	}
@@ -211,12 +212,12 @@ func (s *Store) startIndex(ids []uint64, why error) (from position, err error) {
 	if err != nil {
 		s.opt.Logger.Warn("the list of segments is damaged; recreating it", "directory", s.dir, "error", err)
 	}
-	traces := why != nil && list == nil && (had || s.diskReserve.exists() || s.opt.Used)
-	if err := s.checkLosses(s.findLosses(list, from, why == nil), len(ids) == 0, traces); err != nil {
+	wasUsed := why != nil && list == nil && (had || s.diskReserve.exists() || s.opt.Used)
+	if err := s.checkLosses(s.findLosses(list, from, why == nil), len(ids) == 0, wasUsed); err != nil {
 		return from, err
 	}
 	if why == nil {
-		if s.exists(indexNewDir) { // of an obsolete rebuild
+		if s.exists(indexNewDir) { // left by an obsolete rebuild
 			return from, s.opt.FS.RemoveAll(filepath.Join(s.dir, indexNewDir))
 		}
 		return from, nil
@@ -239,20 +240,20 @@ func (s *Store) exists(name string) bool {
 // loss is a missing or truncated segment.
 type loss struct {
 	what  string
-	known bool // the index knows all records in it
+	known bool // the index knows which records the segment held
 }
 
 // findLosses compares the segments with the list and the index.
-func (s *Store) findLosses(list map[uint64]listed, from position, index bool) (out []loss) {
+func (s *Store) findLosses(list map[uint64]listEntry, from position, index bool) (out []loss) {
 	known := func(id uint64) bool { return index && id < from.segment }
 	if index {
 		for id, n := range s.live { // the list may be outdated or lost
 			if _, ok := list[id]; !ok && n > 0 && s.segments[id] == nil {
-				s.missing[id] = listed{id: id}
+				s.missing[id] = listEntry{id: id}
 			}
 		}
 		if from.segment > 0 && s.segments[from.segment] == nil {
-			s.missing[from.segment] = listed{id: from.segment}
+			s.missing[from.segment] = listEntry{id: from.segment}
 		}
 	}
 	for id, l := range list {
@@ -281,7 +282,7 @@ func (s *Store) findLosses(list map[uint64]listed, from position, index bool) (o
 			want = max(want, uint64(n))
 		}
 		if g.end < want {
-			g.cut = true
+			g.truncated = true
 			out = append(out, loss{fmt.Sprintf("%s has %d of %d bytes", filepath.Base(g.path), g.end, want), known(id)})
 		}
 	}
@@ -293,8 +294,8 @@ func (s *Store) findLosses(list map[uint64]listed, from position, index bool) (o
 var ErrLoss = errors.New("not started because data is missing")
 
 // checkLosses decides whether the store may start with the remaining data.
-func (s *Store) checkLosses(losses []loss, empty, traces bool) error {
-	unknown := empty && (traces || len(losses) > 0)
+func (s *Store) checkLosses(losses []loss, empty, wasUsed bool) error {
+	unknown := empty && (wasUsed || len(losses) > 0)
 	var what []string
 	for _, l := range losses {
 		what = append(what, l.what)

@@ -18,15 +18,15 @@ func (s *Store) replay(ids []uint64, from position) (unread bool, err error) {
 	ids = slices.DeleteFunc(slices.Clone(ids), func(id uint64) bool {
 		return id < from.segment || id == from.segment && s.segments[id].end < from.offset
 	})
-	log := replay{store: s, last: from.seq, lastIn: from.segment, durable: from.seq, told: time.Now()}
+	log := replay{store: s, last: from.seq, lastIn: from.segment, durable: from.seq, reported: time.Now()}
 	for _, id := range ids {
 		log.total += s.segments[id].end - start(id)
 	}
-	// The newest frame has the latest information on what was durable. Older
-	// segments than that of the first frame after it add nothing.
+	// Find the highest sequence number that any frame confirms as durable. Scan backward,
+	// and stop at the first segment that begins at or before that point.
 	for _, id := range slices.Backward(ids) {
 		first := uint64(0)
-		_, failed, err := s.eachFrame(s.segments[id], start(id), s.unproven(s.segments[id]), func(f *frame, _ uint64) error {
+		_, failed, err := s.eachFrame(s.segments[id], start(id), s.unconfirmed(s.segments[id]), func(f *frame, _ uint64) error {
 			if first == 0 {
 				first = f.seq
 			}
@@ -49,24 +49,23 @@ func (s *Store) replay(ids []uint64, from position) (unread bool, err error) {
 	return log.unread, nil
 }
 
-// replay processes the log after the position of the index.
+// replay is the state of crash recovery, which applies the log after the position of the index.
 //
-// For the last frames, at most Options.MaxUnsynced bytes, no later frame confirms
-// that they are durable. After a failed sync, Linux keeps the unwritten data in
-// the page cache, marks it as clean, and eventually drops it; another sync would
-// succeed without writing it. So these frames are rewritten and synced before
-// they count.
+// No later frame confirms that the last frames, at most Options.MaxUnsynced bytes, are
+// durable. After a failed sync, Linux keeps the unwritten data in the page cache, marks
+// it as clean, and eventually drops it; another sync would succeed without writing it. So
+// these frames are rewritten and synced before they are trusted.
 type replay struct {
-	store   *Store
-	last    uint64 // sequence number of the last frame
-	lastIn  uint64 // its segment
-	durable uint64 // highest number that any frame confirms as durable
-	cut     bool   // a crash has truncated the log: drop the rest
-	unread  bool   // after a read error, missing frames may still exist
-	failed  error  // why frames cannot be rewritten
+	store     *Store
+	last      uint64 // sequence number of the last frame
+	lastIn    uint64 // segment of the last frame
+	durable   uint64 // highest number that any frame confirms as durable
+	truncated bool   // a crash has truncated the log: drop the rest
+	unread    bool   // after a read error, missing frames may still exist
+	failed    error  // why frames cannot be rewritten
 
-	done, total uint64 // bytes
-	told        time.Time
+	done, total uint64 // progress in bytes
+	reported    time.Time
 	logged      time.Time
 }
 
@@ -79,14 +78,14 @@ func (l *replay) segment(g *segment, pos uint64) error {
 	s := l.store
 	b := s.index.begin()
 	states := make(map[Key]*record)
-	var unproven []Key // changed by rewritten frames
+	var unconfirmed []Key // changed by rewritten frames
 	n, dropped, written := 0, 0, false
 	commit := func(end uint64) error {
 		if written {
 			l.sync(g)
 		}
 		if l.failed != nil {
-			s.failReads(unproven, states, l.failed)
+			s.failReads(unconfirmed, states, l.failed)
 		}
 		for key, r := range states {
 			b.set(key, r)
@@ -95,7 +94,7 @@ func (l *replay) segment(g *segment, pos uint64) error {
 			b.touched[id] = s.live[id]
 		}
 		b.records = s.records
-		if s.skipped { // makes the next start read it again
+		if s.skipped { // the rebuild skipped unreadable data, so the next start must not resume it
 			_ = b.b.Delete([]byte{keySources}, nil)
 		}
 		if err := b.commit(position{g.id, end, s.seq}); err != nil {
@@ -104,23 +103,24 @@ func (l *replay) segment(g *segment, pos uint64) error {
 		if n := s.index.fsys.inMemory(); n > maxIndexInMemory {
 			return fmt.Errorf("%w: no room for the index, of which %d MiB are in memory (%w)", ErrNoSpace, n>>20, s.index.fsys.detached())
 		}
-		b, n, written, unproven = s.index.begin(), 0, false, unproven[:0]
+		b, n, written, unconfirmed = s.index.begin(), 0, false, unconfirmed[:0]
 		clear(states)
 		return s.checkpointRebuild()
 	}
 	began, size := l.done, g.end-pos
-	end, unread, err := s.eachFrame(g, pos, s.unproven(g), func(f *frame, at uint64) error {
+	end, unread, err := s.eachFrame(g, pos, s.unconfirmed(g), func(f *frame, at uint64) error {
 		l.progress(began + at - pos)
 		s.seq = max(s.seq, f.seq, f.version)
 		if f.seq > l.last+1 && l.durable <= l.last && !l.unread {
-			l.cut = true
+			l.truncated = true
 		}
-		// Other gaps are harmless: voids follow those of a crash, and compaction removes whole segments.
-		if s.opt.NoGaps && f.seq > l.last+1 && !l.cut && f.kind != kindVoid && (g.id <= l.lastIn+1 || at > pos) {
-			return fmt.Errorf("%w: changes before byte %d of %s are damaged, and their records unknown", ErrLoss, at, g.path)
+		// Other gaps in the sequence are harmless: a gap from an earlier crash is
+		// followed by voids, and compaction removes whole segments.
+		if s.opt.NoGaps && f.seq > l.last+1 && !l.truncated && f.kind != kindVoid && (g.id <= l.lastIn+1 || at > pos) {
+			return fmt.Errorf("%w: changes before byte %d of %s are damaged, and it is unknown which records they affect", ErrLoss, at, g.path)
 		}
 		l.last, l.lastIn = f.seq, g.id
-		if l.cut && f.kind != kindVoid {
+		if l.truncated && f.kind != kindVoid {
 			dropped++
 			if s.opt.ReadOnly {
 				return nil
@@ -132,7 +132,7 @@ func (l *replay) segment(g *segment, pos uint64) error {
 			written = true
 			l.rewrite(g, at, f)
 			if f.kind == kindPut || f.kind == kindDelete { // other kinds change no record
-				unproven = append(unproven, f.key)
+				unconfirmed = append(unconfirmed, f.key)
 			}
 		}
 		if f.kind == kindVoid {
@@ -185,7 +185,7 @@ func (l *replay) segment(g *segment, pos uint64) error {
 // rewrite rewrites a frame unchanged.
 func (l *replay) rewrite(g *segment, at uint64, f *frame) {
 	size := frameSize(f.dataLen)
-	if f.kind == kindVoid { // nothing needs its data
+	if f.kind == kindVoid { // the data of a void is never read
 		size = headerSize
 	}
 	buf := make([]byte, min(size, writePiece))
@@ -235,10 +235,10 @@ const (
 // progress reports the number of replayed bytes.
 func (l *replay) progress(done uint64) {
 	now := time.Now()
-	if now.Sub(l.told) < progressEvery {
+	if now.Sub(l.reported) < progressEvery {
 		return
 	}
-	l.told = now
+	l.reported = now
 	l.store.opt.Progress(int64(done), int64(l.total))
 	if now.Sub(l.logged) >= progressLogged {
 		l.logged = now
@@ -250,7 +250,7 @@ func percent(done, total uint64) string {
 	return fmt.Sprintf("%d%%", done*100/max(total, 1))
 }
 
-// readParts reads the data of a map, which is already verified.
+// readParts decodes the data of a map frame, whose checksums were already verified.
 func readParts(g *segment, pos uint64, f *frame) error {
 	b := make([]byte, f.dataLen)
 	err := retryRead(func() error { return readFull(g, b, pos+headerSize+tableSize(f.dataLen)) })

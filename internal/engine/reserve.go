@@ -23,7 +23,7 @@ type diskReserve struct {
 	dir      string
 	log      *slog.Logger
 	fileSize int64 // bytes per file; 0: no reserve
-	existed  bool  // there were files of an earlier run
+	existed  bool  // an earlier run had created reserve files
 
 	mu        sync.Mutex
 	allocated [reserveFiles]int64 // bytes per file
@@ -34,27 +34,28 @@ const (
 	// ReservePrefix begins the names of the files.
 	ReservePrefix = "reserve-"
 
-	// How many of the files each kind of change may use. Each leaves some to
-	// those below: changes that free space only later must not exhaust what frees
-	// it now, and nothing frees space without compaction, which needs room to
-	// move live data.
+	// These are the numbers of reserve files that each kind of change may use. Each kind
+	// leaves some files for the kinds listed after it. Changes that free space only later
+	// must not starve those that free it now. Compaction may use all files, because no
+	// space is freed without it.
 	reserveForRemoval = 2            // deletions that can be undone
 	reserveForReclaim = 3            // final deletions
 	reserveForDelete  = 4            // removal of records
 	reserveForTables  = 5            // start of an index compaction
 	reserveForStore   = reserveFiles // compaction, the index, and the list of segments
 
-	// maxReserveWrite limits a write that uses the reserve, and maxReserveMerge
-	// the preceding bytes that an append rewrites.
+	// maxReserveWrite is the largest write that may use the reserve, in bytes.
+	// maxReserveMerge limits how many preceding bytes such an append may rewrite to merge
+	// extents.
 	maxReserveWrite = 1 << 20
 	maxReserveMerge = 64 << 10
 	// maxReserveShare limits the reserve to 1/16 of the file system.
 	maxReserveShare = 16
 )
 
-// Default sizes of the reserve and of segments. Half of the reserve is for the
-// store itself: the live data of a segment while it is moved, and the tables that
-// the index writes meanwhile, see indexSizes.
+// These determine the default sizes of segments and of the reserve. Half of the reserve
+// is for the engine itself: it holds the live data of a segment during compaction, and
+// the tables that the index writes meanwhile (see indexSizes).
 const (
 	minSegment      = 32 << 20
 	maxSegment      = 256 << 20
@@ -62,19 +63,19 @@ const (
 	reserveSegments = 4    // size of the reserve, in segments
 )
 
-// setSizes sets missing sizes: 1/2048 of the file system for segments, from 32 to
-// 256 MiB, and four of them for the reserve. On a small file system, the reserve
-// is at most 1/16 of it, and segments are 1/8 of the reserve.
+// setSizes sets the default sizes. A segment is 1/2048 of the file system, between 32 and
+// 256 MiB, and the reserve is four segments. On a small file system, the reserve is at
+// most 1/16 of it, and a segment is 1/8 of the reserve.
 func (o *Options) setSizes(dir string) {
 	total := diskSize(o.FS, dir)
 	segment := min(max(minSegment, total/segmentShare), maxSegment)
-	aside := reserveSegments * segment
+	reserve := reserveSegments * segment
 	if total > 0 {
-		aside = min(aside, total/maxReserveShare)
+		reserve = min(reserve, total/maxReserveShare)
 		segment = max(min(segment, total/maxReserveShare/reserveFiles), 256<<10)
 	}
 	if o.MinFree == 0 {
-		o.MinFree = aside
+		o.MinFree = reserve
 	}
 	if o.SegmentSize == 0 {
 		o.SegmentSize = segment
@@ -106,7 +107,7 @@ func newDiskReserve(fs vfs.FS, dir string, want int64, log *slog.Logger) *diskRe
 		return a
 	}
 	empty := 0
-	for i := range a.allocated { // of an earlier run
+	for i := range a.allocated { // adopt the files of an earlier run
 		if !slices.Contains(names, filepath.Base(a.path(i))) {
 			continue
 		}
@@ -121,12 +122,12 @@ func newDiskReserve(fs vfs.FS, dir string, want int64, log *slog.Logger) *diskRe
 		}
 	}
 	if empty > 0 {
-		log.Info("the reserve for a full disk has no space and is recreated: the directory was copied, or the file system cannot preallocate", "directory", dir, "files", empty)
+		log.Info("recreating the reserve files, which occupy no disk space; the directory was copied, or the file system cannot preallocate", "directory", dir, "files", empty)
 	}
 	return a
 }
 
-// HasRoom reports whether the file system has room for some bytes, without the reserve.
+// HasRoom reports whether the file system has room for n bytes without using the reserve.
 func (s *Store) HasRoom(n int64) bool {
 	du, err := s.opt.FS.GetDiskUsage(s.dir)
 	return err != nil || du.AvailBytes > uint64(n+allocateStep)
@@ -147,9 +148,8 @@ func (r *diskReserve) missing() (n int64) {
 	return n
 }
 
-// available returns how many bytes are available to a change that may use this
-// many files: free and reserved space, minus what it must leave. ok is false if
-// the file system does not report free space.
+// available returns how many bytes a change may write if it may use this many reserve
+// files. ok is false if the file system does not report its free space.
 func (r *diskReserve) available(files int) (n int64, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -164,10 +164,10 @@ func (r *diskReserve) available(files int) (n int64, ok bool) {
 	return n, true
 }
 
-// releaseFile removes a file. It returns false if none is left.
+// releaseFile removes one reserve file. It returns false if none is left.
 func (r *diskReserve) releaseFile() bool { return r.releaseUpTo(reserveFiles) }
 
-// releaseUpTo removes a file, unless this many are already gone.
+// releaseUpTo removes one reserve file, unless this many have been removed already.
 func (r *diskReserve) releaseUpTo(files int) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -189,10 +189,10 @@ func (r *diskReserve) releaseUpTo(files int) bool {
 	return false
 }
 
-// use runs an operation that needs space, if necessary from the reserve.
+// use runs do, and frees reserve files and retries while it fails for lack of space.
 func (r *diskReserve) use(do func() error) error { return r.useUpTo(reserveFiles, do) }
 
-// useUpTo is use with a limited number of files.
+// useUpTo is like use, but frees at most the given number of files in total.
 func (r *diskReserve) useUpTo(files int, do func() error) error {
 	for {
 		err := do()

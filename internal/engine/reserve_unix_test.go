@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// hollowFS says that it sets space aside, and does not.
+// hollowFS reports success for preallocation, but allocates nothing.
 type hollowFS struct{ vfs.FS }
 
 type hollowFile struct{ vfs.File }
@@ -33,8 +33,8 @@ func requireReserve(t *testing.T, dir string, step int64) {
 	}
 }
 
-// What is set aside takes up space, whatever the file system says of it, and
-// also after the directory was copied without the holes in its files.
+// The reserve occupies disk space even if preallocation does nothing, and after the
+// directory was copied.
 func TestReserveTakesUpSpace(t *testing.T) {
 	const step = 128 << 10
 	for name, fs := range map[string]vfs.FS{"set aside": vfs.Default, "written": hollowFS{vfs.Default}} {

@@ -10,11 +10,13 @@ import (
 	"time"
 )
 
-// eachFrame calls f for the valid frames of a segment, and returns the end of the
-// last one. It verifies the data of frames for which verify returns true; if
-// verify is nil, of none, and damage is not logged. Damaged frames are skipped. A
-// read error is returned, since the data may be good and a crash does not cause
-// it; only an Open that accepts data loss skips it, and reports it as unread.
+// eachFrame calls f for the valid frames of a segment, and returns the end offset of the
+// last one. It verifies the data of the frames for which verify returns true. If verify
+// is nil, it verifies no data and logs no corruption.
+//
+// Corrupted frames are skipped. A read error is returned instead, because the data may be
+// intact and a crash cannot cause it. Only an Open with AcceptLoss skips read errors; it
+// reports them in unread.
 func (s *Store) eachFrame(g *segment, pos uint64, verify func(f *frame, at uint64) bool, f func(fr *frame, at uint64) error) (end uint64, unread bool, err error) {
 	info, err := g.file.Stat()
 	if err != nil {
@@ -90,26 +92,26 @@ func (s *Store) eachFrame(g *segment, pos uint64, verify func(f *frame, at uint6
 	return end, unread, nil
 }
 
-// unproven returns a verify function for eachFrame during Open. It selects frames
-// that may be incomplete after a crash: those that no later frame confirms as
-// durable. The later frame must be from the same run of the program, because the
-// next one drops incomplete frames and then calls everything durable. Dropped
-// frames are visible as a gap or a void.
-func (s *Store) unproven(g *segment) func(f *frame, at uint64) bool {
-	var proven, looked uint64 // positions
+// unconfirmed returns a verify function for eachFrame during Open. It selects the frames
+// that a crash may have torn, which are those that no later frame confirms as durable.
+// The confirming frame must come from the same run of the program, because the next run
+// drops torn frames and then declares everything durable. A gap in the sequence numbers
+// or a void marks such a restart.
+func (s *Store) unconfirmed(g *segment) func(f *frame, at uint64) bool {
+	var confirmed, looked uint64 // offsets up to which frames are confirmed, and were examined
 	return func(f *frame, at uint64) bool {
 		if at >= looked {
-			proven, looked = s.lookAhead(g, at)
+			confirmed, looked = s.lookAhead(g, at)
 		}
-		return at >= proven || f.kind == kindMap // a replay uses its data
+		return at >= confirmed || f.kind == kindMap // replay decodes the data of a map
 	}
 }
 
 // lookAhead reads the headers of consecutive frames. It returns the end of those
 // that a later one confirms as durable, and where it stopped.
-func (s *Store) lookAhead(g *segment, pos uint64) (proven, end uint64) {
-	var ends []uint64      // of unconfirmed frames
-	var first, next uint64 // sequence numbers of the first of them, and of the next frame
+func (s *Store) lookAhead(g *segment, pos uint64) (confirmed, end uint64) {
+	var ends []uint64      // end offsets of the unconfirmed frames
+	var first, next uint64 // sequence numbers of the first unconfirmed frame, and of the next expected frame
 	head := make([]byte, headerSize)
 	read := func(g *segment, at uint64) (size uint64, ok bool) {
 		var f frame
@@ -118,7 +120,7 @@ func (s *Store) lookAhead(g *segment, pos uint64) (proven, end uint64) {
 		}
 		if len(ends) > 0 && f.durable >= first {
 			n := min(f.durable-first+1, uint64(len(ends)))
-			proven, ends, first = ends[n-1], ends[n:], first+n
+			confirmed, ends, first = ends[n-1], ends[n:], first+n
 		}
 		if next != 0 && f.kind == kindVoid && !f.isMark() {
 			return 0, false
@@ -128,7 +130,7 @@ func (s *Store) lookAhead(g *segment, pos uint64) (proven, end uint64) {
 		}
 		return frameSize(f.dataLen), true
 	}
-	proven, end = pos, pos
+	confirmed, end = pos, pos
 	for {
 		size, ok := read(g, end)
 		if !ok {
@@ -146,7 +148,7 @@ func (s *Store) lookAhead(g *segment, pos uint64) (proven, end uint64) {
 		}
 		at += size
 	}
-	return proven, max(end, pos+1)
+	return confirmed, max(end, pos+1)
 }
 
 const incompleteEnd = "dropped the incomplete last write of the log: a crash interrupted it before it was acknowledged, or the file is damaged"

@@ -11,27 +11,27 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// segment is a file of frames.
+// segment is one file of the log.
 type segment struct {
 	id   uint64
 	salt uint32 // see frame.seal
 	file vfs.File
 	path string
 
-	// guarded by Store.mu
+	// The fields below are guarded by Store.mu.
 	end       uint64 // position of the next frame
-	synced    uint64 // known to be on stable storage
+	synced    uint64 // length that is known to be durable
 	allocated uint64 // end of the preallocated space
-	refs      int    // readers
-	retired   bool   // removed with the last reader
+	refs      int    // number of readers
+	retired   bool   // the file is removed when the last reader finishes
 	listed    bool   // in the list of segments
 	unlisted  bool   // removed from the list, before its file
-	cut       bool   // truncated since it was written
+	truncated bool   // the file is shorter than it was when written
 }
 
-// allocateStep is how much space is preallocated at once, so that a full disk
-// shows before a frame is written. It is limited to 1/8 of a segment, since
-// unused space is lost.
+// allocateStep is how much space is preallocated at once, so that a full disk is detected
+// before a frame is written. It is limited to 1/8 of a segment, because unused space is
+// wasted.
 const (
 	allocateStep  = 8 << 20
 	allocateShare = 8
@@ -104,8 +104,8 @@ func syncDir(fs vfs.FS, dir string) error {
 	return d.Close()
 }
 
-// reserve allocates space for a frame, which may use this many files of the
-// reserve. Store.mu must be held.
+// reserve allocates space in the log for a frame. files is the number of reserve files
+// that it may use. Store.mu must be held.
 func (s *Store) reserve(size uint64, files int) (*segment, uint64, error) {
 	if err := s.checkIndexRoom(files > 0); err != nil {
 		return nil, 0, err
@@ -166,8 +166,8 @@ func (s *Store) allocate(g *segment, size uint64, files int) error {
 	return nil
 }
 
-// trim gives the rest of the preallocated space of a segment back, once it is complete and
-// durable. On a small disk that is much. Store.mu must be held.
+// trim frees the unused preallocated space of a segment once the segment is closed and
+// durable. This matters on small disks. Store.mu must be held.
 func (s *Store) trim(g *segment) {
 	if g != s.active && g.synced == g.end && g.allocated > g.end {
 		g.allocated = g.end
@@ -193,14 +193,14 @@ func (s *Store) checkIndexRoom(urgent bool) error {
 	return fmt.Errorf("%w, not even for the index", ErrNoSpace)
 }
 
-// scratch has buffers for small frames, which are written at once.
+// scratch pools buffers for small frames, which are written with a single call.
 var scratch = sync.Pool{New: func() any { b := make([]byte, 0, 128<<10); return &b }}
 
-// writePiece is the size of a write. For larger ones, Linux allocates huge pages
-// for the page cache, which a virtual machine may have to get back from its host:
-// writes of 4 MiB were half as fast, and delayed other writers of the file. A write
-// ends at a multiple of this in the file: those that end within a page take twice the
-// CPU time.
+// writePiece is the largest single write. For larger writes, Linux allocates huge pages
+// in the page cache, which a virtual machine may have to reclaim from its host. Writes of
+// 4 MiB were half as fast, and delayed other writers of the file. Writes are aligned to
+// multiples of this size, because a write that ends within a page takes twice the CPU
+// time.
 const writePiece = 128 << 10
 
 // write writes a frame. The header of a large one comes last, so that each piece
@@ -208,7 +208,7 @@ const writePiece = 128 << 10
 // incomplete frame.
 func (g *segment) write(pos uint64, f *frame, data [][]byte) error {
 	size := frameSize(f.dataLen)
-	at := headerSize + tableSize(f.dataLen) // of the data
+	at := headerSize + tableSize(f.dataLen) // offset of the data in the frame
 	if size <= writePiece {
 		b := scratch.Get().(*[]byte)
 		defer scratch.Put(b)
@@ -225,7 +225,7 @@ func (g *segment) write(pos uint64, f *frame, data [][]byte) error {
 	}
 	head := make([]byte, at)
 	t := table{sums: head[headerSize:headerSize]}
-	from := int64(pos + at) // of the next piece
+	from := int64(pos + at) // file offset of the next piece
 	to := from
 	var piece [][]byte
 	flush := func() error {
@@ -280,9 +280,9 @@ func (g *segment) void(pos uint64, f frame) error {
 	return err
 }
 
-// pin prevents the removal of a record's segments. It returns false if compaction
-// has already removed one: the index then has the new position. Reads report
-// segments that are missing for other reasons.
+// pin prevents the removal of a record's segments. It returns false if compaction has
+// already removed one; the index then has the new location. A segment that is missing for
+// another reason causes an error when it is read.
 func (s *Store) pin(r *record) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -311,7 +311,8 @@ func (s *Store) unpin(r *record) {
 	s.release(used)
 }
 
-// release releases references to segments.
+// release drops one reference to each segment, and removes retired segments that have no
+// readers left.
 func (s *Store) release(used []*segment) {
 	var remove []*segment
 	s.mu.Lock()
@@ -328,8 +329,8 @@ func (s *Store) release(used []*segment) {
 	}
 }
 
-// retire removes a segment once it has no readers. It must be removed from the
-// list first: otherwise Open would miss it if the index was lost.
+// retire removes a segment once it has no readers. It updates listFile first, because
+// otherwise an Open without the index would report the segment as lost.
 func (s *Store) retire(g *segment) error {
 	s.mu.Lock()
 	g.unlisted = true

@@ -45,8 +45,8 @@ func (f slowFile) SyncData() error {
 	return f.File.SyncData()
 }
 
-// What is being synced when an iterator begins is not missed: its record is
-// neither pending nor in the index yet.
+// An iterator sees a change that is being synced, although that change is neither pending
+// nor in the index.
 func TestIterateDuringSync(t *testing.T) {
 	for _, mode := range []SyncMode{SyncAlways, SyncInterval, SyncNone} {
 		t.Run(mode.String(), func(t *testing.T) {
@@ -86,8 +86,7 @@ func lastKey() (k Key) {
 	return k
 }
 
-// An iterator that begins in the middle of a write waits for that write, and
-// not for the next sync that is due by time.
+// An iterator that starts during a write waits for that write, but not for the sync interval.
 func TestIterateDuringWrite(t *testing.T) {
 	for _, mode := range []SyncMode{SyncAlways, SyncInterval, SyncNone} {
 		t.Run(mode.String(), func(t *testing.T) {
@@ -115,9 +114,8 @@ func TestIterateDuringWrite(t *testing.T) {
 	}
 }
 
-// A change that waits for room among those that are not synced yet does not
-// wait for the next sync that is due by time either.
-func TestLargeChangeHurries(t *testing.T) {
+// A change that is blocked by MaxUnsynced triggers a sync instead of waiting for the interval.
+func TestLargeChangeTriggersSync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStore(t, Options{Sync: SyncNone, MaxUnsynced: 1 << 20})
 		began := time.Now()

@@ -11,14 +11,13 @@ import (
 	"sync/atomic"
 )
 
-// Snapshot is an immutable state of a record. It keeps the necessary files until
-// Close.
+// Snapshot is an immutable version of a record. It pins the record's segment files until Close.
 type Snapshot struct {
 	store  *Store
 	key    Key
 	rec    *record
 	closed atomic.Bool
-	// cached is set if ReadAt must not wait for the disk: it returns ErrNotCached.
+	// cached makes ReadAt return ErrNotCached instead of waiting for the disk.
 	cached bool
 }
 
@@ -61,8 +60,8 @@ func (p *Snapshot) Close() {
 	}
 }
 
-// Reopen reopens a closed snapshot. It returns false if compaction has removed a
-// file: then get the record again.
+// Reopen reopens a closed snapshot. It returns false if compaction has removed one of its
+// files, in which case the caller must get the record again.
 func (p *Snapshot) Reopen() bool {
 	if !p.store.pin(p.rec) {
 		return false
@@ -87,8 +86,8 @@ func (p *Snapshot) ReadCached(b []byte, off int64) error {
 	return p.Read(b, off, true)
 }
 
-// Read is ReadAt or, if raw is set, the same without verification: then missing bytes are
-// zeros.
+// Read is the same as ReadAt if raw is false. Otherwise it skips checksums, and returns
+// zeros for lost bytes.
 func (p *Snapshot) Read(b []byte, off int64, raw bool) error {
 	readExtent := p.readExtent
 	if raw {
@@ -224,11 +223,11 @@ func (p *Snapshot) readExtent(e extent, off uint64, b []byte) error {
 func (p *Snapshot) checkHeader(g *segment, e extent, head []byte) (table []byte, err error) {
 	var f frame
 	if err := f.decode(head, g.salt); err != nil {
-		return nil, fmt.Errorf("%w: header of a frame", ErrCorrupt)
+		return nil, fmt.Errorf("%w: invalid frame header", ErrCorrupt)
 	}
 	table = head[headerSize : headerSize+tableSize(e.dataLen)]
 	if f.key != p.key || f.dataLen != e.dataLen || f.tableSum != crc32.Checksum(table, castagnoli) {
-		return nil, fmt.Errorf("%w: header of a frame", ErrCorrupt)
+		return nil, fmt.Errorf("%w: invalid frame header", ErrCorrupt)
 	}
 	return table, nil
 }
@@ -250,7 +249,7 @@ func readFull(g *segment, b []byte, pos uint64) error {
 		return nil
 	}
 	if err == nil || errors.Is(err, io.EOF) {
-		return fmt.Errorf("%w: the file ends early", ErrCorrupt)
+		return fmt.Errorf("%w: the file is truncated", ErrCorrupt)
 	}
 	return err
 }

@@ -23,14 +23,14 @@ type Time struct{ Sec, Nsec uint64 }
 // Info describes a record.
 type Info struct {
 	Size      uint64 // bytes
-	Reserved  uint64 // for the caller
+	Reserved  uint64 // opaque to the engine
 	Timestamp Time
 	UserFlags uint64
-	Flags     uint64 // for the caller; less than 1<<16
-	Index     uint64 // for the caller; less than 1<<48
+	Flags     uint64 // opaque to the engine; less than 1<<16
+	Index     uint64 // opaque to the engine; less than 1<<48
 }
 
-// flagsAndIndex returns both in one number, as they are stored.
+// flagsAndIndex packs Flags and Index into their stored form.
 func (i *Info) flagsAndIndex() uint64 { return i.Flags | i.Index<<indexShift }
 
 func (i *Info) setFlagsAndIndex(v uint64) { i.Flags, i.Index = v&(1<<indexShift-1), v>>indexShift }
@@ -97,31 +97,32 @@ type Options struct {
 	// AcceptLoss lets Open continue if files are missing or truncated and the
 	// affected records are unknown. Otherwise, it returns ErrLoss.
 	AcceptLoss bool
-	// NoGaps makes Open return ErrLoss if it finds that durable frames are damaged beyond
-	// recognition. Otherwise they are logged and skipped: their records are missing, or older.
+	// NoGaps makes Open return ErrLoss if durable frames are so corrupted that their keys
+	// are unknown. Otherwise such frames are logged and skipped, which leaves their
+	// records missing or stale.
 	NoGaps bool
-	// Used means that the directory has contained a store before, so that an
-	// empty one is a loss.
+	// Used means that the directory has held a store before, so that Open treats an empty
+	// directory as data loss.
 	Used bool
-	// When Starting ends, Open stops; the next one repeats its work. Default: no
-	// limit.
+	// Starting cancels Open. The next Open repeats the unfinished work. Default:
+	// context.Background().
 	Starting context.Context
 	// Progress is called about once a second while Open reads the log, with the
 	// bytes done and the total.
 	Progress func(done, total int64)
-	// ReadOnly means that the segments cannot be written. Nothing is compacted, and the
-	// caller changes nothing.
+	// ReadOnly opens the segments read-only and disables compaction. The caller must not
+	// make changes.
 	ReadOnly bool
 	// OnDamage is called once, in its own goroutine, when the index is found to
 	// be damaged: reopening the store rebuilds it.
 	OnDamage func()
 	Logger   *slog.Logger
-	FS       vfs.FS // default: the machine's
+	FS       vfs.FS // default: the operating system's file system
 
 	checkpointInterval time.Duration // how often the progress of a rebuild is saved; default 5 s
 }
 
-func (o *Options) fill() {
+func (o *Options) setDefaults() {
 	def := func(v *int64, d int64) {
 		if *v == 0 {
 			*v = d
@@ -151,10 +152,10 @@ func (o *Options) fill() {
 	}
 }
 
-// Store is an open store. It is safe for concurrent use.
+// Store is a log-structured key-value store in one directory. It is safe for concurrent use.
 //
-// Lock order: a key's lock, then mu. No file is touched under mu, except to
-// begin a new segment, and end the one before.
+// Lock order: a key's lock, then mu. No file I/O happens under mu, except to start a new
+// segment and close the previous one.
 type Store struct {
 	opt         Options
 	dir         string
@@ -169,14 +170,14 @@ type Store struct {
 	building       bool        // Open is rebuilding the index
 	resumed        bool        // the rebuild was started by an earlier Open
 	checkpointed   time.Time   // when the rebuild was last saved
-	skipped        bool        // unreadable parts of segments may contain more
+	skipped        bool        // the replay skipped unreadable parts of segments
 	opened         atomic.Bool // Open has finished
 	reportOnce     sync.Once   // see reportDamage
 	skipUnreadable bool        // Open continues after read errors
 
 	unsynced     *semaphore.Weighted
 	syncRequests atomic.Int32          // callers that wait for a sync
-	syncDue      atomic.Bool           // soon, for lazy changes
+	syncDue      atomic.Bool           // a timer will sync the lazy changes
 	failed       atomic.Pointer[error] // why the store is read-only
 	closing      chan struct{}
 	wg           sync.WaitGroup
@@ -185,17 +186,17 @@ type Store struct {
 	seq      uint64
 	durable  uint64 // all frames up to this one are on stable storage
 	segments map[uint64]*segment
-	missing  map[uint64]listed // missing segments
-	removed  map[uint64]bool   // removed by compaction
-	lastID   uint64            // numbers up to this one are used
-	waiting  int               // changes in an index that waits for disk space
+	missing  map[uint64]listEntry // segments whose files are missing
+	removed  map[uint64]bool      // removed by compaction
+	lastID   uint64               // highest segment number known to be used
+	waiting  int                  // changes added to the index while it waits for disk space
 	active   *segment
 	live     map[uint64]int64 // live bytes by segment
 	records  int64
-	pending  []*Commit       // not durable, in order, without those being synced
-	newest   *Commit         // the last one in order
-	awaited  uint64          // sequence number of the last one that is not lazy
-	overlay  map[Key]*Commit // newest change of keys not yet in the index
+	pending  []*Commit       // changes that wait for a sync, in log order
+	newest   *Commit         // the last change in the log
+	awaited  uint64          // sequence number of the last change that is not lazy
+	overlay  map[Key]*Commit // newest change of each key that is not in the index yet
 	wake     chan struct{}   // wakes the syncer
 	closed   bool
 	lost     map[uint64]struct{} // segments with read errors during compaction
@@ -203,10 +204,10 @@ type Store struct {
 	freed    atomic.Int64        // segments freed by compaction
 }
 
-// Open opens or creates the store in a directory, and replays the log that the
-// index lacks.
+// Open opens or creates the store in a directory, and replays the part of the log that is
+// not in the index.
 func Open(dir string, opt Options) (*Store, error) {
-	opt.fill()
+	opt.setDefaults()
 	opt.setSizes(dir)
 	s := &Store{
 		opt: opt, dir: dir,
@@ -215,7 +216,7 @@ func Open(dir string, opt Options) (*Store, error) {
 
 		compacting: make(chan struct{}, 1),
 		segments:   make(map[uint64]*segment),
-		missing:    make(map[uint64]listed),
+		missing:    make(map[uint64]listEntry),
 		removed:    make(map[uint64]bool),
 		live:       make(map[uint64]int64),
 		overlay:    make(map[Key]*Commit),
@@ -254,7 +255,7 @@ func (s *Store) Close() error {
 	s.closed = true
 	s.mu.Unlock()
 	close(s.closing)
-	if s.index.fsys.full() { // it would wait for room
+	if s.index.fsys.full() { // flushing would block on the full disk
 		s.index.fsys.end(ErrClosed)
 	}
 	done := make(chan error, 1)
@@ -315,19 +316,19 @@ func (s *Store) failure() error {
 	return nil
 }
 
-// Change is a new state of a record.
+// Change describes an update of a record.
 type Change struct {
-	Delete    bool // the other fields are ignored
+	Delete    bool // if set, the other fields are ignored
 	Data      [][]byte
-	Offset    uint64 // of Data in the record
-	Size      uint64 // of the record afterwards; it is truncated or extended with zeros
+	Offset    uint64 // where Data is written in the record
+	Size      uint64 // new size of the record, which is truncated or extended with zeros
 	Reserved  uint64
 	Timestamp Time
 	UserFlags uint64
 	Flags     uint64
 	Index     uint64
-	// Lazy means that nobody waits for the change, not even readers, because others know it
-	// already. The next change that is not lazy makes it durable.
+	// Lazy means that the change is already durable elsewhere, so readers do not wait for
+	// its sync. It is synced with the next change that is not lazy, or after a second.
 	Lazy bool
 	// Cold marks data that is unlikely to be read soon. It is dropped from the page cache after its
 	// sync, so that it does not evict data that is in use.
@@ -336,23 +337,23 @@ type Change struct {
 	// an operation that frees space. If there is no room, it waits for
 	// compaction.
 	UseReserve bool
-	// Reclaim, with UseReserve, allows more of the reserve, because the operation
-	// frees space immediately, not later.
+	// Reclaim lets a change with UseReserve use more of the reserve, because its
+	// operation frees space immediately.
 	Reclaim bool
 }
 
-// Commit is a change with its place in the order of all changes.
+// Commit is a change that has been appended to the log, and may not be durable yet.
 type Commit struct {
 	store   *Store
 	key     Key
 	old     *record
 	record  *record // nil: deleted
 	segment *segment
-	pos     uint64 // of the frame
-	end     uint64 // of the frame
+	pos     uint64 // start offset of the frame
+	end     uint64 // end offset of the frame
 	cost    int64
 	seq     uint64
-	void    bool // changes nothing
+	void    bool // the frame changes no record
 	written bool // guarded by Store.mu
 	done    chan struct{}
 	err     error
@@ -411,8 +412,8 @@ func (s *Store) current(key Key) (*record, *Commit, error) {
 	return r, nil, err
 }
 
-// lockOf returns the lock of a key, which others may share. Derived keys may
-// differ in only a few bytes.
+// lockOf returns the striped lock for a key. It mixes several bytes, because derived keys
+// may differ in only a few.
 func (s *Store) lockOf(key *Key) *sync.Mutex { return &s.keys[key[0]^key[1]^key[63]] }
 
 // Get returns a record. It waits until the state is acknowledged according to the
@@ -426,7 +427,8 @@ func (s *Store) Get(ctx context.Context, key Key) (*Snapshot, error) {
 	})
 }
 
-// get is Get with another wait for a change that is not durable.
+// get implements Get and Newest. It calls wait if the newest change of the key is not
+// durable yet.
 func (s *Store) get(ctx context.Context, key Key, wait func(*Commit) error) (*Snapshot, error) {
 	for range maxMoves {
 		if err := ctx.Err(); err != nil {
@@ -452,13 +454,15 @@ func (s *Store) get(ctx context.Context, key Key, wait func(*Commit) error) (*Sn
 	return nil, errMoved
 }
 
-// Newest is Get for the newest state, which a crash may undo.
+// Newest is like Get, but does not wait for the sync, so a crash may undo the state that
+// it returns.
 func (s *Store) Newest(ctx context.Context, key Key) (*Snapshot, error) {
 	return s.get(ctx, key, func(*Commit) error { return nil })
 }
 
-// Recent is Get for callers that must not wait: the Snapshot reads from memory alone. known
-// is false if only Get can tell. The Snapshot is nil for a missing record.
+// Recent is a non-blocking Get: it uses only cached index entries, and the Snapshot reads
+// only from the page cache. If known is false, the caller must use Get. A nil Snapshot
+// with known set means that the record does not exist.
 func (s *Store) Recent(key Key) (snap *Snapshot, known bool) {
 	s.mu.Lock()
 	c, closed := s.overlay[key], s.closed
@@ -486,11 +490,14 @@ const maxMoves = 100
 
 var errMoved = fmt.Errorf("%w: it refers to a removed segment", errIndex)
 
-// Update changes a record. fn gets the newest state (nil: none), which need not
-// be durable yet, and returns the change (nil: none). When Update returns, the
-// change precedes all later ones of the key; Commit.Wait waits for the
-// acknowledgement. Changes of a key are serialized. The data must not change
-// before Update returns. fn is called again if the change had to wait for space.
+// Update performs an atomic read-modify-write of a record. fn receives the newest state,
+// which may not be durable yet, or nil if the record does not exist. It returns the
+// change, or nil for no change. fn is called again if the change had to wait for disk
+// space.
+//
+// When Update returns, the change is ordered before all later changes of the key; use
+// Commit.Wait to wait for the acknowledgement. The caller must not modify the data until
+// Update returns.
 func (s *Store) Update(ctx context.Context, key Key, fn func(old *Snapshot) (*Change, error)) (*Commit, error) {
 	for tries := 0; ; tries++ {
 		freed := s.freed.Load()
@@ -502,8 +509,8 @@ func (s *Store) Update(ctx context.Context, key Key, fn func(old *Snapshot) (*Ch
 	}
 }
 
-// maxRoomRetries limits how often other changes may take the space that was freed
-// for one.
+// maxRoomRetries limits how often a change retries because other changes took the space
+// that was freed for it.
 const maxRoomRetries = 100
 
 // update is Update without waiting for space.
@@ -538,7 +545,7 @@ func (s *Store) update(ctx context.Context, key Key, fn func(old *Snapshot) (*Ch
 		return nil, n, err
 	}
 	if change == nil || change.Delete && old == nil {
-		if last != nil { // as durable as the unchanged state
+		if last != nil { // wait for the pending change that produced the current state
 			return last, n, nil
 		}
 		return &Commit{store: s, key: key, record: old}, n, nil

@@ -12,9 +12,9 @@ import (
 // long as an older segment may contain its key. The keys of a segment are read
 // once, when the first tombstone needs them.
 
-// filter is a Bloom filter for the keys of a segment, with 12 bits per record and
-// 8 probes: 0.3 % false positives.
-type filter struct {
+// bloomFilter holds the keys of a segment. With 12 bits per key and 8 probes, it has 0.3%
+// false positives.
+type bloomFilter struct {
 	bits []uint64
 }
 
@@ -27,14 +27,14 @@ const (
 
 var filterSeed = maphash.MakeSeed()
 
-func newFilter(keys int) *filter {
+func newBloomFilter(keys int) *bloomFilter {
 	words := 1 << bits.Len(uint(keys*filterBits/64))
-	return &filter{make([]uint64, words)}
+	return &bloomFilter{make([]uint64, words)}
 }
 
 func hash(key *Key) uint64 { return maphash.Bytes(filterSeed, key[:]) }
 
-func (f *filter) each(h uint64, do func(word *uint64, bit uint64) bool) bool {
+func (f *bloomFilter) each(h uint64, do func(word *uint64, bit uint64) bool) bool {
 	step := h>>32 | 1
 	n := uint64(len(f.bits)) * 64
 	for range filterProbes {
@@ -46,20 +46,20 @@ func (f *filter) each(h uint64, do func(word *uint64, bit uint64) bool) bool {
 	return true
 }
 
-func (f *filter) add(h uint64) {
+func (f *bloomFilter) add(h uint64) {
 	f.each(h, func(word *uint64, bit uint64) bool { *word |= bit; return true })
 }
 
-func (f *filter) has(h uint64) bool {
+func (f *bloomFilter) has(h uint64) bool {
 	return f.each(h, func(word *uint64, bit uint64) bool { return *word&bit != 0 })
 }
 
 // tombstones caches what compaction knows about tombstones. Only the holder of
 // Store.compacting may use it.
 type tombstones struct {
-	filters map[uint64]*filter
-	size    int            // of the filters, bytes
-	removed int            // segments, since Open
+	filters map[uint64]*bloomFilter
+	size    int            // total size of the filters, in bytes
+	removed int            // number of segments removed since Open
 	counted map[uint64]int // value of removed when needed was computed
 	needed  map[uint64]int64
 }
@@ -76,7 +76,7 @@ func (s *Store) forgetSegment(id uint64) {
 }
 
 // filterOf returns the filter of a segment that no longer changes.
-func (s *Store) filterOf(ctx context.Context, g *segment) (*filter, error) {
+func (s *Store) filterOf(ctx context.Context, g *segment) (*bloomFilter, error) {
 	if f := s.tombstones.filters[g.id]; f != nil {
 		return f, nil
 	}
@@ -92,19 +92,19 @@ func (s *Store) filterOf(ctx context.Context, g *segment) (*filter, error) {
 	}
 	slices.Sort(keys)
 	keys = slices.Compact(keys)
-	f := newFilter(len(keys))
+	f := newBloomFilter(len(keys))
 	for _, k := range keys {
 		f.add(k)
 	}
 	if s.tombstones.size+8*len(f.bits) > maxFilters || s.tombstones.filters == nil {
-		s.tombstones.filters, s.tombstones.size = make(map[uint64]*filter), 0
+		s.tombstones.filters, s.tombstones.size = make(map[uint64]*bloomFilter), 0
 	}
 	s.tombstones.filters[g.id] = f
 	s.tombstones.size += 8 * len(f.bits)
 	return f, nil
 }
 
-// mayBeOlder reports whether a segment before this one may contain a key.
+// mayBeOlder reports whether a segment older than id may contain key.
 func (s *Store) mayBeOlder(ctx context.Context, id uint64, key *Key) (bool, error) {
 	s.mu.Lock()
 	var older []*segment
@@ -115,7 +115,7 @@ func (s *Store) mayBeOlder(ctx context.Context, id uint64, key *Key) (bool, erro
 		}
 	}
 	found := false
-	for other := range s.missing { // it may be restored
+	for other := range s.missing { // a missing segment may be restored later
 		found = found || other < id
 	}
 	s.mu.Unlock()
@@ -124,7 +124,7 @@ func (s *Store) mayBeOlder(ctx context.Context, id uint64, key *Key) (bool, erro
 		if found {
 			break
 		}
-		var f *filter
+		var f *bloomFilter
 		if f, err = s.filterOf(ctx, g); err != nil {
 			break
 		}

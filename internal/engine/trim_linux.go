@@ -5,9 +5,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// trim frees what is preallocated behind the end of a file.
+// trim frees the space that was preallocated past the end of a file.
 func trim(f vfs.File) {
 	if info, err := f.Stat(); err == nil && f.Fd() != vfs.InvalidFd {
-		_ = unix.Ftruncate(int(f.Fd()), info.Size()) // otherwise the space is lost until the file is
+		_ = unix.Ftruncate(int(f.Fd()), info.Size()) // on failure, the space is wasted until the file is removed
 	}
 }

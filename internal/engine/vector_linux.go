@@ -7,8 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// writeParts writes parts one after the other, with one system call if the file is one
-// of the operating system.
+// writeParts writes parts consecutively at pos, with a single pwritev if f is a real file.
 func writeParts(f vfs.File, parts [][]byte, pos int64) error {
 	file, ok := f.(syscall.Conn)
 	if !ok || len(parts) == 1 {
@@ -23,7 +22,7 @@ func writeParts(f vfs.File, parts [][]byte, pos int64) error {
 	if err != nil {
 		return err
 	}
-	// The rest, after a signal or on a full disk, where this finds the error.
+	// After a short write, write the rest normally, which also reports any error.
 	for len(parts) > 0 && written >= len(parts[0]) {
 		written -= len(parts[0])
 		pos += int64(len(parts[0]))

@@ -14,16 +14,14 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// pageCache is what Linux does with a file that cannot be written back: the
-// failed sync marks its dirty pages as clean. They can be read until they are
-// evicted; no later sync writes them.
+// pageCache models how Linux handles a failed writeback: the sync marks the dirty pages
+// as clean. They stay readable until they are evicted, and no later sync writes them.
 type pageCache struct {
 	mu    sync.Mutex
 	files map[string]*cachedFile
 }
 
-// cachedFile has what is on the disk, by number of the page, of pages that differ
-// from it.
+// cachedFile holds the on-disk content of the pages that differ from the cache, by page number.
 type cachedFile struct {
 	dirty, lost map[int64][]byte
 }
@@ -117,8 +115,8 @@ func (c *pageCache) evict(t testing.TB, fs vfs.FS) (lost int) {
 	return lost
 }
 
-// After a failed sync, what a restarted store serves stays there when the page
-// cache forgets what it could not write.
+// After a failed sync and a restart, the data that the store serves survives the eviction
+// of the page cache.
 func TestRestartAfterFailedSync(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")

@@ -10,15 +10,14 @@ import (
 	"golang.org/x/sync/semaphore"
 )
 
-// ErrBusy is returned when the memory for streams is in use by others, and none
-// came back in time.
-var ErrBusy = errors.New("the memory for uploads is in use by others")
+// ErrBusy is returned when a writer times out waiting for buffer memory that other writers hold.
+var ErrBusy = errors.New("all upload buffers are in use")
 
-// budget is memory, in bytes, that all streams of a store share.
+// budget limits the buffer memory that all streams of a store share.
 type budget struct {
 	limit   int64
 	sem     *semaphore.Weighted
-	used    atomic.Int64 // bytes of limit
+	used    atomic.Int64 // bytes in use
 	streams atomic.Int64 // open streams
 }
 
@@ -29,10 +28,11 @@ func newBudget(limit int64) *budget {
 func (b *budget) open()  { b.streams.Add(1) }
 func (b *budget) close() { b.streams.Add(-1) }
 
-// share returns how much one stream may hold while so many are open.
+// share returns the fair share of one stream, in bytes.
 func (b *budget) share() int64 { return b.limit / max(1, b.streams.Load()) }
 
-// try takes n bytes if they are there and no stream waits for some.
+// try acquires n bytes without blocking. It fails if they are not free or another stream
+// is waiting.
 func (b *budget) try(n int64) bool {
 	if !b.sem.TryAcquire(n) {
 		return false
@@ -41,15 +41,15 @@ func (b *budget) try(n int64) bool {
 	return true
 }
 
-func (b *budget) give(n int64) {
+func (b *budget) release(n int64) {
 	if n > 0 {
 		b.used.Add(-n)
 		b.sem.Release(n)
 	}
 }
 
-// wait takes n bytes in the order in which streams ask. It reports false when
-// d has passed, and an error when ctx has ended.
+// wait acquires n bytes, in FIFO order with other waiters. It returns false after the
+// timeout d, and an error if ctx ends.
 func (b *budget) wait(ctx context.Context, n int64, d time.Duration) (bool, error) {
 	within, cancel := context.WithTimeout(ctx, d)
 	defer cancel()

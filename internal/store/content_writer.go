@@ -15,52 +15,52 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// ContentWriter stores content that a record will name. Its buffer is part of the
-// memory that all writers share, Options.WriteMemory, in segments of 64 KiB. One writer has at most
-// Options.ChunkSize × (1 + Options.ChunksInFlight) of it. It is used by one
-// goroutine.
+// ContentWriter stores a stream as chunks, which a record then references. It buffers
+// data in segments of 64 KiB, taken from the budget that all writers share
+// (Options.WriteMemory). One writer holds at most Options.ChunkSize × (1 +
+// Options.ChunksInFlight) bytes. It is not safe for concurrent use.
 //
-// A writer that waits, for its client or for memory, does not keep what it
-// holds: it sends it as a chunk that is shorter than others, and keeps one
-// segment at most. Its chunks get smaller each time, and larger again after
-// many whole ones, so that neither chunks nor extents become too many.
+// A writer that is blocked on its client or on memory frees its buffer by sending a short
+// chunk, and keeps at most one segment. A short chunk ends the current extent. The chunk
+// size then shrinks, and grows again after many full chunks, which limits both the number
+// of chunks and the number of extents.
 type ContentWriter struct {
-	// Sum, if set before the first byte is written, gets every byte.
+	// Sum, if set before the first write, hashes every byte written.
 	Sum hash.Hash
 
 	store  *Store
-	name   string          // of the record that the content is sent for
-	ctx    context.Context // ends the wait for memory
+	name   string          // name of the record that will reference the content
+	ctx    context.Context // cancels waiting for memory
 	slot   chan struct{}
 	begun  time.Time
-	base   format.Content // continued; it stays part of the content
-	inline []byte         // of base, until it is in the first segment
+	base   format.Content // existing content that a resumed writer appends to
+	inline []byte         // inline data of the resumed record, until it is copied to the first segment
 
-	mu       sync.Mutex      // guards what follows: the timer for stalls sends, too
-	own      []format.Extent // what this writer has sent
-	open     bool            // the last of own is still growing
-	intent   *sendIntent     // for that, or for the next one; nil: none yet
-	chunk    int             // length of the chunks of the next extent
-	whole    int             // chunks of that length, in a row
-	segs     []*segment
-	moved    time.Time   // when bytes came last
-	watch    *time.Timer // nil: never needed
-	watching bool
-	ended    bool
+	mu         sync.Mutex      // guards the fields below, because the stall timer also sends chunks
+	extents    []format.Extent // extents that this writer has sent
+	open       bool            // the last extent is still growing
+	intent     *sendIntent     // intent for the open extent, or for the next one; nil until it is logged
+	chunk      int             // chunk size of the open or next extent, in bytes
+	fullChunks int             // number of consecutive full chunks
+	segs       []*segment
+	lastWrite  time.Time   // when the client last sent data
+	stallTimer *time.Timer // created on first use
+	timerArmed bool
+	ended      bool
 
-	pending  sync.WaitGroup // chunks that are not durable
-	starting sync.WaitGroup // of them, those that a record must not name yet
-	flushed  bool           // a record may name the content
+	pending  sync.WaitGroup // chunks that are not durable yet
+	starting sync.WaitGroup // pending chunks that a record must not reference yet
+	flushed  bool           // the content was returned to the caller, so a record may reference it
 	errOnce  sync.Once
 	failed   chan struct{}
 	err      error
 }
 
-// segment is a part of a chunk: one block.
+// segment buffers one block of a chunk.
 type segment struct {
 	b   [format.BlockSize]byte
 	n   int
-	sum uint32 // of b[:n]
+	sum uint32 // checksum of b[:n]
 }
 
 var segments = sync.Pool{New: func() any { return new(segment) }}
@@ -69,34 +69,34 @@ func (s *segment) data() []byte { return s.b[:s.n] }
 func (s *segment) free() []byte { return s.b[s.n:] }
 func (s *segment) full() bool   { return s.n == len(s.b) }
 
-// take counts n bytes that were put into the free part. They are summed immediately,
-// while they are in the processor's cache.
-func (s *segment) take(n int) {
+// commit adds n bytes that were written into the free space. It computes their checksum
+// immediately, while they are in the CPU cache.
+func (s *segment) commit(n int) {
 	s.sum = format.BlockSum(s.sum, s.free()[:n])
 	s.n += n
 }
 
 const (
-	// writeStall is how long a client may send nothing before the buffer is stored.
+	// writeStall is how long a client may be idle before its buffered data is stored.
 	writeStall = 2 * time.Second
-	// writePatience is how long a writer that holds something waits for more
-	// memory before it sends that, and writeBusy how long one that holds
-	// nothing does before it gives up.
-	writePatience = 100 * time.Millisecond
-	writeBusy     = 30 * time.Second
-	// manyWhole chunks in a row let the next extent have longer ones.
-	manyWhole = 16
-	// maxExtents bounds the extents of one writer. The last has chunks of one
-	// segment, which need not be cut.
+	// shortMemoryWait is how long a writer with buffered data waits for more memory
+	// before it sends a short chunk. memoryTimeout is how long it then waits before it
+	// fails with ErrBusy.
+	shortMemoryWait = 100 * time.Millisecond
+	memoryTimeout   = 30 * time.Second
+	// growAfter is the number of consecutive full chunks after which the chunk size grows.
+	growAfter = 16
+	// maxExtents limits the extents of one writer. The last extent uses chunks of one
+	// segment, so it never needs a short chunk.
 	maxExtents = 64
-	// maxWriting bounds the life of a writer that has sent content. Until its
-	// record is written, only its age distinguishes that content from garbage:
-	// see MinContentGrace.
+	// maxWriting limits the lifetime of a writer that has sent chunks. Until the record
+	// is written, only their age distinguishes those chunks from garbage: see
+	// MinContentGrace.
 	maxWriting = MinContentGrace - timescale.Hour
 )
 
-// CheckWriter returns an error for a writer that began so long ago that the
-// content it has sent may be removed before a record names it.
+// CheckWriter returns an error if a writer that started at begun is so old that its
+// chunks might be garbage collected before a record references them.
 func (s *Store) CheckWriter(begun time.Time) error {
 	if s.opt.Now().Sub(begun) > maxWriting {
 		return errTooLong
@@ -104,22 +104,22 @@ func (s *Store) CheckWriter(begun time.Time) error {
 	return nil
 }
 
-// NewWriter begins content for the record with a name. The end of ctx ends its
-// wait for memory.
+// NewWriter returns a writer of new content for the named record. Canceling ctx
+// interrupts waiting for memory.
 func (s *Store) NewWriter(ctx context.Context, name string) *ContentWriter {
 	return &ContentWriter{
 		store: s, name: name, ctx: ctx, begun: s.opt.Now(),
 		slot:   make(chan struct{}, s.opt.ChunksInFlight),
 		failed: make(chan struct{}),
-		chunk:  s.wholeChunk(),
+		chunk:  s.maxChunk(),
 		base:   format.Content{ID: format.NewContentID()},
 	}
 }
 
-// wholeChunk is the length of a chunk, in whole segments.
-func (s *Store) wholeChunk() int { return s.opt.ChunkSize / format.BlockSize * format.BlockSize }
+// maxChunk returns Options.ChunkSize, rounded down to a multiple of the block size.
+func (s *Store) maxChunk() int { return s.opt.ChunkSize / format.BlockSize * format.BlockSize }
 
-// ResumeWriter continues after the content of rec.
+// ResumeWriter returns a writer that appends to the content of rec.
 func (s *Store) ResumeWriter(ctx context.Context, rec *format.Record) *ContentWriter {
 	w := s.NewWriter(ctx, rec.Name)
 	if rec.Content.ID != (format.ContentID{}) {
@@ -132,24 +132,24 @@ func (s *Store) ResumeWriter(ctx context.Context, rec *format.Record) *ContentWr
 // ID returns the id of the content.
 func (w *ContentWriter) ID() format.ContentID { return w.base.ID }
 
-// held returns how many bytes are in memory and not being sent.
-func (w *ContentWriter) held() (n int) {
+// buffered returns the number of bytes that have not been sent yet.
+func (w *ContentWriter) buffered() (n int) {
 	for _, s := range w.segs {
 		n += s.n
 	}
 	return n
 }
 
-// ReadFrom takes everything from r, without a copy between. When r fails, the
-// bytes before the failure are taken nevertheless.
+// ReadFrom implements io.ReaderFrom, reading directly into the buffer. If r fails, the
+// bytes that it returned before the error are kept.
 func (w *ContentWriter) ReadFrom(r io.Reader) (n int64, err error) {
 	for {
-		free, err := w.room()
+		free, err := w.freeSpace()
 		if err != nil {
 			return n, err
 		}
 		k, err := r.Read(free)
-		w.take(free[:k])
+		w.commit(free[:k])
 		n += int64(k)
 		if errors.Is(err, io.EOF) {
 			return n, nil
@@ -160,120 +160,120 @@ func (w *ContentWriter) ReadFrom(r io.Reader) (n int64, err error) {
 	}
 }
 
-// Write takes p. It waits while Options.ChunksInFlight chunks are being sent,
-// and for memory, which can fail with ErrBusy. A chunk that could not be stored
-// fails every later call.
+// Write implements io.Writer. It blocks while Options.ChunksInFlight chunks are being
+// sent, and while no memory is free, which can fail with ErrBusy. Once a chunk has
+// failed, every later call fails.
 func (w *ContentWriter) Write(p []byte) (n int, err error) {
 	for len(p) > 0 {
-		free, err := w.room()
+		free, err := w.freeSpace()
 		if err != nil {
 			return n, err
 		}
 		k := copy(free, p)
-		w.take(free[:k])
+		w.commit(free[:k])
 		n, p = n+k, p[k:]
 	}
 	return n, nil
 }
 
-// take counts what was put into the free part of the last segment.
-func (w *ContentWriter) take(b []byte) {
+// commit adds b, which was written into the free space of the last segment.
+func (w *ContentWriter) commit(b []byte) {
 	if w.Sum != nil {
-		_, _ = w.Sum.Write(b) // never fails, says package hash
+		_, _ = w.Sum.Write(b) // hash.Hash.Write never fails
 	}
 	w.mu.Lock()
-	w.segs[len(w.segs)-1].take(len(b))
-	w.moved = time.Now()
+	w.segs[len(w.segs)-1].commit(len(b))
+	w.lastWrite = time.Now()
 	w.mu.Unlock()
 }
 
-// room returns free memory for the next bytes. It waits with the lock held: only the
-// timer for stalls wants that, and tries again.
-func (w *ContentWriter) room() ([]byte, error) {
+// freeSpace returns buffer space for the next bytes. It may block with w.mu held, because
+// the only other user is the stall timer, which retries later.
+func (w *ContentWriter) freeSpace() ([]byte, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for len(w.segs) == 0 || w.segs[len(w.segs)-1].full() {
-		if w.held() >= w.chunk {
+		if w.buffered() >= w.chunk {
 			if err := w.send(); err != nil {
 				return nil, err
 			}
-			if w.whole++; w.whole >= manyWhole && w.chunk < w.store.wholeChunk() && len(w.own) < maxExtents {
-				w.whole, w.open, w.intent, w.chunk = 0, false, nil, min(4*w.chunk, w.store.wholeChunk())
+			if w.fullChunks++; w.fullChunks >= growAfter && w.chunk < w.store.maxChunk() && len(w.extents) < maxExtents {
+				w.fullChunks, w.open, w.intent, w.chunk = 0, false, nil, min(4*w.chunk, w.store.maxChunk())
 			}
 		}
 		if len(w.segs) == 0 {
 			w.awaitMemory()
 		}
-		if err := w.lend(); err != nil {
+		if err := w.acquireSegment(); err != nil {
 			return nil, err
 		}
 		s := segments.Get().(*segment)
 		s.n, s.sum = 0, 0
-		s.take(copy(s.free(), w.inline))
+		s.commit(copy(s.free(), w.inline))
 		w.inline = nil
 		w.segs = append(w.segs, s)
-		if len(w.segs) > 1 && w.intent == nil { // a record does not hold it: there will be a chunk
-			w.logIntent(format.NewContentID(), firstSent)
+		if len(w.segs) > 1 && w.intent == nil { // too large to inline, so there will be a chunk
+			w.logIntent(format.NewContentID(), firstIntentChunks)
 		}
-		if len(w.segs) > 1 && !w.watching {
-			w.watching = true
-			if w.watch == nil {
-				w.watch = time.AfterFunc(writeStall, w.stalled)
+		if len(w.segs) > 1 && !w.timerArmed {
+			w.timerArmed = true
+			if w.stallTimer == nil {
+				w.stallTimer = time.AfterFunc(writeStall, w.stalled)
 			}
-			w.watch.Reset(writeStall) // also a new one: stalled uses it without the lock
+			w.stallTimer.Reset(writeStall) // also resets a new timer, because stalled uses it without the lock
 		}
 	}
 	return w.segs[len(w.segs)-1].free(), nil
 }
 
-// awaitMemory waits until the last chunk has given its memory back, if a node in this
-// process takes it and writers hold two chunks or more. That takes a moment, and memory
-// that was just used is in the processor's cache: fresh memory costs page faults.
+// awaitMemory waits until the previous chunk has released its buffer, if the node is
+// embedded and writers hold at least two chunks. The wait is short, and reusing memory
+// from the CPU cache is cheaper than the page faults of fresh memory.
 func (w *ContentWriter) awaitMemory() {
-	if s := w.store; s.local.Load() && s.writes.used.Load() >= int64(2*s.wholeChunk()) {
-		w.starting.Wait() // which ends in bounded time
+	if s := w.store; s.local.Load() && s.writes.used.Load() >= int64(2*s.maxChunk()) {
+		w.starting.Wait() // every chunk has a timeout
 	}
 }
 
-// lend waits for the memory of one segment. Called with w.mu held, as
-// everything down to cut.
-func (w *ContentWriter) lend() error {
+// acquireSegment waits for the memory of one segment. It, send, and sendShort must be
+// called with w.mu held.
+func (w *ContentWriter) acquireSegment() error {
 	const n = format.BlockSize
 	m := w.store.writes
 	if m.try(n) {
 		return nil
 	}
-	ok, err := m.wait(w.ctx, n, writePatience)
+	ok, err := m.wait(w.ctx, n, shortMemoryWait)
 	if !ok && err == nil && len(w.segs) > 0 {
-		err = w.cut() // otherwise all would wait for each other
+		err = w.sendShort() // free our buffer, or all writers could deadlock
 	}
 	if !ok && err == nil {
-		ok, err = m.wait(w.ctx, n, writeBusy)
+		ok, err = m.wait(w.ctx, n, memoryTimeout)
 	}
 	if !ok && err == nil {
-		err = fmt.Errorf("%w for %v", ErrBusy, writeBusy)
+		err = fmt.Errorf("%w for %v", ErrBusy, memoryTimeout)
 	}
 	return err
 }
 
-// send starts to send what is held as the next chunk.
+// send starts sending the buffered data as the next chunk.
 func (w *ContentWriter) send() error {
 	select {
 	case <-w.failed:
 		return w.err
-	case w.slot <- struct{}{}: // every chunk in flight ends in bounded time
+	case w.slot <- struct{}{}: // every chunk in flight has a timeout
 	}
 	if w.intent == nil {
-		w.logIntent(format.NewContentID(), firstSent)
+		w.logIntent(format.NewContentID(), firstIntentChunks)
 	}
 	if !w.open {
-		w.own = append(w.own, format.Extent{ID: w.intent.extent, Chunk: uint32(w.chunk)})
+		w.extents = append(w.extents, format.Extent{ID: w.intent.extent, Chunk: uint32(w.chunk)})
 		w.open = true
 	}
-	e := &w.own[len(w.own)-1]
-	id, n, segs, size := e.ID, e.Chunks(), w.segs, w.held()
+	e := &w.extents[len(w.extents)-1]
+	id, n, segs, size := e.ID, e.Chunks(), w.segs, w.buffered()
 	if n == w.intent.chunks {
-		w.logIntent(id, moreSent*n)
+		w.logIntent(id, intentGrowth*n)
 	}
 	intent := w.intent
 	e.Size += uint64(size)
@@ -283,7 +283,7 @@ func (w *ContentWriter) send() error {
 	w.pending.Go(func() {
 		started := sync.OnceFunc(w.starting.Done)
 		defer func() {
-			started() // after an error is known
+			started() // only after w.err is set
 			<-w.slot
 		}()
 		parts := make([][]byte, 0, len(segs)+1)
@@ -295,15 +295,15 @@ func (w *ContentWriter) send() error {
 			}
 		}
 		format.SealChunkSums(parts[0], id, w.base.ID, n, w.name, size, sums)
-		<-intent.logged // which ends in bounded time
+		<-intent.logged // logging the intent has a timeout
 		ctx, cancel := context.WithTimeout(context.Background(), w.store.opt.Timeout)
 		defer cancel()
 		err := intent.err
 		if err != nil {
-			w.giveBack(segs)
+			w.releaseSegments(segs)
 		} else {
 			var wait func(context.Context) error
-			wait, err = w.store.groups.StartChunk(ctx, id, n, parts, w.name, ts, func() { w.giveBack(segs) })
+			wait, err = w.store.groups.StartChunk(ctx, id, n, parts, w.name, ts, func() { w.releaseSegments(segs) })
 			if err == nil {
 				started()
 				if w.store.local.Store(wait != nil); wait != nil {
@@ -321,48 +321,49 @@ func (w *ContentWriter) send() error {
 	return nil
 }
 
-func (w *ContentWriter) giveBack(segs []*segment) {
+func (w *ContentWriter) releaseSegments(segs []*segment) {
 	for _, s := range segs {
 		segments.Put(s)
-		w.store.writes.give(format.BlockSize)
+		w.store.writes.release(format.BlockSize)
 	}
 }
 
-// cut sends what is held, whole segments, though it is no whole chunk.
-func (w *ContentWriter) cut() error {
-	whole := w.held() == w.chunk
+// sendShort sends the buffered segments even if they do not fill a chunk. A short chunk
+// ends the extent and reduces the chunk size.
+func (w *ContentWriter) sendShort() error {
+	whole := w.buffered() == w.chunk
 	if err := w.send(); err != nil || whole {
 		return err
 	}
-	w.open, w.intent, w.whole = false, nil, 0
-	if w.chunk = max(format.BlockSize, w.chunk/4/format.BlockSize*format.BlockSize); len(w.own) >= maxExtents-1 {
+	w.open, w.intent, w.fullChunks = false, nil, 0
+	if w.chunk = max(format.BlockSize, w.chunk/4/format.BlockSize*format.BlockSize); len(w.extents) >= maxExtents-1 {
 		w.chunk = format.BlockSize
 	}
 	return nil
 }
 
-// stalled runs when the client may have stalled: it sends all but the segment
-// that is being filled.
+// stalled is called by the stall timer. If the client is idle, it sends every segment
+// except the one being filled.
 func (w *ContentWriter) stalled() {
-	if !w.mu.TryLock() { // it is active, or waits for memory
-		w.watch.Reset(writeStall)
+	if !w.mu.TryLock() { // the writer is active or waiting for memory
+		w.stallTimer.Reset(writeStall)
 		return
 	}
 	defer w.mu.Unlock()
-	w.watching = false
+	w.timerArmed = false
 	if w.ended || len(w.segs) < 2 {
 		return
 	}
-	if left := writeStall - time.Since(w.moved); left > 0 {
-		w.watching = true
-		w.watch.Reset(left)
+	if left := writeStall - time.Since(w.lastWrite); left > 0 {
+		w.timerArmed = true
+		w.stallTimer.Reset(left)
 		return
 	}
 	last := len(w.segs) - 1
 	filling := w.segs[last]
 	w.segs = w.segs[:last:last]
-	if err := w.cut(); err != nil { // the next call returns it, too
-		w.giveBack(w.segs)
+	if err := w.sendShort(); err != nil { // the next call returns this error
+		w.releaseSegments(w.segs)
 	}
 	w.segs = []*segment{filling}
 }
@@ -370,14 +371,14 @@ func (w *ContentWriter) stalled() {
 // end stops the timer.
 func (w *ContentWriter) end() {
 	w.ended = true
-	if w.watch != nil {
-		w.watch.Stop()
+	if w.stallTimer != nil {
+		w.stallTimer.Stop()
 	}
 }
 
-// Flush makes everything durable but the last bytes, at most
-// format.InlineLimit of them, which it returns for the record. It ends the
-// writer: its memory is given back.
+// Flush makes the content durable, except for a tail of at most format.InlineLimit bytes,
+// which it returns for storing in the record. It releases the buffer, so the writer must
+// not be written to afterwards.
 func (w *ContentWriter) Flush(ctx context.Context) (c format.Content, inline []byte, err error) {
 	if c, inline, err = w.Start(ctx); err == nil {
 		err = w.Wait()
@@ -389,13 +390,14 @@ func (w *ContentWriter) Flush(ctx context.Context) (c format.Content, inline []b
 	return c, inline, nil
 }
 
-// Start is Flush without the wait for the disk, which the record can share: it can be
-// written immediately, but must not be acknowledged before Wait has returned nil.
+// Start is like Flush, but does not wait for the disk, so that the record can share the
+// same sync. The record may be written immediately, but must not be acknowledged until
+// Wait has returned nil.
 func (w *ContentWriter) Start(ctx context.Context) (c format.Content, inline []byte, err error) {
 	defer w.release()
 	w.mu.Lock()
 	w.end()
-	if w.held() > format.InlineLimit {
+	if w.buffered() > format.InlineLimit {
 		err = w.send()
 	}
 	w.mu.Unlock()
@@ -411,7 +413,7 @@ func (w *ContentWriter) Start(ctx context.Context) (c format.Content, inline []b
 	if ctx.Err() != nil {
 		return c, nil, pathError("write", w.name, context.Cause(ctx))
 	}
-	if len(w.own) > 0 {
+	if len(w.extents) > 0 {
 		if err := w.store.CheckWriter(w.begun); err != nil {
 			return c, nil, pathError("write", w.name, err)
 		}
@@ -420,7 +422,7 @@ func (w *ContentWriter) Start(ctx context.Context) (c format.Content, inline []b
 	for _, s := range w.segs {
 		inline = append(inline, s.data()...)
 	}
-	c = format.Content{ID: w.base.ID, Extents: slices.Concat(w.base.Extents, w.own)}
+	c = format.Content{ID: w.base.ID, Extents: slices.Concat(w.base.Extents, w.extents)}
 	if c.Empty() {
 		c.ID = format.ContentID{}
 	}
@@ -428,9 +430,9 @@ func (w *ContentWriter) Start(ctx context.Context) (c format.Content, inline []b
 	return c, inline, nil
 }
 
-// Wait returns when the content that Start has returned is durable.
+// Wait blocks until the content returned by Start is durable.
 func (w *ContentWriter) Wait() error {
-	w.pending.Wait() // every chunk in flight ends in bounded time
+	w.pending.Wait() // every chunk in flight has a timeout
 	select {
 	case <-w.failed:
 		return pathError("write", w.name, w.err)
@@ -439,36 +441,35 @@ func (w *ContentWriter) Wait() error {
 	}
 }
 
-// release returns the memory.
+// release frees the buffer.
 func (w *ContentWriter) release() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.end()
-	w.giveBack(w.segs)
+	w.releaseSegments(w.segs)
 	w.segs = nil
 }
 
-// Abandon gives what this writer sent to the trash. A record may name it after
-// all, when a write that was not acknowledged got through: emptying the trash
-// checks that.
+// Abandon moves the chunks that this writer has sent to the trash. A failed write of the
+// record may still have taken effect, so emptying the trash checks for references first.
 func (w *ContentWriter) Abandon() {
 	w.release()
 	w.pending.Wait()
-	if len(w.own) == 0 {
+	if len(w.extents) == 0 {
 		return
 	}
 	ctx, cancel := w.store.Detach(replica.UseReserve(context.Background()))
 	defer cancel()
-	lost := format.Content{ID: w.base.ID, Extents: w.own}
+	lost := format.Content{ID: w.base.ID, Extents: w.extents}
 	err := w.store.AddTrash(ctx, format.TrashEntry{Timestamp: w.store.clock.Next(), Content: lost, Paths: []string{w.name}})
 	if err != nil {
-		w.store.groups.Warn("trash", "could not note content for removal; it stays as garbage", "record", w.name, "error", err)
+		w.store.groups.Warn("trash", "cannot move abandoned content to the trash; it keeps using disk space", "record", w.name, "error", err)
 		return
 	}
 	select {
 	case <-w.failed:
-		if !w.flushed { // no record can name it
-			_ = w.store.removeContent(ctx, w.own) // or the trash does it
+		if !w.flushed { // no record can reference the content
+			_ = w.store.removeContent(ctx, w.extents) // on failure, emptying the trash removes it
 		}
 	default:
 	}

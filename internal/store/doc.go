@@ -1,21 +1,23 @@
-// Package store keeps records, lists, content and trash in groups of replicas:
+// Package store is a last-writer-wins key-value store with majority quorums, built on
+// groups of replicas. It stores four kinds of data, whose encodings package format
+// defines:
 //
-//   - a record for each name (format.Record): state, size, modification time, up
-//     to 64 KiB of content, and where the rest of the content is;
-//   - chunks: immutable pieces of content of at most 4 MiB, keyed by a random id
-//     and a number, so that content can go to another record without a copy;
-//   - lists: logs of names, to which entries are only ever appended; the newest
-//     entry of a name wins.
+//   - A record (format.Record) holds the state, size, and modification time of a name,
+//     up to 64 KiB of inline content, and references to the chunks with any further
+//     content.
+//   - A chunk is an immutable piece of content, 4 MiB by default. Its key is a random ID
+//     and a number, so content can move to another record without being copied.
+//   - A list is an append-only log of names in which the newest entry for a name wins (a
+//     last-writer-wins element set).
+//   - A trash log holds unreferenced content for a grace period, so that readers can
+//     finish.
 //
-// Trash logs remember content that no record needs any more until its readers
-// are gone. Package format defines all of these as bytes.
+// Timestamps come from a hybrid logical clock. Writes need a majority of the groups.
+// Reads query a majority and repair stale replicas (read repair). Names are opaque here:
+// packages images and driverfs give them meaning.
 //
-// Timestamps come from a hybrid logical clock. Writes need a majority of the
-// groups, reads ask a majority and repair what they find behind. A name means
-// nothing to this package: images and files give them their meaning.
+// The package uses a replica.Store and knows nothing of networks. It never caches a
+// record, and it refreshes a cached list before each use.
 //
-// The package knows a replica.Store, not a network; it never caches a record, and
-// a cached list is always brought up to date before it is believed.
-//
-// No other lock is taken under Journals.mu, Journal.mu, SharedReads.mu or Clock.mu.
+// No other lock is taken while Journals.mu, Journal.mu, SharedReads.mu, or Clock.mu is held.
 package store

@@ -6,9 +6,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// entryMap has the entries of a list in the order of their names. The interface keeps
-// the generic type out of List: otherwise, every importing package would compile it
-// again.
+// entryMap holds the entries of a list, sorted by name. The interface keeps the generic
+// B-tree out of List, because every importing package would otherwise compile it again.
 type entryMap interface {
 	Get(name string) (format.ListEntry, bool)
 	Set(name string, e format.ListEntry) (old format.ListEntry, replaced bool)

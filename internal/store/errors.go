@@ -10,7 +10,7 @@ var (
 	errTooLong = errors.New("took longer than " + maxWriting.String())
 )
 
-// pathError names the operation and the record of an error.
+// pathError adds the operation and the record name to err.
 func pathError(op, name string, err error) error {
 	return &fs.PathError{Op: op, Path: name, Err: err}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
 )
 
-// What any single group has is found, wherever it is, and nothing else.
+// Hours yields exactly the hours for which any group has a key.
 func TestHours(t *testing.T) {
 	list := func(hour int64, shard int) string { return fmt.Sprintf("hour:%d:%d", hour, shard) }
 	keys := func(hour int64) []string { return []string{list(hour, 0), list(hour, 1)} }

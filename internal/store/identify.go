@@ -13,23 +13,23 @@ import (
 
 var MaxID = wire.ID(slices.Repeat([]byte{0xff}, wire.IDSize))
 
-// ErrForeign means that the record belongs, by its own contents, to another
-// namespace on the same servers. This store must not touch it.
+// ErrForeign means that a record belongs to another namespace on the same servers. This
+// store must not modify it.
 var ErrForeign = errors.New("belongs to another namespace")
 
-// Name is the identity of a record as it states it itself.
+// Name is the identity of a record, as read from its own content.
 type Name struct {
 	Key  string
-	Path string // of files and directories; of chunks the one they were written for
-	// Of chunks and owner records.
+	Path string // path of a file or directory; for a chunk, the record that it was written for
+	// The remaining fields are set only for chunks and owner logs.
 	Content format.ContentID
 	Extent  format.ContentID
 	Number  int
 	Size    int
 }
 
-// Identify reads enough of a record to find its key, which must lead to the
-// record's id. A record that is too damaged for that is ErrDamaged.
+// Identify reads enough of a record to reconstruct its key. It returns ErrForeign if the
+// key does not hash to the record's ID, and format.ErrDamaged if the key is unreadable.
 func Identify(ctx context.Context, s replica.Scanner, group uint32, f replica.Found) (n Name, err error) {
 	switch f.Kind() {
 	case format.RecordFile, format.RecordUnlisted:
@@ -49,15 +49,16 @@ func Identify(ctx context.Context, s replica.Scanner, group uint32, f replica.Fo
 		err = ReadID(ctx, s, group, f.ID, 0, func(b []byte) error {
 			n.Path = format.LogOwner(b)
 			n.Key = format.DirKey(n.Path)
-			if _, sound := format.Frames(f.Flags, b); n.Path == "" && sound {
-				// The root of another namespace, or of this one a directory that was
-				// never linked, of which some entry came late. It lacks nothing.
+			if _, intact := format.Frames(f.Flags, b); n.Path == "" && intact {
+				// An intact log without a path is either the root directory of another
+				// namespace, or a late entry for a directory that was never linked.
+				// Neither needs repair.
 				return ErrForeign
 			}
 			return nil
 		})
 		if err == nil && n.Path == "" {
-			err = fmt.Errorf("%w: no entry names its directory", format.ErrDamaged)
+			err = fmt.Errorf("%w: no entry holds the path of the directory", format.ErrDamaged)
 		}
 	case format.RecordList:
 		err = ReadID(ctx, s, group, f.ID, 0, func(b []byte) error {
@@ -66,7 +67,7 @@ func Identify(ctx context.Context, s replica.Scanner, group uint32, f replica.Fo
 			return nil
 		})
 		if err == nil && n.Path == "" {
-			err = fmt.Errorf("%w: no entry says which list it is", format.ErrDamaged)
+			err = fmt.Errorf("%w: no entry holds the name of the list", format.ErrDamaged)
 		}
 	case format.RecordTrash:
 		err = ReadID(ctx, s, group, f.ID, 0, func(b []byte) error {
@@ -74,7 +75,7 @@ func Identify(ctx context.Context, s replica.Scanner, group uint32, f replica.Fo
 			return nil
 		})
 		if err == nil && n.Key == "" {
-			err = fmt.Errorf("%w: no good entry", format.ErrDamaged)
+			err = fmt.Errorf("%w: no valid entry", format.ErrDamaged)
 		}
 	case format.RecordOwner:
 		err = ReadID(ctx, s, group, f.ID, replica.MaxRecord, func(b []byte) error {
@@ -104,7 +105,7 @@ func Identify(ctx context.Context, s replica.Scanner, group uint32, f replica.Fo
 	return n, nil
 }
 
-// ReadID reads up to size bytes of a record and hands them to f; 0 means all.
+// ReadID reads up to size bytes of a record and passes them to f. A size of 0 reads everything.
 func ReadID(ctx context.Context, s replica.Scanner, group uint32, id wire.ID, size uint64, f func([]byte) error) error {
 	v, err := s.ReadID(ctx, group, id, 0, size)
 	if err != nil {
@@ -126,7 +127,7 @@ func identifyChunk(ctx context.Context, s replica.Scanner, group uint32, f repli
 	}
 	n.Key = format.ChunkKey(n.Extent, n.Number)
 	if n.Size > format.MaxChunkSize || pathLen > maxPath || s.ID(n.Key) != f.ID {
-		// A chunk of another namespace would have a sound header.
+		// An intact header means that the chunk belongs to another namespace.
 		return n, foreignOrDamaged(ctx, s, group, f.ID, n)
 	}
 	at := format.ChunkDataAt(n.Size) + n.Size
@@ -136,14 +137,14 @@ func identifyChunk(ctx context.Context, s replica.Scanner, group uint32, f repli
 	}
 	defer v.Release()
 	if n.Path = string(v.Data); len(n.Path) != pathLen {
-		return n, fmt.Errorf("%w: chunk cut off", format.ErrDamaged)
+		return n, fmt.Errorf("%w: truncated chunk", format.ErrDamaged)
 	}
 	return n, nil
 }
 
 func foreignOrDamaged(ctx context.Context, s replica.Scanner, group uint32, id wire.ID, n Name) error {
 	if n.Size > format.MaxChunkSize {
-		return fmt.Errorf("%w: header of a chunk", format.ErrDamaged)
+		return fmt.Errorf("%w: invalid chunk header", format.ErrDamaged)
 	}
 	return ReadID(ctx, s, group, id, uint64(format.ChunkDataAt(n.Size)), func(h []byte) error {
 		if _, err := format.ParseChunk(n.Extent, n.Number, n.Size, h); err != nil {
@@ -153,14 +154,13 @@ func foreignOrDamaged(ctx context.Context, s replica.Scanner, group uint32, id w
 	})
 }
 
-// maxPath bounds the path that a chunk carries, in bytes; a longer one is
-// damage.
+// maxPath limits the path stored in a chunk, in bytes. A longer one indicates corruption.
 const maxPath = 64 << 10
 
-// Settle makes sure that, in every group, something that is not found does not
-// exist. If nodes have joined or left since that was last known, it looks for
-// records of this store on nodes that do not own them. The error wraps
-// ErrUnsettled, and says what to do.
+// Settle verifies that every group is balanced: each record is on the node that owns its
+// ID, so "not found" can be trusted. If nodes have joined or left since the last
+// verification, it scans for misplaced records of this store. If it finds one, the error
+// wraps replica.ErrUnsettled and names the remedy.
 func (s *Store) Settle(ctx context.Context) error {
 	p, ok := s.groups.Store.(replica.Placer)
 	if !ok {
@@ -178,18 +178,18 @@ func (s *Store) Settle(ctx context.Context) error {
 	return nil
 }
 
-// everything is the range of all ids.
-var everything = replica.Range{First: wire.ID{}, Last: MaxID}
+// allIDs is the entire ID range.
+var allIDs = replica.Range{First: wire.ID{}, Last: MaxID}
 
 func (s *Store) searchGroup(ctx context.Context, p replica.Placer, g uint32) error {
 	scan, err := p.BeginScan(ctx, g)
 	if err != nil {
 		return err
 	}
-	err = p.Strays(ctx, g, everything, nil, func(stray replica.Stray) error {
+	err = p.Strays(ctx, g, allIDs, nil, func(stray replica.Stray) error {
 		ours, err := Ours(ctx, p, stray)
 		if err == nil && ours {
-			err = fmt.Errorf("%s has a record that belongs to another node by now; run elliptics-registry merge: %w", stray.Remote, replica.ErrUnsettled)
+			err = fmt.Errorf("%s holds a record that now belongs to another node; run elliptics-registry merge: %w", stray.Remote, replica.ErrUnsettled)
 		}
 		return err
 	})
@@ -199,10 +199,10 @@ func (s *Store) searchGroup(ctx context.Context, p replica.Placer, g uint32) err
 	return p.EndScan(ctx, scan)
 }
 
-// Settled returns nil while that is known. Unlike Settle it never searches.
+// Settled returns nil if every group is known to be balanced. Unlike Settle, it never scans.
 func (s *Store) Settled(ctx context.Context) error { return s.groups.Settled(ctx) }
 
-// strayReader reads a misplaced record where it is.
+// strayReader reads a misplaced record from the node that holds it.
 type strayReader struct {
 	replica.Placer
 	stray replica.Stray
@@ -212,8 +212,8 @@ func (r strayReader) ReadID(ctx context.Context, _ uint32, _ wire.ID, offset, si
 	return r.ReadStray(ctx, r.stray, offset, size)
 }
 
-// Ours reports whether a misplaced record is one of this store. One that
-// is too damaged to show that counts as one.
+// Ours reports whether a misplaced record belongs to this store. A record that is too
+// corrupted to tell is assumed to.
 func Ours(ctx context.Context, p replica.Placer, s replica.Stray) (bool, error) {
 	if s.Kind() == format.RecordForeign {
 		return false, nil
@@ -224,7 +224,7 @@ func Ours(ctx context.Context, p replica.Placer, s replica.Stray) (bool, error) 
 		return false, nil
 	case err == nil || replica.IsDamage(err):
 		return true, nil
-	case replica.IsLost(err): // removed, or moved, meanwhile
+	case replica.IsLost(err): // removed or moved concurrently
 		return false, nil
 	}
 	return false, err

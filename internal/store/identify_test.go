@@ -19,8 +19,7 @@ import (
 
 var lastID = wire.ID(slices.Repeat([]byte{0xff}, wire.IDSize))
 
-// A record states its own key, so that it can be traced, and one of another
-// namespace is distinguished from a damaged one.
+// A record holds its own key, so a record of another namespace can be told from a corrupted one.
 func TestRecordsSayWhoseTheyAre(t *testing.T) {
 	s := replicatest.NewMem(1)
 	kept, err := store.New(s, store.Options{ChunkSize: 128 << 10})

@@ -11,23 +11,24 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// State is the result of a log's entries. Neither their order matters, nor whether some are
-// added twice.
+// State is the result of applying the entries of a log. It must be the same for any order
+// of the entries, and for duplicates, like a CRDT.
 type State[S any] interface {
-	// Add adds the entries of a part of a log. It returns where the last of them ends, and
-	// its frame. damaged reports whether something else stands between entries.
+	// Add applies the entries in a part of a log. It returns the end offset and the frame
+	// of the last entry. damaged reports whether there were invalid bytes between
+	// entries.
 	Add(part []byte) (used int, last []byte, damaged bool)
-	// Has reports whether a name is there.
+	// Has reports whether a name is present.
 	Has(name string) bool
 	// Newest returns the newest timestamp of all entries.
 	Newest() format.Timestamp
 	// Size returns the number of known names, including removed ones, and the approximate
 	// length of their entries in bytes.
 	Size() (names, bytes int)
-	// Lacks returns the entries that this state needs to include other.
+	// Lacks returns the encoded entries that must be added to this state for it to include other.
 	Lacks(other S) []byte
-	// Compacted returns the log without entries that newer ones have replaced, and without
-	// those of removed names if forget agrees.
+	// Compacted returns the log without superseded entries. It also omits the tombstones
+	// of names for which forget returns true.
 	Compacted(log []byte, forget func(name string, gone format.Timestamp) bool) []byte
 }
 
@@ -39,7 +40,7 @@ type Journals[S State[S]] struct {
 
 	mu    sync.Mutex
 	byKey map[string]*list.Element
-	lru   list.List // of *Journal[S], newest first
+	lru   list.List // elements are *Journal[S], most recently used first
 	bytes int64
 }
 
@@ -49,37 +50,37 @@ func NewJournals[S State[S]](s *Store, flags uint64, empty func(key string) S) *
 	return &Journals[S]{store: s, flags: flags, empty: empty, byKey: make(map[string]*list.Element)}
 }
 
-// Journal is a cached log: its state after the first part of each group's copy. It may be out
-// of date until Refresh is called.
+// Journal is a cached log: the merged state of a prefix of each group's replica. It may
+// be stale until Refresh is called.
 type Journal[S State[S]] struct {
 	key   string
 	all   *Journals[S]
 	reads replica.SharedReads
 
-	mu        sync.Mutex
-	state     S
-	copies    []logCopy // by group
-	read      time.Time // when the last read began
-	damaged   bool      // an entry may be missing
-	torn      bool      // a copy that was read last does not end with an entry
-	accounted int64     // memory in bytes; guarded by Journals.mu
-	tidying   bool
-	tidied    uint64 // length of all copies after the last tidying
+	mu              sync.Mutex
+	state           S
+	copies          []logCopy // one for each group
+	read            time.Time // when the last read began
+	damaged         bool      // an entry may be missing
+	torn            bool      // a replica in the last read ended with a partial entry
+	accounted       int64     // memory in bytes; guarded by Journals.mu
+	compacting      bool
+	compactedLength uint64 // total length of all replicas after the last compaction
 }
 
-// logCopy is how far a group's copy is known.
+// logCopy is the read position in one group's replica.
 type logCopy struct {
 	replica.Mark
 	fresh bool // the group answered the last read
 }
 
-// About how much memory a log, and a name in it, take in addition to their bytes.
+// The approximate memory overhead of a cached log, and of each name in it, in bytes.
 const (
 	logOverhead  = 1024
 	nameOverhead = 96
 )
 
-// Get returns the log of a key, which need not exist.
+// Get returns the cached log for key. The log need not exist in the store.
 func (js *Journals[S]) Get(key string) *Journal[S] {
 	js.mu.Lock()
 	defer js.mu.Unlock()
@@ -89,7 +90,7 @@ func (js *Journals[S]) Get(key string) *Journal[S] {
 	}
 	j := js.uncached(key)
 	js.byKey[key] = js.lru.PushFront(j)
-	js.settle(j, logOverhead)
+	js.evict(j, logOverhead)
 	return j
 }
 
@@ -108,7 +109,7 @@ func (js *Journals[S]) peek(key string) *Journal[S] {
 	return nil
 }
 
-// account notes how much memory a log takes now.
+// account updates the memory usage of j in the cache.
 func (js *Journals[S]) account(j *Journal[S]) {
 	j.mu.Lock()
 	names, bytes := j.state.Size()
@@ -116,13 +117,13 @@ func (js *Journals[S]) account(j *Journal[S]) {
 	js.mu.Lock()
 	defer js.mu.Unlock()
 	if e, ok := js.byKey[j.key]; ok && e.Value.(*Journal[S]) == j {
-		js.settle(j, int64(logOverhead+names*nameOverhead+bytes))
+		js.evict(j, int64(logOverhead+names*nameOverhead+bytes))
 	}
 }
 
-// settle evicts the least recently used logs while all take too much memory. js.mu must be
-// held.
-func (js *Journals[S]) settle(j *Journal[S], bytes int64) {
+// evict sets the memory usage of j to bytes, and evicts the least recently used logs
+// while the cache exceeds its limit. js.mu must be held.
+func (js *Journals[S]) evict(j *Journal[S], bytes int64) {
 	js.bytes += bytes - j.accounted
 	j.accounted = bytes
 	for js.bytes > js.store.opt.ListMemory && js.lru.Len() > 1 {
@@ -138,64 +139,65 @@ func (js *Journals[S]) settle(j *Journal[S], bytes int64) {
 	}
 }
 
-// View calls f with the state, which f must neither change nor keep.
+// View calls f with the state. f must not modify or retain it.
 func (j *Journal[S]) View(f func(state S)) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	f(j.state)
 }
 
-// WasRead reports whether anything is known.
+// WasRead reports whether the log has been read at least once.
 func (j *Journal[S]) WasRead() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return !j.read.IsZero()
 }
 
-// isEverywhere reports whether every group answered the last read, and has at least so many
-// bytes of the log.
+// isEverywhere reports whether every group answered the last read and holds at least
+// length bytes of the log.
 func (j *Journal[S]) isEverywhere(length uint64) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return !slices.ContainsFunc(j.copies, func(c logCopy) bool { return !c.fresh || c.Used < length })
 }
 
-// Refresh reads what was appended, in a majority of the groups. The read begins after the
-// call; concurrent callers share it.
+// Refresh reads newly appended entries from a majority of the groups. Concurrent callers
+// share a read, but never one that began before their call.
 func (j *Journal[S]) Refresh(ctx context.Context) error {
 	return j.reads.Do(ctx, j.all.store.groups, func(ctx context.Context) error {
 		return j.fetch(ctx, j.all.store.groups.Need)
 	})
 }
 
-// fetch reads the log in want groups. It is run by one goroutine at a time for a log.
+// fetch reads the log from want groups. Only one goroutine at a time calls it for a given log.
 func (j *Journal[S]) fetch(ctx context.Context, want int) error {
 	gs := j.all.store.groups
-	begun := j.all.store.opt.Now().Round(0) // by the clock that goes on while a machine sleeps
+	begun := j.all.store.opt.Now().Round(0) // use the wall clock, because the monotonic clock stops during suspend
 	known := j.marks(begun)
 	tails, err := gs.ReadTails(ctx, j.key, known, want)
 	if err == nil && isRewritten(known, tails) {
-		// Entries that the log had before may have been forgotten on purpose, so
-		// all copies are read from the beginning.
+		// Compaction may have removed entries that are in the cached state, so read all
+		// replicas from the beginning.
 		known = make([]replica.Mark, len(known))
 		tails, err = gs.ReadTails(ctx, j.key, known, want)
 	}
 	if err != nil {
 		return err
 	}
-	j.take(known, tails, begun)
+	j.apply(known, tails, begun)
 	j.all.account(j)
-	j.tidyLater()
+	j.compactLater()
 	return nil
 }
 
-// maxUnread is how long the cached state of a log in several groups may be continued; after
-// that, the log is read from its beginning. The cache may have a name from one group only. It
-// would stay there if all groups dropped and forgot the name, and that group did not answer the
-// next read. Groups remember a drop for longer than this.
+// maxUnread is how long the cached state of a replicated log may be updated
+// incrementally. After that, the log is read from the beginning. Otherwise a name that
+// came from only one group could stay cached forever: all groups might drop the name and
+// compact its tombstone away, and that group might not answer the next read. Groups keep
+// tombstones for longer than maxUnread.
 const maxUnread = 12 * time.Hour
 
-// marks returns the places to read on from.
+// marks returns the position in each replica at which to continue reading.
 func (j *Journal[S]) marks(now time.Time) []replica.Mark {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -209,14 +211,14 @@ func (j *Journal[S]) marks(now time.Time) []replica.Mark {
 	return known
 }
 
-// isRewritten reports whether a group's copy no longer is what was known of it.
+// isRewritten reports whether any replica was rewritten since it was last read.
 func isRewritten(known []replica.Mark, tails []replica.Answer[replica.Tail]) bool {
 	return slices.ContainsFunc(tails, func(t replica.Answer[replica.Tail]) bool { return t.Value.Void && known[t.Index].Used > 0 })
 }
 
-// take adds what was read from the known places on. A log that was read from its beginning
-// replaces what was known.
-func (j *Journal[S]) take(known []replica.Mark, tails []replica.Answer[replica.Tail], begun time.Time) {
+// apply adds the tails that were read from the known positions. If all replicas were read
+// from the beginning, it replaces the cached state.
+func (j *Journal[S]) apply(known []replica.Mark, tails []replica.Answer[replica.Tail], begun time.Time) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if !slices.ContainsFunc(known, func(m replica.Mark) bool { return m.Used > 0 }) {

@@ -11,9 +11,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// tidyLater repairs a log whose copies differ, and compacts one that is mostly
-// dead entries, in the background.
-func (j *Journal[S]) tidyLater() {
+// compactLater starts a background job if the replicas of the log differ, or if the log
+// consists mostly of superseded entries.
+func (j *Journal[S]) compactLater() {
 	s := j.all.store
 	j.mu.Lock()
 	var length, longest uint64
@@ -25,26 +25,26 @@ func (j *Journal[S]) tidyLater() {
 	}
 	names, bytes := j.state.Size()
 	live := uint64(16*names + bytes)
-	wanted := !j.tidying && (differ && length != j.tidied || longest > replica.CompactMin && longest > 2*live && length > j.tidied+j.tidied/4)
-	j.tidying = j.tidying || wanted
+	wanted := !j.compacting && (differ && length != j.compactedLength || longest > replica.CompactMin && longest > 2*live && length > j.compactedLength+j.compactedLength/4)
+	j.compacting = j.compacting || wanted
 	j.mu.Unlock()
 	if !wanted {
 		return
 	}
 	done := func(length uint64) {
 		j.mu.Lock()
-		j.tidying = false
+		j.compacting = false
 		if length > 0 {
-			j.tidied = length
+			j.compactedLength = length
 		}
 		j.mu.Unlock()
-		s.tidying.Add(-1)
+		s.compactions.Add(-1)
 	}
-	if s.tidying.Add(1) > replica.MaxTidying || s.groups.Life.Closed() {
+	if s.compactions.Add(1) > replica.MaxTidying || s.groups.Life.Closed() {
 		done(0)
 		return
 	}
-	const delay = time.Second // gathers several changes
+	const delay = time.Second // lets one job cover several changes
 	s.groups.Life.Start(delay+s.opt.Timeout, func(ctx context.Context) {
 		length := uint64(0)
 		defer func() { done(length) }()
@@ -53,7 +53,7 @@ func (j *Journal[S]) tidyLater() {
 		}
 		var err error
 		if length, err = j.Tidy(ctx, worthCompacting); err != nil && ctx.Err() == nil {
-			s.groups.Warn("tidy "+j.key, "could not tidy a list; it is tried again", "list", j.key, "error", err)
+			s.groups.Warn("tidy "+j.key, "cannot repair or compact a list; will retry", "list", j.key, "error", err)
 		}
 	})
 }
@@ -62,13 +62,14 @@ func worthCompacting(before, after int) bool {
 	return before >= replica.CompactMin && after <= before/2
 }
 
-// Tidy gives every group the entries that it lacks. A copy that lacks none is replaced by its
-// entries that count, if worth agrees to their lengths in bytes. Tidy returns the length of
-// all copies afterwards.
+// Tidy repairs and compacts the log. It appends to each replica the entries that the
+// replica is missing. A complete replica is instead replaced by its compacted form, if
+// worth returns true for the two lengths in bytes. Tidy returns the resulting total
+// length of all replicas.
 //
-// The server replaces a copy only if it is unchanged since it was read, so no append is lost.
-// The remaining entries keep their order and bytes. A reader that finds the last entry it knows
-// at the same place has missed nothing; any other reads the whole log.
+// The replacement is a compare-and-swap, so no concurrent append is lost. The remaining
+// entries keep their order and encoding. A reader that finds its last known entry at the
+// same offset has therefore missed nothing; any other reader starts over.
 func (j *Journal[S]) Tidy(ctx context.Context, worth func(before, after int) bool) (length uint64, err error) {
 	gs := j.all.store.groups
 	logs, err := gs.ReadLog(ctx, j.key, len(gs.IDs))
@@ -83,7 +84,7 @@ func (j *Journal[S]) Tidy(ctx context.Context, worth func(before, after int) boo
 		merged.Add(log.Value)
 	}
 	old := gs.ForgetBefore()
-	forget := func(name string, gone format.Timestamp) bool { // every group must know that the name is gone
+	forget := func(name string, gone format.Timestamp) bool { // keep a tombstone until no replica has the name
 		return gone <= old && len(logs) == len(gs.IDs) && !slices.ContainsFunc(states, func(s S) bool { return s.Has(name) })
 	}
 	for i, log := range logs {
@@ -97,7 +98,7 @@ func (j *Journal[S]) Tidy(ctx context.Context, worth func(before, after int) boo
 				gs.Repaired(group, replica.RepairedList)
 			}
 			length += uint64(len(log.Value) + len(lacks))
-			continue // compacted the next time
+			continue // the next run compacts this replica
 		}
 		kept := states[i].Compacted(log.Value, forget)
 		if len(kept) == len(log.Value) || !worth(len(log.Value), len(kept)) {
@@ -114,8 +115,8 @@ func (j *Journal[S]) Tidy(ctx context.Context, worth func(before, after int) boo
 	return length, nil
 }
 
-// Joined merges copies of a log into one. It keeps the entries for dropped names: a group that
-// has missed a drop could otherwise bring the name back.
+// Joined merges replicas of a log into one. It keeps tombstones, because a group that
+// missed a removal could otherwise bring the name back.
 func Joined[S State[S]](key string, empty func(key string) S, copies ...[]byte) []byte {
 	all, kept := empty(key), empty(key)
 	log := slices.Concat(copies...)

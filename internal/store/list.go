@@ -11,16 +11,16 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// List is the state of a list: its names and their notes. A List that Store returns does not
-// change any more. The nil List is empty.
+// List is a sorted set of names, each with a small value (its note). A List returned by a
+// Store is an immutable snapshot. A nil List is empty.
 type List struct {
 	name    string
-	names   entryMap // of all names that the log knows, dropped ones too
-	present int      // names that are not dropped
-	bytes   int      // of all names and notes
+	names   entryMap // newest entry for each name, including dropped names
+	present int      // number of names that are not dropped
+	bytes   int      // total length of all names and notes
 	fence   format.Timestamp
-	newest  format.Timestamp // of all entries
-	named   bool             // an entry says whose log it is
+	newest  format.Timestamp // newest timestamp of all entries
+	named   bool             // the log has a format.ListName entry
 	damaged bool
 }
 
@@ -91,7 +91,7 @@ func (l *List) Compacted(log []byte, forget func(name string, gone format.Timest
 	return format.CompactedList(log, forget)
 }
 
-// Get returns the newest entry of a name, which may say that it was dropped.
+// Get returns the newest entry for a name, which may be a tombstone.
 func (l *List) Get(name string) (format.ListEntry, bool) {
 	if l == nil {
 		return format.ListEntry{}, false
@@ -99,13 +99,13 @@ func (l *List) Get(name string) (format.ListEntry, bool) {
 	return l.names.Get(name)
 }
 
-// Has reports whether a name is there.
+// Has reports whether a name is present and not dropped.
 func (l *List) Has(name string) bool {
 	e, ok := l.Get(name)
 	return ok && !e.Dropped()
 }
 
-// Len returns the number of names that are there.
+// Len returns the number of names that are not dropped.
 func (l *List) Len() int {
 	if l == nil {
 		return 0
@@ -113,7 +113,7 @@ func (l *List) Len() int {
 	return l.present
 }
 
-// Empty reports whether no group has anything of the list.
+// Empty reports whether the list has no entries at all, not even tombstones or fences.
 func (l *List) Empty() bool { return l == nil || l.names.Len() == 0 && l.fence == 0 }
 
 // Fence returns the timestamp of the newest fence; 0 for none.
@@ -124,13 +124,12 @@ func (l *List) Fence() format.Timestamp {
 	return l.fence
 }
 
-// Damaged reports whether a part of what was read is not what was written: a
-// name may be missing.
+// Damaged reports whether a part of the log was corrupted, in which case names may be missing.
 func (l *List) Damaged() bool { return l != nil && l.damaged }
 
-// Page returns up to n names that follow after, in the order of their bytes, of
-// those that keep reports true for; nil keeps all. more says that there are
-// others.
+// Page returns up to n entries whose names sort after the given one, in byte order. It
+// skips entries for which keep returns false; keep may be nil. more reports whether
+// further entries follow.
 func (l *List) Page(after string, n int, keep func(format.ListEntry) bool) (page []format.ListEntry, more bool) {
 	if l == nil {
 		return nil, false
@@ -147,7 +146,7 @@ func (l *List) Page(after string, n int, keep func(format.ListEntry) bool) (page
 	return page, more
 }
 
-// All gives the entries of names that are there, in the order of their bytes.
+// All yields the entries of all names that are not dropped, in byte order.
 func (l *List) All() iter.Seq[format.ListEntry] {
 	return func(yield func(format.ListEntry) bool) {
 		if l == nil {
@@ -157,7 +156,7 @@ func (l *List) All() iter.Seq[format.ListEntry] {
 	}
 }
 
-// Names is Page for callers that want nothing but names, all of them.
+// Names is like Page without a filter, but returns only the names.
 func (l *List) Names(after string, n int) (page []string, more bool) {
 	if l == nil {
 		return nil, false
@@ -199,27 +198,26 @@ func (l *List) ByAge() iter.Seq[format.ListEntry] {
 	}
 }
 
-// Entries are to be appended to a list. All must have the same timestamp, or
-// older ones than the first.
+// Entries are entries to append to one list. No entry may be newer than the first.
 type Entries struct {
 	List    string
 	Entries []format.ListEntry
 }
 
-// Append adds entries to a list in a majority of the groups. All must have the
-// same timestamp, or older ones than the first.
+// Append adds entries to a list in a majority of the groups. No entry may be newer than
+// the first.
 func (s *Store) Append(ctx context.Context, name string, entries ...format.ListEntry) error {
 	return s.AppendAll(ctx, Entries{name, entries})
 }
 
-// AppendAll is Append for several lists, which are sent to each group together. If it
-// fails, some of the lists may have their entries.
+// AppendAll appends to several lists, with one batch for each group. If it fails, some of
+// the appends may have taken effect.
 func (s *Store) AppendAll(ctx context.Context, appends ...Entries) error {
 	return s.WriteAll(ctx, nil, appends...)
 }
 
-// WriteAll is Write for several records and AppendAll in one step, which a cluster makes with one entry of its
-// log. It is not atomic, and has no order.
+// WriteAll writes several records and appends to several lists in one batch, which a
+// cluster commits as one Raft entry. The batch is neither atomic nor ordered.
 func (s *Store) WriteAll(ctx context.Context, records []*format.Record, appends ...Entries) error {
 	writes := make([]replica.Part, 0, len(appends))
 	lists := make([]*Journal[*List], 0, len(appends))
@@ -262,8 +260,7 @@ func appendTo(j *Journal[*List], entries []format.ListEntry) (*replica.Write, er
 	j.View(func(l *List) { named = l.named })
 	var b []byte
 	if !named || len(j.copies) > 1 && !j.isEverywhere(1) {
-		// It may be the first entry in one of the groups, whatever the others
-		// have.
+		// The log may not exist yet in some group, and every replica must contain its own name.
 		b = (&format.ListEntry{Type: format.ListName, Timestamp: ts, Name: j.key}).Append(b)
 	}
 	for i := range entries {
@@ -280,14 +277,13 @@ const maxListName = 2048
 
 func checkListName(name string) error {
 	if len(name) > maxListName {
-		return fmt.Errorf("name of %d bytes, at most %d expected", len(name), maxListName)
+		return fmt.Errorf("the name has %d bytes, but the limit is %d", len(name), maxListName)
 	}
 	return nil
 }
 
-// List reads a list to its end, in a majority of the groups. What was read
-// before is not read again. Timestamps made afterwards are newer than all
-// entries.
+// List reads a list from a majority of the groups, fetching only the entries that are not
+// cached. It advances the clock past all entries.
 func (s *Store) List(ctx context.Context, name string) (*List, error) {
 	j := s.lists.Get(name)
 	if err := j.Refresh(ctx); err != nil {
@@ -296,8 +292,8 @@ func (s *Store) List(ctx context.Context, name string) (*List, error) {
 	return s.snapshot(j), nil
 }
 
-// ListEverywhere reads a list from its beginning in all groups, or fails. A group whose copy
-// is damaged counts as one that does not answer.
+// ListEverywhere reads a list from all groups, bypassing the cache. It fails if any group
+// is unreachable or has a corrupted replica.
 func (s *Store) ListEverywhere(ctx context.Context, name string) (*List, error) {
 	j := s.lists.uncached(name)
 	err := j.fetch(ctx, len(s.groups.IDs))
@@ -314,7 +310,7 @@ func (s *Store) ListEverywhere(ctx context.Context, name string) (*List, error) 
 	return list, nil
 }
 
-// snapshot returns a list as it is now.
+// snapshot returns an immutable copy of the current state of j.
 func (s *Store) snapshot(j *Journal[*List]) *List {
 	j.mu.Lock()
 	l := *j.state
@@ -322,15 +318,14 @@ func (s *Store) snapshot(j *Journal[*List]) *List {
 	l.damaged = j.damaged || j.torn
 	j.mu.Unlock()
 	if l.newest > 0 {
-		_ = s.groups.Follow(l.newest, l.name) // reading goes on, whatever a clock said
+		_ = s.groups.Follow(l.newest, l.name) // a timestamp in the future must not fail a read
 	}
 	return &l
 }
 
-// Known returns the newest entry of a name in a list as this process has read it
-// last. It may be out of date, or forgotten: use it only to decide what is worth
-// writing. Unlike a List it leaves the list as it is, so that what is read next
-// need not be put into a copy.
+// Known returns the newest cached entry for a name in a list, without I/O. The entry may
+// be stale or evicted, so use it only to avoid needless writes. Unlike List, it takes no
+// snapshot, so the next refresh does not have to copy the tree.
 func (s *Store) Known(list, name string) (e format.ListEntry, known bool) {
 	if j := s.lists.peek(list); j != nil {
 		j.View(func(l *List) { e, known = l.names.Get(name) })

@@ -10,22 +10,23 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// ListHead is how much of a list is read to find out its name.
+// ListHead is the number of bytes that are read from a list to find its name.
 const ListHead = 4 << 10
 
-// listWindow is how much of a list is in memory while EachEntry reads it.
+// listWindow is the size of the buffer through which EachEntry streams a list, in bytes.
 const listWindow = 1 << 20
 
-// EachEntry calls f for every entry that any group has of a list, those that a
-// newer one replaces too, in no order, and each once for every group. However
-// long the list is, a window of it is in memory. Every group must answer. It
-// returns how many bytes it has read, and whether a copy is damaged, of which it
-// has given what is left: see Renew.
+// EachEntry streams every group's replica of a list, and calls f for each entry,
+// including superseded ones. The order is unspecified, and f sees an entry once for each
+// group. Memory use is constant. Every group must answer.
+//
+// EachEntry returns the number of bytes read, and whether any replica is corrupted. It
+// passes the readable entries of such a replica to f; see Renew.
 func (s *Store) EachEntry(ctx context.Context, name string, f func(format.ListEntry)) (n int, damaged bool, err error) {
 	return s.EachEntryFrom(ctx, nil, name, f)
 }
 
-// ListStart is what ReadStarts has read of a list in each group.
+// ListStart holds the beginning of a list from each group, as read by ReadStarts.
 type ListStart []replica.Part
 
 // shortList is the length up to which ReadStarts reads the whole list, in bytes. Nearly all
@@ -51,8 +52,8 @@ func (s *Store) ReadStarts(ctx context.Context, lists ...string) []ListStart {
 	return starts
 }
 
-// EachEntryFrom is EachEntry, but begins with what ReadStarts has read. A start can be used only
-// once; it may be nil.
+// EachEntryFrom is like EachEntry, but begins with the data that ReadStarts has
+// prefetched. start may be nil, and can be used only once.
 func (s *Store) EachEntryFrom(ctx context.Context, start ListStart, name string, f func(format.ListEntry)) (n int, damaged bool, err error) {
 	for i, g := range s.groups.IDs {
 		first := replica.Part{Err: errNotRead}
@@ -71,7 +72,8 @@ func (s *Store) EachEntryFrom(ctx context.Context, start ListStart, name string,
 
 var errNotRead = errors.New("not read yet")
 
-// eachEntryOf reads the list unless first has all of it.
+// eachEntryOf streams one group's replica of a list. It does no I/O if first holds the
+// entire replica.
 func (s *Store) eachEntryOf(ctx context.Context, group uint32, name string, first replica.Part, f func(format.ListEntry)) (n int, damaged bool, err error) {
 	read := s.groups.Store.Read
 	if replica.IsNotFound(first.Err) || first.Err == nil && first.Value.Size == uint64(len(first.Value.Data)) {
@@ -81,7 +83,7 @@ func (s *Store) eachEntryOf(ctx context.Context, group uint32, name string, firs
 	} else {
 		first.Value.Release()
 	}
-	used, last := uint64(0), []byte(nil) // bytes that were read, and their last entry: proof that the list was not rewritten
+	used, last := uint64(0), []byte(nil) // offset and last entry read; reading that entry again detects a rewrite
 	for {
 		from := used - uint64(len(last))
 		v, err := read(ctx, group, name, from, listWindow)
@@ -114,7 +116,7 @@ func (s *Store) eachEntryOf(ctx context.Context, group uint32, name string, firs
 		switch {
 		case took > 0:
 			last = bytes.Clone(newest)
-		case !ended: // nothing but damage
+		case !ended: // the window holds no valid entry
 			took, last = len(rest)-format.MaxListFrame, nil
 		}
 		used += uint64(took)
@@ -125,13 +127,14 @@ func (s *Store) eachEntryOf(ctx context.Context, group uint32, name string, firs
 	}
 }
 
-// Renew replaces each group's damaged copy of a list by what is left in all
-// groups. A list with a gap keeps what it names from being removed, so the
-// caller must have appended before what the gap may have held.
+// Renew replaces each corrupted replica of a list with the union of the readable entries
+// of all replicas. A corrupted list stops garbage collection from removing the objects
+// that it may have named. Renew ends that protection, so the caller must first append
+// again every entry that may have been lost.
 func (s *Store) Renew(ctx context.Context, name string) error {
 	gs := s.groups
 	for range maxAttempts {
-		before := s.clock.Next() // what is appended from now on is newer
+		before := s.clock.Next() // later appends are newer, so they make the replacement fail
 		var copies [][]byte
 		var damaged []uint32
 		for _, g := range gs.IDs {

@@ -78,9 +78,8 @@ func TestListsOfTwoRegistries(t *testing.T) {
 	}
 }
 
-// A list says whose it is with its first entry in each group, whatever arrives
-// first there.
-func TestListSaysItsName(t *testing.T) {
+// The first entry of a list in each group holds its name, whichever write arrives there first.
+func TestListStoresItsName(t *testing.T) {
 	store := replicatest.NewMem(1, 2, 3)
 	r := newTestStore(t, store, Options{})
 	store.SetDown(3, true)
@@ -93,7 +92,7 @@ func TestListSaysItsName(t *testing.T) {
 	}
 }
 
-func TestGroupsOfAListAreMended(t *testing.T) {
+func TestListReplicasAreRepaired(t *testing.T) {
 	store := replicatest.NewMem(1, 2, 3)
 	r := newTestStore(t, store, Options{})
 	store.SetDown(3, true)
@@ -107,8 +106,8 @@ func TestGroupsOfAListAreMended(t *testing.T) {
 	require.Equal(t, []string{"b"}, namesIn(t, newTestStore(t, store, Options{}), "l"))
 }
 
-// What was forgotten in a compaction does not come back from memory.
-func TestCompactedListIsReadAnew(t *testing.T) {
+// Names that compaction has removed do not come back from the cache.
+func TestCompactedListIsReloaded(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
@@ -230,8 +229,8 @@ func TestRenewedListKeepsDroppedNames(t *testing.T) {
 	require.Equal(t, []string{"b"}, namesIn(t, newTestStore(t, store, Options{}), "l"))
 }
 
-// Where all groups have to answer, a damaged copy is none.
-func TestDamagedListIsNoAnswer(t *testing.T) {
+// When all groups must answer, a corrupted replica is an error.
+func TestListEverywhereFailsOnCorruption(t *testing.T) {
 	store := replicatest.NewMem(1, 2, 3)
 	r := newTestStore(t, store, Options{})
 	for i := range 3 {
@@ -270,7 +269,7 @@ func TestListCacheIsBounded(t *testing.T) {
 	require.False(t, e.Dropped())
 }
 
-// A reader that remembers a list reads its tail alone.
+// A reader that has cached a list reads only its tail.
 func TestListIsNotReadTwice(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -291,12 +290,12 @@ func TestListIsNotReadTwice(t *testing.T) {
 	require.Equal(t, calls+1, store.Calls)
 }
 
-// renewing is a store in which an entry of a list is written anew while the list is
-// compacted, and reaches the first group alone.
+// renewing is a store in which a name is added again during a compaction, and that write
+// reaches only the first group.
 type renewing struct {
 	*replicatest.Mem
 	entry format.ListEntry
-	// toNewest plants a bug: entries go for which any group has a newer one.
+	// toNewest plants a bug: compaction removes entries for which any group has a newer one.
 	toNewest bool
 }
 
@@ -319,8 +318,8 @@ func (s *renewing) Write(ctx context.Context, group uint32, key string, w replic
 	return s.Mem.Write(ctx, group, key, w)
 }
 
-// A compaction keeps an entry as long as the same group has no newer one: the
-// group that has may go away.
+// Compaction keeps an entry unless the same group has a newer one, because other groups
+// may be lost.
 func TestCompactionTrustsNoOtherGroup(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")

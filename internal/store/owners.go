@@ -21,26 +21,26 @@ func (s *Store) ReadOwners(ctx context.Context, id format.ContentID) (o format.O
 		return o, err
 	}, nil)
 	o.ID = id
-	for _, a := range answers { // a path too many costs only a look
+	for _, a := range answers { // use the union: an extra owner costs only one more read
 		o.Add(a.Value)
 	}
 	return o, err
 }
 
-// Own notes that content is about to go from one record to another.
+// Own records in the owner log that content is about to move from one record to another.
 func (s *Store) Own(ctx context.Context, id format.ContentID, ts format.Timestamp, from, to string) error {
 	return s.own(ctx, format.Owners{ID: id, Timestamp: ts, Paths: []string{from, to}})
 }
 
-// Adopt is Own for content that goes from a file to a record that is none. Programs
-// that know nothing but files keep it from then on.
+// Adopt is like Own, for content that moves from a file of the storage driver to a record
+// of package images. Old versions that know only files then leave the content alone.
 func (s *Store) Adopt(ctx context.Context, id format.ContentID, ts format.Timestamp, from, to string) error {
 	return s.own(ctx, format.Owners{ID: id, Timestamp: ts, Paths: []string{from, to}, Adopted: true})
 }
 
 func (s *Store) own(ctx context.Context, o format.Owners) error {
 	if err := s.groups.AppendLog(ctx, format.OwnerKey(o.ID), format.FlagsOwner, o.Timestamp, o.Encode()); err != nil {
-		return pathError("note the owner of content of", o.Paths[0], err)
+		return pathError("update the owner log of", o.Paths[0], err)
 	}
 	return nil
 }

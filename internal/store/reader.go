@@ -13,51 +13,49 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// A reader fetches windows of whole blocks, a few of them ahead. The first
-// ones are small, so that a short read costs little and the first byte comes
-// early. They get larger as the client reads them, and never so large that it
-// takes half a second for one; a client that stalls keeps nothing but the window
-// that it is at.
+// A Reader uses adaptive read-ahead. It fetches windows of whole blocks, up to
+// windowAhead at a time. The first windows are small, so that short reads are cheap and
+// the first byte arrives early. Windows then grow, up to the amount that the client reads
+// in half a second. A stalled client keeps only its current window.
 //
-// Windows come out of Options.ReadMemory, except for one small window of each
-// stream: however many clients do not read, another one can go on.
+// Windows count against Options.ReadMemory, except for one small window for each stream.
+// So every stream can make progress, however many other clients are stalled.
 const (
 	smallWindow = format.BlockSize
 	window      = 1 << 20
 	windowAhead = 3
-	// shareParts is the number of windows in a stream's share of the memory, so
-	// that stalled streams, which keep the window that they are at, leave most
-	// of it.
+	// shareParts is the number of windows in a stream's share of the memory. A stalled
+	// stream keeps one window, so it frees most of its share.
 	shareParts = 8
-	// readStall is how long a client may take for a window before what was
-	// fetched ahead is given up.
+	// readStall is how long a client may take to read a window before the read-ahead is
+	// discarded.
 	readStall = 2 * time.Second
 )
 
 // span is a part of one chunk, or of the inline content.
 type span struct {
-	extent   *format.Extent // nil: inline
+	extent   *format.Extent // nil for inline content
 	chunk    int
-	size     int // of the chunk
-	from, to int // within the chunk
+	size     int // size of the entire chunk
+	from, to int // byte range within the chunk
 	skip     int // bytes at the start that the caller does not want
 }
 
-// fetched is a span on its way.
+// fetched holds the pending or completed read of a span.
 type fetched struct {
-	at    int64 // where it begins in the content
-	cost  int64 // out of the budget
-	free  bool  // it is the small window that each stream may have
+	at    int64 // offset in the content
+	cost  int64 // bytes charged to the budget
+	free  bool  // uses the small window that is exempt from the budget
 	done  chan struct{}
 	value replica.Value
 	data  []byte
 	table *format.ChunkTable
 	err   error
-	lost  span // what err is about
+	lost  span // the span that err refers to
 }
 
-// Reader streams the content of a record. It must be closed; at its end it holds
-// nothing. It is used by one goroutine.
+// Reader streams the content of a record. It must be closed, although reaching the end
+// also frees its memory. It is not safe for concurrent use.
 type Reader struct {
 	store  *Store
 	rec    *format.Record
@@ -65,26 +63,26 @@ type Reader struct {
 	cancel context.CancelFunc
 	memory *budget
 
-	end  int64
-	left int64 // bytes that Read still has to hand out
-	near near
-	cur  *fetched
-	rest []byte
-	err  error
-	pace int64 // bytes that the client takes in a second
+	end   int64
+	left  int64 // bytes that Read has yet to return
+	local localReader
+	cur   *fetched
+	rest  []byte
+	err   error
+	pace  int64 // the client's read rate, in bytes per second
 
-	mu      sync.Mutex // guards what follows: the timer for stalls reads it
-	next    int64      // where the next span begins
-	window  int
-	held    int64 // bytes of windows, without the free one
-	lent    bool  // the free window is in use
-	queue   []*fetched
-	prev    *fetched // the span planned last: its table serves the rest of its chunk
-	prevAt  span
-	handed  time.Time   // when the client got cur; zero while it waits for the storage
-	watch   *time.Timer // nil: nothing was fetched ahead yet
-	closed  bool
-	dropped sync.WaitGroup // fetches that were given up under way
+	mu          sync.Mutex // guards the fields below, which the stall timer also uses
+	next        int64      // offset of the next span to fetch
+	window      int
+	held        int64 // bytes charged to the budget
+	exemptInUse bool  // the window that is exempt from the budget is in use
+	queue       []*fetched
+	prev        *fetched // the most recent fetch; later spans of the same chunk reuse its checksum table
+	prevAt      span
+	delivered   time.Time   // when the client received cur; zero while it waits for the storage
+	stallTimer  *time.Timer // created at the first read-ahead
+	closed      bool
+	dropped     sync.WaitGroup // discarded fetches that are still running
 }
 
 func newReader(ctx context.Context, s *Store, rec *format.Record, offset, length int64) *Reader {
@@ -93,7 +91,7 @@ func newReader(ctx context.Context, s *Store, rec *format.Record, offset, length
 		r.end = offset + length
 	}
 	if length >= 0 && r.end-offset <= window {
-		r.window = window + format.BlockSize // one window, wherever it begins
+		r.window = window + format.BlockSize // one window covers the range at any alignment
 	}
 	r.left = max(0, r.end-offset)
 	r.ctx, r.cancel = context.WithCancel(ctx)
@@ -101,9 +99,10 @@ func newReader(ctx context.Context, s *Store, rec *format.Record, offset, length
 	return r
 }
 
-// take finds the memory for a window of at most so many bytes. Called with r.mu
-// held, as everything down to drop.
-func (r *Reader) take(most int) (size int, free, ok bool) {
+// acquire reserves memory for a window of at most the given size. free reports that it
+// used the window that is exempt from the budget. acquire and the methods down to drop
+// must be called with r.mu held.
+func (r *Reader) acquire(most int) (size int, free, ok bool) {
 	share := r.memory.share()
 	size = min(most, max(smallWindow, int(share/shareParts)/format.BlockSize*format.BlockSize))
 	for ; size >= smallWindow; size = size / 2 / format.BlockSize * format.BlockSize {
@@ -112,33 +111,33 @@ func (r *Reader) take(most int) (size int, free, ok bool) {
 			return size, false, true
 		}
 	}
-	if r.lent {
+	if r.exemptInUse {
 		return 0, false, false
 	}
-	r.lent = true
+	r.exemptInUse = true
 	return smallWindow, true, true
 }
 
-// give returns the memory of a window.
-func (r *Reader) give(f *fetched) {
+// release returns the memory of a window to the budget.
+func (r *Reader) release(f *fetched) {
 	if f.free {
-		r.lent = false
+		r.exemptInUse = false
 	}
 	r.held -= f.cost
-	r.memory.give(f.cost)
+	r.memory.release(f.cost)
 	f.free, f.cost = false, 0
 }
 
-// trim returns what a window does not need.
+// trim returns the unused part of a window's memory to the budget.
 func (r *Reader) trim(f *fetched, need int) {
 	if unused := f.cost - int64(need); f.cost > 0 && unused > 0 {
 		f.cost -= unused
 		r.held -= unused
-		r.memory.give(unused)
+		r.memory.release(unused)
 	}
 }
 
-// plan cuts the next span, of at most size bytes.
+// plan returns the next span, of at most size bytes, and advances r.next.
 func (r *Reader) plan(size int) (s span) {
 	rec := r.rec
 	at := r.next
@@ -155,7 +154,7 @@ func (r *Reader) plan(size int) (s span) {
 		s.from = in / format.BlockSize * format.BlockSize
 		s.skip = in - s.from
 		s.to = min(s.size, s.from+size)
-		if left := r.end - r.next; int64(s.to-in) > left { // no more blocks than asked for
+		if left := r.end - r.next; int64(s.to-in) > left { // do not read past the requested range
 			s.to = min(s.size, format.Blocks(in+int(left))*format.BlockSize)
 		}
 		r.next += int64(s.to - in)
@@ -166,10 +165,10 @@ func (r *Reader) plan(size int) (s span) {
 	return s
 }
 
-// fill fetches until n windows are in the queue, as far as there is memory.
+// fill starts fetches until n windows are queued or memory runs out.
 func (r *Reader) fill(n int) {
 	for len(r.queue) < n && r.next < r.end {
-		size, free, ok := r.take(r.window)
+		size, free, ok := r.acquire(r.window)
 		if !ok {
 			return
 		}
@@ -184,7 +183,7 @@ func (r *Reader) fill(n int) {
 		r.queue = append(r.queue, f)
 		r.prev, r.prevAt = f, s
 		if s.extent == nil {
-			r.give(f) // it is in memory anyway
+			r.release(f) // inline content needs no buffer
 			f.data = r.rec.Inline[s.from:s.to]
 			close(f.done)
 			continue
@@ -194,16 +193,16 @@ func (r *Reader) fill(n int) {
 	}
 }
 
-// grow doubles the window if the client is fast enough for that.
+// grow doubles the window size if the client reads fast enough.
 func (r *Reader) grow() {
 	most := max(smallWindow, int(min(window, r.pace/2))/format.BlockSize*format.BlockSize)
 	r.window = min(2*r.window, most)
 }
 
-// fillAhead fetches what the client will take in the next second.
+// fillAhead prefetches about as much as the client reads in one second.
 func (r *Reader) fillAhead() { r.fill(int(min(windowAhead, r.pace/int64(r.window)))) }
 
-// fetch gets a span.
+// fetch reads and verifies a span.
 func (r *Reader) fetch(f *fetched, s span, sameChunk bool, before *fetched) {
 	defer close(f.done)
 	if sameChunk {
@@ -220,43 +219,44 @@ func (r *Reader) fetch(f *fetched, s span, sameChunk bool, before *fetched) {
 	f.value, f.data = v, data[s.skip:]
 }
 
-// drop gives up what is in the queue. It is fetched again if it is needed.
+// drop discards the queued windows. They are fetched again when needed.
 func (r *Reader) drop() {
 	if len(r.queue) == 0 {
 		return
 	}
 	r.next, r.prev = r.queue[0].at, nil
 	for _, f := range r.queue {
-		if f.free { // there must always be one for what comes next
-			r.lent, f.free = false, false
+		if f.free { // the exempt window must be available for the next read
+			r.exemptInUse, f.free = false, false
 		}
 		r.dropped.Go(func() {
-			<-f.done // bounded: every request has its deadline
+			<-f.done // every request has a timeout
 			f.value.Release()
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			r.give(f)
+			r.release(f)
 		})
 	}
 	r.queue = nil
 }
 
-// stalled runs some time after a client got a window.
+// stalled is called by the stall timer. It discards the read-ahead if the client has not
+// finished its window within readStall.
 func (r *Reader) stalled() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.closed || r.handed.IsZero() {
+	if r.closed || r.delivered.IsZero() {
 		return
 	}
-	if left := readStall - time.Since(r.handed); left > 0 {
-		r.watch.Reset(left)
+	if left := readStall - time.Since(r.delivered); left > 0 {
+		r.stallTimer.Reset(left)
 		return
 	}
 	r.drop()
 }
 
-// Read implements io.Reader. A record whose content cannot be read whole ends in
-// an error, never early; in io.ErrUnexpectedEOF if the rest is gone.
+// Read implements io.Reader. If the content cannot be read completely, it returns an
+// error and never a premature io.EOF. A missing chunk causes io.ErrUnexpectedEOF.
 func (r *Reader) Read(p []byte) (int, error) {
 	if len(p) == 0 {
 		return 0, nil
@@ -271,7 +271,7 @@ func (r *Reader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// WriteTo implements io.WriterTo: windows go to w as they are.
+// WriteTo implements io.WriterTo. It passes windows to w without copying them.
 func (r *Reader) WriteTo(w io.Writer) (n int64, err error) {
 	for {
 		if len(r.rest) > 0 {
@@ -291,17 +291,17 @@ func (r *Reader) WriteTo(w io.Writer) (n int64, err error) {
 	}
 }
 
-// used takes back the window that the client has read, and notes how long that
-// took.
-func (r *Reader) used() {
+// finishWindow releases the window that the client has read, and updates the estimate of
+// its read rate.
+func (r *Reader) finishWindow() {
 	if r.cur == nil {
 		return
 	}
-	took := max(time.Since(r.handed), time.Microsecond)
+	took := max(time.Since(r.delivered), time.Microsecond)
 	r.pace = int64(float64(len(r.cur.data)) / took.Seconds())
 	r.window = min(r.window, max(smallWindow, int(r.pace/2)/format.BlockSize*format.BlockSize))
 	r.cur.value.Release()
-	r.give(r.cur)
+	r.release(r.cur)
 	r.cur = nil
 }
 
@@ -311,14 +311,14 @@ func (r *Reader) advance() error {
 		return r.err
 	}
 	r.mu.Lock()
-	r.used()
-	r.handed = time.Time{}
-	if f := r.readNear(); f != nil {
-		r.hand(f)
+	r.finishWindow()
+	r.delivered = time.Time{}
+	if f := r.readLocal(); f != nil {
+		r.deliver(f)
 		r.mu.Unlock()
 		return nil
 	}
-	r.fill(1) // always succeeds: the free window is there
+	r.fill(1) // always succeeds, because the exempt window is available
 	if len(r.queue) == 0 {
 		r.mu.Unlock()
 		_ = r.Close()
@@ -331,9 +331,9 @@ func (r *Reader) advance() error {
 	f := r.queue[0]
 	r.queue = r.queue[1:]
 	r.mu.Unlock()
-	<-f.done // bounded: every request has its deadline and obeys r.ctx
+	<-f.done // every request has a timeout and obeys r.ctx
 	if err := f.err; err != nil {
-		if replica.IsNotFound(err) { // content that is gone ends before its size
+		if replica.IsNotFound(err) { // a missing chunk truncates the content
 			err = fmt.Errorf("%w: %w", io.ErrUnexpectedEOF, err)
 		}
 		r.cur = f
@@ -346,29 +346,29 @@ func (r *Reader) advance() error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.hand(f)
+	r.deliver(f)
 	r.fillAhead()
 	switch {
 	case len(r.queue) == 0:
-	case r.watch == nil:
-		r.watch = time.AfterFunc(readStall, r.stalled)
+	case r.stallTimer == nil:
+		r.stallTimer = time.AfterFunc(readStall, r.stalled)
 	default:
-		r.watch.Reset(readStall)
+		r.stallTimer.Reset(readStall)
 	}
 	return nil
 }
 
-// hand gives a window to the client. Called with r.mu held.
-func (r *Reader) hand(f *fetched) {
+// deliver makes f the client's current window. r.mu must be held.
+func (r *Reader) deliver(f *fetched) {
 	r.cur, r.rest = f, f.data
-	if int64(len(r.rest)) > r.left { // whole blocks came
+	if int64(len(r.rest)) > r.left { // the last block extends past the requested range
 		r.rest = r.rest[:r.left]
 	}
 	r.left -= int64(len(r.rest))
-	r.handed = time.Now()
+	r.delivered = time.Now()
 }
 
-// Close ends the reader. Read returns io.ErrClosedPipe afterwards.
+// Close releases the reader's memory. Read returns io.ErrClosedPipe afterwards.
 func (r *Reader) Close() error {
 	if r.err != nil {
 		return nil
@@ -377,10 +377,10 @@ func (r *Reader) Close() error {
 	r.cancel()
 	r.mu.Lock()
 	r.closed = true
-	if r.watch != nil {
-		r.watch.Stop()
+	if r.stallTimer != nil {
+		r.stallTimer.Stop()
 	}
-	r.used()
+	r.finishWindow()
 	r.drop()
 	r.mu.Unlock()
 	r.dropped.Wait()

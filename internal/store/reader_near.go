@@ -6,43 +6,43 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// Content that a node on this machine has in memory is read piece by piece by the
-// goroutine that sends it: a piece is verified and sent while it is in the
-// processor's cache. When anything else is found, requests get the rest of the
-// content: they read ahead from the disk, ask other groups, and repair and report
-// what is damaged.
+// This file is the fast path for content that the embedded node has in the page cache.
+// The goroutine that sends the response reads it in small pieces, so each piece is
+// verified and sent while it is in the CPU cache. On a cache miss or any error, the
+// reader falls back to normal requests, which read ahead from the disk, query other
+// groups, and repair corruption.
 
-// nearPiece is the length of a piece. A client that is slow, or that gets little
-// memory, has pieces of smallWindow.
-const nearPiece = 256 << 10
+// localPiece is the size of a piece, in bytes. Slow clients, and clients with little
+// memory, get pieces of smallWindow.
+const localPiece = 256 << 10
 
-var nearPieces, smallPieces = newPieces(nearPiece), newPieces(smallWindow)
+var localPieces, smallPieces = newPieces(localPiece), newPieces(smallWindow)
 
 func newPieces(size int) *sync.Pool {
 	return &sync.Pool{New: func() any { b := make([]byte, size); return &b }}
 }
 
-// near reads content of this machine.
-type near struct {
-	over  bool // requests get the rest
-	at    span // of which chunk is
-	chunk *replica.LocalChunk
-	piece fetched // the latest one
+// localReader is the state of the fast path.
+type localReader struct {
+	disabled bool // the reader has fallen back to normal requests
+	at       span // identifies the open chunk
+	chunk    *replica.LocalChunk
+	piece    fetched // the most recent piece
 }
 
-// readNear returns the next piece; nil if requests have to get it. Called with r.mu
-// held.
-func (r *Reader) readNear() *fetched {
-	n := &r.near
-	if n.over || r.next >= r.end {
+// readLocal returns the next piece, or nil if the caller must use normal requests. r.mu
+// must be held.
+func (r *Reader) readLocal() *fetched {
+	n := &r.local
+	if n.disabled || r.next >= r.end {
 		return nil
 	}
-	n.over = true // unless this succeeds
-	want, pieces := nearPiece, nearPieces
-	if r.window < nearPiece {
+	n.disabled = true // reset on success
+	want, pieces := localPiece, localPieces
+	if r.window < localPiece {
 		want = smallWindow
 	}
-	size, free, ok := r.take(want)
+	size, free, ok := r.acquire(want)
 	if !ok {
 		return nil
 	}
@@ -51,7 +51,7 @@ func (r *Reader) readNear() *fetched {
 	if !free {
 		f.cost = int64(size)
 	}
-	if size < nearPiece {
+	if size < localPiece {
 		size, pieces = smallWindow, smallPieces
 		r.trim(f, size)
 	}
@@ -60,23 +60,23 @@ func (r *Reader) readNear() *fetched {
 		data := (*b)[:s.to-s.from]
 		if n.read(r, s, data) == nil {
 			r.grow()
-			n.over = false
+			n.disabled = false
 			f.data, f.value = data[s.skip:], replica.NewValue(data, 0, func() { pieces.Put(b) })
 			return f
 		}
 		pieces.Put(b)
 	}
 	r.next = f.at
-	r.give(f)
+	r.release(f)
 	return nil
 }
 
-// read fills p with a span.
-func (n *near) read(r *Reader, s span, p []byte) (err error) {
+// read reads the span s into p.
+func (n *localReader) read(r *Reader, s span, p []byte) (err error) {
 	if n.chunk != nil && n.at.extent == s.extent && n.at.chunk == s.chunk && n.chunk.ReadBlocks(p, s.from) == nil {
 		return nil
 	}
-	// Another chunk, or one that compaction has moved.
+	// The span is in another chunk, or compaction has moved the open chunk.
 	n.at = s
 	if n.chunk, err = r.store.groups.OpenLocalChunk(r.ctx, s.extent.ID, s.chunk, s.size); err != nil {
 		return err

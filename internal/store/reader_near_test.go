@@ -15,7 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
 )
 
-// nearby are groups in this process.
+// nearby simulates groups on an embedded node.
 type nearby struct {
 	*replicatest.Mem
 	// spoil, if not nil, changes what is read, or fails.
@@ -46,8 +46,8 @@ func (v nearValue) ReadAt(p []byte, offset int64) (int, error) {
 	return n, err
 }
 
-// Content in this process takes no request.
-func TestNearContentTakesNoRequest(t *testing.T) {
+// Local content is read without requests.
+func TestLocalContentNeedsNoRequest(t *testing.T) {
 	store := &nearby{Mem: replicatest.NewMem(1)}
 	s := newTestStore(t, store, Options{ChunkSize: 1 << 20})
 	data := randomBytes(3<<20+12345, 1)
@@ -62,9 +62,9 @@ func TestNearContentTakesNoRequest(t *testing.T) {
 	require.Equal(t, before, store.Calls)
 }
 
-// Whatever happens to content in this process, readers get the bytes that were
-// written as long as one group has them, and never others.
-func TestNearContentIsVerified(t *testing.T) {
+// However local content is corrupted, readers get the correct bytes as long as one group
+// has them, and never wrong bytes.
+func TestLocalContentIsVerified(t *testing.T) {
 	seeds := 60
 	if testing.Short() {
 		seeds = 15
@@ -102,6 +102,6 @@ func TestNearContentIsVerified(t *testing.T) {
 			require.NoError(t, r.Close())
 		}
 		require.True(t, s.reads.try(s.opt.ReadMemory), "all of the budget is back")
-		s.reads.give(s.opt.ReadMemory)
+		s.reads.release(s.opt.ReadMemory)
 	}
 }

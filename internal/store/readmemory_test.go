@@ -21,7 +21,7 @@ import (
 // lender counts what was read.
 type lender struct {
 	replica.Store
-	out, reads, total atomic.Int64 // bytes that are not released, calls, and bytes in all
+	out, reads, total atomic.Int64 // unreleased bytes, number of reads, and total bytes
 }
 
 func (l *lender) Read(ctx context.Context, g uint32, key string, offset, size uint64) (replica.Value, error) {
@@ -37,7 +37,7 @@ func (l *lender) Read(ctx context.Context, g uint32, key string, offset, size ui
 	return replica.NewValue(bytes.Clone(v.Data), v.Size, func() { once.Do(func() { l.out.Add(-n) }) }), nil
 }
 
-// stuckClient takes so many bytes and then no more until it is released.
+// stuckClient reads a given number of bytes, and then blocks until it is released.
 type stuckClient struct {
 	takes   int
 	stuck   func()
@@ -55,9 +55,8 @@ func (c *stuckClient) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// Clients that begin to read and then do not go on share a bounded memory, give
-// back what was fetched for them in vain, and keep no other client from
-// reading.
+// Stalled clients share a limited amount of memory, release their read-ahead, and do not
+// block other clients.
 func TestReadersShareMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const clients, limit = 20, 8 << 20
@@ -106,8 +105,7 @@ func TestReadersShareMemory(t *testing.T) {
 	})
 }
 
-// A slow client costs the storage what it reads, not what was read ahead for it
-// and given up again and again.
+// A slow client does not cause the same data to be prefetched and discarded repeatedly.
 func TestSlowReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := &lender{Store: replicatest.NewMem(1)}

@@ -12,8 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// reap removes what one entry of the trash names, as far as no record needs
-// it.
+// reap removes the content and the tombstone of one trash entry, unless they are still needed.
 func (s *Store) reap(ctx context.Context, e format.TrashEntry, r *Reaped) error {
 	if !e.Content.Empty() {
 		if err := s.reapContent(ctx, e, r); err != nil {
@@ -30,14 +29,14 @@ func (s *Store) reap(ctx context.Context, e format.TrashEntry, r *Reaped) error 
 	return err
 }
 
-// reapContent removes content that no record needs. Content that may have been
-// needed until a moment ago is kept for another grace period: a reader may be
-// in the middle of it, or a Move on its way with it.
+// reapContent removes the extents that no record references. If a record changed
+// recently, they are kept for another grace period, because a reader or a Move may still
+// be using them.
 func (s *Store) reapContent(ctx context.Context, e format.TrashEntry, r *Reaped) error {
 	needed, o, err := s.Needed(ctx, e.Content.ID, e.Paths)
 	if replica.IsDamage(err) {
-		// The owner log, which names what else may need it, cannot be read. The
-		// content stays; fsck finds it when the log can be read again.
+		// Without the owner log, other references are unknown. Keep the content; fsck
+		// finds it once the log is readable again.
 		s.groups.Warn("owners", "the owner log of deleted content cannot be read; the content is kept", "content", e.Content.ID, "error", err)
 		r.Kept++
 		return nil
@@ -58,7 +57,7 @@ func (s *Store) reapContent(ctx context.Context, e format.TrashEntry, r *Reaped)
 		return nil
 	}
 	again := format.TrashEntry{Content: format.Content{ID: e.Content.ID, Extents: lost}, Paths: e.Paths, Sent: e.Sent}
-	if e.Sent.Time().Add(MinContentGrace).After(s.opt.Now()) { // its writer may be at work
+	if e.Sent.Time().Add(MinContentGrace).After(s.opt.Now()) { // the upload may still be in progress
 		return s.AddTrash(ctx, again)
 	}
 	if !e.Unneeded && o.Timestamp > format.Timestamp(s.opt.Now().Add(-s.opt.TrashGrace).UnixNano()) {
@@ -80,15 +79,15 @@ func (s *Store) reapContent(ctx context.Context, e format.TrashEntry, r *Reaped)
 	return nil
 }
 
-// Needed returns the extents that the records of paths and of the owners of a
-// content refer to. The timestamp of the owners is that of the latest change of
-// all these.
+// Needed returns the extents of content id that are referenced by the records at paths or
+// by the records in its owner log. The timestamp of o is the latest change to the log or
+// to any of these records.
 //
-// A Move names both its paths in the owner log before it makes the new one,
-// and makes it before it buries the old one. So the records are read in the
-// order of the log, and the log once more at the end: no Move slips through.
-// All groups are asked: a version that only one of them has, because its
-// writer failed, would be found by a later read, and must find its content.
+// A Move adds both paths to the owner log, then creates the new record, and then deletes
+// the old one. Reading the records in log order, and the log again at the end, therefore
+// cannot miss a concurrent Move. All groups are queried, because a failed write may have
+// left a version in a single group. A later read could return that version, so its
+// content must stay.
 func (s *Store) Needed(ctx context.Context, id format.ContentID, paths []string) (needed map[format.ContentID]bool, o format.Owners, err error) {
 	if o, err = s.ReadOwners(ctx, id); err != nil {
 		return nil, o, err
@@ -133,9 +132,8 @@ func (s *Store) Needed(ctx context.Context, id format.ContentID, paths []string)
 	return nil, o, replica.ErrConcurrent
 }
 
-// removeTombstone forgets a deleted path. Every group must hold the tombstone
-// before the first one loses it: one that still has the file would bring it
-// back.
+// removeTombstone removes the tombstone of a deleted path. It first copies the tombstone
+// to every group, because a group that still has the file would otherwise bring it back.
 func (s *Store) removeTombstone(ctx context.Context, p string) (removed bool, err error) {
 	rec, err := s.groups.ReadRecordEverywhere(ctx, p)
 	if err != nil || rec == nil || rec.Alive() {
@@ -160,12 +158,12 @@ func (s *Store) removeTombstone(ctx context.Context, p string) (removed bool, er
 	return true, s.groups.RemoveEverywhere(ctx, format.RecordKey(p))
 }
 
-// removesAtOnce bounds the chunks of one extent that are removed concurrently.
-const removesAtOnce = 16
+// maxConcurrentRemoves limits how many chunks of one extent are removed concurrently.
+const maxConcurrentRemoves = 16
 
 func (s *Store) removeChunks(ctx context.Context, x format.Extent) error {
 	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(removesAtOnce)
+	g.SetLimit(maxConcurrentRemoves)
 	for n := range x.Chunks() {
 		g.Go(func() error { return s.groups.RemoveEverywhere(ctx, format.ChunkKey(x.ID, n)) })
 	}

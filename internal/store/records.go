@@ -13,10 +13,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// Now returns a timestamp newer than every one before it.
+// Now returns a timestamp that is newer than all that this store has issued or observed.
 func (s *Store) Now() format.Timestamp { return s.clock.Next() }
 
-// Read returns the newest version of a record: nil when there never was one.
+// Read returns the newest version of a record, or nil if the record has never existed.
 func (s *Store) Read(ctx context.Context, name string) (*format.Record, error) {
 	rec, err := s.groups.ReadRecord(ctx, name)
 	if err != nil {
@@ -25,7 +25,7 @@ func (s *Store) Read(ctx context.Context, name string) (*format.Record, error) {
 	return rec, nil
 }
 
-// ReadAll is Read for several records, which are requested from each group together.
+// ReadAll reads several records, with one batch for each group.
 func (s *Store) ReadAll(ctx context.Context, names ...string) ([]*format.Record, error) {
 	records, err := s.groups.ReadRecords(ctx, names...)
 	if err != nil {
@@ -34,7 +34,7 @@ func (s *Store) ReadAll(ctx context.Context, names ...string) ([]*format.Record,
 	return records, nil
 }
 
-// ReadEverywhere is Read with the answers of all groups, or an error.
+// ReadEverywhere is like Read, but fails unless every group answers.
 func (s *Store) ReadEverywhere(ctx context.Context, name string) (*format.Record, error) {
 	rec, err := s.groups.ReadRecordEverywhere(ctx, name)
 	if err != nil {
@@ -43,7 +43,7 @@ func (s *Store) ReadEverywhere(ctx context.Context, name string) (*format.Record
 	return rec, nil
 }
 
-// Unanimous reports whether every group holds this very version of a record.
+// Unanimous reports whether every group holds exactly this version of a record.
 func (s *Store) Unanimous(ctx context.Context, rec *format.Record) (bool, error) {
 	sum := rec.Sum()
 	for _, g := range s.groups.IDs {
@@ -61,12 +61,13 @@ func (s *Store) Unanimous(ctx context.Context, rec *format.Record) (bool, error)
 	return true, nil
 }
 
-// Hours yields the hours from one to another that may have data under their keys, as far
-// as want groups know. It asks for many at once: after years there are thousands of hours,
-// nearly all of them empty. An error ends it, with the first hour that is not known.
+// Hours yields the hours in [from, to] for which any of keys(hour) may exist, according
+// to want groups. It checks keys in batches, because an old store has thousands of hours
+// and nearly all are empty. On an error, it yields the first unchecked hour with the
+// error, and stops.
 func (s *Store) Hours(ctx context.Context, want int, from, to int64, keys func(hour int64) []string) iter.Seq2[int64, error] {
-	const together = 256 // keys
-	const few = 64       // it is not worth it to ask
+	const together = 256 // keys in one batch
+	const few = 64       // fewer keys are cheaper to read directly than to check first
 	return func(yield func(int64, error) bool) {
 		for from <= to {
 			var all []string
@@ -98,31 +99,31 @@ func (s *Store) Hours(ctx context.Context, want int, from, to int64, keys func(h
 	}
 }
 
-// RemoveList removes a list from every group. Nothing may be appended to it any
-// more.
+// RemoveList removes a list from every group. The caller must ensure that nothing is
+// appended to it later.
 func (s *Store) RemoveList(ctx context.Context, name string) error {
 	return s.groups.RemoveEverywhere(ctx, name)
 }
 
-// Write stores a version of a record. It also succeeds where something newer is there: then
-// the version has been replaced at once.
+// Write stores a version of a record. It also succeeds if a newer version exists, because
+// the write then counts as immediately overwritten.
 func (s *Store) Write(ctx context.Context, rec *format.Record) error {
 	return s.written(rec, s.groups.WriteRecord(ctx, rec))
 }
 
-// Save stores a small value under a name, whatever is there.
+// Save stores a small value under a name, overwriting any previous value.
 func (s *Store) Save(ctx context.Context, name string, value []byte) error {
-	if _, err := s.Read(ctx, name); err != nil { // moves the clock past what is there
+	if _, err := s.Read(ctx, name); err != nil { // advances the clock past the current version
 		return err
 	}
 	ts := s.Now()
 	return s.Write(ctx, &format.Record{State: format.StateFile, Timestamp: ts, Mtime: ts, Name: name, Inline: value})
 }
 
-// Replace makes rec the next version of a record that was read as base; nil if there was
-// none. Its timestamp is that of the next version, whatever rec has. Replace fails with
-// replica.ErrStale if another request has replaced base under a condition, or, with a
-// single group, at all.
+// Replace is a compare-and-swap: it writes rec as the version that directly follows base,
+// which is nil if the record did not exist. It ignores the timestamp in rec. It fails
+// with replica.ErrStale if another conditional write has replaced base. With a single
+// group, unconditional writes cause that error too.
 func (s *Store) Replace(ctx context.Context, rec, base *format.Record) error {
 	return s.written(rec, s.groups.Replace(ctx, rec, base))
 }
@@ -134,14 +135,15 @@ func (s *Store) Remove(ctx context.Context, rec, base *format.Record) error {
 	return s.written(rec, s.groups.Remove(ctx, rec, base))
 }
 
-// Revive makes rec, which keeps the content of base, the next version of base. It fails with
-// replica.ErrStale if Remove was faster.
+// Revive cancels a deletion: it writes rec, which keeps the content of base, as the next
+// version of base. It fails with replica.ErrStale if a concurrent Remove won.
 func (s *Store) Revive(ctx context.Context, rec, base *format.Record) error {
 	return s.written(rec, s.groups.Revive(ctx, rec, base))
 }
 
-// Reset stores a record whatever is there: for what may be lost at any time, when
-// what is there comes from the future and would never be replaced.
+// Reset overwrites a record regardless of timestamps. Use it only for expendable data
+// whose stored timestamp is so far in the future that normal writes would never replace
+// it.
 func (s *Store) Reset(ctx context.Context, rec *format.Record) error {
 	raw := rec.Encode()
 	return s.written(rec, s.groups.Write(ctx, func(ctx context.Context, g uint32) error {
@@ -151,12 +153,12 @@ func (s *Store) Reset(ctx context.Context, rec *format.Record) error {
 	}, nil))
 }
 
-// FromTheFuture reports whether a timestamp is so far ahead of this machine's
-// clock that nothing newer is written.
+// FromTheFuture reports whether ts is too far ahead of the local clock for this process
+// to write a newer version.
 func (s *Store) FromTheFuture(ts format.Timestamp) bool { return s.groups.FromTheFuture(ts) }
 
-// Follow makes the timestamps that are made afterwards newer than ts, which was
-// read in what. A *replica.ClockError says that ts is too far in the future.
+// Follow advances the clock past ts. It returns a *replica.ClockError if ts is too far in
+// the future; what names the source of ts in that error.
 func (s *Store) Follow(ts format.Timestamp, what string) error { return s.groups.Follow(ts, what) }
 
 func (s *Store) written(rec *format.Record, err error) error {
@@ -173,8 +175,8 @@ func (s *Store) Reader(ctx context.Context, rec *format.Record, offset, length i
 	return newReader(ctx, s, rec, offset, length)
 }
 
-// Discard gives content to the trash. It is removed after the grace period if
-// none of its owners, including those named here, needs it.
+// Discard moves content to the trash. After the grace period it is removed, unless one of
+// the given records, or one in its owner log, references it.
 func (s *Store) Discard(ctx context.Context, c format.Content, owners ...string) error {
 	if err := s.AddTrash(ctx, format.TrashEntry{Content: c, Paths: owners}); err != nil {
 		return pathError("discard content of", fmt.Sprint(owners), err)
@@ -182,11 +184,10 @@ func (s *Store) Discard(ctx context.Context, c format.Content, owners ...string)
 	return nil
 }
 
-// Destroy removes content from every group immediately, not after the grace
-// period of the trash: its readers are cut. What a record still needs stays,
-// which left reports.
+// Destroy removes content from every group immediately, which makes running reads of it
+// fail. It keeps content that a record still references, and reports that in left.
 func (s *Store) Destroy(ctx context.Context, c format.Content, owners ...string) (left bool, err error) {
-	// What a late request brings back goes the usual way.
+	// The trash entry removes any chunk that a delayed write brings back.
 	if err := s.AddTrash(ctx, format.TrashEntry{Content: c, Paths: owners, Removed: true}); err != nil {
 		return false, pathError("discard content of", fmt.Sprint(owners), err)
 	}
@@ -197,23 +198,23 @@ func (s *Store) Destroy(ctx context.Context, c format.Content, owners ...string)
 	return reaped.Kept > 0, nil
 }
 
-// Forget has the tombstone of a record whose name never comes back removed
-// after the grace period.
+// Forget schedules the removal of a record's tombstone after the grace period. The name
+// must never be used again.
 func (s *Store) Forget(ctx context.Context, name string) error {
 	return s.AddTrash(ctx, format.TrashEntry{Tombstone: name})
 }
 
-// Background runs f with a deadline, and Close waits for it.
+// Background runs f in a goroutine with the timeout d. Close waits for it.
 func (s *Store) Background(d time.Duration, f func(ctx context.Context)) {
 	s.groups.Life.Start(d, func(ctx context.Context) {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), d) // Close waits for it
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), d) // Close waits for f instead of canceling it
 		defer cancel()
 		f(ctx)
 	})
 }
 
-// Trash returns how many bytes of deleted content wait in the trash, as a majority
-// of the groups knows it.
+// Trash returns the number of bytes of deleted content in the trash, according to a
+// majority of the groups.
 func (s *Store) Trash(ctx context.Context) (int64, error) {
 	cursor, _, err := s.TrashCursor(ctx)
 	if err != nil {
@@ -223,7 +224,7 @@ func (s *Store) Trash(ctx context.Context) (int64, error) {
 	return bytes, err
 }
 
-// Decided returns what Decide has decided; nil for nothing.
+// Decided returns the value that Decide has chosen for name, or nil if there is none.
 func (s *Store) Decided(ctx context.Context, name string) ([]byte, error) {
 	decided, err := s.groups.Decided(ctx, name)
 	if err != nil {
@@ -232,9 +233,9 @@ func (s *Store) Decided(ctx context.Context, name string) ([]byte, error) {
 	return decided, nil
 }
 
-// Decide decides a value once and for all, see replica.Groups.Decide. name is
-// no other record's. It costs a read and up to two writes to a majority; a
-// decision that was never made before needs every group.
+// Decide chooses a value permanently by single-decree Paxos; see replica.Groups.Decide.
+// name must not be the name of another record. It costs one read and up to two writes on
+// a majority. The first decision for a name needs every group.
 func (s *Store) Decide(ctx context.Context, name string, value []byte) ([]byte, error) {
 	decided, err := s.groups.Decide(ctx, name, value)
 	if err != nil {

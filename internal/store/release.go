@@ -9,10 +9,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// Release removes the content of a record that has ended and was given to the
-// trash, without the trash's grace period. Content that another record was
-// about to take over stays: the trash decides about it later. So whoever takes
-// content over must read its old record after Own.
+// Release removes the content of a deleted record without waiting for the grace period.
+// The content must already be in the trash. If the owner log names another record,
+// Release leaves the content for the trash to check later. A caller that takes content
+// over must therefore read the old record again after calling Own.
 func (s *Store) Release(ctx context.Context, c format.Content, name string) error {
 	if c.Empty() {
 		return nil
@@ -20,7 +20,7 @@ func (s *Store) Release(ctx context.Context, c format.Content, name string) erro
 	ctx = replica.Reclaim(ctx)
 	o, err := s.ReadOwners(ctx, c.ID)
 	if err != nil {
-		return pathError("read the owners of content of", name, err)
+		return pathError("read the owner log of", name, err)
 	}
 	if slices.ContainsFunc(o.Paths, func(p string) bool { return p != name }) {
 		return nil
@@ -40,10 +40,10 @@ func (s *Store) removeContent(ctx context.Context, extents []format.Extent) erro
 	return nil
 }
 
-// EmptyTrashNow removes deleted content without waiting for its readers, who are
-// cut. Content that was thrown away from a record with the given prefix waits
-// nevertheless. The trash itself stays as it is: removing a chunk again does
-// nothing.
+// EmptyTrashNow removes deleted content without waiting for the grace period, which makes
+// running reads of it fail. It skips content of records whose names begin with except.
+// The trash logs stay unchanged, which is harmless because removing a chunk is
+// idempotent.
 func (s *Store) EmptyTrashNow(ctx context.Context, except string) (Reaped, error) {
 	ctx = replica.Reclaim(ctx)
 	var total Reaped

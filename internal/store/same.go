@@ -6,19 +6,19 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Same has records and lists by name, as ReadSame has read them.
+// Same is the result of ReadSame: records and lists by name.
 type Same struct {
 	Records map[string]*format.Record
 	Lists   map[string]*List
 }
 
-// smallValue bounds what ReadSame reads of each record and list, in bytes: a record with as
-// much content as it can have, and its name and attributes.
+// smallValue limits how much ReadSame reads of each value, in bytes. It fits a record
+// with the maximum inline content, its name, and its attributes.
 const smallValue = format.InlineLimit + 16<<10
 
-// ReadSame reads small records and lists of which all groups have the same copy, with one
-// batch for each group. What is longer, missing, damaged, or different anywhere is absent from
-// the result, which says nothing about it.
+// ReadSame reads small records and lists that are identical in all groups, with one batch
+// for each group. The result omits values that are too long, missing, corrupted, or
+// different in any group, so the caller must read those individually.
 func (s *Store) ReadSame(ctx context.Context, records, lists []string) (Same, error) {
 	found := Same{make(map[string]*format.Record), make(map[string]*List)}
 	var keys, names []string
@@ -47,7 +47,7 @@ func (s *Store) ReadSame(ctx context.Context, records, lists []string) (Same, er
 	return found, nil
 }
 
-// parseList returns nil for a list with damage.
+// parseList returns nil if the list is corrupted.
 func parseList(name string, b []byte) *List {
 	l := NewList(name)
 	if used, _, damaged := l.Add(b); damaged || used < len(b) {

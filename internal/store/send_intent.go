@@ -6,28 +6,28 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// A killed process leaves chunks that no record names. So the trash log lists an extent
-// before its first chunk is sent. When the entry is due, a record needs the extent, or it
-// is removed.
+// A crashed process leaves chunks that no record references. To find them, a writer logs
+// an intent in the trash before it sends the first chunk of an extent. When that entry is
+// due, the extent is removed unless a record references it.
 
 const (
-	// firstSent is how many chunks the first entry for an extent covers, and
-	// moreSent how many times as many the next one does. A chunk too many costs a
-	// removal of nothing.
-	firstSent = 16
-	moreSent  = 4
+	// firstIntentChunks is the number of chunks that the first intent for an extent
+	// covers, and intentGrowth is the factor by which each later intent grows. Covering
+	// too many chunks only costs removals of keys that do not exist.
+	firstIntentChunks = 16
+	intentGrowth      = 4
 )
 
-// sendIntent is the latest entry for an extent that is being sent.
+// sendIntent is the latest trash entry for an extent that is being sent.
 type sendIntent struct {
 	extent format.ContentID
-	chunks int           // that it covers
-	logged chan struct{} // closed when a majority has it, or err is set
+	chunks int           // number of chunks that the entry covers
+	logged chan struct{} // closed when a majority has stored the entry, or when err is set
 	err    error
 }
 
-// logIntent begins to write an entry that allows to send the first chunks of an extent.
-// Called with w.mu held.
+// logIntent starts writing an intent that covers the first chunks of an extent. w.mu must
+// be held.
 func (w *ContentWriter) logIntent(extent format.ContentID, chunks int) {
 	s := &sendIntent{extent: extent, chunks: chunks, logged: make(chan struct{})}
 	w.intent = s
@@ -36,7 +36,7 @@ func (w *ContentWriter) logIntent(extent format.ContentID, chunks int) {
 		defer close(s.logged)
 		ctx, cancel := context.WithTimeout(context.Background(), w.store.opt.Timeout)
 		defer cancel()
-		// The length is not known, only the number of chunks.
+		// The size is not known yet, so encode the number of chunks as chunks of one byte.
 		x := format.Extent{ID: extent, Chunk: 1, Size: uint64(chunks)}
 		s.err = w.store.AddTrash(ctx, format.TrashEntry{
 			Timestamp: ts, Sent: ts, Content: format.Content{ID: w.base.ID, Extents: []format.Extent{x}}, Paths: []string{w.name},

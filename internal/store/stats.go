@@ -7,29 +7,29 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// Stats is what a Store does now and has done since it was made.
+// Stats holds the gauges of a Store, and its counters since it was created.
 type Stats struct {
 	replica.Stats
 	Uploads, Downloads MemoryStats
 }
 
-// MemoryStats says how much of the memory that streams share is in use.
+// MemoryStats describes the use of a memory budget that streams share.
 type MemoryStats struct {
 	Used, Limit int64 // bytes
-	Streams     int64 // that are open
+	Streams     int64 // number of open streams
 }
 
 func (b *budget) stats() MemoryStats {
 	return MemoryStats{Used: b.used.Load(), Limit: b.limit, Streams: b.streams.Load()}
 }
 
-// Stats takes a snapshot.
+// Stats returns the current statistics.
 func (s *Store) Stats() Stats {
 	return Stats{Stats: s.groups.Stats(), Uploads: s.writes.stats(), Downloads: s.reads.stats()}
 }
 
-// Probe asks every group whether it answers now. It returns a second after a
-// majority has answered, or when ctx ends.
+// Probe checks which groups are reachable. It waits for slow groups until one second
+// after a majority has answered, or until ctx ends.
 func (s *Store) Probe(ctx context.Context) []replica.Probe {
 	return s.groups.Probe(ctx, format.ProbeKey)
 }

@@ -16,51 +16,48 @@ import (
 
 // Options tune a Store; the zero value of each field means its default.
 type Options struct {
-	// ChunkSize is the length of a chunk in bytes; default 4 MiB, at most 16.
-	// It is recorded with each file, so it can change at any time.
+	// ChunkSize is the length of a chunk in bytes; default 4 MiB, at most 16 MiB. It is
+	// recorded with each file, so it can change at any time.
 	ChunkSize int
-	// ChunksInFlight bounds the chunks that one writer sends concurrently, in
-	// addition to the one that it fills; default 4. Fewer leave the disk idle
-	// between two syncs.
+	// ChunksInFlight limits the chunks that one writer sends concurrently, in addition to
+	// the chunk that it is filling; default 4. Lower values leave the disk idle between
+	// syncs.
 	ChunksInFlight int
-	// TrashGrace is how long content is kept after no record needs it any more,
-	// for readers that are in the middle of it; default 1 hour. No upload step
-	// may take longer.
+	// TrashGrace is how long unreferenced content is kept so that running reads can
+	// finish; default 1 hour. No upload step may take longer.
 	TrashGrace time.Duration
-	// Timeout bounds a whole operation that no longer depends on its caller's
-	// context; default 1 minute.
+	// Timeout limits operations that are detached from their caller's context; default 1 minute.
 	Timeout time.Duration
-	// AllGroups makes every operation need all groups instead of a majority:
-	// for tools that must not miss what an absent group may know.
+	// AllGroups makes every operation require all groups instead of a majority. It is for
+	// tools that must not miss data held only by an unreachable group.
 	AllGroups bool
-	// ReadOrder says which group is asked first for a chunk; default: the
-	// chunk's number chooses.
+	// ReadOrder selects the group that is queried first for a chunk. By default, the
+	// chunk number selects it.
 	ReadOrder replica.ReadOrder
-	// ListMemory bounds what lists take in memory, in bytes; default 64 MiB. A
-	// single list above the limit is remembered nevertheless while it is used.
+	// ListMemory limits the cache of lists, in bytes; default 64 MiB. A single list that
+	// exceeds the limit stays cached while it is in use.
 	ListMemory int64
-	// WriteMemory bounds the bytes that all ContentWriters together hold and
-	// have not stored yet; default 128 MiB. A writer that needs more waits.
+	// WriteMemory limits the total buffer memory of all ContentWriters, in bytes; default
+	// 128 MiB. A writer that needs more waits.
 	WriteMemory int64
-	// ReadMemory bounds what is read ahead of the clients of all readers, in
-	// bytes; default 128 MiB. In addition each reader may have one block of 64
-	// KiB.
+	// ReadMemory limits the total read-ahead of all Readers, in bytes; default 128 MiB.
+	// Each Reader may use one more block of 64 KiB.
 	ReadMemory int64
-	// Logger gets what an operator should know; default: nothing is logged.
+	// Logger receives messages for operators. By default, nothing is logged.
 	Logger *slog.Logger
 	// Now is the wall clock; default time.Now.
 	Now func() time.Time
-	// Clock makes the timestamps; default: one on Now. Set it in tests whose
-	// runs must be repeatable.
+	// Clock issues timestamps. The default is a clock based on Now. Set it to make tests
+	// deterministic.
 	Clock *format.Clock
 }
 
-func (o *Options) fill() error {
+func (o *Options) setDefaults() error {
 	if o.ChunkSize == 0 {
 		o.ChunkSize = 4 << 20
 	}
 	if o.ChunkSize < format.InlineLimit || o.ChunkSize > format.MaxChunkSize {
-		return fmt.Errorf("chunk size of %d bytes: %d to %d expected", o.ChunkSize, format.InlineLimit, format.MaxChunkSize)
+		return fmt.Errorf("chunk size of %d bytes is out of range: %d to %d expected", o.ChunkSize, format.InlineLimit, format.MaxChunkSize)
 	}
 	if o.ChunksInFlight == 0 {
 		o.ChunksInFlight = 4
@@ -89,29 +86,29 @@ func (o *Options) fill() error {
 	return nil
 }
 
-// Store keeps records, lists (which are logs of names), content and trash in
-// groups of replicas. A write is in a majority of the groups when it returns, a
-// read returns the newest version that a majority can have acknowledged, and
-// damage is healed or an error. Its users choose the order of writes that keeps
-// records consistent with each other: see package images.
+// Store keeps records, lists, chunks, and trash in groups of replicas. A write has
+// reached a majority of the groups when it returns. A read returns the newest version
+// that a majority may have acknowledged. Corrupted data is repaired or reported as an
+// error. There are no transactions, so callers order their writes to keep records
+// consistent with each other: see package images.
 //
-// A Store is safe for concurrent use, and any number of them, in any number of
-// processes, may use the same groups. A process needs one: its users share the
-// clock, the memory for streams and the knowledge of slow groups.
+// A Store is safe for concurrent use, and Stores in any number of processes may use the
+// same groups. A process should have only one, so that its users share the clock, the
+// memory budgets, and the tracking of slow groups.
 type Store struct {
-	opt     Options
-	groups  *replica.Groups
-	clock   *format.Clock // that of groups
-	tidying atomic.Int32  // logs that are being tidied
-	lists   *Journals[*List]
-	reads   *budget     // Options.ReadMemory
-	writes  *budget     // Options.WriteMemory
-	local   atomic.Bool // a node in this process takes chunks from memory
+	opt         Options
+	groups      *replica.Groups
+	clock       *format.Clock // shared with groups
+	compactions atomic.Int32  // number of background compactions of logs
+	lists       *Journals[*List]
+	reads       *budget     // Options.ReadMemory
+	writes      *budget     // Options.WriteMemory
+	local       atomic.Bool // chunks go to an embedded node, not over a network
 }
 
-// New returns a store on the groups of a replica.Store. It sends nothing.
+// New returns a store on the groups of a replica.Store. It does no I/O.
 func New(groups replica.Store, opt Options) (*Store, error) {
-	if err := opt.fill(); err != nil {
+	if err := opt.setDefaults(); err != nil {
 		return nil, err
 	}
 	gs, err := replica.New(groups, replica.Options{
@@ -130,8 +127,8 @@ func New(groups replica.Store, opt Options) (*Store, error) {
 	return s, nil
 }
 
-// Close waits for background work. Writers that are still open keep what they
-// have written, but it is not acknowledged.
+// Close waits for background work. It does not flush open writers; the chunks that they
+// have sent remain, unacknowledged.
 func (s *Store) Close() error {
 	s.groups.Life.Close()
 	return nil
@@ -144,7 +141,7 @@ func (s *Store) Groups() *replica.Groups { return s.groups }
 // Options returns the options of the store, with their defaults.
 func (s *Store) Options() Options { return s.opt }
 
-// Check asks a majority of the groups.
+// Check returns an error unless a majority of the groups answers a read.
 func (s *Store) Check(ctx context.Context) error {
 	_, err := replica.Ask(ctx, s.groups, func(ctx context.Context, g uint32) (struct{}, error) {
 		v, err := s.groups.Store.Read(ctx, g, format.ProbeKey, 0, 1)
@@ -157,19 +154,19 @@ func (s *Store) Check(ctx context.Context) error {
 	return err
 }
 
-// Detach gives a write a deadline of its own, Options.Timeout: a client that
-// hangs up must not leave it half done.
+// Detach returns a context that ignores the cancellation of ctx and expires after
+// Options.Timeout, so that a client that disconnects cannot leave a write half done.
 func (s *Store) Detach(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.WithoutCancel(ctx), s.opt.Timeout)
 }
 
-// maxAttempts bounds how often a write starts over because another one was faster.
-// With longer and longer pauses, some dozens of writers of one record take turns.
+// maxAttempts limits the retries of a write that conflicts with other writers. With
+// exponential backoff, it is enough for a few dozen concurrent writers of one record.
 const maxAttempts = 30
 
-// Retry runs a write with one timestamp, and again with a newer one as long as
-// it fails with replica.ErrStale because another writer was faster. op and name
-// are for the error.
+// Retry calls f with a new timestamp, and repeats that with backoff while f returns
+// replica.ErrStale because of a concurrent writer. op and name describe the operation in
+// errors.
 func (s *Store) Retry(ctx context.Context, op, name string, f func(ts format.Timestamp) error) error {
 	for attempt := range maxAttempts {
 		if s.groups.Life.Closed() {

@@ -54,9 +54,9 @@ func write(t testing.TB, s *Store, name string, data []byte) *format.Record {
 	return rec
 }
 
-// A node that has what the others lack may come back a moment after a reader
-// has missed it.
-func TestNoQuarantineOfWhatIsBack(t *testing.T) {
+// A file is not quarantined if the only node with a missing part returns just after a
+// read has failed.
+func TestNoQuarantineWhenNodeReturns(t *testing.T) {
 	s := newTestStore(t, replicatest.NewMem(1), Options{})
 	data := randomBytes(1<<20, 1)
 	rec := write(t, s, "blob", data)

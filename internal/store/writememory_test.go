@@ -45,8 +45,8 @@ func stored(t *testing.T, r *Store, name string, content format.Content, inline 
 	return all
 }
 
-// Uploads that stall give back what they hold, others go on meanwhile, and all
-// of them are whole in the end.
+// Stalled uploads release their buffers so that others can continue, and all uploads are
+// intact in the end.
 func TestWritersShareMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const clients, limit = 20, 20*format.BlockSize + 4<<20
@@ -77,7 +77,7 @@ func TestWritersShareMemory(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		require.True(t, r.writes.try(limit-clients*format.BlockSize), "stalled uploads hold more than a segment each")
-		r.writes.give(limit - clients*format.BlockSize)
+		r.writes.release(limit - clients*format.BlockSize)
 
 		w := r.NewWriter(t.Context(), "healthy")
 		_, err := w.Write(randomBytes(9<<20, 1))
@@ -91,8 +91,7 @@ func TestWritersShareMemory(t *testing.T) {
 	})
 }
 
-// Where no memory comes back in time, a new upload is refused, and one whose
-// caller has left does not wait for it.
+// If no memory is freed in time, a new upload fails. A canceled upload stops waiting.
 func TestNoMemoryForUploads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestStore(t, replicatest.NewMem(1), Options{WriteMemory: 4 * format.BlockSize})
@@ -118,9 +117,9 @@ func TestNoMemoryForUploads(t *testing.T) {
 	})
 }
 
-// Whatever the rhythm of a client and however little memory there is, what is
-// stored is what came, in a bounded number of extents.
-func TestWriterRhythms(t *testing.T) {
+// For any timing of the client and any memory limit, the stored content equals the input,
+// and the number of extents is bounded.
+func TestWriterWithStalls(t *testing.T) {
 	seeds := 40
 	if testing.Short() {
 		seeds = 8

@@ -9,11 +9,10 @@ import (
 
 const ballotMagic = "ERb"
 
-// BallotNumber orders the proposals of a value that is decided once. The zero
-// number is below all others.
+// BallotNumber is a Paxos proposal number. The zero value is lower than all others.
 type BallotNumber struct {
 	Timestamp Timestamp
-	Proposer  uint64 // random: no two proposals have the same number
+	Proposer  uint64 // random, so that no two proposals have the same number
 }
 
 // Compare returns a negative number if n comes before o.
@@ -21,14 +20,14 @@ func (n BallotNumber) Compare(o BallotNumber) int {
 	return cmp.Or(cmp.Compare(n.Timestamp, o.Timestamp), cmp.Compare(n.Proposer, o.Proposer))
 }
 
-// Ballot is the vote of one group on a value that is decided once: its promise
-// to accept no proposal below Promised, and the last one that it has accepted.
-// A ballot must never be copied from one group to another.
+// Ballot is the Paxos acceptor state of one group: its promise to accept no proposal
+// below Promised, and the last proposal that it accepted. A ballot must never be copied
+// from one group to another.
 type Ballot struct {
-	Name     string // of the decision: guards against the ballot of another key
+	Name     string // name of the decision; detects a ballot stored under the wrong key
 	Promised BallotNumber
-	Accepted BallotNumber // zero: none
-	Value    []byte       // that was accepted
+	Accepted BallotNumber // zero if nothing was accepted
+	Value    []byte       // the accepted value
 }
 
 // Encode returns the ballot as it is stored.
@@ -46,7 +45,8 @@ func (b *Ballot) Encode() []byte {
 // conditional write.
 func (b *Ballot) Sum() [sha512.Size]byte { return sha512.Sum512(b.Encode()) }
 
-// DecodeBallot reads the ballot with a name, or with any name if that is empty.
+// DecodeBallot decodes a ballot. Unless name is empty, a ballot with a different name is
+// ErrDamaged.
 func DecodeBallot(name string, b []byte) (*Ballot, error) {
 	d, err := decodeBallot(b)
 	if err == nil && name != "" && d.Name != name {
@@ -68,7 +68,7 @@ func decodeBallot(b []byte) (*Ballot, error) {
 	return d, f.err()
 }
 
-// BallotName returns whose ballot b is.
+// BallotName returns the name stored in an encoded ballot.
 func BallotName(b []byte) (string, error) {
 	d, err := decodeBallot(b)
 	if err != nil {
@@ -77,10 +77,10 @@ func BallotName(b []byte) (string, error) {
 	return d.Name, nil
 }
 
-// CompareVersions is negative if one version of a record of a group is older than
-// another one, which has other bytes. Timestamps decide, and of two with the
-// same one, as between groups, the bytes; of ballots, what was promised and then
-// what was accepted.
+// CompareVersions orders two versions of a record within one group. It returns a negative
+// number if a is older than b. Ballots are ordered by their promised and then their
+// accepted number. Other records are ordered by timestamp and then by their bytes, as
+// they are between groups.
 func CompareVersions(flags uint64, aTime Timestamp, a []byte, bTime Timestamp, b []byte) int {
 	if RecordKindOf(flags) == RecordBallot {
 		x, xErr := decodeBallot(a)
@@ -94,19 +94,19 @@ func CompareVersions(flags uint64, aTime Timestamp, a []byte, bTime Timestamp, b
 
 const successionMagic = "ERv"
 
-// Succession is the value of a vote on what follows a version of a record.
+// Succession is the Paxos value that decides which version of a record comes next.
 type Succession struct {
-	Version Timestamp // of Record
+	Version Timestamp // timestamp of Record
 	Record  []byte    // the encoded next version
-	// Winners are random numbers of those who have won, the one of Record first. A winner
-	// whose answer was lost finds itself there, also when others have followed.
+	// Winners holds the random IDs of recent winning proposers, newest first. A proposer
+	// whose reply was lost finds its ID here, even after later versions were decided.
 	Winners []uint64
 }
 
 // maxWinners bounds Succession.Winners.
 const maxWinners = 16
 
-// Succeed returns the encoded succession after a later version.
+// Succeed returns the encoded succession in which winner has decided the next version.
 func (s *Succession) Succeed(version Timestamp, winner uint64, record []byte) []byte {
 	b := beginFrame(successionMagic)
 	b = binary.AppendUvarint(b, uint64(version))
@@ -120,7 +120,7 @@ func (s *Succession) Succeed(version Timestamp, winner uint64, record []byte) []
 	return endFrame(b)
 }
 
-// DecodeSuccession reads what Succeed made. With an error, it returns an empty one.
+// DecodeSuccession decodes the result of Succeed. On error, it returns an empty Succession.
 func DecodeSuccession(b []byte) (*Succession, error) {
 	s := new(Succession)
 	f, err := openFrame(successionMagic, b)

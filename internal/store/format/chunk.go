@@ -8,32 +8,32 @@ import (
 	"slices"
 )
 
-// A chunk is a header, the CRC-32C of each block of 64 KiB, the data, and the
-// path that it was written for:
+// A chunk consists of a header, a CRC-32C for each block of 64 KiB, the data, and the
+// path of the record that it was written for. The header has these offsets and lengths:
 //
-//	 0  4  "ERc", version
-//	 4  4  CRC-32C of what follows up to the data
-//	 8 16  id of the extent
-//	24 16  id of the content
-//	40  4  number
-//	44  4  length of the data
-//	48  4  length of the path
-//	52  4  CRC-32C of the path
-//	56  -  one CRC-32C for each block
+//	 0   4  "ERc", version
+//	 4   4  CRC-32C of the rest of the header, up to the data
+//	 8  16  extent ID
+//	24  16  content ID
+//	40   4  chunk number
+//	44   4  length of the data
+//	48   4  length of the path
+//	52   4  CRC-32C of the path
+//	56   -  one CRC-32C for each block
 //
-// so that a part of it can be read and checked without the rest, and so that a
-// chunk can be traced to what may need it: the record of that path, or of those
-// that the content's owner log names.
+// The block checksums let a reader verify a range without reading the rest. The path and
+// the content ID lead to the records that may reference the chunk: the record at that
+// path, and those in the content's owner log.
 const (
 	chunkMagic  = "ERc"
-	ChunkHeader = 56       // bytes before the checksums of the blocks
-	BlockSize   = 64 << 10 // bytes for each checksum
+	ChunkHeader = 56       // length of the fixed part of the header
+	BlockSize   = 64 << 10 // bytes covered by each checksum
 )
 
 // Blocks returns the number of blocks in n bytes of data.
 func Blocks(n int) int { return (n + BlockSize - 1) / BlockSize }
 
-// ChunkDataAt returns where the data begins in a chunk with n bytes of it.
+// ChunkDataAt returns the offset of the data in a chunk that has n bytes of data.
 func ChunkDataAt(n int) int { return ChunkHeader + 4*Blocks(n) }
 
 // ChunkTable holds the checksums of a chunk's blocks.
@@ -42,12 +42,11 @@ type ChunkTable struct {
 	sums []byte
 }
 
-// ParseChunk reads the header of chunk n of an extent at the start of b, which
-// holds at least the header of a chunk with want bytes of data. The table
-// refers to b.
+// ParseChunk parses and verifies the header of chunk n of extent id, which must have want
+// bytes of data. b must hold at least the entire header. The returned table aliases b.
 func ParseChunk(id ContentID, n, want int, b []byte) (ChunkTable, error) {
 	if len(b) < ChunkDataAt(want) {
-		return ChunkTable{}, fmt.Errorf("%w: chunk of %d bytes", ErrDamaged, len(b))
+		return ChunkTable{}, fmt.Errorf("%w: chunk truncated to %d bytes", ErrDamaged, len(b))
 	}
 	h := b[:ChunkDataAt(want)]
 	if string(h[:3]) == chunkMagic && h[3] != formatVersion {
@@ -56,26 +55,25 @@ func ParseChunk(id ContentID, n, want int, b []byte) (ChunkTable, error) {
 	if string(h[:3]) != chunkMagic || binary.LittleEndian.Uint32(h[4:]) != crc32.Checksum(h[8:], castagnoli) ||
 		ContentID(h[8:24]) != id || binary.LittleEndian.Uint32(h[40:]) != uint32(n) ||
 		binary.LittleEndian.Uint32(h[44:]) != uint32(want) {
-		return ChunkTable{}, fmt.Errorf("%w: header of chunk %d", ErrDamaged, n)
+		return ChunkTable{}, fmt.Errorf("%w: invalid header in chunk %d", ErrDamaged, n)
 	}
 	return ChunkTable{size: want, sums: h[ChunkHeader:]}, nil
 }
 
-// Check verifies whole blocks of data, of which the first is block number
-// first of the chunk.
+// Check verifies the checksums of data, which must consist of whole blocks and start at
+// block number first.
 func (t ChunkTable) Check(first int, data []byte) error {
 	for i := 0; i*BlockSize < len(data); i++ {
 		block := data[i*BlockSize : min((i+1)*BlockSize, len(data))]
 		if binary.LittleEndian.Uint32(t.sums[4*(first+i):]) != crc32.Checksum(block, castagnoli) {
-			return fmt.Errorf("%w: block %d of a chunk", ErrDamaged, first+i)
+			return fmt.Errorf("%w: checksum mismatch in block %d of a chunk", ErrDamaged, first+i)
 		}
 	}
 	return nil
 }
 
-// SealChunk fills h, which is ChunkDataAt(n) bytes long for n bytes of data,
-// with the header of a chunk for the record at path. The chunk is h, data and
-// path, one after the other.
+// SealChunk writes the header of a chunk into h, which must be ChunkDataAt(len(data))
+// bytes long. The stored chunk is the concatenation of h, data, and path.
 func SealChunk(h []byte, id, content ContentID, number int, path string, data []byte) {
 	sums := make([]uint32, 0, Blocks(len(data)))
 	for block := range slices.Chunk(data, BlockSize) {
@@ -84,8 +82,8 @@ func SealChunk(h []byte, id, content ContentID, number int, path string, data []
 	SealChunkSums(h, id, content, number, path, len(data), sums)
 }
 
-// SealChunkSums is SealChunk for size bytes of data whose checksums are known, one
-// for each block.
+// SealChunkSums is like SealChunk, but takes the size of the data and its precomputed
+// block checksums.
 func SealChunkSums(h []byte, id, content ContentID, number int, path string, size int, sums []uint32) {
 	copy(h, chunkMagic)
 	h[3] = formatVersion
@@ -101,11 +99,10 @@ func SealChunkSums(h []byte, id, content ContentID, number int, path string, siz
 	binary.LittleEndian.PutUint32(h[4:], crc32.Checksum(h[8:], castagnoli))
 }
 
-// BlockSum is the checksum of a block of which sum is that of what stands before p
-// in it: 0 at its beginning.
+// BlockSum adds p to the running checksum of a block. The initial sum is 0.
 func BlockSum(sum uint32, p []byte) uint32 { return crc32.Update(sum, castagnoli, p) }
 
-// Clone returns a table that does not refer to the bytes that it was read from.
+// Clone returns a copy of the table that does not alias the parsed buffer.
 func (t ChunkTable) Clone() ChunkTable {
 	t.sums = bytes.Clone(t.sums)
 	return t
@@ -120,12 +117,12 @@ func CheckChunk(id ContentID, n, size int, b []byte) error {
 	at := ChunkDataAt(size)
 	pathLen := int(binary.LittleEndian.Uint32(b[48:]))
 	if len(b)-at-size != pathLen || crc32.Checksum(b[at+size:], castagnoli) != binary.LittleEndian.Uint32(b[52:]) {
-		return fmt.Errorf("%w: path of a chunk", ErrDamaged)
+		return fmt.Errorf("%w: invalid path in a chunk", ErrDamaged)
 	}
 	return t.Check(0, b[at:at+size])
 }
 
-// ChunkName is the identity of a chunk as its header states it.
+// ChunkName is the identity of a chunk, as stored in its header.
 type ChunkName struct {
 	Extent, Content ContentID
 	Number          int
@@ -133,8 +130,8 @@ type ChunkName struct {
 	PathLen         int // bytes of the path, which follows the data
 }
 
-// ParseChunkName reads the fixed part of a chunk's header without a check: the
-// key that it names must lead to the chunk.
+// ParseChunkName parses the fixed part of a chunk header without verifying its checksum.
+// The caller must check that the resulting key matches the chunk's ID.
 func ParseChunkName(h []byte) (n ChunkName, err error) {
 	if len(h) < ChunkHeader || string(h[:3]) != chunkMagic {
 		return n, fmt.Errorf("%w: not a chunk", ErrDamaged)

@@ -6,42 +6,43 @@ import (
 	"time"
 )
 
-// Timestamp orders everything that is written: nanoseconds since 1970, of
-// which the last three digits tell processes apart instead of the time.
+// Timestamp is a hybrid logical clock value that orders all writes. It counts nanoseconds
+// since 1970, but its last three decimal digits distinguish processes instead of
+// measuring time.
 type Timestamp uint64
 
 // Time returns the timestamp as a time, exact to the microsecond.
 func (t Timestamp) Time() time.Time { return time.Unix(0, int64(t)).UTC() }
 
-// MaxAhead is how far ahead of this machine's clock a timestamp is still
-// followed. Beyond that, one of the clocks is wrong.
+// MaxAhead is the maximum clock skew. A Clock does not observe timestamps that are
+// further ahead of the local wall clock, because one of the two clocks must be wrong.
 const MaxAhead = 10 * time.Minute
 
-// Tags is the number of timestamps in a microsecond. The last three digits tell apart what
-// different processes write.
+// Tags is the number of timestamps in a microsecond. They distinguish the writes of
+// different processes.
 const Tags = 1000
 
-// Stamps is how many timestamps belong to one version of a file. The first is the
-// version's own; the others are newer than it, and older than any other version that is
-// newer.
+// Stamps is the number of consecutive timestamps reserved for one version of a record.
+// The first is the version's own. The rest are for state changes of that version, and are
+// older than any later version.
 const Stamps = 8
 
-// Processes is how many clocks can make a timestamp in the same microsecond.
+// Processes is the number of clocks that can issue distinct timestamps in the same microsecond.
 const Processes = Tags / Stamps / 2
 
-// After returns the last timestamp of the version that t belongs to: newer than
-// the version, and older than every version that is newer.
+// After returns the last timestamp reserved for the version that t belongs to. It is
+// newer than that version and older than every later one.
 func (t Timestamp) After() Timestamp { return t - t%Stamps + Stamps - 1 }
 
-// Step returns the n-th timestamp of the version that t belongs to; n is less
-// than Stamps-1. A change of a version that is not a new version carries such a
-// timestamp: it is newer than the version, and any new version wins over it.
+// Step returns the n-th timestamp reserved for the version that t belongs to; n must be
+// less than Stamps-1. State changes use it, so that they override the version itself but
+// lose to any new version.
 func (t Timestamp) Step(n Timestamp) Timestamp { return t - t%Stamps + n }
 
-// Next returns the timestamp of the version that directly follows the one of t. Whoever
-// brings a version back, or changes it under a condition, writes that: it is older than
-// every write that they have not seen. No clock makes the same one, since clocks have
-// every other slot of a microsecond.
+// Next returns the timestamp of the version that directly follows t. Restores and
+// conditional writes use it, so that they lose to every write that they have not seen. No
+// Clock issues the same timestamp, because clocks use only the even slots of a
+// microsecond.
 func (t Timestamp) Next() Timestamp {
 	next := t.Step(0) + Stamps
 	for slot := next % Tags / Stamps; slot%2 == 0 && slot < 2*Processes; slot = next % Tags / Stamps {
@@ -50,8 +51,8 @@ func (t Timestamp) Next() Timestamp {
 	return next
 }
 
-// Spread returns a pause below limit that differs from one timestamp to the
-// next, so that two writers that met do not meet again. limit must be positive.
+// Spread returns a pseudorandom duration below limit, derived from t, for use as retry
+// jitter. limit must be positive.
 func (t Timestamp) Spread(limit time.Duration) time.Duration {
 	return time.Duration(uint64(t) * 0x9e3779b97f4a7c15 >> 1 % uint64(limit))
 }
@@ -61,26 +62,27 @@ func (t Timestamp) Spread(limit time.Duration) time.Duration {
 // It is safe for concurrent use.
 type Clock struct {
 	now  func() time.Time
-	slot func() Timestamp // below Processes
-	gap  func() Timestamp // in microseconds
+	slot func() Timestamp // returns a slot number below Processes
+	gap  func() Timestamp // returns the step past the last timestamp, in microseconds
 
 	mu   sync.Mutex
 	last Timestamp
 }
 
-// maxGap bounds how far a clock goes ahead of a timestamp that it follows, in microseconds.
+// maxGap limits how far a clock steps past the last timestamp that it issued or observed,
+// in microseconds.
 const maxGap = 16
 
-// NewClock returns a clock on the wall clock now. Its slots are random, and where it follows
-// another clock also the distance: two processes that follow the same timestamp would
-// otherwise make the same next one, and readers would see now one, now the other.
+// NewClock returns a clock based on the wall clock now. It randomizes its slot, and its
+// step past an observed timestamp. Otherwise two processes that observe the same
+// timestamp would issue the same next one, and readers could alternate between their two
+// writes.
 func NewClock(now func() time.Time) *Clock {
 	return &Clock{now: now, slot: func() Timestamp { return rand.N[Timestamp](Processes) }, gap: func() Timestamp { return 1 + rand.N[Timestamp](maxGap) }}
 }
 
-// NewClockOf returns the clock of a process with a number below Processes, for
-// runs that must be repeatable. Two processes with the same number may make the
-// same timestamp.
+// NewClockOf returns a deterministic clock for tests. process must be below Processes.
+// Two clocks with the same number may issue the same timestamp.
 func NewClockOf(now func() time.Time, process int) *Clock {
 	return &Clock{now: now, slot: func() Timestamp { return Timestamp(process) }, gap: func() Timestamp { return 1 }}
 }
@@ -97,9 +99,8 @@ func (c *Clock) Next() Timestamp {
 	return c.last
 }
 
-// Observe makes the clock follow a timestamp that another process wrote. It
-// reports false, and does not follow, when t is more than MaxAhead ahead of the
-// wall clock.
+// Observe advances the clock to a timestamp that another process wrote. If t is more than
+// MaxAhead ahead of the wall clock, it leaves the clock unchanged and returns false.
 func (c *Clock) Observe(t Timestamp) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -8,10 +8,9 @@ import (
 	"pgregory.net/rapid"
 )
 
-// Whatever the wall clocks do and whichever processes talk to each other: a
-// clock never goes back, is never behind a timestamp that it has followed, and
-// two processes never make the same timestamp, nor one that belongs to the
-// other's version.
+// For any wall clocks and any exchange of timestamps, a clock is monotonic and never
+// behind a timestamp that it has observed. Two processes never issue timestamps of the
+// same version.
 func TestClock(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		walls := make([]time.Time, 3)
@@ -68,8 +67,8 @@ func TestClock(t *testing.T) {
 	})
 }
 
-// The version that follows another one directly belongs to nobody else: no clock makes its
-// timestamp. And it is as close as possible, so that a push that was not seen is newer.
+// No clock issues the timestamp that Next returns. It is also as close as possible to its
+// predecessor, so that any unseen push is newer.
 func TestNextVersion(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		micro := rapid.Int64Range(0, 1<<50).Draw(t, "microsecond")
@@ -86,9 +85,9 @@ func TestNextVersion(t *testing.T) {
 	})
 }
 
-// Two registries whose clocks are behind follow the same timestamp, and write the same tag at
-// the same moment.
-func TestClocksThatFollowDoNotMeet(t *testing.T) {
+// Two registries with slow clocks observe the same timestamp, and then write the same tag
+// at the same moment.
+func TestClocksDivergeAfterObserve(t *testing.T) {
 	wall := func() time.Time { return time.Unix(1_700_000_000, 0) }
 	ahead := Timestamp(wall().Add(time.Second).UnixNano())
 	met := 0

@@ -7,14 +7,14 @@ import (
 	"hash/crc32"
 )
 
-// All records have the same frame: four bytes for kind and version, the CRC-32C
-// of the rest, the rest.
+// All records have the same frame: four bytes for the kind and version, the CRC-32C of
+// the body, and the body.
 const frameHeader = 8
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// ErrDamaged means that the bytes are not what was written. Another read or
-// another group may have them.
+// ErrDamaged means that stored bytes are corrupted. A second read, or another group, may
+// return intact data.
 var ErrDamaged = errors.New("damaged record")
 
 // formatVersion is the last byte of each magic.
@@ -34,13 +34,13 @@ func endFrame(b []byte) []byte {
 
 func openFrame(magic string, b []byte) (*fields, error) {
 	if len(b) < frameHeader {
-		return nil, fmt.Errorf("%w: %d bytes", ErrDamaged, len(b))
+		return nil, fmt.Errorf("%w: truncated to %d bytes", ErrDamaged, len(b))
 	}
 	if binary.LittleEndian.Uint32(b[4:]) != crc32.Checksum(b[frameHeader:], castagnoli) {
-		return nil, fmt.Errorf("%w: checksum", ErrDamaged)
+		return nil, fmt.Errorf("%w: checksum mismatch", ErrDamaged)
 	}
 	if string(b[:3]) != magic {
-		return nil, fmt.Errorf("%w: not a record of this kind", ErrDamaged)
+		return nil, fmt.Errorf("%w: unexpected kind of record", ErrDamaged)
 	}
 	if b[3] != formatVersion {
 		return nil, fmt.Errorf("record has format version %d, this program knows %d: use a newer one", b[3], formatVersion)
@@ -48,7 +48,7 @@ func openFrame(magic string, b []byte) (*fields, error) {
 	return &fields{b: b[frameHeader:]}, nil
 }
 
-// fields reads what the append functions wrote. Its error is sticky.
+// fields decodes the varints and byte strings of a record body. Its error is sticky.
 type fields struct {
 	b   []byte
 	bad bool
@@ -89,7 +89,8 @@ func (f *fields) id() (id ContentID) {
 	return id
 }
 
-// count reads a number of items of which each takes at least one byte.
+// count reads the number of items in a sequence. Each item takes at least one byte, which
+// bounds the result.
 func (f *fields) count() int {
 	n := f.uint()
 	if n > uint64(len(f.b)) {
@@ -101,12 +102,12 @@ func (f *fields) count() int {
 
 func (f *fields) err() error {
 	if f.bad || len(f.b) != 0 {
-		return fmt.Errorf("%w: fields", ErrDamaged)
+		return fmt.Errorf("%w: invalid fields", ErrDamaged)
 	}
 	return nil
 }
 
-// appendLength puts the length of a record before it, for a log of records.
+// appendLength prefixes a record with its length, for appending to a log.
 func appendLength(record []byte) []byte {
 	return append(binary.LittleEndian.AppendUint32(make([]byte, 0, 4+len(record)), uint32(len(record))), record...)
 }
@@ -114,11 +115,11 @@ func appendLength(record []byte) []byte {
 // cutLength takes the first record off a log.
 func cutLength(log []byte) (record, rest []byte, err error) {
 	if len(log) < 4 {
-		return nil, nil, fmt.Errorf("%w: %d bytes", ErrDamaged, len(log))
+		return nil, nil, fmt.Errorf("%w: truncated to %d bytes", ErrDamaged, len(log))
 	}
 	n := binary.LittleEndian.Uint32(log)
 	if uint64(n) > uint64(len(log)-4) {
-		return nil, nil, fmt.Errorf("%w: %d of %d bytes", ErrDamaged, len(log)-4, n)
+		return nil, nil, fmt.Errorf("%w: truncated to %d of %d bytes", ErrDamaged, len(log)-4, n)
 	}
 	return log[4 : 4+n], log[4+n:], nil
 }
@@ -128,7 +129,7 @@ func appendBytes[T ~string | ~[]byte](dst []byte, v T) []byte {
 	return append(dst, v...)
 }
 
-// Sound checks a framed record of any kind.
+// Sound reports whether b is a frame of any kind with a valid checksum and a known version.
 func Sound(b []byte) bool {
 	if len(b) < frameHeader {
 		return false

@@ -7,13 +7,12 @@ import (
 	"slices"
 )
 
-// ContentID identifies a content or an extent. It is random and never comes
-// again.
+// ContentID identifies a content or an extent. It is random and never reused.
 type ContentID [16]byte
 
 // NewContentID returns a new random id.
 func NewContentID() (id ContentID) {
-	_, _ = rand.Read(id[:]) // never fails, says its documentation
+	_, _ = rand.Read(id[:]) // crypto/rand.Read never fails
 	return id
 }
 
@@ -23,14 +22,13 @@ func (id ContentID) String() string { return hex.EncodeToString(id[:]) }
 // MaxChunkSize bounds the length of a chunk, in bytes.
 const MaxChunkSize = 16 << 20
 
-// Extent is a run of chunks that one writer wrote: all of the same length but
-// the last. Each writer that adds to a file begins an extent with an id of its
-// own, so that a late request of a dead writer can never overwrite a chunk of
-// a living one.
+// Extent is a sequence of chunks from one writer. All but the last have the same length.
+// Each writer that appends to a file starts an extent with a new ID, so a delayed request
+// of a crashed writer cannot overwrite the chunks of its successor.
 type Extent struct {
 	ID    ContentID
 	Chunk uint32 // bytes in each chunk
-	Size  uint64 // bytes in all
+	Size  uint64 // total bytes
 }
 
 // Chunks returns the number of chunks.
@@ -41,7 +39,7 @@ func (e Extent) Chunks() int {
 	return int((e.Size + uint64(e.Chunk) - 1) / uint64(e.Chunk))
 }
 
-// Content says where the bytes are that do not sit in the record. Its id stays
+// Content locates the bytes of a record that are stored in chunks. Its ID does not change
 // when the content moves to another record.
 type Content struct {
 	ID      ContentID
@@ -59,7 +57,7 @@ func (c *Content) Size() (n uint64) {
 // Empty reports whether there is no extent.
 func (c *Content) Empty() bool { return len(c.Extents) == 0 }
 
-// Equal reports whether both refer to the same bytes in the same place.
+// Equal reports whether c and o have the same extents.
 func (c *Content) Equal(o *Content) bool { return slices.Equal(c.Extents, o.Extents) }
 
 func (c *Content) append(dst []byte) []byte {

@@ -1,9 +1,8 @@
-// Package format is what the layout stores, as bytes: records, chunks, the
-// entries of logs, the notes of the trash, the keys and user flags that they
-// are stored under, and the timestamps that order them.
+// Package format defines the stored encodings of package store: records, chunks, log
+// entries, trash entries, their Elliptics keys and user flags, and the hybrid logical
+// clock that orders them. Every encoding is protected by CRC-32C.
 //
-// It does no I/O, starts no goroutine and knows no groups. Decoded values are
-// copies unless a comment says otherwise, and input of any kind is either
-// decoded or an error: ErrDamaged when the bytes are not what was written, and
-// another error when a newer program wrote them.
+// The package does no I/O and starts no goroutines. Decoded values do not alias their
+// input unless a comment says so. Decoders accept arbitrary input: they return ErrDamaged
+// for corrupted bytes, and a different error for a newer format version.
 package format

@@ -31,7 +31,7 @@ func drawRecord(t *rapid.T) *Record {
 	return r
 }
 
-// What is decoded is what was encoded, and every changed bit is noticed.
+// Records survive a round trip, and every flipped bit is detected.
 func TestRecord(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		r := drawRecord(t)
@@ -52,7 +52,7 @@ func TestRecord(t *testing.T) {
 	})
 }
 
-// A log is read past anything that is no entry, and never past an entry.
+// Reading a log skips invalid bytes, but never a valid entry.
 func TestEntriesBetweenDamage(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var log []byte
@@ -84,8 +84,8 @@ func TestEntriesBetweenDamage(t *testing.T) {
 	})
 }
 
-// Copies of a log that hold the same entries in different orders mean the same,
-// and one that lacks some means the same after it got what Lacks lists.
+// The order of entries does not affect the state of a log, and appending the result of
+// Lacks makes two replicas agree.
 func TestLogsMerge(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var states [2]LogState
@@ -131,7 +131,7 @@ func requireSameListing(t *rapid.T, want, got *LogState) {
 	}
 }
 
-// Whatever a group returns, it is an error or it is what Encode would write.
+// Any input either fails to decode, or is the encoding of the decoded value.
 func FuzzDecode(f *testing.F) {
 	r := Record{State: StateOpen, Timestamp: 7, Name: "/a", Inline: []byte("x"), Attrs: map[string][]byte{"k": {1}}, Content: Content{Extents: []Extent{{Chunk: 1, Size: 2}}}}
 	e := TrashEntry{Timestamp: 7, Paths: []string{"/a"}, Tombstone: "/a", Content: r.Content}

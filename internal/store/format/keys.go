@@ -5,21 +5,19 @@ import (
 	"strings"
 )
 
-// Paths begin with a slash and the ids of chunks are hexadecimal, so the key
-// spaces cannot meet, nor can they meet the keys of the Python driver, which
-// begin with "images/" or "repositories/".
+// The prefixes of keys cannot collide with each other, or with the keys of the Python
+// driver, which begin with "images/" or "repositories/".
 const (
 	chunkPrefix = "chunk:"
 	// CursorKey is the key of the record that says how far the trash was
 	// emptied.
 	CursorKey = "reaping:"
-	// ProbeKey is read to learn whether a group answers. It need not exist.
+	// ProbeKey is read to check whether a group is reachable. It need not exist.
 	ProbeKey = "dir:/"
 )
 
-// RecordKey returns the key of the record with a name. That of a file is its
-// path, which begins with a slash; every other name is the key of an unlisted
-// record.
+// RecordKey returns the key of the named record. Names that begin with a slash are file
+// paths and get a prefix. Any other name is its own key.
 func RecordKey(name string) string {
 	if Unlisted(name) {
 		return name
@@ -27,7 +25,7 @@ func RecordKey(name string) string {
 	return "file:" + name
 }
 
-// Unlisted reports whether the record with a name is in no directory.
+// Unlisted reports whether the named record is outside the directory tree, that is, not a file.
 func Unlisted(name string) bool { return !strings.HasPrefix(name, "/") }
 
 // RecordFlags returns the user flags of the record with a name.
@@ -52,11 +50,11 @@ func ChunkKey(extent ContentID, n int) string {
 	return chunkPrefix + extent.String() + ":" + strconv.Itoa(n)
 }
 
-// IsChunk reports whether a key is that of content, and not of a small record
-// about it, for a store that treats them differently.
+// IsChunk reports whether key is the key of a chunk. Backends use it to handle bulk data
+// differently from metadata.
 func IsChunk(key string) bool { return strings.HasPrefix(key, chunkPrefix) }
 
-// KeyKind is what a key names: the word before its first colon, as in "chunk".
+// KeyKind returns the part of key before the first colon, such as "chunk".
 func KeyKind(key string) string {
 	kind, _, _ := strings.Cut(key, ":")
 	return kind

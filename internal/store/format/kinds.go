@@ -13,10 +13,10 @@ const (
 	FlagsUnlisted        = flagsMagic | 7
 	FlagsList            = flagsMagic | 8
 	FlagsBallot          = flagsMagic | 9
-	// FlagsRoutes is the note on every node of a group of the routes that were
-	// seen there, and FlagsMoved is what is left, empty, of a record that was
-	// moved to another node of its group, or given up. Neither is a record of what is stored:
-	// RecordKindOf does not know them.
+	// FlagsRoutes marks the record on each node that logs the routes seen there.
+	// FlagsMoved marks the empty tombstone of a record that was moved to another node of
+	// its group, or discarded. Both are internal to the groups backend, so RecordKindOf
+	// returns RecordForeign for them.
 	FlagsRoutes = flagsMagic | 0x81
 	FlagsMoved  = flagsMagic | 0x82
 )
@@ -43,8 +43,8 @@ func (k RecordKind) String() string {
 	return [...]string{"foreign record", "file record", "chunk", "directory log", "trash log", "owner record", "trash cursor", "unlisted record", "list", "ballot"}[k]
 }
 
-// RecordKindOf returns the kind that user flags stand for; RecordForeign if
-// they are not of this package.
+// RecordKindOf returns the kind that user flags encode, or RecordForeign if this package
+// did not define them.
 func RecordKindOf(flags uint64) RecordKind {
 	if flags&^0xff != flagsMagic || flags&0xff > uint64(RecordBallot) {
 		return RecordForeign
@@ -52,8 +52,8 @@ func RecordKindOf(flags uint64) RecordKind {
 	return RecordKind(flags & 0xff)
 }
 
-// IsLog reports whether user flags are those of a log, of which the copies are
-// merged, and not those of a record, of which the newest counts.
+// IsLog reports whether user flags denote a log. Replicas of a log are merged, whereas
+// the newest replica of any other record wins.
 func IsLog(flags uint64) bool {
 	switch RecordKindOf(flags) {
 	case RecordDir, RecordTrash, RecordOwner, RecordList:

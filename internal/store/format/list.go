@@ -2,19 +2,19 @@ package format
 
 import "encoding/binary"
 
-// A list is a log of names to which entries are only ever appended; the newest
-// entry of a name wins, and of two with the same timestamp the one that drops.
-// Replicas may hold the entries in different orders and mean the same.
+// A list is an append-only log of names that implements a last-writer-wins element set.
+// The newest entry for a name wins, and a drop wins a tie. The order of entries therefore
+// does not matter.
 //
-// An entry is framed as one byte 0xE2, the length of the body (u16), the CRC-32C
-// of the body (u32), and the body: type, timestamp, the length of the name, the
-// name, and for ADD the size and the note.
+// An entry is framed as the byte 0xE2, the length of the body (u16), the CRC-32C of the
+// body (u32), and the body. The body holds the type, the timestamp, and the
+// length-prefixed name; ListAdd also has the size and the note.
 const (
 	listMagic    = 0xE2
 	maxListEntry = 4096
-	// MaxListFrame bounds what an entry takes in a log, in bytes.
+	// MaxListFrame is the maximum encoded length of an entry, in bytes.
 	MaxListFrame = maxListEntry + entryHeader
-	// MaxNote bounds the note of an entry, in bytes. A longer one is cut.
+	// MaxNote is the maximum length of an entry's note, in bytes. Longer notes are truncated.
 	MaxNote = 512
 )
 
@@ -23,13 +23,13 @@ type ListType uint8
 
 // The types of entries.
 const (
-	// ListName identifies the list: its name is that of the list. It comes
-	// before every entry that may be the first.
+	// ListName holds the name of the list itself. It is written before any entry that
+	// might be the first in a replica.
 	ListName ListType = 1
 	ListAdd  ListType = 2
 	ListDrop ListType = 3
-	// ListFence announces a removal: an addition with a timestamp at or below
-	// it starts over. It hides nothing.
+	// ListFence announces a removal. A writer whose addition is not newer than the fence
+	// must retry. The fence itself hides no entries.
 	ListFence ListType = 4
 )
 
@@ -38,21 +38,21 @@ type ListEntry struct {
 	Type      ListType
 	Timestamp Timestamp
 	Name      string
-	Size      uint64 // of an ADD: a number that its writer stores with it, such as bytes
-	Note      []byte // of an ADD: bytes that its writer stores with it, such as a media type
+	Size      uint64 // ListAdd only: a number for the caller's use, such as a size in bytes
+	Note      []byte // ListAdd only: a value for the caller's use, such as a media type
 }
 
-// Add returns the entry by which a name joins at ts.
+// Add returns an entry that adds name at ts.
 func Add(name string, ts Timestamp) ListEntry {
 	return ListEntry{Type: ListAdd, Timestamp: ts, Name: name}
 }
 
-// Drop returns the entry by which a name leaves at ts.
+// Drop returns an entry that removes name at ts.
 func Drop(name string, ts Timestamp) ListEntry {
 	return ListEntry{Type: ListDrop, Timestamp: ts, Name: name}
 }
 
-// Dropped reports whether the name has left.
+// Dropped reports whether e is a tombstone.
 func (e *ListEntry) Dropped() bool { return e.Type == ListDrop }
 
 // Wins reports whether e replaces old, an entry of the same name.
@@ -81,8 +81,8 @@ func (e *ListEntry) Append(dst []byte) []byte {
 	return endEntry(dst, start)
 }
 
-// nextListEntry reads the frame at the start of b. n is its length, 0 when
-// there is no good frame here.
+// nextListEntry decodes the frame at the start of b. n is its length, or 0 if there is no
+// valid frame.
 func nextListEntry(b []byte) (e ListEntry, n int) {
 	body := entryBody(b, listMagic, maxListEntry)
 	if body == nil {
@@ -104,26 +104,25 @@ func nextListEntry(b []byte) (e ListEntry, n int) {
 	return e, entryHeader + len(body)
 }
 
-// EachListEntry calls f for every good entry of b with its frame. It returns
-// how much of b was used up, which is the end of an entry, and whether bytes
-// between entries were no entry, so that an entry may be lost.
+// EachListEntry calls f with every valid entry in b and its frame. It returns the end
+// offset of the last entry, and whether there were invalid bytes between entries, in
+// which case an entry may be lost.
 func EachListEntry(b []byte, f func(e ListEntry, frame []byte)) (used int, damaged bool) {
 	return eachEntry(b, nextListEntry, f)
 }
 
-// ListOwner returns the name of the list whose log b is; empty if no entry of b
-// names it.
+// ListOwner returns the list's own name from its log b, or "" if no entry holds it.
 func ListOwner(b []byte) (name string) {
 	EachListEntry(b, func(e ListEntry, _ []byte) {
-		if e.Type == ListName && e.Name != "" { // a union ends with one that names nothing
+		if e.Type == ListName && e.Name != "" { // Union appends an entry with an empty name
 			name = e.Name
 		}
 	})
 	return name
 }
 
-// CompactedList returns a log without the entries for which it has a newer one,
-// duplicates, and those of dropped names if forget agrees.
+// CompactedList returns the log without superseded and duplicate entries. It also omits
+// the tombstones of names for which forget returns true.
 func CompactedList(log []byte, forget func(name string, gone Timestamp) bool) (kept []byte) {
 	newest := make(map[string]ListEntry)
 	EachListEntry(log, func(e ListEntry, _ []byte) {
@@ -146,7 +145,7 @@ func CompactedList(log []byte, forget func(name string, gone Timestamp) bool) (k
 	return kept
 }
 
-// listKey differs for entries that must not replace each other.
+// listKey returns the key under which entries supersede each other.
 func listKey(e *ListEntry) string {
 	switch e.Type {
 	case ListName:

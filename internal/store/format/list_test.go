@@ -61,7 +61,7 @@ func TestDamagedListEntry(t *testing.T) {
 	})
 }
 
-// A compacted list means what the whole one meant.
+// Compaction does not change the state of a list.
 func TestCompactedListMeansTheSame(t *testing.T) {
 	state := func(b []byte) map[string]ListEntry {
 		newest := make(map[string]ListEntry)

@@ -6,7 +6,7 @@ import (
 	"hash/crc32"
 )
 
-// Kind is what a name in a directory stands for.
+// Kind is the type of a directory entry.
 type Kind uint8
 
 // The kinds of names.
@@ -22,26 +22,27 @@ type EntryType uint8
 // The entries of a directory's log. A name's state is its newest LINK or
 // UNLINK (a tie: UNLINK); a CLEAR hides every file whose LINK is not newer.
 const (
-	EntryLink   EntryType = 1 // the name exists; comes before its record
-	EntryUnlink EntryType = 2 // the name is gone; comes after its tombstone
-	// EntryFence begins the deletion of the directory. A creation with a
-	// timestamp at or below it starts over; a newer one links the directory in
-	// its parent again. It hides nothing.
+	EntryLink   EntryType = 1 // the name exists; written before its record
+	EntryUnlink EntryType = 2 // the name was deleted; written after its tombstone
+	// EntryFence begins the deletion of the directory. A concurrent creation that is not
+	// newer than the fence must retry, and a newer one links the directory in its parent
+	// again. The fence itself hides no entries.
 	EntryFence EntryType = 3
-	// EntryClear ends the deletion: all files at or below it have tombstones.
+	// EntryClear completes the deletion: every file that is not newer than this entry has
+	// a tombstone.
 	EntryClear EntryType = 4
 	// EntryUp says that the directory was linked in its parent at this time.
 	// Its name is the directory's path, which identifies the log.
 	EntryUp EntryType = 5
 )
 
-// maxName bounds a path's component, in bytes.
+// maxName is the maximum length of a path component, in bytes.
 const maxName = 1024
 
-// An entry is framed as one byte 0xE1, the length of the body (u16), the
-// CRC-32C of the body (u32), and the body: type, timestamp, and for LINK the
-// kind, size and name, for UNLINK the name, for UP the path if it is short
-// enough. A reader that meets something else continues at the next good frame.
+// An entry is framed as the byte 0xE1, the length of the body (u16), the CRC-32C of the
+// body (u32), and the body. The body holds the type and the timestamp. LINK adds the
+// kind, size, and name; UNLINK adds the name; and UP adds the path if it is short enough.
+// Readers skip invalid bytes up to the next valid frame.
 const (
 	entryMagic  = 0xE1
 	entryHeader = 7
@@ -52,9 +53,9 @@ const (
 type LogEntry struct {
 	Type      EntryType
 	Timestamp Timestamp
-	Kind      Kind   // of a LINK
-	Size      uint64 // of a LINK: bytes in the file
-	Name      string // of a LINK or UNLINK; of an UP the directory's path
+	Kind      Kind   // LINK only
+	Size      uint64 // LINK only: size of the file in bytes
+	Name      string // the name for LINK and UNLINK; the directory's path for UP
 }
 
 // Append adds the entry's frame to dst.
@@ -81,8 +82,8 @@ func endEntry(dst []byte, start int) []byte {
 	return dst
 }
 
-// entryBody returns the body of the entry at the start of b; nil when there is no good one
-// here. most limits its length.
+// entryBody returns the body of the entry at the start of b, or nil if the entry is
+// invalid or longer than most bytes.
 func entryBody(b []byte, magic byte, most int) []byte {
 	if len(b) < entryHeader || b[0] != magic {
 		return nil
@@ -98,8 +99,9 @@ func entryBody(b []byte, magic byte, most int) []byte {
 	return body
 }
 
-// eachEntry calls f for everything in b that next finds, with its frame, and skips what is
-// between. It returns where the last one ends, and whether there was something between them.
+// eachEntry calls f with every entry that next decodes from b, and skips invalid bytes.
+// It returns the end offset of the last entry, and whether it skipped bytes before that
+// offset.
 func eachEntry[E any](b []byte, next func(b []byte) (e E, n int), f func(e E, frame []byte)) (used int, damaged bool) {
 	for pos := 0; pos < len(b); {
 		e, n := next(b[pos:])
@@ -115,8 +117,8 @@ func eachEntry[E any](b []byte, next func(b []byte) (e E, n int), f func(e E, fr
 	return used, damaged
 }
 
-// nextEntry reads the frame at the start of b. n is its length, 0 when there
-// is no good frame here.
+// nextEntry decodes the frame at the start of b. n is its length, or 0 if there is no
+// valid frame.
 func nextEntry(b []byte) (e LogEntry, n int) {
 	body := entryBody(b, entryMagic, maxEntry)
 	if body == nil {
@@ -146,10 +148,9 @@ func nextEntry(b []byte) (e LogEntry, n int) {
 	return e, n
 }
 
-// EachEntry calls f for every good entry in b with its frame, a part of b, and
-// skips what is between them. It returns how much of b was used up: always up
-// to the end of an entry, so that a part of an entry at the end of b is left.
-// damaged reports whether something else stands between entries.
+// EachEntry calls f with every valid entry in b and its frame, which aliases b. used is
+// the end offset of the last entry, so it excludes a partial entry at the end of b.
+// damaged reports whether there were invalid bytes between entries.
 func EachEntry(b []byte, f func(e LogEntry, frame []byte)) (used int, damaged bool) {
 	return eachEntry(b, nextEntry, f)
 }
@@ -160,7 +161,7 @@ type NameState struct {
 	Kind      Kind
 	Unlinked  bool
 	Size      uint64
-	// What this entry's LINK replaced, if it replaced something visible.
+	// PrevKind and PrevSize describe the visible entry that this LINK replaced, if any.
 	PrevKind Kind
 	PrevSize uint64
 }
@@ -168,11 +169,11 @@ type NameState struct {
 // LogState is the state of a directory that its log describes. The zero value is
 // that of an empty log.
 type LogState struct {
-	Path             string // of the directory; Lacks needs it
+	Path             string // path of the directory; required by Lacks
 	Names            map[string]NameState
-	Fence, Clear, Up Timestamp // of the newest such entry; 0: none
-	newest           Timestamp // of all entries
-	bytes            int       // of all names
+	Fence, Clear, Up Timestamp // timestamp of the newest entry of each type, or 0
+	newest           Timestamp // newest timestamp of all entries
+	bytes            int       // total length of all names
 }
 
 // Visible reports whether a name with state e is listed.
@@ -205,7 +206,8 @@ func (e LogEntry) Wins(old NameState) bool {
 	return e.Kind < old.Kind || e.Kind == old.Kind && e.Size > old.Size
 }
 
-// UpEntry returns the entry for the link at ts of the directory at path.
+// UpEntry returns the entry that records that the directory at path was linked in its
+// parent at ts.
 func UpEntry(path string, ts Timestamp) LogEntry {
 	e := LogEntry{Type: EntryUp, Timestamp: ts}
 	if len(path) <= maxName {
@@ -214,8 +216,8 @@ func UpEntry(path string, ts Timestamp) LogEntry {
 	return e
 }
 
-// Add adds the entries of a part of a log. It returns what EachEntry does, and the frame of
-// the last entry.
+// Add applies the entries in a part of a log. It returns the results of EachEntry and the
+// frame of the last entry.
 func (s *LogState) Add(part []byte) (used int, last []byte, damaged bool) {
 	used, damaged = EachEntry(part, func(e LogEntry, frame []byte) {
 		s.Apply(e)
@@ -264,15 +266,15 @@ func (e NameState) Entry(name string) LogEntry {
 	return l
 }
 
-// CheckName reports what is wrong with a component of a path.
+// CheckName returns an error if name is empty or too long for a path component.
 func CheckName(name string) error {
 	if name == "" || len(name) > maxName {
-		return fmt.Errorf("name of %d bytes, 1 to %d expected", len(name), maxName)
+		return fmt.Errorf("the name has %d bytes, but must have 1 to %d", len(name), maxName)
 	}
 	return nil
 }
 
-// Lacks returns the entries that s lacks to describe the directory as m does.
+// Lacks returns the encoded entries that must be added to s for it to include m.
 func (s *LogState) Lacks(m *LogState) (b []byte) {
 	if s.Up < m.Up {
 		up := UpEntry(s.Path, m.Up)
@@ -293,8 +295,8 @@ func (s *LogState) Lacks(m *LogState) (b []byte) {
 	return b
 }
 
-// Compacted returns the log without repetitions, without entries that newer ones have replaced,
-// and without those of removed names if forget agrees.
+// Compacted returns the log without superseded and duplicate entries. It also omits the
+// UNLINK entries of names for which forget returns true.
 func (s *LogState) Compacted(log []byte, forget func(name string, gone Timestamp) bool) (kept []byte) {
 	seen := make(map[string]bool)
 	EachEntry(log, func(e LogEntry, frame []byte) {
@@ -318,8 +320,7 @@ func (s *LogState) Compacted(log []byte, forget func(name string, gone Timestamp
 	return kept
 }
 
-// LogOwner returns the path of the directory whose log b is; empty if no entry
-// of b names it.
+// LogOwner returns the directory's own path from its log b, or "" if no entry holds it.
 func LogOwner(b []byte) (path string) {
 	EachEntry(b, func(e LogEntry, _ []byte) {
 		if e.Type == EntryUp && e.Name != "" {

@@ -8,22 +8,21 @@ import (
 
 const (
 	ownerMagic = "ERo"
-	// adoptedMagic begins an entry with Owners.Adopted.
+	// adoptedMagic marks an entry that has Owners.Adopted set.
 	adoptedMagic = "ERa"
 )
 
-// Owners are the names of the records that may refer to a content, besides the
-// one for which it was written. Each Move adds its own to the content's owner
-// log; since logs are only appended to, two Moves at the same time do not lose
-// each other's.
+// Owners lists the records that may reference a content, in addition to the record that
+// it was written for. Each Move appends its paths to the content's owner log, so
+// concurrent Moves cannot overwrite each other's entries.
 type Owners struct {
 	ID        ContentID
-	Timestamp Timestamp // of the newest
-	Paths     []string  // in the order of the Moves, each from where before to where
-	// Adopted is set when a record that is no file has taken the content of a file
-	// over. The first versions look for files alone when they collect garbage, and
-	// would remove the content. They cannot read such an entry, take the log for
-	// damaged, and keep what it is about.
+	Timestamp Timestamp // timestamp of the newest entry
+	Paths     []string  // in the order of the Moves, each source before its destination
+	// Adopted is set when a record outside the directory tree has taken over the content
+	// of a file. Garbage collection in the first versions checks only files, and would
+	// remove that content. Those versions cannot decode an adopted entry, so they treat
+	// the log as corrupted and keep the content.
 	Adopted bool
 }
 
@@ -43,7 +42,7 @@ func (o *Owners) Encode() []byte {
 	return appendLength(endFrame(b))
 }
 
-// Add merges what another entry or another copy of the log says.
+// Add merges another entry, or another replica of the log, into o.
 func (o *Owners) Add(more Owners) {
 	o.Timestamp = max(o.Timestamp, more.Timestamp)
 	o.Adopted = o.Adopted || more.Adopted
@@ -54,8 +53,8 @@ func (o *Owners) Add(more Owners) {
 	}
 }
 
-// DecodeOwners reads an owner log. A log with a damaged entry is an error as a
-// whole: that entry may have named the owner that matters.
+// DecodeOwners decodes an owner log. Any corrupted entry fails the entire log, because
+// that entry may have named the only remaining owner.
 func DecodeOwners(b []byte) (o Owners, err error) {
 	for len(b) > 0 {
 		var one Owners

@@ -8,10 +8,9 @@ import (
 	"sort"
 )
 
-// InlineLimit is how much content sits in the record itself, in bytes: links,
-// tags, most manifests and configurations then cost one read. It is part of the
-// format: a directory entry of at most this size promises a record without
-// chunks.
+// InlineLimit is the maximum content stored in the record itself, in bytes. Links, tags,
+// and most manifests and configurations fit, and so cost one read. The limit is part of
+// the format: a directory entry of at most this size implies a record without chunks.
 const InlineLimit = 64 << 10
 
 const fileMagic = "ERf"
@@ -24,31 +23,29 @@ const (
 	StateFile      State = 1 // committed, readable
 	StateOpen      State = 2 // being written; resumable, not readable
 	StateTombstone State = 3 // deleted
-	// StateQuarantined is that of a committed record with content that is lost,
-	// at least in part, in every group. It counts as missing until it is
-	// written again.
+	// StateQuarantined marks a committed record that has lost part of its content in
+	// every group. It counts as missing until it is written again.
 	StateQuarantined State = 4
-	// The states of an unlisted record that is on its way out: see package
-	// images.
+	// These are the stages of deleting an unlisted record: see package images.
 	StateCondemned State = 5
 	StateDeleting  State = 6
 	StateDeleted   State = 7
 )
 
-// Record is the record of a path. The nil Record is one that does not exist.
+// Record is the stored state of one name. A nil Record does not exist. The encoding is:
 //
-//	uvarint state, timestamp, modification time (ns since 1970)
-//	bytes   path
-//	content id, extents {id, chunk size, size}
-//	bytes   inline: the content behind the extents
-//	count   attributes {bytes name, bytes value}
+//	uvarint  state, timestamp, modification time (ns since 1970)
+//	bytes    path
+//	content  id, extents {id, chunk size, size}
+//	bytes    inline: the content that follows the extents
+//	count    attributes {bytes name, bytes value}
 type Record struct {
 	State     State
-	Timestamp Timestamp // of the write: the newest record wins
-	Mtime     Timestamp // of the content
-	Name      string    // the path: guards against the record of another key
+	Timestamp Timestamp // version; the newest record wins
+	Mtime     Timestamp // modification time of the content
+	Name      string    // detects a record stored under the wrong key
 	Content   Content
-	Inline    []byte // the content behind that of Content
+	Inline    []byte // the tail of the content, which follows the extents
 	Attrs     map[string][]byte
 }
 
@@ -78,8 +75,8 @@ func (r *Record) Encode() []byte {
 	return endFrame(b)
 }
 
-// DecodeRecord reads the record with a name, or with any name if that is empty.
-// The result keeps no reference to b.
+// DecodeRecord decodes a record. Unless name is empty, a record with a different name is
+// ErrDamaged. The result does not alias b.
 func DecodeRecord(name string, b []byte) (*Record, error) {
 	f, err := openFrame(fileMagic, b)
 	if err != nil {
@@ -112,23 +109,22 @@ func DecodeRecord(name string, b []byte) (*Record, error) {
 		return nil, fmt.Errorf("%w: it belongs to %q", ErrDamaged, r.Name)
 	}
 	if r.State < StateFile || r.State > StateDeleted {
-		return nil, fmt.Errorf("%w: state %d", ErrDamaged, r.State)
+		return nil, fmt.Errorf("%w: unknown state %d", ErrDamaged, r.State)
 	}
 	return r, nil
 }
 
-// Alive reports whether the record exists and is no tombstone.
+// Alive reports whether the record exists and is not a tombstone.
 func (r *Record) Alive() bool { return r != nil && r.State != StateTombstone }
 
-// Unknown reports whether r stands for a record of which no group has a
-// readable copy.
+// Unknown reports whether r is the placeholder for a record that is unreadable in every group.
 func (r *Record) Unknown() bool { return r != nil && r.State == StateQuarantined && r.Timestamp == 0 }
 
-// Changed returns when the record was last changed. Its timestamp alone does not say that: a
-// version that follows another one directly has an old one.
+// Changed returns the time of the last change. Timestamp alone can be much older, because
+// conditional writes use Timestamp.Next.
 func (r *Record) Changed() Timestamp { return max(r.Timestamp, r.Mtime) }
 
-// Kind returns what the record's name is listed as.
+// Kind returns the kind of the record's directory entry.
 func (r *Record) Kind() Kind {
 	if r.State == StateOpen {
 		return KindOpen
@@ -136,7 +132,7 @@ func (r *Record) Kind() Kind {
 	return KindFile
 }
 
-// Same reports whether two records differ in nothing but their timestamps.
+// Same reports whether r and o are equal except for their Timestamp fields.
 func (r *Record) Same(o *Record) bool {
 	a, b := *r, *o
 	a.Timestamp, b.Timestamp = 0, 0

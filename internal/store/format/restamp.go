@@ -2,8 +2,8 @@ package format
 
 import "slices"
 
-// Timestamps calls f for every timestamp in the value of a record or log of a
-// kind. It skips what cannot be read.
+// Timestamps calls f for every timestamp in an encoded record or log of the given kind.
+// It skips corrupted parts.
 func Timestamps(kind RecordKind, value []byte, f func(Timestamp)) {
 	switch kind {
 	case RecordFile, RecordUnlisted:
@@ -39,9 +39,9 @@ func Timestamps(kind RecordKind, value []byte, f func(Timestamp)) {
 	}
 }
 
-// Restamp returns the value of a record or log of a kind with every timestamp
-// replaced by what now returns for it. All else stays, even damage. name, if
-// not "", is the new name of a list.
+// Restamp returns a copy of an encoded record or log in which every timestamp t is
+// replaced by now(t). Corrupted parts of directory logs and lists are preserved. If list
+// is not empty, it becomes the new name of a list.
 func Restamp(kind RecordKind, value []byte, list string, now func(Timestamp) Timestamp) ([]byte, error) {
 	switch kind {
 	case RecordFile, RecordUnlisted:
@@ -103,10 +103,11 @@ func Restamp(kind RecordKind, value []byte, list string, now func(Timestamp) Tim
 // stamper copies a log with some of its frames replaced.
 type stamper struct {
 	from, to []byte
-	done     int // of from
+	done     int // number of bytes of from that were processed
 }
 
-// replace takes frame, a part of from behind those before, for another one.
+// replace substitutes by for frame, which must be a subslice of s.from that follows all
+// earlier frames.
 func (s *stamper) replace(frame, by []byte) {
 	at := cap(s.from) - cap(frame)
 	s.to = append(append(s.to, s.from[s.done:at]...), by...)

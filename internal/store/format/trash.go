@@ -10,22 +10,23 @@ import (
 
 const trashMagic = "ERt"
 
-// TrashEntry is a note in a trash log.
+// TrashEntry is an entry of a trash log.
 type TrashEntry struct {
 	Timestamp Timestamp
 	Content   Content
-	// Paths are those whose record may still need the content: the one it was
-	// thrown away from, and those that the owner record names.
+	// Paths names the records that may still reference the content, in addition to those
+	// in its owner log.
 	Paths []string
-	// Tombstone is a path whose tombstone can go as well.
+	// Tombstone is the path of a tombstone to remove as well, or "".
 	Tombstone string
 	// Unneeded is set if no record needed the content a grace period ago.
 	Unneeded bool
-	// Removed is set for content that is removed when this is written: what comes
-	// late is removed again. Earlier versions read it as Unneeded.
+	// Removed is set for content that was removed immediately. The entry then only cleans
+	// up after delayed writes. Earlier versions read it as Unneeded.
 	Removed bool
-	// Sent is set for content that was not thrown away, and is when it was about
-	// to be sent: its writer may have died before a record named it.
+	// Sent is set if the entry is a writer's intent instead of a deletion, and is the
+	// time of that intent. It lets the trash remove the chunks if the writer crashes
+	// before it writes the record.
 	Sent Timestamp
 }
 
@@ -69,8 +70,8 @@ func decodeTrash(b []byte) (e TrashEntry, err error) {
 	return e, f.err()
 }
 
-// EachTrash calls f for every good entry of a trash log and skips damaged ones:
-// they leave garbage, and lose no data.
+// EachTrash calls f for every valid entry of a trash log. Skipping a corrupted entry
+// leaks space, but loses no data.
 func EachTrash(b []byte, f func(TrashEntry)) {
 	for pos := 0; pos+4+frameHeader <= len(b); {
 		n := int(binary.LittleEndian.Uint32(b[pos:]))
@@ -91,15 +92,14 @@ func EachTrash(b []byte, f func(TrashEntry)) {
 
 const hour = Timestamp(timescale.Hour)
 
-// TrashHour returns the hour, counted since 1970, whose trash log has the notes
-// of a time.
+// TrashHour returns the number of the trash log for ts, in hours since 1970.
 func TrashHour(ts Timestamp) int64 { return int64(ts / hour) }
 
 // StartOfHour returns when an hour since 1970 begins.
 func StartOfHour(n int64) time.Time { return Timestamp(n * int64(hour)).Time() }
 
-// FirstHour returns the first hour that can have a note, at a given hour: that of
-// timescale.Epoch. By a clock that is not set yet, it is 40 days ago.
+// FirstHour returns the earliest hour that can have a trash log: that of timescale.Epoch,
+// or 40 days before now if that is earlier, as with a clock that is not set.
 func FirstHour(now int64) int64 {
 	return min(TrashHour(Timestamp(timescale.Epoch.UnixNano())), now-40*24)
 }
@@ -112,7 +112,7 @@ func EncodeCursor(hour int64) []byte {
 	return endFrame(binary.AppendUvarint(beginFrame(cursorMagic), uint64(hour)))
 }
 
-// DecodeCursor reads what EncodeCursor made.
+// DecodeCursor decodes the result of EncodeCursor.
 func DecodeCursor(b []byte) (hour int64, err error) {
 	f, err := openFrame(cursorMagic, b)
 	if err != nil {

@@ -2,9 +2,9 @@ package format
 
 import "errors"
 
-// Frames returns the entries of a log as they are stored, and whether the whole
-// log consists of them. flags are the log's user flags.
-func Frames(flags uint64, log []byte) (frames [][]byte, sound bool) {
+// Frames splits a log into its encoded entries, and reports whether the log has no
+// invalid bytes. flags are the log's user flags.
+func Frames(flags uint64, log []byte) (frames [][]byte, intact bool) {
 	used, damaged := 0, false
 	each := func(frame []byte) { frames = append(frames, frame) }
 	switch RecordKindOf(flags) {
@@ -12,7 +12,7 @@ func Frames(flags uint64, log []byte) (frames [][]byte, sound bool) {
 		used, damaged = EachEntry(log, func(_ LogEntry, frame []byte) { each(frame) })
 	case RecordList:
 		used, damaged = EachListEntry(log, func(_ ListEntry, frame []byte) { each(frame) })
-	default: // framed by their length
+	default: // length-prefixed records
 		for rest := log; len(rest) > 0; {
 			frame, more, err := cutLength(rest)
 			if err != nil || !Sound(frame) {
@@ -27,15 +27,14 @@ func Frames(flags uint64, log []byte) (frames [][]byte, sound bool) {
 	return frames, used == len(log) && !damaged
 }
 
-// Lacking returns what must be appended to a copy of a log so that it holds all
-// that another one holds: the entries that it lacks. From a damaged copy
-// everything is returned, even the damage: what stood there is not known, and
-// that must not be forgotten.
+// Lacking returns the entries of other that are missing from have, ready to append. If
+// other is corrupted, Lacking returns all of it, including the invalid bytes, so that
+// readers still learn that entries may be lost.
 func Lacking(flags uint64, have, other []byte) (b []byte) {
-	frames, sound := Frames(flags, other)
-	if !sound {
+	frames, intact := Frames(flags, other)
+	if !intact {
 		if len(have) >= len(other) && string(have[len(have)-len(other):]) == string(other) {
-			return nil // appended before
+			return nil // already appended
 		}
 		return other
 	}
@@ -53,12 +52,12 @@ func Lacking(flags uint64, have, other []byte) (b []byte) {
 	return b
 }
 
-// Union returns what several copies of one log hold together.
+// Union merges several replicas of one log.
 //
-// A reader remembers how far it has read, and the last entry before that. What
-// it remembers of a union must never be taken for a position in a single copy.
-// So a union of entries that a reader remembers ends with an entry that no copy
-// has. Its timestamp is 0, and every reader passes over it.
+// Readers cache their offset and the last entry before it. An offset in a union must
+// never be mistaken for an offset in a single replica. The union of a directory log or
+// list therefore ends with a sentinel entry that no replica has. Its timestamp is 0, so
+// it has no effect.
 func Union(flags uint64, copies ...[]byte) []byte {
 	var all []byte
 	for _, c := range copies {
@@ -73,8 +72,8 @@ func Union(flags uint64, copies ...[]byte) []byte {
 	return all
 }
 
-// Damaged reports whether a record that its user flags call a chunk or a record
-// is not what was written. It returns false for other kinds.
+// Damaged reports whether b is a corrupted record or chunk. It returns false if the user
+// flags denote any other kind.
 func Damaged(flags uint64, b []byte) bool {
 	switch RecordKindOf(flags) {
 	case RecordFile, RecordUnlisted:

@@ -10,8 +10,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// copyOf is a log of one of the four kinds, with random entries of a small
-// number, so that copies share some.
+// copyOf returns a log of random entries. They come from a small set, so that different
+// logs overlap.
 func copyOf(r *rand.Rand, flags uint64) (log []byte) {
 	for range r.IntN(8) {
 		n := r.IntN(12)
@@ -42,8 +42,8 @@ func frames(flags uint64, log []byte) map[string]bool {
 	return set
 }
 
-// A copy that gets what it lacks of another one says all that both said, and
-// then lacks nothing, however often copies are merged.
+// After the result of Lacking is appended, a replica holds the entries of both and lacks
+// nothing, however often replicas are merged.
 func TestLacking(t *testing.T) {
 	for seed := range uint64(2000) {
 		r := rand.New(rand.NewPCG(seed, 1))
@@ -71,9 +71,8 @@ func TestLacking(t *testing.T) {
 	}
 }
 
-// A union ends with an entry that is in no copy, so that no reader takes a
-// position in one for a position in the other. To every reader it says the same
-// as its copies.
+// A union has the same state as its replicas together. It ends with an entry that no
+// replica has, so that readers do not confuse their offsets.
 func TestUnionSaysWhatItsCopiesSay(t *testing.T) {
 	timestamps := func(kind format.RecordKind, log []byte) map[format.Timestamp]bool {
 		set := make(map[format.Timestamp]bool)
@@ -110,8 +109,7 @@ func TestUnionSaysWhatItsCopiesSay(t *testing.T) {
 	}
 }
 
-// Of two versions of a ballot the one that says more is newer, whatever the
-// bytes are.
+// Ballots are ordered by their proposal numbers, not by their bytes.
 func TestCompareVersions(t *testing.T) {
 	one, two := format.BallotNumber{Timestamp: 100, Proposer: 9}, format.BallotNumber{Timestamp: 300, Proposer: 1}
 	promised := (&format.Ballot{Name: "b", Promised: two}).Encode()
