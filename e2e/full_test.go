@@ -206,7 +206,7 @@ func TestFullDiskIsEmptied(t *testing.T) {
 // A small disk that is full of small images, of which each leaves more behind than
 // it frees at first, can be emptied as well, before and after a restart: in each way, and
 // on three nodes, which takes a quarter of an hour. Without E2E_FULL=1,
-// engine.TestFullOfSmallThings and gc.TestFullDiskCanBeEmptied show it.
+// engine.TestDiskFullOfSmallRecords and gc.TestFullDiskCanBeEmptied show it.
 func TestFullDiskOfSmallImages(t *testing.T) {
 	t.Parallel()
 	if os.Getenv("E2E_FULL") == "" {

@@ -20,7 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// The tests keep little and throw away much, which need not be collected as often.
+// The tests create much garbage and keep little, so the garbage collector can run less often.
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(400)
 	goleak.VerifyTestMain(m)
@@ -50,8 +50,8 @@ func startNode(t testing.TB, edit ...func(*Config)) *Node {
 	return n
 }
 
-// unsynced has a backend wait for no disk. No test takes the power away from a
-// real one.
+// unsynced makes a backend skip syncs, which is safe because no test simulates a power
+// loss on a real disk.
 func unsynced(_ Backend, opt *engine.Options) { opt.FS = unsyncedFS{vfs.Default} }
 
 type unsyncedFS struct{ vfs.FS }
@@ -107,8 +107,7 @@ func dial(t testing.TB, n *Node) *client {
 	return &client{t: t, nc: nc}
 }
 
-// queuedWrites is a pipe that takes what is written, and the end of that, before the other
-// side reads it, as sockets do.
+// queuedWrites makes a pipe buffer writes and the final close, as a socket does.
 type queuedWrites struct {
 	net.Conn
 	queue chan []byte // nil: the end

@@ -14,46 +14,47 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// Config says what a node serves and where. Only Backends is required.
+// Config configures a node. Only Backends is required.
 type Config struct {
-	// Socket is the path of a unix socket, for clients of the same user on this
-	// machine; paths of any length work. Empty: none, but OpenDir makes one in
-	// the data directory.
+	// Socket is the path of a Unix socket for clients of the same user on this machine;
+	// paths of any length work. If it is empty, there is no socket, except that OpenDir
+	// creates one in the data directory.
 	Socket string
-	// Listen is the TCP address, `host:port` with a literal IP address or
-	// "localhost"; port 0 takes a free one. Every user of this machine can
-	// connect to it, and can then read, write and remove everything: the
-	// protocol does not authenticate clients. Empty: none.
+	// Listen is the TCP address, as `host:port` with a literal IP address or "localhost".
+	// Port 0 selects a free port. The protocol does not authenticate clients, so every
+	// user of this machine can read, write, and remove everything through it. If it is
+	// empty, the node does not listen on TCP.
 	Listen string
 	// AllowRemote permits a Listen address that other machines can reach.
 	AllowRemote bool
 
-	// Peers are further nodes that this one names to its clients, as
-	// host:port:family; names are looked up every minute. The node's own
-	// address may be among them. The node never connects to them.
+	// Peers are other nodes whose addresses this node advertises to its clients, as
+	// host:port:family. Host names are resolved every minute. The list may include the
+	// node's own address. The node never connects to them.
 	Peers []string
 
-	// Backends are opened by Open; at least one.
+	// Backends are the backends that Open opens. At least one is required.
 	Backends []Backend
 
-	// AcceptLoss lets a node start where files of its backends are missing or
-	// cut and it is not known what was in them, and lets OpenDir begin an empty
-	// group where there was one. Without it that is an error.
+	// AcceptLoss lets a node start although backend files are missing or truncated and
+	// the affected records are unknown. It also lets OpenDir recreate a missing group as
+	// empty. Without it, both are errors.
 	AcceptLoss bool
-	// NoGaps keeps a node from starting if it finds damage that hides which records were changed. Without
-	// it that is logged, and the records are missing or older: right for a group that is compared with
-	// others, but not for a replica that must be exact.
+	// NoGaps prevents the node from starting if corruption hides which records were
+	// changed. Without it, the corruption is logged and the records are missing or stale.
+	// That is acceptable for a group that is compared with other groups, but not for a
+	// replica that must be exact.
 	NoGaps bool
 
-	// Sync says when a write counts as stored; SyncInterval is the period of
-	// SyncInterval. Default: SyncAlways.
+	// Sync selects when a write is acknowledged; default SyncAlways. SyncInterval is the
+	// time between syncs in the mode of that name.
 	Sync         SyncMode
 	SyncInterval time.Duration
 
-	// MinFree is the space that each backend sets aside on the disk for what
-	// must work when it is full, such as deletions, in bytes. Default: a
-	// five-hundredth of the file system, from 128 MiB to 1 GiB; always at most
-	// a sixteenth.
+	// MinFree is the disk space, in bytes, that each backend reserves for operations that
+	// must work on a full disk, such as deletions. The default is about 1/500 of the file
+	// system, between 128 MiB and 1 GiB. The reserve never exceeds 1/16 of the file
+	// system.
 	MinFree int64
 
 	// IndexShards is the number of records that each secondary index is spread
@@ -63,38 +64,36 @@ type Config struct {
 	// MaxRequest bounds the payload of one request, in bytes. A connection that
 	// announces more gets status -22 and is closed. Default 64 MiB.
 	MaxRequest int64
-	// MaxMemory bounds the payloads, in bytes, of all requests from inside the
-	// process, over Dial, that are held at one time; and separately those of
-	// all answers. Requests beyond it wait. Default 64 MiB, at least
-	// MaxRequest.
+	// MaxMemory limits the total payload memory of in-process requests (see Dial), in
+	// bytes. Their replies have a separate budget of the same size. Requests that exceed
+	// it wait. Default 64 MiB, and at least MaxRequest.
 	MaxMemory int64
-	// MaxPeerMemory is the same for all connections from outside, which never
-	// wait for those from inside, nor the other way round. It is taken as bytes
-	// come, and taken away from a peer that does not keep up while others wait.
-	// A single request that is larger than its share waits until it has the
-	// share for itself. Default 128 MiB, at least 1 MiB.
+	// MaxPeerMemory is the corresponding limit for all external clients together, so that
+	// they and in-process clients never wait for each other. Memory is allocated as bytes
+	// arrive, and is reclaimed from a slow client while others wait. A request that is
+	// larger than its budget waits until it can use the budget alone. Default 128 MiB,
+	// and at least 1 MiB.
 	MaxPeerMemory int64
-	// MaxRecord bounds the length of a record in bytes, including gaps and what
-	// is reserved for it. A write that would make it longer gets status -22.
-	// Default 1 TiB.
+	// MaxRecord limits the length of a record in bytes, including gaps and reserved
+	// space. A write that exceeds it gets status -22. Default 1 TiB.
 	MaxRecord int64
 
 	// AuthCookie is compared by the AUTH command that servers send each other,
 	// at most 31 bytes. It gives no protection.
 	AuthCookie string
 
-	// Logger takes the node's messages. Default: nothing is logged.
+	// Logger receives the node's messages. By default, nothing is logged.
 	Logger *slog.Logger
 
-	// Intercept, when set, sees each request before it is executed and may
-	// spoil it. It is for tests of clients: see package ellipticstest.
+	// Intercept, if set, is called before each request and can inject a fault. It is for
+	// tests of clients: see package ellipticstest.
 	Intercept func(wire.Header) Fault
 
-	// When Starting ends, Open and OpenDir give up: rebuilding an index takes a
-	// while. Default: they take as long as they need.
+	// Starting cancels Open and OpenDir, which take long if an index must be rebuilt. By
+	// default, they have no time limit.
 	Starting context.Context
-	// Progress, when set, is called about every second while Open or OpenDir reads
-	// the log of a group, with the bytes that it has read, and all that it must.
+	// Progress, if set, is called about once a second while Open or OpenDir replays the
+	// log of a group, with the bytes read and the total.
 	Progress func(group uint32, done, total int64)
 
 	// AllowReadOnly lets OpenDir open a data directory on a read-only file system, such as
@@ -112,8 +111,7 @@ type Config struct {
 	// tcp is the listener of Listen if it is open already.
 	tcp net.Listener
 
-	// For tests: how long each receiveStep bytes may take, and how many peers there
-	// may be.
+	// Tests override the constants of the same names with these.
 	receiveTimeout time.Duration
 	maxConnections int
 	// engineOptions changes how a backend is stored, for tests of this package.
@@ -139,7 +137,7 @@ const (
 	defaultMaxRecord   = 1 << 40
 )
 
-// withDefaults checks c and fills in what was left out.
+// withDefaults validates c and sets the defaults.
 func (c Config) withDefaults() (Config, error) {
 	if c.Starting == nil {
 		c.Starting = context.Background()
@@ -208,14 +206,14 @@ func (c Config) withDefaults() (Config, error) {
 	return c, nil
 }
 
-// minMaxRequest is how much a request without data may need: an iterator with
-// thousands of ranges, a bulk read of thousands of keys.
+// minMaxRequest is the lowest allowed MaxRequest. It fits an iterator with thousands of
+// ranges, or a bulk read of thousands of keys.
 const minMaxRequest = 1 << 20
 
 // ErrRemoteAddress says that an address needs Config.AllowRemote.
 var ErrRemoteAddress = errors.New("other machines can reach it, and the protocol does not authenticate clients")
 
-// resolve turns Listen into an address.
+// resolve parses and validates Listen.
 func (c *Config) resolve() (netip.AddrPort, error) {
 	host, port, err := net.SplitHostPort(c.Listen)
 	if err != nil {
@@ -233,7 +231,7 @@ func (c *Config) resolve() (netip.AddrPort, error) {
 	default:
 		ip, err = netip.ParseAddr(host)
 		if err != nil {
-			return netip.AddrPort{}, fmt.Errorf("node: listen address %q: the host must be an IP address or localhost, because it is told to clients", c.Listen)
+			return netip.AddrPort{}, fmt.Errorf("node: listen address %q: the host must be an IP address or localhost, because it is advertised to clients", c.Listen)
 		}
 	}
 	if !ip.IsLoopback() && !c.AllowRemote {

@@ -56,9 +56,8 @@ func TestAcknowledges(t *testing.T) {
 	require.EqualValues(t, 7, r.TraceID)
 	require.EqualValues(t, 1, r.Backend)
 
-	// A removal that succeeds without NEED_ACK says nothing, nor does an
-	// unknown command for which there is no backend: the next answer is the
-	// lookup's.
+	// Neither a successful DEL without NEED_ACK nor an unknown command without a backend
+	// gets a reply, so the next reply is the lookup's.
 	require.Equal(t, wire.OK, c.write("k", wire.IOAttr{}, "x").Status)
 	c.send(wire.Header{ID: key("k"), Group: 1, Command: wire.CmdDel}, io.Append(nil))
 	c.send(wire.Header{ID: key("k"), Group: 9, Command: 200})
@@ -113,8 +112,8 @@ func TestRequestThatIsTooLarge(t *testing.T) {
 	})
 }
 
-// TestClientLeaves cuts connections at every kind of place. The node goes on,
-// holds nothing for them, and has not executed what did not arrive whole.
+// TestClientLeaves closes connections at every stage of a request. The node keeps
+// running, leaks nothing, and does not execute incomplete requests.
 func TestClientLeaves(t *testing.T) {
 	both(t, func(t *testing.T, transport func(*Config)) {
 		n := startNode(t, transport)
@@ -140,7 +139,7 @@ func TestClientLeaves(t *testing.T) {
 		requireNothingLent(t, n)
 		status, _ := probe.lookup("k", 0)
 		require.Equal(t, wire.ErrNotFound, status)
-		// Whole: it is executed although no client waits for the answer.
+		// A complete request is executed although no client waits for the reply.
 		c := dial(t, n)
 		_, err := c.nc.Write(packet)
 		require.NoError(t, err)
@@ -181,9 +180,9 @@ func requireBacklog(t testing.TB, n *Node) {
 	}, 10*time.Second, time.Millisecond)
 }
 
-// TestSlowReader has a client that asks for much more than it reads: the node
-// holds a bounded part of it, serves others meanwhile, large reads included, and lets go of
-// everything when the client is cut off.
+// TestSlowReader has a client that requests much more than it reads. The node buffers a
+// limited amount, keeps serving other clients, and frees everything when the client is
+// disconnected.
 func TestSlowReader(t *testing.T) {
 	both(t, func(t *testing.T, transport func(*Config)) {
 		n := startNode(t, transport, func(cfg *Config) { cfg.MaxMemory = 64 << 20 })

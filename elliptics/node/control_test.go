@@ -273,8 +273,7 @@ func TestMonitor(t *testing.T) {
 	require.Equal(t, wire.ErrInvalid, c.call(h, make([]byte, 12)).Status)
 }
 
-// A change that puts stored records out of reach is a warning that names the
-// client.
+// A change that makes stored records unreachable is logged as a warning that names the client.
 func TestSwitchingOffIsLogged(t *testing.T) {
 	var log syncBuffer
 	n := startNode(t, listening, func(cfg *Config) {

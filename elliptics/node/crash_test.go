@@ -17,10 +17,9 @@ import (
 
 var crashRounds = flag.Int("crash-rounds", 12, "how many crashes TestCrash goes through")
 
-// TestCrash has clients that change records in every way, over the wire, and
-// takes the disk away at some instant. A node that is opened on what was on the
-// disk returns the last acknowledged state of each record, or a later one that
-// was on its way, and none in part.
+// TestCrash changes records in every way over the wire, and simulates a power loss at a
+// random moment. After a restart, each record has its last acknowledged state or a later
+// complete one.
 func TestCrash(t *testing.T) {
 	for seed := range *crashRounds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { crash(t, uint64(seed)) })
@@ -39,7 +38,7 @@ func (s state) String() string {
 	return fmt.Sprintf("exists %v, committed %v, %d bytes, %d reserved", s.exists, s.committed, len(s.data), s.reserved)
 }
 
-// lay is data with more laid over it from an offset, without a gap.
+// lay returns data overwritten with more at offset, which must not leave a gap.
 func lay(data []byte, offset int, more []byte) []byte {
 	out := append(append([]byte{}, data[:min(offset, len(data))]...), more...)
 	if len(out) < len(data) {
@@ -48,8 +47,7 @@ func lay(data []byte, offset int, more []byte) []byte {
 	return out
 }
 
-// change is one random request for a record, what it makes of it, and how it
-// is answered.
+// change returns a random request for a record, the resulting state, and the expected status.
 func change(rng *rand.Rand, s state) (cmd wire.Command, io wire.IOAttr, data []byte, next state, want wire.Status) {
 	data = make([]byte, 1+rng.IntN(3000))
 	for i := range data {
@@ -69,7 +67,7 @@ func change(rng *rand.Rand, s state) (cmd wire.Command, io wire.IOAttr, data []b
 	case kind == 2 && s.committed:
 		io.Flags, io.Parent = wire.IOCompareAndSwap, sum512(s.data)
 		next.data = data
-	case kind == 3: // from an offset, which cuts the record off behind it
+	case kind == 3: // a write at an offset, which truncates the record after the written range
 		if s.committed {
 			io.Offset = rng.Uint64N(uint64(len(s.data)) + 1)
 			next.data = append(append([]byte{}, s.data[:io.Offset]...), data...)
@@ -83,7 +81,7 @@ func change(rng *rand.Rand, s state) (cmd wire.Command, io wire.IOAttr, data []b
 			next.data = append(append([]byte{}, s.data...), data...)
 		}
 	case kind == 6 || s.exists && !s.committed && kind == 7:
-		if s.exists && !s.committed && rng.IntN(3) > 0 { // on with what is prepared
+		if s.exists && !s.committed && rng.IntN(3) > 0 { // continue the prepared record
 			io.Offset = rng.Uint64N(uint64(len(s.data)) + 1)
 			data = data[:min(len(data), s.reserved-int(io.Offset))]
 			next = state{exists: true, data: lay(s.data, int(io.Offset), data), reserved: s.reserved}

@@ -17,13 +17,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// A data directory holds the backends of one node, and what other processes
-// need to find the node that runs on it:
+// A data directory holds the backends of one node, and the files through which other
+// processes find that node:
 //
-//	LOCK       held (flock) by the process whose node runs here, as the directory itself is
-//	node.sock  the socket of that node, while it runs; for its user only
-//	node.json  how to reach that node, and its process, while it runs
-//	groups     the numbers of the groups that are here
+//	LOCK       locked (flock) by the running node, as is the directory itself
+//	node.sock  the socket of the running node, accessible only to its user
+//	node.json  the address and process ID of the running node
+//	groups     the numbers of the groups in this directory
 //	group-N/   the backend of group N
 const (
 	lockFile   = "LOCK"
@@ -35,8 +35,8 @@ const (
 // announcement is the content of node.json. It is only valid while the lock is
 // held: a killed process leaves it behind.
 type announcement struct {
-	// Remote is unix:PATH. A relative path starts at the data directory, which
-	// may have another name elsewhere. Empty: the node cannot be reached.
+	// Remote is unix:PATH, or empty if the node has no socket. A relative path is
+	// relative to the data directory, which other processes may see under another name.
 	Remote string `json:"remote"`
 	PID    int    `json:"pid"`
 }
@@ -44,8 +44,8 @@ type announcement struct {
 // InUseError is returned by OpenDir when a node runs on the directory already.
 type InUseError struct {
 	Dir    string
-	Remote string // of the running node; empty when it cannot be reached, or is still starting
-	PID    int    // 0 when it is not known yet
+	Remote string // address of the running node; empty if it is unreachable or still starting
+	PID    int    // 0 if not known yet
 }
 
 // ErrInUse is the former name of InUseError.
@@ -81,12 +81,12 @@ type dataDir struct {
 // briefly.
 const lockTimeout = 300 * time.Millisecond
 
-// OpenDir opens a node on the data directory dir, one backend for each of
-// groups, and creates what does not exist. It refuses a cfg with Backends.
-// Without cfg.Socket the socket is in dir. Other processes find it with
-// Running. It returns *InUseError when another node, of this process or
-// another, runs on dir. An address that cannot be listened on leaves no
-// directory behind.
+// OpenDir opens a node on the data directory dir, with one backend for each of groups,
+// and creates missing directories. cfg.Backends must be empty. Unless cfg.Socket is set,
+// the socket is in dir, where other processes find it with Running.
+//
+// OpenDir returns an *InUseError if another node, in any process, is running on dir. If
+// it cannot listen on cfg.Listen, it creates nothing.
 func OpenDir(dir string, groups []uint32, cfg Config) (*Node, error) {
 	n, err := openDir(dir, groups, cfg)
 	return n, withOwner(dir, os.Geteuid(), err)
@@ -94,7 +94,7 @@ func OpenDir(dir string, groups []uint32, cfg Config) (*Node, error) {
 
 func openDir(dir string, groups []uint32, cfg Config) (*Node, error) {
 	if len(cfg.Backends) != 0 {
-		return nil, errors.New("node: backends of a data directory follow from its groups; Config.Backends must be empty")
+		return nil, errors.New("node: Config.Backends must be empty, because OpenDir creates one backend for each group")
 	}
 	if len(groups) == 0 {
 		return nil, fmt.Errorf("node: data directory %s: no groups", dir)
@@ -183,8 +183,9 @@ func openDir(dir string, groups []uint32, cfg Config) (*Node, error) {
 	return n, nil
 }
 
-// lockDir locks the data directory itself, which no removed file can undo, and a
-// file in it, for file systems without locks on directories.
+// lockDir locks both the data directory and a file in it. The lock on the directory still
+// holds if someone removes the file. The file is for file systems that cannot lock
+// directories.
 func lockDir(path string) (*dataDir, error) {
 	if err := engine.MakeDir(path); err != nil {
 		return nil, fmt.Errorf("node: data directory: %w", err)
@@ -215,10 +216,10 @@ func lockDir(path string) (*dataDir, error) {
 	}
 }
 
-// dirLocks are the directory and its lock file, open.
+// dirLocks holds the open directory and its open lock file.
 type dirLocks []*os.File
 
-// openLocks opens both; how contains the flags for the lock file.
+// openLocks opens the directory and its lock file. how holds the flags for opening the lock file.
 func openLocks(path string, how int) (dirLocks, error) {
 	for _, p := range []string{path, filepath.Join(path, lockFile)} {
 		if err := engine.CheckPlain(p); err != nil {
@@ -244,7 +245,7 @@ func openLocks(path string, how int) (dirLocks, error) {
 func (l dirLocks) tryLock(exclusive bool) (bool, error) {
 	for i, f := range l {
 		ok, err := tryLock(f, exclusive)
-		if ok || i == 0 && err != nil { // no locks on directories
+		if ok || i == 0 && err != nil { // the file system cannot lock directories
 			continue
 		}
 		for _, taken := range l[:i] {
@@ -354,10 +355,10 @@ func readAnnouncement(dir string) (announcement, error) {
 	return a, nil
 }
 
-// Running finds the node that runs on the data directory dir, for tools that
-// work while it does. It returns what a client puts into its Remotes, and false
-// when no node runs there or there is no such directory. A node that cannot be
-// reached, or has not announced itself yet, is an *InUseError.
+// Running finds the node that is running on the data directory dir, so that tools can
+// work alongside it. It returns the address for a client's Remotes. ok is false if no
+// node is running or the directory does not exist. If the node is unreachable or still
+// starting, the error is an *InUseError.
 func Running(dir string) (remote string, ok bool, err error) {
 	locks, err := openLocks(dir, os.O_RDONLY)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -370,7 +371,7 @@ func Running(dir string) (remote string, ok bool, err error) {
 	for end := time.Now().Add(lockTimeout); ; time.Sleep(10 * time.Millisecond) {
 		free, err := locks.tryLock(false)
 		if err != nil {
-			return "", false, fmt.Errorf("node: cannot look at the lock of data directory %s: %w", dir, err)
+			return "", false, fmt.Errorf("node: cannot check the lock of data directory %s: %w", dir, err)
 		}
 		if free {
 			return "", false, nil

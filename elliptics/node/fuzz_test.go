@@ -89,19 +89,19 @@ func FuzzConnection(f *testing.F) {
 			}()
 		}()
 		if _, err := nc.Write(input); err == nil {
-			// Behind whatever the input left open this is a packet of absurd
-			// size: the node answers what it has and hangs up.
+			// Append a packet of absurd size, so that the node answers the earlier
+			// requests and closes the connection.
 			nc.Write(end)
 		}
 		require.NoError(t, <-answers)
-		nc.Close() // or the node waits whether there is more
+		nc.Close() // otherwise the node waits for more input
 		require.Eventually(t, func() bool {
 			n.mu.Lock()
 			defer n.mu.Unlock()
 			return len(n.conns) == 0
 		}, 20*time.Second, 100*time.Microsecond)
 		requireNothingLent(t, n)
-		// The next input finds the node as this one did.
+		// Reset the node for the next input.
 		n.readOnly.Store(false)
 		b := n.backend(1)
 		b.readOnly.Store(false)

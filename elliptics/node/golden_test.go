@@ -34,8 +34,7 @@ var notAsCaptured = map[string]string{
 	"write-cache":                "a node has no memory cache",
 }
 
-// scenes are the captures in the order in which they were made, as far as one
-// builds on the other.
+// scenes groups the captures that depend on each other, in their original order.
 var scenes = []struct {
 	name     string
 	cluster  func(*testing.T) *cluster
@@ -266,7 +265,7 @@ func requireSame(t *testing.T, want []vectors.Packet, got []reply, name string) 
 	t.Helper()
 	require.Len(t, got, len(want), "%s: packets of the answer", name)
 	if got[0].Command == wire.CmdIterator {
-		// In what order an iterator finds records is its own affair.
+		// The order of an iterator's records is unspecified.
 		byKey := func(a, b []byte) int { return bytes.Compare(a[8:72], b[8:72]) }
 		records := want[:len(want)-1]
 		slices.SortFunc(records, func(a, b vectors.Packet) int { return byKey(a.Payload(), b.Payload()) })
@@ -280,8 +279,7 @@ func requireSame(t *testing.T, want []vectors.Packet, got []reply, name string) 
 	}
 }
 
-// masked is a packet without what cannot be equal. Every field that is not
-// named here has to be.
+// masked returns a packet without the fields that legitimately differ from the capture.
 func masked(t *testing.T, h wire.Header, payload []byte) (wire.Header, any) {
 	if h.Size == 0 {
 		return h, nil

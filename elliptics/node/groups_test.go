@@ -8,8 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A data directory that holds, or held, something is never started empty
-// without being told to.
+// A data directory that holds or once held data never starts empty without AcceptLoss.
 func TestGroupsOfADataDirectory(t *testing.T) {
 	t.Parallel()
 	start := func(dir string, acceptLoss bool, groups ...uint32) error {

@@ -63,8 +63,8 @@ const (
 	sparseSize     = 1 << 40
 )
 
-// hostiles are the kinds of neighbours that a node must bear. The records large
-// and sparse are there.
+// hostiles returns the kinds of misbehaving clients that a node must tolerate. They
+// expect the records "large" and "sparse" to exist.
 func hostiles() []hostile {
 	send := func(size, sent int) func(net.Conn) error {
 		return func(nc net.Conn) error {
@@ -156,8 +156,8 @@ func hostiles() []hostile {
 	}
 }
 
-// besiege keeps as many hostile connections to n until the end of the test: one
-// that is cut off comes back.
+// besiege keeps count hostile connections open until the end of the test, and reconnects
+// those that the node closes.
 func besiege(t testing.TB, n *Node, count int, run func(net.Conn) error) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -179,7 +179,7 @@ func besiege(t testing.TB, n *Node, count int, run func(net.Conn) error) (stop f
 	return func() { cancel(); wg.Wait() }
 }
 
-// neighbour is a client that goes on all the time.
+// neighbour is a well-behaved client that works continuously.
 type neighbour struct {
 	s *elliptics.Session
 }
@@ -232,9 +232,9 @@ func startBesieged(t testing.TB) *Node {
 	return n
 }
 
-// TestHostileNeighbours has hostile connections of each kind, which ask for more
-// memory than all peers get, while a client inside the process and one outside
-// go on: the first notices nothing, the second gets its turn.
+// TestHostileNeighbours opens hostile connections of each kind, which together request
+// more than the external memory budget. An in-process client is unaffected, and an
+// external client still makes progress.
 func TestHostileNeighbours(t *testing.T) {
 	t.Parallel()
 	count := 24

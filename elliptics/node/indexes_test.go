@@ -261,9 +261,8 @@ func TestCappedCollection(t *testing.T) {
 	require.Len(t, table.Entries, 2)
 }
 
-// TestIndexesAtTheSameTime: whichever command they use, changes of one tag and
-// of one object do not lose each other.
-func TestIndexesAtTheSameTime(t *testing.T) {
+// Concurrent changes of one tag or one object lose no update, whichever command they use.
+func TestConcurrentIndexChanges(t *testing.T) {
 	n := startNode(t, twoShards)
 	const objects = 40
 	var wg sync.WaitGroup

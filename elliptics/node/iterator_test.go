@@ -41,7 +41,7 @@ func (c *client) iterate(ask wire.IteratorRequest) ([]found, wire.Status) {
 	}
 }
 
-// nextFound passes over what only says that the iterator works.
+// nextFound returns the next record, skipping keep-alive packets.
 func (c *client) nextFound() (f found, r reply) {
 	c.t.Helper()
 	for {
@@ -68,14 +68,13 @@ func (c *client) nextPacket() (f found, r reply) {
 	return f, r
 }
 
-// An iterator that has nothing to send says that it works, and nothing more
-// when it is over.
+// An iterator with nothing to send sends keep-alive packets, and none after its last packet.
 func TestIteratorKeepsAlive(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, listening)
 	c := dial(t, n)
 	require.Equal(t, wire.OK, c.write("record", wire.IOAttr{}, "data").Status)
-	for range cap(n.cpuSlots) { // others work, and it has to wait
+	for range cap(n.cpuSlots) { // occupy all CPU slots, so that the iterator must wait
 		n.cpuSlots <- struct{}{}
 	}
 	ask := start(0)
@@ -317,7 +316,7 @@ func TestIteratorEndsWith(t *testing.T) {
 		}
 		return c
 	}
-	// Clients read on when the end has begun: they could take everything before.
+	// Resume reading only after the shutdown has begun, or the clients could finish first.
 	begun := func(what func() bool) {
 		require.Eventually(t, what, 10*time.Second, time.Millisecond)
 	}
@@ -411,7 +410,7 @@ func TestIterateDamaged(t *testing.T) {
 	requireNothingLent(t, n)
 }
 
-// TestManyBatches passes the place where an iterator asks the engine anew.
+// TestManyBatches crosses the boundary at which an iterator reopens the engine's iterator.
 func TestManyBatches(t *testing.T) {
 	n := startNode(t, func(cfg *Config) { cfg.Sync = SyncNone })
 	c := dial(t, n)
@@ -436,7 +435,7 @@ func TestManyBatches(t *testing.T) {
 	}
 }
 
-// One peer cannot take the iterators of all.
+// One external client cannot use up all iterators.
 func TestTooManyIterators(t *testing.T) {
 	n := startNode(t, listening)
 	manyRecords(t, dial(t, n))

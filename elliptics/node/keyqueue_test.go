@@ -9,9 +9,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// TestKeyQueue lets random requests come and go and compares with the rule:
-// of each key those run that are at the front of the queue, one alone if it
-// is exclusive, all of them together as far as they are shared.
+// TestKeyQueue compares random sequences of requests with a model: for each key, either
+// the first request runs alone if it is exclusive, or all leading shared requests run
+// together.
 func TestKeyQueue(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		type entry struct {

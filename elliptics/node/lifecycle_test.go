@@ -75,7 +75,7 @@ func TestListen(t *testing.T) {
 func TestDial(t *testing.T) {
 	n := startNode(t)
 	_, err := n.Dial(t.Context(), "tcp", "127.0.0.1:1026")
-	require.ErrorContains(t, err, "127.0.0.1:1026: this process holds only the embedded node 127.0.0.1:1025")
+	require.ErrorContains(t, err, "127.0.0.1:1026: only the embedded node 127.0.0.1:1025 can be dialed")
 	_, err = n.Dial(t.Context(), "tcp", "nonsense")
 	require.Error(t, err)
 	gone, cancel := context.WithCancel(t.Context())
@@ -137,8 +137,8 @@ func TestShutdown(t *testing.T) {
 	})
 }
 
-// TestShutdownLosesPatience has a client that does not read its answers.
-func TestShutdownLosesPatience(t *testing.T) {
+// TestShutdownTimesOut has a client that does not read its answers.
+func TestShutdownTimesOut(t *testing.T) {
 	t.Parallel()
 	both(t, func(t *testing.T, transport func(*Config)) {
 		n := startNode(t, transport)
@@ -232,7 +232,7 @@ func TestDataDirectory(t *testing.T) {
 		require.ErrorIs(t, err, os.ErrNotExist)
 	}
 
-	// What a killed process leaves behind counts for nothing.
+	// Files left by a killed process are ignored.
 	require.NoError(t, os.WriteFile(filepath.Join(dir, nodeFile), announced, 0o600))
 	_, running, err = Running(dir)
 	require.NoError(t, err)
@@ -261,7 +261,7 @@ func TestDataDirectory(t *testing.T) {
 	require.False(t, running, "the lock is given back when opening fails")
 }
 
-// A path of a socket has about a hundred bytes in most systems' addresses.
+// Most systems limit the path of a socket to about a hundred bytes.
 func TestDeepDataDirectory(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), strings.Repeat("d", 200), strings.Repeat("e", 200))
 	n, err := OpenDir(dir, []uint32{1}, Config{Logger: testLog(t)})

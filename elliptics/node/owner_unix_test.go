@@ -14,9 +14,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Root may open the data directory of a registry that runs as another user, who
-// can open it afterwards, too. Nothing but root's own files in it changes.
-func TestRootLeavesTheOwner(t *testing.T) {
+// After root has opened another user's data directory, that user can still open it. Only
+// files that root created change their owner.
+func TestRootKeepsFileOwnership(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("only root makes files in the directories of others")
 	}
@@ -52,7 +52,7 @@ func TestRootLeavesTheOwner(t *testing.T) {
 	require.Equal(t, other, ownerOf(foreign))
 }
 
-// Who may not open a data directory learns which user needs it.
+// A permission error names the user who owns the data directory.
 func TestErrorsNameTheOwner(t *testing.T) {
 	const user = 65532
 	dir := t.TempDir()

@@ -25,12 +25,12 @@ func (c *client) announce(name string, size, sent int) {
 	require.NoError(c.t, err)
 }
 
-// A peer that stops in the middle of a payload while others need its memory loses
-// the memory and the request, not the connection.
+// A client that stalls in a payload while others need its memory loses its buffer and its
+// request, but not its connection.
 func TestSlowSenderYields(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, listening, func(cfg *Config) { cfg.MaxPeerMemory = minPeerMemory })
-	const size = 300 << 10 // more than the share of strangers
+	const size = 300 << 10 // more than the budget for new clients
 	slow, other := dial(t, n), dial(t, n)
 	slow.announce("slow", size, 100<<10)
 	require.Eventually(t, func() bool {
@@ -49,7 +49,7 @@ func TestSlowSenderYields(t *testing.T) {
 	requireNothingLent(t, n)
 }
 
-// Nothing is taken for what is announced only.
+// An announced payload uses no memory until its bytes arrive.
 func TestAnnouncementsCostNothing(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, listening)
@@ -61,7 +61,7 @@ func TestAnnouncementsCostNothing(t *testing.T) {
 	requireNothingLent(t, n)
 }
 
-// A payload has its time for each part of it.
+// The receive timeout applies to each part of a payload.
 func TestReceiveTimeout(t *testing.T) {
 	t.Parallel()
 	const parts = 16
@@ -108,7 +108,7 @@ func TestLongestRecord(t *testing.T) {
 	require.Equal(t, wire.OK, c.write("k", wire.IOAttr{}, "short").Status)
 }
 
-// What takes ages ends with the connection, and with the node.
+// A very long read is canceled when its connection or the node closes.
 func TestEndlessRecord(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -153,8 +153,8 @@ func TestEndlessRecord(t *testing.T) {
 	})
 }
 
-// Compare-and-swap of records of all sizes, some of which are read before the
-// change: of changes at the same time one counts, also without the key's lock.
+// Exactly one of several concurrent compare-and-swap writes succeeds, for records of all
+// sizes, and also without the key's lock.
 func TestCompareAndSwapRaces(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int{100, maxCompared + 1, 300 << 10} {
@@ -199,8 +199,7 @@ func TestCompareAndSwapRaces(t *testing.T) {
 	}
 }
 
-// Connections that never say anything make room for others; those that do not
-// are left alone.
+// At the connection limit, silent connections are closed to make room, and active ones are kept.
 func TestConnectionLimit(t *testing.T) {
 	n := startNode(t, listening, func(cfg *Config) { cfg.maxConnections = 4 })
 	var talking []*client

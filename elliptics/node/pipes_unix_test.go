@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A named pipe in the place of a file, or of the directory itself, is named, or
-// replaced. Neither a node nor who looks for one waits at it.
+// A named pipe in place of a file, or of the directory itself, is reported or replaced.
+// It blocks neither OpenDir nor Running.
 func TestNamedPipesInADataDirectory(t *testing.T) {
 	t.Parallel()
 	cfg := Config{MinFree: 1 << 20, Logger: testLog(t)}

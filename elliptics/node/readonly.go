@@ -11,9 +11,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// openReadOnly opens a data directory on a read-only file system, such as a failing disk or a
-// snapshot. A temporary directory has links to its files, and takes what opening them
-// writes, such as the rest of the index.
+// openReadOnly opens a data directory on a read-only file system, such as a failing disk
+// or a snapshot. It creates a temporary directory with symbolic links to the files. The
+// writes that opening requires, such as updating the index, go there.
 func openReadOnly(path string) (*dataDir, error) {
 	locks, err := openLocks(path, os.O_RDONLY)
 	if err != nil {
@@ -33,8 +33,8 @@ func openReadOnly(path string) (*dataDir, error) {
 	return d, nil
 }
 
-// linkFiles makes a directory whose files are links to those of another one. It leaves out
-// what is replaced in any case: locks, sockets, and reserved space.
+// linkFiles mirrors the directory from in to, with symbolic links in place of files. It
+// skips locks, sockets, and reserve files, which are recreated anyway.
 func linkFiles(from, to string) error {
 	return filepath.WalkDir(from, func(path string, e fs.DirEntry, err error) error {
 		if err != nil {

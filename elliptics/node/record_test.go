@@ -13,7 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// Who keeps a Record holds nothing up, and never gets other bytes.
+// An open Record delays nothing, and never returns the bytes of another version.
 func TestRecordHoldsNothing(t *testing.T) {
 	n := startNode(t, func(cfg *Config) {
 		cfg.engineOptions = func(_ Backend, opt *engine.Options) { opt.SegmentSize = 1 << 20 }
@@ -72,7 +72,7 @@ func TestRecordHoldsNothing(t *testing.T) {
 	require.Error(t, read())
 }
 
-// What only a request can do is left to it.
+// OpenRecord fails for the cases that need a request.
 func TestRecordsThatNeedRequests(t *testing.T) {
 	n := startNode(t, twoBackends(t))
 	c := dial(t, n)

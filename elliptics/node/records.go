@@ -21,7 +21,7 @@ const maxOwnCalls = 256
 // ErrNeedsRequest means that the in-process API cannot serve a call, so the caller must
 // send it through a client instead. That happens if the group has no open backend, if a
 // write goes to a group with several backends, or if Config.Intercept is set.
-var ErrNeedsRequest = errors.New("node: this call must be sent through a client connection")
+var ErrNeedsRequest = errors.New("node: this needs a request")
 
 // ErrNotCached means that ReadCached would have to wait.
 var ErrNotCached = engine.ErrNotCached

@@ -124,8 +124,7 @@ func TestWriteRecordOnHangingDisk(t *testing.T) {
 	<-released
 }
 
-// A loss of power takes writes from the end of their order only, and none that has
-// counted as stored.
+// A power loss drops only a suffix of the ordered writes, and never an acknowledged one.
 func TestPowerFailureKeepsOrder(t *testing.T) {
 	for seed := range uint64(12) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

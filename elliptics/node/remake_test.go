@@ -14,9 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// An index that is found to be damaged while the node runs is made anew by the
-// node itself.
-func TestDamagedIndexIsMadeAnew(t *testing.T) {
+// The node rebuilds an index that it finds corrupted while running.
+func TestDamagedIndexIsRebuilt(t *testing.T) {
 	dir := t.TempDir()
 	const records = 3000
 	name := func(i int) string { return fmt.Sprint("record ", i) }
@@ -62,7 +61,7 @@ func TestDamagedIndexIsMadeAnew(t *testing.T) {
 }
 
 // A start that takes a while can be interrupted.
-func TestStartGivesUp(t *testing.T) {
+func TestStartCanBeCanceled(t *testing.T) {
 	dir := t.TempDir()
 	n := startNode(t, func(cfg *Config) { cfg.Backends[0].Dir = dir })
 	c := dial(t, n)

@@ -20,7 +20,7 @@ import (
 var lastID = wire.ID(slices.Repeat([]byte{0xff}, wire.IDSize))
 
 // A record holds its own key, so a record of another namespace can be told from a corrupted one.
-func TestRecordsSayWhoseTheyAre(t *testing.T) {
+func TestIdentifyRecords(t *testing.T) {
 	s := replicatest.NewMem(1)
 	kept, err := store.New(s, store.Options{ChunkSize: 128 << 10})
 	require.NoError(t, err)

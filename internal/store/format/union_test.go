@@ -73,7 +73,7 @@ func TestLacking(t *testing.T) {
 
 // A union has the same state as its replicas together. It ends with an entry that no
 // replica has, so that readers do not confuse their offsets.
-func TestUnionSaysWhatItsCopiesSay(t *testing.T) {
+func TestUnionEqualsItsReplicas(t *testing.T) {
 	timestamps := func(kind format.RecordKind, log []byte) map[format.Timestamp]bool {
 		set := make(map[format.Timestamp]bool)
 		format.Timestamps(kind, log, func(ts format.Timestamp) { set[ts] = true })
