@@ -94,7 +94,7 @@ func conversionStage(p upgrade.Progress) cli.Stage {
 	if p.Removing {
 		return cli.Stage{Name: "removing the old records"}
 	}
-	return cli.Stage{Name: "converting", Done: p.Repositories, Total: p.Of, Unit: "repositories", Note: fmt.Sprintf("%d blobs, manifests, and tags", p.Things)}
+	return cli.Stage{Name: "converting", Done: p.Repositories, Total: p.Of, Unit: "repositories", Note: fmt.Sprintf("%d blobs, manifests, and tags", p.Items)}
 }
 
 // printConverted prints the result of a conversion.

@@ -21,9 +21,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// capture is a registry at one moment: its layouts, with all manifests and tags. This is a
-// matter of seconds or minutes, so that what clients delete meanwhile can still be read.
-// Blobs follow, and may take hours.
+// capture is the first phase of an export: it writes all manifests and tags of a
+// point-in-time snapshot. This takes seconds or minutes, so data that clients delete
+// meanwhile is still readable. The second phase copies the blobs, and may take hours.
 type capture struct {
 	*Exporter
 	moment  *images.Snapshot
@@ -31,18 +31,18 @@ type capture struct {
 	state   *stateWriter
 
 	mu       sync.Mutex
-	names    []string        // of the repositories that had something
-	mirrored map[string]bool // manifests, as REPOSITORY@DIGEST
+	names    []string        // repositories that are not empty
+	mirrored map[string]bool // set of mirrored manifests, as REPOSITORY@DIGEST
 }
 
-// captures bounds how often a registry is captured again because a tag changes too often.
-const captures = 20
+// maxCaptures limits how often the capture restarts because a tag changes too quickly.
+const maxCaptures = 20
 
 func (ex *Exporter) capture(ctx context.Context, dir string, earlier []string) (c *capture, err error) {
 	var busy []images.BusyTagError
-	for range captures {
+	for range maxCaptures {
 		err = ex.retry(ctx, func() error {
-			if err := os.RemoveAll(dir); err != nil { // what the last attempt has written
+			if err := os.RemoveAll(dir); err != nil { // remove the output of the previous attempt
 				return err
 			}
 			ex.mu.Lock()
@@ -60,7 +60,7 @@ func (ex *Exporter) capture(ctx context.Context, dir string, earlier []string) (
 	return c, err
 }
 
-// retry repeats what the storage has failed to do.
+// retry calls try again while the storage is unavailable.
 func (ex *Exporter) retry(ctx context.Context, try func() error) error {
 	return Retry(ctx, FirstPause, func(err error) bool { return !images.IsUnavailable(err) }, try)
 }
@@ -114,18 +114,18 @@ func (ex *Exporter) captureOnce(ctx context.Context, dir string, earlier []strin
 	return c, nil
 }
 
-// captured is a repository of a capture.
-type captured struct {
+// repositoryCapture is the state of capturing one repository.
+type repositoryCapture struct {
 	*capture
 	at   *images.RepositorySnapshot
 	name string
 
 	mu    sync.Mutex
-	found map[digest.Digest]*ocilayout.Entry // without tags; nil: it is being read, or not there
+	found map[digest.Digest]*ocilayout.Entry // index entries without tags; nil while the manifest is being read, or if it is missing
 }
 
 func (c *capture) repository(ctx context.Context, name string) error {
-	r := &captured{capture: c, at: c.moment.Repository(name), name: name, found: make(map[digest.Digest]*ocilayout.Entry)}
+	r := &repositoryCapture{capture: c, at: c.moment.Repository(name), name: name, found: make(map[digest.Digest]*ocilayout.Entry)}
 	if damaged, err := r.at.Damaged(ctx); err != nil {
 		return err
 	} else if damaged {
@@ -168,14 +168,14 @@ func (c *capture) repository(ctx context.Context, name string) error {
 	}
 	var entries []ocilayout.Entry
 	manifests := 0
-	for _, d := range slices.Sorted(maps.Keys(r.found)) { // also those in an index: zot serves only what is listed
+	for _, d := range slices.Sorted(maps.Keys(r.found)) { // list the children of indexes too, because zot serves only listed manifests
 		if e := r.found[d]; e != nil {
 			if manifests++; !tagged[d] {
 				entries = append(entries, *e)
 			}
 		}
 	}
-	for _, t := range tags { // the newest last, see Source
+	for _, t := range tags { // newest last, as Source.Entries requires
 		if e := r.found[t.Digest]; e != nil {
 			e := *e
 			e.Tag = t.name
@@ -192,8 +192,8 @@ func (c *capture) repository(ctx context.Context, name string) error {
 	return c.layouts.Index(name, entries)
 }
 
-// manifest writes a manifest and, for an index, all that are in it.
-func (r *captured) manifest(ctx context.Context, d digest.Digest, child bool) error {
+// manifest writes a manifest and, if it is an index, all its children.
+func (r *repositoryCapture) manifest(ctx context.Context, d digest.Digest, child bool) error {
 	r.mu.Lock()
 	_, known := r.found[d]
 	if !known {
@@ -243,8 +243,8 @@ func (r *captured) manifest(ctx context.Context, d digest.Digest, child bool) er
 	return nil
 }
 
-func (r *captured) write(ctx context.Context, d digest.Digest, content []byte) error {
-	free, err := r.moving.alone(ctx, d)
+func (r *repositoryCapture) write(ctx context.Context, d digest.Digest, content []byte) error {
+	free, err := r.transfers.lock(ctx, d)
 	if err != nil {
 		return err
 	}
@@ -258,7 +258,7 @@ func (r *captured) write(ctx context.Context, d digest.Digest, content []byte) e
 	})
 }
 
-// eachRepository calls f for each repository, several at once.
+// eachRepository calls f concurrently for each repository.
 func (c *capture) eachRepository(ctx context.Context, f func(ctx context.Context, name string) error) error {
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(repositoriesAtOnce)
@@ -271,7 +271,7 @@ func (c *capture) eachRepository(ctx context.Context, f func(ctx context.Context
 	return g.Wait()
 }
 
-// blobs calls f for each blob that the manifests of a repository name, several at once.
+// blobs calls f concurrently for each blob that the manifests of a repository reference.
 func (c *capture) blobs(ctx context.Context, name string, f func(ctx context.Context, name string, b *images.Blob) error) error {
 	var manifests []digest.Digest
 	if err := c.layouts.Blobs(name, func(d digest.Digest) error { manifests = append(manifests, d); return nil }); err != nil {
@@ -279,7 +279,7 @@ func (c *capture) blobs(ctx context.Context, name string, f func(ctx context.Con
 	}
 	seen := make(map[digest.Digest]bool)
 	var mu sync.Mutex
-	incomplete := make(map[digest.Digest]bool) // mirrored manifests
+	incomplete := make(map[digest.Digest]bool) // mirrored manifests with layers that were never pulled
 	defer func() {
 		c.Exporter.mu.Lock()
 		defer c.Exporter.mu.Unlock()
@@ -292,11 +292,11 @@ func (c *capture) blobs(ctx context.Context, name string, f func(ctx context.Con
 		if err != nil {
 			return errors.Join(err, g.Wait())
 		}
-		_, references, err := c.store.References(content, v1.MediaTypeImageManifest) // unless it says otherwise itself
+		_, references, err := c.store.References(content, v1.MediaTypeImageManifest) // the default if the manifest has no mediaType field
 		if err != nil {
 			return errors.Join(fmt.Errorf("%s@%s: %w", name, d, err), g.Wait())
 		}
-		partial := c.mirrored[name+"@"+string(d)] // nobody writes to the map by now
+		partial := c.mirrored[name+"@"+string(d)] // the map is no longer modified
 		for _, ref := range references {
 			if ref.Manifest || seen[ref.Digest] {
 				continue
@@ -318,12 +318,12 @@ func (c *capture) blobs(ctx context.Context, name string, f func(ctx context.Con
 						defer mu.Unlock()
 						incomplete[d] = true
 					default:
-						c.problem(Problem{Repository: name, Digest: d, Reason: fmt.Sprintf("%s, which it needs, is lost", ref.Digest)})
+						c.problem(Problem{Repository: name, Digest: d, Reason: fmt.Sprintf("the referenced blob %s is lost", ref.Digest)})
 					}
 					return nil
 				}
 				if images.IsLost(err) || errors.Is(err, ocilayout.ErrDamaged) {
-					c.problem(Problem{Repository: name, Digest: d, Reason: fmt.Sprintf("%s, which it needs, is lost: %s", ref.Digest, err)})
+					c.problem(Problem{Repository: name, Digest: d, Reason: fmt.Sprintf("the referenced blob %s is lost: %s", ref.Digest, err)})
 					return nil
 				}
 				return err
@@ -338,7 +338,7 @@ func (c *capture) blobs(ctx context.Context, name string, f func(ctx context.Con
 
 // copyBlob writes a blob to the layout of a repository, or links it there.
 func (c *capture) copyBlob(ctx context.Context, name string, b *images.Blob) error {
-	free, err := c.moving.alone(ctx, b.Digest)
+	free, err := c.transfers.lock(ctx, b.Digest)
 	if err != nil {
 		return err
 	}
@@ -363,7 +363,7 @@ func (c *capture) copyBlob(ctx context.Context, name string, b *images.Blob) err
 // read copies the content of a blob.
 func (c *capture) read(ctx context.Context, b *images.Blob, w io.Writer) error {
 	r := b.Reader(ctx, 0, -1)
-	_, err := r.WriteTo(&counting{ctx, w, c.limit, &c.progress.bytes})
+	_, err := r.WriteTo(&countingWriter{ctx, w, c.limit, &c.progress.bytes})
 	return errors.Join(err, r.Close())
 }
 
@@ -385,7 +385,7 @@ func (c *capture) end(ctx context.Context) error {
 	return errors.Join(err, c.state.close())
 }
 
-// blocks writes which images are kept out.
+// blocks writes the list of blocked images to the state file.
 func (c *capture) blocks(ctx context.Context) error {
 	list, err := c.store.Blocks(ctx)
 	for _, b := range list {

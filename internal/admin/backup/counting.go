@@ -13,15 +13,15 @@ func limiter(bytesPerSecond int64) *throttle.Limiter {
 	return throttle.New(bytesPerSecond, min(bytesPerSecond, 1<<20))
 }
 
-// counting counts what is written, and bounds its rate.
-type counting struct {
+// countingWriter counts and rate-limits the bytes written to it.
+type countingWriter struct {
 	ctx   context.Context
 	to    io.Writer
 	limit *throttle.Limiter
 	bytes *atomic.Int64
 }
 
-func (c *counting) Write(b []byte) (int, error) {
+func (c *countingWriter) Write(b []byte) (int, error) {
 	if err := c.limit.Wait(c.ctx, len(b)); err != nil {
 		return 0, err
 	}

@@ -11,30 +11,31 @@ import (
 	"time"
 )
 
-// A destination is a directory for one export, or for snapshots:
+// destination is a directory that holds either one export or a series of snapshots:
 //
-//	2026-12-20T03-00-00.000Z/   a snapshot, named by its moment: see state.go and ocilayout.Writer
-//	.unfinished/                what is being written, and what interrupted exports have left
+//	2026-12-20T03-00-00.000Z/  a snapshot, named after its time: see state.go and ocilayout.Writer
+//	.unfinished/               the running export, and the remains of interrupted ones
 //
-// An export appears whole or not at all. What an interrupted one has copied is used by
-// the next.
+// An export becomes visible only when it is complete. It reuses the blobs that
+// interrupted exports have copied.
 type destination struct {
-	dir       string
-	snapshots bool
-	lock      *os.File
-	base      string   // the last snapshot; "" for none
-	left      []string // of interrupted exports
-	noSync    bool
-	removeAll func(string) error // os.RemoveAll, but for tests
+	dir         string
+	snapshots   bool
+	lock        *os.File
+	base        string   // path of the newest snapshot, or ""
+	interrupted []string // directories of interrupted exports
+	noSync      bool
+	removeAll   func(string) error // os.RemoveAll, unless a test replaces it
 }
 
 const (
 	unfinishedDir = ".unfinished"
-	currentDir    = "current" // in unfinishedDir
+	currentDir    = "current" // the running export, in unfinishedDir
 	leftPrefix    = "left-"
 	lockName      = "lock"
 
-	// snapshotName is a time without colons, which some file systems do not have.
+	// snapshotName is the time format of snapshot names. It has no colons, because some
+	// file systems forbid them.
 	snapshotName = "2006-01-02T15-04-05.000Z"
 )
 
@@ -68,7 +69,7 @@ func openDestination(dir string, snapshots bool) (_ *destination, err error) {
 		}
 	}()
 	if free, err := lock(d.lock); err != nil || !free {
-		return nil, cmp.Or(err, fmt.Errorf("%w: another export writes to %s", ErrDestination, dir))
+		return nil, cmp.Or(err, fmt.Errorf("%w: another export is writing to %s", ErrDestination, dir))
 	}
 	if snapshots {
 		all, err := d.list()
@@ -79,11 +80,11 @@ func openDestination(dir string, snapshots bool) (_ *destination, err error) {
 			d.base = filepath.Join(dir, all[len(all)-1])
 		}
 	}
-	return d, d.keepLeft()
+	return d, d.findInterrupted()
 }
 
-// keepLeft finds what interrupted exports have left.
-func (d *destination) keepLeft() error {
+// findInterrupted collects the directories of interrupted exports, and frees the name currentDir.
+func (d *destination) findInterrupted() error {
 	unfinished := filepath.Join(d.dir, unfinishedDir)
 	files, err := os.ReadDir(unfinished)
 	if err != nil {
@@ -99,7 +100,7 @@ func (d *destination) keepLeft() error {
 			name = left
 		}
 		if name != d.lock.Name() {
-			d.left = append(d.left, name)
+			d.interrupted = append(d.interrupted, name)
 		}
 	}
 	return nil
@@ -111,9 +112,9 @@ func (d *destination) work() string { return filepath.Join(d.dir, unfinishedDir,
 // earlier lists directories with blobs that may be linked.
 func (d *destination) earlier() []string {
 	if d.base == "" {
-		return d.left
+		return d.interrupted
 	}
-	return append([]string{d.base}, d.left...)
+	return append([]string{d.base}, d.interrupted...)
 }
 
 // list returns the names of the snapshots, the newest last.
@@ -128,8 +129,9 @@ func (d *destination) list() (names []string, err error) {
 	return names, err // ReadDir sorts them
 }
 
-// finish makes the export durable and visible, and removes all but the newest snapshots
-// if keep is not 0. It returns where the export is, and which ones went.
+// finish makes the export durable and visible. If keep is not 0, it removes all but the
+// newest keep snapshots. It returns the path of the export and the names of the removed
+// snapshots.
 func (d *destination) finish(moment time.Time, keep int) (at string, removed []string, err error) {
 	if err := d.sync(); err != nil {
 		return "", nil, err
@@ -155,14 +157,14 @@ func (d *destination) finish(moment time.Time, keep int) (at string, removed []s
 			return at, removed, err
 		}
 	}
-	if err := d.sync(); err != nil { // before what it replaces goes
+	if err := d.sync(); err != nil { // the new snapshot must be durable before old ones are deleted
 		return at, removed, err
 	}
 	return at, removed, errors.Join(d.clear(), d.close())
 }
 
-// clear removes what no export needs any more. The lock goes last: another export would
-// begin to write there.
+// clear deletes the contents of unfinishedDir. It removes the lock file last, because
+// another export can start as soon as that is gone.
 func (d *destination) clear() error {
 	unfinished := filepath.Join(d.dir, unfinishedDir)
 	files, err := os.ReadDir(unfinished)
@@ -178,7 +180,7 @@ func (d *destination) clear() error {
 	return err
 }
 
-// sync makes durable all that was written so far.
+// sync makes all writes so far durable.
 func (d *destination) sync() error {
 	if d.noSync {
 		return nil
@@ -186,11 +188,11 @@ func (d *destination) sync() error {
 	return syncAll(d.dir)
 }
 
-// close ends the lock. What was written stays for the next export.
+// close releases the lock. The unfinished export stays for the next run to reuse.
 func (d *destination) close() error { return d.lock.Close() }
 
-// prune moves all but the newest snapshots to what is removed next, also if this process
-// is killed.
+// prune moves all but the newest keep snapshots into unfinishedDir. They are deleted from
+// there, by a later export if this process is killed.
 func (d *destination) prune(keep int) (removed []string, err error) {
 	all, err := d.list()
 	if err != nil {

@@ -7,7 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lock takes a lock that ends with the process, and reports whether nobody has it.
+// lock takes an exclusive lock without blocking, and reports whether it succeeded. The
+// lock is released when the process ends.
 func lock(f *os.File) (bool, error) {
 	err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	switch {
@@ -19,7 +20,7 @@ func lock(f *os.File) (bool, error) {
 	return err == nil, err
 }
 
-// syncAll makes durable all that was written to a directory's file system.
+// syncAll syncs the entire file system that contains dir.
 func syncAll(dir string) error {
 	f, err := os.Open(dir)
 	if err != nil {

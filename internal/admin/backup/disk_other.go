@@ -6,5 +6,5 @@ import "os"
 
 func lock(*os.File) (bool, error) { return true, nil }
 
-// syncAll leaves it to the system when files become durable.
+// syncAll does nothing, because only Linux has syncfs.
 func syncAll(string) error { return nil }

@@ -19,29 +19,30 @@ import (
 
 // ExportOptions configure an export.
 type ExportOptions struct {
-	// Repositories are those to export, with all below them; none: all.
+	// Repositories selects the repositories to export, including those nested below them.
+	// If it is empty, all are exported.
 	Repositories []string
-	// Snapshots makes a new directory in the destination, in which what has not changed is
-	// a link to the last one.
+	// Snapshots creates a new subdirectory in the destination, in which unchanged blobs
+	// are hard links to the previous snapshot.
 	Snapshots bool
-	// Keep is how many snapshots stay, with the new one; 0: all. None is removed after
-	// an export of nothing, or with problems.
+	// Keep is the number of snapshots to keep, including the new one; 0 keeps all. No
+	// snapshot is removed if the export is empty or has problems.
 	Keep int
-	// DryRun counts, and writes nothing.
+	// DryRun only counts what would be exported.
 	DryRun bool
-	// Verify reads back all that was written.
+	// Verify reads back every exported blob and checks its digest.
 	Verify bool
-	// NoSync leaves it to the system when the export becomes durable.
+	// NoSync skips syncing the export to disk.
 	NoSync bool
 	// Jobs is how many blobs are transferred at once; default 4.
 	Jobs int
-	// Rate bounds what is read of the registry, in bytes per second; 0: no limit.
+	// Rate limits reads from the registry, in bytes per second; 0 means no limit.
 	Rate int64
-	// Tokens calls f for each token, as it is stored; nil: there are none.
+	// Tokens calls f with the stored form of each token. If it is nil, no tokens are exported.
 	Tokens func(ctx context.Context, f func(stored []byte) error) error
 }
 
-// Exporter writes a registry as it is at one moment, while clients go on.
+// Exporter writes a point-in-time copy of a registry while clients keep using it.
 type Exporter struct {
 	store *images.Store
 	opt   ExportOptions
@@ -50,9 +51,9 @@ type Exporter struct {
 
 	progress progress
 
-	mu     sync.Mutex
-	report ExportReport
-	moving moving
+	mu        sync.Mutex
+	report    ExportReport
+	transfers digestLocks
 
 	afterMoment, afterBlob func() // for tests
 }
@@ -66,11 +67,12 @@ func NewExporter(store *images.Store, opt ExportOptions) *Exporter {
 	}
 }
 
-// Progress returns how far the export is.
+// Progress returns the progress of the export. It is safe to call during Run.
 func (ex *Exporter) Progress() Progress { return ex.progress.now() }
 
-// Run exports to a directory, or to a tar if the name ends with .tar. What cannot be
-// exported is in the report. After an error the next run uses what this one has copied.
+// Run exports to a directory, or to a tar archive if destination ends with .tar. The
+// report lists everything that could not be exported. After a failed export to a
+// directory, the next run reuses the blobs already copied.
 func (ex *Exporter) Run(ctx context.Context, destination string) (*ExportReport, error) {
 	var err error
 	switch {
@@ -122,7 +124,7 @@ func (ex *Exporter) toDirectory(ctx context.Context, name string) (err error) {
 	return err
 }
 
-// dryRun captures the registry to a directory that it removes.
+// dryRun captures the registry into a temporary directory, and counts the blobs.
 func (ex *Exporter) dryRun(ctx context.Context) (err error) {
 	dir, err := os.MkdirTemp("", "elliptics-registry-export-")
 	if err != nil {
@@ -149,7 +151,7 @@ func (ex *Exporter) dryRun(ctx context.Context) (err error) {
 	return errors.Join(err, c.end(ctx))
 }
 
-// toTar streams to a tar, which appears when it is complete.
+// toTar streams the export to a temporary tar archive, which it renames when it is complete.
 func (ex *Exporter) toTar(ctx context.Context, name string) (err error) {
 	dir, remove, err := newWorkDir(filepath.Dir(name))
 	if err != nil {
@@ -160,7 +162,7 @@ func (ex *Exporter) toTar(ctx context.Context, name string) (err error) {
 	if err != nil {
 		return err
 	}
-	file, err := os.OpenFile(filepath.Join(dir, filepath.Base(name)), os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600) // it has hashes of tokens
+	file, err := os.OpenFile(filepath.Join(dir, filepath.Base(name)), os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600) // contains hashes of tokens
 	if err != nil {
 		return errors.Join(err, c.end(ctx))
 	}
@@ -200,7 +202,7 @@ func (ex *Exporter) verify(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	err = r.Verify(ctx, &counting{ctx, io.Discard, nil, &ex.progress.verified}, func(name string, err error) {
+	err = r.Verify(ctx, &countingWriter{ctx, io.Discard, nil, &ex.progress.verified}, func(name string, err error) {
 		ex.problem(Problem{Repository: name, Reason: err.Error()})
 	})
 	return errors.Join(err, r.Close())

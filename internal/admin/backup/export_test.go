@@ -78,7 +78,7 @@ func TestBackupWithLosses(t *testing.T) {
 	}{
 		{"other: the backup lacks this repository", func(dir string) error { return os.RemoveAll(filepath.Join(dir, "other")) }},
 		{"the backup lacks 1 of its 4 repositories", func(dir string) error { return os.RemoveAll(filepath.Join(dir, "untagged")) }},
-		{"_registry.jsonl has no end: a part of it is missing", func(dir string) error { return os.Truncate(filepath.Join(dir, stateFile), 0) }},
+		{"_registry.jsonl is truncated", func(dir string) error { return os.Truncate(filepath.Join(dir, stateFile), 0) }},
 		{"_registry.jsonl: invalid character", func(dir string) error { return os.WriteFile(filepath.Join(dir, stateFile), []byte("{broken\n"), 0o600) }},
 	} {
 		dir := filepath.Join(t.TempDir(), "images")
@@ -375,7 +375,7 @@ func TestExportOfADamagedRegistry(t *testing.T) {
 		name = filepath.Join(t.TempDir(), name)
 		report := runExport(t, s, name, ExportOptions{Verify: true})
 		require.Len(t, report.Problems, 1)
-		require.Contains(t, report.Problems[0].Reason, "which it needs, is lost")
+		require.Regexp(t, `the referenced blob \S+ is lost`, report.Problems[0].Reason)
 		next := registry(t)
 		found := problems(runImport(t, openSource(t, name), next, ImportOptions{Verify: true}))
 		require.Equal(t, []string{"app:bad"}, keys(found))

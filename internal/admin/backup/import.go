@@ -19,27 +19,29 @@ import (
 
 // ImportOptions configure an import.
 type ImportOptions struct {
-	// Repositories are those to import, with all below them; none: all.
+	// Repositories selects the repositories to import, including those nested below them.
+	// If it is empty, all are imported.
 	Repositories []string
-	// As is the name of the repository in a source that does not name it, or what names
-	// below Unnamed are put below.
+	// As is the target repository for a source that does not name its own. It replaces
+	// Unnamed, also as a prefix.
 	As string
-	// Overwrite also replaces tags that were set by others than an import.
+	// Overwrite also replaces tags that were not set by an import.
 	Overwrite bool
 	// DryRun reads manifests, and changes nothing.
 	DryRun bool
-	// Verify reads and compares all content of the source, also what the target has.
+	// Verify checks the digest of every blob in the source, even if the target already
+	// has the blob.
 	Verify bool
 	// Jobs is how many blobs are transferred at once; default 4.
 	Jobs int
-	// Rate bounds what is read of the source, in bytes per second; 0: no limit.
+	// Rate limits reads from the source, in bytes per second; 0 means no limit.
 	Rate int64
-	// Tokens restores a token of a backup, and reports whether it was not there; nil: they
-	// are left out.
+	// Tokens restores one token from a backup, and reports whether it was new. If it is
+	// nil, tokens are skipped.
 	Tokens func(ctx context.Context, stored []byte) (restored bool, err error)
 }
 
-// by is the user whom the history of an imported tag names.
+// by is the user that the history of an imported tag shows.
 const by = "(import)"
 
 // manifestsAtOnce is how many manifests of a repository are imported at once, and
@@ -49,25 +51,25 @@ const (
 	repositoriesAtOnce = 4
 )
 
-// Importer brings the images of a source into a registry's storage. What is there
-// already is not transferred again, so that an import which was interrupted goes on.
+// Importer copies the images of a source into a registry's storage. It skips content that
+// the target already has, so running it again resumes an interrupted import.
 type Importer struct {
 	source Source
 	target *images.Store
 	opt    ImportOptions
-	slots  chan struct{} // of blobs that are transferred
+	slots  chan struct{} // semaphore for blob transfers
 	limit  *throttle.Limiter
-	// origins are the registries that manifests of a backup are mirrored from, by
-	// REPOSITORY@DIGEST.
+	// origins maps the mirrored manifests of a backup, as REPOSITORY@DIGEST, to their
+	// upstream registries.
 	origins  map[string]string
-	badState bool // the state file is damaged, which was reported
+	badState bool // corruption of the state file was already reported
 
 	progress progress
 
-	mu     sync.Mutex
-	report ImportReport
-	moving moving
-	seen   map[digest.Digest]bool // blobs that a dry run has counted
+	mu        sync.Mutex
+	report    ImportReport
+	transfers digestLocks
+	seen      map[digest.Digest]bool // blobs that a dry run has counted
 }
 
 // NewImporter returns an importer; Run runs it.
@@ -82,14 +84,15 @@ func NewImporter(source Source, target *images.Store, opt ImportOptions) *Import
 	return im
 }
 
-// Progress returns how far the import is.
+// Progress returns the progress of the import. It is safe to call during Run.
 func (im *Importer) Progress() Progress { return im.progress.now() }
 
 // ErrNoRepository is returned if the source has none of the requested repositories.
 var ErrNoRepository = errors.New("the source has no repository")
 
-// Run imports. The error is that of the storage, or of a source that cannot be read
-// at all; what cannot be imported is in the report. Then the next run goes on.
+// Run performs the import. It returns an error if the storage fails or the source is
+// entirely unreadable; another run then resumes the import. The report lists individual
+// items that could not be imported.
 func (im *Importer) Run(ctx context.Context) (*ImportReport, error) {
 	names, err := im.source.Repositories(ctx)
 	if err != nil {
@@ -114,47 +117,47 @@ func (im *Importer) Run(ctx context.Context) (*ImportReport, error) {
 		g.Go(func() error { return im.repository(gctx, name) })
 	}
 	if err = g.Wait(); err == nil && !im.opt.DryRun {
-		err = im.state(ctx)
+		err = im.restoreState(ctx)
 	}
 	im.report.Complete = err == nil
 	im.report.sort()
 	return &im.report, err
 }
 
-// within reports whether a repository is one of some, or below one; none stands for
-// all.
+// within reports whether the repository name equals, or is nested below, one of some. An
+// empty list matches every name.
 func within(name string, some []string) bool {
 	return len(some) == 0 || slices.ContainsFunc(some, func(s string) bool { return name == s || strings.HasPrefix(name, s+"/") })
 }
 
-// importing is the import of a repository.
-type importing struct {
+// repositoryImport is the state of importing one repository.
+type repositoryImport struct {
 	*Importer
-	from, name string // in the source, and in the target
+	from, name string // repository names in the source and in the target
 	tags       []tag
 
 	mu        sync.Mutex
 	manifests map[digest.Digest]*task
 	blobs     map[digest.Digest]*task
 	done      ImportedRepository
-	pulled    []digest.Digest // what has got a tag
+	pulled    []digest.Digest // manifests that this import has tagged
 }
 
-// tag is one to set.
+// tag is a tag to set in the target.
 type tag struct {
 	name   string
 	digest digest.Digest
 }
 
-// task is something that several manifests need and that is done once.
+// task is the import of one blob or manifest. It runs once, however many manifests reference it.
 type task struct {
 	ended  chan struct{}
-	ok     bool // it is in the target now or, in a dry run, could be
+	ok     bool // the target has it now, or would have it after a real run
 	err    error
-	reason string // why it is not ok
+	reason string // why it could not be imported
 }
 
-func (r *importing) once(ctx context.Context, tasks map[digest.Digest]*task, d digest.Digest, f func() (bool, error)) (bool, error) {
+func (r *repositoryImport) once(ctx context.Context, tasks map[digest.Digest]*task, d digest.Digest, f func() (bool, error)) (bool, error) {
 	r.mu.Lock()
 	t, known := tasks[d]
 	if !known {
@@ -175,7 +178,7 @@ func (r *importing) once(ctx context.Context, tasks map[digest.Digest]*task, d d
 }
 
 func (im *Importer) repository(ctx context.Context, from string) error {
-	r := &importing{
+	r := &repositoryImport{
 		Importer: im, from: from, name: from, manifests: make(map[digest.Digest]*task), blobs: make(map[digest.Digest]*task),
 	}
 	if IsUnnamed(from) {
@@ -199,7 +202,7 @@ func (im *Importer) repository(ctx context.Context, from string) error {
 			tagged[name] = d
 			r.tags = append(r.tags, tag{name, d})
 		case tagged[name] != d:
-			im.problem(Problem{Repository: r.name, Tag: name, Digest: d, Reason: "it has no tag here, since the source has another image with the same one"})
+			im.problem(Problem{Repository: r.name, Tag: name, Digest: d, Reason: "imported without its tag, because another image in the source has the same tag"})
 		}
 		g.Go(func() error {
 			_, err := r.manifest(gctx, d, mediaType, false)
@@ -218,19 +221,19 @@ func (im *Importer) repository(ctx context.Context, from string) error {
 	if len(r.pulled) > 0 {
 		err = errors.Join(err, im.retry(ctx, func() error { return im.target.MarkPulled(ctx, r.name, r.pulled...) }))
 	}
-	r.refused()
+	r.reportRefused()
 	im.mu.Lock()
 	defer im.mu.Unlock()
 	im.report.add(r.done)
 	return err
 }
 
-// tagsInOrder is how many tags are set one after the other, in the order of the
-// source: a rule of retention may keep the newest ones.
+// tagsInOrder is how many of the newest tags are set sequentially, in source order.
+// Retention rules that keep the newest tags depend on that order.
 const tagsInOrder = 1000
 
-// setTags sets the tags whose manifests are there, the newest last.
-func (r *importing) setTags(ctx context.Context) error {
+// setTags sets the tags whose manifests were imported, the newest last.
+func (r *repositoryImport) setTags(ctx context.Context) error {
 	early := max(0, len(r.tags)-tagsInOrder)
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(manifestsAtOnce)
@@ -248,9 +251,10 @@ func (r *importing) setTags(ctx context.Context) error {
 	return nil
 }
 
-// manifest imports a manifest with all that it needs. ok reports whether the target
-// has it. A child need not be there.
-func (r *importing) manifest(ctx context.Context, d digest.Digest, mediaType string, child bool) (ok bool, err error) {
+// manifest imports a manifest and everything that it references. ok reports whether the
+// target has it. child is set for a manifest in an index, which may be missing from the
+// source.
+func (r *repositoryImport) manifest(ctx context.Context, d digest.Digest, mediaType string, child bool) (ok bool, err error) {
 	return r.once(ctx, r.manifests, d, func() (bool, error) {
 		content, err := readManifest(ctx, r.source, r.from, d)
 		if errors.Is(err, errMissing) && child {
@@ -271,8 +275,8 @@ func (r *importing) manifest(ctx context.Context, d digest.Digest, mediaType str
 	})
 }
 
-// refused lists the manifests that could not be imported, with their tags.
-func (r *importing) refused() {
+// reportRefused adds the manifests that could not be imported, with their tags, to the report.
+func (r *repositoryImport) reportRefused() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, t := range r.tags {
@@ -290,7 +294,7 @@ func (r *importing) refused() {
 	}
 }
 
-func (r *importing) put(ctx context.Context, d digest.Digest, content []byte, mediaType string) error {
+func (r *repositoryImport) put(ctx context.Context, d digest.Digest, content []byte, mediaType string) error {
 	mediaType, references, err := r.target.References(content, mediaType)
 	if err != nil {
 		return err
@@ -301,8 +305,8 @@ func (r *importing) put(ctx context.Context, d digest.Digest, content []byte, me
 	}
 	if !there || r.opt.Verify {
 		err := r.references(ctx, references)
-		var lacks *lackError
-		if errors.As(err, &lacks) && r.origin(d) != "" { // the mirror fetches it when it is pulled
+		var lacks *missingBlobError
+		if errors.As(err, &lacks) && r.origin(d) != "" { // the mirror fetches the missing blob when it is pulled
 			err = nil
 		}
 		if err != nil {
@@ -322,7 +326,7 @@ func (r *importing) put(ctx context.Context, d digest.Digest, content []byte, me
 }
 
 // has reports whether the target has a manifest.
-func (r *importing) has(ctx context.Context, d digest.Digest) (there bool, err error) {
+func (r *repositoryImport) has(ctx context.Context, d digest.Digest) (there bool, err error) {
 	err = r.retry(ctx, func() error {
 		_, err := r.target.Manifest(ctx, r.name, d)
 		there = err == nil
@@ -334,9 +338,9 @@ func (r *importing) has(ctx context.Context, d digest.Digest) (there bool, err e
 	return there, err
 }
 
-// references brings what a manifest needs, several at a time. One that fails does not
-// stop the others: other manifests may need them, too.
-func (r *importing) references(ctx context.Context, references []images.Reference) error {
+// references imports the blobs and manifests that a manifest references. One failure does
+// not cancel the other transfers, because other manifests may need them too.
+func (r *repositoryImport) references(ctx context.Context, references []images.Reference) error {
 	var g errgroup.Group
 	g.SetLimit(r.opt.Jobs)
 	for _, ref := range references {
@@ -349,7 +353,7 @@ func (r *importing) references(ctx context.Context, references []images.Referenc
 		g.Go(func() error {
 			ok, err := r.once(ctx, r.blobs, ref.Digest, func() (bool, error) { return r.blob(ctx, ref) })
 			if err == nil && !ok && !ref.Optional && !ref.Child {
-				err = &lackError{ref.Digest}
+				err = &missingBlobError{ref.Digest}
 			}
 			return err
 		})
@@ -357,17 +361,17 @@ func (r *importing) references(ctx context.Context, references []images.Referenc
 	return g.Wait()
 }
 
-// lackError says that the source lacks a blob, or has it damaged.
-type lackError struct{ digest digest.Digest }
+// missingBlobError means that a blob is missing or corrupted in the source.
+type missingBlobError struct{ digest digest.Digest }
 
-func (e *lackError) Error() string {
-	return fmt.Sprintf("%s, which it needs, is missing or damaged", e.digest)
+func (e *missingBlobError) Error() string {
+	return fmt.Sprintf("the referenced blob %s is missing or damaged", e.digest)
 }
 
 // origin returns the registry that a manifest is mirrored from; "" if it was pushed.
-func (r *importing) origin(d digest.Digest) string { return r.origins[r.name+"@"+string(d)] }
+func (r *repositoryImport) origin(d digest.Digest) string { return r.origins[r.name+"@"+string(d)] }
 
-func (r *importing) push(ctx context.Context, p images.PutManifest) error {
+func (r *repositoryImport) push(ctx context.Context, p images.PutManifest) error {
 	p.By, p.Imported, p.Origin = by, true, r.origin(p.Digest)
 	return r.retry(ctx, func() error {
 		_, err := r.target.PutManifest(ctx, r.name, p)
@@ -375,22 +379,22 @@ func (r *importing) push(ctx context.Context, p images.PutManifest) error {
 	})
 }
 
-// tagAttempts is how often a tag is read again because others have just set it.
+// tagAttempts limits the attempts to set a tag that clients are changing concurrently.
 const tagAttempts = 10
 
-// setTag sets a tag, unless it was set by others, or its manifest is not there.
-func (r *importing) setTag(ctx context.Context, t tag) error {
+// setTag sets a tag, unless a client has pushed that tag or its manifest was not imported.
+func (r *repositoryImport) setTag(ctx context.Context, t tag) error {
 	r.mu.Lock()
 	there := r.manifests[t.digest].ok
 	r.mu.Unlock()
-	if !there { // refused lists it
+	if !there { // reportRefused reports it
 		return nil
 	}
 	var now images.Tag
 	var err error
 	kept := false
 	for attempt := 1; ; attempt++ {
-		if now, err = r.now(ctx, t.name); err != nil {
+		if now, err = r.currentTag(ctx, t.name); err != nil {
 			return err
 		}
 		if now.Digest == t.digest {
@@ -401,7 +405,7 @@ func (r *importing) setTag(ctx context.Context, t tag) error {
 		if kept || r.opt.DryRun {
 			break
 		}
-		if err = r.point(ctx, t, now.Digest); !errors.Is(err, images.ErrPrecondition) || attempt == tagAttempts {
+		if err = r.compareAndSetTag(ctx, t, now.Digest); !errors.Is(err, images.ErrPrecondition) || attempt == tagAttempts {
 			break
 		}
 	}
@@ -423,8 +427,8 @@ func (r *importing) setTag(ctx context.Context, t tag) error {
 	return nil
 }
 
-// now returns what a tag of the target is; the zero value if there is none.
-func (r *importing) now(ctx context.Context, name string) (now images.Tag, err error) {
+// currentTag returns a tag of the target, or the zero value if it does not exist.
+func (r *repositoryImport) currentTag(ctx context.Context, name string) (now images.Tag, err error) {
 	err = r.retry(ctx, func() (err error) {
 		now, err = r.target.Tag(ctx, r.name, name)
 		if errors.Is(err, images.ErrTagUnknown) {
@@ -435,8 +439,9 @@ func (r *importing) now(ctx context.Context, name string) (now images.Tag, err e
 	return now, err
 }
 
-// point sets a tag, if it still points to what was read.
-func (r *importing) point(ctx context.Context, t tag, from digest.Digest) error {
+// compareAndSetTag sets a tag if it still points to from. An empty from means that the
+// tag must not exist.
+func (r *repositoryImport) compareAndSetTag(ctx context.Context, t tag, from digest.Digest) error {
 	var m *images.Manifest
 	err := r.retry(ctx, func() (err error) {
 		m, err = r.target.Manifest(ctx, r.name, t.digest)
@@ -454,23 +459,23 @@ func (r *importing) point(ctx context.Context, t tag, from digest.Digest) error 
 	return r.push(ctx, p)
 }
 
-func (r *importing) count(f func(done *ImportedRepository)) {
+func (r *repositoryImport) count(f func(done *ImportedRepository)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	f(&r.done)
 }
 
-// refusals are errors about what is imported, and not about the storage.
+// refusals are the errors caused by the imported content, as opposed to the storage.
 var refusals = []error{
 	images.ErrManifestInvalid, images.ErrTooLarge, images.ErrDigestMismatch, images.ErrDigestInvalid, images.ErrTagInvalid, images.ErrDenied,
 	images.ErrPrecondition, errMissing, errDamaged, errUnreadable,
 }
 
-// reason returns why something cannot be imported; "" if it can, or if the import has
-// to end.
+// reason returns the message of an error that affects only one item. It returns "" if err
+// is nil or must abort the import.
 func (im *Importer) reason(ctx context.Context, err error) string {
 	var missing *images.MissingError
-	var lacks *lackError
+	var lacks *missingBlobError
 	switch {
 	case err == nil || ctx.Err() != nil:
 		return ""
@@ -481,7 +486,7 @@ func (im *Importer) reason(ctx context.Context, err error) string {
 	return ""
 }
 
-// retry repeats what the storage has failed to do.
+// retry calls try again after errors of the storage.
 func (im *Importer) retry(ctx context.Context, try func() error) error {
 	return Retry(ctx, FirstPause, func(err error) bool { return im.reason(ctx, err) != "" }, try)
 }

@@ -12,8 +12,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// readState reads what a backup says about itself: which manifests are mirrored, and which
-// repositories it should have. names are the repositories that it has.
+// readState reads the state file of a backup to learn which manifests are mirrored, and
+// reports repositories that the backup should have but lacks. names lists the
+// repositories that it has.
 func (im *Importer) readState(ctx context.Context, names []string) error {
 	im.origins = make(map[string]string)
 	there := make(map[string]bool)
@@ -52,9 +53,9 @@ func (im *Importer) readState(ctx context.Context, names []string) error {
 	return nil
 }
 
-// state restores what a backup has beside its layouts: what tags pointed to before, what
-// immutable tags must point to, which images are blocked, and tokens.
-func (im *Importer) state(ctx context.Context) error {
+// restoreState restores the data of the state file: tag histories, the digests of
+// immutable tags, blocked images, and tokens.
+func (im *Importer) restoreState(ctx context.Context) error {
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(manifestsAtOnce)
 	err := readState(gctx, im.source, func(l stateLine) error {
@@ -88,7 +89,7 @@ func (im *Importer) state(ctx context.Context) error {
 	return nil
 }
 
-// block restores a block, unless there is one for the same image.
+// block restores a blocked image, unless the target already blocks it.
 func (im *Importer) block(ctx context.Context, b *stateBlock) error {
 	if err := images.CheckRepository(b.repository()); err != nil {
 		return err
@@ -108,7 +109,7 @@ func (im *Importer) tagState(ctx context.Context, t *stateTag) error {
 		err := im.retry(ctx, func() error {
 			now, err := im.target.Tag(ctx, t.Repository, t.Name)
 			if errors.Is(err, images.ErrTagUnknown) || err == nil && (now.By != by || now.Digest != t.States[0].Digest) {
-				return nil // it is not the one of the backup
+				return nil // the tag was not set by this import
 			}
 			if err != nil {
 				return err

@@ -127,8 +127,8 @@ func TestImportProblems(t *testing.T) {
 			"Upper", "app", "app:damaged-layer", "app:directory", "app:gone", "app:large", "app:lost-layer", "app:nonsense", "app:path", "app:schema1", "broken",
 		}, keys(found))
 		require.Contains(t, found["app"], `invalid tag: "not a tag"`)
-		require.Contains(t, found["app:damaged-layer"], damaged.Digest.String()+", which it needs, is missing or damaged")
-		require.Contains(t, found["app:gone"], "it is not there")
+		require.Contains(t, found["app:damaged-layer"], damaged.Digest.String()+" is missing or damaged")
+		require.Contains(t, found["app:gone"], "missing from the source")
 		require.Contains(t, found["app:schema1"], "schema 1 is not supported")
 		require.Contains(t, found["broken"], "index.json")
 	}
@@ -236,8 +236,8 @@ func TestImportTar(t *testing.T) {
 	require.NoError(t, err)
 	for want, content := range map[string]string{
 		"unpack it with gunzip first": "\x1f\x8b\x08 compressed",
-		"not a whole tar":             string(whole[:len(whole)/2]),
-		"its end is missing":          string(whole[:len(whole)-1024]),
+		"not a complete tar archive":  string(whole[:len(whole)/2]),
+		"the end marker is missing":   string(whole[:len(whole)-1024]),
 		ErrNoSource.Error():           "",
 	} {
 		other := filepath.Join(t.TempDir(), "other.tar")
@@ -350,7 +350,7 @@ func TestImportArchiveWithOneTagTwice(t *testing.T) {
 	tags, report := imported(archive())
 	require.Equal(t, alpine, tags["team/alpine:latest"])
 	require.Equal(t, []string{"team/alpine:latest"}, keys(problems(report)))
-	require.Contains(t, report.Problems[0].Reason, "another image with the same one")
+	require.Contains(t, report.Problems[0].Reason, "another image in the source has the same tag")
 }
 
 // A running zot has unfinished copies of other registries' images beside its own.

@@ -13,13 +13,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// blob brings a blob into the repository: from the target if that has it anywhere. ok
-// reports whether it is there now.
-func (r *importing) blob(ctx context.Context, ref images.Reference) (ok bool, err error) {
+// blob adds a blob to the repository. If any repository of the target has the blob, it is
+// mounted instead of copied. ok reports whether the repository has it now.
+func (r *repositoryImport) blob(ctx context.Context, ref images.Reference) (ok bool, err error) {
 	if err := ref.Digest.Validate(); err != nil {
 		return false, nil //nolint:nilerr // the caller reports that it is not there
 	}
-	free, err := r.moving.alone(ctx, ref.Digest)
+	free, err := r.transfers.lock(ctx, ref.Digest)
 	if err != nil {
 		return false, err
 	}
@@ -55,8 +55,9 @@ func (r *importing) blob(ctx context.Context, ref images.Reference) (ok bool, er
 	return r.transfer(ctx, ref.Digest)
 }
 
-// open opens a blob of the source; nil if that does not have it, or cannot read it.
-func (r *importing) open(ctx context.Context, d digest.Digest) (*reader, int64) {
+// open opens a blob of the source and returns its size. It returns nil if the blob is
+// missing or unreadable.
+func (r *repositoryImport) open(ctx context.Context, d digest.Digest) (*reader, int64) {
 	content, size, err := r.source.Open(ctx, r.from, d)
 	if err != nil {
 		if !errors.Is(err, fs.ErrNotExist) {
@@ -75,7 +76,7 @@ func (im *Importer) first(d digest.Digest) bool {
 	return !im.seen[d]
 }
 
-// slot waits until a blob may be read.
+// slot waits for one of the Jobs transfer slots.
 func (im *Importer) slot(ctx context.Context) (free func(), err error) {
 	select {
 	case im.slots <- struct{}{}:
@@ -85,8 +86,8 @@ func (im *Importer) slot(ctx context.Context) (free func(), err error) {
 	}
 }
 
-// verify reads a blob of the source, and reports whether it is what it should be.
-func (r *importing) verify(ctx context.Context, d digest.Digest) (ok bool, err error) {
+// verify reads a blob of the source, and reports whether its digest matches.
+func (r *repositoryImport) verify(ctx context.Context, d digest.Digest) (ok bool, err error) {
 	free, err := r.slot(ctx)
 	if err != nil {
 		return false, err
@@ -109,7 +110,7 @@ func (r *importing) verify(ctx context.Context, d digest.Digest) (ok bool, err e
 }
 
 // plan counts a blob that a run would transfer.
-func (r *importing) plan(ctx context.Context, d digest.Digest) (ok bool, err error) {
+func (r *repositoryImport) plan(ctx context.Context, d digest.Digest) (ok bool, err error) {
 	content, size := r.open(ctx, d)
 	if content == nil {
 		return false, nil
@@ -125,7 +126,7 @@ func (r *importing) plan(ctx context.Context, d digest.Digest) (ok bool, err err
 }
 
 // transfer copies a blob, whose digest the target verifies.
-func (r *importing) transfer(ctx context.Context, d digest.Digest) (ok bool, err error) {
+func (r *repositoryImport) transfer(ctx context.Context, d digest.Digest) (ok bool, err error) {
 	free, err := r.slot(ctx)
 	if err != nil {
 		return false, err
@@ -134,27 +135,28 @@ func (r *importing) transfer(ctx context.Context, d digest.Digest) (ok bool, err
 	err = r.retry(ctx, func() error {
 		content, size := r.open(ctx, d)
 		if content == nil {
-			return &lackError{d}
+			return &missingBlobError{d}
 		}
 		defer content.Close()
 		_, err := r.target.PutBlob(ctx, r.name, content, d, by)
-		if content.err != nil { // the source's, not the target's
+		if content.err != nil { // the source failed, not the target
 			r.problem(Problem{Repository: r.name, Digest: d, Reason: content.err.Error()})
-			return &lackError{d}
+			return &missingBlobError{d}
 		}
 		if err == nil {
 			r.count(func(done *ImportedRepository) { done.Blobs++; done.Bytes += size })
 		}
 		return err
 	})
-	var lacks *lackError
+	var lacks *missingBlobError
 	if errors.As(err, &lacks) || errors.Is(err, images.ErrDigestMismatch) {
 		return false, nil
 	}
 	return err == nil, err
 }
 
-// reader reads a blob of the source, and remembers why it could not.
+// reader reads a blob of the source and records read errors, to distinguish them from
+// errors of the target.
 type reader struct {
 	ctx   context.Context
 	from  io.ReadCloser

@@ -7,15 +7,15 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-// moving are the blobs that are being transferred. Several repositories may need the
-// same one.
-type moving struct {
+// digestLocks is a set of mutexes keyed by digest. It prevents several repositories from
+// transferring the same blob at once.
+type digestLocks struct {
 	mu    sync.Mutex
-	blobs map[digest.Digest]chan struct{} // closed at the end
+	blobs map[digest.Digest]chan struct{} // closed on unlock
 }
 
-// alone waits until nobody else transfers a blob.
-func (m *moving) alone(ctx context.Context, d digest.Digest) (free func(), err error) {
+// lock waits until it has the lock for d, or until ctx ends.
+func (m *digestLocks) lock(ctx context.Context, d digest.Digest) (free func(), err error) {
 	for {
 		m.mu.Lock()
 		other, busy := m.blobs[d]

@@ -12,31 +12,32 @@ import (
 // ImportReport says what an import has done or, in a dry run, would do.
 type ImportReport struct {
 	DryRun       bool                 `json:"dry_run"`
-	Complete     bool                 `json:"complete"` // false: it was interrupted, and the next run goes on
+	Complete     bool                 `json:"complete"` // false if the import was interrupted; another run resumes it
 	Repositories []ImportedRepository `json:"repositories"`
 	Total        ImportedRepository   `json:"total"`
-	Tokens       int                  `json:"tokens,omitempty"` // that were restored
-	// Kept are tags that were not set, since they were pushed to the target.
+	Tokens       int                  `json:"tokens,omitempty"` // number of restored tokens
+	// Kept lists the tags that were left unchanged because a client had pushed them to
+	// the target.
 	Kept []Problem `json:"kept,omitempty"`
-	// Problems is what could not be imported, with the reason.
+	// Problems lists the items that could not be imported, with the reasons.
 	Problems []Problem `json:"problems"`
 	// ProblemCount is larger than the number of Problems if there are too many to list.
 	ProblemCount int `json:"problem_count"`
 }
 
-// ImportedRepository counts what was new in a repository.
+// ImportedRepository counts what an import has added to a repository.
 type ImportedRepository struct {
 	Repository string `json:"repository,omitempty"`
 	Manifests  int    `json:"manifests"`
-	Tags       int    `json:"tags"`      // that were set
-	Unchanged  int    `json:"unchanged"` // tags that were right already
-	Blobs      int    `json:"blobs"`     // that were transferred
-	Bytes      int64  `json:"bytes"`     // of those
-	// Sparse counts manifests that an index names and that the source does not have.
+	Tags       int    `json:"tags"`      // tags that were set
+	Unchanged  int    `json:"unchanged"` // tags that already had the right digest
+	Blobs      int    `json:"blobs"`     // blobs that were transferred
+	Bytes      int64  `json:"bytes"`     // total size of the transferred blobs
+	// Sparse counts the manifests that an index references but the source lacks.
 	Sparse int `json:"sparse,omitempty"`
 }
 
-// Problem is something that was left out, and why.
+// Problem describes an item that was skipped, and the reason.
 type Problem = images.Problem
 
 // maxListed bounds the lists of a report.
@@ -79,11 +80,11 @@ func (im *Importer) keep(p Problem) {
 	}
 }
 
-// Progress is how far an import or an export is.
+// Progress is the progress of an import or an export.
 type Progress struct {
 	Repositories, RepositoriesDone int64
-	Manifests                      int64 // so far
-	Bytes                          int64 // that were copied so far
+	Manifests                      int64 // manifests processed so far
+	Bytes                          int64 // bytes copied so far
 	Verified                       int64 // bytes that were read back
 	Problems                       int64
 }
@@ -102,27 +103,27 @@ func (p *progress) now() Progress {
 // ExportReport says what an export has written or, in a dry run, would write.
 type ExportReport struct {
 	DryRun   bool `json:"dry_run"`
-	Complete bool `json:"complete"` // false: it was interrupted, and nothing can be used
-	// Moment is when the registry was as it was written.
+	Complete bool `json:"complete"` // false if the export was interrupted and is unusable
+	// Moment is the point in time that the export represents.
 	Moment time.Time `json:"moment"`
-	Path   string    `json:"path,omitempty"` // of the export
+	Path   string    `json:"path,omitempty"` // location of the export
 	ExportCounts
 	// Partial is the number of mirrored manifests with layers that were never pulled.
 	Partial int      `json:"partial,omitempty"`
-	Removed []string `json:"removed,omitempty"` // snapshots that went, see --keep
-	// Problems is what is missing in the export, with the reason.
+	Removed []string `json:"removed,omitempty"` // old snapshots that were removed; see ExportOptions.Keep
+	// Problems lists the items that are missing from the export, with the reasons.
 	Problems []Problem `json:"problems"`
 	// ProblemCount is larger than the number of Problems if there are too many to list.
 	ProblemCount int `json:"problem_count"`
 }
 
-// ExportCounts counts what an export has.
+// ExportCounts counts the contents of an export.
 type ExportCounts struct {
 	Repositories int   `json:"repositories"`
 	Manifests    int   `json:"manifests"`
 	Tags         int   `json:"tags"`
-	Blobs        int   `json:"blobs"` // that were copied, and not linked
-	Bytes        int64 `json:"bytes"` // of those
+	Blobs        int   `json:"blobs"` // blobs that were copied instead of linked
+	Bytes        int64 `json:"bytes"` // total size of the copied blobs
 }
 
 func (ex *Exporter) count(f func(*ExportCounts)) {

@@ -7,11 +7,12 @@ import (
 	"github.com/cenkalti/backoff/v5"
 )
 
-// FirstPause is the usual first pause of Retry.
+// FirstPause is the default initial backoff for Retry.
 const FirstPause = 50 * time.Millisecond
 
-// Retry repeats something up to nine times, unless its error is permanent. Each pause is
-// about twice as long as the one before, up to 10 s, so that a node can restart meanwhile.
+// Retry calls try up to ten times, until it succeeds or permanent returns true for its
+// error. It uses exponential backoff from first up to 10 s, which gives a node time to
+// restart.
 func Retry(ctx context.Context, first time.Duration, permanent func(error) bool, try func() error) error {
 	pause := backoff.NewExponentialBackOff()
 	pause.InitialInterval, pause.Multiplier, pause.MaxInterval = first, 2, 10*time.Second

@@ -1,6 +1,6 @@
-// Package backup brings images into a registry's storage and out of it: from OCI
-// layouts and from the storage of other registries, and to OCI layouts. Registries
-// may serve on the storage meanwhile.
+// Package backup exports a registry to OCI image layouts, and imports images from OCI
+// image layouts or from the storage of CNCF Distribution. Registries may keep serving
+// during both.
 package backup
 
 import (
@@ -19,23 +19,23 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// Source has repositories that Import reads. It is safe for concurrent use.
+// Source provides the repositories that an Importer reads. It is safe for concurrent use.
 type Source interface {
-	// Repositories lists all of them, in order. The only one of a source that does not
-	// name it is Unnamed.
+	// Repositories returns the sorted names of all repositories. A source that does not
+	// name its repository returns Unnamed.
 	Repositories(ctx context.Context) ([]string, error)
-	// Entries calls f for each manifest of a repository that can be pulled by its digest
-	// and that no other one names, at least, and for each tag, the newest last. Neither the digest nor the
-	// tag is checked; the media type and the tag may be empty.
+	// Entries calls f for each tag of a repository, the newest last, and at least for
+	// each manifest that no other manifest references. Digests and tags are not
+	// validated. The media type and the tag may be empty.
 	Entries(ctx context.Context, repository string, f func(d digest.Digest, mediaType, tag string) error) error
-	// Open opens a manifest or a blob of a repository, and returns its size. It fails
-	// with fs.ErrNotExist for what is not there.
+	// Open opens a manifest or a blob of a repository, and returns its size. It returns
+	// fs.ErrNotExist if there is none.
 	Open(ctx context.Context, repository string, d digest.Digest) (io.ReadCloser, int64, error)
 	io.Closer
 }
 
-// Unnamed is the name of the only repository in a source that does not name it. Images with
-// the same tag are in repositories below it.
+// Unnamed stands for the repository of a source that does not name it. If several of its
+// images have the same tag, they are in separate repositories below Unnamed.
 const Unnamed = ocilayout.Unnamed
 
 // IsUnnamed reports whether a repository is Unnamed, or below it.
@@ -44,8 +44,8 @@ func IsUnnamed(repository string) bool { return within(repository, []string{Unna
 // ErrNoSource means that a file or a directory holds nothing that can be imported.
 var ErrNoSource = errors.New("neither an OCI layout nor the storage of a registry")
 
-// Newest returns the newest snapshot in a directory that has some, and otherwise the name
-// itself.
+// Newest returns the path of the newest snapshot in the directory name. If there are no
+// snapshots, it returns name.
 func Newest(name string) string {
 	if all, err := (&destination{dir: name}).list(); err == nil && len(all) > 0 {
 		return filepath.Join(name, all[len(all)-1])
@@ -53,10 +53,10 @@ func Newest(name string) string {
 	return name
 }
 
-// Open finds out what a file or a directory holds.
+// Open detects the format of a file or a directory, and opens it as a Source.
 func Open(ctx context.Context, name string) (Source, error) {
 	given := name
-	name, err := filepath.EvalSymlinks(name) // what walks a directory does not follow a link to it
+	name, err := filepath.EvalSymlinks(name) // WalkDir does not follow a link at its root
 	if err != nil {
 		return nil, err
 	}
@@ -107,7 +107,7 @@ func readManifest(ctx context.Context, s Source, repository string, d digest.Dig
 	}
 	defer func() { _ = r.Close() }()
 	if size > maxManifest {
-		return nil, fmt.Errorf("%w: it has %d bytes, at most %d are possible", images.ErrTooLarge, size, maxManifest)
+		return nil, fmt.Errorf("%w: it has %d bytes, but the limit is %d", images.ErrTooLarge, size, maxManifest)
 	}
 	content, err := io.ReadAll(io.LimitReader(r, maxManifest+1))
 	if err != nil {
@@ -120,7 +120,7 @@ func readManifest(ctx context.Context, s Source, repository string, d digest.Dig
 }
 
 var (
-	errMissing    = errors.New("it is not there")
-	errDamaged    = errors.New("its content is damaged: it has another digest")
-	errUnreadable = errors.New("it cannot be read")
+	errMissing    = errors.New("missing from the source")
+	errDamaged    = errors.New("the content is damaged: it does not match its digest")
+	errUnreadable = errors.New("cannot be read from the source")
 )

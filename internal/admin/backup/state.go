@@ -18,29 +18,29 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// stateFile is beside the layouts of an export and holds what they cannot. It has a
-// stateLine in JSON on each line: the first with a version, the last with an end.
-// Readers ignore fields and lines that they do not know; what they must not ignore needs
-// a new version.
+// stateFile holds the data of an export that OCI layouts cannot represent. It is in JSON
+// Lines format, with one stateLine on each line. The first line has Version, and the last
+// has End. Readers ignore unknown fields and lines, so data that must not be ignored
+// needs a new version.
 const stateFile = "_registry.jsonl"
 
 const stateVersion = 1
 
 type stateLine struct {
 	Version int        `json:"version,omitempty"`
-	Moment  *time.Time `json:"moment,omitempty"` // of the first line: the registry was like this then
+	Moment  *time.Time `json:"moment,omitempty"` // first line only: the point in time that the export represents
 	Tag     *stateTag  `json:"tag,omitempty"`
-	// Mirrored is a manifest that was not pushed.
+	// Mirrored describes a manifest that was fetched from an upstream registry.
 	Mirrored *stateMirrored `json:"mirrored,omitempty"`
-	// Blocked is an image that is kept out.
+	// Blocked describes an image that the mirror refuses to serve.
 	Blocked *stateBlock `json:"blocked,omitempty"`
-	// Token is one as package access/tokens stores it, with the hash of its secret.
+	// Token is a token in the stored form of package tokens, with the hash of its secret.
 	Token json.RawMessage `json:"token,omitempty"`
-	End   *ExportCounts   `json:"end,omitempty"` // nothing is missing
+	End   *ExportCounts   `json:"end,omitempty"` // last line only; proves that the file is complete
 }
 
-// stateMirrored says which registry a manifest is mirrored from: only then does it follow
-// that, and may lack layers that nobody has pulled.
+// stateMirrored records the upstream registry of a mirrored manifest. Only such manifests
+// keep following their upstream, and may lack layers that were never pulled.
 type stateMirrored struct {
 	Repository string        `json:"repository"`
 	Digest     digest.Digest `json:"digest"`
@@ -56,21 +56,21 @@ type stateBlock struct {
 	By     string          `json:"by,omitempty"`
 }
 
-// repository returns the one of the image.
+// repository returns the repository of the blocked image.
 func (b *stateBlock) repository() string {
 	name, _, _ := strings.Cut(b.Image, "@")
 	name, _, _ = strings.Cut(name, ":")
 	return name
 }
 
-// stateTag is what a tag pointed to.
+// stateTag is the history of a tag.
 type stateTag struct {
 	Repository string `json:"repository"`
 	Name       string `json:"name"`
-	// States are the present one and those before, the newest first; none if the tag was
-	// deleted.
+	// States holds the current and earlier values, newest first. It is empty if the tag
+	// was deleted.
 	States []images.TagChange `json:"states,omitempty"`
-	// Immutable is what the tag must point to by the decision of a rule.
+	// Immutable is the digest that an immutability rule has pinned the tag to.
 	Immutable digest.Digest `json:"immutable,omitempty"`
 }
 
@@ -82,7 +82,7 @@ type stateWriter struct {
 }
 
 func createState(name string, moment time.Time) (*stateWriter, error) {
-	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600) // it has hashes
+	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600) // contains hashes of tokens
 	if err != nil {
 		return nil, err
 	}
@@ -104,21 +104,21 @@ func (w *stateWriter) write(l stateLine) error {
 
 func (w *stateWriter) close() error { return errors.Join(w.buf.Flush(), w.file.Close()) }
 
-// maxStateLine bounds a line, in bytes: a tag remembers 50 states.
+// maxStateLine limits a line, in bytes. The longest is a tag with 50 states.
 const maxStateLine = 1 << 20
 
 // errNoState means that a source has no state file.
 var errNoState = errors.New("no state")
 
-// beside is a source that may have files beside its layouts.
-type beside interface {
+// fileSource is a Source that can have files next to its layouts.
+type fileSource interface {
 	File(name string) (io.ReadCloser, int64, error)
 }
 
 // readState calls f for each line of a source's state file. It fails with errNoState if
 // there is none.
 func readState(ctx context.Context, source Source, f func(stateLine) error) error {
-	files, ok := source.(beside)
+	files, ok := source.(fileSource)
 	if !ok {
 		return errNoState
 	}
@@ -153,7 +153,7 @@ func readState(ctx context.Context, source Source, f func(stateLine) error) erro
 		return fmt.Errorf("%s: %w", stateFile, err)
 	}
 	if !ended {
-		return fmt.Errorf("%s has no end: a part of it is missing", stateFile)
+		return fmt.Errorf("%s is truncated", stateFile)
 	}
 	return nil
 }

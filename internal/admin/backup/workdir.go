@@ -9,13 +9,13 @@ import (
 
 const (
 	workPrefix = ".export-"
-	// unlockedPrefix is that of a work directory until its lock is taken.
+	// unlockedPrefix is the prefix of a work directory that is not locked yet.
 	unlockedPrefix = ".new-export-"
 	workLock       = ".lock" // no repository has this name
 )
 
-// newWorkDir makes a directory in parent for one export, and removes those of exports that
-// were killed. remove removes it.
+// newWorkDir creates a locked work directory in parent, and returns a function that
+// removes it. It also removes the work directories of killed exports.
 func newWorkDir(parent string) (dir string, remove func() error, err error) {
 	removeAbandoned(parent)
 	unlocked, err := os.MkdirTemp(parent, unlockedPrefix)
@@ -36,7 +36,8 @@ func newWorkDir(parent string) (dir string, remove func() error, err error) {
 	return dir, func() error { return errors.Join(os.RemoveAll(dir), f.Close()) }, nil
 }
 
-// removeAbandoned removes the work directories whose exports have ended, as far as it can.
+// removeAbandoned removes the work directories of exports that are no longer running. It
+// ignores errors.
 func removeAbandoned(parent string) {
 	files, _ := os.ReadDir(parent)
 	for _, f := range files {
@@ -47,8 +48,8 @@ func removeAbandoned(parent string) {
 	}
 }
 
-// isAbandoned reports whether a lock is free. It takes the lock and fails to take it
-// again, since some systems and file systems let everybody have it.
+// isAbandoned reports whether nobody holds the lock file. Locking always succeeds on
+// systems without locks, so it also checks that a second attempt to lock the file fails.
 func isAbandoned(name string) bool {
 	first, err := os.OpenFile(name, os.O_RDWR, 0)
 	if err != nil {

@@ -37,7 +37,7 @@ func verifyChecksum(stored []string, h hash.Hash) (verified bool, warnings []str
 			// A tarsum does not cover all parts of the archive.
 			warnings = append(warnings, "its tarsum was not checked")
 		default:
-			warnings = append(warnings, fmt.Sprintf("a checksum of a method that is not known was not checked: %.100q", s))
+			warnings = append(warnings, fmt.Sprintf("a checksum with an unknown algorithm was not checked: %.100q", s))
 		}
 	}
 	if len(wrong) > 0 && !verified {

@@ -35,7 +35,7 @@ func TestDamage(t *testing.T) {
 		"badjson":      {func(_ *v1test.Image, dir string) { put(dir+"/json", `{"id": `) }, "its json cannot be read"},
 		"otherjson":    {func(_ *v1test.Image, dir string) { put(dir+"/json", `{"id": "`+missing+`"}`) }, "its json is that of image"},
 		"nolayer":      {func(_ *v1test.Image, dir string) { remove(dir + "/layer") }, "its layer is missing"},
-		"unfinished":   {func(_ *v1test.Image, dir string) { put(dir+"/_inprogress", "true") }, "its upload to the old registry never ended"},
+		"unfinished":   {func(_ *v1test.Image, dir string) { put(dir+"/_inprogress", "true") }, "its upload to the old registry was never completed"},
 		"noparent":     {func(img *v1test.Image, _ string) { remove("images/" + img.Parent.ID() + "/json") }, "ancestor 1: image"},
 		"ancestry":     {func(img *v1test.Image, dir string) { json(dir+"/ancestry", []string{img.ID(), missing}) }, "image 1 of its ancestry is \"0123"},
 		"ancestrycut":  {func(img *v1test.Image, dir string) { json(dir+"/ancestry", []string{img.ID()}) }, "its ancestry has 1 images, but it has 2"},
@@ -81,7 +81,7 @@ func TestDamage(t *testing.T) {
 	for name, d := range damages {
 		require.Contains(t, tag(t, r, "team/"+name+":1").Reason, d.want, name)
 	}
-	require.Contains(t, tag(t, r, "team/cycle:1").Reason, "its ancestry never ends")
+	require.Contains(t, tag(t, r, "team/cycle:1").Reason, "its ancestry has a cycle")
 	f.requireImage("team/good:1", good)
 	f.requireImage("team/app:1", app)
 }

@@ -1,4 +1,4 @@
-// Package importv1 imports images of the old registry (package v1) into the
+// Package importv1 imports images of docker-registry 0.9 (the old registry, package v1) into the
 // storage of this registry (package images). It converts each layer to a blob
 // and each description to a configuration with history, and writes a manifest
 // and a tag.

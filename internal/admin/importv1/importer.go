@@ -74,7 +74,7 @@ type counters struct {
 // Progress is the progress of a run.
 type Progress struct {
 	Tags, TagsDone, Failed int64
-	Bytes, BytesDone       int64 // of layers in the old registry
+	Bytes, BytesDone       int64 // size of the layers in the old registry
 }
 
 // Progress returns the progress of the current run. It may be called at any

@@ -25,10 +25,10 @@ const copyBuffer = 128 << 10
 
 // contents describes a layer after reading it.
 type contents struct {
-	stored  int64         // bytes in the old registry
-	diffID  digest.Digest // of the tar
+	stored  int64         // size in the old registry, in bytes
+	diffID  digest.Digest // digest of the uncompressed tar
 	tarSize int64
-	entries int // of the tar
+	entries int // number of entries in the tar
 	// files is the total size of the files. most is the largest total that any
 	// builder would report, which includes the targets of links.
 	files, most int64

@@ -201,7 +201,7 @@ func (im *Importer) chain(ctx context.Context, id string) (chain []*layer, warni
 	seen := make(map[string]bool)
 	for next := id; next != ""; {
 		if seen[next] {
-			return nil, nil, v1.Damage("image "+id, "its ancestry never ends: %s is its own ancestor", next)
+			return nil, nil, v1.Damage("image "+id, "its ancestry has a cycle: %s is its own ancestor", next)
 		}
 		seen[next] = true
 		l := im.layer(next)
@@ -260,7 +260,7 @@ func (im *Importer) describe(ctx context.Context, l *layer) error {
 		return err
 	}
 	if unfinished {
-		return v1.Damage("image "+l.id, "its upload to the old registry never ended")
+		return v1.Damage("image "+l.id, "its upload to the old registry was never completed")
 	}
 	l.source.Size, err = im.source.Size(ctx, v1.LayerPath(l.id))
 	if errors.Is(err, v1.ErrNotExist) {

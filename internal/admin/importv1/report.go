@@ -16,7 +16,7 @@ const (
 	Kept      Status = "kept"      // pushed to this registry by a client; see Options.Overwrite
 	Planned   Status = "planned"   // would be imported (in the report of a plan)
 	Failed    Status = "failed"    // see the reason
-	NotDone   Status = "not done"  // the run ended earlier
+	NotDone   Status = "not done"  // the run stopped before it reached this tag
 )
 
 // Tag is one tag of the target in a report.

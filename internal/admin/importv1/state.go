@@ -6,9 +6,8 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-// The target stores the results of imports. They may be lost at any time; then
-// layers are converted again, and imported tags look as if clients had pushed
-// them.
+// The target caches the results of imports. Losing them is harmless: layers are converted
+// again, and imported tags look as if clients had pushed them.
 
 // blobState is the blob of a converted layer.
 type blobState struct {
@@ -18,7 +17,7 @@ type blobState struct {
 	// Empty layers have no blob.
 	Empty    bool          `json:"empty,omitempty"`
 	Digest   digest.Digest `json:"digest,omitempty"`
-	Size     int64         `json:"size,omitempty"` // of the blob, bytes
+	Size     int64         `json:"size,omitempty"` // size of the blob in bytes
 	DiffID   digest.Digest `json:"diff_id,omitempty"`
 	Warnings []string      `json:"warnings,omitempty"`
 }
@@ -35,7 +34,7 @@ func (s sourceState) equal(o sourceState) bool {
 
 // tagState is the result of an import for a tag.
 type tagState struct {
-	Image  string `json:"image"` // of the old registry
+	Image  string `json:"image"` // image ID in the old registry
 	Format Format `json:"format"`
 	// Manifests are the manifests that imports have assigned to this tag,
 	// newest last. If the tag has a different one, a client has pushed it.

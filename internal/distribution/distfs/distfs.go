@@ -1,5 +1,5 @@
-// Package distfs reads what CNCF Distribution, versions 2 and 3, keeps with its
-// filesystem driver. It changes nothing, and the registry may be running.
+// Package distfs reads the storage of CNCF Distribution's filesystem driver, versions 2
+// and 3. It never writes, so the registry may be running.
 package distfs
 
 import (
@@ -19,13 +19,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
 )
 
-// Store is the storage of a registry.
-type Store struct{ root string } // storage.filesystem.rootdirectory
+// Reader reads the images in the root directory of a registry.
+type Reader struct{ root string } // storage.filesystem.rootdirectory
 
-// Open finds the storage in a directory: the rootdirectory of the registry's
-// configuration, or one of docker, docker/registry, and docker/registry/v2 in it.
-// It returns nil if there is none.
-func Open(dir string) (*Store, error) {
+// Open finds the storage in dir. That may be the registry's rootdirectory, or its
+// subdirectory docker, docker/registry, or docker/registry/v2. Open returns nil if there
+// is no storage.
+func Open(dir string) (*Reader, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return nil, err
@@ -34,7 +34,7 @@ func Open(dir string) (*Store, error) {
 	for ; ; inside = filepath.Dir(inside) {
 		root, ok := strings.CutSuffix(dir, strings.TrimSuffix(inside, string(filepath.Separator)))
 		if ok {
-			s := &Store{root}
+			s := &Reader{root}
 			if info, err := os.Stat(s.path(distpath.Repositories)); err == nil && info.IsDir() {
 				return s, nil
 			} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -47,13 +47,13 @@ func Open(dir string) (*Store, error) {
 	}
 }
 
-func (s *Store) path(p string) string { return filepath.Join(s.root, filepath.FromSlash(p)) }
+func (s *Reader) path(p string) string { return filepath.Join(s.root, filepath.FromSlash(p)) }
 
 // Close does nothing.
-func (s *Store) Close() error { return nil }
+func (s *Reader) Close() error { return nil }
 
 // Repositories lists the repositories that may have manifests, in order.
-func (s *Store) Repositories(ctx context.Context) (names []string, err error) {
+func (s *Reader) Repositories(ctx context.Context) (names []string, err error) {
 	top := s.path(distpath.Repositories)
 	err = filepath.WalkDir(top, func(p string, d fs.DirEntry, err error) error {
 		switch {
@@ -78,10 +78,10 @@ func (s *Store) Repositories(ctx context.Context) (names []string, err error) {
 	return names, err
 }
 
-// Entries calls f for each manifest of a repository and, after them, for each tag
-// with what it points to, which need not be there, the newest last. The media type is not known. A
-// tag whose file is damaged points to what that holds.
-func (s *Store) Entries(ctx context.Context, repository string, f func(d digest.Digest, mediaType, tag string) error) error {
+// Entries calls f for each manifest of a repository, and then for each tag, the newest
+// last. The media type is always empty. A tag may point to a missing manifest; if its
+// link is corrupted, the digest is the link's raw content.
+func (s *Reader) Entries(ctx context.Context, repository string, f func(d digest.Digest, mediaType, tag string) error) error {
 	algorithms, err := list(s.path(distpath.Revisions(repository)))
 	if err != nil {
 		return err
@@ -133,7 +133,7 @@ type tag struct {
 }
 
 // tags lists the tags of a repository, the newest last.
-func (s *Store) tags(repository string) ([]tag, error) {
+func (s *Reader) tags(repository string) ([]tag, error) {
 	names, err := list(s.path(distpath.Tags(repository)))
 	if err != nil {
 		return nil, err
@@ -162,10 +162,10 @@ func list(dir string) (names []string, err error) {
 	return names, errors.Join(err, d.Close())
 }
 
-// maxLink bounds what is read of a link, which holds a digest.
+// maxLink limits how many bytes of a link file are read.
 const maxLink = 1 << 10
 
-func (s *Store) readLink(p string) (string, error) {
+func (s *Reader) readLink(p string) (string, error) {
 	f, _, err := openFile(s.path(p))
 	if err != nil {
 		return "", err
@@ -174,12 +174,12 @@ func (s *Store) readLink(p string) (string, error) {
 	return strings.TrimSpace(string(b)), errors.Join(err, f.Close())
 }
 
-// Open opens a manifest or a blob that a repository has, and returns its size. It
-// fails with fs.ErrNotExist for others. A digest must be valid.
+// Open opens a manifest or a blob of a repository, and returns its size. It returns
+// fs.ErrNotExist if the repository has no link to d, which must be a valid digest.
 //
-// A link holds the SHA-256 of the content, by which Distribution stores it, whatever
-// digest the client has used.
-func (s *Store) Open(_ context.Context, repository string, d digest.Digest) (io.ReadCloser, int64, error) {
+// Distribution stores content under its SHA-256, whichever algorithm the client used. The
+// link holds that SHA-256.
+func (s *Reader) Open(_ context.Context, repository string, d digest.Digest) (io.ReadCloser, int64, error) {
 	of := distpath.Digest{Algorithm: d.Algorithm().String(), Hex: d.Encoded()}
 	link, err := s.readLink(distpath.LayerLink(repository, of))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -195,7 +195,7 @@ func (s *Store) Open(_ context.Context, repository string, d digest.Digest) (io.
 	return openFile(s.path(distpath.BlobData(stored)))
 }
 
-// openFile opens a file, but nothing that could block.
+// openFile opens a regular file. It refuses other kinds, which could block.
 func openFile(name string) (*os.File, int64, error) {
 	info, err := os.Stat(name)
 	if err != nil {

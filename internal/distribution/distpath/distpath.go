@@ -17,9 +17,9 @@ const (
 // Names in paths. The name of a repository may have any number of components,
 // none of which starts with an underscore.
 const (
-	Layers    = "_layers"    // of a repository: a link for each layer
-	Manifests = "_manifests" // of a repository: revisions and tags
-	Uploads   = "_uploads"   // of a repository: uploads in progress
+	Layers    = "_layers"    // directory of a repository with a link for each layer
+	Manifests = "_manifests" // directory of a repository with revisions and tags
+	Uploads   = "_uploads"   // directory of a repository with uploads in progress
 	Link      = "link"       // the file that holds a digest
 	Data      = "data"       // the file that holds content
 
@@ -87,9 +87,9 @@ const (
 // Path is a parsed path.
 type Path struct {
 	Kind       Kind
-	Repository string // of all kinds but Blob
-	Digest     Digest // of a Blob, a Layer, a Manifest
-	Tag        string // of a Tag
+	Repository string // set for all kinds except Blob
+	Digest     Digest // set for Blob, Layer, and Manifest
+	Tag        string // set for Tag
 	// File reports whether the path is the main file: the data of a Blob, the
 	// link of a Layer or a Manifest, the current link of a Tag. Otherwise it is
 	// the directory of that file or, for a Tag, any other path in it.

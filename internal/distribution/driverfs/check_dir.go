@@ -68,7 +68,7 @@ func (c *Checker) checkEntry(ctx context.Context, d directory, e Entry) (*check.
 			if err != nil || rec.Alive() {
 				return err
 			}
-			return c.fs.unlink(ctx, p, e.Mtime) // with the timestamp of the entry, so that a newer one stays
+			return c.fs.unlink(ctx, p, e.Mtime) // use the entry's timestamp, so that a newer entry survives
 		})
 	case len(rec.Attrs) == 0 && c.Old(rec.Changed()) && c.Old(e.Mtime) && (rec.Kind() != e.Kind || rec.Size() != e.Size):
 		f = check.Finding{Problem: "outdated entry", Path: p, Detail: fmt.Sprintf("listed with %d bytes, has %d", e.Size, rec.Size()), Remedy: check.RemedyRepair}

@@ -13,15 +13,15 @@ import (
 // CheckOptions configure a Checker.
 type CheckOptions struct {
 	check.Options
-	// Abandoned reports whether an unfinished file will never be removed
-	// otherwise. Default: none is.
+	// Abandoned reports whether an unfinished file is one that nothing else will ever
+	// remove. By default, no file is.
 	Abandoned func(path string, attrs map[string][]byte) bool
 	// Unique reports whether a path is never reused after its deletion. Default:
 	// every path may be.
 	Unique func(path string) bool
 }
 
-// Checker extends check.Checker by files and directories.
+// Checker extends check.Checker with checks of files and directories.
 type Checker struct {
 	*check.Checker
 	fs  *FS
@@ -72,7 +72,7 @@ func (o fileOverlay) SyncLog(ctx context.Context, name string) ([]check.Finding,
 
 func (c *Checker) checkFile(ctx context.Context, rec *format.Record) (findings []check.Finding, done bool, err error) {
 	if rec.State == format.StateQuarantined {
-		findings = append(findings, check.Finding{Problem: "quarantined file", Path: rec.Name, Detail: "no group has all of it",
+		findings = append(findings, check.Finding{Problem: "quarantined file", Path: rec.Name, Detail: "no group has an intact copy",
 			Remedy: "push it again, or delete what refers to it; if a lost disk was recovered, run scrub"})
 	}
 	if f, err := c.checkListed(ctx, rec); err != nil {

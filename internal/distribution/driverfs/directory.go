@@ -26,7 +26,7 @@ func emptyDir(key string) *format.LogState {
 	return &format.LogState{Path: strings.TrimPrefix(key, format.DirKey(""))}
 }
 
-// marks returns the newest FENCE, CLEAR, and UP.
+// marks returns the timestamps of the newest FENCE, CLEAR, and UP entries.
 func (d directory) marks() (fence, clear, up format.Timestamp) {
 	d.View(func(s *format.LogState) { fence, clear, up = s.Fence, s.Clear, s.Up })
 	return fence, clear, up
@@ -39,8 +39,8 @@ func (d directory) isLinked() bool {
 	return d.path == "/" || up > fence
 }
 
-// lookup returns what is known of a name. found reports whether the journal has the
-// name, which may be invisible.
+// lookup returns the cached state of a name. found reports whether the journal has the
+// name at all, and visible whether it is listed.
 func (d directory) lookup(name string) (e format.NameState, visible, found bool) {
 	d.View(func(s *format.LogState) {
 		e, found = s.Names[name]
@@ -150,8 +150,8 @@ func (fs *FS) link(ctx context.Context, p string, kind format.Kind, size int64, 
 	return wrongKind(p, kind)
 }
 
-// relist writes an entry that matches the record, and is newer than the one that is there.
-// That may come from an incomplete overwrite.
+// relist appends a directory entry that matches rec and supersedes the entry with the
+// given timestamp, which an interrupted overwrite may have left.
 func (fs *FS) relist(ctx context.Context, rec *format.Record, entry format.Timestamp) error {
 	ts := max(rec.Timestamp, entry+1) // UNLINK would win a tie
 	return fs.appendLog(ctx, path.Dir(rec.Name), ts, format.LogEntry{Type: format.EntryLink, Timestamp: ts, Kind: rec.Kind(), Size: uint64(rec.Size()), Name: path.Base(rec.Name)})

@@ -1,68 +1,71 @@
-// Package driverfs keeps a small filesystem in a store.Store: files at absolute
-// paths, directories that can be listed, a Move that copies nothing, a recursive
-// Delete, and writers that can be closed and resumed, by another process as well.
-// The storage driver works on it, and so do the tools that check what it stored.
+// Package driverfs implements the file system that CNCF Distribution's storage driver
+// interface expects, on a store.Store. It has files at absolute paths, listable
+// directories, a Move that copies no data, a recursive Delete, and writers that any
+// process can resume. The storage driver and its checking tools use it.
 //
-// A file is a record whose name is its path (`file:<path>`). Each directory has a
-// journal of its names (`dir:<path>`); the newest entry of a name wins, so that
-// replicas with the entries in different orders mean the same, and merging them
-// is a union. Elliptics has no order between groups, no lock and no transaction;
-// the rules below take their place.
+// A file is a record whose name is its path (`file:<path>`). Each directory has a journal
+// of its names (`dir:<path>`). The newest entry for a name wins, so the order of entries
+// does not matter, and replicas are merged by union. Elliptics has no ordering between
+// groups, no locks, and no transactions. The rules below take their place.
 //
 // # Link before record
 //
-// Creating X/y appends LINK y to X's journal, reads the journal again, and writes
-// the record last. A crash in between leaves a name without a record, which is
-// harmless. A record that no directory lists would be invisible to Distribution's
-// garbage collection, which would then delete what it refers to. A writer that
-// finds a newer entry of its name starts over.
+// Creating X/y appends LINK y to the journal of X, reads the journal again, and writes
+// the record last. A crash in between leaves a name without a record, which is harmless.
+// The opposite order could leave an unlisted record, and Distribution's garbage
+// collection would then delete the blobs that it references. A writer that finds a newer
+// entry for its name retries.
 //
 // # Timestamps
 //
-// Only who writes a file gives it a new timestamp, newer than all that was read. What
-// depends on the version that was read has the next one (format.Timestamp.Next): the
-// states of an upload, which is linked once, and a renewal, which changes the
-// modification time. Where only a minority has taken it, or takes it late, it hides
-// neither a deletion nor a file that was put meanwhile.
+// Only a write of new content gives a file a new timestamp, which is newer than
+// everything that the writer has read. A change that depends on the current version uses
+// the directly following timestamp (format.Timestamp.Next). This applies to the steps of
+// an upload, which is linked only once, and to Renew. Even if such a change reaches only
+// a minority, or arrives late, it cannot override a concurrent deletion or Put.
 //
 // # Deleting a directory while files are created in it
 //
-// The deleter appends FENCE and then reads; the creator appends LINK and then
-// reads. Both write to a majority and read from one, so at least one sees the
-// other. A creator that sees a fence as new as itself starts over; one that is newer
-// links the directory in its parent again, and notes that with an UP entry. The
-// deleter writes tombstones for what is older than its fence, then CLEAR, and takes
-// the directory out of its parent only if nothing newer is in it. FENCE hides
-// nothing, CLEAR does: a crash in the middle leaves a smaller directory, not files
-// that no directory lists.
+// The deleter appends FENCE and then reads; the creator appends LINK and then reads. Both
+// write to a majority and read from a majority, so at least one sees the other. A creator
+// that is not newer than the fence retries. A newer creator links the directory in its
+// parent again, and records that with an UP entry.
+//
+// The deleter writes tombstones for the files that are older than its fence, and then
+// appends CLEAR. It unlinks the directory from its parent only if nothing newer is in it.
+// CLEAR hides entries but FENCE does not, so a crash in between leaves a smaller
+// directory and no unlisted files.
 //
 // # Move
 //
-// Move notes both paths in the content's owner journal, writes the destination,
-// then the source's tombstone. Its timestamp is just above that of the version after
-// the one that was moved. A crash can leave both paths alive with one content, which is safe:
-// emptying the trash reads the record of every path that the journal names.
+// Move adds both paths to the content's owner log, writes the destination, and then
+// writes the source's tombstone. The tombstone is just newer than the version that
+// follows the moved one. A crash can leave both paths with the same content. That is
+// safe, because emptying the trash reads the record of every path in the owner log.
 //
 // # Tests
 //
-// TestModel compares two or three users on two registries and one to three simulated
-// groups with a plain filesystem, with lost, late and repeated requests, kills,
-// and clocks that differ by up to four minutes. Each path must be linearizable.
-// mutants_test.go plants bugs that it must find; regression_test.go has those that it found.
+// TestModel checks that every path is linearizable. It runs two or three clients on two
+// registries and one to three simulated groups, with lost, delayed, and duplicated
+// requests, crashes, and up to four minutes of clock skew. mutants_test.go plants bugs
+// that it must find, and regression_test.go has the bugs that it has found.
 //
 //	go test ./internal/distribution/driverfs -run 'TestModel$' -timeout 0 -model.runs=100000
 //	go test ./internal/distribution/driverfs -run 'TestModel$' -model.runs=1 -model.trace -model.seed=42 -v
 //
-// It assumes, and never breaks, that a request is executed within the trash's grace
-// period (one hour); that no group is restored from a backup older than the
-// tombstones of uploads, or than a move that was compacted (fsck finds the uploads,
-// and the names without a file, that come back); that clocks differ
-// by less than ten minutes, which is checked; and that of two writers of one upload
-// at the same moment one may win over what the other was told is stored.
+// The model makes these assumptions:
 //
-// The package never caches a record, and a cached journal of a directory is always
-// brought up to date before it is believed.
+//   - A request is executed within the grace period of the trash, which is one hour.
+//   - No group is restored from a backup that predates the removal of upload tombstones,
+//     or the compaction of a move. fsck finds the uploads and dangling names that such a
+//     restore brings back.
+//   - Clocks differ by less than ten minutes. The code checks this.
+//   - If two writers append to one upload at the same time, one may overwrite data that
+//     was acknowledged to the other.
 //
-// Locks are taken in this order: Writer.mu, then FS.mu.
-// Writer.mu is held while its chunks are sent.
+// # Caching and locks
+//
+// The package never caches a record, and it refreshes a cached journal before each use.
+// Locks are taken in this order: Writer.mu, then FS.mu. Writer.mu is held while chunks
+// are sent.
 package driverfs

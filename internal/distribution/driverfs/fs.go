@@ -43,7 +43,7 @@ type Info struct {
 	// Quarantined files are unreadable: see ErrQuarantined.
 	Quarantined bool
 	Size        int64
-	Mtime       format.Timestamp // of files
+	Mtime       format.Timestamp // set for files only
 	// Written is the time of the last write or Renew.
 	Written format.Timestamp
 }
@@ -73,7 +73,7 @@ func (fs *FS) Stat(ctx context.Context, p string) (Info, error) {
 	return Info{Path: p, Dir: true}, nil
 }
 
-// isDir checks the journal of the parent.
+// isDir reports whether the parent's journal lists p as a directory.
 func (fs *FS) isDir(ctx context.Context, p string) (bool, error) {
 	if p == "/" {
 		return true, fs.dir("/").Refresh(ctx)

@@ -48,14 +48,15 @@ func (fs *FS) Move(ctx context.Context, from, to string) error {
 		if err := fs.writeListed(ctx, dst); err != nil {
 			return err
 		}
-		// Remove only the version that was moved, and the next one: an update that was under
-		// way would come back without a name.
+		// The tombstone covers only the moved version and its direct successor. A
+		// concurrent update would otherwise bring the file back without a directory
+		// entry.
 		return fs.writeTombstone(ctx, src, src.Timestamp.Next().After(), format.Content{})
 	})
 }
 
-// writeTombstone replaces a record by a tombstone with the timestamp ts, and
-// unlinks it. Lost content, if any, goes to the trash first.
+// writeTombstone replaces a record with a tombstone at ts, and unlinks it. It first moves
+// lost, the content that becomes unreferenced, to the trash.
 func (fs *FS) writeTombstone(ctx context.Context, rec *format.Record, ts format.Timestamp, lost format.Content) error {
 	e := format.TrashEntry{Content: lost, Paths: []string{rec.Name}}
 	if len(rec.Attrs) > 0 {
@@ -73,7 +74,7 @@ func (fs *FS) writeTombstone(ctx context.Context, rec *format.Record, ts format.
 		return err
 	}
 	if lost.Empty() && e.Tombstone != "" {
-		// Nothing depends on this.
+		// This is only cleanup, so it runs in the background.
 		fs.groups.Life.Start(fs.opt.Timeout, func(ctx context.Context) {
 			ctx, cancel := fs.store.Detach(ctx) // Close waits for it
 			defer cancel()
@@ -114,7 +115,7 @@ func (fs *FS) Delete(ctx context.Context, p string) error {
 		if err := fs.precede(e.Timestamp, ts, p); err != nil {
 			return err
 		}
-		if e.Kind != format.KindDir { // a process died before it had written the record, or after it had deleted it
+		if e.Kind != format.KindDir { // dangling entry: a process crashed before writing the record, or after deleting it
 			return fs.writeTombstone(ctx, &format.Record{Name: p}, ts, format.Content{})
 		}
 		return fs.deleteTree(ctx, p, ts)
@@ -125,9 +126,9 @@ func (fs *FS) Delete(ctx context.Context, p string) error {
 func (fs *FS) deleteTree(ctx context.Context, p string, ts format.Timestamp) error {
 	alive, newest, err := fs.deleteDir(ctx, p, ts)
 	if err == nil && newest > ts {
-		// If its writer's clock is ahead, a newer entry may still be older than
-		// this call. An entry that is also newer than the second timestamp was
-		// written since, and stays.
+		// A newer entry may have been written before this call by a process whose clock
+		// is ahead, so try again with a later timestamp. Entries that are newer than that
+		// one are concurrent, and stay.
 		if err := fs.groups.Follow(newest, p); err != nil {
 			return err
 		}
@@ -164,7 +165,7 @@ func (fs *FS) deleteDir(ctx context.Context, p string, ts format.Timestamp) (ali
 	g.SetLimit(maxConcurrentDeletes)
 	for i, e := range entries {
 		if e.Kind == format.KindDir {
-			continue // recursion must not multiply the limit
+			continue // directories are deleted sequentially below, so that recursion does not multiply the limit
 		}
 		g.Go(func() (err error) {
 			dead[i], err = fs.deleteChild(gctx, join(p, e.Name), e, ts)
@@ -215,8 +216,8 @@ func (fs *FS) deleteChild(ctx context.Context, p string, e Entry, ts format.Time
 			}
 		}
 	}
-	// Write it even if there is no record: its writer may be about to create one, which must
-	// lose.
+	// Write the tombstone even if there is no record, because a concurrent writer may be
+	// about to create one, which must lose.
 	return !stays, fs.groups.WriteRecord(ctx, &format.Record{State: format.StateTombstone, Timestamp: ts, Mtime: ts, Name: p})
 }
 

@@ -64,8 +64,9 @@ func (fs *FS) writeListed(ctx context.Context, rec *format.Record) error {
 	if err := fs.groups.WriteRecord(ctx, rec); err != nil || rec.Content.Empty() {
 		return err
 	}
-	// Who replaces the file lists it first, and then reads its record. If that was before this
-	// one was written, the newer name is there by now, and nobody else knows the content.
+	// A concurrent overwrite links the file first and then reads its record. If it read
+	// before this record was written, it cannot discard this content. Its newer entry is
+	// visible by now, so discard the content here.
 	d := fs.dir(path.Dir(rec.Name))
 	if err := d.Refresh(ctx); err != nil {
 		return err
@@ -76,8 +77,8 @@ func (fs *FS) writeListed(ctx context.Context, rec *format.Record) error {
 	return nil
 }
 
-// precede fails with replica.ErrStale if ts is not newer than what was read in a record or
-// journal: its writer's clock is ahead. The next timestamp is newer.
+// precede returns replica.ErrStale unless ts is newer than read, a timestamp found in a
+// record or journal. It then advances the clock, so that a retry gets a newer timestamp.
 func (fs *FS) precede(read, ts format.Timestamp, what string) error {
 	if read < ts {
 		return nil
@@ -100,7 +101,7 @@ func (fs *FS) SetAttrs(ctx context.Context, p string, attrs map[string][]byte, c
 			if !rec.SetAttrs(attrs) {
 				return nil
 			}
-			rec.Timestamp = rec.Timestamp.Next() // older than a deletion that has not been seen
+			rec.Timestamp = rec.Timestamp.Next() // loses to any concurrent deletion
 			return fs.groups.WriteRecord(ctx, rec)
 		}
 		if !create {

@@ -8,10 +8,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Renew renews the modification time of a finished file, so that DeleteOlder spares it.
+// Renew updates the modification time of a finished file, so that DeleteOlder spares it.
 //
-// It writes the next version, and so hides no write that it has not seen. A deletion by
-// DeleteOlder at the same moment is older: the file comes back.
+// It writes the directly following version, so it never overrides a concurrent write. It
+// does override a concurrent DeleteOlder, which brings the file back.
 func (fs *FS) Renew(ctx context.Context, p string) error {
 	ctx, cancel := fs.store.Detach(ctx)
 	defer cancel()
@@ -46,9 +46,9 @@ func (fs *FS) Renew(ctx context.Context, p string) error {
 	})
 }
 
-// DeleteOlder deletes a file, or a directory with everything in it, as far as it
-// was written before ts. Writes and renewals at ts or later win. gone is false if
-// something remains; a renewal that is under way may still bring the file back.
+// DeleteOlder deletes a file, or the files in a directory tree, that were last written
+// before ts. Writes and renewals at or after ts win. gone is false if anything remains. A
+// concurrent Renew may still bring a file back.
 func (fs *FS) DeleteOlder(ctx context.Context, p string, ts format.Timestamp) (gone bool, err error) {
 	ctx, cancel := fs.store.Detach(ctx)
 	defer cancel()
@@ -67,9 +67,9 @@ func (fs *FS) deleteOlder(ctx context.Context, p string, ts format.Timestamp) (g
 		if rec.Changed() >= ts {
 			return false, nil
 		}
-		at := ts // newer than the next step of an upload, which would not be listed
+		at := ts // must override the next step of an upload, which would not be listed
 		if rec.State == format.StateFile && len(rec.Attrs) == 0 {
-			at = rec.Timestamp.After() // older than a renewal that has not been seen
+			at = rec.Timestamp.After() // must lose to a concurrent Renew
 		}
 		return true, fs.writeTombstone(ctx, rec, at, rec.Content)
 	}
@@ -84,7 +84,7 @@ func (fs *FS) deleteOlder(ctx context.Context, p string, ts format.Timestamp) (g
 		return false, ErrNotExist
 	case e.Timestamp >= ts:
 		return false, nil
-	default: // a name without a file
+	default: // dangling entry
 		return true, fs.writeTombstone(ctx, &format.Record{Name: p}, ts, format.Content{})
 	}
 	d := fs.dir(p)

@@ -11,7 +11,7 @@ import (
 
 // Walk calls f for everything in a directory, recursively, except unfinished
 // files. Directories come before their content, names in byte order. If after is
-// not "", the walk starts behind that path. f can return fs.SkipDir to skip a
+// not "", the walk starts after that path. f can return fs.SkipDir to skip a
 // directory.
 func (fs *FS) Walk(ctx context.Context, dir, after string, f func(p string, e Entry) error) error {
 	entries, err := fs.List(ctx, dir)
@@ -24,7 +24,7 @@ func (fs *FS) Walk(ctx context.Context, dir, after string, f func(p string, e En
 func (fs *FS) walk(ctx context.Context, dir string, entries []Entry, after string, f func(p string, e Entry) error) error {
 	for _, e := range entries {
 		p := join(dir, e.Name)
-		inside := strings.HasPrefix(after, p+"/") // a parent of after
+		inside := strings.HasPrefix(after, p+"/") // p is an ancestor of after
 		if e.Kind == format.KindOpen || !inside && after != "" && ComparePaths(p, after) < 0 {
 			continue
 		}

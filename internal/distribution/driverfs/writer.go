@@ -30,7 +30,7 @@ type Writer struct {
 	buf     *buffer
 	tail    int64 // bytes in buf when it was released
 	attrs   map[string][]byte
-	dirty   bool // base is outdated
+	dirty   bool // there are changes that base does not have
 	state   writerState
 
 	pending sync.WaitGroup // chunks in flight
@@ -269,7 +269,8 @@ func (w *Writer) store(ctx context.Context, op string, state format.State) error
 		case !now.Same(w.base):
 			return replica.ErrConcurrent
 		case len(w.attrs) > 0:
-			// An upload stays listed until it ends. A deletion that has not been seen is newer.
+			// An upload stays listed until it ends, so only its record is written. A
+			// concurrent deletion wins over this timestamp.
 			rec.Timestamp = now.Timestamp.Next()
 			return w.fs.groups.WriteRecord(ctx, rec)
 		}
@@ -318,9 +319,8 @@ func (w *Writer) Commit(ctx context.Context) error {
 	return nil
 }
 
-// Cancel removes the file, if it has not changed since this writer, and its
-// content. It may be called at any time, even after Close and Commit, and
-// repeatedly.
+// Cancel removes the file and its content, unless another writer has changed the file
+// since. It may be called repeatedly and at any time, even after Close and Commit.
 func (w *Writer) Cancel(ctx context.Context) error {
 	ctx, cancel := w.fs.store.Detach(ctx)
 	defer cancel()

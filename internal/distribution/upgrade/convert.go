@@ -21,13 +21,13 @@ import (
 )
 
 // ErrNeeded means that the storage has images in Distribution's layout.
-var ErrNeeded = errors.New("the storage holds images as CNCF Distribution and the first versions of serve keep them; " +
+var ErrNeeded = errors.New("the storage holds images in the layout of CNCF Distribution and of early versions of serve; " +
 	"convert them once with elliptics-registry import, with the same --config")
 
 const (
-	// top is the directory in which Distribution keeps everything.
+	// top is the root directory of Distribution's data.
 	top = "docker"
-	// mirrorState is the file that its pull-through cache has beside that.
+	// mirrorState is the file that Distribution's pull-through cache keeps next to top.
 	mirrorState = "scheduler-state.json"
 )
 
@@ -43,9 +43,9 @@ func Check(ctx context.Context, s *store.Store) error {
 
 // Options configure a conversion.
 type Options struct {
-	// DryRun counts what there is, and changes nothing.
+	// DryRun only counts what would be converted.
 	DryRun bool
-	// Origin is that of images.Options, for a pull-through cache.
+	// Origin is the upstream of a pull-through cache; see images.Options.
 	Origin string
 	Logger *slog.Logger // nil: nothing is logged
 }
@@ -55,15 +55,16 @@ type Counts struct {
 	Repositories int64 `json:"repositories"`
 	Manifests    int64 `json:"manifests"`
 	Tags         int64 `json:"tags"`
-	Blobs        int64 `json:"blobs"`   // in each repository
-	Uploads      int64 `json:"uploads"` // in progress
+	Blobs        int64 `json:"blobs"`   // a blob counts once for each repository that has it
+	Uploads      int64 `json:"uploads"` // uploads in progress
 }
 
 // Report says what a conversion has done.
 type Report struct {
 	DryRun bool `json:"dry_run"`
 	Counts
-	// Problems is what could not be converted. No client could pull it before.
+	// Problems lists the items that could not be converted. Clients could not pull them
+	// before the conversion either.
 	Problems []images.Problem `json:"problems"`
 }
 
@@ -72,17 +73,17 @@ type Converter struct {
 	tree   *tree
 	target *images.Store
 	opt    Options
-	slots  chan struct{} // things that are converted at once
+	slots  chan struct{} // semaphore for concurrent conversions of items
 
-	repositories, done, things atomic.Int64 // for Progress
-	removing                   atomic.Bool
+	repositories, done, items atomic.Int64 // for Progress
+	removing                  atomic.Bool
 
 	mu        sync.Mutex
 	converted map[string]converted // by repository
 	problems  []images.Problem
 }
 
-// converted is a repository as it was converted.
+// converted records the fingerprint and counts of a repository at the time of its conversion.
 type converted struct {
 	sum uint64
 	Counts
@@ -93,29 +94,30 @@ func New(s *store.Store, opt Options) (*Converter, error) {
 	if opt.Logger == nil {
 		opt.Logger = slog.New(slog.DiscardHandler)
 	}
-	// Rules of the operator are for pushes: nothing that is there is refused.
+	// The target has no policies, because they apply only to pushes and must not reject
+	// existing images.
 	target, err := images.New(s, images.Options{Origin: opt.Origin, Logger: opt.Logger})
 	return &Converter{
 		tree: newTree(s), target: target, opt: opt, slots: make(chan struct{}, 64), converted: make(map[string]converted),
 	}, err
 }
 
-// Progress is how far a conversion is.
+// Progress is the progress of a conversion.
 type Progress struct {
-	Repositories, Of int64 // that are converted, and that there are
-	Things           int64 // that are converted: blobs, manifests, tags, and uploads
-	Removing         bool  // everything is converted, and the old records go
+	Repositories, Of int64 // number of converted repositories, and the total
+	Items            int64 // number of converted blobs, manifests, tags, and uploads
+	Removing         bool  // the conversion is complete, and the old records are being removed
 }
 
-// Progress returns how far the conversion is.
+// Progress returns the progress of the conversion. It is safe to call during Run.
 func (c *Converter) Progress() Progress {
-	return Progress{c.done.Load(), c.repositories.Load(), c.things.Load(), c.removing.Load()}
+	return Progress{c.done.Load(), c.repositories.Load(), c.items.Load(), c.removing.Load()}
 }
 
-// Run converts everything. After an error, or a kill, the next run goes on. Every
-// group must answer. Other programs may use the store meanwhile.
+// Run converts all images. After an error or a crash, the next run resumes. Every group
+// must be reachable. Other programs may use the store meanwhile.
 func (c *Converter) Run(ctx context.Context) (*Report, error) {
-	err := c.run(replica.UseReserve(ctx)) // a full disk gets no fuller: as many old records go
+	err := c.run(replica.UseReserve(ctx)) // safe on a full disk, because as many old records are removed as new ones are written
 	r := &Report{DryRun: c.opt.DryRun, Problems: c.problems}
 	for _, one := range c.converted {
 		if one.Counts == (Counts{}) {
@@ -136,7 +138,7 @@ func (c *Converter) run(ctx context.Context) error {
 		return err
 	}
 	if !c.opt.DryRun {
-		if err := c.everyGroup(ctx); err != nil {
+		if err := c.requireAllGroups(ctx); err != nil {
 			return err
 		}
 	}
@@ -154,7 +156,7 @@ func (c *Converter) run(ctx context.Context) error {
 		return err
 	}
 	c.removing.Store(true)
-	for more := true; more; { // an old registry may add something
+	for more := true; more; { // repeat, because an old registry may still be adding images
 		if more, err = c.removeRepositories(ctx); err != nil {
 			return err
 		}
@@ -168,19 +170,19 @@ func (c *Converter) run(ctx context.Context) error {
 	return errors.Join(c.tree.unlink(ctx, top), c.tree.unlink(ctx, mirrorState))
 }
 
-// everyGroup fails unless every group answers, and has its records where its nodes
-// look for them: one that is away would bring back what is removed.
-func (c *Converter) everyGroup(ctx context.Context) error {
+// requireAllGroups fails unless every group is reachable and balanced. A group that
+// missed the removals would bring the old records back.
+func (c *Converter) requireAllGroups(ctx context.Context) error {
 	for _, p := range c.tree.store.Probe(ctx) {
 		if p.Err != nil {
-			return fmt.Errorf("every group is needed: group %d: %w", p.Group, p.Err)
+			return fmt.Errorf("the conversion needs every group: group %d: %w", p.Group, p.Err)
 		}
 	}
 	return c.tree.store.Settle(ctx)
 }
 
-// checkOrigin makes sure that a pull-through cache gets the images of one: it will
-// remove those that nobody pulls.
+// checkOrigin verifies that a store that becomes a pull-through cache was one before. A
+// cache evicts unused images, which would destroy pushed ones.
 func (c *Converter) checkOrigin(ctx context.Context) error {
 	if c.opt.Origin == "" {
 		return nil
@@ -195,11 +197,11 @@ func (c *Converter) checkOrigin(ctx context.Context) error {
 	return c.target.CheckOrigin(ctx)
 }
 
-// maxAttempts bounds how often a repository is converted because an old registry has
-// changed it meanwhile.
+// maxAttempts limits how often the conversion of a repository restarts because an old
+// registry has changed it.
 const maxAttempts = 100
 
-// convert converts a repository as it is now.
+// convert converts the current state of a repository.
 func (c *Converter) convert(ctx context.Context, name string) error {
 	for range maxAttempts {
 		r, err := c.tree.read(ctx, name)
@@ -220,10 +222,10 @@ func (c *Converter) convert(ctx context.Context, name string) error {
 
 func (c *Converter) adopt(ctx context.Context, r *repository) error {
 	err := each(ctx, r.layers, func(ctx context.Context, l link) error {
-		return c.thing(ctx, r, images.Problem{Digest: l.digest}, &r.done.Blobs, func() error {
+		return c.convertItem(ctx, r, images.Problem{Digest: l.digest}, &r.done.Blobs, func() error {
 			blob, err := c.tree.blob(ctx, l.target)
 			if err == nil && blob == nil {
-				return errGone // as garbage collection leaves it
+				return errSkipped // Distribution's garbage collection leaves such dangling links
 			}
 			if err != nil || c.opt.DryRun {
 				return err
@@ -235,7 +237,7 @@ func (c *Converter) adopt(ctx context.Context, r *repository) error {
 		return err
 	}
 	err = each(ctx, r.manifests, func(ctx context.Context, l link) error {
-		return c.thing(ctx, r, images.Problem{Digest: l.digest}, &r.done.Manifests, func() error {
+		return c.convertItem(ctx, r, images.Problem{Digest: l.digest}, &r.done.Manifests, func() error {
 			blob, err := c.tree.blob(ctx, l.target)
 			if err == nil && blob == nil {
 				if _, err = c.target.Manifest(ctx, r.name, l.digest); errors.Is(err, images.ErrManifestUnknown) {
@@ -247,7 +249,7 @@ func (c *Converter) adopt(ctx context.Context, r *repository) error {
 				return err
 			}
 			err = c.target.AdoptManifest(ctx, r.name, l.digest, blob, l.set)
-			if errors.Is(err, images.ErrManifestInvalid) { // its bytes can be pulled as a blob for some days
+			if errors.Is(err, images.ErrManifestInvalid) { // keep the invalid manifest available as a blob for a few days
 				if err := c.target.AdoptBlob(ctx, r.name, l.digest, blob); err != nil {
 					return err
 				}
@@ -262,9 +264,9 @@ func (c *Converter) adopt(ctx context.Context, r *repository) error {
 		return err
 	}
 	return each(ctx, r.uploads, func(ctx context.Context, upload *format.Record) error {
-		return c.thing(ctx, r, images.Problem{}, &r.done.Uploads, func() error {
+		return c.convertItem(ctx, r, images.Problem{}, &r.done.Uploads, func() error {
 			if upload.Size() == 0 {
-				return errGone // its client begins again
+				return errSkipped // the client restarts an empty upload
 			}
 			if c.opt.DryRun {
 				return nil
@@ -274,17 +276,16 @@ func (c *Converter) adopt(ctx context.Context, r *repository) error {
 	})
 }
 
-// tags sets the tags of a repository, which count as pulled today for rules of
-// retention.
+// tags sets the tags of a repository. Retention rules treat them as pulled today.
 func (c *Converter) tags(ctx context.Context, r *repository) error {
 	tagged := make([]digest.Digest, 0, len(r.tags))
 	for _, t := range r.tags {
-		if d := t.states[0].Digest; d.Validate() == nil { // a damaged one is reported below
+		if d := t.states[0].Digest; d.Validate() == nil { // a corrupted tag is reported below
 			tagged = append(tagged, d)
 		}
 	}
 	err := each(ctx, r.tags, func(ctx context.Context, t tag) error {
-		return c.thing(ctx, r, images.Problem{Tag: t.name, Digest: t.states[0].Digest}, &r.done.Tags, func() error {
+		return c.convertItem(ctx, r, images.Problem{Tag: t.name, Digest: t.states[0].Digest}, &r.done.Tags, func() error {
 			if c.opt.DryRun {
 				return nil
 			}
@@ -298,19 +299,19 @@ func (c *Converter) tags(ctx context.Context, r *repository) error {
 }
 
 var (
-	errGone = errors.New("nothing is there")         // and nothing should be
-	errLost = errors.New("its content is not there") // but it should be
+	errSkipped = errors.New("nothing to convert")     // skipped silently
+	errLost    = errors.New("its content is missing") // reported as a problem
 )
 
-// refusals are errors about what is converted, and not about the storage.
+// refusals are the errors caused by the converted content, as opposed to the storage.
 var refusals = []error{
 	errLost, io.ErrUnexpectedEOF, images.ErrManifestInvalid, images.ErrManifestUnknown, images.ErrDigestMismatch, images.ErrDigestInvalid,
 	images.ErrNameInvalid, images.ErrTagInvalid,
 }
 
-// thing converts one thing of a repository, and counts it or reports why it cannot be
-// converted.
-func (c *Converter) thing(ctx context.Context, r *repository, p images.Problem, count *int64, convert func() error) error {
+// convertItem converts one blob, manifest, tag, or upload. It counts the item, or reports
+// why it cannot be converted.
+func (c *Converter) convertItem(ctx context.Context, r *repository, p images.Problem, count *int64, convert func() error) error {
 	select {
 	case c.slots <- struct{}{}:
 		defer func() { <-c.slots }()
@@ -319,10 +320,10 @@ func (c *Converter) thing(ctx context.Context, r *repository, p images.Problem, 
 	}
 	err := convert()
 	switch {
-	case errors.Is(err, errGone):
+	case errors.Is(err, errSkipped):
 		return nil
 	case err == nil:
-		c.things.Add(1)
+		c.items.Add(1)
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		*count++
@@ -331,9 +332,9 @@ func (c *Converter) thing(ctx context.Context, r *repository, p images.Problem, 
 		p.Repository, p.Reason = r.name, err.Error()
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if !slices.Contains(c.problems, p) { // from an earlier attempt
+		if !slices.Contains(c.problems, p) { // an earlier attempt may have reported it
 			c.problems = append(c.problems, p)
-			c.opt.Logger.Warn("something cannot be converted", "problem", p.String())
+			c.opt.Logger.Warn("cannot convert an item", "problem", p.String())
 		}
 		return nil
 	}
@@ -358,9 +359,9 @@ func (c *Converter) removeRepositories(ctx context.Context) (more bool, err erro
 	return some.Load(), err
 }
 
-// removeRepository removes the old records of a repository once it is still what was
-// converted. Each thing goes before what it needs, so that what a kill leaves is
-// whole.
+// removeRepository removes the old records of a repository, after converting it again if
+// it has changed. It removes each record before those that it references, so a crash
+// leaves no dangling references.
 func (c *Converter) removeRepository(ctx context.Context, name string) (some bool, err error) {
 	for {
 		r, err := c.tree.read(ctx, name)
@@ -386,8 +387,8 @@ func (c *Converter) removeRepository(ctx context.Context, name string) (some boo
 	return true, nil
 }
 
-// discard gives the content of an old record to the trash, unless a blob or an upload
-// has it now. The trash finds out what else may have it.
+// discard moves the content of an old record to the trash, unless a converted blob or
+// upload now uses it. Emptying the trash checks for other references.
 func (c *Converter) discard(ctx context.Context, old *format.Record) error {
 	var d digest.Digest
 	if p := distpath.Parse(old.Name); p.Kind == distpath.Blob {

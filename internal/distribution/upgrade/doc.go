@@ -1,20 +1,19 @@
-// Package upgrade makes images of what CNCF Distribution keeps in the same storage:
-// with the storage driver, or with the first versions of serve, which were
-// Distribution's application. They stored files and directories; package images has
-// a record for each thing.
+// Package upgrade converts images in place from the file layout of CNCF Distribution to
+// the records of package images. The storage driver and the first versions of serve wrote
+// the old layout.
 //
-// Chunks stay where they are, and only records are written. Two steps make it safe
-// to end it at any moment:
+// Chunks stay where they are, and only records are written. The conversion has two
+// phases, and can be interrupted at any point:
 //
-//   - Everything gets its new records. The old ones stay as they are, so that the
-//     old program could go on.
-//   - Repository by repository, and the blobs last, the old records are removed:
-//     only if a repository is still what was converted, and in an order that leaves
-//     whole what is left. That is converted again by the next run.
+//  1. It writes the new records. The old ones are unchanged, so the old program still
+//     works.
+//  2. It removes the old records, one repository at a time and blobs last. A repository
+//     is removed only if it is unchanged since its conversion, and in an order that
+//     leaves no dangling references. The next run converts any remainder again.
 //
-// An old program may still run on a cluster. Its garbage collection finds old
-// records alone; what images have taken over is marked so that it stays: see
-// format.Owners. What it pushes meanwhile is converted, too, or by the next run.
-// Old records are deleted without tombstones, which would stay forever, so old names
-// can come back: stop old registries first.
+// An old program may still be running on the same groups. Its garbage collection sees
+// only old records, so adopted content is marked to protect it: see format.Owners. Images
+// that it pushes are converted by this run or the next. Old records are removed without
+// tombstones, which would stay forever. An old registry can therefore bring old names
+// back, so stop old registries first.
 package upgrade

@@ -18,7 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// repository is what Distribution keeps of one.
+// repository holds the metadata of one repository in Distribution's layout.
 type repository struct {
 	name      string
 	layers    []link
@@ -26,13 +26,13 @@ type repository struct {
 	tags      []tag
 	uploads   []*format.Record
 
-	mu   sync.Mutex // guards all of it while it is read or converted
-	sum  uint64     // of all that was read: another one means that something has changed
-	done Counts     // that were converted
+	mu   sync.Mutex // guards the fields during concurrent reading and conversion
+	sum  uint64     // fingerprint of all records read, to detect changes
+	done Counts     // items converted so far
 }
 
-// link is a file that says where a blob or a manifest is. Distribution stores both
-// by their SHA-256, whatever digest the client has used.
+// link is a file that points to a blob or a manifest. Distribution stores both under
+// their SHA-256, whichever algorithm the client used.
 type link struct {
 	digest, target digest.Digest
 	set            format.Timestamp
@@ -43,7 +43,7 @@ type tag struct {
 	states []images.TagChange // the newest first
 }
 
-// repositories lists all of them.
+// repositories lists the names of all repositories.
 func (t *tree) repositories(ctx context.Context) (names []string, err error) {
 	var mu sync.Mutex
 	var descend func(ctx context.Context, dir string) error
@@ -68,11 +68,11 @@ func (t *tree) repositories(ctx context.Context) (names []string, err error) {
 	return names, err
 }
 
-// isPart reports whether a directory in a repository is a part of it, and not of
-// the name of another one.
+// isPart reports whether a subdirectory holds a repository's own data, as opposed to a
+// nested repository.
 func isPart(dir string) bool { return strings.HasPrefix(dir, "_") }
 
-// read reads everything that a repository has, but for contents.
+// read reads the links, tags, and uploads of a repository, but no blob content.
 func (t *tree) read(ctx context.Context, name string) (*repository, error) {
 	r := &repository{name: name}
 	top := path.Join(distpath.Repositories, name)
@@ -109,7 +109,7 @@ func (t *tree) read(ctx context.Context, name string) (*repository, error) {
 	})
 }
 
-// found enters something into the repository.
+// found adds rec to the fingerprint, and calls enter with r.mu held.
 func (r *repository) found(rec *format.Record, enter func()) {
 	var h maphash.Hash
 	h.SetSeed(seed)
@@ -140,7 +140,7 @@ func (t *tree) links(ctx context.Context, r *repository, dir string, found func(
 				return err
 			}
 			l := link{digest.Digest(algorithm + ":" + hex), digestIn(rec), rec.Mtime}
-			if l.target == "" { // it is damaged, and says the same in nearly all cases
+			if l.target == "" { // the link is corrupted, but its content nearly always equals the digest in its path
 				l.target = l.digest
 			}
 			r.found(rec, func() { found(l) })
@@ -153,7 +153,7 @@ func (t *tree) links(ctx context.Context, r *repository, dir string, found func(
 	return nil
 }
 
-// tag reads what a tag points to, and what it has pointed to before.
+// tag reads the current target of a tag and its history.
 func (t *tree) tag(ctx context.Context, r *repository, name string) error {
 	rec, err := t.file(ctx, distpath.TagLink(r.name, name))
 	if err != nil || rec == nil {
@@ -166,7 +166,7 @@ func (t *tree) tag(ctx context.Context, r *repository, name string) error {
 		return err
 	}
 	slices.SortFunc(earlier, func(a, b link) int { return cmp.Compare(b.set, a.set) })
-	if now.Digest == "" && len(earlier) > 0 { // damaged: the newest link has the same
+	if now.Digest == "" && len(earlier) > 0 { // the current link is corrupted, so use the newest history entry
 		now = images.TagChange{Digest: earlier[0].digest, Set: earlier[0].set.Time()}
 	}
 	states := []images.TagChange{now}
@@ -179,7 +179,7 @@ func (t *tree) tag(ctx context.Context, r *repository, name string) error {
 	return nil
 }
 
-// digestIn returns what a link holds; "" if it is damaged.
+// digestIn returns the digest in a link file, or "" if the file is corrupted.
 func digestIn(link *format.Record) digest.Digest {
 	d := digest.Digest(strings.TrimSpace(string(link.Inline)))
 	if d.Validate() != nil {
@@ -188,7 +188,7 @@ func digestIn(link *format.Record) digest.Digest {
 	return d
 }
 
-// blob reads the record of a content.
+// blob reads the record of a blob's data file. It returns nil if there is none.
 func (t *tree) blob(ctx context.Context, d digest.Digest) (*format.Record, error) {
 	if d.Validate() != nil {
 		return nil, nil
@@ -196,7 +196,7 @@ func (t *tree) blob(ctx context.Context, d digest.Digest) (*format.Record, error
 	return t.file(ctx, distpath.BlobData(distpath.Digest{Algorithm: d.Algorithm().String(), Hex: d.Encoded()}))
 }
 
-// startOf is when an upload began, or at least when it was there.
+// startOf returns the start time of an upload, or its modification time if that is unknown.
 func startOf(upload *format.Record) time.Time {
 	if started, err := time.Parse(time.RFC3339, string(upload.Attrs[distpath.StartedAt])); err == nil {
 		return started

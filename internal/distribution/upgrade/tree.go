@@ -13,19 +13,19 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// tree reads files and directories as package driverfs writes them, and removes them.
-// That package creates them too, which serve has no use for.
+// tree reads and removes the files and directories of package driverfs, with a limit on
+// concurrent requests. Unlike driverfs.FS.Delete, it leaves no tombstones.
 type tree struct {
 	store  *store.Store
 	groups *replica.Groups
-	slots  chan struct{} // requests at once
+	slots  chan struct{} // semaphore for requests
 }
 
 func newTree(s *store.Store) *tree {
 	return &tree{store: s, groups: s.Groups(), slots: make(chan struct{}, 128)}
 }
 
-// do runs a request when there is a slot for it.
+// do runs a request once a slot is free.
 func (t *tree) do(ctx context.Context, request func() error) error {
 	select {
 	case t.slots <- struct{}{}:
@@ -36,7 +36,7 @@ func (t *tree) do(ctx context.Context, request func() error) error {
 	}
 }
 
-// directory reads the journal of a directory. One that is not there is empty.
+// directory reads the journal of a directory. A missing directory is empty.
 func (t *tree) directory(ctx context.Context, dir string) (state format.LogState, err error) {
 	err = t.do(ctx, func() error {
 		copies, err := t.groups.ReadTails(ctx, format.DirKey(dir), make([]replica.Mark, len(t.groups.IDs)), t.groups.Need)
@@ -60,7 +60,7 @@ func (t *tree) list(ctx context.Context, dir string) (names []string, err error)
 	return names, err
 }
 
-// file reads the record of a file; nil for one that is not there.
+// file reads the record of a file. It returns nil if the file does not exist.
 func (t *tree) file(ctx context.Context, p string) (rec *format.Record, err error) {
 	err = t.do(ctx, func() (err error) {
 		rec, err = t.store.Read(ctx, p)
@@ -72,8 +72,8 @@ func (t *tree) file(ctx context.Context, p string) (rec *format.Record, err erro
 	return rec, err
 }
 
-// remove removes a directory with everything below it, and what is left of files
-// that were deleted in it. It calls file before a file with chunks goes.
+// remove removes a directory tree, including the tombstones of files that were deleted in
+// it. It calls file before it removes a file that has chunks.
 func (t *tree) remove(ctx context.Context, dir string, file func(context.Context, *format.Record) error) error {
 	state, err := t.directory(ctx, dir)
 	if err != nil {
@@ -81,7 +81,7 @@ func (t *tree) remove(ctx context.Context, dir string, file func(context.Context
 	}
 	err = each(ctx, slices.Collect(maps.Keys(state.Names)), func(ctx context.Context, name string) error {
 		p, e := path.Join(dir, name), state.Names[name]
-		if e.Kind == format.KindDir || e.Unlinked { // which does not say what it was
+		if e.Kind == format.KindDir || e.Unlinked { // an UNLINK entry does not record whether the name was a directory
 			if err := t.remove(ctx, p, file); err != nil || !e.Unlinked {
 				return err
 			}
@@ -109,7 +109,7 @@ func (t *tree) removeKey(ctx context.Context, key string) error {
 	return t.do(ctx, func() error { return t.groups.RemoveEverywhere(ctx, key) })
 }
 
-// unlink takes a name out of the root directory.
+// unlink removes a name from the root directory.
 func (t *tree) unlink(ctx context.Context, name string) error {
 	root, err := t.directory(ctx, "/")
 	if err != nil {
@@ -126,7 +126,7 @@ func (t *tree) unlink(ctx context.Context, name string) error {
 	return t.groups.AppendLog(ctx, format.DirKey("/"), format.FlagsDirLog, ts, entry.Append(nil))
 }
 
-// each calls f for several of all things at a time.
+// each calls f concurrently for every element of all, and returns the first error.
 func each[T any](ctx context.Context, all []T, f func(ctx context.Context, one T) error) error {
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(32)

@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 )
 
-// directory is one with layouts.
+// directory implements files for a directory tree.
 type directory string
 
 func (d directory) open(name string) (io.ReadCloser, int64, error) {
@@ -19,7 +19,7 @@ func (d directory) open(name string) (io.ReadCloser, int64, error) {
 	if err != nil {
 		return nil, 0, err
 	}
-	if !info.Mode().IsRegular() { // a pipe could block for ever
+	if !info.Mode().IsRegular() { // opening a named pipe could block forever
 		return nil, 0, fmt.Errorf("%s is not a regular file", name)
 	}
 	f, err := os.Open(name)
@@ -32,7 +32,7 @@ func (d directory) layouts(ctx context.Context) (found []string, err error) {
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case errors.Is(err, fs.ErrNotExist) && p != top: // a registry may run there
+		case errors.Is(err, fs.ErrNotExist) && p != top: // a running registry may have removed it
 			return nil
 		case err != nil:
 			return err
@@ -60,8 +60,8 @@ func (d directory) layouts(ctx context.Context) (found []string, err error) {
 	return found, err
 }
 
-// isHidden reports whether a part of a path is none of a repository's name: zot has unfinished
-// copies of other registries' images in .sync.
+// isHidden reports whether a path component starts with a dot, and so cannot be part of a
+// repository name. For example, zot keeps unfinished copies of upstream images in .sync.
 func isHidden(part string) bool { return len(part) > 1 && part[0] == '.' }
 
 func (directory) Close() error { return nil }

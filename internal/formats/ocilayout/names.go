@@ -8,9 +8,9 @@ import (
 	"github.com/distribution/reference"
 )
 
-// reserved are the names in a layout. A repository may be below another one, and
-// be called like one of these: its directory then ends with an underscore, with
-// which no part of a repository's name ends.
+// reserved lists the file names that a layout uses. A nested repository may have one of
+// these names. Its directory then gets a trailing underscore, which no valid repository
+// name has.
 var reserved = []string{indexFile, layoutFile, blobsDir}
 
 // Dir returns the directory of a repository's layout, with slashes.
@@ -35,8 +35,8 @@ func repositoryOf(dir string) string {
 	return strings.Join(parts, "/")
 }
 
-// repositoryIn returns the repository in the whole name of an image, as docker shows it and
-// without the registry; "" if there is only a tag.
+// repositoryIn returns the repository of a full image reference, without the registry and
+// as docker displays it. It returns "" if name is only a tag.
 func repositoryIn(name string) string {
 	named, err := reference.ParseNormalizedNamed(name)
 	if err != nil || !strings.ContainsAny(name, ":/") {

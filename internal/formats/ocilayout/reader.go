@@ -1,6 +1,6 @@
-// Package ocilayout reads and writes OCI image layouts, one for each repository,
-// as zot stores them: in a directory that has the repository's name, below one that
-// all share. A tar of that will do, too.
+// Package ocilayout reads and writes the OCI Image Layout format. Like zot, it keeps one
+// layout for each repository, in a directory named after the repository below a common
+// root. The root may also be a tar archive.
 package ocilayout
 
 import (
@@ -21,21 +21,21 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-// What a layout consists of.
+// The entries of a layout.
 const (
 	indexFile  = v1.ImageIndexFile
 	layoutFile = v1.ImageLayoutFile
 	blobsDir   = v1.ImageBlobsDir
 )
 
-// files are those of a directory or a tar. Names have slashes and are clean.
+// files gives access to a directory or a tar archive. Names are clean, slash-separated paths.
 type files interface {
 	// open opens a regular file, and returns its size.
 	open(name string) (io.ReadCloser, int64, error)
-	// layouts lists the directories with a file oci-layout, except those in the
-	// blobs of others.
+	// layouts lists the directories that contain an oci-layout file, except inside the
+	// blobs directory of another layout.
 	layouts(ctx context.Context) ([]string, error)
-	// blobs calls f for each blob, but once for those that are one file.
+	// blobs calls f for each blob. Hard links to the same file count once.
 	blobs(ctx context.Context, f func(name string, d digest.Digest) error) error
 	io.Closer
 }
@@ -46,10 +46,10 @@ type Reader struct {
 	layouts map[string]layout // by repository
 }
 
-// layout is where the images of a repository are.
+// layout locates the images of a repository.
 type layout struct {
 	dir  string
-	name string // that its images give themselves; "": any
+	name string // if not empty, selects only the images that are annotated with this repository name
 }
 
 // ErrNoLayout means that there is no layout for a repository.
@@ -78,13 +78,13 @@ func Open(ctx context.Context, name string) (*Reader, error) {
 	return r, nil
 }
 
-// Unnamed is the name of a repository whose layout is not in a directory below the
-// one that was opened, but is that itself. If images in it have the same tag, as several
-// that docker save has written, there is a repository below Unnamed for each name that
-// they give themselves.
+// Unnamed is the repository name of a layout that is the root itself. docker save can
+// write several images with the same tag into such a layout. Each repository name in
+// their annotations then becomes a repository below Unnamed.
 const Unnamed = "."
 
-// split makes the repositories below Unnamed, if every tag comes with a name.
+// split replaces Unnamed with the repositories below it, if tags collide and every tagged
+// image has a repository name.
 func (r *Reader) split(ctx context.Context) {
 	tags, names, clash := make(map[string]digest.Digest), make(map[string]layout), false
 	err := r.entries(ctx, Unnamed, func(e *entry) error {
@@ -118,10 +118,10 @@ func (r *Reader) Repositories(context.Context) ([]string, error) {
 	return names, nil
 }
 
-// File opens another file beside the layouts.
+// File opens a file in the root, next to the layouts.
 func (r *Reader) File(name string) (io.ReadCloser, int64, error) { return r.files.open(name) }
 
-// entry has the fields of one in index.json that are of use here.
+// entry holds the fields of a descriptor in index.json that this package uses.
 type entry struct {
 	MediaType   string        `json:"mediaType"`
 	Digest      digest.Digest `json:"digest"`
@@ -131,12 +131,12 @@ type entry struct {
 	} `json:"annotations"`
 }
 
-// repository returns the name that an image gives its repository; "" for none.
+// repository returns the repository name from the annotations, or "".
 func (e *entry) repository() string {
 	return repositoryIn(cmp.Or(e.Annotations.FullName, e.Annotations.Name))
 }
 
-// maxIndex bounds index.json: a million manifests.
+// maxIndex limits the size of index.json in bytes. It fits about a million manifests.
 const maxIndex = 256 << 20
 
 // Entries calls f for each entry of a layout's index.json. A manifest with several
@@ -164,11 +164,11 @@ func (r *Reader) entries(ctx context.Context, repository string, f func(*entry) 
 	}
 	defer func() { _ = file.Close() }()
 	if size > maxIndex {
-		return fmt.Errorf("%s has %d bytes, at most %d are possible", name, size, maxIndex)
+		return fmt.Errorf("%s has %d bytes, but the limit is %d", name, size, maxIndex)
 	}
 	var index struct{ Manifests []entry }
 	text := bufio.NewReader(io.LimitReader(file, maxIndex))
-	if mark, _ := text.Peek(3); string(mark) == "\ufeff" { // an editor has saved it
+	if mark, _ := text.Peek(3); string(mark) == "\ufeff" { // skip a byte order mark, which some editors add
 		_, _ = text.Discard(len(mark))
 	}
 	if err := json.NewDecoder(text).Decode(&index); err != nil {

@@ -15,21 +15,21 @@ import (
 	"strings"
 )
 
-// tarFile is a tar with layouts, whose files are read where they are.
+// tarFile implements files for an uncompressed tar archive, without extracting it.
 type tarFile struct {
 	file    *os.File
 	entries map[string]tarEntry
 }
 
-// tarEntry says where a file begins in the tar. The parts of a sparse file are read by
-// a tar.Reader, which is the number of headers before it in sparse.
+// tarEntry locates a file in the archive. If sparse is 0, the data begins at offset.
+// Otherwise the file is sparse, and a tar.Reader that starts at offset reaches it after
+// that many calls of Next.
 type tarEntry struct {
 	offset, size int64
 	sparse       int
 }
 
-// compressed are the first bytes of formats in which a tar may be, by the program
-// that unpacks them.
+// compressed maps the magic numbers of compression formats to the programs that unpack them.
 var compressed = map[string]string{"\x1f\x8b": "gunzip", "\x28\xb5\x2f\xfd": "unzstd", "BZh": "bunzip2", "\xfd7zXZ": "unxz", "PK\x03\x04": "unzip"}
 
 func openTar(ctx context.Context, name string) (_ *tarFile, err error) {
@@ -53,8 +53,8 @@ func openTar(ctx context.Context, name string) (_ *tarFile, err error) {
 		}
 	}
 	t := &tarFile{file: f, entries: make(map[string]tarEntry)}
-	end := int64(0)             // of the last entry
-	whole, since := int64(0), 0 // the end of the last file that is not sparse, and the headers since then
+	end := int64(0)                    // end offset of the last entry
+	regularEnd, headers := int64(0), 0 // end offset of the last regular file, and the number of headers since
 	for r := tar.NewReader(f); ; {
 		if ctx.Err() != nil {
 			return nil, context.Cause(ctx)
@@ -64,21 +64,21 @@ func openTar(ctx context.Context, name string) (_ *tarFile, err error) {
 			return t, checkEnd(f, end)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("not a whole tar: %w", err)
+			return nil, fmt.Errorf("not a complete tar archive: %w", err)
 		}
-		at, err := f.Seek(0, io.SeekCurrent) // the reader reads no further than the header
+		at, err := f.Seek(0, io.SeekCurrent) // tar.Reader does not read past the header
 		if err != nil {
 			return nil, err
 		}
 		end = at
-		since++
+		headers++
 		switch {
 		case isSparse(h):
-			t.entries[inTar(h.Name)] = tarEntry{whole, h.Size, since}
+			t.entries[inTar(h.Name)] = tarEntry{regularEnd, h.Size, headers}
 		case h.Typeflag == tar.TypeReg:
 			end += (h.Size + tarBlock - 1) / tarBlock * tarBlock
 			t.entries[inTar(h.Name)] = tarEntry{offset: at, size: h.Size}
-			whole, since = end, 0
+			regularEnd, headers = end, 0
 		case h.Typeflag == tar.TypeLink:
 			if e, ok := t.entries[inTar(h.Linkname)]; ok {
 				t.entries[inTar(h.Name)] = e
@@ -89,22 +89,22 @@ func openTar(ctx context.Context, name string) (_ *tarFile, err error) {
 
 const tarBlock = 512
 
-// isSparse reports whether a file lacks its holes in the tar, as tar --sparse writes it.
+// isSparse reports whether a file is stored without its holes, as by tar --sparse.
 func isSparse(h *tar.Header) bool {
 	return h.Typeflag == tar.TypeGNUSparse || h.PAXRecords["GNU.sparse.major"] != "" || h.PAXRecords["GNU.sparse.size"] != ""
 }
 
-// checkEnd returns an error if a tar was cut after the entry that ends there: two blocks of
-// zeros must follow, of which some programs write only one.
+// checkEnd returns an error if the archive is truncated at offset end, after its last
+// entry. Two zero blocks should follow, but some programs write only one.
 func checkEnd(f *os.File, end int64) error {
 	if info, err := f.Stat(); err != nil || end == 0 || info.Size() >= end+tarBlock {
 		return err
 	}
-	return errors.New("not a whole tar: its end is missing")
+	return errors.New("not a complete tar archive: the end marker is missing")
 }
 
-// inTar returns the clean name of an entry, whose parts never lead out of the tar. Some
-// programs on Windows write backslashes.
+// inTar cleans the name of an entry so that it cannot escape the archive. It also accepts
+// backslashes, which some Windows programs write.
 func inTar(name string) string {
 	return strings.TrimPrefix(path.Clean("/"+strings.ReplaceAll(name, `\`, "/")), "/")
 }

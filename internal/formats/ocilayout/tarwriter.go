@@ -15,13 +15,13 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-// TarWriter writes layouts to a tar, in which equal blobs are links. It is safe for
-// concurrent use.
+// TarWriter writes layouts to a tar archive, with hard links for duplicate blobs. It is
+// safe for concurrent use.
 type TarWriter struct {
 	mu    sync.Mutex
 	file  *os.File
 	tar   *tar.Writer
-	blobs map[digest.Digest]string // where each is in the tar
+	blobs map[digest.Digest]string // name of each blob's first entry
 	now   time.Time
 }
 
@@ -33,7 +33,7 @@ func NewTarWriter(file *os.File, now time.Time) *TarWriter {
 // Close writes the end of the tar.
 func (t *TarWriter) Close() error { return t.tar.Close() }
 
-// Layouts adds all that a Writer has written.
+// Layouts adds the layouts that w has written.
 func (t *TarWriter) Layouts(w *Writer) error {
 	return filepath.WalkDir(w.dir, func(p string, e fs.DirEntry, err error) error {
 		if err != nil {
@@ -60,7 +60,7 @@ func (t *TarWriter) Layouts(w *Writer) error {
 	})
 }
 
-// blobAt returns the digest of a blob by its place.
+// blobAt returns the digest that the path of a blob encodes.
 func blobAt(name string) (d digest.Digest, ok bool) {
 	dir, hex := path.Split(name)
 	dir, algorithm := path.Split(strings.TrimSuffix(dir, "/"))
@@ -80,7 +80,7 @@ func copyFile(w io.Writer, name string) error {
 	return errors.Join(err, f.Close())
 }
 
-// File adds another file.
+// File adds the file at the path from under the given name.
 func (t *TarWriter) File(name, from string, mode int64) error {
 	info, err := os.Stat(from)
 	if err != nil {
@@ -94,8 +94,8 @@ func (t *TarWriter) File(name, from string, mode int64) error {
 	return copyFile(t.tar, from)
 }
 
-// Add adds a blob to the layout of a repository. write gives its content, which is
-// verified.
+// Add adds a blob to the layout of a repository. write supplies the content, which is
+// verified against d.
 func (t *TarWriter) Add(repository string, d digest.Digest, size int64, write func(io.Writer) error) error {
 	return t.add(path.Join(Dir(repository), blobsDir, d.Algorithm().String(), d.Encoded()), d, size, write)
 }
@@ -125,7 +125,7 @@ func (t *TarWriter) add(name string, d digest.Digest, size int64, write func(io.
 		t.blobs[d] = name
 		return nil
 	}
-	// The tar goes on as if there had never been this blob.
+	// Remove the partial entry, so that the archive stays valid.
 	if _, serr := t.file.Seek(before, io.SeekStart); serr != nil {
 		return errors.Join(err, serr)
 	}

@@ -12,8 +12,9 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-// Verify reads all blobs, those that are links to each other once, and calls damaged for
-// each that is not what it should be. read is told of all that is read.
+// Verify checks the digest of every blob, and calls damaged for each one that is
+// unreadable or does not match. Hard links are checked once. It copies all bytes to read,
+// for reporting progress.
 func (r *Reader) Verify(ctx context.Context, read io.Writer, damaged func(name string, err error)) error {
 	return r.files.blobs(ctx, func(name string, d digest.Digest) error {
 		f, _, err := r.files.open(name)

@@ -15,20 +15,20 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-// poolDir is a directory beside the layouts. It has every blob once, and those of the
-// layouts are links to it: so equal blobs are stored once, and the next export finds
-// them, whichever repository they are in. No repository's name begins with a dot.
+// poolDir is a content-addressed directory next to the layouts. It holds each blob once,
+// and the blobs in layouts are hard links to it. This deduplicates blobs across
+// repositories, and lets the next export find them. No repository name begins with a dot.
 const poolDir = ".blobs"
 
-// Writer writes layouts below a directory. It is safe for concurrent use, but not for
-// the same blob.
+// Writer writes layouts below a directory. It is safe for concurrent use, except for
+// concurrent calls with the same digest.
 type Writer struct {
 	dir     string
 	earlier []string
 }
 
-// NewWriter returns a writer for a directory, which is created if it does not exist.
-// Blobs that are in earlier ones, the directories of other Writers, are linked to those.
+// NewWriter returns a writer for dir, and creates dir if necessary. earlier lists the
+// directories of previous Writers, whose blobs Link can reuse.
 func NewWriter(dir string, earlier ...string) (*Writer, error) {
 	if err := os.MkdirAll(filepath.Join(dir, poolDir), 0o755); err != nil {
 		return nil, err
@@ -36,7 +36,7 @@ func NewWriter(dir string, earlier ...string) (*Writer, error) {
 	return &Writer{dir, earlier}, nil
 }
 
-// blobIn returns the path of a blob in a directory with blobs of all algorithms.
+// blobIn returns the path dir/ALGORITHM/HEX of a blob.
 func blobIn(dir string, d digest.Digest) string {
 	return filepath.Join(dir, d.Algorithm().String(), d.Encoded())
 }
@@ -49,7 +49,7 @@ func (w *Writer) blob(repository string, d digest.Digest) string {
 	return blobIn(filepath.Join(w.layout(repository), blobsDir), d)
 }
 
-// Entry is one of index.json.
+// Entry is a descriptor in index.json.
 type Entry struct {
 	MediaType string
 	Digest    digest.Digest
@@ -57,7 +57,7 @@ type Entry struct {
 	Tag       string // "" for none
 }
 
-// Index makes a layout of what was added to a repository.
+// Index completes the layout of a repository by writing its index.json and oci-layout files.
 func (w *Writer) Index(repository string, entries []Entry) error {
 	index := v1.Index{MediaType: v1.MediaTypeImageIndex, Manifests: make([]v1.Descriptor, 0, len(entries))}
 	index.SchemaVersion = 2
@@ -87,8 +87,8 @@ func writeJSON(name string, v any) error {
 	return errors.Join(json.NewEncoder(b).Encode(v), b.Flush(), f.Close())
 }
 
-// Link adds a blob to a repository that is here already, or in an earlier export, with
-// the given size. Otherwise it reports false.
+// Link adds a blob to a repository without copying it, if this or an earlier export has
+// the blob with the given size. Otherwise it returns false.
 func (w *Writer) Link(repository string, d digest.Digest, size int64) (bool, error) {
 	pooled := blobIn(filepath.Join(w.dir, poolDir), d)
 	ok, err := hasSize(pooled, size)
@@ -121,7 +121,7 @@ func hasSize(name string, size int64) (bool, error) {
 func (w *Writer) place(repository string, d digest.Digest) error {
 	pooled, name := blobIn(filepath.Join(w.dir, poolDir), d), w.blob(repository, d)
 	err := link(pooled, name)
-	if errors.Is(err, errCopied) { // what has as many links as are possible gives way to the copy
+	if errors.Is(err, errCopied) { // the pooled file may have reached its link limit, so pool the copy instead
 		return replaceByLink(name, pooled)
 	}
 	return err
@@ -130,7 +130,8 @@ func (w *Writer) place(repository string, d digest.Digest) error {
 // errCopied means that a file could not be linked and was copied.
 var errCopied = errors.New("it was copied")
 
-// link links a file, in a directory that is made if necessary. What is there is replaced.
+// link creates the hard link name, and its directory if necessary, replacing any existing
+// file. If linking fails, it copies the file and returns errCopied.
 func link(old, name string) error {
 	err := os.Link(old, name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -165,7 +166,7 @@ func link(old, name string) error {
 	return errCopied
 }
 
-// replaceByLink has pooled refer to the file name, if that can be linked.
+// replaceByLink replaces pooled with a hard link to name, if the file system supports links.
 func replaceByLink(name, pooled string) error {
 	next := pooled + ".next"
 	if err := os.Link(name, next); err != nil {
@@ -174,7 +175,8 @@ func replaceByLink(name, pooled string) error {
 	return os.Rename(next, pooled)
 }
 
-// Add writes a blob, whose digest is verified. write gives its content.
+// Add writes a blob to the layout of a repository. write supplies the content, which is
+// verified against d.
 func (w *Writer) Add(repository string, d digest.Digest, write func(io.Writer) error) (err error) {
 	pooled := blobIn(filepath.Join(w.dir, poolDir), d)
 	if err := os.MkdirAll(filepath.Dir(pooled), 0o755); err != nil {
@@ -203,8 +205,8 @@ func (w *Writer) Add(repository string, d digest.Digest, write func(io.Writer) e
 	return w.place(repository, d)
 }
 
-// ErrDamaged means that content has another digest.
-var ErrDamaged = errors.New("its content is damaged: it has another digest")
+// ErrDamaged means that content does not match its digest.
+var ErrDamaged = errors.New("the content is damaged: it does not match its digest")
 
 func verify(d digest.Digest, sum hash.Hash) error {
 	if got := digest.NewDigest(d.Algorithm(), sum); got != d {
@@ -213,7 +215,7 @@ func verify(d digest.Digest, sum hash.Hash) error {
 	return nil
 }
 
-// hashed writes what it also hashes.
+// hashed is a writer that also hashes its data.
 type hashed struct {
 	to  io.Writer
 	sum hash.Hash
