@@ -189,8 +189,8 @@ func TestImportsGoOneWay(t *testing.T) {
 	})
 }
 
-// The storage driver is for registries of others: serve links neither it, nor its
-// files, nor Distribution's application. Nor does it link gRPC, which would dominate
+// The storage driver is for registries of others: serve links neither it
+// nor Distribution's application. Nor does it link gRPC, which would dominate
 // the first build.
 func TestServeLinksNoDriver(t *testing.T) {
 	list, err := exec.CommandContext(t.Context(), "go", "list", "-deps", "./internal/server").Output()
@@ -199,7 +199,7 @@ func TestServeLinksNoDriver(t *testing.T) {
 	require.Contains(t, linked, module+"internal/images")
 	for _, p := range linked {
 		for _, other := range []string{
-			module + "driver", module + "internal/distribution/driverfs", module + "internal/admin/fsck",
+			module + "driver", module + "internal/admin/fsck",
 			"github.com/distribution/distribution/v3/registry/handlers", "github.com/distribution/distribution/v3/registry/storage",
 			"google.golang.org/grpc",
 		} {

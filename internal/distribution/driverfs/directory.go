@@ -9,6 +9,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
 // directory is the cached journal of a directory. Call Refresh before relying on it.
@@ -185,4 +186,31 @@ func wrongKind(p string, wanted format.Kind) error {
 // tombstone with the same timestamp.
 func (fs *FS) unlink(ctx context.Context, p string, ts format.Timestamp) error {
 	return fs.appendLog(ctx, path.Dir(p), ts, format.LogEntry{Type: format.EntryUnlink, Timestamp: ts, Name: path.Base(p)})
+}
+
+// ReadJournal reads the journal of a directory from a majority of the groups. The result
+// includes deleted names, and is empty for a missing directory. Unlike List, it bypasses the
+// cache and starts no background repair, which could recreate a journal that the caller removes.
+func (fs *FS) ReadJournal(ctx context.Context, dir string) (state format.LogState, err error) {
+	tails, err := fs.groups.ReadTails(ctx, format.DirKey(dir), make([]replica.Mark, len(fs.groups.IDs)), fs.groups.Need)
+	for _, tail := range tails {
+		state.Add(tail.Value.Data)
+	}
+	return state, err
+}
+
+// Unlist removes p from its directory if it is listed. It is for callers that have removed
+// the records below p themselves; all others must use Delete.
+func (fs *FS) Unlist(ctx context.Context, p string) error {
+	parent, err := fs.ReadJournal(ctx, path.Dir(p))
+	if err != nil {
+		return err
+	}
+	if e, found := parent.Names[path.Base(p)]; !found || !parent.Visible(e) {
+		return nil
+	}
+	if err := fs.store.Follow(parent.Newest(), p); err != nil {
+		return err
+	}
+	return fs.unlink(ctx, p, fs.store.Now())
 }

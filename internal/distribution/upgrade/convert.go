@@ -167,7 +167,7 @@ func (c *Converter) run(ctx context.Context) error {
 	if err := c.tree.removeFile(ctx, "/"+mirrorState, c.discard); err != nil {
 		return err
 	}
-	return errors.Join(c.tree.unlink(ctx, top), c.tree.unlink(ctx, mirrorState))
+	return errors.Join(c.tree.files.Unlist(ctx, "/"+top), c.tree.files.Unlist(ctx, "/"+mirrorState))
 }
 
 // requireAllGroups fails unless every group is reachable and balanced. A group that

@@ -8,21 +8,21 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/driverfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
 // tree reads and removes the files and directories of package driverfs, with a limit on
 // concurrent requests. Unlike driverfs.FS.Delete, it leaves no tombstones.
 type tree struct {
-	store  *store.Store
-	groups *replica.Groups
-	slots  chan struct{} // semaphore for requests
+	store *store.Store
+	files *driverfs.FS
+	slots chan struct{} // semaphore for requests
 }
 
 func newTree(s *store.Store) *tree {
-	return &tree{store: s, groups: s.Groups(), slots: make(chan struct{}, 128)}
+	return &tree{store: s, files: driverfs.New(s), slots: make(chan struct{}, 128)}
 }
 
 // do runs a request once a slot is free.
@@ -38,11 +38,8 @@ func (t *tree) do(ctx context.Context, request func() error) error {
 
 // directory reads the journal of a directory. A missing directory is empty.
 func (t *tree) directory(ctx context.Context, dir string) (state format.LogState, err error) {
-	err = t.do(ctx, func() error {
-		copies, err := t.groups.ReadTails(ctx, format.DirKey(dir), make([]replica.Mark, len(t.groups.IDs)), t.groups.Need)
-		for _, c := range copies {
-			state.Add(c.Value.Data)
-		}
+	err = t.do(ctx, func() (err error) {
+		state, err = t.files.ReadJournal(ctx, dir)
 		return err
 	})
 	return state, err
@@ -106,24 +103,7 @@ func (t *tree) removeFile(ctx context.Context, p string, file func(context.Conte
 }
 
 func (t *tree) removeKey(ctx context.Context, key string) error {
-	return t.do(ctx, func() error { return t.groups.RemoveEverywhere(ctx, key) })
-}
-
-// unlink removes a name from the root directory.
-func (t *tree) unlink(ctx context.Context, name string) error {
-	root, err := t.directory(ctx, "/")
-	if err != nil {
-		return err
-	}
-	if e, found := root.Names[name]; !found || !root.Visible(e) {
-		return nil
-	}
-	if err := t.store.Follow(root.Newest(), "/"+name); err != nil {
-		return err
-	}
-	ts := t.store.Now()
-	entry := format.LogEntry{Type: format.EntryUnlink, Timestamp: ts, Name: name}
-	return t.groups.AppendLog(ctx, format.DirKey("/"), format.FlagsDirLog, ts, entry.Append(nil))
+	return t.do(ctx, func() error { return t.store.Groups().RemoveEverywhere(ctx, key) })
 }
 
 // each calls f concurrently for every element of all, and returns the first error.
