@@ -26,6 +26,8 @@ const (
 	DefaultListen = "127.0.0.1:5000"
 	// DefaultData is its data directory.
 	DefaultData = "./registry-data"
+	// DistributionRoot is the volume in which the images registry:2 and registry:3 store data.
+	DistributionRoot = "/var/lib/registry"
 
 	// maxPage limits a page of tags or of the catalog.
 	maxPage = 10000

@@ -81,7 +81,7 @@ func Warnings(s *config.Settings) []string {
 			log.Warn(keys.Warning())
 		}
 	}
-	if message := foreignImages(s.Storage.Embedded, distributionRoot); message != "" {
+	if message := foreignImages(s.Storage.Embedded, config.DistributionRoot); message != "" {
 		log.Warn(message)
 	}
 	return w.messages

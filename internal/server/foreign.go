@@ -9,9 +9,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 )
 
-// distributionRoot is the volume in which the images registry:2 and registry:3 store data.
-const distributionRoot = "/var/lib/registry"
-
 // HasDistributionImages reports whether dir is the root directory of CNCF Distribution's
 // filesystem driver.
 func HasDistributionImages(dir string) bool {

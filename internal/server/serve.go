@@ -147,7 +147,7 @@ func warn(s *config.Settings, log *slog.Logger) {
 	if err := checkMachines(s.Storage.Cluster); err != nil {
 		log.Warn("the list of cluster machines has a mistake: " + err.Error())
 	}
-	if message := foreignImages(s.Storage.Embedded, distributionRoot); message != "" {
+	if message := foreignImages(s.Storage.Embedded, config.DistributionRoot); message != "" {
 		log.Warn(message)
 	}
 }
