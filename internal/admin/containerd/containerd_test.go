@@ -137,6 +137,7 @@ func TestResolve(t *testing.T) {
 		{name: "without TLS", dir: "_default", hosts: strings.Replace(trusted, "https:", "http:", 1), want: "expects TLS: write https://"},
 		{name: "without resolve", dir: "_default", hosts: strings.Replace(trusted, `, "resolve"`, "", 1), want: `is skipped: add "resolve" to its capabilities`},
 		{name: "registry that is not mirrored", dir: "_default", hosts: trusted, image: "ghcr.io/team/app:1", want: "does not have it: see whether it mirrors ghcr.io"},
+		{name: "copied from a web page", dir: "_default", hosts: strings.Replace(trusted, " = ", "\u00a0= ", 1), want: "no-break spaces"},
 		{name: "not TOML", dir: "_default", hosts: "server: https://example.com", want: "containerd ignores "},
 		{name: "no mirror", dir: "_default", hosts: "server = 'https://registry-1.docker.io'\n[host]", want: "names no mirror"},
 		{name: "mirror as server", dir: "_default", hosts: fmt.Sprintf("server = %q\nca = %q\n[host]", server.URL, certificate)},

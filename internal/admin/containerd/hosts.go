@@ -119,6 +119,9 @@ func readHosts(file string, version2 bool) ([]host, error) {
 	}
 	var parsed hostsFile
 	metadata, err := toml.Decode(string(text), &parsed)
+	if err != nil && strings.ContainsRune(string(text), '\u00a0') {
+		return nil, ignored(fmt.Errorf("%w; replace its no-break spaces with ordinary spaces", err))
+	}
 	if err != nil {
 		return nil, ignored(err)
 	}

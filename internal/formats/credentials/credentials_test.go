@@ -179,3 +179,10 @@ func TestPastedPasswords(t *testing.T) {
 		require.NotContains(t, problems[0], hash[7:])
 	}
 }
+
+func TestIndentedPEM(t *testing.T) {
+	const block = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
+	indented := "    " + strings.ReplaceAll(strings.TrimSpace(block), "\n", "\n    ") + "\n"
+	require.Equal(t, block+block, string(credentials.Plain([]byte(block+indented))))
+	require.Equal(t, "  password\n", string(credentials.Plain([]byte("  password\n"))))
+}

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"unicode/utf16"
 )
 
@@ -33,19 +34,28 @@ func ReadText(path string) ([]byte, error) {
 	return Plain(text), nil
 }
 
-// Plain returns a text as UTF-8 without a byte-order mark, with \n at the end of lines,
-// and with each block of PEM on lines of its own: files are joined that lack the last
-// line end.
+// Plain returns a text as UTF-8 without a byte-order mark, in which lines end with \n or
+// \r\n. It also repairs PEM blocks that a decoder would skip without an error: those of
+// files that were concatenated without a final newline, and those that kept the indentation
+// of a YAML file.
 func Plain(text []byte) []byte {
 	text = ToUTF8(text)
 	if !bytes.Contains(text, []byte("\n")) {
 		text = bytes.ReplaceAll(text, []byte("\r"), []byte("\n"))
 	}
+	if indentedPEM.Match(text) {
+		text = indentation.ReplaceAll(text, nil)
+	}
 	return bytes.ReplaceAll(text, []byte("----------BEGIN "), []byte("-----\n-----BEGIN "))
 }
 
-// ToUTF8 removes the byte-order mark. It says whether the text is in UTF-8 or, as some
-// tools of Windows write it, in UTF-16. Text without a mark stays as it is.
+var (
+	indentedPEM = regexp.MustCompile(`(?m)^[ \t]+-----BEGIN `)
+	indentation = regexp.MustCompile(`(?m)^[ \t]+`)
+)
+
+// ToUTF8 converts a text with a byte-order mark from UTF-8 or UTF-16 to UTF-8 without the
+// mark. It returns other texts unchanged.
 func ToUTF8(text []byte) []byte {
 	var order binary.ByteOrder
 	switch {
