@@ -143,7 +143,7 @@ func TestBadSectorsOnAMachine(t *testing.T) {
 	requireLog(t, m.process, "replaced a damaged record")
 	w.mustToolOn(0, "scrub")
 	w.mustToolOn(0, "fsck", "--digests")
-	w.requireStatus(func() {}, "read errors of its disk: ", "Any one machine may fail")
+	w.requireStatus(func() {}, "disk read errors: ", "Any one machine can fail")
 
 	// When every read fails, the status stops counting the machine.
 	disk.fail(diskFault{Ops: "read", Match: segments, Errno: syscall.EIO})
@@ -154,7 +154,7 @@ func TestBadSectorsOnAMachine(t *testing.T) {
 				_, _, _ = pullBlob(m.process, "app", digest)
 			}
 		}
-	}, "None may fail now. Repair the disk of "+w.names[0])
+	}, `One more failure can stop the cluster. Repair the disk of "`+w.names[0])
 	disk.heal()
 	m.stop()
 	disk.unmount()
@@ -176,7 +176,7 @@ func TestHungDiskOnAMachine(t *testing.T) {
 				work = func() { _, _, _ = pullBlob(m.process, "app", digest) }
 			}
 			disk.fail(diskFault{Ops: op, Match: segments, Delay: 5 * time.Minute})
-			w.requireStatus(work, "its storage has failed: the disk does not answer", "None may fail now. Repair the disk of "+w.names[0])
+			w.requireStatus(work, "storage failed: the disk does not answer", `One more failure can stop the cluster. Repair the disk of "`+w.names[0])
 			requireLog(t, m.process, "the disk of a machine of the cluster is failing")
 			disk.heal()
 			w.awaitComplete()

@@ -71,11 +71,11 @@ func TestFormLate(t *testing.T) {
 		}, startPatience, 100*time.Millisecond, "%q in the status", text)
 	}
 	w.begin(three)
-	requireLog(t, three.process, w.names[0]+" (")
+	requireLog(t, three.process, w.names[0]+`\" (`)
 	args := two.args
 	two.with("--cluster", strings.Join(w.names, ",")+",no..where:5010")
 	w.begin(two)
-	waits(1, "no..where (")
+	waits(1, `"no..where" (`)
 	waits(2, "another list")
 	w.begin(one)
 	require.Empty(t, w.clusterOf(three))
@@ -193,7 +193,7 @@ func TestFormDuringImport(t *testing.T) {
 	for _, m := range w.registries[:2] {
 		w.begin(m)
 	}
-	requireLog(t, w.registries[0].process, w.names[2]+" (")
+	requireLog(t, w.registries[0].process, w.names[2]+`\" (`)
 	want := http.StatusNotFound
 	for i := range 2 {
 		out, status := w.tool(i, "import", layout)

@@ -173,8 +173,11 @@ func (f *importFlags) runImport(cmd *cobra.Command, im *backup.Importer) error {
 }
 
 // jobsVar defines --jobs.
+// defaultJobs is the number of blobs that a command transfers in parallel.
+const defaultJobs = 4
+
 func jobsVar(flags *pflag.FlagSet, jobs *int) {
-	flags.IntVar(jobs, "jobs", 4, "`number` of blobs to transfer in parallel")
+	flags.IntVar(jobs, "jobs", defaultJobs, "`number` of blobs to transfer in parallel")
 }
 
 func checkJobs(n int) error {

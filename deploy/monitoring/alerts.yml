@@ -24,6 +24,48 @@ groups:
         annotations:
           summary: "The cluster stops if another machine fails."
           description: "Run elliptics-registry cluster status, which says what is missing."
+      - alert: RegistryClusterNoLeader
+        expr: elliptics_registry_cluster_has_leader == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "This machine sees no leader, so pushes through it fail."
+          description: "Run elliptics-registry cluster status, which names the machines to start."
+      - alert: RegistryClusterElections
+        expr: delta(elliptics_registry_cluster_term[30m]) > 10
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster keeps electing new leaders."
+          description: "Check the network between the machines, and their disks and processors for overload."
+      - alert: RegistryClusterNotInSync
+        expr: elliptics_registry_cluster_machines_complete < elliptics_registry_cluster_machines
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "A machine of the cluster has not been in sync for 30 minutes."
+          description: "Run elliptics-registry cluster status. This is normal while a new machine copies many images."
+      - alert: RegistryClusterLags
+        expr: elliptics_registry_cluster_lag_entries > 1000
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "This machine is far behind the log of its cluster."
+          description: "Check its disk, and its network connection to the leader."
+      - alert: RegistryClusterMissesChunks
+        expr: elliptics_registry_cluster_lost_chunks > 0 or elliptics_registry_cluster_missing_chunks > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "This machine has lacked parts of layers for 30 minutes."
+          description: "Run elliptics-registry cluster status, which says whether it is still catching up, has a full disk, or finds no intact copy."
+      - alert: RegistryClusterDiverged
+        expr: elliptics_registry_cluster_machines_diverged > 0 or elliptics_registry_cluster_split > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Machines of the cluster have different images."
+          description: "Run elliptics-registry cluster status, which says where to run cluster rejoin --export. Do not empty a data directory."
       - alert: RegistryGroupAway
         expr: elliptics_registry_group_up == 0
         for: 5m

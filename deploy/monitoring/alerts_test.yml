@@ -34,6 +34,67 @@ tests:
         exp_alerts:
           - exp_labels: {"instance": "a", "severity": "warning"}
             exp_annotations: {"summary": "The cluster stops if another machine fails.", "description": "Run elliptics-registry cluster status, which says what is missing."}
+  - name: RegistryClusterNoLeader
+    interval: 1m
+    input_series:
+      - {series: 'elliptics_registry_cluster_has_leader{instance="a"}', values: '1 0x60'}
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: RegistryClusterNoLeader
+        exp_alerts:
+          - exp_labels: {"instance": "a", "severity": "critical"}
+            exp_annotations: {"summary": "This machine sees no leader, so pushes through it fail.", "description": "Run elliptics-registry cluster status, which names the machines to start."}
+  - name: RegistryClusterElections
+    interval: 1m
+    input_series:
+      - {series: 'elliptics_registry_cluster_term{instance="a"}', values: '1+2x60'}
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: RegistryClusterElections
+        exp_alerts:
+          - exp_labels: {"instance": "a", "severity": "warning"}
+            exp_annotations: {"summary": "The cluster keeps electing new leaders.", "description": "Check the network between the machines, and their disks and processors for overload."}
+  - name: RegistryClusterNotInSync
+    interval: 1m
+    input_series:
+      - {series: 'elliptics_registry_cluster_machines_complete{instance="a"}', values: '1x60'}
+      - {series: 'elliptics_registry_cluster_machines{instance="a"}', values: '2x60'}
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: RegistryClusterNotInSync
+        exp_alerts:
+          - exp_labels: {"instance": "a", "severity": "warning"}
+            exp_annotations: {"summary": "A machine of the cluster has not been in sync for 30 minutes.", "description": "Run elliptics-registry cluster status. This is normal while a new machine copies many images."}
+  - name: RegistryClusterLags
+    interval: 1m
+    input_series:
+      - {series: 'elliptics_registry_cluster_lag_entries{instance="a"}', values: '5000x60'}
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: RegistryClusterLags
+        exp_alerts:
+          - exp_labels: {"instance": "a", "severity": "warning"}
+            exp_annotations: {"summary": "This machine is far behind the log of its cluster.", "description": "Check its disk, and its network connection to the leader."}
+  - name: RegistryClusterMissesChunks
+    interval: 1m
+    input_series:
+      - {series: 'elliptics_registry_cluster_lost_chunks{instance="a"}', values: '1x60'}
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: RegistryClusterMissesChunks
+        exp_alerts:
+          - exp_labels: {"instance": "a", "severity": "warning"}
+            exp_annotations: {"summary": "This machine has lacked parts of layers for 30 minutes.", "description": "Run elliptics-registry cluster status, which says whether it is still catching up, has a full disk, or finds no intact copy."}
+  - name: RegistryClusterDiverged
+    interval: 1m
+    input_series:
+      - {series: 'elliptics_registry_cluster_machines_diverged{instance="a"}', values: '0 1x60'}
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: RegistryClusterDiverged
+        exp_alerts:
+          - exp_labels: {"instance": "a", "severity": "critical"}
+            exp_annotations: {"summary": "Machines of the cluster have different images.", "description": "Run elliptics-registry cluster status, which says where to run cluster rejoin --export. Do not empty a data directory."}
   - name: RegistryGroupAway
     interval: 1m
     input_series:
@@ -205,6 +266,12 @@ tests:
       - {eval_time: 450m, alertname: RegistryDown, exp_alerts: []}
       - {eval_time: 450m, alertname: RegistryNotReady, exp_alerts: []}
       - {eval_time: 450m, alertname: RegistryClusterWeak, exp_alerts: []}
+      - {eval_time: 450m, alertname: RegistryClusterNoLeader, exp_alerts: []}
+      - {eval_time: 450m, alertname: RegistryClusterElections, exp_alerts: []}
+      - {eval_time: 450m, alertname: RegistryClusterNotInSync, exp_alerts: []}
+      - {eval_time: 450m, alertname: RegistryClusterLags, exp_alerts: []}
+      - {eval_time: 450m, alertname: RegistryClusterMissesChunks, exp_alerts: []}
+      - {eval_time: 450m, alertname: RegistryClusterDiverged, exp_alerts: []}
       - {eval_time: 450m, alertname: RegistryGroupAway, exp_alerts: []}
       - {eval_time: 450m, alertname: RegistryGroupBackfilling, exp_alerts: []}
       - {eval_time: 450m, alertname: RegistryNodeAway, exp_alerts: []}

@@ -48,7 +48,7 @@ func TestHealthOfACluster(t *testing.T) {
 		return string(b)
 	}
 	requireSoon(t, func() bool { return strings.Contains(page(), "2 of 2 machines") }, "the page does not show both machines")
-	require.Contains(t, page(), "Only the copy on")
+	require.Contains(t, page(), "The cluster survives the loss of")
 
 	// Which of the two has the vote is random.
 	metrics := func() string {
@@ -61,7 +61,7 @@ func TestHealthOfACluster(t *testing.T) {
 	machines[1].end(t)()
 	requireSoon(t, func() bool { return strings.Contains(metrics(), "\nelliptics_registry_cluster_machines_up 1\n") }, "metrics do not follow")
 	_, b := request(t, "GET", machines[0].url+"/readyz", nil)
-	require.Contains(t, string(b), "machines of the cluster that do not answer: 1 of 2")
+	require.Contains(t, string(b), "machines of the cluster that are down or unreachable: 1 of 2")
 	require.NotContains(t, string(b), names[1], "names are not public")
 	require.Contains(t, page(), names[1])
 }
@@ -70,7 +70,7 @@ func TestHealthOfACluster(t *testing.T) {
 func TestLeavingACluster(t *testing.T) {
 	t.Parallel()
 	machines, names, dirs := startTwo(t, "")
-	require.NoError(t, cluster.RemoveFrom(t.Context(), dirs[0], names[1]))
+	require.NoError(t, cluster.Control{Dir: dirs[0]}.Remove(t.Context(), names[1]))
 	requireSoon(t, func() bool {
 		resp, b := request(t, "GET", machines[1].url+"/readyz", nil)
 		return resp.StatusCode == http.StatusServiceUnavailable && strings.Contains(string(b), "this machine is leaving its cluster")

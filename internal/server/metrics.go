@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
-	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
@@ -69,26 +68,6 @@ func newRegistryMetrics(s *config.Settings, opened *backend.Storage, h *host, re
 	}
 	n.metrics = metrics.New(sources, s.Config.Metrics.Repositories)
 	return n
-}
-
-// clusterNumbers returns a status for metrics, and whether there is one.
-func clusterNumbers(s *cluster.Status) (c metrics.Cluster, known bool) {
-	if s == nil {
-		return c, false
-	}
-	c.Machines, c.MayFail = len(s.Machines), s.MayFail
-	for _, m := range s.Machines {
-		if m.Votes {
-			c.Votes++
-		}
-		if m.Error == "" {
-			c.Up++
-			if m.Complete {
-				c.Complete++
-			}
-		}
-	}
-	return c, true
 }
 
 func (n *registryMetrics) begun(x *exchange) { n.metrics.Begin(x.route) }

@@ -11,7 +11,6 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
@@ -98,17 +97,6 @@ func (s *Server) cluster(ctx context.Context) web.Cluster {
 		c.Checks = append(c.Checks, web.Check{Command: run.Command, Ended: run.Ended, Repaired: int64(run.Repaired), Left: int64(run.Left)})
 	}
 	return c
-}
-
-// machines describes those of a cluster; s may be nil.
-func machines(s *cluster.Status) (list []web.Machine, advice string) {
-	if s == nil {
-		return nil, ""
-	}
-	for _, m := range s.Machines {
-		list = append(list, web.Machine{Name: m.Name, Votes: m.Votes, Up: m.Error == "", Complete: m.Complete, State: m.String()})
-	}
-	return list, s.Advice()
 }
 
 // sessions authenticates users of the web pages. They have the same permissions

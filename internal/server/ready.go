@@ -177,7 +177,7 @@ func (r *readiness) condition(ctx context.Context) Condition {
 		c.Status = statusUnavailable
 		c.Reasons = append(c.Reasons, "health check "+name+" is failing")
 	}
-	if r.cluster != nil && r.cluster.Self().Leaving {
+	if r.cluster != nil && r.cluster.Self().Draining {
 		c.Status = statusUnavailable
 		c.Reasons = append(c.Reasons, "this machine is leaving its cluster")
 	}
@@ -186,35 +186,6 @@ func (r *readiness) condition(ctx context.Context) Condition {
 		c.Reasons = append(c.Reasons, "the registry is stopping")
 	}
 	return c
-}
-
-// clusterProblems says what is wrong with a cluster, without the names of its machines; s may be nil.
-func clusterProblems(s *cluster.Status) (problems []string) {
-	if s == nil {
-		return nil
-	}
-	if s.Removed {
-		return []string{"this machine was removed from its cluster"}
-	}
-	away, copying := 0, 0
-	for _, m := range s.Machines {
-		switch {
-		case m.Error != "":
-			away++
-		case !m.Complete:
-			copying++
-		}
-	}
-	if away > 0 {
-		problems = append(problems, fmt.Sprintf("machines of the cluster that do not answer: %d of %d", away, len(s.Machines)))
-	}
-	if copying > 0 {
-		problems = append(problems, fmt.Sprintf("machines of the cluster that are copying: %d of %d", copying, len(s.Machines)))
-	}
-	if len(problems) > 0 && s.MayFail == 0 {
-		problems = append(problems, "no other machine of the cluster may fail")
-	}
-	return problems
 }
 
 // numbers returns the condition for metrics.

@@ -1,83 +1,167 @@
 package cluster
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
-// hello is what a machine says of itself.
-type hello struct {
-	Member    ID       `json:"member"`
-	Cluster   ID       `json:"cluster,omitempty"`
-	HasImages bool     `json:"hasImages,omitempty"`
-	Names     []string `json:"names"` // with which it was started, sorted
+const (
+	// retryInterval is how often a starting member asks the other machines again.
+	retryInterval = 300 * time.Millisecond
+	// A start that waits is logged after logWaitAfter, and again at most every logWaitAgain.
+	logWaitAfter = 2 * time.Second
+	logWaitAgain = 30 * time.Second
+)
+
+// bootstrap forms or joins a cluster with a data directory that has never belonged to one.
+func (c *Cluster) bootstrap(ctx context.Context) error {
+	for {
+		_ = c.secrets.Reload() // the operator may have corrected the secret in the meantime
+		answers := c.probeAll(ctx, c.seeds)
+		d := decide(c.hello(), answers)
+		switch {
+		case d.refuse != "":
+			return errors.New(d.refuse)
+		case d.form:
+			c.log.Info("this machine forms a cluster")
+			return c.updateIdentity(func(id *identity) { id.Cluster, id.Bootstrap = newID(), true })
+		case d.join != "":
+			joined, err := c.requestJoin(ctx, d.join, c.ownAddress(answers))
+			if err == nil {
+				c.log.Info("this machine joins a cluster", "through", d.join)
+				return c.adopt(joined)
+			}
+			d.wait = fmt.Sprintf("%s to accept this machine into its cluster (%s)", quote(d.join), reason(err))
+		}
+		c.noteWaiting(d.wait)
+		if err := sleep.For(ctx, retryInterval); err != nil {
+			return err
+		}
+	}
 }
 
-// answer is what the machine with a name said.
-type answer struct {
-	name  string
-	hello hello
-	err   error // nil: it answered
-}
-
-// decision is what a machine does next: one of the fields is set.
+// decision is the next step of a machine without a cluster. Exactly one field is set.
 type decision struct {
-	form   bool   // a cluster
-	join   string // the cluster of the machine with this name
-	wait   string // why
-	refuse string // to start, and why
+	form   bool   // become the bootstrap member
+	join   string // the address of a member to ask
+	wait   string // the machines that are awaited
+	refuse string // why the registry cannot start
 }
 
-// decide says how a machine gets into a cluster. All machines of a list come to the same
-// conclusion, since what they say of themselves does not change until one of them forms a cluster.
+// decide chooses how a machine gets into a cluster. The machine with images, or else the one with the lowest
+// ID, is the bootstrap member. All machines with the same seeds agree on it, because their answers do not
+// change until one of them forms a cluster.
 func decide(own hello, answers []answer) decision {
-	var clusters, images, waiting []string
+	var clusters, withImages, awaited []string
 	var cluster ID
-	names := map[ID]string{}
-	founder := own.Member
+	addresses := map[ID]string{}
+	lowest, holder := own.Member, ID(0)
 	for _, a := range answers {
 		switch {
 		case a.err != nil:
-			waiting = append(waiting, fmt.Sprintf("%s (%s)", shown(a.name), reason(a.err)))
+			awaited = append(awaited, fmt.Sprintf("%s (%s)", quote(a.address), reason(a.err)))
 			continue
-		case names[a.hello.Member] != "":
-			waiting = append(waiting, fmt.Sprintf("%s (it is the same machine as %s)", shown(a.name), shown(names[a.hello.Member])))
-		case !slices.Equal(a.hello.Names, own.Names):
-			waiting = append(waiting, fmt.Sprintf("%s (it was started with another list: %s)", shown(a.name), list(a.hello.Names)))
+		case addresses[a.hello.Member] != "":
+			awaited = append(awaited, fmt.Sprintf("%s (it is the same machine as %s)", quote(a.address), quote(addresses[a.hello.Member])))
+		case !slices.Equal(a.hello.Seeds, own.Seeds):
+			awaited = append(awaited, fmt.Sprintf("%s (it was started with another list: %s)", quote(a.address), quoteAll(a.hello.Seeds)))
 		}
-		names[a.hello.Member] = a.name
+		addresses[a.hello.Member] = a.address
 		if a.hello.Cluster != 0 && a.hello.Cluster != cluster {
-			clusters, cluster = append(clusters, a.name), a.hello.Cluster
+			clusters, cluster = append(clusters, a.address), a.hello.Cluster
 		}
 		if a.hello.HasImages {
-			images = append(images, a.name)
+			withImages, holder = append(withImages, a.address), a.hello.Member
 		}
-		founder = min(founder, a.hello.Member)
+		lowest = min(lowest, a.hello.Member)
+	}
+	bootstrap := lowest
+	if holder != 0 {
+		bootstrap = holder
 	}
 	switch {
 	case len(clusters) > 1:
-		return decision{refuse: fmt.Sprintf("%s belong to different clusters; name the machines of one", list(clusters))}
+		return decision{refuse: fmt.Sprintf("%s belong to different clusters; list the machines of only one", quoteAll(clusters))}
 	case len(clusters) == 1 && own.HasImages:
-		return decision{refuse: fmt.Sprintf("this machine has images of its own, and %s belongs to a cluster; clusters are never merged: export them, and start with an empty data directory", shown(clusters[0]))}
+		return decision{refuse: fmt.Sprintf("this machine has images of its own, and %s belongs to a cluster; registries are never merged, so export the images and start with an empty data directory", quote(clusters[0]))}
 	case len(clusters) == 1:
 		return decision{join: clusters[0]}
-	case len(images) > 1:
-		return decision{refuse: fmt.Sprintf("%s have images of their own, which are never merged: export those of all but one, and start these with an empty data directory", list(images))}
-	case len(waiting) > 0:
-		return decision{wait: strings.Join(waiting, ", ")}
-	case names[own.Member] == "":
-		return decision{wait: fmt.Sprintf("its own name: none of %s leads to this machine; all machines need the same list, with each of them", list(own.Names))}
-	}
-	if len(images) == 1 {
-		for id, name := range names {
-			if name == images[0] {
-				founder = id
-			}
-		}
-	}
-	if founder != own.Member {
-		return decision{wait: shown(names[founder]) + ", which forms the cluster"}
+	case len(withImages) > 1:
+		return decision{refuse: fmt.Sprintf("%s have images of their own; registries are never merged, so export all but one of them and start those with an empty data directory", quoteAll(withImages))}
+	case len(awaited) > 0:
+		return decision{wait: strings.Join(awaited, ", ")}
+	case addresses[own.Member] == "":
+		return decision{wait: fmt.Sprintf("its own name: none of %s leads to this machine; every machine needs the same list, which must include itself", quoteAll(own.Seeds))}
+	case bootstrap != own.Member:
+		return decision{wait: quote(addresses[bootstrap]) + ", which forms the cluster"}
 	}
 	return decision{form: true}
+}
+
+// requestJoin asks the member at an address to add this one under a name.
+func (c *Cluster) requestJoin(ctx context.Context, address, name string) (r joinResponse, err error) {
+	if name == "" {
+		return r, errors.New("none of the listed names leads to this machine")
+	}
+	own := c.identity()
+	_, err = callJSON(ctx, c.prober, address, joinPath, joinRequest{Member: own.Member, Name: name, Replaces: own.Replaces}, &r)
+	return r, err
+}
+
+// adopt records that a cluster has accepted this member.
+func (c *Cluster) adopt(r joinResponse) error {
+	c.mu.Lock()
+	c.members.Version = 0 // the version of a discarded history is not comparable
+	c.mu.Unlock()
+	c.setMembership(r.Membership)
+	return c.updateIdentity(func(id *identity) { id.Cluster, id.Predecessor, id.Replaces = r.Cluster, r.Predecessor, 0 })
+}
+
+// awaitFormed waits until the cluster has formed. That happens once, so later starts do not wait.
+func (c *Cluster) awaitFormed(ctx context.Context) error {
+	defer c.noteWaiting("")
+	for !c.membership().Formed {
+		c.noteWaiting(quoteAll(c.missingSeeds()))
+		if err := sleep.For(ctx, 50*time.Millisecond); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// missingSeeds returns the seeds that have not joined yet.
+func (c *Cluster) missingSeeds() []string {
+	ms := c.membership()
+	return slices.DeleteFunc(slices.Clone(c.seeds), func(seed string) bool { return ms.named(seed) != nil })
+}
+
+// waiting describes the machines that the start is blocked on.
+type waiting struct {
+	current, logged string
+	nextLog         time.Time
+}
+
+// noteWaiting records the machines that the start is blocked on, or "" if it is not blocked. It logs a wait
+// that lasts, and logs again when the reason changes.
+func (c *Cluster) noteWaiting(awaited string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	w := &c.waiting
+	if w.current = awaited; awaited == "" || time.Now().Before(w.nextLog) {
+		return
+	}
+	w.nextLog = time.Now().Add(logWaitAgain)
+	if c.cfg.Waits != nil && c.Watched() == nil { // Open has not returned
+		c.cfg.Waits()
+	}
+	if awaited != w.logged {
+		w.logged = awaited
+		c.log.Warn("the registry waits for other machines of its cluster", "for", awaited)
+	}
 }

@@ -9,11 +9,8 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
-	"net/netip"
 	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -25,72 +22,73 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/local"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
-// DefaultPort is the port on which machines answer each other.
-const DefaultPort = "5010"
-
-// Config says with whom a machine is in a cluster.
+// Config configures a member.
 type Config struct {
-	// Names are those of some machines, this one among them, as host or host:port. A machine
-	// that belongs to a cluster asks them first, and then follows what is stored in the cluster.
+	// Names are the seeds: some machines of the cluster, including this one, as host or host:port. A new
+	// cluster needs all of its machines here. Afterwards the membership is stored in the cluster.
 	Names []string
-	// Secret is the file with the secret that all machines share.
+	// Secret is the path of the file with the secret that all members share.
 	Secret string
-	// Listen is the address for other machines; default: the port of Names, on every address.
+	// Listen is the address on which other members reach this one. The default is the port of the first name,
+	// on all interfaces.
 	Listen string
-	// Dir is the data directory, and Group the group in it that becomes that of the cluster.
+	// Dir is the data directory, and Group the group in it that the cluster replicates.
 	Dir    string
 	Group  uint32
 	Local  local.Options
 	Logger *slog.Logger
-	// Waits, if not nil, is called now and then while the start waits for other machines.
+	// Waits, if not nil, is called periodically while Open waits for other machines.
 	Waits func()
 
-	// For tests:
-	now    func() time.Time
-	notice time.Duration // instead of leaveNotice
+	// Tests replace these.
+	now       func() time.Time
+	drainTime time.Duration
+	listen    func(network, address string) (net.Listener, error)
+	dial      func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// Cluster is this machine's part of a cluster.
+// Cluster is this machine's member of a cluster.
 type Cluster struct {
-	cfg      Config
-	log      *slog.Logger
-	process  uint64 // random
-	keys     *peers.Secrets
-	client   *peers.Client
-	network  *peers.Network
-	server   *peers.Server
-	ready    chan struct{} // closed when store has started
-	store    *replicated.Store
-	hello    atomic.Pointer[hello]
+	cfg       Config
+	log       *slog.Logger
+	node      *node.Node
+	seeds     []string // Config.Names as addresses
+	process   uint64   // random; tells this process from others with the same data directory
+	started   time.Time
+	hadImages bool // the cluster has not formed yet, and the directory had images at the start
+
+	secrets *peers.Secrets
+	client  *peers.Client
+	prober  *peers.Client // does not identify this member, so every cluster with the same secret answers
+	network *peers.Network
+	server  *peers.Server
+	store   *replicated.Store
+	ready   chan struct{} // closed when store has started
+
+	ctx    context.Context // ends with Close
+	cancel context.CancelFunc
+	tasks  sync.WaitGroup
+
+	saving   sync.Mutex // serializes updateIdentity
+	own      atomic.Pointer[identity]
 	settings atomic.Pointer[map[string]string]
-	life     context.Context
-	end      context.CancelFunc
-	all      sync.WaitGroup
+	watched  atomic.Pointer[Status]
 
-	mu     sync.Mutex
-	own    identity
-	seen   map[ID]seen // processes of other machines
-	roster roster      // the newest that is known here
-	waits  waits
-	clock  time.Duration // by which it is ahead, if that is too much
-	// leaving has the members that leave, and when this machine learned of it.
-	leaving map[ID]time.Time
-
-	watched atomic.Pointer[Status]
-	started time.Time
+	mu        sync.Mutex
+	members   membership    // the newest known one
+	processes map[ID]uint64 // the admitted process of each member
+	found     discovered
+	latency   map[ID]*latency
+	waiting   waiting
+	clockSkew time.Duration // how far the clock is ahead of the majority; 0 within maxSkew
 }
 
-// seen is the newest process of a machine.
-type seen struct{ start, process uint64 }
+var errStarting = errors.New("the registry is still starting")
 
-const (
-	askTimeout = 3 * time.Second
-	askAgain   = 300 * time.Millisecond
-)
-
-// Check returns an error if Open could not do anything with the names or the secret.
+// Check returns the error that Open would return for invalid names or an unusable secret.
 func Check(names []string, secret string) error {
 	if _, err := addresses(names); err != nil {
 		return err
@@ -99,65 +97,86 @@ func Check(names []string, secret string) error {
 	return err
 }
 
-// Open makes the machine a member of a cluster: it forms one, joins one, or goes on in its own. It returns
-// when the cluster takes requests, or ctx ends. Close must be called before the node's.
+// Open forms a cluster, joins one, or resumes the membership that the data directory has. It returns when the
+// cluster has formed, or when ctx ends. A member of a formed cluster does not wait for a quorum. Close must be
+// called before the node is closed.
 func Open(ctx context.Context, n *node.Node, cfg Config) (*Cluster, error) {
-	c := &Cluster{cfg: cfg, log: cfg.Logger, process: rand.Uint64(), seen: map[ID]seen{}, ready: make(chan struct{}), started: time.Now()}
-	c.waits.next = c.started.Add(sayAfter)
-	if c.cfg.now == nil {
-		c.cfg.now = time.Now
-	}
-	c.cfg.notice = cmp.Or(c.cfg.notice, leaveNotice)
-	names, err := addresses(cfg.Names)
+	c, err := newCluster(ctx, n, cfg)
 	if err != nil {
 		return nil, err
 	}
-	if c.keys, err = peers.ReadSecrets(cfg.Secret); err != nil {
+	if err := c.listen(); err != nil {
 		return nil, err
 	}
-	if w := c.keys.Warning(); w != "" {
-		c.log.Warn(w)
-	}
-	if c.own, err = loadIdentity(cfg.Dir); err != nil {
-		return nil, err
-	}
-	listen := cfg.Listen
-	if listen == "" {
-		_, port, _ := net.SplitHostPort(names[0])
-		listen = ":" + port
-	}
-	l, err := net.Listen("tcp", listen)
-	if err != nil {
-		return nil, fmt.Errorf("cannot listen for the other machines of the cluster: %w; stop what uses the port, or give all machines another one, as in one:5011,two:5011", err)
-	}
-	c.own.Address, c.own.Secret = l.Addr().String(), absolute(cfg.Secret)
-	if err := c.own.start(cfg.Dir); err != nil {
-		return nil, errors.Join(err, l.Close())
-	}
-	c.life, c.end = context.WithCancel(context.Background())
-	c.client = peers.NewClient(c.keys, c.greeting)
-	c.network = peers.NewNetwork(c.client)
-	mux := http.NewServeMux()
-	c.handle(mux)
-	c.server = &peers.Server{Secrets: c.keys, Self: c.greeting, Admit: c.admit, Handler: mux, Log: c.log}
-	// What a command stored here while the machine waits for others would be lost when it joins them.
-	if c.store, err = replicated.New(n, cfg.Group, cfg.Local); err != nil {
-		return nil, errors.Join(err, l.Close())
-	}
-	hasImages := false
-	if c.own.Cluster == 0 {
-		if hasImages, err = hasContent(ctx, n, cfg.Group); err != nil {
-			return nil, errors.Join(err, l.Close())
-		}
-	}
-	slices.Sort(names)
-	c.hello.Store(&hello{Member: c.own.Member, Cluster: c.own.Cluster, HasImages: hasImages, Names: names})
-	c.all.Go(func() { _ = c.server.Serve(l) })
-	if err := c.enter(ctx); err != nil {
+	if err := c.start(ctx); err != nil {
 		c.Close()
 		return nil, err
 	}
 	return c, nil
+}
+
+// newCluster reads the configuration and the data directory.
+func newCluster(ctx context.Context, n *node.Node, cfg Config) (c *Cluster, err error) {
+	if cfg.now == nil {
+		cfg.now = time.Now
+	}
+	if cfg.listen == nil {
+		cfg.listen = net.Listen
+	}
+	cfg.drainTime = cmp.Or(cfg.drainTime, drainTime)
+	c = &Cluster{
+		cfg: cfg, log: cfg.Logger, node: n, process: rand.Uint64(), started: time.Now(), ready: make(chan struct{}),
+		processes: map[ID]uint64{}, latency: map[ID]*latency{}, found: discovered{addresses: map[ID]string{}},
+	}
+	c.waiting.nextLog = c.started.Add(logWaitAfter)
+	if c.seeds, err = addresses(cfg.Names); err != nil {
+		return nil, err
+	}
+	if c.secrets, err = peers.ReadSecrets(cfg.Secret); err != nil {
+		return nil, err
+	}
+	if w := c.secrets.Warning(); w != "" {
+		c.log.Warn(w)
+	}
+	id, err := loadIdentity(cfg.Dir)
+	if err != nil {
+		return nil, err
+	}
+	c.own.Store(&id)
+	// The store takes over the group now, because joining would discard what a command wrote in the meantime.
+	if c.store, err = replicated.New(n, cfg.Group, cfg.Local); err != nil {
+		return nil, err
+	}
+	if id.Cluster == 0 || id.Bootstrap {
+		c.hadImages, err = hasImages(ctx, n, cfg.Group)
+	}
+	return c, err
+}
+
+// listen starts to answer other members.
+func (c *Cluster) listen() error {
+	_, port, _ := net.SplitHostPort(c.seeds[0])
+	l, err := c.cfg.listen("tcp", cmp.Or(c.cfg.Listen, ":"+port))
+	if err != nil {
+		return fmt.Errorf("cannot listen for the other machines of the cluster: %w; free the port, or give all machines another one, as in reg1:5011,reg2:5011", err)
+	}
+	err = c.updateIdentity(func(id *identity) {
+		id.Address, id.Secret = l.Addr().String(), absolute(c.cfg.Secret)
+		id.Starts++
+	})
+	if err != nil {
+		return errors.Join(err, l.Close())
+	}
+	c.ctx, c.cancel = context.WithCancel(context.Background())
+	c.client = peers.NewClient(c.secrets, c.greeting)
+	c.prober = peers.NewClient(c.secrets, func() peers.Greeting { return peers.Greeting{Format: c.greeting().Format} })
+	c.client.Dial, c.prober.Dial = c.cfg.dial, c.cfg.dial
+	c.network = peers.NewNetwork(c.client)
+	mux := http.NewServeMux()
+	c.handle(mux)
+	c.server = &peers.Server{Secrets: c.secrets, Self: c.greeting, Admit: c.admit, Handler: mux, Log: c.log}
+	c.tasks.Go(func() { _ = c.server.Serve(l) })
+	return nil
 }
 
 func absolute(path string) string {
@@ -167,261 +186,107 @@ func absolute(path string) string {
 	return path
 }
 
-// addresses adds the default port to names without one.
-func addresses(names []string) (list []string, err error) {
-	for _, name := range names {
-		host, port, err := net.SplitHostPort(strings.TrimSpace(name))
-		if err != nil {
-			host, port = strings.Trim(strings.TrimSpace(name), "[]"), DefaultPort
-		}
-		_, noPort := strconv.ParseUint(port, 10, 16)
-		_, noAddress := netip.ParseAddr(host)
-		if host == "" || noPort != nil || strings.ContainsAny(host, "/@ ") || strings.Contains(host, ":") && noAddress != nil {
-			return nil, fmt.Errorf("%q is no machine of a cluster; expected a name, as in one or one.example.org:%s", name, DefaultPort)
-		}
-		list = append(list, net.JoinHostPort(host, port))
-	}
-	if len(list) == 0 {
-		return nil, errors.New("a cluster needs the name of at least this machine")
-	}
-	slices.Sort(list)
-	return slices.Compact(list), nil
-}
-
-// enter gets the machine into a cluster, and waits until that takes requests.
-func (c *Cluster) enter(ctx context.Context) error {
-	if err := c.refused(ctx); err != nil {
+// start gets the member into its cluster, and waits until that has formed.
+func (c *Cluster) start(ctx context.Context) error {
+	if err := c.enter(ctx); err != nil {
 		return err
 	}
-	for c.hello.Load().Cluster == 0 {
-		_ = c.keys.Reload() // somebody may have copied the right one meanwhile
-		own := c.hello.Load()
-		answers := c.askAll(ctx, own.Names)
-		d := decide(*own, answers)
-		switch {
-		case d.refuse != "":
-			return errors.New(d.refuse)
-		case d.form:
-			if err := c.belong(newID(), true); err != nil {
-				return err
-			}
-			c.log.Info("this machine forms a cluster")
-			continue
-		case d.join != "":
-			err := c.join(ctx, d.join, answers)
-			var refused *peers.ResponseError
-			if errors.As(err, &refused) && refused.Status == http.StatusForbidden {
-				return err
-			}
-			if err == nil {
-				continue
-			}
-			d.wait = shown(d.join) + " to take this machine into its cluster (" + reason(err) + ")"
-		}
-		c.await(d.wait)
-		if err := pause(ctx, askAgain); err != nil {
-			return err
-		}
+	id := c.identity()
+	cfg := replicated.Config{
+		ID: uint64(id.Member), Founder: id.Bootstrap, Peers: transport{c.network}, Logger: c.log,
+		OnlyMember: func() bool { return IsOnlyMember(c.cfg.Dir) }, Rejoin: c.rejoinAfterRollback,
 	}
-	var voters []uint64
-	if c.own.Founder {
-		voters = []uint64{uint64(c.own.Member)}
+	if id.Bootstrap {
+		cfg.Voters = []uint64{cfg.ID}
 	}
-	err := c.store.Start(replicated.Config{
-		ID: uint64(c.own.Member), Voters: voters, Founder: c.own.Founder, Peers: transport{c.network}, Logger: c.log,
-		OnlyMember: func() bool { return IsOnlyMember(c.cfg.Dir) },
-	})
-	if err != nil {
+	if err := c.store.Start(cfg); err != nil {
 		return err
 	}
 	renamed := make(chan struct{})
-	c.all.Go(func() {
+	c.tasks.Go(func() {
 		defer close(renamed)
-		c.rename()
+		c.registerName()
 	})
-	// A machine alone has its name before another one asks for the place of the one that had it. With others,
-	// that needs them. A start may take a moment to find in the log that there are some.
-	for alone := true; alone; alone = alone && slices.Equal(c.store.Member().Status().Voters, []uint64{uint64(c.own.Member)}) {
-		select {
-		case <-renamed:
-			alone = false
-		case <-time.After(20 * time.Millisecond):
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
-	close(c.ready)
-	c.all.Go(c.follow)
-	c.all.Go(c.lead)
-	c.all.Go(c.watchClock)
-	if err := c.awaitFormed(ctx); err != nil {
-		return err
-	}
-	c.all.Go(c.watch)
-	return nil
-}
-
-// refused returns why other machines want nothing of this one, if none of its own cluster answers: it was
-// removed, or they belong to another one.
-func (c *Cluster) refused(ctx context.Context) (err error) {
-	own := c.hello.Load()
-	if own.Cluster == 0 {
-		return nil
-	}
-	for _, a := range c.askAll(ctx, own.Names) {
-		var refusal *peers.ResponseError
-		switch {
-		case a.err == nil && a.hello.Member != own.Member:
-			return nil
-		case errors.As(a.err, &refusal) && refusal.Status == http.StatusForbidden:
-			err = a.err
-		}
-	}
-	return err
-}
-
-// belong makes the machine part of a cluster, for good.
-func (c *Cluster) belong(cluster ID, founder bool) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.own.Cluster, c.own.Founder = cluster, founder
-	if err := c.own.save(c.cfg.Dir); err != nil {
-		return err
-	}
-	h := *c.hello.Load()
-	h.Cluster = cluster
-	c.hello.Store(&h)
-	return nil
-}
-
-// awaitFormed waits until all machines of the list have joined. Later, a member does not wait for the others.
-func (c *Cluster) awaitFormed(ctx context.Context) error {
-	for !c.known().Formed {
-		c.await(c.missing())
-		if err := pause(ctx, 50*time.Millisecond); err != nil {
+	// The only voter registers its name before it accepts joins. If its directory has moved, a new machine with
+	// the previous name would otherwise replace it. A member with other voters must not wait for them.
+	for c.isOnlyVoter() && !isClosed(renamed) {
+		if err := sleep.For(ctx, 20*time.Millisecond); err != nil {
 			return err
 		}
 	}
-	c.await("")
+	close(c.ready)
+	c.tasks.Go(c.followMembership)
+	c.tasks.Go(c.runDiscovery)
+	c.tasks.Go(c.lead)
+	if err := c.awaitFormed(ctx); err != nil {
+		return err
+	}
+	c.tasks.Go(c.watch)
 	return nil
 }
 
-// missing names the machines of the list that have not joined yet.
-func (c *Cluster) missing() string {
-	r := c.known()
-	var names []string
-	for _, name := range c.hello.Load().Names {
-		if r.named(name) == nil {
-			names = append(names, shown(name))
-		}
+// enter returns when the identity names the cluster in which this member may start Raft.
+func (c *Cluster) enter(ctx context.Context) error {
+	switch id := c.identity(); {
+	case id.Cluster == 0:
+		return c.bootstrap(ctx)
+	case id.Replaces != 0, rejoinRequested(c.cfg.Dir):
+		return c.rejoin(ctx)
 	}
-	return strings.Join(names, ", ")
+	return c.checkAdmitted(ctx)
 }
 
-// known returns the newest roster that is known here.
-func (c *Cluster) known() roster {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.roster
+func (c *Cluster) isOnlyVoter() bool {
+	m := c.store.Member()
+	return m.Err() == nil && slices.Equal(m.Status().Voters, []uint64{uint64(c.identity().Member)})
 }
 
-// Store returns the store of the cluster, which ends with it.
+// Store returns the replicated store. Close closes it.
 func (c *Cluster) Store() *replicated.Store { return c.store }
 
 // Reload reads the file with the secret again.
-func (c *Cluster) Reload() error { return c.keys.Reload() }
+func (c *Cluster) Reload() error { return c.secrets.Reload() }
 
-// Close leaves the work to the others, and ends this machine's part.
+// Close transfers the leadership if this member has it, and stops the member.
 func (c *Cluster) Close() {
-	select {
-	case <-c.ready:
-		c.handOver()
-	default:
+	if isClosed(c.ready) {
+		c.resign()
 	}
-	c.end()
+	c.stop()
+}
+
+// stop stops the member without telling any other.
+func (c *Cluster) stop() {
+	c.cancel()
 	c.server.Close()
 	c.store.Close()
 	c.network.Close()
-	c.all.Wait()
+	c.tasks.Wait()
 	c.client.Close()
-}
-
-// handOver makes another machine the leader, so that nobody has to wait for an election.
-func (c *Cluster) handOver() {
-	m := c.store.Member()
-	ctx, cancel := context.WithTimeout(c.life, time.Second)
-	defer cancel()
-	for s := m.Status(); s.IsLeader && len(s.Voters) > 1 && m.Err() == nil && ctx.Err() == nil; s = m.Status() {
-		to := s.Voters[rand.IntN(len(s.Voters))]
-		if to == uint64(c.own.Member) || c.network.Err(to) != nil {
-			_ = pause(ctx, time.Millisecond)
-			continue
-		}
-		_ = m.Do(ctx, func(m *consensus.Member) error { m.TransferLeadership(to); return nil })
-		_ = pause(ctx, 100*time.Millisecond)
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
-
-// greeting is what this process says of itself with each request.
-func (c *Cluster) greeting() peers.Greeting {
-	h := c.hello.Load()
-	return peers.Greeting{Format: 1, Cluster: uint64(h.Cluster), Member: uint64(h.Member), Start: c.own.Starts, Process: c.process}
-}
-
-var errRemoved = errors.New("has removed this machine from its cluster; empty the data directory to join as a new one")
-
-// admit refuses machines of other clusters, those that were removed, and those that have forgotten
-// something, as after a restored backup.
-func (c *Cluster) admit(g peers.Greeting) error {
-	if own := c.hello.Load().Cluster; own != 0 && g.Cluster != 0 && g.Cluster != uint64(own) {
-		return fmt.Errorf("belongs to the cluster %s, and this machine to %s; to join one to the other, empty the data directory whose images you do not need", own, ID(g.Cluster))
-	}
-	if g.Member == 0 || g.Process == c.process { // a command, or this process
-		return nil
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if slices.Contains(c.roster.Removed, ID(g.Member)) {
-		return errRemoved
-	}
-	last := c.seen[ID(g.Member)]
-	switch {
-	case g.Start < last.start, g.Start == last.start && g.Process != last.process:
-		return errors.New("has seen a newer process of this machine: the data directory is a copy or a backup; empty it to join as a new machine")
-	case g.Start > last.start:
-		c.seen[ID(g.Member)] = seen{g.Start, g.Process}
-	}
-	return nil
+	c.prober.Close()
 }
 
 // Receive implements peers.Receiver.
 func (c *Cluster) Receive(msg *pb.Message) {
-	select {
-	case <-c.ready:
+	// Raft repeats lost messages. After a rejoin, an open stream can still carry messages for the previous ID.
+	if isClosed(c.ready) && ID(msg.GetTo()) == c.identity().Member {
 		c.store.Member().Receive(msg)
-	default: // it comes again
 	}
 }
 
 // InstallSnapshotPart implements peers.Receiver.
 func (c *Cluster) InstallSnapshotPart(ctx context.Context, p consensus.SnapshotPart) error {
-	select {
-	case <-c.ready:
-		return c.store.Member().InstallSnapshotPart(ctx, p)
-	default:
+	if !isClosed(c.ready) {
 		return errStarting
 	}
+	return c.store.Member().InstallSnapshotPart(ctx, p)
 }
 
-var errStarting = errors.New("is still starting")
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}

@@ -16,29 +16,16 @@ import (
 const (
 	statusPath = "/members/status"
 	removePath = "/members/remove"
-	// commandTimeout bounds what a command waits for the running process.
+	cancelPath = "/members/cancel-removal"
+	// commandTimeout bounds how long a command waits for the running registry.
 	commandTimeout = 30 * time.Second
 )
 
-// Remove takes the machine with a name out of the cluster. The leader does so once the others have
-// everything.
+// Remove requests the removal of the machine with a name. The leader removes it once the remaining members have
+// proved that they hold every chunk.
 func (c *Cluster) Remove(ctx context.Context, name string) error {
-	names, err := addresses([]string{name})
-	if err != nil {
-		return err
-	}
-	if s := c.Status(ctx); s.MayFail < 0 { // the change would wait for a majority
-		return errors.New(s.Advice())
-	}
-	return c.change(ctx, func(r *roster) error {
-		m := r.named(names[0])
-		if m == nil {
-			m = r.called(name)
-		}
-		switch {
-		case m == nil:
-			return fmt.Errorf("no machine of the cluster has the name %s; see cluster status", name)
-		case r.staying() == 1:
+	return c.changeMember(ctx, name, func(m *State) bool { return !m.Leaving }, func(ms *membership, m *member) error {
+		if !m.Leaving && ms.staying() == 1 {
 			return errors.New("the last machine cannot be removed")
 		}
 		m.Leaving = true
@@ -46,68 +33,124 @@ func (c *Cluster) Remove(ctx context.Context, name string) error {
 	})
 }
 
-// handleCommands adds what commands on this machine call.
-func (c *Cluster) handleCommands(mux *http.ServeMux) {
-	whenReady := func(pattern string, f http.HandlerFunc) {
-		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
-			select {
-			case <-c.ready:
-				f(w, r)
-			default:
-				http.Error(w, "the registry is still starting; it waits for "+cmp.Or(c.Self().Waits, "its data"), http.StatusServiceUnavailable)
-			}
-		})
-	}
-	whenReady("GET "+statusPath, func(w http.ResponseWriter, r *http.Request) { reply(w, c.Status(r.Context())) })
-	whenReady("POST "+removePath, func(w http.ResponseWriter, r *http.Request) {
-		if err := c.Remove(r.Context(), r.URL.Query().Get("name")); err != nil {
-			http.Error(w, err.Error(), http.StatusConflict)
-			return
+// CancelRemoval keeps a machine whose removal was requested and has not finished.
+func (c *Cluster) CancelRemoval(ctx context.Context, name string) error {
+	return c.changeMember(ctx, name, func(m *State) bool { return m.Leaving }, func(ms *membership, m *member) error {
+		switch {
+		case !m.Leaving:
+			return fmt.Errorf("%s is not being removed", quote(m.Name))
+		case ms.named(m.Name) != nil:
+			return fmt.Errorf("%s was replaced by a new member with the same name, so its removal cannot be cancelled", quote(m.Name))
 		}
-		reply(w, struct{}{})
+		m.Leaving, m.Draining = false, false
+		return nil
 	})
 }
 
-// StatusOf asks the registry that runs on a data directory.
-func StatusOf(ctx context.Context, dir string) (s Status, err error) {
-	return s, command(ctx, dir, statusPath, nil, &s)
-}
-
-// RemoveFrom has the registry that runs on a data directory Remove a machine.
-func RemoveFrom(ctx context.Context, dir, name string) error {
-	return command(ctx, dir, removePath+"?name="+url.QueryEscape(name), struct{}{}, &struct{}{})
-}
-
-func command(ctx context.Context, dir, path string, body, answer any) error {
-	id, err := loadIdentity(dir)
+// changeMember changes the entry of the machine that an operator has named. See Status.lookup for prefer.
+func (c *Cluster) changeMember(ctx context.Context, name string, prefer func(*State) bool, change func(*membership, *member) error) error {
+	s := c.Status(ctx)
+	if s.MayFail < 0 { // the change would wait in vain
+		return errors.New(s.Advice())
+	}
+	found, err := s.lookup(name, prefer)
 	if err != nil {
 		return err
+	}
+	return c.changeMembership(ctx, func(ms *membership) error {
+		m := ms.find(found.ID)
+		if m == nil {
+			return fmt.Errorf("%s has already left the cluster; run cluster rejoin there to add it again", quote(found.Name))
+		}
+		return change(ms, m)
+	})
+}
+
+// handleCommands registers the calls that commands on this machine make.
+func (c *Cluster) handleCommands(mux *http.ServeMux) {
+	mux.HandleFunc("GET "+statusPath, c.whenReady(func(w http.ResponseWriter, r *http.Request) { reply(w, c.Status(r.Context())) }))
+	for path, command := range map[string]func(context.Context, string) error{removePath: c.Remove, cancelPath: c.CancelRemoval} {
+		mux.HandleFunc("POST "+path, c.whenReady(func(w http.ResponseWriter, r *http.Request) {
+			if err := command(r.Context(), r.URL.Query().Get("name")); err != nil {
+				http.Error(w, err.Error(), http.StatusConflict)
+				return
+			}
+			reply(w, struct{}{})
+		}))
+	}
+}
+
+// Control sends commands to the registry that runs on a data directory.
+type Control struct {
+	Dir string
+	// Secret is the path of the cluster's secret. The default is the path that the registry was last started with.
+	Secret string
+}
+
+// Status returns the result of Cluster.Status.
+func (c Control) Status(ctx context.Context) (s Status, err error) {
+	err = c.send(ctx, statusPath, nil, &s)
+	return s, err
+}
+
+// Remove calls Cluster.Remove.
+func (c Control) Remove(ctx context.Context, name string) error {
+	return c.send(ctx, removePath+"?name="+url.QueryEscape(name), struct{}{}, &struct{}{})
+}
+
+// CancelRemoval calls Cluster.CancelRemoval.
+func (c Control) CancelRemoval(ctx context.Context, name string) error {
+	return c.send(ctx, cancelPath+"?name="+url.QueryEscape(name), struct{}{}, &struct{}{})
+}
+
+// ErrNoCluster is wrapped by the errors for a data directory that has never belonged to a cluster.
+var ErrNoCluster = errors.New("belongs to no cluster")
+
+func errNoCluster(dir string) error {
+	return fmt.Errorf("%s %w; start the registry with --cluster and --secret", dir, ErrNoCluster)
+}
+
+// connect returns a client for the registry, and the address of the registry.
+func (c Control) connect() (client *peers.Client, address string, err error) {
+	id, err := loadIdentity(c.Dir)
+	if err != nil {
+		return nil, "", err
 	}
 	if id.Address == "" {
-		return fmt.Errorf("%s belongs to no cluster; start the registry with --cluster and --secret", dir)
+		return nil, "", errNoCluster(c.Dir)
 	}
-	keys, err := peers.ReadSecrets(id.Secret)
+	secrets, err := peers.ReadSecrets(cmp.Or(c.Secret, id.Secret))
 	if err != nil {
-		return err
+		return nil, "", err
 	}
-	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
-	defer cancel()
-	client := peers.NewClient(keys, func() peers.Greeting { return peers.Greeting{Format: 1, Cluster: uint64(id.Cluster)} })
-	defer client.Close()
 	host, port, err := net.SplitHostPort(id.Address)
 	if err != nil {
-		return err
+		return nil, "", err
 	}
 	if ip := net.ParseIP(host); ip == nil || ip.IsUnspecified() {
 		host = "localhost"
 	}
-	err = callJSON(ctx, client, net.JoinHostPort(host, port), path, body, answer)
-	var refused *peers.ResponseError
-	if errors.As(err, &refused) {
-		return errors.New(refused.Reason)
-	}
+	greeting := func() peers.Greeting { return peers.Greeting{Format: 1, Cluster: uint64(id.Cluster)} }
+	return peers.NewClient(secrets, greeting), net.JoinHostPort(host, port), nil
+}
+
+func (c Control) send(ctx context.Context, path string, request, response any) error {
+	client, address, err := c.connect()
 	if err != nil {
-		return fmt.Errorf("the registry on %s does not answer; start it, or ask on another machine: %w", dir, err)
+		return err
+	}
+	defer client.Close()
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
+	defer cancel()
+	_, err = exchangeJSON(ctx, client, address, path, request, response)
+	refusal, refused := errors.AsType[*peers.ResponseError](err)
+	switch {
+	case refused:
+		return errors.New(refusal.Reason)
+	case errors.Is(err, peers.ErrWrongSecret):
+		return fmt.Errorf("the registry on %s uses a different secret; if you have changed the secret file, reload the registry", c.Dir)
+	case err != nil:
+		return fmt.Errorf("the registry on %s does not answer; start it, or run this command on another machine: %w", c.Dir, err)
 	}
 	return nil
 }

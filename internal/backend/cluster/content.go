@@ -9,11 +9,13 @@ import (
 	"io"
 	"net/http"
 	"strconv"
+	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
 const (
@@ -48,6 +50,8 @@ func (t transport) Give(ctx context.Context, to uint64, id wire.ID, a replicated
 }
 
 func (t transport) Fetch(ctx context.Context, from uint64, id wire.ID) (c replicated.Content, err error) {
+	ctx, done := t.whileConnected(ctx, from)
+	defer done()
 	resp, err := t.get(ctx, from, contentPath, id)
 	if err != nil {
 		return c, err
@@ -67,6 +71,20 @@ func (t transport) get(ctx context.Context, from uint64, path string, id wire.ID
 	}
 	resp, err := t.Call(ctx, from, path+hex.EncodeToString(id[:]), nil)
 	return resp, meaning(err)
+}
+
+// whileConnected returns a context that ends when the stream of Raft messages to a member breaks. That stream
+// detects a frozen or unreachable machine within seconds, whereas a transfer may legitimately take a minute.
+func (t transport) whileConnected(ctx context.Context, member uint64) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	go func() {
+		for sleep.For(ctx, time.Second) == nil {
+			if err := t.Err(member); err != nil {
+				cancel(err)
+			}
+		}
+	}()
+	return ctx, func() { cancel(nil) }
 }
 
 // meaning returns the error of a node that a machine had.
@@ -102,7 +120,9 @@ type record struct {
 }
 
 func (t transport) List(ctx context.Context, from uint64, first wire.ID) (ids []wire.ID, complete bool, err error) {
-	resp, err := t.Call(ctx, from, listPath+hex.EncodeToString(first[:]), nil)
+	ctx, done := t.whileConnected(ctx, from)
+	defer done()
+	resp, err := t.get(ctx, from, listPath, first)
 	if err != nil {
 		return nil, false, err
 	}
@@ -216,7 +236,7 @@ func handleContent(mux *http.ServeMux, c *Cluster) {
 		return nil
 	})
 	handle("POST "+missedPath, func(s *replicated.Store, _ wire.ID, _ http.ResponseWriter, _ *http.Request) error {
-		s.Fill()
+		s.Backfill()
 		return nil
 	})
 }

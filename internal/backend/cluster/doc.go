@@ -1,11 +1,17 @@
-// Package cluster makes a cluster of some machines that know each other's names and a secret, and
-// keeps it one: it forms, machines join it, replace lost ones, and leave.
+// Package cluster manages the membership of a Raft cluster whose machines are configured with nothing but
+// some names and a shared secret.
 //
-// Open looks at its own data directory and asks the others what they have (decide). Only one machine
-// can form a cluster, and only once all of the list have answered. The cluster takes no requests
-// before all of them have joined, so a partition in the meantime delays it, and never makes two.
+// Bootstrap (bootstrap.go): a new cluster forms only after every listed machine has answered. All of them then
+// choose the same bootstrap member, so a partition delays the cluster but never creates two.
 //
-// Who belongs to a cluster is stored in it (roster), so every process follows it without a restart. The
-// leader takes one step after the other towards it (nextStep). A machine gets a vote once it has
-// all records and content, and another one leaves only after that.
+// Reconfiguration (leader.go, plan.go): the desired membership is a replicated record. The leader reconciles
+// Raft's configuration with it. A new member starts as a learner, and the voters change by joint consensus
+// after the future voters have proved that they hold every chunk.
+//
+// Identity (identity.go, admission.go, discovery.go, rejoin.go): a member is its random ID, which is stored in
+// its data directory. The directory can move to any disk or address. Of two processes with the same ID, the one
+// that answers at the member's address wins. A member whose log cannot be trusted rejoins under a new ID.
+//
+// Status (state.go, status.go, advice.go): a member counts toward the fault tolerance only if it has just
+// completed a read barrier, reaches all other voters, and is in sync.
 package cluster

@@ -15,15 +15,16 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/atomicfile"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// ID names a machine or a cluster. It is random, never 0, and never used again.
+// ID identifies a member or a cluster. It is random, never 0, and never reused.
 type ID uint64
 
 func newID() ID { return ID(rand.Uint64() | 1) }
 
-// String returns the ID as it is shown.
+// String returns the ID in hexadecimal.
 func (id ID) String() string { return strconv.FormatUint(uint64(id), 16) }
 
 // MarshalText implements encoding.TextMarshaler.
@@ -36,26 +37,32 @@ func (id *ID) UnmarshalText(b []byte) error {
 	return err
 }
 
-// identity is what a data directory says of itself.
+// identity is the part of a member's state that is not replicated. It is stored in the data directory.
 type identity struct {
-	Member  ID     `json:"member"`
-	Cluster ID     `json:"cluster,omitempty"` // 0: none yet
-	Founder bool   `json:"founder,omitempty"` // the cluster began with what was here
-	Starts  uint64 `json:"starts"`
-	Place   string `json:"place,omitempty"` // see placeOf
+	Member  ID `json:"member"`
+	Cluster ID `json:"cluster,omitempty"` // 0 until the member has formed or joined a cluster
+	// Bootstrap means that the cluster began with this member and its records.
+	Bootstrap bool `json:"founder,omitempty"`
+	// Replaces is the previous ID of a member that has not finished rejoining. The log and the records in the
+	// directory still belong to that ID.
+	Replaces ID `json:"replaces,omitempty"`
+	// Predecessor is the cluster from which this one was recovered.
+	Predecessor ID `json:"predecessor,omitempty"`
+	// Starts counts the starts of the process. Older versions refuse a peer whose count does not rise.
+	Starts uint64 `json:"starts"`
 
-	// For commands that ask the running process.
-	Address string `json:"address,omitempty"` // on which it answers other members
-	Secret  string `json:"secret,omitempty"`  // the file with it
+	// Commands reach the running process with these.
+	Address string `json:"address,omitempty"` // where the process listens for members
+	Secret  string `json:"secret,omitempty"`  // path of the file
 
-	// As they were when the roster was last seen.
+	// These are the addresses in the latest known membership.
 	Name   string   `json:"name,omitempty"`
 	Others []string `json:"others,omitempty"`
 }
 
 const identityFile = "cluster.json"
 
-// loadIdentity reads the identity of a data directory; a new one if there is none.
+// loadIdentity reads the identity of a data directory. It returns a new identity if the directory has none.
 func loadIdentity(dir string) (id identity, err error) {
 	b, err := os.ReadFile(filepath.Join(dir, identityFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -68,7 +75,7 @@ func loadIdentity(dir string) (id identity, err error) {
 		err = errors.New("it names no member")
 	}
 	if err != nil {
-		return id, fmt.Errorf("%s: %w; restore it, or empty the data directory to join as a new machine", filepath.Join(dir, identityFile), err)
+		return id, fmt.Errorf("%s is unreadable (%w); restore the file, or move the data directory aside to join as a new machine", filepath.Join(dir, identityFile), err)
 	}
 	return id, nil
 }
@@ -89,16 +96,20 @@ func Alone(dir string) error {
 	return err
 }
 
-// start counts a start of the process. It fails for a copy of the directory: that would vote a
-// second time with what the other one has forgotten.
-func (id *identity) start(dir string) error {
-	place := placeOf(dir)
-	if id.Place != "" && place != "" && id.Place != place {
-		return fmt.Errorf("%s is a copy or a backup of a member's data directory, which must not vote for it: empty it to join as a new machine, or make a new cluster of it with cluster recover", dir)
+// identity returns the current identity of this member. The caller must not change it.
+func (c *Cluster) identity() *identity { return c.own.Load() }
+
+// updateIdentity changes the identity and stores it durably. Nothing changes if that fails.
+func (c *Cluster) updateIdentity(change func(*identity)) error {
+	c.saving.Lock()
+	defer c.saving.Unlock()
+	id := *c.identity()
+	change(&id)
+	if err := id.save(c.cfg.Dir); err != nil {
+		return err
 	}
-	id.Place = place
-	id.Starts++
-	return id.save(dir)
+	c.own.Store(&id)
+	return nil
 }
 
 // save writes the identity durably.
@@ -107,19 +118,10 @@ func (id *identity) save(dir string) error {
 	if err != nil {
 		return err
 	}
-	path := filepath.Join(dir, identityFile)
-	f, err := os.OpenFile(path+".new", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
-	if err != nil {
+	if err := atomicfile.Write(filepath.Join(dir, identityFile), append(b, '\n'), 0o600); err != nil {
 		return err
 	}
-	_, err = f.Write(append(b, '\n'))
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(path+".new", path); err != nil {
-		return err
-	}
-	if runtime.GOOS == "windows" { // it cannot sync directories, and keeps names in order
+	if runtime.GOOS == "windows" { // Windows cannot sync a directory
 		return nil
 	}
 	d, err := os.Open(dir)
@@ -129,8 +131,8 @@ func (id *identity) save(dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// hasContent reports whether a group has images. A registry that was only started has a few notes.
-func hasContent(ctx context.Context, n *node.Node, group uint32) (found bool, err error) {
+// hasImages reports whether a group has images. The few records that every start writes do not count.
+func hasImages(ctx context.Context, n *node.Node, group uint32) (found bool, err error) {
 	errFound := errors.New("found")
 	err = n.Scan(ctx, group, wire.ID{}, wire.ID(slices.Repeat([]byte{0xff}, wire.IDSize)), func(r *wire.IOAttr) error {
 		switch format.RecordKindOf(r.UserFlags) {

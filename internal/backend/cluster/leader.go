@@ -3,297 +3,259 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"encoding/json"
-	"errors"
-	"fmt"
+	"math/rand/v2"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
-	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
 const (
-	// rosterNote is the name of the roster in the store of the cluster.
-	rosterNote = "cluster:members"
-	// stepInterval is how often the leader looks for a step, and each machine for a new roster.
+	// The leader takes a step every stepInterval during a change, and looks for work every idleInterval.
 	stepInterval = 200 * time.Millisecond
-	// idleInterval is how often the leader looks when there was nothing to do.
 	idleInterval = time.Second
-	aloneSteps   = 15 // without a leader
-	// leaveNotice is longer than load balancers take to see in a health check that a machine leaves.
-	leaveNotice = 30 * time.Second
+	// drainTime is how long a leaving member keeps serving after its health check has begun to fail. It is longer
+	// than load balancers take to notice.
+	drainTime = 30 * time.Second
+	// takeoverAfter is how long a voter may be unusable before a spare learner takes its vote. It outlasts a reboot.
+	takeoverAfter = 2 * time.Minute
+	// transferInterval limits attempts to transfer the leadership, during each of which writes wait.
+	transferInterval = 15 * time.Second
 )
 
-// follow keeps the addresses of the others as the roster has them.
-func (c *Cluster) follow() {
-	alone := 0
-	for pause(c.life, stepInterval) == nil {
-		b, err := c.store.Note(c.life, rosterNote)
-		if err != nil {
-			continue
-		}
-		if r, err := parseRoster(b); err == nil {
-			c.setRoster(r)
-		}
-		if alone++; c.store.Member().Status().Leader != 0 {
-			alone = 0
-		}
-		if alone == aloneSteps { // the others may have moved meanwhile
-			alone = 0
-			c.askForRoster()
-		}
-	}
+// leadership is the state that this member keeps for one term as the leader. A new leader starts over.
+type leadership struct {
+	*Cluster
+	term         uint64
+	unusable     map[ID]time.Time // since when a member has not been usable
+	draining     map[ID]time.Time // since when a member has been draining
+	lastTransfer time.Time
+	proof        *chunkProof // nil: no change is announced
 }
 
-// askForRoster asks all machines whose names are known who belongs to the cluster.
-func (c *Cluster) askForRoster() {
-	r := c.known()
-	names := slices.Clone(c.hello.Load().Names)
-	for _, m := range r.Members {
-		names = append(names, m.Name)
-	}
-	slices.Sort(names)
-	for _, name := range slices.Compact(names) {
-		var j joined
-		if err := c.get(c.life, name, rosterPath, nil, &j); err == nil && j.Cluster == c.hello.Load().Cluster {
-			c.setRoster(j.Roster)
-		}
-	}
+// chunkProof tracks the chunk comparisons that must precede a change. See replicated.Store.AnnounceVoters.
+type chunkProof struct {
+	voters, leaving []ID
+	index           uint64      // of the announcement
+	requested       map[ID]bool // members that were asked to compare
 }
 
-func (c *Cluster) setRoster(r roster) {
-	c.mu.Lock()
-	old := c.roster
-	own := c.own.Member
-	if r.Version > old.Version {
-		c.roster = r
-		leaving := map[ID]time.Time{}
-		for _, m := range r.Members {
-			if m.Leaving {
-				leaving[m.ID] = cmp.Or(c.leaving[m.ID], time.Now())
-			}
-		}
-		c.leaving = leaving
-	}
-	c.mu.Unlock()
-	if r.Version <= old.Version {
-		return
-	}
-	var others []string
-	for _, m := range r.Members {
-		if m.ID != own {
-			others = append(others, m.Name)
-			c.network.SetAddress(uint64(m.ID), m.Name)
-		}
-	}
-	c.mu.Lock()
-	if m := r.find(own); m != nil {
-		c.own.Name, c.own.Others = m.Name, others
-		if err := c.own.save(c.cfg.Dir); err != nil {
-			c.log.Warn("cannot save the names of the other machines", "error", err)
-		}
-	}
-	c.mu.Unlock()
-	for _, m := range old.Members {
-		if r.find(m.ID) == nil {
-			c.network.SetAddress(uint64(m.ID), "")
-			if m.ID == own {
-				c.log.Error("this machine was removed from the cluster; switch it off, or empty its data directory to join as a new one")
-			}
-		}
-	}
-}
-
-// change changes the roster. It calls f again if somebody else was faster.
-func (c *Cluster) change(ctx context.Context, f func(*roster) error) error {
-	for {
-		if err := c.store.Member().ReadBarrier(ctx); err != nil {
-			return err
-		}
-		old, err := c.store.Note(ctx, rosterNote)
-		if err != nil {
-			return err
-		}
-		r, err := parseRoster(old)
-		if err != nil {
-			return err
-		}
-		if err := f(&r); err != nil {
-			return err
-		}
-		r.Version++
-		b, err := json.Marshal(r)
-		if err != nil {
-			return err
-		}
-		err = c.store.ReplaceNote(ctx, rosterNote, old, b)
-		if err == nil {
-			c.setRoster(r)
-			return nil
-		}
-		if !errors.Is(err, replicated.ErrChanged) {
-			return err
-		}
-	}
-}
-
-// lead takes one step after the other towards the roster while this machine leads.
+// lead reconciles Raft's configuration with the membership whenever this member is the leader.
 func (c *Cluster) lead() {
-	for wait := stepInterval; pause(c.life, wait) == nil; {
-		if !c.store.Member().Status().IsLeader {
+	var l *leadership
+	for wait := stepInterval; sleep.For(c.ctx, wait) == nil; {
+		wait = stepInterval
+		status := c.store.Member().Status()
+		if !status.IsLeader || status.AppliedTerm != status.Term || c.store.Member().Err() != nil {
 			continue
 		}
-		ctx, cancel := context.WithTimeout(c.life, 10*time.Second)
-		done, err := c.leadOnce(ctx)
+		if l == nil || l.term != status.Term {
+			l = &leadership{Cluster: c, term: status.Term, unusable: map[ID]time.Time{}, draining: map[ID]time.Time{}}
+		}
+		ctx, cancel := context.WithTimeout(c.ctx, changeTimeout)
+		idle, err := l.step(ctx)
 		cancel()
-		if wait = stepInterval; done {
+		if idle {
 			wait = idleInterval
 		}
-		if err != nil && c.life.Err() == nil {
-			c.log.Debug("cannot change who is in the cluster yet", "error", err)
+		if err != nil && c.ctx.Err() == nil {
+			c.log.Debug("cannot change the members of the cluster yet", "error", err)
 		}
 	}
 }
 
-// leadOnce takes the next step. Done means that there was none.
-func (c *Cluster) leadOnce(ctx context.Context) (done bool, err error) {
-	own := c.hello.Load()
-	r := c.known()
-	if r.find(own.Member) == nil && c.own.Founder && !slices.Contains(r.Removed, own.Member) {
-		name := cmp.Or(c.ownName(ctx), own.Names[0])
-		return false, c.change(ctx, func(r *roster) error {
-			if r.find(own.Member) == nil {
-				r.Members = append(r.Members, member{ID: own.Member, Name: name})
-			}
-			return nil
-		})
+// step makes at most one change. It returns idle = true if it has nothing to do or to wait for.
+func (l *leadership) step(ctx context.Context) (idle bool, err error) {
+	ms, _, err := l.readMembership(ctx)
+	if err != nil {
+		return false, err
 	}
-	status := c.store.Member().Status()
-	if m := r.find(own.Member); m != nil && m.Leaving && r.staying() > 0 && len(status.Voters) > 1 { // else another one first gets a vote
-		c.handOver()
-		return false, nil
+	status := l.store.Member().Status()
+	if len(status.Outgoing) > 0 {
+		return false, nil // Raft leaves the joint configuration by itself
 	}
-	complete := c.completeness(ctx, &r)
-	s := nextStep(&r, own.Member, status, func(id ID) bool { return complete[id] })
-	do := func(f func(*consensus.Member) error) { err = c.store.Member().Do(ctx, f) }
-	switch {
-	case s.add != 0:
-		c.log.Info("a machine joins the cluster, and copies everything", "name", r.find(s.add).Name)
-		do(func(m *consensus.Member) error { return m.AddLearner(uint64(s.add)) })
-	case s.promote != 0:
-		do(func(m *consensus.Member) error { return m.Promote(uint64(s.promote)) })
-	case s.demote != 0:
-		do(func(m *consensus.Member) error { return m.Demote(uint64(s.demote)) })
-	case s.remove != 0 && c.isNoticed(ctx, r.find(s.remove)):
-		do(func(m *consensus.Member) error { return m.Remove(uint64(s.remove)) })
-	case s.forget != 0:
-		c.log.Info("a machine has left the cluster", "name", r.find(s.forget).Name)
-		return false, c.change(ctx, func(r *roster) error { r.remove(s.forget); return nil })
-	case !r.Formed && c.missing() == "" && len(status.Voters) == votersOf(r.staying()):
-		c.log.Info("the cluster is complete", "machines", r.staying())
-		return false, c.change(ctx, func(r *roster) error { r.Formed = true; return nil })
-	default:
-		done = r.Formed
+	if changed, err := l.updateMembers(ctx, &ms, status); changed {
+		return false, err
 	}
-	return done, err
+	states := l.survey(ctx, &ms)
+	members := l.candidatesOf(&ms, status, states)
+	if to := betterLeader(members); to != 0 && time.Since(l.lastTransfer) >= transferInterval {
+		l.lastTransfer = time.Now()
+		l.log.Info("transferring the leadership", "to", ms.find(to).Name)
+		return false, l.do(ctx, func(m *consensus.Member) error { m.TransferLeadership(uint64(to)); return nil })
+	}
+	p := planChange(members)
+	keepVoters := slices.Equal(raftIDs(p.voters), slices.Sorted(slices.Values(status.Voters)))
+	if keepVoters && len(p.remove) == 0 {
+		l.proof = nil
+		_, err := l.store.AnnounceVoters(ctx, l.term, nil)
+		return ms.Formed && ms.staying() == len(ms.Members), err
+	}
+	for _, id := range p.remove {
+		if states[id].Error != "" { // it has neither clients nor chunks to offer
+			return false, l.do(ctx, func(m *consensus.Member) error { return m.Remove(uint64(id)) })
+		}
+	}
+	if proven, err := l.proveChunks(ctx, p.voters, members, states); !proven {
+		return false, err
+	}
+	if !keepVoters {
+		l.log.Info("changing the voters of the cluster", "voters", len(p.voters))
+		return false, l.do(ctx, func(m *consensus.Member) error { return m.SetVoters(raftIDs(p.voters)) })
+	}
+	return false, l.drain(ctx, &ms, p.remove)
 }
 
-// isNoticed reports whether load balancers have had time to see in the health check of a machine that it leaves. Until
-// then they send it clients, which it can serve only as a member. A machine that does not answer has no clients.
-func (c *Cluster) isNoticed(ctx context.Context, m *member) bool {
-	if m == nil {
-		return true
-	}
-	if _, err := c.stateOf(ctx, *m); err != nil {
-		return true
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return time.Since(c.leaving[m.ID]) >= c.cfg.notice
-}
-
-// rename corrects the name of this machine in the roster. Its address may have changed, or its data directory
-// may have moved to another machine; the others would not find it.
-func (c *Cluster) rename() {
-	for c.life.Err() == nil {
-		ctx, cancel := context.WithTimeout(c.life, 10*time.Second)
-		name := c.ownName(ctx)
-		err := c.change(ctx, func(r *roster) error {
-			m := r.find(c.own.Member)
-			if name == "" || m == nil || m.Name == name || r.named(name) != nil {
-				return errRight
-			}
-			c.log.Info("this machine has another name now", "before", m.Name, "name", name)
-			m.Name = name
-			return nil
-		})
-		cancel()
-		if err == nil || errors.Is(err, errRight) || pause(c.life, time.Second) != nil {
-			return
+// do calls f on the Raft member, unless the term of this leadership has ended.
+func (l *leadership) do(ctx context.Context, f func(*consensus.Member) error) error {
+	r := l.store.Member()
+	return r.Do(ctx, func(m *consensus.Member) error {
+		if r.Status().Term != l.term {
+			return consensus.ErrNotLeader
 		}
-	}
-}
-
-var errRight = errors.New("is right")
-
-// ownName returns the name that leads to this machine; "" if none does.
-func (c *Cluster) ownName(ctx context.Context) string {
-	names := c.hello.Load().Names
-	for _, a := range c.askAll(ctx, names) {
-		if a.err == nil && a.hello.Member == c.own.Member {
-			return a.name
-		}
-	}
-	return ""
-}
-
-// completeness asks each machine whether it has all records and content.
-func (c *Cluster) completeness(ctx context.Context, r *roster) map[ID]bool {
-	var mu sync.Mutex
-	var all sync.WaitGroup
-	complete := map[ID]bool{}
-	var missed []ID
-	applied := c.store.Member().Status().Applied
-	for _, m := range r.Members {
-		all.Go(func() {
-			s, err := c.stateOf(ctx, m)
-			mu.Lock()
-			defer mu.Unlock()
-			complete[m.ID] = err == nil && s.Complete && s.Applied >= applied
-			missed = append(missed, s.Missed...)
-		})
-	}
-	all.Wait()
-	for _, id := range missed {
-		complete[id] = false
-	}
-	return complete
-}
-
-// add makes another machine a member, in place of one that is lost and had its name.
-func (c *Cluster) add(ctx context.Context, id ID, name string) error {
-	r := c.known()
-	if len(r.Members) == 0 || len(r.Members) == 1 && r.Members[0].ID == id {
-		return errStarting // it could not reach anybody
-	}
-	if old := r.named(name); old != nil && old.ID != id {
-		if h, err := c.ask(ctx, name); err == nil && h.Member == old.ID {
-			return fmt.Errorf("%s is a member already, and running", name)
-		}
-	}
-	return c.change(ctx, func(r *roster) error {
-		if r.find(id) != nil {
-			return nil
-		}
-		if slices.Contains(r.Removed, id) {
-			return errors.New("was removed from the cluster; empty its data directory to join as a new machine")
-		}
-		if old := r.named(name); old != nil {
-			old.Leaving = true
-		}
-		r.Members = append(r.Members, member{ID: id, Name: name})
-		return nil
+		return f(m)
 	})
+}
+
+// updateMembers makes the changes that affect no vote and no data: it adds learners, forgets the members that
+// Raft has removed, and marks the cluster as formed.
+func (l *leadership) updateMembers(ctx context.Context, ms *membership, status *consensus.Status) (changed bool, err error) {
+	own := l.identity()
+	if own.Bootstrap && len(ms.Members) == 0 {
+		name := cmp.Or(l.ownAddress(l.probeAll(ctx, l.seeds)), l.seeds[0])
+		return true, l.changeMembership(ctx, func(ms *membership) error {
+			if len(ms.Members) > 0 {
+				return errUnchanged
+			}
+			ms.Members = []member{{ID: own.Member, Name: name}}
+			return nil
+		})
+	}
+	// A registry that grows serves at once. An empty cluster first waits for its voters, which takes only a moment,
+	// so that even its first push is replicated.
+	if !ms.Formed && len(l.missingSeeds()) == 0 && (l.hadImages || len(status.Voters) == voterCount(ms.staying())) {
+		l.log.Info("the cluster has formed", "machines", ms.staying())
+		return true, l.changeMembership(ctx, func(ms *membership) error { ms.Formed = true; return nil })
+	}
+	for _, m := range ms.Members {
+		switch {
+		case slices.Contains(status.Voters, uint64(m.ID)), slices.Contains(status.Learners, uint64(m.ID)):
+		case !m.Leaving:
+			l.log.Info("a machine joins the cluster as a learner", "name", m.Name)
+			return true, l.do(ctx, func(r *consensus.Member) error { return r.AddLearner(uint64(m.ID)) })
+		default:
+			l.log.Info("a machine has left the cluster", "name", m.Name)
+			return true, l.changeMembership(ctx, func(ms *membership) error {
+				if now := ms.find(m.ID); now == nil || !now.Leaving { // the removal was cancelled
+					return errUnchanged
+				}
+				ms.remove(m.ID)
+				return nil
+			})
+		}
+	}
+	return false, nil
+}
+
+// candidatesOf describes the members of Raft's configuration for planChange.
+func (l *leadership) candidatesOf(ms *membership, status *consensus.Status, states map[ID]*State) (members []candidate) {
+	unusable := map[ID]time.Time{}
+	for _, raftID := range slices.Concat(status.Voters, status.Learners) {
+		id := ID(raftID)
+		if states[id] == nil {
+			states[id] = &State{ID: id, Error: "it is not in the membership"}
+		}
+		s, m := states[id], ms.find(id)
+		c := candidate{
+			id: id, voter: slices.Contains(status.Voters, raftID), leader: raftID == status.Leader, leaving: m == nil || m.Leaving,
+			running: s.participates(), quorumRTT: time.Duration(s.QuorumRTT * float64(time.Second)),
+		}
+		c.usable = c.running && !s.Full && !s.diskFails() && (c.voter || s.Complete || s.ComparedIndex > 0)
+		if !c.usable {
+			unusable[id] = cmp.Or(l.unusable[id], time.Now())
+			c.failed = time.Since(unusable[id]) >= takeoverAfter
+		}
+		members = append(members, c)
+	}
+	l.unusable = unusable
+	return members
+}
+
+// proveChunks announces the future voters, and reports whether every usable member that stays has finished a
+// chunk comparison since. States must have been collected after the previous call.
+func (l *leadership) proveChunks(ctx context.Context, voters []ID, members []candidate, states map[ID]*State) (proven bool, err error) {
+	leaving := idsOf(slices.DeleteFunc(slices.Clone(members), func(m candidate) bool { return !m.leaving }))
+	if p := l.proof; p == nil || !slices.Equal(p.voters, voters) || slices.ContainsFunc(leaving, func(id ID) bool { return !slices.Contains(p.leaving, id) }) {
+		l.proof = nil
+		index, err := l.store.AnnounceVoters(ctx, l.term, raftIDs(voters))
+		if err != nil {
+			return false, err
+		}
+		l.proof = &chunkProof{voters: voters, leaving: leaving, index: index, requested: map[ID]bool{}}
+	}
+	var proofs []ID
+	proven = true
+	for _, m := range members {
+		switch s := states[m.id]; {
+		case m.leaving || !m.usable:
+		case !l.proof.requested[m.id]:
+			l.proof.requested[m.id] = l.store.RequestBackfill(ctx, uint64(m.id)) == nil
+			proven = false
+		// A member that is slower than steady pushes is never in sync, but its index advances. An older version
+		// reports no index, and is in sync only after a comparison that began after the request.
+		case s.ComparedIndex >= l.proof.index || s.Complete:
+			proofs = append(proofs, m.id)
+		default:
+			proven = false
+		}
+	}
+	return proven && count(voters, func(id ID) bool { return slices.Contains(proofs, id) }) > len(voters)/2, nil
+}
+
+// drain fails the health checks of running learners that are leaving, and removes each one after drainTime. Until
+// then, load balancers send it clients, which it can serve only as a member.
+func (l *leadership) drain(ctx context.Context, ms *membership, leaving []ID) error {
+	for _, id := range leaving {
+		if !ms.find(id).Draining {
+			delete(l.draining, id)
+			return l.changeMembership(ctx, func(ms *membership) error {
+				m := ms.find(id)
+				if m == nil || !m.Leaving {
+					return errUnchanged
+				}
+				m.Draining = true
+				return nil
+			})
+		}
+		l.draining[id] = cmp.Or(l.draining[id], time.Now())
+		if time.Since(l.draining[id]) >= l.cfg.drainTime {
+			return l.do(ctx, func(m *consensus.Member) error { return m.Remove(uint64(id)) })
+		}
+	}
+	return nil
+}
+
+// resign transfers the leadership before a shutdown, which spares the clients an election timeout.
+func (c *Cluster) resign() {
+	m := c.store.Member()
+	ctx, cancel := context.WithTimeout(c.ctx, time.Second)
+	defer cancel()
+	for s := m.Status(); s.IsLeader && len(s.Voters) > 1 && m.Err() == nil && ctx.Err() == nil; s = m.Status() {
+		to := s.Voters[rand.IntN(len(s.Voters))]
+		if to == s.Leader || c.network.Err(to) != nil {
+			_ = sleep.For(ctx, time.Millisecond)
+			continue
+		}
+		_ = m.Do(ctx, func(m *consensus.Member) error { m.TransferLeadership(to); return nil }) // the loop checks the result
+		_ = sleep.For(ctx, 100*time.Millisecond)
+	}
+}
+
+func raftIDs(ids []ID) []uint64 {
+	list := make([]uint64, len(ids))
+	for i, id := range ids {
+		list[i] = uint64(id)
+	}
+	return list
 }

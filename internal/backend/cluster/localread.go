@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -45,26 +44,14 @@ type quorumAnswer struct {
 
 // handleLocalReads adds the handlers that a LocalReader calls.
 func (c *Cluster) handleLocalReads(mux *http.ServeMux) {
-	mux.HandleFunc("GET "+localValuePath, c.afterStart(c.serveLocalValue))
-	mux.HandleFunc("GET "+localQuorumPath, c.afterStart(func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("GET "+localValuePath, c.whenReady(c.serveLocalValue))
+	mux.HandleFunc("GET "+localQuorumPath, c.whenReady(func(w http.ResponseWriter, r *http.Request) {
 		var answer quorumAnswer
 		if err := c.store.CheckQuorum(r.Context()); err != nil {
 			answer.Error = err.Error()
 		}
 		reply(w, answer)
 	}))
-}
-
-// afterStart returns a handler that responds with 503 until the store has started.
-func (c *Cluster) afterStart(f http.HandlerFunc) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		select {
-		case <-c.ready:
-			f(w, r)
-		default:
-			http.Error(w, errStarting.Error(), http.StatusServiceUnavailable)
-		}
-	}
 }
 
 func (c *Cluster) serveLocalValue(w http.ResponseWriter, r *http.Request) {
@@ -103,39 +90,18 @@ type LocalReader struct {
 // OpenLocalReader returns a reader for the member that runs on a data directory, and the reason why that
 // member cannot serve linearizable reads. If it can, the reader is nil.
 func OpenLocalReader(ctx context.Context, dir string, group uint32) (reader *LocalReader, reason string, err error) {
-	client, address, err := connectLocal(dir)
+	client, address, err := Control{Dir: dir}.connect()
 	if err != nil {
 		return nil, "", err
 	}
 	ctx, cancel := context.WithTimeout(ctx, localReadTimeout)
 	defer cancel()
 	var answer quorumAnswer
-	if err := callJSON(ctx, client, address, localQuorumPath, nil, &answer); err != nil || answer.Error == "" {
+	if _, err := exchangeJSON(ctx, client, address, localQuorumPath, nil, &answer); err != nil || answer.Error == "" {
 		client.Close()
 		return nil, "", err
 	}
 	return &LocalReader{client, address, group}, answer.Error, nil
-}
-
-// connectLocal returns a client and the address for the member that runs on a data directory.
-func connectLocal(dir string) (client *peers.Client, address string, err error) {
-	id, err := loadIdentity(dir)
-	if err != nil {
-		return nil, "", err
-	}
-	keys, err := peers.ReadSecrets(id.Secret)
-	if err != nil {
-		return nil, "", err
-	}
-	host, port, err := net.SplitHostPort(id.Address)
-	if err != nil {
-		return nil, "", err
-	}
-	if ip := net.ParseIP(host); ip == nil || ip.IsUnspecified() {
-		host = "localhost"
-	}
-	greeting := func() peers.Greeting { return peers.Greeting{Format: 1, Cluster: uint64(id.Cluster)} }
-	return peers.NewClient(keys, greeting), net.JoinHostPort(host, port), nil
 }
 
 // Close closes the connections of the reader.

@@ -1,86 +1,85 @@
 package cluster
 
 import (
+	"context"
 	"encoding/json"
-	"net"
+	"errors"
+	"fmt"
 	"slices"
-	"strings"
+	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// roster says who belongs to a cluster. It is a record of the cluster.
-type roster struct {
-	Version uint64 `json:"version"` // grows with each change
-	// Formed means that all machines of the first list have joined.
+const (
+	// membershipKey is the name of the metadata record that holds the membership.
+	membershipKey = "cluster:members"
+	// maxRemoved bounds the removed members that a membership remembers.
+	maxRemoved = 1000
+	// followInterval is how often a member reads the membership record.
+	followInterval = 200 * time.Millisecond
+	// changeTimeout bounds a change of the membership.
+	changeTimeout = 10 * time.Second
+)
+
+// errUnchanged cancels a change of the membership that is not needed.
+var errUnchanged = errors.New("the membership needs no change")
+
+// membership is the desired set of members, with their addresses. Raft's configuration follows it.
+type membership struct {
+	Version uint64 `json:"version"` // increases with each change
+	// Formed means that all seeds of the bootstrap member have joined, so the cluster accepts requests.
 	Formed  bool     `json:"formed,omitempty"`
 	Members []member `json:"members"`
-	Removed []ID     `json:"removed,omitempty"` // the last ones, which must not return
+	Removed []ID     `json:"removed,omitempty"` // the latest removed members, which are refused
 }
 
 type member struct {
-	ID      ID     `json:"id"`
-	Name    string `json:"name"` // host:port on which it answers other members
-	Leaving bool   `json:"leaving,omitempty"`
+	ID   ID     `json:"id"`
+	Name string `json:"name"` // host:port
+	// Leaving means that the removal of the member was requested.
+	Leaving bool `json:"leaving,omitempty"`
+	// Draining means that the cluster no longer needs the leaving member, whose health check now fails.
+	Draining bool `json:"draining,omitempty"`
 }
 
-// maxRemoved bounds the members that are remembered after they have left.
-const maxRemoved = 1000
-
-func parseRoster(b []byte) (r roster, err error) {
+func parseMembership(b []byte) (ms membership, err error) {
 	if len(b) > 0 {
-		err = json.Unmarshal(b, &r)
+		err = json.Unmarshal(b, &ms)
 	}
-	return r, err
+	return ms, err
 }
 
-func (r *roster) find(id ID) *member {
-	for i := range r.Members {
-		if r.Members[i].ID == id {
-			return &r.Members[i]
-		}
+// find returns the member with an ID, or nil.
+func (ms *membership) find(id ID) *member {
+	if i := slices.IndexFunc(ms.Members, func(m member) bool { return m.ID == id }); i >= 0 {
+		return &ms.Members[i]
 	}
 	return nil
 }
 
-// named returns the member with a name that stays.
-func (r *roster) named(name string) *member {
-	for i := range r.Members {
-		if r.Members[i].Name == name && !r.Members[i].Leaving {
-			return &r.Members[i]
-		}
+// named returns the member with an address that is not leaving, or nil.
+func (ms *membership) named(address string) *member {
+	if i := slices.IndexFunc(ms.Members, func(m member) bool { return m.Name == address && !m.Leaving }); i >= 0 {
+		return &ms.Members[i]
 	}
 	return nil
 }
 
-// called returns the member with a host name, which may be short, such as one for one.example.org. It returns nil if
-// there is none or more than one. Members that leave do not count.
-func (r *roster) called(name string) (found *member) {
-	for i := range r.Members {
-		if host, _, _ := net.SplitHostPort(r.Members[i].Name); r.Members[i].Leaving || host != name && !strings.HasPrefix(host, name+".") {
-			continue
-		}
-		if found != nil {
-			return nil
-		}
-		found = &r.Members[i]
+// remove drops a member permanently.
+func (ms *membership) remove(id ID) {
+	ms.Members = slices.DeleteFunc(ms.Members, func(m member) bool { return m.ID == id })
+	if !slices.Contains(ms.Removed, id) {
+		ms.Removed = append(ms.Removed, id)
 	}
-	return found
+	ms.Removed = ms.Removed[max(0, len(ms.Removed)-maxRemoved):]
 }
 
-func (r *roster) remove(id ID) {
-	r.Members = slices.DeleteFunc(r.Members, func(m member) bool { return m.ID == id })
-	if !slices.Contains(r.Removed, id) {
-		r.Removed = append(r.Removed, id)
-	}
-	if n := len(r.Removed); n > maxRemoved {
-		r.Removed = slices.Delete(r.Removed, 0, n-maxRemoved)
-	}
-}
-
-// staying counts the members that do not leave.
-func (r *roster) staying() (n int) {
-	for _, m := range r.Members {
+// staying counts the members that are not leaving.
+func (ms *membership) staying() (n int) {
+	for _, m := range ms.Members {
 		if !m.Leaving {
 			n++
 		}
@@ -88,57 +87,182 @@ func (r *roster) staying() (n int) {
 	return n
 }
 
-// votersOf returns how many of n machines have a vote: an even number of votes would survive no more
-// failures than one fewer.
-func votersOf(n int) int { return n - (1 - n%2) }
-
-// step is a change of who votes, or of the roster. Only one field is set.
-type step struct {
-	add, promote, demote, remove ID
-	forget                       ID // in the roster: it has left
+// membership returns the newest membership that this member knows. The caller must not change it.
+func (c *Cluster) membership() membership {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.members
 }
 
-// nextStep returns the next step from who takes part towards the roster. complete says whether a machine has
-// all records and content.
-func nextStep(r *roster, self ID, s *consensus.Status, complete func(ID) bool) step {
-	isIn := func(list []uint64, id ID) bool { return slices.Contains(list, uint64(id)) }
-	votes, allComplete := 0, true
-	for _, m := range r.Members {
-		switch {
-		case !m.Leaving && !isIn(s.Voters, m.ID) && !isIn(s.Learners, m.ID):
-			return step{add: m.ID}
-		case m.Leaving && !isIn(s.Voters, m.ID) && !isIn(s.Learners, m.ID):
-			return step{forget: m.ID}
+// followMembership applies changes of the membership record. While that is unreadable, discovery provides the
+// addresses that its repair needs.
+func (c *Cluster) followMembership() {
+	for sleep.For(c.ctx, followInterval) == nil {
+		if c.identity().Replaces != 0 {
+			continue // the record belongs to a discarded history
 		}
-		if !m.Leaving && isIn(s.Voters, m.ID) {
-			votes++
-		}
-		allComplete = allComplete && (m.Leaving || complete(m.ID))
-	}
-	want := votersOf(r.staying())
-	next := ID(0) // it can get a vote
-	for _, m := range r.Members {
-		if votes < want && !m.Leaving && isIn(s.Learners, m.ID) && complete(m.ID) {
-			next = m.ID
+		ctx, cancel := context.WithTimeout(c.ctx, changeTimeout)
+		b, err := c.store.Metadata(ctx, membershipKey)
+		cancel()
+		if ms, bad := parseMembership(b); err == nil && bad == nil {
+			c.setMembership(ms)
 		}
 	}
-	if votes > 0 && allComplete && (votes >= want || next != 0) {
-		// First the one that leaves: it may be lost, and then its vote counts against the others.
-		for _, id := range slices.Concat(s.Voters, s.Learners) {
-			if m := r.find(ID(id)); (m == nil || m.Leaving) && ID(id) != self {
-				return step{remove: ID(id)}
+}
+
+// setMembership adopts a membership if it is newer than the known one.
+func (c *Cluster) setMembership(ms membership) {
+	own := c.identity().Member
+	old, newer := c.swapMembership(ms, own)
+	if !newer {
+		return
+	}
+	if ms.find(own) == nil {
+		if old.find(own) != nil {
+			c.log.Error("this machine was removed from the cluster; switch it off, or run cluster rejoin to add it again")
+		}
+		return
+	}
+	err := c.updateIdentity(func(id *identity) {
+		id.Others = nil
+		for _, m := range c.membership().Members { // it may be newer than ms by now
+			if m.ID == own {
+				id.Name = m.Name
+			} else {
+				id.Others = append(id.Others, m.Name)
 			}
 		}
+	})
+	if err != nil {
+		c.log.Warn("cannot save the addresses of the other machines", "error", err)
 	}
-	if next != 0 {
-		return step{promote: next}
+}
+
+// swapMembership replaces the known membership with a newer one, and points the network at its addresses.
+func (c *Cluster) swapMembership(ms membership, own ID) (old membership, newer bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if old = c.members; ms.Version <= old.Version {
+		return old, false
 	}
-	if votes > want && want > 0 && allComplete {
-		for _, id := range s.Voters {
-			if ID(id) != self {
-				return step{demote: ID(id)}
-			}
+	c.members = ms
+	for _, was := range old.Members {
+		m := ms.find(was.ID)
+		if m == nil || m.Name != was.Name {
+			delete(c.found.addresses, was.ID)
+		}
+		if m == nil {
+			delete(c.processes, was.ID)
+			delete(c.latency, was.ID)
+			c.network.SetAddress(uint64(was.ID), "")
 		}
 	}
-	return step{}
+	for _, m := range ms.Members {
+		if m.ID != own {
+			c.network.SetAddress(uint64(m.ID), c.addressOf(m.ID))
+		}
+	}
+	return old, true
+}
+
+// readMembership returns the committed membership and its stored form. If the record is damaged on every member,
+// it is rewritten first.
+func (c *Cluster) readMembership(ctx context.Context) (ms membership, stored []byte, err error) {
+	if err := c.store.Member().ReadBarrier(ctx); err != nil {
+		return ms, nil, err
+	}
+	if stored, err = c.store.Metadata(ctx, membershipKey); replica.IsLost(err) {
+		stored, err = c.rewriteMembership(ctx, err)
+	}
+	if err != nil {
+		return ms, nil, err
+	}
+	if ms, err = parseMembership(stored); err == nil {
+		c.setMembership(ms)
+	}
+	return ms, stored, err
+}
+
+// rewriteMembership replaces a lost membership record with the copy in memory. A cluster of one member can do
+// without that copy.
+func (c *Cluster) rewriteMembership(ctx context.Context, lost error) ([]byte, error) {
+	ms, own := c.membership(), c.identity()
+	if ms.Version == 0 {
+		if !c.isOnlyVoter() || len(c.store.Member().Status().Learners) > 0 {
+			return nil, lost
+		}
+		ms = membership{Version: uint64(time.Now().UnixNano()), Formed: true, Members: []member{{ID: own.Member, Name: own.Name}}}
+	}
+	c.log.Warn("the record with the members of the cluster is damaged on every machine; rewriting it")
+	ms.Version++
+	b, err := json.Marshal(ms)
+	if err != nil {
+		return nil, err
+	}
+	return b, c.store.OverwriteMetadata(ctx, membershipKey, b)
+}
+
+// changeMembership changes the membership by compare-and-swap. It calls change again after a conflict.
+func (c *Cluster) changeMembership(ctx context.Context, change func(*membership) error) error {
+	for {
+		ms, old, err := c.readMembership(ctx)
+		if err != nil {
+			return err
+		}
+		ms.Members, ms.Removed = slices.Clone(ms.Members), slices.Clone(ms.Removed)
+		if err := change(&ms); err != nil {
+			return err
+		}
+		ms.Version++
+		b, err := json.Marshal(ms)
+		if err != nil {
+			return err
+		}
+		if err = c.store.ReplaceMetadata(ctx, membershipKey, old, b); err == nil {
+			c.setMembership(ms)
+		}
+		if !errors.Is(err, replicated.ErrChanged) {
+			return err
+		}
+	}
+}
+
+// add adds a member. It replaces the member's previous ID, or a member with the same name that does not run.
+func (c *Cluster) add(ctx context.Context, j joinRequest) error {
+	ms := c.membership()
+	switch {
+	case j.Member == 0:
+		return errors.New("the request names no member")
+	case len(ms.Members) == 0 || len(ms.Members) == 1 && ms.Members[0].ID == j.Member:
+		return errStarting // the new member would know no address
+	case c.store.Member().Err() != nil, c.store.Member().Leaderless() > callTimeout:
+		return errors.New("it has no quorum; run cluster status there")
+	}
+	if old := ms.named(j.Name); old != nil && old.ID != j.Member && old.ID != j.Replaces {
+		c.mu.Lock()
+		address := c.addressOf(old.ID)
+		c.mu.Unlock()
+		if a := c.probe(ctx, address); a.err == nil && a.hello.Member == old.ID {
+			return fmt.Errorf("%s is already a member, and it is running", quote(j.Name))
+		}
+	}
+	err := c.changeMembership(ctx, func(ms *membership) error {
+		if ms.find(j.Member) != nil {
+			return errUnchanged
+		}
+		if slices.Contains(ms.Removed, j.Member) {
+			return errRemoved
+		}
+		for _, old := range []*member{ms.find(j.Replaces), ms.named(j.Name)} {
+			if old != nil {
+				old.Leaving = true
+			}
+		}
+		ms.Members = append(ms.Members, member{ID: j.Member, Name: j.Name})
+		return nil
+	})
+	if errors.Is(err, errUnchanged) {
+		return nil
+	}
+	return err
 }

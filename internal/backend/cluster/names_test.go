@@ -60,17 +60,33 @@ func TestNameIsCorrected(t *testing.T) {
 	s.requireWritten(s.names[1], 1)
 }
 
-// A machine is known by its whole name, or the part before the first dot if no other one has it.
-func TestShortNames(t *testing.T) {
-	r := roster{Members: []member{
-		{ID: 1, Name: "one.example.org:5010"}, {ID: 2, Name: "two.example.org:5010"}, {ID: 3, Name: "two.example.com:5010"},
-		{ID: 4, Name: "three:5011"}, {ID: 5, Name: "four.example.org:5010", Leaving: true},
+// An operator may leave out the port and the domain of a name, unless that is ambiguous.
+func TestLookup(t *testing.T) {
+	s := Status{Machines: []State{
+		{ID: 0xa1, Name: "reg1.example.org"}, {ID: 0xa2, Name: "reg2.example.org"}, {ID: 0xa3, Name: "reg2.example.com"},
+		{ID: 0xa4, Name: "reg3:5011"}, {ID: 0xa5, Name: "reg4", Leaving: true}, {ID: 0xa6, Name: "reg4"}, {ID: 0xa7, Name: "10.0.0.1"},
 	}}
-	for name, want := range map[string]ID{"one": 1, "one.example.org": 1, "two.example.com": 3, "three": 4, "two": 0, "on": 0, "four": 0, "": 0} {
-		got := ID(0)
-		if m := r.called(name); m != nil {
-			got = m.ID
+	for name, want := range map[string]ID{
+		"reg1": 0xa1, "REG1.example.org:5010": 0xa1, "reg2.example.com": 0xa3, "reg3": 0xa4, "reg4": 0xa6, "a5": 0xa5, "10.0.0.1": 0xa7,
+		"reg2": 0, "reg": 0, "10": 0, "": 0,
+	} {
+		m, err := s.lookup(name, func(m *State) bool { return !m.Leaving })
+		if want == 0 {
+			require.Error(t, err, name)
+			continue
 		}
-		require.Equal(t, want, got, name)
+		require.NoError(t, err, name)
+		require.Equal(t, want, m.ID, name)
+	}
+}
+
+func TestAddresses(t *testing.T) {
+	names, err := addresses([]string{"REG2", " reg1 ", "10.0.0.1:5011", "fe80::1", "[::1]:5010", "reg1:5010"})
+	require.NoError(t, err)
+	require.Equal(t, []string{"10.0.0.1:5011", "[::1]:5010", "[fe80::1]:5010", "reg1:5010", "reg2:5010"}, names)
+	require.Equal(t, `"10.0.0.1:5011", "::1", "fe80::1", "reg1" and "reg2"`, quoteAll(names))
+	for _, wrong := range []string{"", "reg1 reg2", "reg1;reg2", "a<b>", "https://reg1", "reg1:port", "reg1:5010:2", "me@reg1", ":5010", "reg1:70000"} {
+		_, err := addresses([]string{wrong})
+		require.ErrorContains(t, err, "is not a valid machine name", wrong)
 	}
 }

@@ -39,7 +39,7 @@ func Recover(ctx context.Context, n *node.Node, dir string, group uint32) (Recov
 	if err != nil {
 		return Recovery{}, err
 	}
-	next := identity{Member: newID(), Cluster: newID(), Founder: true, Address: id.Address, Secret: id.Secret, Name: id.Name}
+	next := identity{Member: newID(), Cluster: newID(), Bootstrap: true, Predecessor: id.Cluster, Address: id.Address, Secret: id.Secret, Name: id.Name}
 	report, err := restartAlone(ctx, n, group, &next)
 	if err != nil {
 		return Recovery{}, err
@@ -54,7 +54,7 @@ func recoverable(ctx context.Context, dir string) (identity, error) {
 		return id, err
 	}
 	if id.Cluster == 0 {
-		return id, fmt.Errorf("%s belongs to no cluster; start the registry with --cluster and --secret", dir)
+		return id, errNoCluster(dir)
 	}
 	if others := alive(ctx, &id); len(others) > 0 {
 		return id, fmt.Errorf("%s can still be reached, so nothing was changed; if cluster status there shows a quorum, the cluster needs no recovery; "+
@@ -85,7 +85,7 @@ func Salvage(ctx context.Context, n *node.Node, dir string, group uint32) error 
 
 // restartAlone starts a new log and a new membership record, in which id is the only member.
 func restartAlone(ctx context.Context, n *node.Node, group uint32, id *identity) (Recovery, error) {
-	members, err := json.Marshal(roster{Version: uint64(time.Now().UnixNano()), Formed: true, Members: []member{{ID: id.Member, Name: id.Name}}})
+	members, err := json.Marshal(membership{Version: uint64(time.Now().UnixNano()), Formed: true, Members: []member{{ID: id.Member, Name: id.Name}}})
 	if err != nil {
 		return Recovery{}, err
 	}
@@ -93,7 +93,7 @@ func restartAlone(ctx context.Context, n *node.Node, group uint32, id *identity)
 	if err != nil {
 		return Recovery{}, err
 	}
-	return replica.Recover(uint64(id.Member), rosterNote, members)
+	return replica.Recover(uint64(id.Member), membershipKey, members)
 }
 
 // alive returns the names of the other members that answer.
@@ -105,10 +105,8 @@ func alive(ctx context.Context, id *identity) (names []string) {
 	client := peers.NewClient(keys, func() peers.Greeting { return peers.Greeting{Format: 1, Cluster: uint64(id.Cluster)} })
 	defer client.Close()
 	for _, name := range id.Others {
-		ctx, cancel := context.WithTimeout(ctx, askTimeout)
 		var h hello
-		err := callJSON(ctx, client, name, helloPath, nil, &h)
-		cancel()
+		_, err := callJSON(ctx, client, name, helloPath, nil, &h)
 		var refused *peers.ResponseError
 		if err == nil && h.Cluster == id.Cluster || errors.As(err, &refused) {
 			names = append(names, name)

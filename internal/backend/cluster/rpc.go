@@ -5,132 +5,219 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
+	"net"
 	"net/http"
+	"os"
 	"sync"
+	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 )
 
 const (
-	helloPath  = "/members/hello"
-	joinPath   = "/members/join"
-	statePath  = "/members/state"
-	rosterPath = "/members/roster"
+	helloPath      = "/members/hello"
+	joinPath       = "/members/join"
+	statePath      = "/members/state"
+	membershipPath = "/members/roster"
+	announcePath   = "/members/announce"
 
-	maxAnswer = 1 << 20 // bytes
+	// callTimeout bounds a call to another member.
+	callTimeout = 3 * time.Second
+	maxJSON     = 1 << 20 // bytes
 )
 
-// joining is what a machine sends to join, and joined the answer.
-type joining struct {
-	Member ID     `json:"member"`
-	Name   string `json:"name"`
+// hello is a machine's answer to a probe.
+type hello struct {
+	Member      ID       `json:"member"`
+	Cluster     ID       `json:"cluster,omitempty"`
+	Predecessor ID       `json:"predecessor,omitempty"`
+	HasImages   bool     `json:"hasImages,omitempty"` // only reported before the machine has a cluster
+	Seeds       []string `json:"names"`
 }
 
-type joined struct {
-	Cluster ID     `json:"cluster"`
-	Roster  roster `json:"roster"`
+// joinRequest asks a cluster to add a member.
+type joinRequest struct {
+	Member   ID     `json:"member"`
+	Name     string `json:"name"`
+	Replaces ID     `json:"replaces,omitempty"` // the previous ID of a member that rejoins
 }
 
-// handle adds what other machines call.
+// joinResponse describes a cluster.
+type joinResponse struct {
+	Cluster     ID         `json:"cluster"`
+	Predecessor ID         `json:"predecessor,omitempty"`
+	Membership  membership `json:"roster"`
+}
+
+// announcement tells another machine where the sender can be reached.
+type announcement struct {
+	Name string `json:"name"`
+}
+
+func (c *Cluster) hello() hello {
+	id := c.identity()
+	return hello{Member: id.Member, Cluster: id.Cluster, Predecessor: id.Predecessor, HasImages: id.Cluster == 0 && c.hadImages, Seeds: c.seeds}
+}
+
+func (c *Cluster) describe() joinResponse {
+	id := c.identity()
+	return joinResponse{Cluster: id.Cluster, Predecessor: id.Predecessor, Membership: c.membership()}
+}
+
+// handle registers the calls that other members and commands make.
 func (c *Cluster) handle(mux *http.ServeMux) {
 	peers.Handle(mux, c)
 	handleContent(mux, c)
 	c.handleCommands(mux)
 	c.handleLocalReads(mux)
-	mux.HandleFunc("GET "+helloPath, func(w http.ResponseWriter, _ *http.Request) { reply(w, c.hello.Load()) })
-	mux.HandleFunc("GET "+statePath, func(w http.ResponseWriter, _ *http.Request) { reply(w, c.Self()) })
-	mux.HandleFunc("GET "+rosterPath, func(w http.ResponseWriter, _ *http.Request) { reply(w, joined{c.hello.Load().Cluster, c.known()}) })
-	mux.HandleFunc("POST "+joinPath, func(w http.ResponseWriter, r *http.Request) {
-		var ask joining
-		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxAnswer)).Decode(&ask); err != nil || ask.Member == 0 {
-			http.Error(w, "the request to join is damaged", http.StatusBadRequest)
+	mux.HandleFunc("GET "+helloPath, func(w http.ResponseWriter, _ *http.Request) { reply(w, c.hello()) })
+	mux.HandleFunc("GET "+membershipPath, func(w http.ResponseWriter, _ *http.Request) { reply(w, c.describe()) })
+	mux.HandleFunc("GET "+statePath, func(w http.ResponseWriter, r *http.Request) {
+		began := time.Now()
+		reply(w, stateResponse{State: c.checkSelf(r.Context()), Took: time.Since(began)})
+	})
+	mux.HandleFunc("POST "+announcePath, func(w http.ResponseWriter, r *http.Request) {
+		var a announcement
+		if readJSON(w, r, &a) {
+			c.noteAnnouncement(a.Name)
+			reply(w, struct{}{})
+		}
+	})
+	mux.HandleFunc("POST "+joinPath, c.whenReady(func(w http.ResponseWriter, r *http.Request) {
+		var j joinRequest
+		if !readJSON(w, r, &j) {
 			return
 		}
-		select {
-		case <-c.ready:
-		default:
-			http.Error(w, errStarting.Error(), http.StatusServiceUnavailable)
-			return
-		}
-		if err := c.add(r.Context(), ask.Member, ask.Name); err != nil {
+		if err := c.add(r.Context(), j); err != nil {
 			http.Error(w, err.Error(), http.StatusConflict)
 			return
 		}
-		reply(w, joined{c.hello.Load().Cluster, c.known()})
-	})
+		reply(w, c.describe())
+	}))
+}
+
+// whenReady answers 503 until the store has started.
+func (c *Cluster) whenReady(handler http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if isClosed(c.ready) {
+			handler(w, r)
+			return
+		}
+		message := errStarting.Error()
+		if awaited := c.Self().Waits; awaited != "" {
+			message += "; it waits for " + awaited
+		}
+		http.Error(w, message, http.StatusServiceUnavailable)
+	}
+}
+
+// readJSON parses the body of a request. If that fails, it answers 400 and returns false.
+func readJSON(w http.ResponseWriter, r *http.Request, v any) bool {
+	err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxJSON)).Decode(v)
+	if err != nil {
+		http.Error(w, "the request is malformed: "+err.Error(), http.StatusBadRequest)
+	}
+	return err == nil
 }
 
 func reply(w http.ResponseWriter, v any) {
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(v) // the peer sees a broken answer
+	_ = json.NewEncoder(w).Encode(v) // the caller notices a truncated response
 }
 
-// get calls the machine at an address, and parses its answer.
-func (c *Cluster) get(ctx context.Context, address, path string, body, answer any) error {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+// call calls the machine at an address as this member.
+func (c *Cluster) call(ctx context.Context, address, path string, request, response any) error {
+	_, err := callJSON(ctx, c.client, address, path, request, response)
+	return err
+}
+
+// callJSON is exchangeJSON within callTimeout.
+func callJSON(ctx context.Context, client *peers.Client, address, path string, request, response any) (peers.Greeting, error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	return callJSON(ctx, c.client, address, path, body, answer)
+	return exchangeJSON(ctx, client, address, path, request, response)
 }
 
-func callJSON(ctx context.Context, client *peers.Client, address, path string, body, answer any) error {
-	var content io.Reader
-	if body != nil {
-		b, err := json.Marshal(body)
+// exchangeJSON sends a request as a POST, or a GET if request is nil. It returns the greeting of the process
+// that has answered.
+func exchangeJSON(ctx context.Context, client *peers.Client, address, path string, request, response any) (g peers.Greeting, err error) {
+	var body io.Reader
+	if request != nil {
+		b, err := json.Marshal(request)
 		if err != nil {
-			return err
+			return g, err
 		}
-		content = bytes.NewReader(b)
+		body = bytes.NewReader(b)
 	}
-	resp, err := client.Call(ctx, address, path, content)
+	resp, err := client.Call(ctx, address, path, body)
 	if err != nil {
-		return err
+		return g, err
 	}
 	defer resp.Body.Close()
-	return json.NewDecoder(io.LimitReader(resp.Body, maxAnswer)).Decode(answer)
-}
-
-func (c *Cluster) ask(ctx context.Context, name string) (h hello, err error) {
-	return h, c.get(ctx, name, helloPath, nil, &h)
-}
-
-// askAll asks the machines with some names what they are.
-func (c *Cluster) askAll(ctx context.Context, names []string) []answer {
-	answers := make([]answer, len(names))
-	var all sync.WaitGroup
-	for i, name := range names {
-		all.Go(func() {
-			h, err := c.ask(ctx, name)
-			answers[i] = answer{name, h, err}
-		})
+	if err := json.NewDecoder(io.LimitReader(resp.Body, maxJSON)).Decode(response); err != nil {
+		return g, err
 	}
-	all.Wait()
+	return peers.GreetingOf(resp.Header)
+}
+
+// answer is the result of probing an address.
+type answer struct {
+	address string
+	hello   hello
+	process uint64
+	err     error // nil if a machine has answered
+}
+
+// probe asks the machine at an address who it is.
+func (c *Cluster) probe(ctx context.Context, address string) answer {
+	a := answer{address: address}
+	g, err := callJSON(ctx, c.prober, address, helloPath, nil, &a.hello)
+	a.process, a.err = g.Process, err
+	return a
+}
+
+// probeAll probes several addresses concurrently.
+func (c *Cluster) probeAll(ctx context.Context, addresses []string) []answer {
+	answers := make([]answer, len(addresses))
+	var probes sync.WaitGroup
+	for i, address := range addresses {
+		probes.Go(func() { answers[i] = c.probe(ctx, address) })
+	}
+	probes.Wait()
 	seen := map[ID]bool{}
 	for _, a := range answers {
 		if a.err == nil && seen[a.hello.Member] {
-			c.client.Close() // connections would outlive the correction of a name
+			c.prober.Close() // a name resolves to the wrong machine, and idle connections would outlive its correction
 		}
 		seen[a.hello.Member] = true
 	}
 	return answers
 }
 
-// join asks the machine with a name to take this one into its cluster.
-func (c *Cluster) join(ctx context.Context, through string, answers []answer) error {
-	own := ""
-	for _, a := range answers {
-		if a.err == nil && a.hello.Member == c.own.Member {
-			own = a.name
-		}
+func isForbidden(err error) bool {
+	refusal, ok := errors.AsType[*peers.ResponseError](err)
+	return ok && refusal.Status == http.StatusForbidden
+}
+
+// reason returns why a call failed, without the name of the machine.
+func reason(err error) string {
+	var refused *peers.ResponseError
+	var network *net.OpError
+	var call *os.SyscallError
+	switch {
+	case errors.As(err, &refused):
+		return refused.Reason
+	case errors.Is(err, context.DeadlineExceeded), errors.As(err, &network) && network.Timeout():
+		return "timeout"
+	case errors.As(err, &call) && network != nil && network.Addr != nil:
+		return fmt.Sprintf("%s: %v", network.Addr, call.Err)
+	case network != nil:
+		return network.Err.Error()
 	}
-	if own == "" {
-		return errors.New("none of the names leads to this machine")
+	if inner := errors.Unwrap(err); inner != nil {
+		return inner.Error()
 	}
-	var j joined
-	if err := c.get(ctx, through, joinPath, joining{c.own.Member, own}, &j); err != nil {
-		return err
-	}
-	c.setRoster(j.Roster)
-	c.log.Info("this machine joins a cluster", "through", through)
-	return c.belong(j.Cluster, false)
+	return err.Error()
 }

@@ -3,28 +3,29 @@ package cluster
 import (
 	"maps"
 	"slices"
-	"strings"
 	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
-// settingsInterval is how often the settings are looked at again.
+// settingsInterval is how often a member reads its settings again.
 const settingsInterval = 30 * time.Second
 
-// CompareSettings has the machines compare what should be the same on all: read returns its parts by
-// name, each as a digest. A client that reaches another machine would find other permissions.
+// CompareSettings makes the status report settings that differ between members, which would give a client different
+// permissions on each. The function read returns a digest for each named part of the configuration.
 func (c *Cluster) CompareSettings(read func() map[string]string) {
-	c.all.Go(func() {
+	c.tasks.Go(func() {
 		for {
 			parts := read()
 			c.settings.Store(&parts)
-			if pause(c.life, settingsInterval) != nil {
+			if sleep.For(c.ctx, settingsInterval) != nil {
 				return
 			}
 		}
 	})
 }
 
-// compareSettings names for each machine what differs from most others.
+// compareSettings sets Differs for each member whose settings are not the most common ones.
 func compareSettings(machines []State) {
 	var names []string
 	for i := range machines {
@@ -32,22 +33,18 @@ func compareSettings(machines []State) {
 	}
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
-		count, most := map[string]int{}, ""
+		votes, common := map[string]int{}, ""
 		for _, m := range machines {
 			if digest := m.Settings[name]; digest != "" {
-				if count[digest]++; count[digest] > count[most] {
-					most = digest
+				if votes[digest]++; votes[digest] > votes[common] {
+					common = digest
 				}
 			}
 		}
 		for i := range machines {
-			if m := &machines[i]; len(m.Settings) > 0 && m.Settings[name] != most {
+			if m := &machines[i]; len(m.Settings) > 0 && m.Settings[name] != common {
 				m.Differs = append(m.Differs, name)
 			}
 		}
 	}
-}
-
-func describeDifference(parts []string) string {
-	return "other " + strings.Join(parts, ", ") + " than most"
 }

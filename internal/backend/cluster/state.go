@@ -3,90 +3,296 @@ package cluster
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
 )
 
-var errAnother = errors.New("another machine answers")
+// barrierTimeout bounds the read barrier with which a member proves that it takes part. It is shorter than
+// callTimeout, so that the caller learns of a failure.
+const barrierTimeout = 2 * time.Second
 
-// State is what a machine of a cluster says of itself.
+// Role is the part that a member plays in Raft.
+type Role string
+
+// The roles of members.
+const (
+	RoleLeader  Role = "leader"
+	RoleVoter   Role = "voter"
+	RoleLearner Role = "learner"
+)
+
+// State describes one member. Members send it to each other, and cluster status prints it as JSON, so the
+// JSON names must not change.
 type State struct {
-	ID       ID        `json:"id"`
-	Name     string    `json:"name"`
-	Leads    bool      `json:"leads,omitempty"`
-	Votes    bool      `json:"votes,omitempty"`
-	Applied  uint64    `json:"applied"`
-	Time     time.Time `json:"time"`
-	Clock    string    `json:"clock,omitempty"`       // how wrong it is, if that matters
-	Complete bool      `json:"complete"`              // it has all content
-	Done     float64   `json:"done"`                  // part of the content that was compared
-	Left     float64   `json:"secondsLeft,omitempty"` // until it is complete, as far as that is known
-	Full     bool      `json:"full,omitempty"`        // its disk has refused a write
-	Secrets  int       `json:"secrets,omitempty"`     // how many it knows
-	Leaving  bool      `json:"leaving,omitempty"`
-	Waits    string    `json:"waits,omitempty"`
-	Missed   []ID      `json:"missed,omitempty"` // machines that lack something, and do not know it yet
-	Error    string    `json:"error,omitempty"`  // why it takes part in nothing
-	Failed   bool      `json:"failed,omitempty"` // it is running, but its storage has failed; see Error
+	ID    ID        `json:"id"`
+	Name  string    `json:"name"`
+	Role  Role      `json:"role,omitempty"`
+	Leads bool      `json:"leads,omitempty"`
+	Votes bool      `json:"votes,omitempty"`
+	Time  time.Time `json:"time"` // by the member's clock
 
-	ReadErrors uint64            `json:"readErrors,omitempty"` // of its disk, since the start
-	Settings   map[string]string `json:"settings,omitempty"`   // see CompareSettings
-	Differs    []string          `json:"differs,omitempty"`    // names of the settings that differ from the majority
+	// Error says why the member is out of the cluster. It is unreachable unless one of the next fields is set.
+	Error    string `json:"error,omitempty"`
+	Failed   bool   `json:"failed,omitempty"`   // it runs, but its storage has failed
+	Diverged bool   `json:"diverged,omitempty"` // its history contradicts the cluster's
+	Replaced bool   `json:"replaced,omitempty"` // a machine with another data directory answers at its address
+	Replaces ID     `json:"replaces,omitempty"` // it is rejoining, and had this ID before
+	// Waits names the machines that its start is blocked on.
+	Waits string `json:"waits,omitempty"`
+	// Isolated means that it runs, but has not been able to complete a read barrier.
+	Isolated bool `json:"isolated,omitempty"`
+	// Unreachable are the members to which it cannot send Raft messages. CannotReach has the names of those
+	// among them that take part.
+	Unreachable []ID     `json:"unreachable,omitempty"`
+	CannotReach []string `json:"cannotReach,omitempty"`
+	// QuorumRTT is the round-trip time to the nearest majority of the voters, in seconds; 0 if it is unknown.
+	QuorumRTT float64 `json:"quorumRTT,omitempty"`
+
+	Term    uint64 `json:"term,omitempty"`
+	Applied uint64 `json:"applied"` // index of the last applied log entry
+	Lag     uint64 `json:"lag"`     // entries by which it is behind the most advanced member
+
+	// Complete means that it is in sync: it takes part, and its last chunk comparison is still valid. The other
+	// fields of this group are those of replicated.Progress.
+	Complete       bool      `json:"complete"`
+	Done           float64   `json:"done"`
+	Left           float64   `json:"secondsLeft,omitempty"`
+	MissingChunks  uint64    `json:"missingChunks,omitempty"`
+	LostChunks     uint64    `json:"lostChunks,omitempty"`
+	ChunksCompared time.Time `json:"chunksCompared,omitzero"`
+	ComparedIndex  uint64    `json:"comparedIndex,omitempty"`
+	// Missed are the members that have missed a chunk from this one, and have not been told yet.
+	Missed []ID `json:"missed,omitempty"`
+
+	Full       bool   `json:"full,omitempty"`       // its disk has refused a write
+	DiskFree   int64  `json:"diskFree,omitempty"`   // bytes
+	DiskSize   int64  `json:"diskSize,omitempty"`   // bytes; 0 if it is unknown
+	ReadErrors uint64 `json:"readErrors,omitempty"` // of its disk, since the start of the process
+
+	Leaving  bool `json:"leaving,omitempty"`  // its removal was requested
+	Draining bool `json:"draining,omitempty"` // it is about to be removed, and its health check fails
+
+	Clock    string            `json:"clock,omitempty"`    // how wrong its clock is, if that exceeds maxSkew
+	Secrets  int               `json:"secrets,omitempty"`  // number of cluster secrets that it has loaded
+	Settings map[string]string `json:"settings,omitempty"` // see CompareSettings
+	Differs  []string          `json:"differs,omitempty"`  // names of the settings that differ from the majority's
 }
 
-// diskFails reports whether the machine cannot store changes, or cannot read much of what it has stored.
-func (m *State) diskFails() bool { return m.Failed || m.ReadErrors >= replicated.FailingDisk }
+// stateResponse is a State with the time that the member needed to determine it.
+type stateResponse struct {
+	State
+	Took time.Duration `json:"took"`
+}
 
-// Self returns the state of this machine, and asks nobody.
-func (c *Cluster) Self() State {
-	own := c.hello.Load().Member
-	r := c.known()
-	s := State{ID: own, Time: c.cfg.now(), Secrets: c.keys.Len()}
-	if m := r.find(own); m != nil {
-		s.Name, s.Leaving = shown(m.Name), m.Leaving
+// Compared returns when the member last finished comparing its data with the other members, or the zero time.
+func (s *State) Compared() time.Time { return s.ChunksCompared }
+
+// participates reports whether the member takes part in Raft.
+func (s *State) participates() bool { return s.Error == "" && !s.Isolated && s.Waits == "" }
+
+// diskFails reports whether the member cannot store changes, or cannot read much of what it has stored.
+func (s *State) diskFails() bool { return s.Failed || s.ReadErrors >= replicated.FailingDisk }
+
+// isLost reports whether the member can never vote again under its ID.
+func (s *State) isLost() bool { return s.Diverged || s.Replaced || s.Replaces != 0 }
+
+// isUnreachable reports whether the member does not answer, or refuses to.
+func (s *State) isUnreachable() bool { return s.Error != "" && !s.Failed && !s.isLost() }
+
+// isReliable reports whether the member could keep the cluster running while others fail.
+func (s *State) isReliable() bool {
+	return s.participates() && s.Complete && !s.Full && !s.diskFails() && len(s.CannotReach) == 0
+}
+
+// String describes the state in words.
+func (s *State) String() string {
+	parts := []string{s.condition()}
+	add := func(applies bool, format string, args ...any) {
+		if applies {
+			parts = append(parts, fmt.Sprintf(format, args...))
+		}
 	}
+	add(len(s.CannotReach) > 0, "cannot reach %s", quoteAll(s.CannotReach))
+	add(s.LostChunks > 0, "chunks without an intact copy: %d", s.LostChunks)
+	add(s.ReadErrors > 0, "disk read errors: %d", s.ReadErrors)
+	add(s.Clock != "", "refuses writes because its clock is %s", s.Clock)
+	add(len(s.Differs) > 0, "configuration differs from the majority: %s", strings.Join(s.Differs, ", "))
+	add(s.Secrets > 1, "knows two secrets")
+	add(s.Leaving && !s.Draining, "leaving")
+	add(s.Draining, "leaving within %v", drainTime)
+	return strings.Join(parts, "; ")
+}
+
+func (s *State) condition() string {
+	switch {
+	case s.Diverged:
+		return "diverged: " + s.Error
+	case s.Failed:
+		return "storage failed: " + s.Error
+	case s.isLost():
+		return s.Error
+	case s.Error != "":
+		return "unreachable: " + s.Error
+	case s.Waits != "":
+		return "waiting for " + s.Waits
+	case s.Isolated:
+		return "running, but cannot reach a quorum"
+	case s.Full:
+		return "disk full"
+	case s.Complete:
+		return "in sync"
+	case s.Left > 0:
+		return fmt.Sprintf("catching up: %.0f%% compared, about %v left", 100*s.Done, time.Duration(s.Left)*time.Second)
+	}
+	return fmt.Sprintf("catching up: %.0f%% compared", 100*s.Done)
+}
+
+// Self returns the state of this member as far as it is known without any request, so Isolated is not set.
+func (c *Cluster) Self() State {
+	own := c.identity()
+	s := State{ID: own.Member, Role: RoleLearner, Time: c.cfg.now(), Secrets: c.secrets.Len(), Replaces: own.Replaces}
 	if settings := c.settings.Load(); settings != nil {
 		s.Settings = *settings
 	}
 	c.mu.Lock()
-	s.Waits = c.waits.now
-	if c.clock != 0 {
-		s.Clock = describeSkew(c.clock) + " most others"
+	if m := c.members.find(own.Member); m != nil {
+		s.Name, s.Leaving, s.Draining = displayName(m.Name), m.Leaving, m.Draining
+	}
+	s.Waits = c.waiting.current
+	if c.clockSkew != 0 {
+		s.Clock = describeSkew(c.clockSkew)
 	}
 	c.mu.Unlock()
-	select {
-	case <-c.ready:
-	default:
-		return s
+	if isClosed(c.ready) {
+		c.addRaftState(&s)
 	}
-	status, progress := c.store.Member().Status(), c.store.Progress()
-	s.ReadErrors = c.store.ReadErrors()
-	s.Leads, s.Applied, s.Full = status.IsLeader, status.Applied, len(c.store.Full()) > 0
-	for _, id := range status.Voters {
-		s.Votes = s.Votes || id == uint64(own)
-	}
-	s.Complete, s.Done, s.Left = progress.Complete, progress.Done, progress.Left.Round(time.Second).Seconds()
-	for _, id := range c.store.Missed() {
-		s.Missed = append(s.Missed, ID(id))
-	}
-	if err := c.store.Failure(); err != nil {
-		s.Error, s.Failed, s.Complete = err.Error(), true, false
-		s.Full = s.Full || errors.Is(err, wire.ErrNoSpace)
-		s.Leads = false
+	if s.Replaces != 0 {
+		s.Error, s.Failed, s.Diverged = "rejoining: it needs a quorum of the other machines to be accepted again", false, false
+		s.Complete, s.Leads = false, false
 	}
 	return s
 }
 
-// stateOf asks a machine for its state.
-func (c *Cluster) stateOf(ctx context.Context, m member) (s State, err error) {
-	if m.ID == c.hello.Load().Member {
-		return c.Self(), nil
+// addRaftState adds what the running store knows.
+func (c *Cluster) addRaftState(s *State) {
+	status, progress := c.store.Member().Status(), c.store.Progress()
+	s.Term, s.Applied, s.Leads = status.Term, status.Applied, status.IsLeader
+	s.Votes = slices.Contains(status.Voters, uint64(s.ID))
+	s.Complete, s.Done, s.Left = progress.InSync, progress.Done, progress.Left.Round(time.Second).Seconds()
+	s.MissingChunks, s.LostChunks = progress.Missing, progress.Lost
+	s.ChunksCompared, s.ComparedIndex = progress.Compared, progress.ComparedIndex
+	s.ReadErrors, s.Full = c.store.ReadErrors(), len(c.store.Full()) > 0
+	s.QuorumRTT = c.quorumRTT(status.Voters).Seconds()
+	for _, id := range c.store.Missed() {
+		s.Missed = append(s.Missed, ID(id))
 	}
-	if err = c.get(ctx, m.Name, statePath, nil, &s); err == nil && s.ID != m.ID {
-		c.client.Close() // the name may be corrected meanwhile
-		err = errAnother
+	for _, id := range slices.Concat(status.Voters, status.Learners) {
+		if ID(id) != s.ID && c.network.Err(id) != nil {
+			s.Unreachable = append(s.Unreachable, ID(id))
+		}
 	}
-	return s, err
+	if err := c.store.Failure(); err != nil {
+		s.Error, s.Complete, s.Leads = strings.TrimPrefix(err.Error(), consensus.ErrStopped.Error()+": "), false, false
+		s.Diverged = errors.Is(err, consensus.ErrDiverged)
+		s.Failed = !s.Diverged
+		s.Full = s.Full || errors.Is(err, wire.ErrNoSpace)
+	}
+	s.setRole()
+}
+
+func (s *State) setRole() {
+	switch {
+	case s.Leads:
+		s.Role = RoleLeader
+	case s.Votes:
+		s.Role = RoleVoter
+	default:
+		s.Role = RoleLearner
+	}
+}
+
+// checkSelf returns the state of this member after a read barrier. The barrier succeeds only if messages pass to
+// and from a leader that has a quorum, and if this member applies the log.
+func (c *Cluster) checkSelf(ctx context.Context) State {
+	isolated := true
+	if isClosed(c.ready) && c.store.Member().Leaderless() < callTimeout {
+		ctx, cancel := context.WithTimeout(ctx, barrierTimeout)
+		defer cancel()
+		isolated = c.store.Member().ReadBarrier(ctx) != nil
+	}
+	s := c.Self()
+	if isolated && s.Error == "" {
+		s.Isolated, s.Complete, s.Leads = true, false, false
+	}
+	for _, disk := range c.node.Stores() {
+		if disk.Group == c.cfg.Group && disk.Open {
+			s.DiskFree, s.DiskSize = disk.FreeBytes, disk.DiskBytes
+		}
+	}
+	return s
+}
+
+// survey asks all members for their state concurrently.
+func (c *Cluster) survey(ctx context.Context, ms *membership) map[ID]*State {
+	states := make(map[ID]*State, len(ms.Members))
+	var calls sync.WaitGroup
+	for _, m := range ms.Members {
+		s := new(State)
+		states[m.ID] = s
+		calls.Go(func() {
+			*s = c.stateOf(ctx, m.ID)
+			s.ID, s.Name, s.Leaving, s.Draining = m.ID, displayName(m.Name), m.Leaving, m.Draining
+		})
+	}
+	calls.Wait()
+	return states
+}
+
+// stateOf asks a member for its state. A failure is reported in the state.
+func (c *Cluster) stateOf(ctx context.Context, id ID) State {
+	if own := c.identity(); id == own.Member || id == own.Replaces {
+		return c.checkSelf(ctx)
+	}
+	c.mu.Lock()
+	address := c.addressOf(id)
+	c.mu.Unlock()
+	var r stateResponse
+	began := time.Now()
+	err := c.call(ctx, address, statePath, nil, &r)
+	switch {
+	case err != nil:
+		return State{Error: reason(err)}
+	case r.ID != id && r.Replaces != id:
+		c.client.Close() // the name may resolve to the right machine by the next call
+		// Another member that answers there has merely moved, and this one may have moved too.
+		if ms := c.membership(); ms.find(r.ID) != nil && ms.find(r.ID).Name != address {
+			return State{Error: "another member answers at its address"}
+		}
+		return State{Error: "replaced: a machine with another data directory answers at its address", Replaced: true}
+	case r.Role == "":
+		// An older version runs no read barrier. It takes part if it keeps up with the log.
+		if r.Isolated = r.Error == "" && r.Applied < c.appliedEarlier(); r.Isolated {
+			r.Complete = false
+		}
+	default:
+		c.noteLatency(id, time.Since(began)-r.Took)
+	}
+	return r.State
+}
+
+// appliedEarlier returns the index that this member had applied in its last status, about watchInterval ago.
+func (c *Cluster) appliedEarlier() uint64 {
+	if s := c.Watched(); s != nil {
+		if own := s.find(c.identity().Member); own != nil {
+			return own.Applied
+		}
+	}
+	return 0
 }

@@ -5,216 +5,168 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
-	"os"
 	"slices"
 	"strings"
-	"sync"
-	"time"
-
-	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 )
 
-// Status is what a machine knows of its cluster.
+// Status is one member's view of the whole cluster.
 type Status struct {
 	Cluster  ID      `json:"cluster"`
 	Formed   bool    `json:"formed"`
 	Machines []State `json:"machines"`
-	// Removed means that this machine does not belong to the cluster any more.
+	// Self is the member that made this status.
+	Self ID `json:"self,omitempty"`
+	// Removed means that the other members have removed that member, and Clone that they refuse it as a clone.
 	Removed bool `json:"removed,omitempty"`
-	// MayFail is how many more machines may fail before the cluster stops; negative: it has stopped.
-	// It does not count machines that are full, are still copying, or have a failing disk.
+	Clone   bool `json:"clone,omitempty"`
+	// Predecessors are the running machines of the cluster from which this one was recovered. Successors are
+	// those of a cluster that was recovered from this one. Either means that two registries have one name.
+	Predecessors []string `json:"predecessors,omitempty"`
+	Successors   []string `json:"successors,omitempty"`
+	// MayFail is the number of further failures that the cluster tolerates. It is negative without a quorum.
 	MayFail int `json:"mayFail"`
+	// Next is what the operator should do next.
+	Next Step `json:"next"`
 }
 
-// Status asks all machines for their state.
+// Status asks all members for their state.
 func (c *Cluster) Status(ctx context.Context) Status {
-	r := c.known()
-	s := Status{Cluster: c.hello.Load().Cluster, Formed: r.Formed, Machines: make([]State, len(r.Members))}
-	if len(r.Members) == 0 {
+	ms, own := c.membership(), c.identity()
+	s := Status{Cluster: own.Cluster, Self: cmp.Or(own.Replaces, own.Member), Formed: ms.Formed}
+	for _, state := range c.survey(ctx, &ms) {
+		s.Machines = append(s.Machines, *state)
+	}
+	if len(s.Machines) == 0 {
 		s.Machines = []State{c.Self()}
-		return s
 	}
-	var all sync.WaitGroup
-	for i, m := range r.Members {
-		all.Go(func() {
-			st, err := c.stateOf(ctx, m)
-			if err != nil {
-				st = State{ID: m.ID, Error: reason(err)}
-			}
-			st.Name, st.Leaving = shown(m.Name), m.Leaving
-			s.Machines[i] = st
-		})
-	}
-	all.Wait()
-	s.count(c.store.Member().Status().Voters)
-	compareSettings(s.Machines)
-	slices.SortFunc(s.Machines, func(a, b State) int { return strings.Compare(a.Name, b.Name) })
+	c.mu.Lock()
+	s.Predecessors, s.Successors = c.found.predecessors, c.found.successors
+	c.mu.Unlock()
+	raft := c.store.Member().Status()
+	s.evaluate(raft.Voters, raft.Outgoing)
 	return s
 }
 
-// count finds out from the states of the machines how many may fail.
-func (s *Status) count(voters []uint64) {
+// evaluate derives everything else from the states that the members have reported.
+func (s *Status) evaluate(voters, outgoing []uint64) {
+	slices.SortFunc(s.Machines, func(a, b State) int { return cmp.Or(strings.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
 	var missed []ID
+	var newest uint64
 	for _, m := range s.Machines {
 		missed = append(missed, m.Missed...)
+		if m.participates() {
+			newest = max(newest, m.Applied)
+		}
+		s.Removed = s.Removed || strings.HasPrefix(m.Error, removedReason)
+		s.Clone = s.Clone || m.Error == errClone.Error()
 	}
-	alive, sound := 0, 0
 	for i := range s.Machines {
 		m := &s.Machines[i]
 		m.Votes = slices.Contains(voters, uint64(m.ID))
-		if m.Complete && slices.Contains(missed, m.ID) { // it is about to hear of it
+		m.setRole()
+		if m.Error == "" {
+			m.Lag = newest - min(newest, m.Applied)
+		}
+		if m.Complete && slices.Contains(missed, m.ID) { // it is about to be told
 			m.Complete, m.Done = false, 0
 		}
-		if m.Votes && m.Error == "" {
-			alive++
-			if m.Complete && !m.Full && !m.diskFails() {
-				sound++
+		for _, id := range m.Unreachable {
+			if other := s.find(id); other != nil && other.participates() && slices.Contains(voters, uint64(id)) {
+				m.CannotReach = append(m.CannotReach, other.Name)
 			}
 		}
-		s.Removed = s.Removed || m.Error == errRemoved.Error()
 	}
-	majority := len(voters)/2 + 1
-	s.MayFail = min(alive-majority, max(sound-majority, 0))
+	compareSettings(s.Machines)
+	s.MayFail = s.tolerance(voters)
+	if len(outgoing) > 0 {
+		s.MayFail = min(s.MayFail, s.tolerance(outgoing))
+	}
+	s.Next = s.nextStep()
 }
 
-// String says what the machine does.
-func (m *State) String() string {
-	state := "complete"
-	switch {
-	case m.Failed:
-		state = "its storage has failed: " + m.Error
-	case m.Error != "":
-		state = "away: " + m.Error
-	case m.Waits != "":
-		state = "waits for " + m.Waits
-	case m.Full:
-		state = "its disk is full"
-	case !m.Complete:
-		state = fmt.Sprintf("is copying: %.0f %% compared", 100*m.Done)
-		if m.Left > 0 {
-			state += fmt.Sprintf(", about %v left", time.Duration(m.Left)*time.Second)
-		}
-	case m.Leads:
-		state = "complete, leads"
-	}
-	if m.ReadErrors > 0 {
-		state += fmt.Sprintf("; read errors of its disk: %d", m.ReadErrors)
-	}
-	if m.Clock != "" {
-		state += "; takes no changes, since its clock is " + m.Clock
-	}
-	if len(m.Differs) > 0 {
-		state += "; has " + describeDifference(m.Differs)
-	}
-	if m.Secrets > 1 {
-		state += "; knows two secrets"
-	}
-	if m.Leaving {
-		state += "; leaves once the others are complete, and load balancers have had 30s to notice"
-	}
-	return state
-}
-
-// Advice says in a line which machines may fail, and what to do next.
-func (s *Status) Advice() string {
-	var away, failed, full, copying, copies []string
+// tolerance returns how many more of the voters can fail, whichever they are. Any majority of reliable voters can
+// elect a leader, because they all reach each other.
+func (s *Status) tolerance(voters []uint64) int {
+	running, reliable := 0, 0
 	for _, m := range s.Machines {
-		switch {
-		case m.Leaving:
-		case m.Full:
-			full = append(full, m.Name)
-		case m.diskFails():
-			failed = append(failed, m.Name)
-		case m.Error != "":
-			away = append(away, m.Name)
-		case !m.Complete:
-			copying = append(copying, m.Name)
-		case !m.Votes:
-			copies = append(copies, m.Name)
+		if slices.Contains(voters, uint64(m.ID)) && m.participates() {
+			running++
+			if m.isReliable() {
+				reliable++
+			}
 		}
 	}
-	if s.Removed {
-		return "This machine was removed from the cluster: switch it off, or start it with an empty data directory to join as a new one."
+	quorum := len(voters)/2 + 1
+	return min(running-quorum, max(reliable-quorum, 0))
+}
+
+// IsSplit reports whether a recovered cluster and its predecessor are both running.
+func (s *Status) IsSplit() bool { return len(s.Predecessors)+len(s.Successors) > 0 }
+
+// find returns the state of a member, or nil.
+func (s *Status) find(id ID) *State {
+	if i := slices.IndexFunc(s.Machines, func(m State) bool { return m.ID == id }); i >= 0 {
+		return &s.Machines[i]
 	}
-	if !s.Formed {
-		return "The cluster takes no requests before all machines of the list have joined: start the others with the same command."
-	}
-	if s.MayFail < 0 && (len(away) > 0 || len(failed)+len(full) == 0) {
-		return fmt.Sprintf("Too few machines answer, so nothing can be pushed or pulled here: start %s, or check the network to them. If they are lost for good, see elliptics-registry cluster recover --help.", cmp.Or(list(away), "the others"))
-	}
-	may := fmt.Sprintf("Any %d machines may fail.", s.MayFail)
-	switch {
-	case s.MayFail < 0:
-		may = "Nothing can be pushed or pulled."
-	case s.MayFail == 1:
-		may = "Any one machine may fail."
-	case s.MayFail == 0 && len(copies) > 0 && len(away)+len(failed) == 0:
-		may = fmt.Sprintf("Only the copy on %s may fail. With three machines, any one may.", list(copies))
-	case s.MayFail == 0:
-		may = "None may fail now."
-	}
-	switch {
-	case len(away) > 0:
-		return fmt.Sprintf("%s Start %s again. If it is lost, run the same command on an empty machine with its name, or remove it: elliptics-registry cluster remove %s.", may, list(away), away[0])
-	case len(failed) > 0:
-		return fmt.Sprintf("%s Repair the disk of %s, then restart the registry there.", may, list(failed))
-	case len(full) > 0 && s.MayFail < 0: // deletions need a majority
-		return fmt.Sprintf("%s Make room on %s: enlarge the disk, or remove other files from it.", may, list(full))
-	case len(full) > 0:
-		return fmt.Sprintf("%s Make room on %s: enlarge the disk, or delete images and run garbage-collect --now.", may, list(full))
-	case len(copying) > 0 && s.MayFail == 0:
-		have := "has"
-		if len(copying) > 1 {
-			have = "have"
+	return nil
+}
+
+// names returns the names of the members for which match is true.
+func (s *Status) names(match func(*State) bool) (names []string) {
+	for i := range s.Machines {
+		if match(&s.Machines[i]) {
+			names = append(names, s.Machines[i].Name)
 		}
-		return fmt.Sprintf("%s Wait until %s %s copied everything.", may, list(copying), have)
-	case len(s.Machines) == 1:
-		return "None may fail: there is one machine. Run the same command on others, and they join."
 	}
-	return may
+	return names
 }
 
-// shown is a name as people give it: without the default port.
-func shown(name string) string {
-	if host, port, err := net.SplitHostPort(name); err == nil && port == DefaultPort {
-		return host
-	}
-	return name
-}
-
-// list returns "one, two and three".
-func list(names []string) string {
-	var b strings.Builder
-	for i, name := range names {
-		switch {
-		case i > 0 && i == len(names)-1:
-			b.WriteString(" and ")
-		case i > 0:
-			b.WriteString(", ")
+// lookup returns the member that an operator means by an address, a host name, a short host name, or an ID.
+// Of several members with the same name, prefer selects one.
+func (s *Status) lookup(name string, prefer func(*State) bool) (*State, error) {
+	var exact, partial []*State
+	for i := range s.Machines {
+		switch m := &s.Machines[i]; {
+		case m.ID.String() == name, strings.EqualFold(m.Name, displayName(name)):
+			exact = append(exact, m)
+		case isNamed(m.Name, name):
+			partial = append(partial, m)
 		}
-		b.WriteString(shown(name))
 	}
-	return b.String()
+	found := exact
+	if len(found) == 0 {
+		found = partial
+	}
+	if len(found) > 1 && !slices.ContainsFunc(found, func(m *State) bool { return m.Name != found[0].Name }) {
+		if preferred := slices.DeleteFunc(slices.Clone(found), func(m *State) bool { return !prefer(m) }); len(preferred) > 0 {
+			found = preferred
+		}
+	}
+	switch len(found) {
+	case 0:
+		return nil, fmt.Errorf("the cluster has no machine named %q; see cluster status", name)
+	case 1:
+		return found[0], nil
+	}
+	return nil, fmt.Errorf("%q matches several machines; give the full name, or the ID that cluster status --json shows", name)
 }
 
-// reason returns why a machine could not be asked, without its name.
-func reason(err error) string {
-	var refused *peers.ResponseError
-	var network *net.OpError
-	var call *os.SyscallError
-	switch {
-	case errors.As(err, &refused):
-		return refused.Reason
-	case errors.Is(err, context.DeadlineExceeded), errors.As(err, &network) && network.Timeout():
-		return "does not answer"
-	case errors.As(err, &call) && network != nil && network.Addr != nil:
-		return fmt.Sprintf("%s: %v", network.Addr, call.Err)
-	case network != nil:
-		return network.Err.Error()
+// ErrNotYet is wrapped by those errors of CheckStop that waiting can resolve.
+var ErrNotYet = errors.New("not safe to stop")
+
+// CheckStop returns nil if the cluster keeps its quorum and all images while the machine with a name is stopped.
+func (s *Status) CheckStop(name string) error {
+	m, err := s.lookup(name, func(m *State) bool { return !m.Leaving })
+	if err != nil {
+		return err
 	}
-	if inner := errors.Unwrap(err); inner != nil {
-		return inner.Error()
+	if m.Votes && len(s.Machines) < 3 {
+		return fmt.Errorf("%s is the only voter, so stopping it always interrupts the cluster; add machines until there are three", quote(m.Name))
 	}
-	return err.Error()
+	voters := s.names(func(o *State) bool { return o.Votes })
+	remaining := s.names(func(o *State) bool { return o.Votes && o != m && o.isReliable() })
+	if !s.Formed || s.MayFail < 0 || len(remaining) <= len(voters)/2 {
+		return fmt.Errorf("%s is %w: %s", quote(m.Name), ErrNotYet, s.Advice())
+	}
+	return nil
 }

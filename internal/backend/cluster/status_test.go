@@ -1,96 +1,123 @@
 package cluster
 
 import (
+	"fmt"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
 
-func TestAdvice(t *testing.T) {
-	up := func(name string, votes bool) State { return State{Name: name, Votes: votes, Complete: true} }
-	away := func(name string) State { return State{Name: name, Votes: true, Error: "does not answer"} }
-	failed := func(name string, full bool) State {
-		return State{Name: name, Votes: true, Error: "cannot write", Failed: true, Full: full}
-	}
-	copying := func(name string) State { return State{Name: name, Done: 0.5} }
-	for want, s := range map[string]Status{
-		"The cluster takes no requests before all machines of the list have joined: start the others with the same command.": {Machines: []State{up("one", true)}},
-
-		"None may fail: there is one machine. Run the same command on others, and they join.":                           {Formed: true, Machines: []State{up("one", true)}},
-		"Only the copy on two may fail. With three machines, any one may.":                                              {Formed: true, Machines: []State{up("one", true), up("two", false)}},
-		"None may fail now. Wait until two and three have copied everything.":                                           {Formed: true, Machines: []State{up("one", true), copying("two"), copying("three")}},
-		"None may fail now. Make room on two: enlarge the disk, or delete images and run garbage-collect --now.":        {Formed: true, Machines: []State{up("one", true), {Name: "two", Votes: true, Full: true}, up("three", true)}},
-		"None may fail now. Repair the disk of two, then restart the registry there.":                                   {Formed: true, Machines: []State{up("one", true), failed("two", false), up("three", true)}},
-		"Nothing can be pushed or pulled. Make room on two and three: enlarge the disk, or remove other files from it.": {Formed: true, MayFail: -1, Machines: []State{up("one", true), failed("two", true), failed("three", true)}},
-
-		"Any one machine may fail.": {Formed: true, MayFail: 1, Machines: []State{up("one", true), up("two", true), up("three", true)}},
-		"Any 2 machines may fail.":  {Formed: true, MayFail: 2, Machines: make([]State, 5)},
-		"None may fail now. Start three again. If it is lost, run the same command on an empty machine with its name, or remove it: elliptics-registry cluster remove three.":                            {Formed: true, Machines: []State{up("one", true), up("two", true), away("three")}},
-		"Too few machines answer, so nothing can be pushed or pulled here: start two and three, or check the network to them. If they are lost for good, see elliptics-registry cluster recover --help.": {Formed: true, MayFail: -1, Machines: []State{up("one", true), away("two"), away("three")}},
-	} {
-		for i := range s.Machines {
-			if s.Machines[i].Name == "" {
-				s.Machines[i] = up("x", true)
-			}
+// statusOf evaluates the states of the machines reg1, reg2, and so on. The first ones are the voters.
+func statusOf(voters int, states ...State) *Status {
+	s := &Status{Formed: true, Self: 1, Machines: states}
+	var ids []uint64
+	for i := range states {
+		states[i].ID, states[i].Name = ID(i+1), fmt.Sprint("reg", i+1)
+		if i < voters {
+			ids = append(ids, uint64(i+1))
 		}
-		require.Equal(t, want, s.Advice())
 	}
+	s.evaluate(ids, nil)
+	return s
 }
 
-// Only machines that could take over count.
-func TestMayFail(t *testing.T) {
-	for name, c := range map[string]struct {
-		two, three State
-		want       int
+var (
+	inSync      = State{Complete: true}
+	unreachable = State{Error: "timeout"}
+	isolated    = State{Isolated: true}
+	replaced    = State{Error: "replaced", Replaced: true}
+)
+
+func TestToleranceAndNextStep(t *testing.T) {
+	for name, test := range map[string]struct {
+		status  *Status
+		mayFail int
+		action  Action
+		machine string
 	}{
-		"all are complete":          {State{Complete: true}, State{Complete: true}, 1},
-		"one is full":               {State{Complete: true}, State{Complete: true, Full: true}, 0},
-		"one has a few bad sectors": {State{Complete: true}, State{Complete: true, ReadErrors: 3}, 1},
-		"one has a failing disk":    {State{Complete: true}, State{Complete: true, ReadErrors: 500}, 0},
-		"one is copying":            {State{Complete: true}, State{}, 0},
-		"one has missed content":    {State{Complete: true, Missed: []ID{3}}, State{Complete: true}, 0},
-		"two are copying":           {State{}, State{}, 0},
-		"one is away, one copying":  {State{Error: "away"}, State{}, 0},
-		"two are away":              {State{Error: "away"}, State{Error: "away"}, -1},
+		"one machine":          {statusOf(1, inSync), 0, ActionNone, ""},
+		"two machines":         {statusOf(1, inSync, inSync), 0, ActionNone, ""},
+		"three machines":       {statusOf(3, inSync, inSync, inSync), 1, ActionNone, ""},
+		"five machines":        {statusOf(5, inSync, inSync, inSync, inSync, inSync), 2, ActionNone, ""},
+		"before the promotion": {statusOf(1, inSync, inSync, inSync), 0, ActionWait, ""},
+		"unreachable":          {statusOf(3, inSync, inSync, unreachable), 0, ActionStart, "reg3"},
+		"no quorum":            {statusOf(3, isolated, unreachable, unreachable), -2, ActionStart, "reg2"},
+		"answers, but is out":  {statusOf(3, inSync, inSync, isolated), 0, ActionCheckNetwork, "reg3"},
+		"broken link":          {statusOf(3, inSync, State{Complete: true, Unreachable: []ID{3}}, inSync), 0, ActionCheckNetwork, "reg2"},
+		"catching up":          {statusOf(3, inSync, State{}, State{}), 0, ActionWait, "reg2"},
+		"missed a chunk":       {statusOf(3, inSync, State{Complete: true, Missed: []ID{3}}, inSync), 0, ActionWait, "reg3"},
+		"full":                 {statusOf(3, inSync, inSync, State{Complete: true, Full: true}), 0, ActionFreeSpace, "reg3"},
+		"a few bad sectors":    {statusOf(3, inSync, inSync, State{Complete: true, ReadErrors: 3}), 1, ActionNone, ""},
+		"failing disk":         {statusOf(3, inSync, inSync, State{Complete: true, ReadErrors: 500}), 0, ActionRepairDisk, "reg3"},
+		"diverged":             {statusOf(3, inSync, inSync, State{Error: "x", Diverged: true}), 0, ActionRejoin, "reg3"},
+		"lost and leaving":     {statusOf(3, inSync, inSync, State{Error: "timeout", Leaving: true}), 0, ActionWait, "reg3"},
+		"two disks replaced":   {statusOf(3, replaced, isolated, replaced), -2, ActionRecover, "reg2"},
+		"voter of two lost":    {statusOf(1, replaced, isolated), -1, ActionRecover, "reg2"},
+		"two rolled back":      {statusOf(3, State{Error: "x", Replaces: 1}, State{Error: "x", Replaces: 2}, isolated), -2, ActionRecover, "reg3"},
+		"best copy is off":     {statusOf(3, State{Error: "x", Replaces: 1}, replaced, unreachable), -2, ActionStart, "reg3"},
 	} {
-		c.two.ID, c.three.ID = 2, 3
-		s := Status{Machines: []State{{ID: 1, Complete: true}, c.two, c.three}}
-		s.count([]uint64{1, 2, 3})
-		require.Equal(t, c.want, s.MayFail, name)
+		require.Equal(t, test.mayFail, test.status.MayFail, name)
+		require.Equal(t, test.action, test.status.Next.Action, name)
+		require.Equal(t, test.machine, test.status.Next.Machine, name)
 	}
 }
 
-func TestAddresses(t *testing.T) {
-	names, err := addresses([]string{"two", " one ", "10.0.0.1:5011", "fe80::1", "[::1]:5010", "one:5010"})
-	require.NoError(t, err)
-	require.Equal(t, []string{"10.0.0.1:5011", "[::1]:5010", "[fe80::1]:5010", "one:5010", "two:5010"}, names)
-	require.Equal(t, "10.0.0.1:5011, ::1, fe80::1, one and two", list(names))
-	for _, wrong := range []string{"", "one two", "https://one", "one:port", "one:5010:2", "me@one", ":5010", "one:70000"} {
-		_, err := addresses([]string{wrong})
-		require.ErrorContains(t, err, "is no machine of a cluster", wrong)
-	}
-}
-
-func TestCompareSettings(t *testing.T) {
-	machines := []State{
-		{Settings: map[string]string{"users": "a", "policy": "1"}}, {Settings: map[string]string{"users": "b", "policy": "1"}},
-		{Settings: map[string]string{"users": "a", "policy": "1"}}, {Error: "does not answer"},
-	}
-	compareSettings(machines)
-	require.Equal(t, []string{"users"}, machines[1].Differs)
-	require.Equal(t, "is copying: 0 % compared; has other users than most", machines[1].String())
-	for _, i := range []int{0, 2, 3} {
-		require.Empty(t, machines[i].Differs)
-	}
+func TestAdvice(t *testing.T) {
+	require.Equal(t, "Any one machine can fail without an outage.", statusOf(3, inSync, inSync, inSync).Advice())
+	require.Equal(t, `The cluster survives the loss of "reg2", but not of "reg1". With three machines, it survives the loss of any one.`, statusOf(1, inSync, inSync).Advice())
+	require.Equal(t, `One more failure can stop the cluster. Restart "reg3", or check the network. If a machine is gone permanently, start a replacement `+
+		`with the same name and an empty data directory, or run elliptics-registry cluster remove reg3.`, statusOf(3, inSync, inSync, unreachable).Advice())
 }
 
 // A failing disk may hold the only copy, so the advice must not be to empty it.
 func TestAdviceKeepsTheOnlyCopy(t *testing.T) {
 	for _, m := range []State{{Error: "the disk does not answer", Failed: true}, {Complete: true, ReadErrors: 500}} {
-		m.ID, m.Name = 1, "one"
-		s := Status{Formed: true, Machines: []State{m}}
-		s.count([]uint64{1})
-		require.Contains(t, s.Advice(), "Repair the disk of one")
-		require.NotContains(t, s.Advice(), "empty")
+		advice := statusOf(1, m).Advice()
+		require.Contains(t, advice, `Repair the disk of "reg1"`)
+		require.NotContains(t, advice, "empty")
+	}
+}
+
+func TestCheckStop(t *testing.T) {
+	require.NoError(t, statusOf(3, inSync, inSync, inSync).CheckStop("reg1"))
+	require.NoError(t, statusOf(3, inSync, inSync, unreachable).CheckStop("reg3"))
+	require.NoError(t, statusOf(1, inSync, inSync).CheckStop("reg2"))
+	require.NoError(t, statusOf(5, inSync, inSync, inSync, inSync, unreachable).CheckStop("reg1"))
+	require.ErrorIs(t, statusOf(3, inSync, inSync, unreachable).CheckStop("reg1"), ErrNotYet)
+	require.ErrorIs(t, statusOf(3, inSync, inSync, State{}).CheckStop("reg1"), ErrNotYet)
+	require.ErrorIs(t, statusOf(1, inSync, State{}, State{}).CheckStop("reg1"), ErrNotYet)
+	for name, want := range map[string]string{"reg1": "is the only voter", "reg9": "no machine named"} {
+		err := statusOf(1, inSync, inSync).CheckStop(name)
+		require.ErrorContains(t, err, want)
+		require.NotErrorIs(t, err, ErrNotYet, "waiting would not help")
+	}
+}
+
+// A member that answers status requests but cannot connect to anybody does not count.
+func TestMemberWithoutOutgoingConnectionsDoesNotCount(t *testing.T) {
+	simulate(t, 3, func(t *testing.T, s *site) {
+		s.form(s.names...)
+		leader, mute := s.withRole(RoleLeader)[0], s.withRole(RoleVoter)[0]
+		s.net.change(func() {
+			for _, to := range hosts(without(s.names, mute)) {
+				s.net.cut[link{displayName(mute), to}] = true
+			}
+		})
+		time.Sleep(time.Second)
+		status := s.at(leader).Status(t.Context())
+		require.Zero(t, status.MayFail, describe(&status))
+		require.Equal(t, Step{ActionCheckNetwork, displayName(mute), status.Next.Text}, status.Next)
+	})
+}
+
+func TestCompareSettings(t *testing.T) {
+	with := func(users string) State {
+		return State{Complete: true, Settings: map[string]string{"users": users, "policy": "1"}}
+	}
+	s := statusOf(3, with("a"), with("b"), with("a"), unreachable)
+	require.Equal(t, "in sync; configuration differs from the majority: users", s.Machines[1].String())
+	for _, i := range []int{0, 2, 3} {
+		require.Empty(t, s.Machines[i].Differs)
 	}
 }

@@ -2,89 +2,84 @@ package cluster
 
 import (
 	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
-const (
-	// watchInterval is how often a machine asks the others how they are.
-	watchInterval = 2 * time.Second
-	// sayAfter is how long the start waits for others before it says so, and sayAgain before it does again.
-	sayAfter = 2 * time.Second
-	sayAgain = 30 * time.Second
-)
+// watchInterval is how often a member asks all members for their state.
+const watchInterval = 2 * time.Second
 
-// waits says for whom the start waits.
-type waits struct {
-	now, logged string
-	next        time.Time
-}
-
-// await notes for whom the start waits. The log gets a line when that has taken a moment, and when it has changed.
-func (c *Cluster) await(what string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	w := &c.waits
-	if w.now = what; what == "" || time.Now().Before(w.next) {
-		return
-	}
-	w.next = time.Now().Add(sayAgain)
-	if c.cfg.Waits != nil {
-		c.cfg.Waits()
-	}
-	if what != w.logged {
-		w.logged = what
-		c.log.Warn("the registry waits for other machines of its cluster", "for", what)
-	}
-}
-
-// Watched returns the status of some seconds ago, and asks nobody; nil: it is not known yet.
+// Watched returns a status that is a few seconds old, without any request. It returns nil before the first one.
 func (c *Cluster) Watched() *Status { return c.watched.Load() }
 
-// watch asks the others now and then, and logs what has changed.
+// watch keeps Watched current, and reacts to changes.
 func (c *Cluster) watch() {
-	for old := (*Status)(nil); ; {
-		c.store.RetryRefused(c.life)
-		now := c.Status(c.life)
-		if c.life.Err() != nil {
+	for old := new(Status); ; {
+		c.store.RetryRefused(c.ctx)
+		requested := c.cfg.now()
+		now := c.Status(c.ctx)
+		if c.ctx.Err() != nil {
 			return
 		}
 		c.watched.Store(&now)
+		c.checkClock(&now, requested)
 		c.logChanges(old, &now)
+		if reachabilityChanged(old, &now) {
+			c.store.Backfill()
+		}
 		old = &now
-		if pause(c.life, watchInterval) != nil {
+		if sleep.For(c.ctx, watchInterval) != nil {
 			return
 		}
 	}
 }
 
-func (c *Cluster) logChanges(old, now *Status) {
-	before := map[ID]State{}
-	if old != nil {
-		for _, m := range old.Machines {
-			before[m.ID] = m
+// reachabilityChanged reports whether a member has become unreachable or has returned. Only the writer of a chunk
+// knows which members missed it, and that knowledge is lost with the writer. A member that returns may have chunks
+// that the last comparison could not see.
+func reachabilityChanged(old, now *Status) bool {
+	for _, m := range now.Machines {
+		if was := old.find(m.ID); was != nil && (was.Error == "") != (m.Error == "") {
+			return true
 		}
 	}
-	if now.Removed {
-		if old == nil || !old.Removed {
+	return false
+}
+
+func (c *Cluster) logChanges(old, now *Status) {
+	if now.Removed || now.Clone {
+		if !old.Removed && !old.Clone {
 			c.log.Error(now.Advice())
 		}
 		return
 	}
+	if now.IsSplit() && !old.IsSplit() {
+		c.log.Error("the cluster is split into two registries", "next", now.Next.Text)
+	}
 	for _, m := range now.Machines {
-		was, known := before[m.ID]
+		was := old.find(m.ID)
+		known := was != nil
+		if !known {
+			was = new(State)
+		}
 		switch {
 		case m.Leaving:
+		case m.Diverged && !was.Diverged:
+			c.log.Error("a machine has diverged from the cluster", "name", m.Name, "error", m.Error, "next", now.Advice())
 		case m.diskFails() && !m.Full && !was.diskFails():
-			c.log.Error("the disk of a machine of the cluster is failing", "name", m.Name, "state", m.String(), "then", now.Advice())
-		case m.Error != "" && !m.Failed && (was.Error == "" || was.Failed):
-			c.log.Warn("a machine of the cluster is away", "name", m.Name, "error", m.Error, "then", now.Advice())
+			c.log.Error("the disk of a machine of the cluster is failing", "name", m.Name, "state", m.String(), "next", now.Advice())
+		case m.isUnreachable() && !was.isUnreachable():
+			c.log.Warn("a machine of the cluster is unreachable", "name", m.Name, "error", m.Error, "next", now.Advice())
 		case m.Error == "" && was.Error != "":
-			c.log.Warn("a machine of the cluster is back", "name", m.Name, "then", now.Advice())
+			c.log.Warn("a machine of the cluster is back", "name", m.Name, "next", now.Advice())
+		case m.Isolated && !was.Isolated && known:
+			c.log.Warn("a machine of the cluster cannot reach a quorum", "name", m.Name, "next", now.Advice())
 		case m.Full && !was.Full:
-			c.log.Warn("the disk of a machine of the cluster is full", "name", m.Name, "then", now.Advice())
+			c.log.Warn("the disk of a machine of the cluster is full", "name", m.Name, "next", now.Advice())
 		case len(m.Differs) > 0 && len(was.Differs) == 0:
-			c.log.Warn("the configurations of the cluster differ, so clients find other users or rules at each machine", "name", m.Name, "differs", m.Differs)
+			c.log.Warn("the configurations of the machines differ, so clients get different permissions on each", "name", m.Name, "differs", m.Differs)
 		case known && m.Complete && !was.Complete:
-			c.log.Info("a machine of the cluster has copied everything", "name", m.Name, "then", now.Advice())
+			c.log.Info("a machine of the cluster is in sync", "name", m.Name, "next", now.Advice())
 		}
 	}
 }

@@ -54,12 +54,6 @@ var (
 	nodeDuration = desc("node_request_duration_seconds", "Duration of answered requests to a node.", "node")
 	nodesUnshown = desc("nodes_unshown", "Nodes without separate series, because there are too many.")
 
-	clusterMachines = desc("cluster_machines", "Machines of the cluster.")
-	clusterUp       = desc("cluster_machines_up", "Machines of the cluster that answer.")
-	clusterComplete = desc("cluster_machines_complete", "Machines of the cluster that answer and have everything.")
-	clusterVotes    = desc("cluster_votes", "Machines of the cluster with a vote, of which a majority must answer.")
-	clusterMayFail  = desc("cluster_may_fail", "How many more machines may fail before the cluster stops; negative: it has stopped.")
-
 	groupsDesc    = desc("groups", "Configured groups, each with a replica.")
 	missingGroups = desc("groups_missing", "Configured groups without a reachable node.")
 	needDesc      = desc("groups_needed", "Groups that must reply to a storage request.")
@@ -122,11 +116,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	}
 	if c.s.Cluster != nil {
 		if s, known := c.s.Cluster(); known {
-			ch <- gauge(clusterMachines, float64(s.Machines))
-			ch <- gauge(clusterUp, float64(s.Up))
-			ch <- gauge(clusterComplete, float64(s.Complete))
-			ch <- gauge(clusterVotes, float64(s.Votes))
-			ch <- gauge(clusterMayFail, float64(s.MayFail))
+			collectCluster(ch, s)
 		}
 	}
 	if c.s.Nodes != nil {

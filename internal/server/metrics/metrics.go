@@ -41,10 +41,16 @@ type Health struct {
 	Groups          []GroupHealth
 }
 
-// Cluster is what cluster status says.
+// Cluster is the status of a cluster, as one member sees it.
 type Cluster struct {
-	Machines, Votes, Up, Complete int
-	MayFail                       int // more machines
+	Machines, Votes, Up, Complete, Diverged int
+	MayFail                                 int // further failures that the cluster tolerates
+	HasLeader, Split                        bool
+
+	// The remaining fields describe the member itself.
+	IsLeader                             bool
+	Term, Lag, MissingChunks, LostChunks uint64
+	Compared                             time.Time // zero before the first comparison
 }
 
 // GroupHealth is the state of a group.

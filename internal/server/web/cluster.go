@@ -12,7 +12,7 @@ type Cluster struct {
 	Reasons   []string  `json:"reasons,omitempty"`  // why it is not ok
 	Needed    int       `json:"replicas_needed"`    // that must answer
 	Machines  []Machine `json:"machines,omitempty"` // of a cluster; each has a replica
-	Advice    string    `json:"advice,omitempty"`   // which of them may fail, and what to do next
+	Advice    string    `json:"advice,omitempty"`   // how many failures they tolerate, and what to do next
 	Replicas  []Replica `json:"replicas"`
 	Nodes     []Node    `json:"nodes"`
 	Disks     []Disk    `json:"disks,omitempty"` // of the nodes in this process
@@ -21,13 +21,18 @@ type Cluster struct {
 	Upstream  []string  `json:"upstream,omitempty"` // registries that this one mirrors
 }
 
-// Machine is one of a cluster.
+// Machine is a member of a cluster, as cluster status shows it.
 type Machine struct {
-	Name     string `json:"name"`
-	Votes    bool   `json:"votes"`
-	Up       bool   `json:"up"`
-	Complete bool   `json:"complete"` // it has everything
-	State    string `json:"state"`    // in words
+	Name     string    `json:"name"`
+	Role     string    `json:"role"` // leader, voter, or learner
+	Votes    bool      `json:"votes"`
+	Up       bool      `json:"up"`
+	Complete bool      `json:"complete"`            // it is in sync
+	State    string    `json:"state"`               // in words
+	Lag      uint64    `json:"lag"`                 // log entries; unknown unless Up
+	DiskFree int64     `json:"disk_free,omitempty"` // bytes
+	DiskSize int64     `json:"disk_size,omitempty"` // bytes; 0 if it is unknown
+	Compared time.Time `json:"compared,omitzero"`   // when it last compared its data with the other members
 }
 
 // Replica is a group of nodes that holds one copy of everything.
@@ -91,7 +96,7 @@ func (h *Handler) cluster(r *request) (*page, error) {
 		return nil, notFound("There is no such page.")
 	}
 	if !r.viewer.Admin {
-		return nil, &Problem{http.StatusForbidden, "Only people who manage this registry see its nodes."}
+		return nil, &Problem{http.StatusForbidden, "This page requires the admin permission."}
 	}
 	c := h.opt.Cluster(r.Context())
 	return &page{Title: "Cluster", Section: "cluster", template: "cluster.html", view: &c}, nil

@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// errStranger is for a peer that knows none of the secrets.
-var errStranger = errors.New("has another secret: all machines of a cluster need the same file")
+// ErrWrongSecret is the error for a peer that knows none of the secrets.
+var ErrWrongSecret = errors.New("has another secret: all machines of a cluster need the same file")
 
 // ring is what a process proves with, and accepts, until its secrets change.
 type ring struct {
@@ -82,5 +82,5 @@ func (r *ring) verify(state tls.ConnectionState) error {
 			}
 		}
 	}
-	return errStranger
+	return ErrWrongSecret
 }

@@ -51,10 +51,10 @@ func (w *world) voters() (all, here int) {
 func (w *world) fill(m *store) {
 	all, _ := w.voters()
 	enough := all/2 + all%2
-	var lists []*list
+	var lists []*chunkList
 	for _, o := range w.machines {
 		if !o.away && !o.lost {
-			lists = append(lists, &list{member: o.id, votes: o.votes, complete: o.complete})
+			lists = append(lists, &chunkList{member: o.id, voter: o.votes, inSync: o.complete})
 			if o.votes {
 				enough--
 			}

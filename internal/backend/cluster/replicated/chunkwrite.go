@@ -10,56 +10,78 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
-	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 )
 
-// copyPatience is how long a write waits for a machine without a vote.
-const copyPatience = 2 * time.Second
+const (
+	// learnerTimeout is how long a write waits for learners after the only voter has the chunk.
+	learnerTimeout = 2 * time.Second
+	// quorumRecheck is how often a write that waits for future voters checks whether they are still needed.
+	quorumRecheck = 500 * time.Millisecond
+)
 
-// spread is the write of a chunk on all machines.
-type spread struct {
+// chunkWrite is the write of one chunk to all members.
+type chunkWrite struct {
 	store      *Store
-	status     *consensus.Status
 	id         wire.ID
 	attributes Attributes
 	data       [][]byte
-	lent       *loan        // of data, to the other machines
-	users      atomic.Int32 // of data
+	lent       *loan        // data, as the transfers to other members read it
+	users      atomic.Int32 // goroutines that read data directly
 	done       func()       // called when users drops to zero
-	results    chan written
-	over       chan struct{} // closed when the writer waits no longer
+	results    chan writeResult
+	returned   chan struct{} // closed when the writer no longer waits
+
+	// Only the writer's goroutine uses these fields.
+	pending, stored []uint64 // members
+	errs            []error
 }
 
-// written is the result of a machine.
-type written struct {
+// writeResult is the outcome of a chunk write on one member.
+type writeResult struct {
 	member uint64
 	err    error
 }
 
-// writeContent writes data on all machines. It returns when a majority has it. The data must not change
-// until done is called, which may be later: the disk of this machine may never answer.
+// writeContent writes a chunk to all members, and returns when a quorum has stored it. The data must not
+// change until done is called, which can be later, because the local disk may never answer.
 func (s *Store) writeContent(ctx context.Context, id wire.ID, a Attributes, data [][]byte, done func()) error {
-	w := &spread{store: s, status: s.Member().Status(), id: id, attributes: a, data: data, lent: newLoan(data), done: done, over: make(chan struct{})}
+	w := &chunkWrite{
+		store: s, id: id, attributes: a, data: data, lent: newLoan(data), done: done,
+		results: make(chan writeResult), returned: make(chan struct{}),
+	}
 	defer w.use()()
 	defer w.lent.end()
-	defer close(w.over)
-	if len(w.status.Voters) == 0 {
-		return fmt.Errorf("%w: this machine does not know the others yet", wire.ErrNoRoute)
-	}
-	members := slices.Concat(w.status.Voters, w.status.Learners)
-	w.results = make(chan written, len(members))
-	waiting, stop := context.WithCancel(ctx) // a machine without a free slot by then fetches the chunk later
+	defer close(w.returned)
+	queued, stop := context.WithCancel(ctx) // a member without a free slot by then backfills the chunk later
 	defer stop()
-	for _, m := range members {
-		if !w.start(waiting, m) {
-			return wire.ErrAgain
+	for confirmed := false; ; {
+		q, err := s.chunkQuorum(ctx)
+		if err != nil {
+			return err
+		}
+		if confirmed && q.reachedBy(w.stored) {
+			return nil
+		}
+		for _, m := range q.members {
+			if !slices.Contains(w.stored, m) && !slices.Contains(w.pending, m) && !w.start(queued, m) {
+				return wire.ErrAgain
+			}
+		}
+		if confirmed, err = w.await(ctx, q); err != nil {
+			return err
+		}
+		// This member may not have learned of a change of the voters yet. After the read barrier, every change
+		// is either visible to chunkQuorum, or was announced after the chunk was stored.
+		if confirmed {
+			if err := s.Member().ReadBarrierAsOf(ctx, time.Now()); err != nil {
+				return statusOf(err)
+			}
 		}
 	}
-	return w.await(ctx)
 }
 
 // use delays done until release is called.
-func (w *spread) use() (release func()) {
+func (w *chunkWrite) use() (release func()) {
 	w.users.Add(1)
 	return sync.OnceFunc(func() {
 		if w.users.Add(-1) == 0 {
@@ -68,12 +90,12 @@ func (w *spread) use() (release func()) {
 	})
 }
 
-// start begins the write on one machine, or returns false if the store is closed.
-func (w *spread) start(waiting context.Context, member uint64) bool {
+// start begins the write on one member. It returns false if the store is closed.
+func (w *chunkWrite) start(queued context.Context, member uint64) bool {
 	s := w.store
 	var write func(context.Context) error
 	var release func()
-	if member == s.id {
+	if member == s.id() {
 		release = w.use()
 		write = func(ctx context.Context) error { return s.keep(ctx, w.id, w.attributes, w.data, false, release) }
 	} else {
@@ -82,28 +104,33 @@ func (w *spread) start(waiting context.Context, member uint64) bool {
 		write = func(ctx context.Context) error { return s.peers.Give(ctx, member, w.id, w.attributes, r, w.lent.size) }
 	}
 	started := s.content.start(func() {
-		err := s.inTurn(waiting, member, write)
+		err := s.withSlot(queued, member, write)
 		release()
-		if err == nil {
-			w.results <- written{member, nil}
-			return
+		if err != nil {
+			s.miss(member)
 		}
-		s.miss(member)
-		w.results <- written{member, err}
-		<-w.over
-		s.miss(member) // it may have looked for the chunk before the others had it
+		select {
+		case w.results <- writeResult{member, err}:
+		case <-w.returned:
+		}
+		if err != nil {
+			<-w.returned
+			s.miss(member) // the member may have compared its chunks before any other member had this one
+		}
 	})
 	if !started {
 		release()
+		return false
 	}
-	return started
+	w.pending = append(w.pending, member)
+	return true
 }
 
-// inTurn calls write once there is room for another chunk for a machine. Waiting ends the wait for room, not
-// the write.
-func (s *Store) inTurn(waiting context.Context, member uint64, write func(context.Context) error) error {
+// withSlot calls write once fewer than maxSending chunks are on their way to a member. The end of queued
+// cancels the wait for a slot, but not a write that has begun.
+func (s *Store) withSlot(queued context.Context, member uint64, write func(context.Context) error) error {
 	slots := s.content.slots(member)
-	if err := slots.Acquire(waiting, 1); err != nil {
+	if err := slots.Acquire(queued, 1); err != nil {
 		return err
 	}
 	defer slots.Release(1)
@@ -112,40 +139,43 @@ func (s *Store) inTurn(waiting context.Context, member uint64, write func(contex
 	return write(ctx)
 }
 
-// await waits until a majority has the chunk.
-func (w *spread) await(ctx context.Context) error {
-	need := len(w.status.Voters)/2 + 1
-	var errs []error
-	var patience <-chan time.Time // for copies
-	for range cap(w.results) {
+// await waits until the quorum has stored the chunk. It returns false without an error if the caller should
+// read the quorum again: the leader withdraws a change of the voters when a future voter fails.
+func (w *chunkWrite) await(ctx context.Context, q chunkQuorum) (reached bool, err error) {
+	var recheck, learners <-chan time.Time
+	if q.isChanging() {
+		recheck = time.After(quorumRecheck)
+	}
+	for {
+		reached = q.reachedBy(w.stored)
+		switch {
+		case reached && (len(w.pending) == 0 || !w.awaitsLearners(q)):
+			return true, nil
+		case reached && learners == nil:
+			learners, recheck = time.After(learnerTimeout), nil
+		case len(w.pending) == 0 && !isMajority(w.stored, q.voters):
+			return false, fmt.Errorf("too few machines stored the chunk: %w", errors.Join(w.errs...))
+		}
 		select {
-		case <-patience:
-			return nil
 		case r := <-w.results:
-			switch {
-			case r.err != nil:
-				errs = append(errs, r.err)
-			case slices.Contains(w.status.Voters, r.member):
-				need--
+			w.pending = slices.DeleteFunc(w.pending, func(m uint64) bool { return m == r.member })
+			if r.err == nil {
+				w.stored = append(w.stored, r.member)
+			} else if len(w.errs) < len(q.members) {
+				w.errs = append(w.errs, r.err)
 			}
-			if need <= 0 && !w.awaitsCopies() {
-				return nil
-			}
-			if need <= 0 && patience == nil {
-				patience = time.After(copyPatience)
-			}
+		case <-learners:
+			return true, nil
+		case <-recheck:
+			return false, nil
 		case <-ctx.Done():
-			return context.Cause(ctx)
+			return false, context.Cause(ctx)
 		}
 	}
-	if need <= 0 {
-		return nil
-	}
-	return fmt.Errorf("too few machines took the content: %w", errors.Join(errs...))
 }
 
-// awaitsCopies reports whether the write waits for machines without a vote, too: if there is only one
-// vote, and the others keep up.
-func (w *spread) awaitsCopies() bool {
-	return len(w.status.Voters) == 1 && len(w.status.Learners) > 0 && len(w.store.Missed()) == 0
+// awaitsLearners reports whether the write also waits for learners. With a single voter they hold the only
+// redundant copies, so the write waits for them as long as they keep up.
+func (w *chunkWrite) awaitsLearners(q chunkQuorum) bool {
+	return len(q.voters) == 1 && len(w.store.Missed()) == 0
 }

@@ -39,7 +39,7 @@ type Peers interface {
 	Record(ctx context.Context, from uint64, id wire.ID) (r consensus.Record, index uint64, err error)
 	// List returns what List returns there.
 	List(ctx context.Context, from uint64, first wire.ID) (ids []wire.ID, complete bool, err error)
-	// Missed has another machine call Fill.
+	// Missed has another machine call Backfill.
 	Missed(ctx context.Context, to uint64) error
 }
 
@@ -55,7 +55,7 @@ const (
 // content is what a machine knows of the content on the others.
 type content struct {
 	all       sync.WaitGroup // goroutines
-	gaps      gaps
+	backfill  backfill
 	receiving *semaphore.Weighted // see Admit
 
 	mu      sync.Mutex
@@ -67,7 +67,7 @@ type content struct {
 func (c *content) init() {
 	c.sending, c.missed = map[uint64]*semaphore.Weighted{}, map[uint64]*lack{}
 	c.receiving = semaphore.NewWeighted(maxReceiving)
-	c.gaps.init()
+	c.backfill.init()
 }
 
 // start calls f on another goroutine, or returns false after close.
@@ -130,7 +130,7 @@ func (s *Store) Content(ctx context.Context, id wire.ID) (Content, error) {
 // others are the machines of the cluster without this one.
 func (s *Store) others() []uint64 {
 	status := s.Member().Status()
-	return slices.DeleteFunc(slices.Concat(status.Voters, status.Learners), func(m uint64) bool { return m == s.id })
+	return slices.DeleteFunc(slices.Concat(status.Voters, status.Learners), func(m uint64) bool { return m == s.id() })
 }
 
 // lack is what a machine misses, and has to know.
@@ -141,8 +141,8 @@ type lack struct {
 
 // miss has a machine find out what it lacks, as soon as it answers.
 func (s *Store) miss(member uint64) {
-	if member == s.id {
-		s.Fill()
+	if member == s.id() {
+		s.Backfill()
 		return
 	}
 	s.content.mu.Lock()
@@ -162,7 +162,7 @@ func (s *Store) miss(member uint64) {
 
 // tell tells a machine that it lacks something, until it knows of the last gap.
 func (s *Store) tell(member uint64, l *lack) {
-	for wait := 100 * time.Millisecond; ; wait = min(2*wait, fillRetry) {
+	for wait := 100 * time.Millisecond; ; wait = min(2*wait, maxBackfillRetry) {
 		sleep(s.life, wait)
 		s.content.mu.Lock()
 		gaps := l.gaps

@@ -50,7 +50,7 @@ func TestFailedWriteIsMadeUpFor(t *testing.T) {
 			disks := fullDisks(t)
 			ms := newMachines(t, 3)
 			quiet := func() bool {
-				return !slices.ContainsFunc(ms.ids(), func(id uint64) bool { return len(ms.store(id).Missed()) > 0 || !ms.store(id).IsComplete() })
+				return !slices.ContainsFunc(ms.ids(), func(id uint64) bool { return len(ms.store(id).Missed()) > 0 || !ms.store(id).InSync() })
 			}
 			require.Eventually(t, quiet, time.Minute, time.Millisecond)
 			disks[ms.all[failing].node].noContent.Store(1)

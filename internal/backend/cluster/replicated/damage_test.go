@@ -136,7 +136,7 @@ func TestVerify(t *testing.T) {
 	require.NoError(t, err)
 	defer groups.Life.Close()
 	for _, id := range []uint64{3, 2, 1} {
-		require.Eventually(t, ms.store(id).IsComplete, time.Minute, 10*time.Millisecond)
+		require.Eventually(t, ms.store(id).InSync, time.Minute, 10*time.Millisecond)
 		ms.damage(id, lost)
 	}
 	for _, v := range values {

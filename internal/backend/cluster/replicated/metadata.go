@@ -9,30 +9,45 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 )
 
-// ErrChanged means that a note is another one than expected.
-var ErrChanged = errors.New("was changed meanwhile")
+// ErrChanged means that a metadata record no longer has the expected content.
+var ErrChanged = errors.New("the record was changed concurrently")
 
-// noteKey returns the key of a note, which no record of images has.
-func noteKey(name string) consensus.Key { return consensus.Key(sha512.Sum512([]byte("note:" + name))) }
+// metadataKey returns the key of a metadata record: a replicated record that describes the cluster itself.
+// The prefix keeps it apart from the records of images.
+func metadataKey(name string) consensus.Key {
+	return consensus.Key(sha512.Sum512([]byte("note:" + name)))
+}
 
-// Note returns a note that the machines share, as this one knows it; nil if there is none.
-func (s *Store) Note(ctx context.Context, name string) ([]byte, error) {
-	r, err := s.records.Get(ctx, wire.ID(noteKey(name)), true)
+// Metadata returns a metadata record as this member has applied it, without a read barrier, or nil if the
+// record does not exist. A damaged record is repaired from another member first. If no member has an intact
+// copy, replica.IsLost is true for the error.
+func (s *Store) Metadata(ctx context.Context, name string) ([]byte, error) {
+	id := wire.ID(metadataKey(name))
+	r, err := s.records.Get(ctx, id, true)
+	if s.noteRead(id, err) {
+		if err := s.repair(ctx, id); err != nil {
+			return nil, err
+		}
+		r, err = s.records.Get(ctx, id, true)
+	}
 	return r.Data, err
 }
 
-// ReplaceNote replaces a note, or fails with ErrChanged if it is not old.
-func (s *Store) ReplaceNote(ctx context.Context, name string, old, next []byte) error {
-	c := consensus.Change{Key: noteKey(name), Data: next}
-	if len(old) == 0 {
-		c.IfSum = new([64]byte)
-	} else {
-		sum := sha512.Sum512(old)
-		c.IfSum = &sum
+// ReplaceMetadata replaces a metadata record. It fails with ErrChanged unless the record's content is old.
+func (s *Store) ReplaceMetadata(ctx context.Context, name string, old, next []byte) error {
+	c := consensus.Change{Key: metadataKey(name), Data: next, IfSum: new([64]byte)}
+	if len(old) > 0 {
+		c.IfSum = new(sha512.Sum512(old))
 	}
 	err := s.change(ctx, c)
 	if errors.Is(err, wire.ErrConflict) {
 		return ErrChanged
 	}
 	return err
+}
+
+// OverwriteMetadata replaces a metadata record unconditionally. It is for records that are damaged on every
+// member, whose content cannot be compared.
+func (s *Store) OverwriteMetadata(ctx context.Context, name string, next []byte) error {
+	return s.change(ctx, consensus.Change{Key: metadataKey(name), Data: next})
 }

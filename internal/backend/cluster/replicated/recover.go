@@ -60,7 +60,7 @@ func (o *Offline) Recover(id uint64, note string, text []byte) (Recovery, error)
 	if err != nil {
 		return Recovery{}, err
 	}
-	sync, err := o.records.Put(noteKey(note), consensus.Record{Index: r.Index, Data: text})
+	sync, err := o.records.Put(metadataKey(note), consensus.Record{Index: r.Index, Data: text})
 	if err == nil {
 		err = sync.Wait(o.records.life)
 	}

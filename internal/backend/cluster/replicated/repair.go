@@ -86,7 +86,7 @@ func (s *Store) readChunk(ctx context.Context, key string, offset, size uint64) 
 	}
 	// On a failing disk, each part of a pull would rewrite the whole chunk.
 	if !slow && s.ReadErrors() < FailingDisk && s.keepFetched(ctx, id, c, damaged) != nil {
-		s.Fill() // the client gets it nevertheless
+		s.Backfill() // the client gets it nevertheless
 	}
 	total := uint64(len(c.Data))
 	if offset >= total {
@@ -117,7 +117,7 @@ func (s *Store) fetchContent(ctx context.Context, id wire.ID, damaged bool, pati
 	lack, lost := 0, error(wire.ErrNotFound)
 	if damaged {
 		lost = wire.ErrChecksum
-	} else if slices.Contains(voters, s.id) {
+	} else if slices.Contains(voters, s.id()) {
 		lack++
 	}
 	var failed error

@@ -31,6 +31,9 @@ type Config struct {
 	Founder bool
 	Peers   Peers
 	Logger  *slog.Logger
+	// Rejoin is called when the member has stopped with consensus.ErrLostEntries. It must have the cluster accept a
+	// new ID, call EraseRecords, and return that ID. Without Rejoin, the member stays stopped.
+	Rejoin func(context.Context) (id uint64, err error)
 	// VerifyInterval is the time between two of the 65,536 steps in which the machine checks its disk.
 	// Default 40 s.
 	VerifyInterval time.Duration
@@ -46,12 +49,13 @@ type Config struct {
 type Store struct {
 	own      *local.Store // what is on this machine
 	group    uint32
-	id       uint64
+	memberID atomic.Uint64 // see id
 	records  nodelink.Records
 	config   consensus.Config
 	member   atomic.Pointer[consensus.Runner]
 	peers    Peers
-	patience time.Duration // see Config
+	rejoin   func(context.Context) (uint64, error) // see Config
+	patience time.Duration                         // see Config
 	content  content
 	log      *slog.Logger
 	ready    chan struct{} // closed when there is a member
@@ -91,7 +95,8 @@ func New(n *node.Node, group uint32, opts local.Options) (*Store, error) {
 
 // Start makes the replica a member of a cluster. No other method but Close can be called before.
 func (s *Store) Start(cfg Config) error {
-	s.id, s.peers, s.log = cfg.ID, cfg.Peers, cfg.Logger
+	s.memberID.Store(cfg.ID)
+	s.peers, s.log, s.rejoin = cfg.Peers, cfg.Logger, cfg.Rejoin
 	s.onlyMember = cfg.OnlyMember
 	s.patience = cmp.Or(cfg.Patience, defaultPatience)
 	s.config = consensus.Config{ID: cfg.ID, Voters: cfg.Voters, LogCapacity: cfg.LogCapacity, Records: records{s.records, s.life, cfg.Founder, s.repairLater}}
@@ -100,7 +105,8 @@ func (s *Store) Start(cfg Config) error {
 	}
 	close(s.ready)
 	s.content.start(s.supervise)
-	s.content.start(s.fill)
+	s.content.start(s.runBackfill)
+	s.content.start(s.watchContact)
 	s.content.start(s.sweep)
 	s.content.start(func() { s.verify(cmp.Or(cfg.VerifyInterval, defaultVerifyInterval)) })
 	return nil
@@ -125,6 +131,12 @@ func (s *Store) supervise() {
 			return
 		}
 		for err := s.Member().Err(); err != nil && s.life.Err() == nil; err = s.runOrSalvage() {
+			if errors.Is(err, consensus.ErrLostEntries) {
+				if !s.becomeNewMember() {
+					return
+				}
+				continue
+			}
 			var damaged *consensus.RecordError
 			if errors.As(err, &damaged) && s.noteRead(wire.ID(damaged.Key), err) && s.repairOrKeep(s.life, wire.ID(damaged.Key)) == nil {
 				continue
@@ -189,7 +201,7 @@ func (s *Store) settle(ctx context.Context, key string) error {
 	})
 }
 
-func (s *Store) isOnlyVoter() bool { return slices.Equal(s.Member().Status().Voters, []uint64{s.id}) }
+func (s *Store) isOnlyVoter() bool { return slices.Equal(s.Member().Status().Voters, []uint64{s.id()}) }
 
 func (s *Store) Read(ctx context.Context, group uint32, key string, offset, size uint64) (v replica.Value, err error) {
 	if format.IsChunk(key) {

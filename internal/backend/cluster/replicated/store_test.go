@@ -184,7 +184,7 @@ func (ms *machines) List(ctx context.Context, from uint64, first wire.ID) ([]wir
 
 func (ms *machines) Missed(_ context.Context, to uint64) error {
 	if s := ms.store(to); s != nil {
-		s.Fill()
+		s.Backfill()
 		return nil
 	}
 	return wire.ErrNoRoute
@@ -247,7 +247,7 @@ func TestMachineReturns(t *testing.T) {
 	}
 	back := ms.start(3, dir)
 	requireChunk(t, back.store, chunks) // at once
-	require.Eventually(t, back.store.IsComplete, time.Minute, 10*time.Millisecond)
+	require.Eventually(t, back.store.InSync, time.Minute, 10*time.Millisecond)
 	ms.stop(1)
 	ms.stop(2)
 	ids, _, err := back.store.List(ctx, wire.ID{})
@@ -451,7 +451,7 @@ func TestRemovedContentDoesNotReturn(t *testing.T) {
 	for _, id := range ms.ids() {
 		require.Eventually(t, func() bool {
 			ids, _, err := ms.store(id).List(ctx, wire.ID{})
-			return err == nil && len(ids) == chunks && ms.store(id).IsComplete()
+			return err == nil && len(ids) == chunks && ms.store(id).InSync()
 		}, time.Minute, 10*time.Millisecond)
 	}
 	dir := ms.stop(3)
@@ -467,10 +467,10 @@ func TestRemovedContentDoesNotReturn(t *testing.T) {
 	}
 	ms.start(3, dir)
 	for _, id := range ms.ids() {
-		ms.store(id).Fill()
+		ms.store(id).Backfill()
 		require.Eventually(t, func() bool {
 			ids, _, err := ms.store(id).List(ctx, wire.ID{})
-			return err == nil && len(ids) == chunks-chunks/2 && ms.store(id).IsComplete()
+			return err == nil && len(ids) == chunks-chunks/2 && ms.store(id).InSync()
 		}, time.Minute, 10*time.Millisecond, "machine %d", id)
 	}
 	for i := chunks / 2; i < chunks; i++ {

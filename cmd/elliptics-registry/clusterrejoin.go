@@ -1,0 +1,57 @@
+package main
+
+import (
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+)
+
+const clusterRejoinHelp = `Make this machine join its cluster again as a new member at the next start of its registry. It
+replaces its tags and manifests with the cluster's, and keeps its layers, so little is transferred.
+
+Use this for a machine that has diverged, for one that was removed, and for the old machines after
+cluster recover. Such a machine can hold pushes that the cluster does not have. So either save its
+images with --export, and bring back the ones that you need with "import", or give them up with
+--accept-loss. Nothing is discarded before a cluster with a quorum has accepted the machine.`
+
+func clusterRejoinCommand() *cobra.Command {
+	export := exportFlags{}
+	var destination string
+	var acceptLoss bool
+	cmd := &cobra.Command{
+		Use:     "rejoin",
+		Short:   "Make a diverged or removed machine join its cluster again",
+		Long:    clusterRejoinHelp,
+		Example: "  elliptics-registry cluster rejoin --export /backup/reg2 && systemctl restart elliptics-registry",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if (destination != "") == acceptLoss {
+				return cli.Usagef("give either --export DIRECTORY to save this machine's images first, or --accept-loss to give up those that the cluster lacks")
+			}
+			control, err := controlOf(&export.settings)
+			if err != nil {
+				return err
+			}
+			if err := control.CheckRejoin(cmd.Context()); err != nil {
+				return err
+			}
+			if destination != "" {
+				export.options.Verify, export.options.Jobs = true, defaultJobs
+				if err := export.run(cmd, destination, nil); err != nil {
+					return fmt.Errorf("the export failed, so this machine will not rejoin: %w", err)
+				}
+			}
+			if err := control.RequestRejoin(); err != nil {
+				return err
+			}
+			_, err = fmt.Fprintln(cmd.OutOrStdout(), "This machine will rejoin its cluster when its registry starts. Start or restart the registry now.")
+			return err
+		},
+	}
+	export.settings.add(cmd.Flags())
+	cmd.Flags().StringVar(&destination, "export", "", "first export all images of this machine to a new `directory`")
+	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false, "discard the pushes that only this machine has")
+	return cmd
+}

@@ -1,0 +1,82 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
+)
+
+// removedReason begins errRemoved in every version.
+const removedReason = "has removed this machine from its cluster"
+
+// A refused member reads these errors after the name of the member that refuses it.
+var (
+	errRemoved = errors.New(removedReason + "; switch it off, or run cluster rejoin to add it again")
+	errClone   = errors.New("knows another running process of this member, so this data directory is a clone; stop one of the two, or run cluster recover to use the clone separately")
+)
+
+// greeting identifies this process in each request and response.
+func (c *Cluster) greeting() peers.Greeting {
+	id := c.identity()
+	return peers.Greeting{Format: 1, Cluster: uint64(id.Cluster), Member: uint64(id.Member), Start: id.Starts, Process: c.process}
+}
+
+// admit refuses requests from other clusters, from removed members, and from clones of running members.
+func (c *Cluster) admit(g peers.Greeting) error {
+	own, caller := c.identity(), ID(g.Member)
+	switch {
+	case own.Cluster != 0 && g.Cluster != 0 && ID(g.Cluster) == own.Predecessor:
+		return errors.New("belongs to a cluster that was recovered from this machine's cluster; run cluster rejoin to save this machine's images and join it")
+	case own.Cluster != 0 && g.Cluster != 0 && ID(g.Cluster) != own.Cluster:
+		return fmt.Errorf("belongs to the cluster %s, and this machine to %s; to join one to the other, empty the data directory whose images you do not need", own.Cluster, ID(g.Cluster))
+	case caller == 0, g.Process == c.process: // a command, a probe, or this process
+		return nil
+	case caller == own.Member:
+		return errClone
+	}
+	c.mu.Lock()
+	removed, admitted, address := slices.Contains(c.members.Removed, caller), c.processes[caller], c.addressOf(caller)
+	c.mu.Unlock()
+	switch {
+	case removed:
+		return errRemoved
+	case admitted == g.Process, address == "":
+		return nil
+	}
+	// A new process is either a restart or a clone. It is a clone if another one answers at the member's address.
+	if a := c.probe(c.ctx, address); a.err == nil && a.hello.Member == caller && a.process != g.Process {
+		return errClone
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.processes[caller] = g.Process
+	return nil
+}
+
+// checkAdmitted returns an error if this member must not start: it is a clone of a running member, or every
+// machine that answers refuses it. Unreachable machines are no obstacle.
+func (c *Cluster) checkAdmitted(ctx context.Context) (refusal error) {
+	own := c.identity()
+	// The probes are anonymous. An older version would lock out the original when it hears the clone's greeting.
+	answers := slices.DeleteFunc(c.probeAll(ctx, c.candidates()), func(a answer) bool {
+		return a.err != nil || a.process == c.process || a.hello.Cluster == 0 || a.hello.Cluster == own.Predecessor
+	})
+	for _, a := range answers {
+		if a.hello.Member == own.Member {
+			return fmt.Errorf("%s is a clone of the data directory of %s, which is running: stop that registry to move it here, or run cluster recover to use the clone separately", c.cfg.Dir, quote(a.address))
+		}
+	}
+	for _, a := range answers {
+		err := c.call(ctx, a.address, helloPath, nil, &hello{})
+		if err == nil {
+			return nil
+		}
+		if isForbidden(err) {
+			refusal = err
+		}
+	}
+	return refusal
+}

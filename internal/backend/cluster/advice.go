@@ -1,0 +1,167 @@
+package cluster
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Action is the kind of a Step. Scripts can rely on the values.
+type Action string
+
+// The actions that a status can advise. None of them destroys the last copy of any data.
+const (
+	ActionNone         Action = "none"          // the cluster is healthy
+	ActionWait         Action = "wait"          // the cluster is working on a change
+	ActionStart        Action = "start"         // start the machine, or replace it if it is gone permanently
+	ActionCheckNetwork Action = "check-network" // the machine runs, but cannot reach others
+	ActionRepairDisk   Action = "repair-disk"
+	ActionFreeSpace    Action = "free-space"
+	ActionRejoin       Action = "rejoin"  // run cluster rejoin --export on the machine, and restart it
+	ActionRecover      Action = "recover" // stop all machines, and run cluster recover on this one
+	ActionSwitchOff    Action = "switch-off"
+	ActionSetClock     Action = "set-clock"
+	ActionCopyConfig   Action = "copy-configuration"
+	ActionFsck         Action = "fsck"
+)
+
+// Step is the next thing that the operator should do.
+type Step struct {
+	Action Action `json:"action"`
+	// Machine is the name of the machine on which to act, if the action needs one.
+	Machine string `json:"machine,omitempty"`
+	// Text is the step in words. It is empty if there is nothing to say.
+	Text string `json:"text,omitempty"`
+}
+
+// Advice says in one line how many failures the cluster tolerates, and what to do next.
+func (s *Status) Advice() string {
+	next := s.nextStep() // the status of an older version has no Next
+	if s.Removed || s.Clone || !s.Formed {
+		return next.Text
+	}
+	return strings.TrimSpace(s.describeTolerance() + " " + next.Text)
+}
+
+func (s *Status) describeTolerance() string {
+	voters := s.names(func(m *State) bool { return m.Votes })
+	spare := s.names(func(m *State) bool { return !m.Votes && m.participates() })
+	switch {
+	case s.MayFail < 0:
+		return "The cluster has no quorum, so pushes fail."
+	case s.MayFail == 1:
+		return "Any one machine can fail without an outage."
+	case s.MayFail > 1:
+		return fmt.Sprintf("Any %d machines can fail without an outage.", s.MayFail)
+	case len(s.Machines) == 1:
+		return "The cluster has one machine, so it tolerates no failure."
+	case len(voters) == 1 && len(spare) > 0:
+		return fmt.Sprintf("The cluster survives the loss of %s, but not of %s.", quoteAll(spare), quoteAll(voters))
+	}
+	return "One more failure can stop the cluster."
+}
+
+// nextStep returns the most urgent step.
+func (s *Status) nextStep() Step {
+	self := cmp.Or(s.find(s.Self), &State{}).Name
+	switch {
+	case s.Removed:
+		return Step{ActionSwitchOff, self, "This machine was removed from the cluster. Switch it off, or run cluster rejoin to add it again."}
+	case s.Clone:
+		return Step{ActionSwitchOff, self, "This machine is a clone of a running member, and the cluster refuses it. Switch it off."}
+	case len(s.Predecessors) > 0:
+		return Step{ActionRejoin, displayName(s.Predecessors[0]), fmt.Sprintf("This cluster was recovered from another one, which still runs on %s, so clients can see two different registries. %s",
+			quoteAll(s.Predecessors), rejoinAdvice("On each of those machines"))}
+	case len(s.Successors) > 0:
+		return Step{ActionRejoin, self, fmt.Sprintf("A cluster that was recovered from this one runs on %s, so clients can see two different registries. %s",
+			quoteAll(s.Successors), rejoinAdvice("On each machine of this older cluster"))}
+	case !s.Formed:
+		return Step{Action: ActionStart, Text: "The cluster accepts no requests until all listed machines have joined. Start the missing ones with the same command."}
+	}
+	if step, needed := s.recoveryStep(); needed {
+		return step
+	}
+	for _, p := range s.problems() {
+		// A leaving machine needs no care, unless the quorum depends on it.
+		names := s.names(func(m *State) bool { return p.affects(m) && (!m.Leaving || s.MayFail < 0 && m.Votes) })
+		if len(names) > 0 {
+			return Step{p.action, names[0], strings.NewReplacer("NAMES", quoteAll(names), "NAME", names[0]).Replace(p.text)}
+		}
+	}
+	leaving := s.names(func(m *State) bool { return m.Leaving })
+	switch voters := s.names(func(m *State) bool { return m.Votes }); {
+	case len(leaving) > 0:
+		return Step{ActionWait, leaving[0], fmt.Sprintf("Wait until the removal of %s has finished.", quoteAll(leaving))}
+	case len(voters) != voterCount(len(s.Machines)):
+		return Step{Action: ActionWait, Text: "Wait until the leader has promoted the new machines to voters."}
+	case len(s.Machines) < 3:
+		return Step{Action: ActionNone, Text: "With three machines, it survives the loss of any one."}
+	}
+	return Step{Action: ActionNone}
+}
+
+func rejoinAdvice(where string) string {
+	return where + ", run elliptics-registry cluster rejoin --export DIRECTORY to save its images, and restart its registry."
+}
+
+// problem is a condition of members with its remedy. In text, NAMES stands for the affected members, and NAME for
+// the first of them.
+type problem struct {
+	affects func(*State) bool
+	action  Action
+	text    string
+}
+
+// problems lists the conditions of members in the order in which they should be fixed.
+func (s *Status) problems() []problem {
+	unreachable := "Restart NAMES, or check the network. If a machine is gone permanently, start a replacement with the same name and an empty data directory, or run elliptics-registry cluster remove NAME."
+	full := "Free space on NAMES: enlarge the disk, or delete images and run garbage-collect --now."
+	if s.MayFail < 0 { // replacing, removing, and deleting need a quorum
+		unreachable = "Restart NAMES, or check the network. If the machines are gone permanently, see elliptics-registry cluster recover --help."
+		full = "Free space on NAMES: enlarge the disk, or remove other files from it."
+	}
+	return []problem{
+		{(*State).isUnreachable, ActionStart, unreachable},
+		{func(m *State) bool { return m.diskFails() && !m.Full }, ActionRepairDisk, "Repair the disk of NAMES, then restart the registry there."},
+		{func(m *State) bool { return m.Full }, ActionFreeSpace, full},
+		{func(m *State) bool { return m.Isolated && m.Waits == "" || len(m.CannotReach) > 0 }, ActionCheckNetwork,
+			"Check the network and the firewall of NAMES: every machine must be able to connect to every other."},
+		{func(m *State) bool { return m.Diverged }, ActionRejoin, "The data of NAMES differs from the cluster's, and may include pushes that the cluster has lost. " + rejoinAdvice("There")},
+		{func(m *State) bool { return m.Clock != "" }, ActionSetClock, "Set the clock of NAMES, preferably with NTP."},
+		{func(m *State) bool { return m.LostChunks > 0 }, ActionFsck, "Some chunks have no intact copy. Run fsck on NAME to find the images that must be pushed again."},
+		{func(m *State) bool { return !m.Complete }, ActionWait, "Wait for NAMES to catch up."},
+		{func(m *State) bool { return len(m.Differs) > 0 }, ActionCopyConfig, "Copy the configuration and the password file from another machine to NAMES. Entering the same password again gives a different file."},
+	}
+}
+
+// recoveryStep advises cluster recover if the quorum cannot return, because too many voters have lost their data
+// directories or their histories.
+func (s *Status) recoveryStep() (step Step, needed bool) {
+	voters := s.names(func(m *State) bool { return m.Votes })
+	lost := s.names(func(m *State) bool { return m.Votes && m.isLost() })
+	if len(lost) == 0 || len(voters)-len(lost) > len(voters)/2 {
+		return step, false
+	}
+	// A member that does not answer may have the newest data.
+	if silent := s.names(func(m *State) bool { return m.Votes && m.isUnreachable() }); len(silent) > 0 {
+		return Step{ActionStart, silent[0], fmt.Sprintf("The quorum cannot return without cluster recover. First start %s, which may have the newest data. If that is impossible, see elliptics-registry cluster recover --help.", quoteAll(silent))}, true
+	}
+	// An intact history is preferable to a diverged one, and a longer one to a shorter one.
+	best := slices.MaxFunc(s.Machines, func(a, b State) int {
+		return cmp.Or(compareBool(!a.Replaced, !b.Replaced), compareBool(!a.isLost(), !b.isLost()), cmp.Compare(a.Applied, b.Applied))
+	})
+	return Step{ActionRecover, best.Name, fmt.Sprintf("The quorum cannot return, because the data of %s was replaced or rolled back. Stop all machines, run elliptics-registry cluster recover on %s, and start them again.",
+		quoteAll(lost), quote(best.Name))}, true
+}
+
+// compareBool orders false before true.
+func compareBool(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return 1
+	}
+	return -1
+}

@@ -1,0 +1,175 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
+)
+
+// Addresses change when machines are renamed or directories move. Raft cannot replicate a new address before a
+// quorum is connected, so members also find each other outside the log: each one probes all addresses that it
+// knows, and announces its own. The membership record is corrected afterwards (registerName).
+
+const (
+	// discoveryInterval is how often a member that misses another one looks for it.
+	discoveryInterval = time.Second
+	// maxAnnounced bounds the announced addresses that a member remembers.
+	maxAnnounced = 16
+)
+
+// discovered is what a member has learned outside the log.
+type discovered struct {
+	// addresses are those of members that do not answer at their address in the membership.
+	addresses map[ID]string
+	// announced are the latest addresses that other machines have announced, and unprobed is set when one is new.
+	announced []string
+	unprobed  bool
+	// predecessors are the running machines of the cluster from which this one was recovered, and successors
+	// those of a cluster that was recovered from this one.
+	predecessors, successors []string
+}
+
+// addressOf returns the address at which a member is expected, or "" if it is unknown. The caller holds c.mu.
+func (c *Cluster) addressOf(id ID) string {
+	if address := c.found.addresses[id]; address != "" {
+		return address
+	}
+	if m := c.members.find(id); m != nil {
+		return m.Name
+	}
+	return ""
+}
+
+// candidates returns every address at which a machine of this cluster might answer.
+func (c *Cluster) candidates() []string {
+	own := c.identity()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	list := slices.Concat(c.seeds, own.Others, c.found.announced)
+	if own.Name != "" {
+		list = append(list, own.Name)
+	}
+	for _, m := range c.members.Members {
+		list = append(list, m.Name)
+	}
+	slices.Sort(list)
+	return slices.Compact(list)
+}
+
+// runDiscovery looks for other members whenever some are missing.
+func (c *Cluster) runDiscovery() {
+	for sleep.For(c.ctx, discoveryInterval) == nil {
+		if c.needsDiscovery() {
+			c.discover(c.ctx)
+		}
+	}
+}
+
+func (c *Cluster) needsDiscovery() bool {
+	own := c.identity()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	f := &c.found
+	if f.unprobed || len(f.predecessors)+len(f.successors) > 0 || len(c.members.Members) == 0 || c.store.Member().Leaderless() > discoveryInterval {
+		return true
+	}
+	if own.Predecessor != 0 && slices.ContainsFunc(c.seeds, func(seed string) bool { return c.members.named(seed) == nil }) {
+		return true // a machine of the predecessor may return under that name
+	}
+	return slices.ContainsFunc(c.members.Members, func(m member) bool { return m.ID != own.Member && c.network.Err(uint64(m.ID)) != nil })
+}
+
+// discover probes all candidates, and exchanges addresses and memberships with the members that answer.
+func (c *Cluster) discover(ctx context.Context) {
+	c.mu.Lock()
+	c.found.unprobed = false
+	c.mu.Unlock()
+	own, answers := c.identity(), c.probeAll(ctx, c.candidates())
+	self := announcement{Name: c.ownAddress(answers)}
+	var predecessors, successors []string
+	reached := map[ID][]string{}
+	var exchanges sync.WaitGroup
+	for _, a := range answers {
+		switch {
+		case a.err != nil, a.hello.Cluster == 0, a.process == c.process:
+			continue
+		case a.hello.Cluster == own.Cluster:
+			reached[a.hello.Member] = append(reached[a.hello.Member], a.address)
+			exchanges.Go(func() {
+				var r joinResponse
+				if err := c.call(ctx, a.address, membershipPath, nil, &r); err == nil && r.Cluster == own.Cluster {
+					c.setMembership(r.Membership)
+				}
+			})
+		case a.hello.Cluster == own.Predecessor:
+			predecessors = append(predecessors, a.address)
+		case a.hello.Predecessor == own.Cluster:
+			successors = append(successors, a.address)
+		default:
+			continue
+		}
+		if self.Name != "" {
+			exchanges.Go(func() { _, _ = callJSON(ctx, c.prober, a.address, announcePath, self, &struct{}{}) }) // it is repeated
+		}
+	}
+	exchanges.Wait()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.found.predecessors, c.found.successors = predecessors, successors
+	for id, at := range reached {
+		// While a member answers at its current address, another process with its ID is a clone.
+		if id != own.Member && c.members.find(id) != nil && !slices.Contains(at, c.addressOf(id)) {
+			c.log.Info("a machine of the cluster answers at another address", "before", c.addressOf(id), "address", at[0])
+			c.found.addresses[id] = at[0]
+			c.network.SetAddress(uint64(id), at[0])
+		}
+	}
+}
+
+// noteAnnouncement makes the next discovery probe an address.
+func (c *Cluster) noteAnnouncement(address string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	f := &c.found
+	if !slices.Contains(f.announced, address) {
+		f.announced = append(f.announced, address)
+		f.announced = f.announced[max(0, len(f.announced)-maxAnnounced):]
+	}
+	f.unprobed = f.unprobed || c.members.named(address) == nil
+}
+
+// ownAddress returns the seed at which this process has answered, or "" if there is none. Among several, it
+// prefers the one that the membership has.
+func (c *Cluster) ownAddress(answers []answer) (address string) {
+	for _, a := range answers {
+		if a.err == nil && a.process == c.process && slices.Contains(c.seeds, a.address) && (address == "" || a.address == c.identity().Name) {
+			address = a.address
+		}
+	}
+	return address
+}
+
+// registerName corrects this member's address in the membership. It returns when the address is right.
+func (c *Cluster) registerName() {
+	for {
+		ctx, cancel := context.WithTimeout(c.ctx, changeTimeout)
+		name := c.ownAddress(c.probeAll(ctx, c.seeds))
+		err := c.changeMembership(ctx, func(ms *membership) error {
+			m := ms.find(c.identity().Member)
+			if name == "" || m == nil || m.Name == name {
+				return errUnchanged
+			}
+			c.log.Info("this machine has a new address", "before", m.Name, "address", name)
+			m.Name = name
+			return nil
+		})
+		cancel()
+		if err == nil || errors.Is(err, errUnchanged) || sleep.For(c.ctx, time.Second) != nil {
+			return
+		}
+	}
+}

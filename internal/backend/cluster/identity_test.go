@@ -1,0 +1,131 @@
+package cluster
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// A copy of a stopped member's directory continues as that member, under any name.
+func TestDirectoriesMove(t *testing.T) {
+	for name, test := range map[string]struct{ moved, restarted int }{
+		"one, while the others keep running": {1, 1},
+		"one, with a restart of all":         {1, 3},
+		"all":                                {3, 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, 6, func(t *testing.T, s *site) {
+				old := s.names[:3]
+				s.form(old...)
+				s.write(old[0], 0)
+				id := s.at(old[0]).Self().ID
+				names := append(s.names[3:3+test.moved:3+test.moved], old[test.moved:]...)
+				for _, name := range old[:test.restarted] {
+					s.stop(name)
+				}
+				for i := range test.moved {
+					s.dirs[names[i]] = s.copyDir(old[i])
+				}
+				for _, name := range names[:test.restarted] {
+					s.restart(name, names...)
+				}
+				s.requireComplete(names...)
+				s.await(names[2], "the new names are stored", func(s *Status) bool {
+					return len(without(hosts(names), s.names(func(*State) bool { return true })...)) == 0
+				})
+				require.Equal(t, id, s.at(names[0]).Self().ID)
+				s.requireWritten(names[0], 1)
+			})
+		})
+	}
+}
+
+// A clone is refused, whether it finds the original itself or only reaches other members.
+func TestCloneIsRefused(t *testing.T) {
+	simulate(t, 4, func(t *testing.T, s *site) {
+		names, original, clone := s.names[:3], s.names[1], s.names[3]
+		s.form(names...)
+		s.stop(original)
+		s.dirs[clone] = s.copyDir(original)
+		s.restart(original, names...)
+		require.ErrorContains(t, s.start(t.Context(), clone, names...), `is a clone of the data directory of "reg2"`)
+		s.net.partition(hosts([]string{clone}), hosts([]string{original}))
+		require.ErrorContains(t, s.start(t.Context(), clone, s.names...), "this data directory is a clone")
+
+		// This time it starts in isolation, and meets the cluster later.
+		s.isolate(clone)
+		s.restart(clone, s.names...)
+		s.net.heal()
+		s.await(clone, "it is told to switch off", func(s *Status) bool { return s.Clone && s.Next.Action == ActionSwitchOff })
+		time.Sleep(time.Minute)
+		s.requireComplete(names...)
+		s.write(original, 0)
+	})
+}
+
+// A member that is restored from a snapshot gives up its ID, and rejoins without fetching the chunks that it has.
+func TestRolledBackMemberRejoinsWithItsChunks(t *testing.T) {
+	simulate(t, 3, func(t *testing.T, s *site) {
+		s.form(s.names...)
+		leader, restored := s.withRole(RoleLeader)[0], s.withRole(RoleVoter)[0]
+		for i := range 10 {
+			s.write(leader, i)
+		}
+		s.requireComplete(s.names...)
+		s.stop(restored)
+		snapshot := s.copyDir(restored)
+		s.restart(restored, s.names...)
+		s.write(leader, 10)
+		s.requireComplete(s.names...)
+		id := s.at(restored).Self().ID
+		s.stop(restored)
+		s.dirs[restored] = snapshot
+		s.restart(restored, s.names...)
+		s.await(leader, "the old ID has left", func(s *Status) bool { return s.find(id) == nil })
+		s.requireComplete(s.names...)
+		require.EqualValues(t, len(chunkData(10)), s.at(restored).Store().Progress().Fetched)
+		s.kill(leader)
+		s.requireWritten(restored, 11)
+	})
+}
+
+// flip changes one byte of the last occurrence of a text in the data of a stopped machine. It returns false if
+// there is no such text.
+func (s *site) flip(name, text string) bool {
+	segments, err := filepath.Glob(filepath.Join(s.dirs[name], "group-1", "*.seg"))
+	require.NoError(s.t, err)
+	for i := len(segments) - 1; i >= 0; i-- {
+		b, err := os.ReadFile(segments[i])
+		require.NoError(s.t, err)
+		if at := bytes.LastIndex(b, []byte(text)); at >= 0 {
+			b[at+1] ^= 0x20
+			require.NoError(s.t, os.WriteFile(segments[i], b, 0o600))
+			return true
+		}
+	}
+	return false
+}
+
+func TestDamagedMembershipIsRepaired(t *testing.T) {
+	for name, machines := range map[string]int{"from another member": 3, "without another member": 1} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, machines, func(t *testing.T, s *site) {
+				s.form(s.names...)
+				for i := range 1100 { // until a checkpoint keeps the log from rewriting the record
+					require.NoError(t, writeRecord(t.Context(), s.at(s.names[0]).Store(), i))
+				}
+				s.requireComplete(s.names...)
+				s.stop(s.names[0])
+				require.True(t, s.flip(s.names[0], `"formed":true`))
+				s.restart(s.names[0], s.names...)
+				s.requireComplete(s.names...)
+				_, err := s.at(s.names[0]).Store().Metadata(t.Context(), membershipKey)
+				require.NoError(t, err)
+			})
+		})
+	}
+}

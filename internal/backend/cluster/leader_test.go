@@ -1,0 +1,151 @@
+package cluster
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// A removed machine learns of its removal, and can only come back as a new member.
+func TestRemove(t *testing.T) {
+	simulate(t, 3, func(t *testing.T, s *site) {
+		s.form(s.names...)
+		s.write(s.names[0], 0)
+		removed, rest := s.names[2], s.names[:2]
+		require.ErrorContains(t, s.at(removed).Remove(t.Context(), "reg9"), `the cluster has no machine named "reg9"`)
+		require.NoError(t, s.at(rest[0]).Remove(t.Context(), "reg3"))
+		s.requireComplete(rest...)
+		s.await(removed, "it knows of its removal", func(s *Status) bool { return s.Removed })
+		s.write(rest[1], 1)
+		s.stop(removed)
+		require.ErrorContains(t, s.start(t.Context(), removed, s.names...), "has removed this machine from its cluster")
+		require.NoError(t, Control{Dir: s.dirs[removed]}.RequestRejoin())
+		s.restart(removed, s.names...)
+		s.requireComplete(s.names...)
+		s.requireWritten(removed, 2)
+	})
+}
+
+func TestRemoveTheOnlyVoter(t *testing.T) {
+	simulate(t, 2, func(t *testing.T, s *site) {
+		s.form(s.names...)
+		voter, learner := s.withRole(RoleLeader)[0], s.withRole(RoleLearner)[0]
+		s.write(learner, 0)
+		require.NoError(t, s.at(learner).Remove(t.Context(), voter))
+		require.ErrorContains(t, s.at(learner).Remove(t.Context(), learner), "the last machine cannot be removed")
+		s.requireComplete(learner)
+		s.stop(voter)
+		s.write(learner, 1)
+		s.requireWritten(learner, 2)
+	})
+}
+
+// A leaving machine fails its health check only when the cluster no longer needs it. It then keeps serving
+// until load balancers have noticed, and until then its removal can be cancelled.
+func TestDrainAndCancel(t *testing.T) {
+	simulate(t, 3, func(t *testing.T, s *site) {
+		s.form(s.names...)
+		leaving, down, other := s.names[0], s.names[1], s.names[2]
+		s.stop(down)
+		require.NoError(t, s.at(other).Remove(t.Context(), leaving))
+		time.Sleep(2 * drainTime)
+		self := s.at(leaving).Self()
+		require.True(t, self.Leaving && self.Votes && !self.Draining, "it is needed while another machine is down: %+v", self)
+
+		s.restart(down, s.names...)
+		s.await(leaving, "it drains", func(s *Status) bool { return s.find(s.Self).Draining })
+		time.Sleep(drainTime / 2)
+		s.write(leaving, 0)
+		require.NoError(t, s.at(leaving).CancelRemoval(t.Context(), leaving))
+		require.ErrorContains(t, s.at(other).CancelRemoval(t.Context(), leaving), "is not being removed")
+		time.Sleep(2 * drainTime)
+		s.requireComplete(s.names...)
+	})
+}
+
+// Only the writer of a chunk knows which member missed it. If the writer is lost, two removals must still not
+// drop the last copy.
+func TestRemovalsKeepChunksThatAMemberMissed(t *testing.T) {
+	simulate(t, 3, func(t *testing.T, s *site) {
+		s.form(s.names...)
+		holder, missing, writer := s.withRole(RoleLeader)[0], s.withRole(RoleVoter)[0], s.withRole(RoleVoter)[1]
+		time.Sleep(10 * time.Second)
+		s.net.partition(hosts([]string{writer}), hosts([]string{missing}))
+		s.write(writer, 0)
+		s.kill(writer)
+		require.NoError(t, s.at(holder).Remove(t.Context(), writer))
+		require.NoError(t, s.at(holder).Remove(t.Context(), holder))
+		s.requireComplete(missing)
+		s.kill(holder)
+		s.requireWritten(missing, 1)
+	})
+}
+
+// All three voters are replaced, in one step.
+func TestMigrateToNewMachines(t *testing.T) {
+	for name, count := range map[string]int{"one": 1, "three": 3} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, 3+count, func(t *testing.T, s *site) {
+				old, fresh := s.names[:3], s.names[3:]
+				s.form(old...)
+				s.write(old[0], 0)
+				for _, name := range fresh {
+					s.restart(name, name, old[0])
+				}
+				for _, name := range old {
+					require.NoError(t, s.at(fresh[0]).Remove(t.Context(), name))
+				}
+				s.requireComplete(fresh...)
+				for _, name := range old {
+					s.kill(name)
+				}
+				s.write(fresh[0], 1)
+				s.requireWritten(fresh[count-1], 2)
+			})
+		})
+	}
+}
+
+// The learner of a pair gets no vote before the third machine can have one, too.
+func TestThirdMachineDoesNotWeakenAPair(t *testing.T) {
+	simulate(t, 3, func(t *testing.T, s *site) {
+		s.form(s.names[:2]...)
+		voter, learner, third := s.withRole(RoleLeader)[0], s.withRole(RoleLearner)[0], s.names[2]
+		s.restart(third, s.names...)
+		s.kill(third)
+		time.Sleep(time.Minute)
+		s.kill(learner)
+		s.write(voter, 0)
+	})
+}
+
+func TestSpareTakesOverTheVoteOfAFailedMachine(t *testing.T) {
+	simulate(t, 4, func(t *testing.T, s *site) {
+		s.form(s.names...)
+		failed, spare := s.withRole(RoleVoter)[0], s.withRole(RoleLearner)[0]
+		s.kill(failed)
+		time.Sleep(takeoverAfter / 2)
+		require.False(t, s.at(spare).Self().Votes, "a reboot changes nothing")
+		s.await(spare, "one more failure is tolerated", func(s *Status) bool { return s.MayFail == 1 })
+	})
+}
+
+func TestDistantLeaderHandsOver(t *testing.T) {
+	simulate(t, 3, func(t *testing.T, s *site) {
+		s.form(s.names...)
+		far := s.withRole(RoleLeader)[0]
+		s.net.change(func() {
+			for _, near := range hosts(without(s.names, far)) {
+				s.net.delay[link{displayName(far), near}], s.net.delay[link{near, displayName(far)}] = 50*time.Millisecond, 50*time.Millisecond
+			}
+		})
+		s.await(far, "a near machine leads", func(s *Status) bool {
+			return slices.ContainsFunc(s.Machines, func(m State) bool { return m.Leads && m.ID != s.Self })
+		})
+		term := s.at(far).Self().Term
+		time.Sleep(2 * time.Minute)
+		require.Equal(t, term, s.at(far).Self().Term, "the leadership stays there")
+	})
+}

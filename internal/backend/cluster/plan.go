@@ -1,0 +1,133 @@
+package cluster
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// The functions in this file are pure, so that a test can check them for every small cluster.
+
+// candidate is what the leader knows of a member when it plans a change.
+type candidate struct {
+	id      ID
+	voter   bool
+	leader  bool
+	leaving bool
+	// running means that the member takes part in Raft.
+	running bool
+	// usable means that it is running, can store chunks, and is not a learner in its first backfill.
+	usable bool
+	// failed means that it has not been usable for takeoverAfter.
+	failed bool
+	// quorumRTT is its round-trip time to the nearest majority of the voters, or 0 if that is unknown.
+	quorumRTT time.Duration
+}
+
+// plan is the next change of Raft's configuration.
+type plan struct {
+	voters []ID // sorted; the current ones if they do not change
+	remove []ID // learners that are leaving; empty until the voters are right
+}
+
+// voterCount returns how many of n members vote. An even number of voters tolerates no more failures than one
+// fewer, so the last member stays a learner.
+func voterCount(n int) int { return max(0, n-(1-n%2)) }
+
+// planChange returns the next configuration. It never lowers the fault tolerance below that of the final
+// configuration, and it keeps a running member that is leaving until all staying members are usable.
+func planChange(members []candidate) plan {
+	var current, pool []candidate
+	staying, allUsable, anyLeavingRuns := 0, true, false
+	for _, m := range members {
+		if m.voter {
+			current = append(current, m)
+		}
+		if m.leaving {
+			anyLeavingRuns = anyLeavingRuns || m.running
+			continue
+		}
+		staying++
+		allUsable = allUsable && m.usable
+		if m.voter || m.usable {
+			pool = append(pool, m)
+		}
+	}
+	slices.SortStableFunc(pool, func(a, b candidate) int { return cmp.Compare(a.rank(), b.rank()) })
+	next := pool[:voterCount(len(pool))]
+	final := len(next) == voterCount(staying) && (allUsable || !anyLeavingRuns)
+	usable := count(next, func(m candidate) bool { return m.usable })
+	if usable <= len(next)/2 || !final && tolerance(next) <= tolerance(current) {
+		next = current
+	}
+	p := plan{voters: idsOf(next)}
+	if slices.Equal(p.voters, idsOf(current)) {
+		for _, m := range members {
+			if m.leaving && !m.voter && (allUsable || !m.running) {
+				p.remove = append(p.remove, m.id)
+			}
+		}
+	}
+	return p
+}
+
+// rank orders the candidates for a vote, best first. A voter keeps its vote through a short outage.
+func (m candidate) rank() int {
+	switch {
+	case m.leader && m.usable:
+		return 0
+	case m.voter && m.usable:
+		return 1
+	case m.voter && !m.failed:
+		return 2
+	case m.usable:
+		return 3
+	}
+	return 4
+}
+
+// tolerance returns how many more of the voters can fail before the quorum is lost.
+func tolerance(voters []candidate) int {
+	return count(voters, func(m candidate) bool { return m.running }) - (len(voters)/2 + 1)
+}
+
+// minLatencyGain is the least reduction of the commit latency that justifies a leadership transfer.
+const minLatencyGain = 10 * time.Millisecond
+
+// betterLeader returns the voter that should lead instead of the current leader, or 0 if there is none. A leader
+// hands over if it is leaving, or if it is much farther from the majority than another voter. If all voters are
+// leaving, the leader stays and replaces them.
+func betterLeader(members []candidate) ID {
+	var leader, best candidate
+	for _, m := range members {
+		switch {
+		case m.leader:
+			leader = m
+		case m.voter && m.usable && !m.leaving && (best.id == 0 || m.quorumRTT > 0 && (best.quorumRTT == 0 || m.quorumRTT < best.quorumRTT)):
+			best = m
+		}
+	}
+	if leader.leaving || best.quorumRTT > 0 && leader.quorumRTT > 2*best.quorumRTT+minLatencyGain {
+		return best.id
+	}
+	return 0
+}
+
+func idsOf(members []candidate) []ID {
+	ids := make([]ID, len(members))
+	for i, m := range members {
+		ids[i] = m.id
+	}
+	slices.Sort(ids)
+	return ids
+}
+
+// count returns the number of elements for which match is true.
+func count[T any](list []T, match func(T) bool) (n int) {
+	for _, x := range list {
+		if match(x) {
+			n++
+		}
+	}
+	return n
+}

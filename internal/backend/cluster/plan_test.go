@@ -1,0 +1,125 @@
+package cluster
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// conditions are all states in which the leader can see a member, apart from its vote and its removal.
+var conditions = []candidate{
+	{running: true, usable: true},
+	{running: true},               // in its first backfill, or with a full disk
+	{running: true, failed: true}, // the same for a long time
+	{},                            // briefly unreachable
+	{failed: true},
+}
+
+// eachCluster calls f for every cluster of up to size members that has a quorum. The first member leads. The
+// order of the other members does not matter, so each combination occurs once.
+func eachCluster(size int, f func([]candidate)) {
+	var kinds []candidate
+	for _, c := range conditions {
+		for bits := range 4 {
+			c.voter, c.leaving = bits&1 != 0, bits&2 != 0
+			kinds = append(kinds, c)
+		}
+	}
+	var extend func(members []candidate, first int)
+	extend = func(members []candidate, first int) {
+		if tolerance(votersAmong(members)) >= 0 && slices.ContainsFunc(members, func(m candidate) bool { return !m.leaving }) {
+			f(members)
+		}
+		for i := first; i < len(kinds) && len(members) < size; i++ {
+			next := kinds[i]
+			next.id = ID(len(members) + 1)
+			extend(append(members, next), i)
+		}
+	}
+	for _, leader := range kinds {
+		if leader.voter && leader.running {
+			leader.id, leader.leader = 1, true
+			extend([]candidate{leader}, 0)
+		}
+	}
+}
+
+func votersAmong(members []candidate) []candidate {
+	return slices.DeleteFunc(slices.Clone(members), func(m candidate) bool { return !m.voter })
+}
+
+// apply returns the members after a plan was carried out, and whether anything has changed.
+func (p plan) apply(members []candidate) (next []candidate, changed bool) {
+	for _, m := range members {
+		voter := slices.Contains(p.voters, m.id)
+		changed = changed || voter != m.voter || slices.Contains(p.remove, m.id)
+		if m.voter, m.leader = voter, m.leader && voter; !slices.Contains(p.remove, m.id) {
+			next = append(next, m)
+		}
+	}
+	return next, changed
+}
+
+// In every cluster of up to seven members, the plans converge, never lower the fault tolerance below both its
+// initial and its final value, and finish the change if all staying members are usable.
+func TestPlansAreSafeAndConverge(t *testing.T) {
+	size, clusters := 7, 0
+	if testing.Short() {
+		size = 5
+	}
+	eachCluster(size, func(initial []candidate) {
+		clusters++
+		members, tolerances := initial, []int{tolerance(votersAmong(initial))}
+		for changed := true; changed; {
+			p := planChange(members)
+			for _, m := range members {
+				if slices.Contains(p.voters, m.id) && !m.voter && (!m.usable || m.leaving) || slices.Contains(p.remove, m.id) && (m.voter || !m.leaving) {
+					t.Fatalf("the plan %+v promotes or removes the wrong member of %+v", p, members)
+				}
+			}
+			members, changed = p.apply(members)
+			if tolerances = append(tolerances, tolerance(votersAmong(members))); len(tolerances) > 5 {
+				t.Fatalf("the plans for %+v do not converge", initial)
+			}
+		}
+		if lowest := slices.Min(tolerances); lowest < 0 || lowest < min(tolerances[0], tolerances[len(tolerances)-1]) {
+			t.Fatalf("the fault tolerance of %+v changes as %v", initial, tolerances)
+		}
+		leaves := func(m candidate) bool { return m.leaving }
+		leavesAndRuns := func(m candidate) bool { return m.leaving && m.running }
+		if slices.ContainsFunc(initial, func(m candidate) bool { return !m.leaving && !m.usable }) {
+			if count(members, leavesAndRuns) != count(initial, leavesAndRuns) {
+				t.Fatalf("a running member of %+v is removed before all staying members are usable", initial)
+			}
+		} else if slices.ContainsFunc(members, leaves) || len(votersAmong(members)) != voterCount(len(members)) {
+			t.Fatalf("the change of %+v ends at %+v", initial, members)
+		}
+	})
+	require.Greater(t, clusters, 10_000)
+}
+
+// Transfers of the leadership end: after one transfer, no other voter is better.
+func TestLeadershipSettles(t *testing.T) {
+	rtts := []time.Duration{0, time.Millisecond, 8 * time.Millisecond, 100 * time.Millisecond}
+	eachCluster(4, func(members []candidate) {
+		for pick := range 1 << (2 * len(members)) {
+			members := slices.Clone(members)
+			for i := range members {
+				members[i].quorumRTT = rtts[pick>>(2*i)&3]
+			}
+			to := betterLeader(members)
+			if to == 0 {
+				continue
+			}
+			if m := members[to-1]; !m.voter || !m.usable || m.leaving {
+				t.Fatalf("the leader of %+v hands over to %d", members, to)
+			}
+			members[0].leader, members[to-1].leader = false, true
+			if again := betterLeader(members); again != 0 {
+				t.Fatalf("the leadership of %+v moves on to %d", members, again)
+			}
+		}
+	})
+}

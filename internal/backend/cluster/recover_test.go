@@ -1,0 +1,103 @@
+package cluster
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// recover runs Recover on a stopped machine.
+func (s *site) recover(name string) error {
+	if s.net != nil { // Recover would look for the other machines on the real network
+		id, err := loadIdentity(s.dirs[name])
+		require.NoError(s.t, err)
+		id.Others = nil
+		require.NoError(s.t, id.save(s.dirs[name]))
+	}
+	n, err := s.openNode(s.dirs[name])
+	require.NoError(s.t, err)
+	_, err = Recover(s.t.Context(), n, s.dirs[name], 1)
+	require.NoError(s.t, n.Close())
+	return err
+}
+
+// After two of three machines were lost, the third one becomes a cluster that others join.
+func TestRecover(t *testing.T) {
+	s := newSite(t, 3)
+	s.startAll(s.names...)
+	for i := range 5 {
+		s.write(s.names[i%3], i)
+	}
+	s.requireComplete(s.names...)
+	survivor := s.names[2]
+	s.stop(survivor)
+	require.ErrorContains(t, s.recover(survivor), "can still be reached")
+	s.stop(s.names[0])
+	s.stop(s.names[1])
+	require.NoError(t, s.recover(survivor))
+	old := s.dirs[s.names[0]]
+	s.dirs[s.names[0]], s.dirs[s.names[1]] = s.newDir(), s.newDir()
+	s.form(s.names...)
+	for _, name := range s.names {
+		s.requireWritten(name, 5)
+	}
+	s.stop(s.names[0])
+	s.dirs[s.names[0]] = old
+	require.ErrorContains(t, s.start(t.Context(), s.names[0], s.names...), "was recovered from this machine's cluster; run cluster rejoin")
+
+	// Without a quorum, no machine can be removed.
+	s.stop(s.names[1])
+	require.ErrorContains(t, Control{Dir: s.dirs[survivor]}.Remove(t.Context(), s.names[0]), "The cluster has no quorum")
+}
+
+// A data directory that was recovered on another machine takes that machine's name, so that the machine it came
+// from can join.
+func TestRecoveredElsewhere(t *testing.T) {
+	simulate(t, 3, func(t *testing.T, s *site) {
+		s.startAll(s.names...)
+		for i := range 3 {
+			s.write(s.names[i], i)
+		}
+		s.requireComplete(s.names...)
+		for _, name := range s.names {
+			s.stop(name)
+		}
+		s.dirs[s.names[0]] = s.dirs[s.names[1]]
+		s.dirs[s.names[1]], s.dirs[s.names[2]] = s.newDir(), s.newDir()
+		require.NoError(t, s.recover(s.names[0]))
+		s.form(s.names...)
+		s.requireWritten(s.names[1], 3)
+	})
+}
+
+// If the lost majority was only cut off, both clusters keep running and report the split, until the operator
+// makes the old machines rejoin.
+func TestRecoverBesideAHiddenMajority(t *testing.T) {
+	simulate(t, 3, func(t *testing.T, s *site) {
+		s.form(s.names...)
+		recovered, old := s.names[2], s.names[:2]
+		s.write(recovered, 0)
+		s.isolate(recovered)
+		s.stop(recovered)
+		require.NoError(t, s.recover(recovered))
+		s.restart(recovered, s.names...)
+		s.write(recovered, 1)
+		s.net.heal()
+		for _, name := range s.names {
+			status := s.await(name, "the split is reported", (*Status).IsSplit)
+			require.Equal(t, ActionRejoin, status.Next.Action)
+			require.Contains(t, hosts(old), status.Next.Machine)
+		}
+		s.write(old[0], 2)
+		s.stop(recovered)
+		s.restart(recovered, s.names...)
+		for _, name := range old {
+			s.stop(name)
+			require.NoError(t, Control{Dir: s.dirs[name]}.RequestRejoin())
+			s.restart(name, s.names...)
+		}
+		s.requireComplete(s.names...)
+		s.requireWritten(old[0], 2)
+		require.Error(t, readImage(t.Context(), s.at(old[0]).Store(), 2), "the push to the old cluster was discarded")
+	})
+}

@@ -1,0 +1,115 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
+)
+
+// A member rejoins when its log cannot be trusted. It takes a new ID, because Raft assumes that a member never
+// forgets a vote or an entry. It then joins as a learner, and replaces its log and records with a snapshot. Its
+// chunks stay. Nothing is erased before a cluster with a quorum has accepted the new ID, so the directory can
+// still be exported or recovered if no such cluster exists.
+
+// rejoinFile exists in a data directory whose member must rejoin at its next start.
+const rejoinFile = "rejoin"
+
+// CheckRejoin returns an error if the member has no cluster that it could rejoin, or if it still accepts pushes,
+// which an export would miss.
+func (c Control) CheckRejoin(ctx context.Context) error {
+	id, err := loadIdentity(c.Dir)
+	switch {
+	case err != nil:
+		return err
+	case id.Cluster == 0:
+		return errNoCluster(c.Dir)
+	case len(id.Others) == 0:
+		return fmt.Errorf("%s belongs to a cluster of one machine, so it has the only copy and nothing to rejoin; run fsck to check it", c.Dir)
+	}
+	if s, err := c.Status(ctx); err == nil {
+		if self := s.find(s.Self); self != nil && self.participates() {
+			return fmt.Errorf("the registry on %s still takes part in a cluster and accepts pushes; stop it first", c.Dir)
+		}
+	}
+	return nil
+}
+
+// RequestRejoin makes the member rejoin its cluster at its next start, which discards all changes that only this
+// member has. Call CheckRejoin first.
+func (c Control) RequestRejoin() error {
+	return os.WriteFile(filepath.Join(c.Dir, rejoinFile), nil, 0o600)
+}
+
+func rejoinRequested(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, rejoinFile))
+	return err == nil
+}
+
+// rejoinAfterRollback implements replicated.Config.Rejoin. The member's history is a prefix of the cluster's,
+// so the rejoin discards nothing.
+func (c *Cluster) rejoinAfterRollback(ctx context.Context) (id uint64, err error) {
+	c.log.Warn("this machine has lost writes that it had acknowledged, as after a restore from a snapshot; it stops voting and rejoins the cluster")
+	err = c.rejoin(ctx)
+	return uint64(c.identity().Member), err
+}
+
+// rejoin returns when this machine is a new member without a log or records. Raft must not be running. Each
+// step can be repeated after a crash.
+func (c *Cluster) rejoin(ctx context.Context) error {
+	if c.identity().Replaces == 0 {
+		err := c.updateIdentity(func(id *identity) { id.Replaces, id.Member, id.Bootstrap = id.Member, newID(), false })
+		if err != nil {
+			return err
+		}
+	}
+	if err := os.Remove(filepath.Join(c.cfg.Dir, rejoinFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	joined, err := c.joinAgain(ctx)
+	if err != nil {
+		return err
+	}
+	if err := c.store.EraseRecords(ctx); err != nil {
+		return fmt.Errorf("cannot erase the old records to rejoin the cluster: %w", err)
+	}
+	if err := c.adopt(joined); err != nil {
+		return err
+	}
+	c.log.Info("this machine has rejoined the cluster with its chunks, and is catching up")
+	return nil
+}
+
+// joinAgain asks the known machines in turn to accept this member's new ID, until one does.
+func (c *Cluster) joinAgain(ctx context.Context) (joinResponse, error) {
+	defer c.noteWaiting("")
+	for {
+		own, answers := c.identity(), c.probeAll(ctx, c.candidates())
+		name := c.ownAddress(answers)
+		// If the cluster was recovered, the machines that are left of the old one must not take this member back.
+		related := func(a answer) bool { return a.hello.Predecessor == own.Cluster }
+		if !slices.ContainsFunc(answers, related) {
+			related = func(a answer) bool { return a.hello.Cluster == own.Cluster }
+		}
+		obstacle := "a machine of its cluster to accept it again (none answers)"
+		for _, a := range answers {
+			if a.err != nil || a.process == c.process || !related(a) {
+				continue
+			}
+			joined, err := c.requestJoin(ctx, a.address, name)
+			if err == nil {
+				return joined, nil
+			}
+			obstacle = fmt.Sprintf("%s to accept this machine again (%s)", quote(a.address), reason(err))
+		}
+		c.noteWaiting(obstacle)
+		if err := sleep.For(ctx, retryInterval); err != nil {
+			return joinResponse{}, err
+		}
+	}
+}

@@ -1,0 +1,263 @@
+package replicated
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
+)
+
+const (
+	// parallelFetches bounds the chunks that a backfill downloads at once.
+	parallelFetches = 3
+	// abandonedAfter is the age at which an abandoned chunk is discarded. It leaves the other members time to
+	// backfill a chunk that they merely missed, and it is shorter than the lifetime of a chunk's tombstone.
+	abandonedAfter = 7 * 24 * timescale.Hour
+)
+
+var errTooFewLists = errors.New("too few voters listed their chunks")
+
+// compareChunks is one round of anti-entropy: it merges the sorted chunk lists of all reachable members, and
+// fetches the chunks that this member lacks.
+func (s *Store) compareChunks(ctx context.Context) (result comparisonResult, err error) {
+	// The barrier applies the tombstones of removed chunks, which must not be fetched again.
+	barrier, cancel := context.WithTimeout(ctx, contentTimeout)
+	defer cancel()
+	member := s.Member()
+	if err := member.ReadBarrier(barrier); err != nil {
+		return result, err
+	}
+	status, b := member.Status(), &s.content.backfill
+	b.began.Store(time.Now().UnixNano())
+	b.position.Store(0)
+	lists, err := s.openLists(ctx, status.Voters)
+	if err != nil {
+		return result, err
+	}
+	var lost atomic.Uint64
+	for more := true; more; {
+		var found []listedChunk
+		found, more = mergeLists(lists)
+		abandoned := func(c listedChunk) bool { return isAbandoned(c.holders, lists, s.id(), len(status.Voters)) }
+		if err := s.reconcileChunks(ctx, found, abandoned, &lost); err != nil {
+			return result, err
+		}
+		for _, l := range lists {
+			if len(l.ids) == 0 && !l.ended {
+				if err := l.nextPage(ctx, s); err != nil {
+					return result, err
+				}
+			}
+		}
+	}
+	return comparisonResult{index: status.Applied, ended: time.Now(), lost: lost.Load()}, nil
+}
+
+// openLists reads the first page from every member that answers. Each acknowledged chunk is on a majority of
+// the voters, so the lists are sufficient if they overlap with every majority.
+func (s *Store) openLists(ctx context.Context, voters []uint64) ([]*chunkList, error) {
+	var lists []*chunkList
+	var silent []uint64
+	for _, m := range append(s.others(), s.id()) {
+		l := &chunkList{member: m, voter: slices.Contains(voters, m)}
+		switch err := l.nextPage(ctx, s); {
+		case err == nil:
+			lists = append(lists, l)
+		case m == s.id():
+			return nil, err
+		default:
+			silent = append(silent, m)
+		}
+	}
+	if len(voters) == 0 || isMajority(silent, voters) {
+		return nil, errTooFewLists
+	}
+	return lists, nil
+}
+
+// chunkList iterates over the chunks of one member in the order of their IDs.
+type chunkList struct {
+	member uint64
+	voter  bool
+	inSync bool      // as the member reported with the latest page
+	ids    []wire.ID // the rest of the latest page
+	from   wire.ID   // where the next page begins
+	ended  bool
+}
+
+func (l *chunkList) nextPage(ctx context.Context, s *Store) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, contentTimeout)
+	defer cancel()
+	if l.member == s.id() {
+		l.ids, l.inSync, err = s.List(ctx, l.from)
+	} else {
+		l.ids, l.inSync, err = s.peers.List(ctx, l.member, l.from)
+	}
+	if err != nil {
+		return err
+	}
+	if l.ended = len(l.ids) == 0; !l.ended {
+		l.from = successor(l.ids[len(l.ids)-1])
+	}
+	return nil
+}
+
+// listedChunk is a chunk and the members that have it.
+type listedChunk struct {
+	id      wire.ID
+	holders []uint64
+}
+
+// mergeLists consumes the IDs up to the end of the shortest page. It returns more = false when all lists have
+// ended.
+func mergeLists(lists []*chunkList) (found []listedChunk, more bool) {
+	end := lastID
+	for _, l := range lists {
+		if !l.ended {
+			more = true
+			if last := l.ids[len(l.ids)-1]; last.Compare(end) < 0 {
+				end = last
+			}
+		}
+	}
+	for {
+		next := listedChunk{id: end}
+		for _, l := range lists {
+			if len(l.ids) > 0 && l.ids[0].Compare(next.id) <= 0 {
+				if l.ids[0] != next.id {
+					next = listedChunk{id: l.ids[0]}
+				}
+				next.holders = append(next.holders, l.member)
+			}
+		}
+		if next.holders == nil {
+			return found, more
+		}
+		for _, l := range lists {
+			if len(l.ids) > 0 && l.ids[0] == next.id {
+				l.ids = l.ids[1:]
+			}
+		}
+		found = append(found, next)
+	}
+}
+
+// isAbandoned reports whether a chunk was never acknowledged, or was removed while its holders were unreachable.
+// That is the case if a majority of the voters lacks it although they are in sync. A single voter is no
+// evidence, because it may have lost the chunk.
+func isAbandoned(holders []uint64, lists []*chunkList, self uint64, voters int) bool {
+	lack := 0
+	for _, l := range lists {
+		if l.voter && !slices.Contains(holders, l.member) && (l.inSync || l.member == self) {
+			lack++
+		}
+	}
+	return lack > max(1, voters/2)
+}
+
+// reconcileChunks fetches the listed chunks that this member lacks, and discards old abandoned ones. It adds
+// the chunks without an intact copy to lost.
+func (s *Store) reconcileChunks(ctx context.Context, found []listedChunk, abandoned func(listedChunk) bool, lost *atomic.Uint64) error {
+	b := &s.content.backfill
+	var missing []listedChunk
+	for _, c := range found {
+		here := slices.Contains(c.holders, s.id())
+		if here && !abandoned(c) {
+			continue
+		}
+		r, err := s.records.Get(ctx, c.id, false)
+		switch {
+		case err != nil:
+			return err
+		case here && age(r.Timestamp) > abandonedAfter:
+			if err := s.records.Erase(ctx, c.id); err != nil {
+				return err
+			}
+		case !r.Exists && r.Index == 0: // it has not arrived since the listing, and has no tombstone
+			missing = append(missing, c)
+		}
+	}
+	b.missing.Store(int64(len(missing)))
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(parallelFetches)
+	for _, c := range missing {
+		b.position.Store(binary.BigEndian.Uint64(c.id[:]))
+		g.Go(func() error {
+			err := s.fetchListed(ctx, c, abandoned(c))
+			if replica.IsDamage(err) {
+				lost.Add(1)
+			} else if err != nil {
+				return err
+			}
+			b.missing.Add(-1)
+			return nil
+		})
+	}
+	if err := g.Wait(); err != nil {
+		return err
+	}
+	if len(found) > 0 {
+		b.position.Store(binary.BigEndian.Uint64(found[len(found)-1].id[:]))
+	}
+	return nil
+}
+
+// fetchListed stores a chunk from one of its holders, unless it is old and abandoned, or was removed since it
+// was listed. It fails with wire.ErrChecksum if all copies are damaged. It does not hedge, which would load a
+// slow link twice.
+func (s *Store) fetchListed(ctx context.Context, listed listedChunk, abandoned bool) (failed error) {
+	for _, i := range rand.Perm(len(listed.holders)) {
+		fetch, cancel := context.WithTimeout(ctx, contentTimeout)
+		c, err := s.peers.Fetch(fetch, listed.holders[i], listed.id)
+		cancel()
+		switch {
+		case err == nil:
+			defer Free(c.Data)
+			if abandoned && age(timeOf(c.Timestamp)) > abandonedAfter {
+				return nil
+			}
+			s.content.backfill.fetched.Add(uint64(len(c.Data)))
+			return s.Take(ctx, listed.id, c)
+		case replica.IsNotFound(err):
+		case failed == nil || !replica.IsDamage(err): // a holder that did not answer may have an intact copy
+			failed = err
+		}
+	}
+	return failed
+}
+
+// List returns a page of the IDs of this member's chunks, beginning at first. The page is empty at the end of
+// the list. It also returns the result of InSync.
+func (s *Store) List(ctx context.Context, first wire.ID) (ids []wire.ID, inSync bool, err error) {
+	if err := s.stalled(); err != nil {
+		return nil, false, err
+	}
+	err = s.records.Scan(ctx, first, lastID, func(id wire.ID, r nodelink.State, _ func() ([]byte, error)) bool {
+		if r.Exists && format.RecordKindOf(r.UserFlags) == format.RecordChunk {
+			ids = append(ids, id)
+		}
+		return len(ids) < listLength
+	})
+	return ids, s.InSync(), err
+}
+
+// successor returns the ID that follows id.
+func successor(id wire.ID) wire.ID {
+	for i := len(id) - 1; i >= 0; i-- {
+		if id[i]++; id[i] != 0 {
+			break
+		}
+	}
+	return id
+}

@@ -1,0 +1,115 @@
+package replicated
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// Chunks bypass the Raft log, so Raft's membership changes do not protect them. The invariant is that every
+// acknowledged chunk is on a majority of the voters. The leader keeps it across a change in three steps:
+//
+//  1. It announces the future voters through the log (AnnounceVoters). From then on, a chunk is acknowledged
+//     only when majorities of both the current and the future voters have it.
+//  2. It waits until the future voters have finished a chunk comparison that began after the announcement
+//     (Progress.ComparedIndex). This covers the chunks that were acknowledged earlier.
+//  3. It changes the voters.
+
+// announcementKey is the name of the metadata record that holds the announcement.
+const announcementKey = "cluster:next-voters"
+
+// announcement names the voters that a leader is about to install.
+type announcement struct {
+	// Term is the leader's term. The announcement expires when an entry of a later term is applied, because the
+	// change can no longer be committed then. A leader that predates announcements would never withdraw it.
+	Term   uint64   `json:"term"`
+	Voters []uint64 `json:"voters"`
+}
+
+// AnnounceVoters makes chunk writes wait for a majority of the given future voters as well. Only the leader
+// of the given term may call it; an empty list withdraws the announcement. A chunk comparison that reports at
+// least the returned index began after the announcement.
+func (s *Store) AnnounceVoters(ctx context.Context, term uint64, voters []uint64) (index uint64, err error) {
+	old, err := s.Metadata(ctx, announcementKey)
+	lost := replica.IsLost(err)
+	if err != nil && !lost {
+		return 0, err
+	}
+	// The check follows the read, so that the compare-and-swap fails if a newer leader has announced since.
+	if status := s.Member().Status(); !status.IsLeader || status.AppliedTerm != term {
+		return 0, ErrChanged
+	}
+	if len(voters) == 0 && len(parseAnnouncement(old).Voters) == 0 && !lost {
+		return 0, nil
+	}
+	next, err := json.Marshal(announcement{term, voters})
+	if err != nil {
+		return 0, err
+	}
+	if lost {
+		err = s.OverwriteMetadata(ctx, announcementKey, next)
+	} else {
+		err = s.ReplaceMetadata(ctx, announcementKey, old, next)
+	}
+	return s.Member().Status().Applied, err
+}
+
+// parseAnnouncement returns the zero announcement for a record that does not exist.
+func parseAnnouncement(b []byte) (a announcement) {
+	if len(b) > 0 {
+		_ = json.Unmarshal(b, &a) // only AnnounceVoters writes the record, and its checksum was verified
+	}
+	return a
+}
+
+// chunkQuorum says which members must store a chunk before it is acknowledged.
+type chunkQuorum struct {
+	members []uint64 // all voters and learners
+	voters  []uint64
+	// outgoing are the previous voters during joint consensus, and future the announced ones. Both are
+	// usually empty.
+	outgoing, future []uint64
+}
+
+// chunkQuorum returns the quorum according to the entries that this member has applied.
+func (s *Store) chunkQuorum(ctx context.Context) (q chunkQuorum, err error) {
+	// The announcement is read first. In the other order, a change could finish between the two reads, and
+	// neither would show the new voters.
+	b, err := s.Metadata(ctx, announcementKey)
+	if err != nil && !replica.IsLost(err) {
+		return q, err
+	}
+	status := s.Member().Status()
+	if len(status.Voters) == 0 {
+		return q, fmt.Errorf("%w: this machine does not know the members of its cluster yet", wire.ErrNoRoute)
+	}
+	q = chunkQuorum{members: slices.Concat(status.Voters, status.Learners), voters: status.Voters, outgoing: status.Outgoing}
+	if a := parseAnnouncement(b); a.Term >= status.AppliedTerm {
+		q.future = a.Voters
+	}
+	return q, nil
+}
+
+func (q chunkQuorum) isChanging() bool { return len(q.outgoing)+len(q.future) > 0 }
+
+// reachedBy reports whether a chunk may be acknowledged when the given members have stored it.
+func (q chunkQuorum) reachedBy(stored []uint64) bool {
+	return isMajority(stored, q.voters) &&
+		(len(q.outgoing) == 0 || isMajority(stored, q.outgoing)) &&
+		(len(q.future) == 0 || isMajority(stored, q.future))
+}
+
+// isMajority reports whether members include more than half of the voters.
+func isMajority(members, voters []uint64) bool {
+	n := 0
+	for _, v := range voters {
+		if slices.Contains(members, v) {
+			n++
+		}
+	}
+	return n > len(voters)/2
+}

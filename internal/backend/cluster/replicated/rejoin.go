@@ -1,0 +1,85 @@
+package replicated
+
+import (
+	"context"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
+)
+
+// eraseBatch bounds the keys that EraseRecords holds in memory.
+const eraseBatch = 4096
+
+// EraseRecords durably erases the Raft log and all replicated records, so that this machine can join a cluster
+// as a new member. Chunks stay: they are immutable and have unique IDs, so they are valid in any history.
+// The Raft member must not be running.
+func (s *Store) EraseRecords(ctx context.Context) error {
+	// The log goes first, so that a half-erased directory cannot be mistaken for an intact member.
+	for _, reserved := range []bool{true, false} {
+		err := s.eraseWhere(ctx, func(id wire.ID, r nodelink.State) bool {
+			return consensus.IsReserved((*consensus.Key)(&id)) == reserved && (!r.Exists || isShared(r.UserFlags))
+		})
+		if err != nil {
+			return err
+		}
+	}
+	// Erasures are lazy. A later write that is synced makes them durable.
+	marker := wire.ID(metadataKey("erased"))
+	wait, err := s.records.Put(ctx, marker, nodelink.State{}, false, false)
+	if err != nil {
+		return err
+	}
+	if err := wait(ctx); err != nil {
+		return err
+	}
+	s.content.backfill.reset()
+	return s.records.Erase(ctx, marker)
+}
+
+// eraseWhere erases the records and tombstones for which match returns true.
+func (s *Store) eraseWhere(ctx context.Context, match func(wire.ID, nodelink.State) bool) error {
+	for from := (wire.ID{}); ; {
+		var batch []wire.ID
+		err := s.records.Scan(ctx, from, lastID, func(id wire.ID, r nodelink.State, _ func() ([]byte, error)) bool {
+			if match(id, r) {
+				batch = append(batch, id)
+			}
+			return len(batch) < eraseBatch
+		})
+		if err != nil {
+			return err
+		}
+		for _, id := range batch {
+			if err := s.records.Erase(ctx, id); err != nil {
+				return err
+			}
+		}
+		if len(batch) < eraseBatch {
+			return nil
+		}
+		from = batch[len(batch)-1]
+	}
+}
+
+// id returns the Raft ID of this member. It changes when the member rejoins.
+func (s *Store) id() uint64 { return s.memberID.Load() }
+
+// becomeNewMember replaces a member that has lost acknowledged entries, and therefore must never vote again. It
+// returns false if the member has to stay stopped.
+func (s *Store) becomeNewMember() bool {
+	s.Member().Close()
+	for s.rejoin != nil && s.life.Err() == nil {
+		id, err := s.rejoin(s.life)
+		if err == nil {
+			s.memberID.Store(id)
+			s.config.ID, s.config.Voters = id, nil
+			return true
+		}
+		if s.life.Err() == nil {
+			s.log.Error("this machine cannot rejoin its cluster; will try again", "error", err)
+			sleep(s.life, runAgain)
+		}
+	}
+	return false
+}

@@ -1,0 +1,319 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/local"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// site is a set of machines in one process. Each runs the real member, Raft, TLS, and storage engine.
+type site struct {
+	t      *testing.T
+	net    *memNet // nil: the machines use loopback
+	secret string
+	names  []string
+	dirs   map[string]string
+	clocks map[string]time.Duration // how far a machine's clock is ahead
+
+	mu       sync.Mutex
+	nodes    map[string]*node.Node
+	clusters map[string]*Cluster
+}
+
+// newSite returns machines on loopback, for tests of commands, which open real sockets.
+func newSite(t *testing.T, machines int) *site {
+	s := emptySite(t)
+	for range machines {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		require.NoError(t, err)
+		s.add(l.Addr().String())
+		require.NoError(t, l.Close())
+	}
+	return s
+}
+
+// simulate runs a test with the machines reg1, reg2, and so on, on a network in memory and with a simulated clock.
+func simulate(t *testing.T, machines int, test func(*testing.T, *site)) {
+	synctest.Test(t, func(t *testing.T) {
+		s := emptySite(t)
+		s.net = newMemNet()
+		for range machines {
+			s.addMachine()
+		}
+		test(t, s)
+	})
+}
+
+func emptySite(t *testing.T) *site {
+	s := &site{
+		t: t, secret: filepath.Join(t.TempDir(), "secret"), dirs: map[string]string{}, clocks: map[string]time.Duration{},
+		nodes: map[string]*node.Node{}, clusters: map[string]*Cluster{},
+	}
+	require.NoError(t, os.WriteFile(s.secret, []byte(peers.NewSecret()+"\n"), 0o600))
+	t.Cleanup(func() {
+		for _, name := range s.running() {
+			s.kill(name)
+		}
+		if s.net != nil {
+			s.net.heal()
+			time.Sleep(2 * time.Minute) // dials and handlers of the simulated network end
+		}
+	})
+	return s
+}
+
+// add adds a machine with an empty data directory.
+func (s *site) add(name string) string {
+	s.names = append(s.names, name)
+	s.dirs[name] = s.newDir()
+	return name
+}
+
+func (s *site) addMachine() string {
+	return s.add(fmt.Sprintf("reg%d:%s", len(s.names)+1, DefaultPort))
+}
+
+// newDir returns an empty directory that outlives the machines, unlike one that t.TempDir creates later.
+func (s *site) newDir() string {
+	dir, err := os.MkdirTemp(filepath.Dir(s.secret), "data")
+	require.NoError(s.t, err)
+	return dir
+}
+
+// copyDir returns a copy of the data directory of a stopped machine.
+func (s *site) copyDir(name string) string {
+	dir := s.newDir()
+	require.NoError(s.t, os.CopyFS(dir, os.DirFS(s.dirs[name])))
+	return dir
+}
+
+func (s *site) openNode(dir string) (*node.Node, error) {
+	if s.net == nil {
+		return node.OpenDir(dir, []uint32{1}, node.Config{})
+	}
+	// A data directory would have a socket, which keeps the simulated clock from advancing.
+	return node.Open(node.Config{Sync: node.SyncNone, Backends: []node.Backend{{ID: 1, Group: 1, Dir: filepath.Join(dir, "group-1")}}})
+}
+
+// start starts the machine with a name, and returns when its cluster has formed.
+func (s *site) start(ctx context.Context, name string, seeds ...string) error {
+	return s.startOn(ctx, s.dirs[name], name, seeds)
+}
+
+func (s *site) startOn(ctx context.Context, dir, name string, seeds []string) error {
+	n, err := s.openNode(dir)
+	if err != nil {
+		return err
+	}
+	cfg := Config{
+		Names: seeds, Secret: s.secret, Listen: name, Dir: dir, Group: 1, Local: local.Options{Namespace: "TEST", Timeout: 20 * time.Second},
+		Logger: slog.New(slog.NewTextHandler(testLog{s.t, name}, nil)),
+		now:    func() time.Time { return time.Now().Add(s.clocks[name]) },
+	}
+	if s.net != nil {
+		cfg.listen, cfg.dial = s.net.listen, s.net.dialer(displayName(name))
+	} else {
+		cfg.drainTime = time.Nanosecond
+	}
+	c, err := Open(ctx, n, cfg)
+	if err != nil {
+		_ = n.Close()
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.nodes[name], s.clusters[name] = n, c
+	return nil
+}
+
+type testLog struct {
+	t    *testing.T
+	name string
+}
+
+func (w testLog) Write(b []byte) (int, error) {
+	w.t.Log(w.name, strings.TrimSpace(string(b)))
+	return len(b), nil
+}
+
+// startAll starts machines concurrently, each with all of them as its seeds.
+func (s *site) startAll(names ...string) {
+	s.t.Helper()
+	ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
+	defer cancel()
+	errs := make([]error, len(names))
+	var all sync.WaitGroup
+	for i, name := range names {
+		all.Go(func() { errs[i] = s.start(ctx, name, names...) })
+	}
+	all.Wait()
+	for _, err := range errs {
+		require.NoError(s.t, err)
+	}
+}
+
+// form starts a cluster, and waits until it is healthy.
+func (s *site) form(names ...string) {
+	s.t.Helper()
+	s.startAll(names...)
+	s.requireComplete(names...)
+}
+
+// restart starts one machine with the given seeds.
+func (s *site) restart(name string, seeds ...string) {
+	s.t.Helper()
+	ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
+	defer cancel()
+	require.NoError(s.t, s.start(ctx, name, seeds...))
+}
+
+// stop shuts a machine down, and kill stops it without a transfer of the leadership.
+func (s *site) stop(name string) { s.end(name, (*Cluster).Close) }
+func (s *site) kill(name string) { s.end(name, (*Cluster).stop) }
+
+func (s *site) end(name string, how func(*Cluster)) {
+	s.mu.Lock()
+	c, n := s.clusters[name], s.nodes[name]
+	delete(s.clusters, name)
+	delete(s.nodes, name)
+	s.mu.Unlock()
+	if c != nil {
+		how(c)
+		require.NoError(s.t, n.Close())
+	}
+}
+
+// at returns the member that runs on a machine, or nil.
+func (s *site) at(name string) *Cluster {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.clusters[name]
+}
+
+func (s *site) running() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Sorted(maps.Keys(s.clusters))
+}
+
+// isolate cuts all links between some machines and the rest.
+func (s *site) isolate(names ...string) {
+	s.net.partition(hosts(names), hosts(without(s.names, names...)))
+}
+
+func hosts(names []string) (list []string) {
+	for _, name := range names {
+		list = append(list, displayName(name))
+	}
+	return list
+}
+
+func without(names []string, drop ...string) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(drop, name) })
+}
+
+// An image in these tests is one chunk, and a record that is written after it.
+func recordKey(i int) string { return fmt.Sprint("file:", i) }
+func chunkKey(i int) string  { return format.ChunkKey(format.ContentID{byte(i), 1, byte(i >> 8)}, 0) }
+func chunkData(i int) string { return fmt.Sprintf("<chunk %d>", i) }
+
+func writeChunk(ctx context.Context, to replica.Store, i int) error {
+	return to.Write(ctx, 1, chunkKey(i), replica.Write{Data: [][]byte{[]byte(chunkData(i))}, Flags: format.FlagsChunk, Timestamp: timestamp()})
+}
+
+func writeRecord(ctx context.Context, to replica.Store, i int) error {
+	return to.Write(ctx, 1, recordKey(i), replica.Write{Data: [][]byte{[]byte(fmt.Sprint(i))}, Flags: format.FlagsFile, Timestamp: timestamp()})
+}
+
+func timestamp() format.Timestamp { return format.Timestamp(time.Now().UnixNano()) }
+
+// readImage returns an error unless both parts of an image have the right content.
+func readImage(ctx context.Context, from replica.Store, i int) error {
+	for _, part := range [][2]string{{recordKey(i), fmt.Sprint(i)}, {chunkKey(i), chunkData(i)}} {
+		v, err := from.Read(ctx, 1, part[0], 0, 0)
+		if err != nil {
+			return fmt.Errorf("%s: %w", part[0], err)
+		}
+		got := string(v.Data)
+		v.Release()
+		if got != part[1] {
+			return fmt.Errorf("%s is %q", part[0], got)
+		}
+	}
+	return nil
+}
+
+// disk returns the store of a running machine's own disk, which asks no other member.
+func (s *site) disk(name string) *local.Store {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return local.New(s.nodes[name], 1, local.Options{Namespace: "TEST"})
+}
+
+func (s *site) write(at string, i int) {
+	s.t.Helper()
+	require.NoError(s.t, writeChunk(s.t.Context(), s.at(at).Store(), i))
+	require.NoError(s.t, writeRecord(s.t.Context(), s.at(at).Store(), i))
+}
+
+// requireWritten reads the first n images through a machine.
+func (s *site) requireWritten(at string, n int) {
+	s.t.Helper()
+	for i := range n {
+		require.NoError(s.t, readImage(s.t.Context(), s.at(at).Store(), i))
+	}
+}
+
+// await waits until the status of a machine meets a condition, and returns it.
+func (s *site) await(at, what string, condition func(*Status) bool) Status {
+	s.t.Helper()
+	for deadline := time.Now().Add(5 * time.Minute); ; time.Sleep(100 * time.Millisecond) {
+		status := s.at(at).Status(s.t.Context())
+		if condition(&status) {
+			return status
+		}
+		require.True(s.t, time.Now().Before(deadline), "timeout at %s while waiting until %s: %s", at, what, describe(&status))
+	}
+}
+
+func describe(s *Status) string {
+	var b strings.Builder
+	for _, m := range s.Machines {
+		fmt.Fprintf(&b, "\n  %s %s (%s, applied %d): %s", m.Name, m.ID, m.Role, m.Applied, m.String())
+	}
+	return b.String() + "\n  " + s.Advice()
+}
+
+// requireComplete waits until exactly these machines are a healthy cluster.
+func (s *site) requireComplete(names ...string) {
+	s.t.Helper()
+	for _, name := range names {
+		s.await(name, "the cluster is healthy", func(s *Status) bool { return s.Next.Action == ActionNone && len(s.Machines) == len(names) })
+	}
+}
+
+// withRole returns the running machines that have a role.
+func (s *site) withRole(role Role) []string {
+	return slices.DeleteFunc(s.running(), func(name string) bool { return s.at(name).Self().Role != role })
+}

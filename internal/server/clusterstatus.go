@@ -1,0 +1,83 @@
+package server
+
+import (
+	"fmt"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/metrics"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
+)
+
+// The health check, the metrics, and the web page show the same status of a cluster. It is nil in all functions
+// here until the member has asked the other members once.
+
+// clusterNumbers returns the status for the metrics, and whether there is one.
+func clusterNumbers(s *cluster.Status) (c metrics.Cluster, known bool) {
+	if s == nil {
+		return c, false
+	}
+	c.Machines, c.MayFail, c.Split = len(s.Machines), s.MayFail, s.IsSplit()
+	for _, m := range s.Machines {
+		if m.Votes {
+			c.Votes++
+		}
+		if m.Error == "" {
+			c.Up++
+		}
+		if m.Complete {
+			c.Complete++
+		}
+		if m.Diverged {
+			c.Diverged++
+		}
+		c.HasLeader = c.HasLeader || m.Leads
+		if m.ID == s.Self {
+			c.IsLeader, c.Term, c.Lag = m.Leads, m.Term, m.Lag
+			c.MissingChunks, c.LostChunks, c.Compared = m.MissingChunks, m.LostChunks, m.Compared()
+		}
+	}
+	return c, true
+}
+
+// clusterProblems says what is wrong with a cluster. The health check is public, so it names no machine.
+func clusterProblems(s *cluster.Status) (problems []string) {
+	c, known := clusterNumbers(s)
+	switch {
+	case !known:
+		return nil
+	case s.Removed:
+		return []string{"this machine was removed from its cluster"}
+	case s.Clone:
+		return []string{"this machine is a clone of a running member of its cluster"}
+	}
+	if c.Split {
+		problems = append(problems, "a recovered cluster and its predecessor are both running")
+	}
+	if c.Diverged > 0 {
+		problems = append(problems, fmt.Sprintf("machines of the cluster that have diverged: %d of %d", c.Diverged, c.Machines))
+	}
+	if down := c.Machines - c.Up - c.Diverged; down > 0 {
+		problems = append(problems, fmt.Sprintf("machines of the cluster that are down or unreachable: %d of %d", down, c.Machines))
+	}
+	if behind := c.Up - c.Complete; behind > 0 {
+		problems = append(problems, fmt.Sprintf("machines of the cluster that are not in sync: %d of %d", behind, c.Machines))
+	}
+	if s.MayFail == 0 && (len(problems) > 0 || c.Votes > 1) {
+		problems = append(problems, "one more failure can stop the cluster")
+	}
+	return problems
+}
+
+// machines returns the status for the web page.
+func machines(s *cluster.Status) (list []web.Machine, advice string) {
+	if s == nil {
+		return nil, ""
+	}
+	for _, m := range s.Machines {
+		list = append(list, web.Machine{
+			Name: m.Name, Role: string(m.Role), Votes: m.Votes, Up: m.Error == "", Complete: m.Complete, State: m.String(),
+			Lag: m.Lag, DiskFree: m.DiskFree, DiskSize: m.DiskSize, Compared: m.Compared(),
+		})
+	}
+	return list, s.Advice()
+}
