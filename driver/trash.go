@@ -26,7 +26,7 @@ func (d *fileDriver) startTrash(ctx context.Context) {
 	}()
 	go func() {
 		defer close(d.ended)
-		defer check.KeepWhole(d.store)()
+		defer check.StartBackfill(d.store)()
 		for {
 			pause := trashInterval*2/3 + rand.N(trashInterval*2/3)
 			if sleep.For(ctx, pause) != nil {

@@ -112,7 +112,7 @@ func newHost(ctx context.Context, s *config.Settings, parts hostParts, opened *b
 	}
 	h.closers = append(h.closers, h.collector.Start())
 	if !readOnly(s.Config) {
-		h.closers = append(h.closers, storecheck.KeepWhole(h.records))
+		h.closers = append(h.closers, storecheck.StartBackfill(h.records))
 	}
 	if h.notifier = newNotifier(s.Config, log, func() { h.lost() }); h.notifier != nil {
 		h.closers = append(h.closers, h.notifier.close)

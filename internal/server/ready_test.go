@@ -209,9 +209,9 @@ func TestReadyWhileBackfilling(t *testing.T) {
 	}.load(t)
 	servers := groups.New(client, groups.OptionsFor(settings.Storage.Driver))
 	for _, g := range []uint32{2, 3} {
-		state, err := servers.Memory(t.Context(), g)
+		state, err := servers.SyncState(t.Context(), g)
 		require.NoError(t, err)
-		require.NoError(t, servers.Remember(t.Context(), g, state.Lost, 3))
+		require.NoError(t, servers.MarkInSync(t.Context(), g, state.LostAt, 3))
 	}
 	c.Fail(0, wire.CmdIterator, -1, node.Fault{Status: wire.ErrAgain}) // the backfill never ends
 	r := run(t, settings)

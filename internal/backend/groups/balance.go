@@ -13,7 +13,7 @@ import (
 
 // Nodes implements replica.Placer.
 func (s *Store) Nodes(group uint32) (remotes []string) {
-	for _, pl := range s.places[group].client.Routes(group).Places() {
+	for _, pl := range s.placements[group].client.Routes(group).Places() {
 		if !slices.Contains(remotes, pl.Backend.Remote) {
 			remotes = append(remotes, pl.Backend.Remote)
 		}
@@ -23,7 +23,7 @@ func (s *Store) Nodes(group uint32) (remotes []string) {
 
 // Gaps implements replica.Placer.
 func (s *Store) Gaps(ctx context.Context, group uint32) (replica.Gaps, error) {
-	v, err := s.places[group].view(ctx)
+	v, err := s.placements[group].view(ctx)
 	if err != nil {
 		return replica.Gaps{}, err
 	}
@@ -39,58 +39,58 @@ func (s *Store) Gaps(ctx context.Context, group uint32) (replica.Gaps, error) {
 
 // Settled implements replica.Placer.
 func (s *Store) Settled(ctx context.Context, group uint32) error {
-	v, err := s.places[group].refresh(ctx)
+	v, err := s.placements[group].refresh(ctx)
 	if err != nil {
 		return err
 	}
-	return v.unsettled()
+	return v.checkBalanced()
 }
 
 // BeginScan implements replica.Placer.
 func (s *Store) BeginScan(ctx context.Context, group uint32) (scan replica.Scan, err error) {
-	p := s.places[group]
-	if _, err := p.ready(ctx); err != nil {
+	p := s.placements[group]
+	if _, err := p.viewForWrite(ctx); err != nil {
 		return scan, err
 	}
 	v, err := p.refresh(ctx)
 	if err != nil {
 		return scan, err
 	}
-	if v.unread != nil || len(v.missing) > 0 || v.young > 0 || len(v.backends) == 0 {
-		return scan, v.unsettled()
+	if v.readErr != nil || len(v.missing) > 0 || v.propagating > 0 || len(v.backends) == 0 {
+		return scan, v.checkBalanced()
 	}
-	p.turn <- struct{}{}
-	defer func() { <-p.turn }()
-	return replica.Scan{Group: group, Routes: v.print, Newest: p.notes[noteChanged].Timestamp}, nil
+	p.lock <- struct{}{}
+	defer func() { <-p.lock }()
+	return replica.Scan{Group: group, Routes: v.fingerprint, Newest: p.log[entryChanged].Timestamp}, nil
 }
 
 var errChangedMeanwhile = fmt.Errorf("nodes have joined or left in the meantime; run the command again: %w", replica.ErrUnsettled)
 
 // EndScan implements replica.Placer.
 func (s *Store) EndScan(ctx context.Context, scan replica.Scan) error {
-	p := s.places[scan.Group]
-	p.turn <- struct{}{}
-	defer func() { <-p.turn }()
+	p := s.placements[scan.Group]
+	p.lock <- struct{}{}
+	defer func() { <-p.lock }()
 	v := p.update(ctx, true)
 	same := func() bool {
-		return v.unread == nil && v.print == scan.Routes && len(v.missing) == 0 && p.notes[noteChanged].Timestamp == scan.Newest
+		return v.readErr == nil && v.fingerprint == scan.Routes && len(v.missing) == 0 && p.log[entryChanged].Timestamp == scan.Newest
 	}
 	if !same() {
 		return errChangedMeanwhile
 	}
-	entries := []format.ListEntry{p.entry(noteClean, v.print)}
-	if v.memory.Whole { // so are nodes that have joined
-		entries = append(entries, p.whole(v, v.memory.Of)...)
+	entries := []format.ListEntry{p.entry(entryBalanced, v.fingerprint)}
+	if v.syncState.InSync { // so are nodes that have joined
+		entries = append(entries, p.inSyncEntries(v, v.syncState.GroupCount)...)
 	}
-	v, err := p.note(ctx, v, entries...)
+	v, err := p.record(ctx, v, entries...)
 	if err != nil {
 		return err
 	}
 	if !same() {
-		// Another process has noted a change concurrently, possibly with an
+		// Another process has logged a ring change concurrently, possibly with an
 		// older timestamp.
-		_, err := p.note(ctx, v, p.change(v)...)
+		_, err := p.record(ctx, v, p.changeEntries(v)...)
 		return errors.Join(errChangedMeanwhile, err)
 	}
-	return v.unsettled()
+	return v.checkBalanced()
 }

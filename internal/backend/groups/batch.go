@@ -12,19 +12,19 @@ import (
 // Batch implements replica.Batcher. The requests to one node are sent together,
 // and count as one in the limits.
 func (s *Store) Batch(ctx context.Context, group uint32, parts []replica.Part) {
-	p := s.places[group]
+	p := s.placements[group]
 	current := p.view
 	if slices.ContainsFunc(parts, func(part replica.Part) bool { return part.Write != nil }) {
-		current = p.ready // the notes come first
+		current = p.viewForWrite // a ring change must be logged before the write
 	}
 	v, err := current(ctx)
-	if err == nil && !v.plain() {
+	if err == nil && !v.ownerOnly() {
 		replica.SendEach(ctx, s, group, parts)
 		return
 	}
-	byNode := make(map[elliptics.BackendRef][]keyed, 1)
+	byNode := make(map[elliptics.BackendRef][]keyedPart, 1)
 	for i := range parts {
-		part := keyed{&parts[i], parts[i].ID}
+		part := keyedPart{&parts[i], parts[i].ID}
 		if part.Key != "" {
 			part.id = s.sessions[group].Key(part.Key)
 		}
@@ -32,7 +32,7 @@ func (s *Store) Batch(ctx context.Context, group uint32, parts []replica.Part) {
 		if err == nil {
 			ref, ok = v.routes.Owner(part.id)
 		}
-		if !ok { // this finds out why
+		if !ok { // single requests return the cause for each part
 			replica.SendEach(ctx, s, group, parts)
 			return
 		}
@@ -49,14 +49,14 @@ func (s *Store) Batch(ctx context.Context, group uint32, parts []replica.Part) {
 	others.Wait()
 }
 
-// keyed is a part with the id of its key.
-type keyed struct {
+// keyedPart is a part with the id of its key.
+type keyedPart struct {
 	*replica.Part
 	id elliptics.Key
 }
 
 // sendTogether sends requests to the node that owns their keys.
-func (s *Store) sendTogether(ctx context.Context, group uint32, ref elliptics.BackendRef, parts []keyed) {
+func (s *Store) sendTogether(ctx context.Context, group uint32, ref elliptics.BackendRef, parts []keyedPart) {
 	ends := make([]func(error), len(parts))
 	for i, part := range parts {
 		op := "read"
@@ -73,14 +73,14 @@ func (s *Store) sendTogether(ctx context.Context, group uint32, ref elliptics.Ba
 			ends[i](part.Err)
 		}
 	}()
-	give, err := s.limiters[group].take(ctx, group, parts[0].Key)
+	release, err := s.limiters[group].acquire(ctx, group, parts[0].Key)
 	if err != nil {
 		for _, part := range parts {
 			part.Err = err
 		}
 		return
 	}
-	defer give()
+	defer release()
 	sess := s.sessions[group].WithBackend(ref)
 	ops := make([]elliptics.Op, len(parts))
 	for i, part := range parts {

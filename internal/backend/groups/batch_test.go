@@ -10,7 +10,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// A batch does what its parts do one by one, also while records are on several
+// A batch has the same effect as its parts sent one by one, even while records are on several
 // nodes.
 func TestBatch(t *testing.T) {
 	t.Parallel()
@@ -18,7 +18,7 @@ func TestBatch(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f := start(t, nodes[0], nodes[1])
-			f.fill()
+			f.populate()
 			if nodes[1] < nodes[0] {
 				f.join(nodes[1])
 			}

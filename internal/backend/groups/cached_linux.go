@@ -2,7 +2,7 @@ package groups
 
 import "golang.org/x/sys/unix"
 
-// readCached fills p from the page cache, and reports whether that had everything.
+// readCached fills p from the page cache, and reports whether all of the data was cached.
 func readCached(path string, p []byte, offset int64) bool {
 	fd, err := openFile(path)
 	if err != nil {

@@ -14,44 +14,41 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// A node leaves in three steps. Leave removes its ids from the ring and marks
-// them in the shared notes, so that no registry reports them as missing while
-// the node is connected. Then its records are moved. Finally, Left drops the
-// ids: for one namespace once the node has no records of it, and for all once
-// it has no records.
+// A node leaves in three steps. Leave removes its ids from the ring and marks them in the shared
+// log, so that no registry reports them as missing while the node is connected. Then its records
+// are moved. Finally, Left drops the ids: for one namespace once the node has no records of that
+// namespace, and for all namespaces once it has no records at all.
 //
-//   - A registry that was down in the meantime reads the notes when it starts.
-//     A running one reads them when routes change, and every refreshInterval.
-//   - A node that stops before Left is reported as missing, since it may have
-//     records.
-//   - A node that returns after Left announces dropped ids, and is treated as a
-//     new node.
-//   - A program that does not support the shared notes reports the node as
-//     missing until Gone is called.
+//   - A registry that was down in the meantime reads the log when it starts. A running registry
+//     reads it when its routes change, and every refreshInterval.
+//   - A node that stops before Left is reported as missing, because it may still have records.
+//   - A node that returns after Left announces dropped ids, and is treated as a new node.
+//   - A program that does not support the shared log reports the node as missing until Gone is
+//     called.
 
-// noteShared appends entries to the shared notes and to those of the namespace,
-// where older programs read them. It must succeed on every node, because a
-// registry may later be able to read only one of them. Called with p.turn held.
-func (p *placement) noteShared(ctx context.Context, v *view, entries ...format.ListEntry) (*view, error) {
-	if err := errors.Join(p.append(ctx, v.backends, p.shared, sharedKey, entries)...); err != nil {
+// recordShared appends entries to the shared log and to the namespace's log, where older programs
+// read them. It must succeed on every node, because a registry may later be able to read only one
+// of them. Called with p.lock held.
+func (p *placement) recordShared(ctx context.Context, v *view, entries ...format.ListEntry) (*view, error) {
+	if err := errors.Join(p.append(ctx, v.backends, p.sharedLogKey, departuresKey, entries)...); err != nil {
 		return v, fmt.Errorf("could not update all nodes of the group; run the command again: %w", err)
 	}
-	return p.note(ctx, v, entries...)
+	return p.record(ctx, v, entries...)
 }
 
 // Left implements replica.Placer.
 func (s *Store) Left(ctx context.Context, group uint32, remote string, all bool) error {
-	p := s.places[group]
-	p.turn <- struct{}{}
-	defer func() { <-p.turn }()
+	p := s.placements[group]
+	p.lock <- struct{}{}
+	defer func() { <-p.lock }()
 	v := p.update(ctx, true)
 	var entries []format.ListEntry
-	for name, e := range p.notes {
+	for name, e := range p.log {
 		id, ok := strings.CutPrefix(name, leavePrefix)
 		if !ok || e.Dropped() || string(e.Note) != remote {
 			continue
 		}
-		entries = append(entries, p.drop(notePrefix+id))
+		entries = append(entries, p.drop(idPrefix+id))
 		if all {
 			entries = append(entries, p.drop(name))
 		}
@@ -61,9 +58,9 @@ func (s *Store) Left(ctx context.Context, group uint32, remote string, all bool)
 	}
 	var err error
 	if all {
-		_, err = p.noteShared(ctx, v, append(entries, p.entry(leftPrefix+remote, ""))...)
+		_, err = p.recordShared(ctx, v, append(entries, p.entry(leftPrefix+remote, ""))...)
 	} else {
-		_, err = p.note(ctx, v, entries...)
+		_, err = p.record(ctx, v, entries...)
 	}
 	return err
 }
@@ -73,7 +70,7 @@ func (s *Store) Left(ctx context.Context, group uint32, remote string, all bool)
 func (s *Store) HasLeft(ctx context.Context, remote string) bool {
 	left := false
 	for _, g := range s.groups {
-		v, err := s.places[g].view(ctx)
+		v, err := s.placements[g].view(ctx)
 		if err != nil || slices.Contains(v.missing, remote) {
 			return false
 		}
@@ -131,19 +128,18 @@ func (s *Store) countRecords(ctx context.Context, ref elliptics.BackendRef) (n i
 	return n, ctx.Err()
 }
 
-// Leave implements replica.Placer. The node gets a position on the ring that
-// owns a single id. So it practically owns no keys, but its records can still
-// be read.
+// Leave implements replica.Placer. The node gets a position on the ring that owns a single key, so
+// it receives practically no writes, but its records can still be read.
 func (s *Store) Leave(ctx context.Context, group uint32, remotes ...string) error {
 	if len(remotes) == 0 {
 		return nil
 	}
-	p := s.places[group]
-	if _, err := p.ready(ctx); err != nil {
+	p := s.placements[group]
+	if _, err := p.viewForWrite(ctx); err != nil {
 		return err
 	}
-	p.turn <- struct{}{}
-	defer func() { <-p.turn }()
+	p.lock <- struct{}{}
+	defer func() { <-p.lock }()
 	for _, remote := range remotes {
 		if err := p.leave(ctx, remote, remotes); err != nil {
 			return err
@@ -153,49 +149,49 @@ func (s *Store) Leave(ctx context.Context, group uint32, remotes ...string) erro
 }
 
 // leave removes one node from the ring. leaving lists all nodes that are to be
-// removed. Called with p.turn held.
+// removed. Called with p.lock held.
 func (p *placement) leave(ctx context.Context, remote string, leaving []string) error {
 	v := p.update(ctx, true)
 	var old []wire.ID
-	var neighbour *wire.ID
+	var successor *wire.ID
 	var backends []elliptics.BackendRef
 	places := v.routes.Places()
 	for i, pl := range places {
-		switch e := p.notes[idNote(pl.ID)]; {
+		switch e := p.log[idEntry(pl.ID)]; {
 		case pl.Backend.Remote == remote:
 			old = append(old, pl.ID)
 			if !slices.Contains(backends, pl.Backend) {
 				backends = append(backends, pl.Backend)
 			}
-		case neighbour == nil && !slices.Contains(leaving, pl.Backend.Remote) && (!e.Dropped() || !isNext(pl.ID, places[(i+1)%len(places)].ID)):
-			neighbour = &pl.ID
+		case successor == nil && !slices.Contains(leaving, pl.Backend.Remote) && (!e.Dropped() || !isNext(pl.ID, places[(i+1)%len(places)].ID)):
+			successor = &pl.ID
 		}
 	}
 	switch {
 	case len(old) == 0:
 		return nil // it has no backend of the group
-	case neighbour == nil:
+	case successor == nil:
 		return fmt.Errorf("without %s the group has no node: add another one first, or take the group out of the configuration", strings.Join(leaving, " "))
 	}
 	taken := make(map[wire.ID]bool)
 	for _, pl := range places {
 		taken[pl.ID] = true
 	}
-	if !slices.ContainsFunc(old, func(id wire.ID) bool { e := p.notes[idNote(id)]; return !e.Dropped() }) {
+	if !slices.ContainsFunc(old, func(id wire.ID) bool { e := p.log[idEntry(id)]; return !e.Dropped() }) {
 		return nil // it has already left
 	}
-	place, chosen := *neighbour, make([]wire.ID, len(backends))
+	place, chosen := *successor, make([]wire.ID, len(backends))
 	var entries []format.ListEntry
 	for i := range chosen {
 		for place = before(place); taken[place]; place = before(place) {
 		}
 		chosen[i] = place
-		entries = append(entries, p.drop(idNote(place)))
+		entries = append(entries, p.drop(idEntry(place)))
 	}
 	for _, id := range old {
-		entries = append(entries, p.entry(leaveNote(id), remote))
+		entries = append(entries, p.entry(leaveEntry(id), remote))
 	}
-	if _, err := p.noteShared(ctx, v, append(entries, p.change(v)...)...); err != nil {
+	if _, err := p.recordShared(ctx, v, append(entries, p.changeEntries(v)...)...); err != nil {
 		return err
 	}
 	for i, ref := range backends {
@@ -230,30 +226,30 @@ func (p *placement) awaitPlaces(ctx context.Context, ids []wire.ID) error {
 
 // Gone implements replica.Placer.
 func (s *Store) Gone(ctx context.Context, group uint32) ([]string, error) {
-	p := s.places[group]
-	if _, err := p.ready(ctx); err != nil {
+	p := s.placements[group]
+	if _, err := p.viewForWrite(ctx); err != nil {
 		return nil, err
 	}
-	p.turn <- struct{}{}
-	defer func() { <-p.turn }()
+	p.lock <- struct{}{}
+	defer func() { <-p.lock }()
 	v := p.update(ctx, true)
-	if len(v.gone) == 0 {
+	if len(v.missingIDs) == 0 {
 		return nil, nil
 	}
 	if len(v.backends) == 0 {
-		return nil, v.unsettled()
+		return nil, v.checkBalanced()
 	}
 	list := v.missing
 	var entries []format.ListEntry
-	for id := range v.gone {
-		entries = append(entries, p.drop(idNote(id)), p.drop(leaveNote(id)))
+	for id := range v.missingIDs {
+		entries = append(entries, p.drop(idEntry(id)), p.drop(leaveEntry(id)))
 	}
 	for _, remote := range list {
 		entries = append(entries, p.entry(leftPrefix+remote, ""))
 	}
-	if _, err := p.noteShared(ctx, v, append(entries, p.change(v)...)...); err != nil || !p.replicated {
+	if _, err := p.recordShared(ctx, v, append(entries, p.changeEntries(v)...)...); err != nil || !p.replicated {
 		return list, err
 	}
-	_, err := p.note(ctx, v, p.entry(noteLost, ""))
+	_, err := p.record(ctx, v, p.entry(entryLost, ""))
 	return list, err
 }

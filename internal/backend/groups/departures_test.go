@@ -15,8 +15,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// neighbour returns a registry with another namespace on the nodes of f.
-func (f *fixture) neighbour() *fixture {
+// otherNamespace returns a registry with another namespace on the nodes of f.
+func (f *fixture) otherNamespace() *fixture {
 	f.Helper()
 	n := &fixture{T: f.T, cluster: f.cluster}
 	n.client, n.store = f.openAs("OTHER")
@@ -24,9 +24,9 @@ func (f *fixture) neighbour() *fixture {
 	return n
 }
 
-// missed reports whether a node is missing, so that reads of its keys must not
-// return "not found".
-func (f *fixture) missed() bool {
+// hasMissingNode reports whether a node is missing, so that reads of its keys must not return "not
+// found".
+func (f *fixture) hasMissingNode() bool {
 	f.Helper()
 	for i := range keys {
 		if _, err := f.read(fmt.Sprint("blob:none", i)); !replica.IsNotFound(err) {
@@ -42,10 +42,10 @@ func (f *fixture) missed() bool {
 func TestRegistriesLearnOfDepartures(t *testing.T) {
 	t.Parallel()
 	f := start(t, 3, 3)
-	f.fill()
-	other := f.neighbour()
-	other.settle()
-	other.fill()
+	f.populate()
+	other := f.otherNamespace()
+	other.rebalance()
+	other.populate()
 	var ids []wire.ID
 	for _, pl := range f.client.Routes(1).Places() {
 		if pl.Backend.Remote == f.cluster.Remote(1) {
@@ -54,9 +54,9 @@ func TestRegistriesLearnOfDepartures(t *testing.T) {
 	}
 	f.leave(1)
 	for _, r := range []*fixture{f, other} {
-		require.False(t, r.missed(), "it is leaving, and still there")
+		require.False(t, r.hasMissingNode(), "it is leaving, and still there")
 	}
-	f.settle() // moves the records of both namespaces
+	f.rebalance() // moves the records of both namespaces
 	holdings, err := f.store.Holdings(t.Context(), f.cluster.Remote(1))
 	require.NoError(t, err)
 	require.Empty(t, holdings)
@@ -64,16 +64,16 @@ func TestRegistriesLearnOfDepartures(t *testing.T) {
 	f.cluster.Stop(1)
 	f.await(2)
 	other.await(2)
-	late := f.neighbour()
+	late := f.otherNamespace()
 	for _, r := range []*fixture{f, other, late} {
-		require.False(t, r.missed())
+		require.False(t, r.hasMissingNode())
 		require.True(t, r.store.HasLeft(t.Context(), f.cluster.Remote(1)))
 		require.False(t, r.store.HasLeft(t.Context(), f.cluster.Remote(2)))
 		for i := range keys {
 			_, err := r.read(fmt.Sprint("blob:", i))
 			require.NoError(t, err)
 		}
-		r.settle()
+		r.rebalance()
 	}
 
 	// The node returns, gets its ids back and new records, and is therefore
@@ -84,13 +84,13 @@ func TestRegistriesLearnOfDepartures(t *testing.T) {
 	require.Eventually(t, func() bool {
 		return slices.ContainsFunc(other.client.Routes(1).Places(), func(pl elliptics.Place) bool { return pl.ID == ids[0] })
 	},
-		patience, time.Millisecond)
+		testTimeout, time.Millisecond)
 	require.ErrorIs(t, other.store.Settled(t.Context(), 1), replica.ErrUnsettled, "it joins")
 	other.add("users:1", "new", 300)
-	other.settle()
+	other.rebalance()
 	f.cluster.Stop(1)
 	other.await(2)
-	require.True(t, other.missed())
+	require.True(t, other.hasMissingNode())
 	require.False(t, other.store.HasLeft(t.Context(), f.cluster.Remote(1)))
 }
 
@@ -99,32 +99,32 @@ func TestRegistriesLearnOfDepartures(t *testing.T) {
 func TestStoppedTooEarly(t *testing.T) {
 	t.Parallel()
 	f := start(t, 2, 2)
-	other := f.neighbour()
-	other.settle()
-	other.fill()
+	other := f.otherNamespace()
+	other.rebalance()
+	other.populate()
 	f.leave(1)
 	f.left(1) // it has no records of f
 	f.cluster.Stop(1)
 	f.await(1)
 	other.await(1)
-	require.False(t, f.missed())
-	require.True(t, other.missed())
+	require.False(t, f.hasMissingNode())
+	require.True(t, other.hasMissingNode())
 	gone, err := other.store.Gone(t.Context(), 1)
 	require.NoError(t, err)
 	require.Equal(t, []string{f.cluster.Remote(1)}, gone)
-	require.False(t, other.missed())
+	require.False(t, other.hasMissingNode())
 }
 
 // Several nodes can leave at the same time.
 func TestSeveralLeave(t *testing.T) {
 	t.Parallel()
 	f := start(t, 4, 4)
-	f.fill()
+	f.populate()
 	remotes := []string{f.cluster.Remote(0), f.cluster.Remote(1), f.cluster.Remote(2)}
 	all := append(remotes[:3:3], f.cluster.Remote(3))
 	require.ErrorContains(t, f.store.Leave(t.Context(), 1, all...), "without "+strings.Join(all, " ")+" the group has no node")
 	require.NoError(t, f.store.Leave(t.Context(), 1, remotes...))
-	f.settle()
+	f.rebalance()
 	for i, remote := range remotes {
 		holdings, err := f.store.Holdings(t.Context(), remote)
 		require.NoError(t, err)
@@ -135,7 +135,7 @@ func TestSeveralLeave(t *testing.T) {
 		f.cluster.Stop(i)
 	}
 	f.await(1)
-	require.False(t, f.missed())
+	require.False(t, f.hasMissingNode())
 	for i := range keys {
 		_, err := f.read(fmt.Sprint("blob:", i))
 		require.NoError(t, err)
@@ -149,9 +149,9 @@ func TestHoldingsOfOtherGroups(t *testing.T) {
 	f := &fixture{T: t, cluster: c, check: 50 * time.Millisecond}
 	f.client, f.store = f.open()
 	f.await(2)
-	f.settle()
+	f.rebalance()
 	f.leave(0)
-	f.settle()
+	f.rebalance()
 	holdings, err := f.store.Holdings(t.Context(), c.Remote(0))
 	require.NoError(t, err)
 	require.Equal(t, []replica.Holding{{Group: 7, Owner: true}}, holdings)

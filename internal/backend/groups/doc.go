@@ -1,37 +1,35 @@
-// Package groups implements replica.Store and replica.Placer on an
-// elliptics.Client. It limits the requests to each group, and finds the records
-// on the nodes of a group: when nodes join, leave or fail, keys get new owners,
-// but their records stay on the old ones. Package replica handles majorities
-// and the order of groups.
+// Package groups implements replica.Store and replica.Placer on Elliptics servers. It addresses one
+// group at a time; package replica forms the quorums.
 //
-// Each group has a placement, which reads notes: a journal that is stored on
-// every node of the group, regardless of the owner of its key. Notes record the
-// ids of the group, the routes for which it was last balanced, and whether a
-// registry has written with other routes since. A registry notes a change
-// before its first write with the new routes. It reads the notes when its
-// routes change, every 30 seconds, and before it removes records.
+// Within a group, keys are partitioned by consistent hashing: a node owns the keys from each of its
+// ids up to the next id on the ring. When nodes join, leave or fail, keys get new owners, but their
+// records stay where they are until the group is rebalanced.
 //
-// While a group is balanced, requests go only to the owner of a key. Otherwise
-// (spread.go) a read returns the newest version of a record on any node, the
-// union of the entries of a journal, or a chunk from the node that has it.
-// Before a conditional write, the newest version is copied to the owner, which
-// then checks the condition. No record is removed. If a node is down that owns a
-// key, or has owned it since the group was balanced (rings.go), a read fails, and
-// never returns "not found" or an older version.
+// The topology log (topology.go), of which every node has a copy, records the ids of the group and
+// the ring for which it was last balanced. A registry logs a ring change before its first write
+// with the new ring. It reads the log when its routes change, every 30 seconds, and before it
+// removes records.
 //
-// A move (move.go) copies a record to its owner by timestamp, or appends the
-// entries that the owner lacks; reads it there; and replaces the old one with
-// an empty record by compare-and-swap. The old record is not deleted, because
-// DEL is unconditional and an append with old routes may still arrive. Such an
-// append turns the empty record into a journal again, which the next scan
-// finds.
+// While a group is balanced, requests go only to the owner of a key. Otherwise (unbalanced.go), a
+// read returns the newest version of a record on any node, the union of the entries of a journal,
+// or a chunk from any node that has it. Before a conditional write, the newest version is copied to
+// the owner, which then checks the condition. No record is removed. If a node that has owned a key
+// since the last rebalancing is unreachable (rings.go), reads of that key fail instead of returning
+// "not found" or an older version.
 //
-// A node that leaves (departures.go) gets the id just below that of another
-// node, and so owns only one of 2^512 ids. It stays connected while its records
-// are moved to the other nodes. Departures are noted in a separate journal,
-// which the registries of all namespaces read.
+// Rebalancing (move.go) copies a record to its owner unless the owner's version is newer, or
+// appends the journal entries that the owner lacks. It verifies the result, and then replaces the
+// old record with an empty one by compare-and-swap. It does not delete the old record, because DEL
+// is unconditional and an append with old routes may still arrive. Such an append turns the empty
+// record into a journal again, which the next scan finds.
 //
-// A registry may learn of a new node only after checktimeout, and may return
-// outdated tags until then. Therefore merge waits for three such periods after
-// the last change.
+// A leaving node (departures.go) gets the id just below that of another node, so that it owns only
+// one of 2^512 keys. It stays connected while its records are moved.
+//
+// A registry may learn of a new node only after checktimeout, and may return outdated tags until
+// then. Rebalancing therefore waits for three such periods after the last ring change, which is the
+// propagation window.
+//
+// The topology log also holds the group's sync state (syncstate.go). Disk markers (markers.go)
+// reveal a node that has lost its records.
 package groups

@@ -32,8 +32,8 @@ func newLimiter(opt Options) *limiter {
 // within its time-out.
 const limiterTimeout = time.Minute
 
-// take waits for a free slot. If err is nil, the caller must call give.
-func (t *limiter) take(ctx context.Context, group uint32, key string) (give func(), err error) {
+// acquire waits for a free slot. If err is nil, the caller must call release.
+func (t *limiter) acquire(ctx context.Context, group uint32, key string) (release func(), err error) {
 	slots, limit, name := t.small, t.smallLimit, "nonblockingiothreadnum"
 	if format.IsChunk(key) {
 		slots, limit, name = t.content, t.contentLimit, "iothreadnum"

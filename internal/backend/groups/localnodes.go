@@ -12,44 +12,44 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// neighbours are the nodes on this machine. They answer LOOKUP with the file and the
-// offset of a record, so content that the operating system has in memory can be read without
-// a socket. The caller verifies what it reads.
-type neighbours struct {
+// localNodes caches which nodes are on this machine. A node answers LOOKUP with the file and the
+// offset of a record, so chunks in the page cache can be read without a socket. The caller verifies
+// the data.
+type localNodes struct {
 	mu    sync.Mutex
-	known map[string]neighbour // by address
+	known map[string]localNode // by address
 }
 
-type neighbour struct {
-	readable bool // as far as is known
+type localNode struct {
+	readable bool // false once opening one of the node's files has failed
 	until    time.Time
 }
 
 const (
-	// minNeighbour is the size from which a record is worth a LOOKUP, in bytes.
-	minNeighbour = 256 << 10
-	// neighbourTTL is how long the result of readable is cached.
-	neighbourTTL = time.Minute
+	// minLocalSize is the smallest record, in bytes, for which a LOOKUP pays off.
+	minLocalSize = 256 << 10
+	// localNodeTTL is how long the result of readable is cached.
+	localNodeTTL = time.Minute
 	// localTimeout bounds the search for a record.
 	localTimeout = 5 * time.Second
 )
 
-var errNotInMemory = errors.New("the operating system does not have it in memory")
+var errNotCached = errors.New("the data is not in the page cache")
 
 // OpenLocal implements replica.LocalStore for the records of nodes whose files this process
 // can read.
 func (s *Store) OpenLocal(ctx context.Context, group uint32, key string, size int) (_ io.ReaderAt, err error) {
-	n := &s.neighbours
-	if size < minNeighbour || !format.IsChunk(key) {
+	n := &s.localNodes
+	if size < minLocalSize || !format.IsChunk(key) {
 		return nil, replica.ErrNotLocal
 	}
-	v, err := s.places[group].view(ctx)
+	v, err := s.placements[group].view(ctx)
 	if err != nil {
 		return nil, err
 	}
 	id := s.sessions[group].Key(key)
 	ref, ok := v.routes.Owner(id)
-	if !ok || !v.plain() || !n.readable(s, ref.Remote) {
+	if !ok || !v.ownerOnly() || !n.readable(s, ref.Remote) {
 		return nil, replica.ErrNotLocal
 	}
 	ctx, end := s.begin(ctx, "lookup", group, key)
@@ -62,15 +62,14 @@ func (s *Store) OpenLocal(ctx context.Context, group uint32, key string, size in
 	}
 	r := fileRange{path: found.Info.Path, offset: int64(found.Info.Offset)}
 	if !filepath.IsAbs(r.path) || !canRead(r.path) {
-		n.note(ref.Remote, false)
+		n.cache(ref.Remote, false)
 		return nil, replica.ErrNotLocal
 	}
 	return r, nil
 }
 
-// readable reports whether a node is on this machine and its files can be read, as far as is
-// known.
-func (n *neighbours) readable(s *Store, address string) bool {
+// readable reports whether a node is on this machine and its files are not known to be unreadable.
+func (n *localNodes) readable(s *Store, address string) bool {
 	n.mu.Lock()
 	known, ok := n.known[address]
 	n.mu.Unlock()
@@ -78,17 +77,17 @@ func (n *neighbours) readable(s *Store, address string) bool {
 		return known.readable
 	}
 	here := s.client.OnThisMachine(address)
-	n.note(address, here)
+	n.cache(address, here)
 	return here
 }
 
-func (n *neighbours) note(address string, readable bool) {
+func (n *localNodes) cache(address string, readable bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.known == nil {
-		n.known = make(map[string]neighbour)
+		n.known = make(map[string]localNode)
 	}
-	n.known[address] = neighbour{readable, time.Now().Add(neighbourTTL)}
+	n.known[address] = localNode{readable, time.Now().Add(localNodeTTL)}
 }
 
 // fileRange reads a file from an offset on. It opens the file for each read, so that a
@@ -101,7 +100,7 @@ type fileRange struct {
 // ReadAt implements io.ReaderAt; it does not wait for the disk.
 func (r fileRange) ReadAt(p []byte, offset int64) (int, error) {
 	if !readCached(r.path, p, r.offset+offset) {
-		return 0, errNotInMemory
+		return 0, errNotCached
 	}
 	return len(p), nil
 }

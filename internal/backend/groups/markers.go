@@ -42,7 +42,7 @@ func (p *placement) entriesByNode(v *view, prefixes ...string) map[elliptics.Bac
 	for _, pl := range v.routes.Places() {
 		nodes[pl.ID] = pl.Backend
 	}
-	for name, e := range p.notes {
+	for name, e := range p.log {
 		id, ok := entryID(name, prefixes)
 		if !ok || e.Dropped() {
 			continue
@@ -68,17 +68,17 @@ func entryID(name string, prefixes []string) (id wire.ID, ok bool) {
 // isCurrent reports whether an entry of entriesByNode is still in the log and describes the
 // node that has the id now. An id that was released may be taken by another node.
 func (p *placement) isCurrent(e format.ListEntry) bool {
-	id, _ := entryID(e.Name, []string{markerPrefix, wholePrefix + notePrefix, firstPrefix + notePrefix})
-	released := p.notes[idNote(id)]
-	_, listed := p.notes[e.Name]
+	id, _ := entryID(e.Name, []string{markerPrefix, inSyncPrefix + idPrefix, initialSyncPrefix + idPrefix})
+	released := p.log[idEntry(id)]
+	_, listed := p.log[e.Name]
 	return listed && (!released.Dropped() || e.Timestamp > released.Timestamp)
 }
 
 // findWiped returns the log entries that prove that a connected node was wiped. It sends no
-// requests for markers that it has already seen on the current connections. Called with p.turn
+// requests for markers that it has already seen on the current connections. Called with p.lock
 // held.
 func (p *placement) findWiped(ctx context.Context, v *view) (proof []format.ListEntry, err error) {
-	markers, inSync := p.entriesByNode(v, markerPrefix), p.entriesByNode(v, wholePrefix+notePrefix, firstPrefix+notePrefix)
+	markers, inSync := p.entriesByNode(v, markerPrefix), p.entriesByNode(v, inSyncPrefix+idPrefix, initialSyncPrefix+idPrefix)
 	for _, ref := range v.backends {
 		var missing []format.ListEntry
 		if slices.ContainsFunc(markers[ref], p.isCurrent) {
@@ -107,8 +107,8 @@ func (p *placement) missingMarkers(ctx context.Context, ref elliptics.BackendRef
 	if err != nil {
 		return nil, err
 	}
-	p.markers[ref] = make(notes)
-	p.markers[ref].take(journal)
+	p.markers[ref] = make(topologyLog)
+	p.markers[ref].merge(journal)
 	return slices.DeleteFunc(listed, present), nil
 }
 
@@ -117,7 +117,7 @@ func (p *placement) missingMarkers(ctx context.Context, ref elliptics.BackendRef
 // those of the in-sync entries that are not preceded by anything in the node's copy.
 func (p *placement) missingHistory(ctx context.Context, ref elliptics.BackendRef, inSync []format.ListEntry) ([]format.ListEntry, error) {
 	hasHistory := func(mark format.ListEntry) bool {
-		for _, e := range p.read[ref] {
+		for _, e := range p.nodeLogs[ref] {
 			if e.Timestamp < mark.Timestamp {
 				return true
 			}
@@ -128,17 +128,17 @@ func (p *placement) missingHistory(ctx context.Context, ref elliptics.BackendRef
 		return nil, nil
 	}
 	// The copies were read concurrently, so this one may predate the entries of another.
-	delete(p.read, ref)
-	if err := p.readNotes(ctx, []elliptics.BackendRef{ref}); err != nil {
+	delete(p.nodeLogs, ref)
+	if err := p.readLogs(ctx, []elliptics.BackendRef{ref}); err != nil {
 		return nil, err
 	}
 	return slices.DeleteFunc(inSync, hasHistory), nil
 }
 
 // markDisks gives a marker to each connected node that has none in the log. After a failure, as
-// on a full disk, it pauses for refreshInterval. Called with p.turn held.
+// on a full disk, it pauses for refreshInterval. Called with p.lock held.
 func (p *placement) markDisks(ctx context.Context, v *view) {
-	if p.now().Sub(p.markFailed) < refreshInterval {
+	if p.now().Sub(p.markFailedAt) < refreshInterval {
 		return
 	}
 	listed := p.entriesByNode(v, markerPrefix)
@@ -158,11 +158,11 @@ func (p *placement) markDisks(ctx context.Context, v *view) {
 			entries = append(entries, p.drop(stale.Name))
 		}
 	}
-	if len(entries) > 0 && !slices.Contains(p.append(ctx, v.backends, p.key, notesKey, entries), nil) {
+	if len(entries) > 0 && !slices.Contains(p.append(ctx, v.backends, p.logKey, topologyKey, entries), nil) {
 		failed = true
 	}
 	if failed && ctx.Err() == nil {
-		p.markFailed = p.now()
+		p.markFailedAt = p.now()
 	}
 }
 
@@ -178,19 +178,19 @@ func (v *view) firstIDs() map[elliptics.BackendRef]wire.ID {
 // wipeEntries returns the entries that record a wipe. The first is a loss entry, which voids all
 // earlier entries. The wiped node has the same ids, so the topology is still valid: its entries
 // are repeated after the loss entry in their original order, and a balanced group stays
-// balanced. Called with p.turn held.
+// balanced. Called with p.lock held.
 func (p *placement) wipeEntries(proof []format.ListEntry) []format.ListEntry {
-	kept := maps.Clone(p.notes)
-	delete(kept, noteLost)
+	kept := maps.Clone(p.log)
+	delete(kept, entryLost)
 	for _, e := range proof {
 		delete(kept, e.Name)
 	}
-	for name, e := range p.notes {
-		if strings.HasPrefix(name, wholePrefix) && e.Timestamp > kept[noteGroups].Timestamp {
-			e.Name = noteGroups
-			kept[noteGroups] = e
+	for name, e := range p.log {
+		if strings.HasPrefix(name, inSyncPrefix) && e.Timestamp > kept[entryGroupCount].Timestamp {
+			e.Name = entryGroupCount
+			kept[entryGroupCount] = e
 		}
-		if strings.HasPrefix(name, wholePrefix) || strings.HasPrefix(name, firstPrefix) {
+		if strings.HasPrefix(name, inSyncPrefix) || strings.HasPrefix(name, initialSyncPrefix) {
 			delete(kept, name)
 		}
 	}
@@ -199,7 +199,7 @@ func (p *placement) wipeEntries(proof []format.ListEntry) []format.ListEntry {
 		times = append(times, e.Timestamp)
 	}
 	slices.Sort(times)
-	loss := p.entry(noteLost, "")
+	loss := p.entry(entryLost, "")
 	entries := []format.ListEntry{loss}
 	for _, e := range kept {
 		rank, _ := slices.BinarySearch(times, e.Timestamp)

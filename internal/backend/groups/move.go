@@ -15,19 +15,19 @@ import (
 )
 
 const (
-	// moveAttempts bounds the attempts to move a record that others modify.
+	// moveAttempts bounds the attempts to move a record that is modified concurrently.
 	moveAttempts = 10
-	// emptyGrace is how long Sweep keeps the empty records that Move leaves. It
+	// emptyRecordTTL is how long Sweep keeps the empty records that Move leaves. It
 	// exceeds the longest delay of a request and the time for which a registry
 	// may use old routes.
-	emptyGrace = 4 * time.Hour
-	// noteMoves is the interval between notes that records are being moved.
-	noteMoves = 10 * time.Minute
+	emptyRecordTTL = 4 * time.Hour
+	// moveLogInterval is how often entryMoved is written while records are being moved.
+	moveLogInterval = 10 * time.Minute
 )
 
 // Strays implements replica.Placer.
 func (s *Store) Strays(ctx context.Context, group uint32, r replica.Range, seen func(done, total uint64), f func(replica.Stray) error) error {
-	p := s.places[group]
+	p := s.placements[group]
 	v, err := p.view(ctx)
 	if err != nil {
 		return err
@@ -61,15 +61,15 @@ func found(e *elliptics.Entry) replica.Found {
 
 // Sweep implements replica.Placer.
 func (s *Store) Sweep(ctx context.Context, group uint32) (n int, err error) {
-	p := s.places[group]
+	p := s.placements[group]
 	v, err := p.refresh(ctx)
 	if err != nil {
 		return 0, err
 	}
-	p.turn <- struct{}{}
-	moved, ok := p.notes[noteMoved]
-	<-p.turn
-	if !ok || p.now().Sub(moved.Timestamp.Time()) < emptyGrace {
+	p.lock <- struct{}{}
+	moved, ok := p.log[entryMoved]
+	<-p.lock
+	if !ok || p.now().Sub(moved.Timestamp.Time()) < emptyRecordTTL {
 		return 0, nil
 	}
 	for _, ref := range v.backends {
@@ -103,7 +103,7 @@ func (s *Store) ReadStray(ctx context.Context, st replica.Stray, offset, size ui
 
 // Move implements replica.Placer.
 func (s *Store) Move(ctx context.Context, st replica.Stray) (moved int64, err error) {
-	p := s.places[st.Group]
+	p := s.placements[st.Group]
 	v, err := p.view(ctx)
 	if err != nil {
 		return 0, err
@@ -112,7 +112,7 @@ func (s *Store) Move(ctx context.Context, st replica.Stray) (moved int64, err er
 	if !ok || owner == backendOf(st) {
 		return 0, nil // routes have changed: the node owns the record again, or no node does
 	}
-	if err := p.noteMove(ctx, v); err != nil {
+	if err := p.recordMove(ctx, v); err != nil {
 		return 0, err
 	}
 	from, to := p.session.WithBackend(backendOf(st)), p.session.WithBackend(owner)
@@ -133,22 +133,22 @@ func (s *Store) Move(ctx context.Context, st replica.Stray) (moved int64, err er
 	return moved, replica.ErrMoving
 }
 
-// noteMove notes the current time as that of the last move. It does so before
-// the first move and every noteMoves.
-func (p *placement) noteMove(ctx context.Context, v *view) error {
+// recordMove logs the current time as that of the last move. It does so before the first move, and
+// then every moveLogInterval.
+func (p *placement) recordMove(ctx context.Context, v *view) error {
 	select {
-	case p.turn <- struct{}{}:
+	case p.lock <- struct{}{}:
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	defer func() { <-p.turn }()
-	if p.now().Sub(p.moved) < noteMoves {
+	defer func() { <-p.lock }()
+	if p.now().Sub(p.moveLoggedAt) < moveLogInterval {
 		return nil
 	}
-	if _, err := p.note(ctx, v, p.entry(noteMoved, "")); err != nil {
+	if _, err := p.record(ctx, v, p.entry(entryMoved, "")); err != nil {
 		return err
 	}
-	p.moved = p.now()
+	p.moveLoggedAt = p.now()
 	return nil
 }
 
@@ -198,7 +198,7 @@ func copyJournal(ctx context.Context, id wire.ID, rec *elliptics.Record, to *ell
 			return nil
 		}
 		if appended {
-			return fmt.Errorf("%w: what was appended to a log is not there", replica.ErrMoving)
+			return fmt.Errorf("%w: the appended entries are missing on the new owner", replica.ErrMoving)
 		}
 		if _, err := to.Write(ctx, id, elliptics.Write{
 			Data: [][]byte{lacking}, Timestamp: rec.Timestamp, UserFlags: rec.UserFlags, Flags: wire.IOAppend | wire.IONoChecksum,
@@ -208,7 +208,7 @@ func copyJournal(ctx context.Context, id wire.ID, rec *elliptics.Record, to *ell
 	}
 }
 
-// copyRecord writes a record to its owner, unless that has a newer one.
+// copyRecord writes a record to its owner, unless the owner has a newer version.
 func copyRecord(ctx context.Context, id wire.ID, rec *elliptics.Record, to *elliptics.Session) error {
 	for written := false; ; written = true {
 		done, over, err := compareWith(ctx, id, rec, to)
@@ -216,7 +216,7 @@ func copyRecord(ctx context.Context, id wire.ID, rec *elliptics.Record, to *elli
 			return err
 		}
 		if written {
-			return fmt.Errorf("%w: what was written is not there", replica.ErrMoving)
+			return fmt.Errorf("%w: the copied record is missing on the new owner", replica.ErrMoving)
 		}
 		w := elliptics.Write{Data: [][]byte{rec.Data}, Timestamp: rec.Timestamp, UserFlags: rec.UserFlags, Flags: wire.IOCASTimestamp}
 		if over { // replace a damaged record regardless of its timestamp

@@ -22,7 +22,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-const patience = 20 * time.Second
+const testTimeout = 20 * time.Second
 
 // fixture is a store on a group of several nodes, some of which may be stopped.
 type fixture struct {
@@ -50,7 +50,7 @@ func startWith(t *testing.T, nodes, running int, check time.Duration) *fixture {
 	f := &fixture{T: t, cluster: c, check: 50 * time.Millisecond}
 	f.client, f.store = f.open()
 	f.await(running)
-	f.settle()
+	f.rebalance()
 	if check != f.check {
 		f.check = check
 		f.client, f.store = f.open()
@@ -79,7 +79,7 @@ func (f *fixture) openTo(namespace string, remotes ...string) (*elliptics.Client
 // await waits until n nodes are connected.
 func (f *fixture) await(n int) {
 	f.Helper()
-	require.Eventually(f, func() bool { return len(f.client.Backends(1)) == n }, patience, time.Millisecond)
+	require.Eventually(f, func() bool { return len(f.client.Backends(1)) == n }, testTimeout, time.Millisecond)
 }
 
 func (f *fixture) join(i int) {
@@ -96,7 +96,7 @@ func (f *fixture) scan(move bool) (found int, err error) {
 	require.Eventually(f, func() bool {
 		scan, err = f.store.BeginScan(f.Context(), 1)
 		return err == nil
-	}, patience, 10*time.Millisecond, "%v", err)
+	}, testTimeout, 10*time.Millisecond, "%v", err)
 	all := replica.Range{}
 	for i := range all.Last {
 		all.Last[i] = 0xff
@@ -115,7 +115,7 @@ func (f *fixture) scan(move bool) (found int, err error) {
 	return found, f.store.EndScan(f.Context(), scan)
 }
 
-func (f *fixture) settle() {
+func (f *fixture) rebalance() {
 	f.Helper()
 	_, err := f.scan(true)
 	require.NoError(f, err)
@@ -166,7 +166,7 @@ func record(name, text string, ts format.Timestamp) replica.Write {
 const keys = 40
 
 // fill writes records, journals and chunks.
-func (f *fixture) fill() {
+func (f *fixture) populate() {
 	f.Helper()
 	for i := range keys {
 		require.NoError(f, f.write(fmt.Sprint("blob:", i), record(fmt.Sprint("blob:", i), "old", 100)))
@@ -180,10 +180,10 @@ func (f *fixture) fill() {
 func TestJoin(t *testing.T) {
 	t.Parallel()
 	f := start(t, 3, 1)
-	f.fill()
+	f.populate()
 	f.join(1)
 	f.join(2)
-	whole := func(state string) {
+	requireReadable := func(state string) {
 		t.Helper()
 		for i := range keys {
 			b, err := f.read(fmt.Sprint("blob:", i))
@@ -198,7 +198,7 @@ func TestJoin(t *testing.T) {
 		_, err := f.read("blob:none")
 		require.True(t, replica.IsNotFound(err), "%v", err)
 	}
-	whole("joined")
+	requireReadable("joined")
 	for i := range keys {
 		f.add(fmt.Sprint("users:", i), "new", 200)
 	}
@@ -209,7 +209,7 @@ func TestJoin(t *testing.T) {
 	_, err = f.scan(true)
 	require.NoError(t, err)
 	require.NoError(t, f.store.Settled(t.Context(), 1))
-	whole("moved")
+	requireReadable("moved")
 	for i := range keys {
 		require.Len(t, f.names(fmt.Sprint("users:", i)), 2)
 	}
@@ -236,16 +236,16 @@ func TestJoin(t *testing.T) {
 	require.Equal(t, -1, before)
 }
 
-// never is longer than a test: until then, other registries may have old routes.
+// never is a propagation window that outlasts the test.
 const never = 20 * time.Second
 
-// Registries learn one after the other that a node has joined. Meanwhile, each sees
-// what the others write.
+// Registries learn at different times that a node has joined. In the meantime, each must see the
+// writes of all others.
 func TestJoinUnknownToOthers(t *testing.T) {
 	t.Parallel()
 	f := startWith(t, 2, 1, never)
-	f.fill()
-	// It keeps the routes of now.
+	f.populate()
+	// This registry keeps the current routes.
 	client, unaware := f.openTo("TEST", f.cluster.Remote(0))
 	require.NoError(t, client.Wait(t.Context(), 1))
 	old := *f
@@ -256,7 +256,7 @@ func TestJoinUnknownToOthers(t *testing.T) {
 	aware := []*fixture{f, f}
 	other := *f // a process that starts now
 	other.client, other.store = f.open()
-	require.Eventually(t, func() bool { return len(other.client.Backends(1)) == 2 }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { return len(other.client.Backends(1)) == 2 }, testTimeout, time.Millisecond)
 	aware[1] = &other
 
 	ts := format.Timestamp(200)
@@ -290,12 +290,11 @@ func TestJoinUnknownToOthers(t *testing.T) {
 	require.ErrorIs(t, err, replica.ErrYoung, "others may still write with the old routes")
 }
 
-// What a leaving node owned is written to it until every registry can know that it
-// leaves.
+// The keys that a leaving node owned are still written to it during the propagation window.
 func TestLeaveUnknownToOthers(t *testing.T) {
 	t.Parallel()
 	f := startWith(t, 2, 2, never)
-	f.fill()
+	f.populate()
 	f.leave(0)
 	before := f.cluster.Requests(0, wire.CmdWrite)
 	for i := range keys {
@@ -312,7 +311,7 @@ func TestLeaveUnknownToOthers(t *testing.T) {
 func TestConditionsWhileMisplaced(t *testing.T) {
 	t.Parallel()
 	f := start(t, 2, 1)
-	f.fill()
+	f.populate()
 	f.join(1)
 	for i := range keys {
 		key := fmt.Sprint("blob:", i)
@@ -329,7 +328,7 @@ func TestConditionsWhileMisplaced(t *testing.T) {
 		require.NoError(t, err)
 		require.Contains(t, b, "first")
 	}
-	f.settle()
+	f.rebalance()
 	for i := range keys {
 		b, err := f.read(fmt.Sprint("blob:", i))
 		require.NoError(t, err)
@@ -338,10 +337,10 @@ func TestConditionsWhileMisplaced(t *testing.T) {
 }
 
 // Reads of records on an unreachable node must not return "not found".
-func TestAwayIsNotMissing(t *testing.T) {
+func TestUnreachableKeyIsNotReportedAsMissing(t *testing.T) {
 	t.Parallel()
 	f := start(t, 2, 2)
-	f.fill()
+	f.populate()
 	f.cluster.Stop(1)
 	f.await(1)
 	away := 0
@@ -363,7 +362,7 @@ func TestAwayIsNotMissing(t *testing.T) {
 	f.join(1)
 	require.ErrorIs(t, f.store.Settled(t.Context(), 1), replica.ErrUnsettled, "something was written meanwhile")
 	other, store := f.open()
-	require.Eventually(t, func() bool { return len(other.Backends(1)) == 2 }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { return len(other.Backends(1)) == 2 }, testTimeout, time.Millisecond)
 	require.ErrorIs(t, store.Settled(t.Context(), 1), replica.ErrUnsettled, "others know it, too")
 	for i := range keys {
 		require.Len(t, f.names(fmt.Sprint("users:", i)), 2)
@@ -394,7 +393,7 @@ func TestReadWhileANodeStops(t *testing.T) {
 		text, err := f.read("a")
 		got <- answer{text, err}
 	}()
-	require.Eventually(t, func() bool { return busy.Hits() > 0 }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { return busy.Hits() > 0 }, testTimeout, time.Millisecond)
 	f.cluster.Stop(1)
 	a := <-got
 	require.NoError(t, a.err)
@@ -420,9 +419,9 @@ func (f *fixture) left(i int) {
 func TestLeave(t *testing.T) {
 	t.Parallel()
 	f := start(t, 3, 3)
-	f.fill()
+	f.populate()
 	f.leave(1)
-	whole := func(state string) {
+	requireReadable := func(state string) {
 		t.Helper()
 		for i := range keys {
 			b, err := f.read(fmt.Sprint("blob:", i))
@@ -435,7 +434,7 @@ func TestLeave(t *testing.T) {
 		_, err := f.read("blob:none")
 		require.True(t, replica.IsNotFound(err), "%v", err)
 	}
-	whole("left the ring")
+	requireReadable("left the ring")
 	for i := range keys {
 		f.add(fmt.Sprint("users:", i), "new", 200)
 	}
@@ -445,31 +444,31 @@ func TestLeave(t *testing.T) {
 	require.NoError(t, f.store.Settled(t.Context(), 1))
 	f.leave(1) // again
 	require.NoError(t, f.store.Settled(t.Context(), 1))
-	whole("moved")
+	requireReadable("moved")
 	f.left(1)
 	f.cluster.Stop(1)
 	f.await(2)
-	require.Eventually(t, func() bool { return f.store.Settled(t.Context(), 1) == nil }, patience, 10*time.Millisecond)
-	whole("gone")
+	require.Eventually(t, func() bool { return f.store.Settled(t.Context(), 1) == nil }, testTimeout, 10*time.Millisecond)
+	requireReadable("gone")
 
 	require.NoError(t, f.store.Leave(t.Context(), 1, f.cluster.Remote(2)))
 	require.ErrorContains(t, f.store.Leave(t.Context(), 1, f.cluster.Remote(0)), "the group has no node")
-	f.settle()
-	whole("one left")
+	f.rebalance()
+	requireReadable("one left")
 }
 
 // A lost node is missing until an operator declares it gone.
 func TestGone(t *testing.T) {
 	t.Parallel()
 	f := start(t, 2, 2)
-	f.fill()
+	f.populate()
 	f.cluster.Stop(1)
 	f.await(1)
 	require.ErrorContains(t, f.store.Settled(t.Context(), 1), "merge --gone")
 	gone, err := f.store.Gone(t.Context(), 1)
 	require.NoError(t, err)
 	require.Equal(t, []string{f.cluster.Remote(1)}, gone)
-	f.settle()
+	f.rebalance()
 	missing := 0
 	for i := range keys {
 		if _, err := f.read(fmt.Sprint("blob:", i)); err != nil {
@@ -485,10 +484,10 @@ func TestGone(t *testing.T) {
 		_, err := f.read(fmt.Sprint("blob:", i))
 		require.NoError(t, err)
 	}
-	f.settle()
+	f.rebalance()
 }
 
-// A change that was noted by a clock ahead of this one is not young until then.
+// If a ring change was logged by a clock that is ahead, its propagation window still ends on time.
 func TestChangeFromTheFuture(t *testing.T) {
 	t.Parallel()
 	f := start(t, 2, 2)
@@ -503,5 +502,5 @@ func TestChangeFromTheFuture(t *testing.T) {
 	}
 	_, err := f.store.BeginScan(t.Context(), 1)
 	require.ErrorIs(t, err, replica.ErrYoung)
-	f.settle()
+	f.rebalance()
 }

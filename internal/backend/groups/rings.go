@@ -19,21 +19,20 @@ type member struct {
 }
 
 const (
-	// maxJoined and maxMembers limit the search of pastRings. In larger groups, more keys
-	// than necessary cannot be read while a node is missing.
+	// maxJoined and maxMembers limit the search of ringHistory. In larger groups, more keys than
+	// necessary are unreadable while a node is missing.
 	maxJoined  = 8
 	maxMembers = 32
-	// sameMoment is how long the first process may take to note the nodes of a new group.
-	sameMoment = time.Second
+	// creationWindow is how long the first process may take to log the nodes of a new group.
+	creationWindow = time.Second
 )
 
-// pastRings returns the rings on which records may have been written since the group was
-// last balanced, when all were on their owners: those before and after each node joined,
-// and those without nodes that were away, whose keys others owned meanwhile. Notes have
-// only their fingerprints. unknown reports whether one of them was not found. Called with
-// p.turn held.
-func (p *placement) pastRings(v *view, present []wire.ID) (rings [][]wire.ID, unknown bool) {
-	clean := p.notes[noteClean].Timestamp
+// ringHistory returns the rings with which records may have been written since the group was last
+// balanced. The log holds only their fingerprints, so ringHistory matches them against candidates:
+// the rings before and after each join, and each of those with one node unreachable. unknown
+// reports whether a fingerprint matched no candidate. Called with p.lock held.
+func (p *placement) ringHistory(v *view, present []wire.ID) (rings [][]wire.ID, unknown bool) {
+	balanced := p.log[entryBalanced].Timestamp
 	members := p.members()
 	ring := func(list []*member, without int) (ids []wire.ID) {
 		for i, m := range list {
@@ -46,8 +45,8 @@ func (p *placement) pastRings(v *view, present []wire.ID) (rings [][]wire.ID, un
 	}
 	known := map[string][]wire.ID{fingerprint(v.ring): v.ring, fingerprint(present): present}
 	rings = [][]wire.ID{v.ring}
-	before := 0 // members since the group was balanced, or ever
-	for before < len(members) && members[before].joined <= clean {
+	before := 0 // the number of members that had joined when the group was last balanced
+	for before < len(members) && members[before].joined <= balanced {
 		before++
 	}
 	if len(members)-before > maxJoined {
@@ -66,15 +65,15 @@ func (p *placement) pastRings(v *view, present []wire.ID) (rings [][]wire.ID, un
 			}
 		}
 	}
-	for name, e := range p.notes {
-		print, ok := strings.CutPrefix(name, ringPrefix)
-		if name == noteChanged {
-			print, ok = string(e.Note), true
+	for name, e := range p.log {
+		wanted, ok := strings.CutPrefix(name, ringPrefix)
+		if name == entryChanged {
+			wanted, ok = string(e.Note), true
 		}
-		if !ok || e.Timestamp <= clean {
+		if !ok || e.Timestamp <= balanced {
 			continue
 		}
-		then := known[print]
+		then := known[wanted]
 		if then == nil {
 			return nil, true
 		}
@@ -87,14 +86,14 @@ func (p *placement) pastRings(v *view, present []wire.ID) (rings [][]wire.ID, un
 // registry can know an earlier ring.
 func (p *placement) isNew() bool {
 	list := p.members()
-	return len(list) < 2 || list[len(list)-1].joined.Time().Sub(list[0].joined.Time()) < sameMoment
+	return len(list) < 2 || list[len(list)-1].joined.Time().Sub(list[0].joined.Time()) < creationWindow
 }
 
 // members returns the known nodes of the group in the order in which they joined.
 func (p *placement) members() []*member {
 	byRemote := make(map[string]*member)
-	for name, e := range p.notes {
-		id, ok := noteID(name)
+	for name, e := range p.log {
+		id, ok := parseIDEntry(name)
 		if !ok || e.Dropped() {
 			continue
 		}
@@ -124,7 +123,7 @@ func fingerprint(ids []wire.ID) string {
 // isNext reports whether b directly follows a.
 func isNext(a, b wire.ID) bool { return after(a) == b }
 
-// after returns the next id, or the first one after the last.
+// after returns the id that follows id, wrapping around at the end of the ring.
 func after(id wire.ID) wire.ID {
 	for i := len(id) - 1; i >= 0; i-- {
 		if id[i]++; id[i] != 0 {
@@ -134,7 +133,7 @@ func after(id wire.ID) wire.ID {
 	return id
 }
 
-// before returns the previous id, or the last one before the first.
+// before returns the id that precedes id, wrapping around at the start of the ring.
 func before(id wire.ID) wire.ID {
 	for i := len(id) - 1; i >= 0; i-- {
 		if id[i]--; id[i] != 0xff {

@@ -19,8 +19,8 @@ var (
 	ringsRuns = flag.Uint64("rings.runs", 4, "how many seeds TestNodesComeAndGo plays")
 )
 
-// writes is what a key may be: the version that was acknowledged last, and those of
-// writes that failed since, which may have been stored all the same.
+// writes holds the valid versions of a key: the last acknowledged one, and those of later writes
+// that failed but may have been stored.
 type writes struct {
 	last  format.Timestamp // 0: none
 	maybe map[format.Timestamp]bool
@@ -28,7 +28,7 @@ type writes struct {
 
 // churn is a group whose nodes come and go while two registries read and write.
 type churn struct {
-	*fixture // of the registry whose turn it is
+	*fixture // the registry that acts next
 	other    fixture
 	random   *rand.Rand
 	now      format.Timestamp
@@ -51,7 +51,7 @@ func (c *churn) check(key string) {
 	require.True(c, r.Timestamp == w.last || w.maybe[r.Timestamp], "%s has version %d, not %d, after %v", key, r.Timestamp, w.last, c.steps)
 }
 
-// swap writes a key as a registry does: on the version that it has read.
+// swap writes a key as a registry does, with compare-and-swap on the version that it has read.
 func (c *churn) swap(key string) {
 	w := c.keys[key]
 	c.now++
@@ -73,8 +73,8 @@ func (c *churn) swap(key string) {
 	}
 }
 
-// turn lets either registry continue.
-func (c *churn) turn() {
+// switchRegistry selects at random which registry acts next.
+func (c *churn) switchRegistry() {
 	if c.random.IntN(2) == 0 {
 		*c.fixture, c.other = c.other, *c.fixture
 	}
@@ -111,14 +111,14 @@ func (c *churn) step() {
 		c.steps = append(c.steps, "new registry")
 		c.client, c.store = c.open()
 		c.await(up)
-	case n == 9 && c.whole():
+	case n == 9 && c.allRunning():
 		c.steps = append(c.steps, "merge")
-		c.settle()
+		c.rebalance()
 	}
 }
 
-// whole reports whether all nodes that have joined are running.
-func (c *churn) whole() bool {
+// allRunning reports whether all nodes that have joined are running.
+func (c *churn) allRunning() bool {
 	for i, joined := range c.joined {
 		if joined && !c.running[i] {
 			return false
@@ -127,8 +127,8 @@ func (c *churn) whole() bool {
 	return true
 }
 
-// Whatever nodes of a group come and go, before or after a merge, a key is never older
-// than what was acknowledged, and never missing: rather, it cannot be read.
+// Nodes stop and start at random, before and after merges. A read may fail, but it never reports an
+// acknowledged key as missing or returns an older version.
 func TestNodesComeAndGo(t *testing.T) {
 	for seed := *ringsSeed; seed < *ringsSeed+*ringsRuns; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -150,7 +150,7 @@ func TestNodesComeAndGo(t *testing.T) {
 			for range 40 {
 				c.step()
 				for key := range c.keys {
-					c.turn()
+					c.switchRegistry()
 					if c.random.IntN(4) == 0 {
 						c.swap(key)
 					}
@@ -163,7 +163,7 @@ func TestNodesComeAndGo(t *testing.T) {
 				}
 			}
 			c.await(count(c.joined))
-			c.settle()
+			c.rebalance()
 			for key, w := range c.keys {
 				c.check(key)
 				_, err := c.read(key)
@@ -182,43 +182,41 @@ func count(list []bool) (n int) {
 	return n
 }
 
-// A process that starts while an older node is down knows it from the notes of a newer
-// one.
+// A process that starts while an older node is down learns of that node from a newer node's log.
 func TestStartWithoutTheOlderNode(t *testing.T) {
 	t.Parallel()
 	for name, merged := range map[string]bool{"before a merge": false, "after a merge": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f := start(t, 2, 1)
-			f.fill()
+			f.populate()
 			f.join(1)
 			f.add("users:1", "new", 200)
 			if merged {
-				f.settle()
+				f.rebalance()
 			}
 			f.cluster.Stop(0)
 			f.client, f.store = f.open()
 			f.await(1)
-			require.True(t, f.missed())
+			require.True(t, f.hasMissingNode())
 			require.ErrorContains(t, f.store.Settled(t.Context(), 1), f.cluster.Remote(0)+" is unreachable")
 			gone, err := f.store.Gone(t.Context(), 1)
 			require.NoError(t, err)
 			require.Equal(t, []string{f.cluster.Remote(0)}, gone)
-			f.settle()
-			require.False(t, f.missed())
+			f.rebalance()
+			require.False(t, f.hasMissingNode())
 		})
 	}
 }
 
-// If a node stops and restarts without writes in between, the group is still
-// settled.
-func TestRestartAlone(t *testing.T) {
+// If a node stops and restarts without writes in between, the group is still balanced.
+func TestRestartWithoutWritesStaysBalanced(t *testing.T) {
 	t.Parallel()
 	f := start(t, 2, 2)
-	f.fill()
+	f.populate()
 	f.cluster.Stop(1)
 	f.await(1)
 	_, _ = f.read("blob:1")
 	f.join(1)
-	require.Eventually(t, func() bool { return f.store.Settled(t.Context(), 1) == nil }, patience, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return f.store.Settled(t.Context(), 1) == nil }, testTimeout, 10*time.Millisecond)
 }

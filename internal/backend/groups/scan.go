@@ -21,7 +21,7 @@ func (s *Store) Scan(ctx context.Context, group uint32, first, last wire.ID, f f
 	it := elliptics.Iteration{Keys: []elliptics.KeyRange{{First: first, Last: last}}}
 	entries := s.sessions[group].Iterate(ctx, group, it)
 	if replica.RequiresAllNodes(ctx) {
-		entries = s.places[group].iterateAll(ctx, it)
+		entries = s.placements[group].iterateAll(ctx, it)
 	}
 	for e, err := range entries {
 		if err != nil {
@@ -43,7 +43,7 @@ func (p *placement) iterateAll(ctx context.Context, it elliptics.Iteration) iter
 	return func(yield func(elliptics.Entry, error) bool) {
 		v, err := p.view(ctx)
 		if err == nil && (len(v.missing) > 0 || len(v.backends) == 0) {
-			err = v.unsettled()
+			err = v.checkBalanced()
 		}
 		if err != nil {
 			yield(elliptics.Entry{}, err)
@@ -61,14 +61,14 @@ func (p *placement) iterateAll(ctx context.Context, it elliptics.Iteration) iter
 
 // ReadID implements replica.Scanner.
 func (s *Store) ReadID(ctx context.Context, group uint32, id wire.ID, offset, size uint64) (replica.Value, error) {
-	p := s.places[group]
+	p := s.placements[group]
 	v, err := p.view(ctx)
 	if err != nil {
 		return replica.Value{}, err
 	}
-	if !v.plain() {
+	if !v.ownerOnly() {
 		var val replica.Value
-		err := p.retryLost(ctx, v, func(v *view) error {
+		err := p.retryOnDisconnect(ctx, v, func(v *view) error {
 			var err error
 			val, err = p.readNewest(ctx, v, id, offset, size)
 			return err
@@ -81,9 +81,9 @@ func (s *Store) ReadID(ctx context.Context, group uint32, id wire.ID, offset, si
 // ForgetID implements replica.Scanner. It writes an empty record, because a
 // removal is unconditional.
 func (s *Store) ForgetID(ctx context.Context, group uint32, id wire.ID, ts format.Timestamp) error {
-	v, err := s.places[group].ready(ctx)
+	v, err := s.placements[group].viewForWrite(ctx)
 	if err == nil {
-		err = v.unsettled()
+		err = v.checkBalanced()
 	}
 	if err != nil {
 		return err

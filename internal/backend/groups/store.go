@@ -11,25 +11,25 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// Store is a replica.Store on an Elliptics cluster. It has a separate session
-// for each group, because package replica handles majorities.
+// Store is a replica.Store that keeps its records in groups of Elliptics nodes. It has a separate
+// session for each group, because package replica forms the quorums.
 type Store struct {
 	*replica.Spaces
-	client   *elliptics.Client
-	groups   []uint32
-	sessions map[uint32]*elliptics.Session
-	raw      map[uint32]*elliptics.Session // like sessions, but without checksums of the nodes
-	limiters map[uint32]*limiter
-	places   map[uint32]*placement
+	client     *elliptics.Client
+	groups     []uint32
+	sessions   map[uint32]*elliptics.Session
+	raw        map[uint32]*elliptics.Session // like sessions, but without checksums of the nodes
+	limiters   map[uint32]*limiter
+	placements map[uint32]*placement
 
-	neighbours neighbours
+	localNodes localNodes
 	tracer     replica.Tracer // nil if there is none
 }
 
 // Options configure a Store.
 type Options struct {
 	Groups    []uint32
-	Namespace string // of all keys
+	Namespace string // prefixed to all keys
 	// Timeout bounds the wait for a reply from a node; 0 means the client's.
 	Timeout time.Duration
 	// ContentRequests bounds the parallel requests for content to each group, and
@@ -59,7 +59,7 @@ func New(client *elliptics.Client, opt Options) *Store {
 	s := &Store{
 		client: client, groups: opt.Groups,
 		sessions: make(map[uint32]*elliptics.Session), raw: make(map[uint32]*elliptics.Session),
-		limiters: make(map[uint32]*limiter), places: make(map[uint32]*placement),
+		limiters: make(map[uint32]*limiter), placements: make(map[uint32]*placement),
 	}
 	s.Spaces = replica.NewSpaces(opt.Groups, s.tryWrite)
 	for _, g := range opt.Groups {
@@ -69,8 +69,8 @@ func New(client *elliptics.Client, opt Options) *Store {
 		}
 		s.sessions[g], s.raw[g] = sess, sess.WithIOFlags(wire.IONoChecksum)
 		s.limiters[g] = newLimiter(opt)
-		s.places[g] = newPlacement(client, sess, g)
-		s.places[g].replicated = len(opt.Groups) > 1
+		s.placements[g] = newPlacement(client, sess, g)
+		s.placements[g].replicated = len(opt.Groups) > 1
 	}
 	return s
 }
@@ -100,18 +100,18 @@ func (s *Store) ReadLeft(ctx context.Context, group uint32, key string, offset, 
 func (s *Store) read(ctx context.Context, sess *elliptics.Session, group uint32, key string, offset, size uint64) (_ replica.Value, err error) {
 	ctx, end := s.begin(ctx, "read", group, key)
 	defer func() { end(err) }()
-	give, err := s.limiters[group].take(ctx, group, key)
+	release, err := s.limiters[group].acquire(ctx, group, key)
 	if err != nil {
 		return replica.Value{}, err
 	}
-	defer give()
-	p := s.places[group]
+	defer release()
+	p := s.placements[group]
 	v, err := p.view(ctx)
 	if err != nil {
 		return replica.Value{}, err
 	}
-	if !v.plain() {
-		return p.readSpread(ctx, v, key, offset, size)
+	if !v.ownerOnly() {
+		return p.readUnbalanced(ctx, v, key, offset, size)
 	}
 	id := sess.Key(key)
 	return value(v.owner(sess, id).Read(ctx, id, offset, size))
@@ -136,22 +136,22 @@ func (s *Store) Write(ctx context.Context, group uint32, key string, w replica.W
 		s.Wrote(ctx, group, w.Data, err)
 		end(err)
 	}()
-	give, err := s.limiters[group].take(ctx, group, key)
+	release, err := s.limiters[group].acquire(ctx, group, key)
 	if err != nil {
 		return err
 	}
-	defer give()
-	p := s.places[group]
-	v, err := p.ready(ctx)
+	defer release()
+	p := s.placements[group]
+	v, err := p.viewForWrite(ctx)
 	if err != nil {
 		return err
 	}
 	sess := s.sessions[group]
 	id := sess.Key(key)
 	nodes := v.writers(id, format.IsChunk(key))
-	if !v.plain() && (w.IfNotNewer || w.IfSum != nil) {
+	if !v.ownerOnly() && (w.IfNotNewer || w.IfSum != nil) {
 		for _, ref := range nodes {
-			err := p.retryLost(ctx, v, func(v *view) error { return p.gather(ctx, v, id, ref, w.IfSum != nil) })
+			err := p.retryOnDisconnect(ctx, v, func(v *view) error { return p.copyNewestTo(ctx, v, id, ref, w.IfSum != nil) })
 			if err != nil {
 				return err
 			}
@@ -166,7 +166,7 @@ func (s *Store) Write(ctx context.Context, group uint32, key string, w replica.W
 }
 
 func (s *Store) tryWrite(ctx context.Context, group uint32, size int64) error {
-	v, err := s.places[group].ready(ctx)
+	v, err := s.placements[group].viewForWrite(ctx)
 	if err != nil {
 		return err
 	}
@@ -174,7 +174,7 @@ func (s *Store) tryWrite(ctx context.Context, group uint32, size int64) error {
 	id := sess.Key(replica.TriedKey)
 	owner := v.owner(sess, id)
 	if _, err = owner.Write(ctx, id, elliptics.Write{Data: [][]byte{make([]byte, size)}}); err == nil {
-		_, _ = owner.Remove(ctx, id) // otherwise the next one replaces it
+		_, _ = owner.Remove(ctx, id) // if this fails, the next probe overwrites the record
 	}
 	return err
 }
@@ -200,19 +200,19 @@ func request(ctx context.Context, w replica.Write) elliptics.Write {
 	return req
 }
 
-// Remove fails while the group is not settled: the record may also be on a node
-// other than its owner, and would reappear from there.
+// Remove fails while the group is unbalanced, because the record may also be on a node other than
+// its owner and would reappear from there.
 func (s *Store) Remove(ctx context.Context, group uint32, key string) (err error) {
 	ctx, end := s.begin(ctx, "remove", group, key)
 	defer func() { end(err) }()
-	give, err := s.limiters[group].take(ctx, group, key)
+	release, err := s.limiters[group].acquire(ctx, group, key)
 	if err != nil {
 		return err
 	}
-	defer give()
-	v, err := s.places[group].ready(ctx)
+	defer release()
+	v, err := s.placements[group].viewForWrite(ctx)
 	if err == nil {
-		err = v.unsettled()
+		err = v.checkBalanced()
 	}
 	if err != nil {
 		return err

@@ -13,166 +13,170 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// A new disk has no notes, and its node has new ids. The first process that finds no notes on
-// any node of a group notes that as lost; what others remember of the nodes there were before
-// is void then. That a group is whole is noted for an id of each node, so that a copy of this
-// note on another disk says nothing.
+// A group is in sync if a connected node has an in-sync entry for one of its own ids that is newer
+// than the last loss entry. Because the entry names an id, a copy of it on a node with other ids
+// has no effect.
+//
+// A process appends a loss entry in two cases. If a node was wiped but kept its ids, its disk
+// marker is missing (markers.go), and the topology remains valid. If all nodes have new disks with
+// new ids, none of them has the log, and the old topology is discarded.
 
-// Memory implements replica.Keeper.
-func (s *Store) Memory(ctx context.Context, group uint32) (replica.Memory, error) {
-	v, err := s.places[group].view(ctx)
-	return v.remembers(group, err)
+// SyncState implements replica.SyncTracker.
+func (s *Store) SyncState(ctx context.Context, group uint32) (replica.SyncState, error) {
+	v, err := s.placements[group].view(ctx)
+	return v.knownSyncState(group, err)
 }
 
-// Recall implements replica.Keeper.
-func (s *Store) Recall(ctx context.Context, group uint32) (replica.Memory, error) {
-	v, err := s.places[group].refresh(ctx)
-	return v.remembers(group, err)
+// RefreshSyncState implements replica.SyncTracker.
+func (s *Store) RefreshSyncState(ctx context.Context, group uint32) (replica.SyncState, error) {
+	v, err := s.placements[group].refresh(ctx)
+	return v.knownSyncState(group, err)
 }
 
-// remembers returns the memory of a group, or err if there is no view of it.
-func (v *view) remembers(group uint32, err error) (m replica.Memory, _ error) {
+// knownSyncState returns the sync state of the view, or an error if the state is unknown. err is
+// the error of the call that returned v.
+func (v *view) knownSyncState(group uint32, err error) (state replica.SyncState, _ error) {
 	if err == nil && len(v.backends) == 0 {
 		err = &elliptics.Error{Op: "read", Group: group, Err: elliptics.ErrNoRoute}
 	}
-	if err == nil && !v.memory.Whole {
-		err = v.unread // it may be whole, and have noted that others are
+	if err == nil && !v.syncState.InSync {
+		err = v.readErr // the unreadable node may have an in-sync entry
 	}
 	if err != nil {
-		return m, err
+		return state, err
 	}
-	return v.memory, nil
+	return v.syncState, nil
 }
 
-// Remember implements replica.Keeper.
-func (s *Store) Remember(ctx context.Context, group uint32, lost format.Timestamp, of int) error {
-	p := s.places[group]
-	if _, err := p.ready(ctx); err != nil {
+// MarkInSync implements replica.SyncTracker.
+func (s *Store) MarkInSync(ctx context.Context, group uint32, lost format.Timestamp, groupCount int) error {
+	p := s.placements[group]
+	if _, err := p.viewForWrite(ctx); err != nil {
 		return err
 	}
-	p.turn <- struct{}{}
-	defer func() { <-p.turn }()
+	p.lock <- struct{}{}
+	defer func() { <-p.lock }()
 	switch v := p.update(ctx, true); {
-	case v.unread != nil || len(v.backends) == 0:
-		return v.unsettled()
-	case v.memory.Lost != lost:
+	case v.readErr != nil || len(v.backends) == 0:
+		return v.checkBalanced()
+	case v.syncState.LostAt != lost:
 		return replica.ErrStale
 	default:
-		err := errors.Join(p.append(ctx, v.backends, p.key, notesKey, p.whole(v, of))...)
+		err := errors.Join(p.append(ctx, v.backends, p.logKey, topologyKey, p.inSyncEntries(v, groupCount))...)
 		if err != nil {
-			return fmt.Errorf("could not note that the group has everything: %w", err)
+			return fmt.Errorf("could not mark the group as in sync: %w", err)
 		}
 		p.update(ctx, false)
 		return ctx.Err()
 	}
 }
 
-// memory derives the sync state from the logs of the connected nodes. While a node cannot be read,
-// the previous state remains valid only as long as the connections are the same: a node that
-// has reconnected may have been wiped. Called with p.turn held.
-func (p *placement) memory(v *view) (m replica.Memory) {
-	if v.unread != nil {
-		if last := p.last.Load(); last != nil && last.routes.Is(v.routes) {
-			return last.memory
+// syncState derives the sync state from the logs of the connected nodes. While a node cannot be
+// read, the previous state remains valid only as long as the connections are the same, because a
+// node that has reconnected may have been wiped. Called with p.lock held.
+func (p *placement) syncState(v *view) (state replica.SyncState) {
+	if v.readErr != nil {
+		if last := p.current.Load(); last != nil && last.routes.Is(v.routes) {
+			return last.syncState
 		}
-		return m
+		return state
 	}
-	for _, has := range p.read {
-		m.Lost = max(m.Lost, has[noteLost].Timestamp)
+	for _, nodeLog := range p.nodeLogs {
+		state.LostAt = max(state.LostAt, nodeLog[entryLost].Timestamp)
 	}
 	var newest format.Timestamp
 	for _, pl := range v.routes.Places() {
-		has := p.read[pl.Backend]
-		m.Whole = m.Whole || has[firstPrefix+idNote(pl.ID)].Timestamp > m.Lost
-		if e := has[wholePrefix+idNote(pl.ID)]; e.Timestamp > max(m.Lost, newest) {
-			m.Whole, newest = true, e.Timestamp
-			m.Of, _ = strconv.Atoi(string(e.Note))
+		nodeLog := p.nodeLogs[pl.Backend]
+		state.InSync = state.InSync || nodeLog[initialSyncPrefix+idEntry(pl.ID)].Timestamp > state.LostAt
+		if e := nodeLog[inSyncPrefix+idEntry(pl.ID)]; e.Timestamp > max(state.LostAt, newest) {
+			state.InSync, newest = true, e.Timestamp
+			state.GroupCount, _ = strconv.Atoi(string(e.Note))
 		}
 	}
 	if newest == 0 {
-		m.Of, _ = strconv.Atoi(string(p.notes[noteGroups].Note))
+		state.GroupCount, _ = strconv.Atoi(string(p.log[entryGroupCount].Note))
 	}
-	return m
+	return state
 }
 
-// whole returns the entries that say that the connected nodes have everything. Called with
-// p.turn held.
-func (p *placement) whole(v *view, of int) (entries []format.ListEntry) {
-	prefix := wholePrefix
-	if of == 0 {
-		prefix = firstPrefix
+// inSyncEntries returns the entries that mark the connected nodes as in sync. Called with p.lock
+// held.
+func (p *placement) inSyncEntries(v *view, groupCount int) (entries []format.ListEntry) {
+	prefix := inSyncPrefix
+	if groupCount == 0 {
+		prefix = initialSyncPrefix
 	}
 	for _, id := range v.firstIDs() {
-		entries = append(entries, p.entry(prefix+idNote(id), strconv.Itoa(of)))
+		entries = append(entries, p.entry(prefix+idEntry(id), strconv.Itoa(groupCount)))
 	}
 	return entries
 }
 
 // checkDisks looks for nodes that have lost their records, records such a loss in the log, and
 // returns the resulting view with its sync state. ok is false if a loss may be unrecorded. The
-// log must then not be copied to any node, because that could hide the loss. Called with p.turn
+// log must then not be copied to any node, because that could hide the loss. Called with p.lock
 // held.
 func (p *placement) checkDisks(ctx context.Context, v *view) (_ *view, ok bool) {
-	if p.replicated && v.unread == nil && len(v.backends) > 0 {
+	if p.replicated && v.readErr == nil && len(v.backends) > 0 {
 		var proof, entries []format.ListEntry
-		proof, v.unread = p.findWiped(ctx, v)
+		proof, v.readErr = p.findWiped(ctx, v)
 		switch {
-		case v.unread != nil:
+		case v.readErr != nil:
 		case len(proof) > 0:
 			entries = p.wipeEntries(proof)
 		case !p.hasNewLossEntry() && p.hasNewDisks(ctx):
-			entries = []format.ListEntry{p.entry(noteLost, "")}
+			entries = []format.ListEntry{p.entry(entryLost, "")}
 		}
 		if len(entries) > 0 {
-			p.last.Store(nil) // the previous sync state is void, even if ctx ends now
-			errs := p.append(ctx, v.backends, p.key, notesKey, entries)
+			p.current.Store(nil) // the previous sync state is void, even if ctx ends now
+			errs := p.append(ctx, v.backends, p.logKey, topologyKey, entries)
 			if !slices.Contains(errs, nil) {
 				if len(proof) > 0 {
-					v.unread = fmt.Errorf("a node has lost its records, and the loss could not be recorded: %w", errs[0])
+					v.readErr = fmt.Errorf("a node has lost its records, and the loss could not be recorded: %w", errs[0])
 				}
 				return v, false
 			}
-			v = p.compare(ctx, false)
+			v = p.buildView(ctx, false)
 		}
-		p.lost = p.notes[noteLost].Timestamp
+		p.lostAt = p.log[entryLost].Timestamp
 	}
-	v.memory = p.memory(v)
-	return v, !p.replicated || v.unread == nil
+	v.syncState = p.syncState(v)
+	return v, !p.replicated || v.readErr == nil
 }
 
 // hasNewLossEntry reports whether another process has recorded a loss since the last check.
 func (p *placement) hasNewLossEntry() bool {
 	var lost format.Timestamp
-	for _, has := range p.read {
-		lost = max(lost, has[noteLost].Timestamp)
+	for _, nodeLog := range p.nodeLogs {
+		lost = max(lost, nodeLog[entryLost].Timestamp)
 	}
-	return lost != 0 && lost != p.lost
+	return lost != 0 && lost != p.lostAt
 }
 
-// hasNewDisks reports whether the group has lost what this process knew to be noted there. A
-// process that knew nothing goes by whether the group is empty. Others may have written to the
-// new disks already. Called with p.turn held.
+// hasNewDisks reports whether no node has any of the entries that this process has read before.
+// Newer entries prove nothing, because other processes may already have written to the new disks. A
+// process that has never read the log checks whether the group is empty. Called with p.lock held.
 func (p *placement) hasNewDisks(ctx context.Context) bool {
-	noted := false
-	for _, has := range p.read {
-		for name, e := range has {
-			if noted = true; p.known[name].Timestamp == e.Timestamp {
+	hasLog := false
+	for _, nodeLog := range p.nodeLogs {
+		for name, e := range nodeLog {
+			if hasLog = true; p.lastLog[name].Timestamp == e.Timestamp {
 				return false
 			}
 		}
 	}
-	return len(p.known) > 0 || !noted && p.isEmpty(ctx)
+	return len(p.lastLog) > 0 || !hasLog && p.isEmpty(ctx)
 }
 
-// forgetLost forgets notes from before the group was new, also those that a process that did
-// not know it yet has copied to the new disk. Called with p.turn held.
-func (p *placement) forgetLost() {
-	lost := p.notes[noteLost].Timestamp
-	maps.DeleteFunc(p.notes, func(_ string, e format.ListEntry) bool { return e.Timestamp < lost })
+// discardBeforeLoss removes the entries that predate the last loss entry, including those that a
+// process unaware of the loss has copied to the new disk. Called with p.lock held.
+func (p *placement) discardBeforeLoss() {
+	lost := p.log[entryLost].Timestamp
+	maps.DeleteFunc(p.log, func(_ string, e format.ListEntry) bool { return e.Timestamp < lost })
 }
 
-// isEmpty reports whether the group has no records. A data directory that a registry has used
-// alone has no notes either.
+// isEmpty reports whether the group has no records. A missing log does not prove that, because the
+// data directory of a single registry has no log either.
 func (p *placement) isEmpty(ctx context.Context) bool {
 	for e, err := range p.session.Iterate(ctx, p.group, elliptics.Iteration{}) {
 		if err != nil || e.UserFlags != format.FlagsRoutes {

@@ -20,18 +20,18 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// Whichever registry meets a new disk first, while all of them write: none gives it the notes
-// of the old one, whose node would then be missing for ever.
-func TestNewDiskWhileRegistriesWrite(t *testing.T) {
+// Several registries write while the disk is replaced. None of them may copy the old topology to
+// the new disk, because the old node would then be missing forever.
+func TestDiskIsReplacedDuringWrites(t *testing.T) {
 	dir, address := filepath.Join(t.TempDir(), "data"), "127.0.0.1:0"
 	var server *node.Node
 	open := func() {
-		require.EventuallyWithT(t, func(t *assert.CollectT) { // on a busy machine, the one before may still be closing
+		require.EventuallyWithT(t, func(t *assert.CollectT) { // the previous node may still be closing
 			n, err := node.OpenDir(dir, []uint32{1}, node.Config{Listen: address, Sync: node.SyncNone, Logger: slog.New(slog.DiscardHandler)})
 			if assert.NoError(t, err) {
 				server, address = n, n.Addr().String()
 			}
-		}, patience, time.Millisecond)
+		}, testTimeout, time.Millisecond)
 	}
 	open()
 	defer func() { _ = server.Close() }()
@@ -40,7 +40,7 @@ func TestNewDiskWhileRegistriesWrite(t *testing.T) {
 		client, err := elliptics.New(elliptics.Config{Remotes: []string{server.Remote()}, CheckTimeout: 20 * time.Millisecond, Logger: slog.New(slog.DiscardHandler)})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, client.Close()) }()
-		registries[i] = groups.New(client, groups.Options{Groups: []uint32{1, 2}, ContentRequests: 8, OtherRequests: 8}) // one that fills it is not needed
+		registries[i] = groups.New(client, groups.Options{Groups: []uint32{1, 2}, ContentRequests: 8, OtherRequests: 8}) // group 2 is never contacted
 	}
 	ctx, stop := context.WithCancel(t.Context())
 	var writers sync.WaitGroup
@@ -54,18 +54,18 @@ func TestNewDiskWhileRegistriesWrite(t *testing.T) {
 		})
 	}
 	for range 5 {
-		_ = server.Close() // its disk may be slow, and goes anyway
+		_ = server.Close() // the error does not matter, because the disk is deleted
 		require.NoError(t, os.RemoveAll(dir))
 		open()
 		for _, s := range registries {
-			require.EventuallyWithT(t, func(t *assert.CollectT) { assert.NoError(t, s.Settled(ctx, 1)) }, patience, time.Millisecond)
+			require.EventuallyWithT(t, func(t *assert.CollectT) { assert.NoError(t, s.Settled(ctx, 1)) }, testTimeout, time.Millisecond)
 		}
 	}
 }
 
-// Two registries note at the same time that the groups of a new cluster are whole. The slower one
-// must not overwrite the notes of the other.
-func TestLateFirstNote(t *testing.T) {
+// Two registries concurrently mark the groups of a new store as in sync. The slower registry must
+// not overwrite the entries of the faster one.
+func TestSlowRegistryKeepsGroupCount(t *testing.T) {
 	servers := ellipticstest.Start(t, 1, 2, 3)
 	open := func() *groups.Store {
 		client, err := elliptics.New(elliptics.Config{Remotes: servers.Remotes()})
@@ -75,14 +75,14 @@ func TestLateFirstNote(t *testing.T) {
 		return groups.New(client, groups.Options{Groups: []uint32{1, 2, 3}, ContentRequests: 8, OtherRequests: 8})
 	}
 	first, late := open(), open()
-	m, err := late.Memory(t.Context(), 2)
+	state, err := late.SyncState(t.Context(), 2)
 	require.NoError(t, err)
 	for _, of := range []int{0, 3} {
-		require.NoError(t, first.Remember(t.Context(), 2, m.Lost, of))
+		require.NoError(t, first.MarkInSync(t.Context(), 2, state.LostAt, of))
 	}
-	require.NoError(t, late.Remember(t.Context(), 2, m.Lost, 0))
-	m, err = open().Memory(t.Context(), 2)
+	require.NoError(t, late.MarkInSync(t.Context(), 2, state.LostAt, 0))
+	state, err = open().SyncState(t.Context(), 2)
 	require.NoError(t, err)
-	require.True(t, m.Whole)
-	require.Equal(t, 3, m.Of)
+	require.True(t, state.InSync)
+	require.Equal(t, 3, state.GroupCount)
 }

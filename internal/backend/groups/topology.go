@@ -15,53 +15,58 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// The notes of a group are journals of named entries, of which the newest of
-// each name is valid. Every node of the group stores a copy, regardless of the
-// owner of the key, and readers merge all copies.
+// The topology log of a group is a last-writer-wins map, stored as an append-only journal of named
+// entries. Every node of the group has a copy, regardless of which node owns the key. Readers merge
+// all copies, so no single node is needed to read the log.
 //
-// Each namespace has a separate journal. Another one is shared by the
-// registries of all namespaces, and records the nodes that are leaving or have
-// left: see departures.go.
+// Each namespace has its own log. A second log, which all namespaces share, records the nodes that
+// are leaving or have left (departures.go).
 const (
-	notesKey = "routes:"
-	// sharedKey is in no namespace.
-	sharedKey = "elliptics-registry:departures"
-	// Prefix of an id on the ring. The entry is dropped when the node has left.
-	// Its note is the node's address.
-	notePrefix = "id:"
-	// Prefix of an id of a node that is leaving. The id is not missing while
-	// the node is connected. Its note is the node's address.
-	leavePrefix = "leave:"
-	// Prefix of the address of a node that has left permanently.
-	leftPrefix = "left:"
-	// noteChanged: a process is about to write with routes that differ from
-	// those of noteClean. noteClean: with these routes, no record was
-	// misplaced. The note of both is the fingerprint of the ids.
-	noteChanged = "changed"
-	noteClean   = "clean"
-	// Prefix of the fingerprint of a ring with which a process writes: like
-	// noteChanged, but one does not replace the other.
-	ringPrefix = "ring:"
-	// noteMoved: records were moved, which left empty records.
-	noteMoved = "moved"
-	// noteLost: the group has lost what it stored. Prefix of an id of a node, whose disk has
-	// everything since; the note is replica.Memory.Of. While that is 0,
-	// firstPrefix is used: a slow registry cannot replace the final note. See memory.go.
-	noteLost    = "lost"
-	wholePrefix = "whole:"
-	firstPrefix = "first:"
-	// noteGroups preserves replica.Memory.Of across a wipe. Without it, a store in which every
-	// group has lost a node would look like a new store, in which all groups are trusted.
-	noteGroups = "groups"
+	topologyKey = "routes:"
+	// departuresKey is the key of the shared log. It is in no namespace.
+	departuresKey = "elliptics-registry:departures"
 )
 
-type notes map[string]format.ListEntry
+// The names of the entries, and prefixes of such names.
+const (
+	// idPrefix precedes an id on the ring. The value is the node's address. The entry is dropped
+	// when the node has left.
+	idPrefix = "id:"
+	// leavePrefix precedes an id of a node that is leaving. The value is the node's address. The id
+	// does not count as missing while that address is connected.
+	leavePrefix = "leave:"
+	// leftPrefix precedes the address of a node that has left permanently.
+	leftPrefix = "left:"
+	// entryBalanced holds the fingerprint of the last ring for which no record was misplaced.
+	entryBalanced = "clean"
+	// entryChanged holds the fingerprint of a different ring, with which a process is about to write.
+	entryChanged = "changed"
+	// ringPrefix precedes the fingerprint of a ring with which a process has written. Unlike
+	// entryChanged, these entries do not replace each other.
+	ringPrefix = "ring:"
+	// entryMoved records when records were last moved, which leaves empty records to be removed.
+	entryMoved = "moved"
+	// entryLost records that the group has lost records. It voids all older entries.
+	entryLost = "lost"
+	// inSyncPrefix precedes the id entry name of a node that is in sync. The value is
+	// replica.SyncState.GroupCount.
+	inSyncPrefix = "whole:"
+	// initialSyncPrefix replaces inSyncPrefix while the group count is 0. The separate name keeps a
+	// slow registry from overwriting the final entry.
+	initialSyncPrefix = "first:"
+	// entryGroupCount preserves replica.SyncState.GroupCount across a wipe. Without it, a store in
+	// which every group has lost a node would look like a new store, in which all groups are trusted.
+	entryGroupCount = "groups"
+)
 
-func (n notes) take(log []byte) {
+// topologyLog holds the newest entry of each name.
+type topologyLog map[string]format.ListEntry
+
+func (n topologyLog) merge(log []byte) {
 	format.EachListEntry(log, func(e format.ListEntry, _ []byte) { n.apply(e) })
 }
 
-func (n notes) apply(e format.ListEntry) {
+func (n topologyLog) apply(e format.ListEntry) {
 	if e.Type != format.ListAdd && e.Type != format.ListDrop {
 		return
 	}
@@ -70,19 +75,19 @@ func (n notes) apply(e format.ListEntry) {
 	}
 }
 
-func (n notes) newest() (ts format.Timestamp) {
+func (n topologyLog) newest() (ts format.Timestamp) {
 	for _, e := range n {
 		ts = max(ts, e.Timestamp)
 	}
 	return ts
 }
 
-func idNote(id wire.ID) string { return notePrefix + hex.EncodeToString(id[:]) }
+func idEntry(id wire.ID) string { return idPrefix + hex.EncodeToString(id[:]) }
 
-func leaveNote(id wire.ID) string { return leavePrefix + hex.EncodeToString(id[:]) }
+func leaveEntry(id wire.ID) string { return leavePrefix + hex.EncodeToString(id[:]) }
 
-func noteID(name string) (id wire.ID, ok bool) {
-	text, ok := strings.CutPrefix(name, notePrefix)
+func parseIDEntry(name string) (id wire.ID, ok bool) {
+	text, ok := strings.CutPrefix(name, idPrefix)
 	if !ok {
 		return id, false
 	}
@@ -91,53 +96,52 @@ func noteID(name string) (id wire.ID, ok bool) {
 }
 
 // entry returns an entry that is newer than all known ones, regardless of clock
-// differences. Called with p.turn held.
+// differences. Called with p.lock held.
 func (p *placement) entry(name, note string) format.ListEntry {
-	e := format.Add(name, max(format.Timestamp(p.now().UnixNano()), p.notes.newest()+1))
+	e := format.Add(name, max(format.Timestamp(p.now().UnixNano()), p.log.newest()+1))
 	e.Note = []byte(note)
 	return e
 }
 
-// note appends entries to the notes of every node, and then reads the notes
-// again, so that of two concurrent writers at least one sees the entries of
-// both. Called with p.turn held.
-func (p *placement) note(ctx context.Context, v *view, entries ...format.ListEntry) (*view, error) {
+// record appends entries to the log of every node and then reads the logs again, so that at least
+// one of two concurrent writers sees the entries of both. Called with p.lock held.
+func (p *placement) record(ctx context.Context, v *view, entries ...format.ListEntry) (*view, error) {
 	if len(v.backends) == 0 {
 		return v, nil // no node is connected, so the write will fail too
 	}
-	errs := p.append(ctx, v.backends, p.key, notesKey, entries)
+	errs := p.append(ctx, v.backends, p.logKey, topologyKey, entries)
 	if !slices.Contains(errs, nil) {
-		return v, fmt.Errorf("could not store the routes of the group: %w", errors.Join(errs...))
+		return v, fmt.Errorf("could not update the topology log of the group: %w", errors.Join(errs...))
 	}
 	return p.update(ctx, true), context.Cause(ctx)
 }
 
-// copyNotes gives each node the notes that it lacks: one that has joined lacks those of
-// the time before. Otherwise, a process that starts while the older nodes are down would
-// take it for the whole group. Called with p.turn held.
-func (p *placement) copyNotes(ctx context.Context, backends []elliptics.BackendRef) {
-	if p.now().Sub(p.uncopied) < refreshInterval {
+// replicateLog gives each node the entries that it lacks, such as those from before it joined.
+// Otherwise, a process that starts while the older nodes are down would mistake a new node for the
+// entire group. Called with p.lock held.
+func (p *placement) replicateLog(ctx context.Context, backends []elliptics.BackendRef) {
+	if p.now().Sub(p.copyFailedAt) < refreshInterval {
 		return
 	}
 	for _, ref := range backends {
-		has, ok := p.read[ref]
+		nodeLog, ok := p.nodeLogs[ref]
 		if !ok {
 			continue
 		}
 		var lacking []format.ListEntry
-		for name, e := range p.notes {
-			if old, ok := has[name]; !ok || e.Wins(&old) {
+		for name, e := range p.log {
+			if old, ok := nodeLog[name]; !ok || e.Wins(&old) {
 				lacking = append(lacking, e)
 			}
 		}
-		if len(lacking) > 0 && p.append(ctx, []elliptics.BackendRef{ref}, p.key, notesKey, lacking)[0] != nil && ctx.Err() == nil {
-			p.uncopied = p.now()
+		if len(lacking) > 0 && p.append(ctx, []elliptics.BackendRef{ref}, p.logKey, topologyKey, lacking)[0] != nil && ctx.Err() == nil {
+			p.copyFailedAt = p.now()
 		}
 	}
 }
 
 // append appends entries to a journal on some nodes, and returns the result for
-// each node. Called with p.turn held.
+// each node. Called with p.lock held.
 func (p *placement) append(ctx context.Context, backends []elliptics.BackendRef, key elliptics.Key, name string, entries []format.ListEntry) []error {
 	errs := make([]error, len(backends))
 	var all sync.WaitGroup
@@ -150,9 +154,9 @@ func (p *placement) append(ctx context.Context, backends []elliptics.BackendRef,
 			continue
 		}
 		for _, e := range entries {
-			p.notes.apply(e)
-			if has, ok := p.read[ref]; ok {
-				has.apply(e)
+			p.log.apply(e)
+			if nodeLog, ok := p.nodeLogs[ref]; ok {
+				nodeLog.apply(e)
 			}
 		}
 	}
@@ -178,21 +182,22 @@ func stamp(ts format.Timestamp) elliptics.Time {
 
 func timestamp(t elliptics.Time) format.Timestamp { return format.Timestamp(t.Sec*1e9 + t.Nsec) }
 
-// change returns the entries for writes with the routes of v. Called with p.turn held.
-func (p *placement) change(v *view) []format.ListEntry {
-	return []format.ListEntry{p.entry(noteChanged, v.print), p.entry(ringPrefix+v.print, "")}
+// changeEntries returns the entries that announce writes with the ring of v. Called with p.lock
+// held.
+func (p *placement) changeEntries(v *view) []format.ListEntry {
+	return []format.ListEntry{p.entry(entryChanged, v.fingerprint), p.entry(ringPrefix+v.fingerprint, "")}
 }
 
-// drop returns an entry that revokes the named one. Called with p.turn held.
+// drop returns an entry that revokes the named one. Called with p.lock held.
 func (p *placement) drop(name string) format.ListEntry {
 	e := p.entry(name, "")
 	e.Type, e.Note = format.ListDrop, nil
 	return e
 }
 
-// readNotes reads the notes of the nodes that were not read since they joined.
-// It returns the error of one node that could not be read, if any.
-func (p *placement) readNotes(ctx context.Context, backends []elliptics.BackendRef) error {
+// readLogs reads the logs of the nodes that are not in p.nodeLogs. If any node cannot be read, it
+// returns the error of one of them.
+func (p *placement) readLogs(ctx context.Context, backends []elliptics.BackendRef) error {
 	type answer struct {
 		ref         elliptics.BackendRef
 		own, shared []byte
@@ -200,7 +205,7 @@ func (p *placement) readNotes(ctx context.Context, backends []elliptics.BackendR
 	}
 	var list []elliptics.BackendRef
 	for _, ref := range backends {
-		if p.read[ref] == nil {
+		if p.nodeLogs[ref] == nil {
 			list = append(list, ref)
 		}
 	}
@@ -209,8 +214,8 @@ func (p *placement) readNotes(ctx context.Context, backends []elliptics.BackendR
 	for i, ref := range list {
 		all.Go(func() {
 			a := answer{ref: ref}
-			if a.own, a.err = p.readJournal(ctx, ref, p.key); a.err == nil {
-				a.shared, a.err = p.readJournal(ctx, ref, p.shared)
+			if a.own, a.err = p.readJournal(ctx, ref, p.logKey); a.err == nil {
+				a.shared, a.err = p.readJournal(ctx, ref, p.sharedLogKey)
 			}
 			answers[i] = a
 		})
@@ -222,19 +227,19 @@ func (p *placement) readNotes(ctx context.Context, backends []elliptics.BackendR
 			failed = a.err
 			continue
 		}
-		p.read[a.ref] = make(notes)
+		p.nodeLogs[a.ref] = make(topologyLog)
 		for _, journal := range [][]byte{a.own, a.shared} {
-			p.read[a.ref].take(journal)
-			p.notes.take(journal)
+			p.nodeLogs[a.ref].merge(journal)
+			p.log.merge(journal)
 		}
 	}
-	p.forgetLost()
+	p.discardBeforeLoss()
 	return failed
 }
 
-// readJournal reads notes from one node. It returns nil if there are none.
+// readJournal reads a journal from one node. It returns nil if the node has none.
 func (p *placement) readJournal(ctx context.Context, ref elliptics.BackendRef, key elliptics.Key) ([]byte, error) {
-	at := p.session.WithBackend(ref).WithTimeout(noteTimeout)
+	at := p.session.WithBackend(ref).WithTimeout(logTimeout)
 	rec, err := at.Read(ctx, key, 0, 0)
 	if replica.IsDamage(err) { // each entry has its own checksum
 		rec, err = at.WithIOFlags(wire.IONoChecksum).Read(ctx, key, 0, 0)

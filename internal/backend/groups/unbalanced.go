@@ -16,12 +16,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// While a group is not settled, a record may be on any of its nodes, with older
-// versions on others, and the entries of a journal may be on several nodes.
+// While a group is unbalanced, a record may be on any of its nodes, with older versions on other
+// nodes, and the entries of a journal may be spread over several nodes.
 
-// plain reports whether all data of a key is on its owner.
-func (v *view) plain() bool {
-	return v.settled || len(v.backends) == 0 || len(v.backends) == 1 && len(v.gone) == 0
+// ownerOnly reports whether all data of a key is on its owner.
+func (v *view) ownerOnly() bool {
+	return v.balanced || len(v.backends) == 0 || len(v.backends) == 1 && len(v.missingIDs) == 0
 }
 
 // owner returns a session for the node that owns a key in this view. It
@@ -34,26 +34,25 @@ func (v *view) owner(sess *elliptics.Session, id wire.ID) *elliptics.Session {
 	return sess
 }
 
-// writers returns the nodes to write a record to: its owner and, before that, its
-// former owner, while registries that do not know the latest change of routes may
-// still read and write it there. Chunks are immutable and can be read from any node.
+// writers returns the nodes to write a record to. While other registries may still use the previous
+// ring, these are the record's previous owner and then its owner; otherwise only its owner. Chunks
+// need only one node, because they are immutable and readers try every node.
 func (v *view) writers(id wire.ID, chunk bool) (list []elliptics.BackendRef) {
 	owner, ok := v.routes.Owner(id)
 	if !ok {
 		return nil
 	}
-	if former, ok := ownerIn(v.former, id); ok && former != owner && !chunk {
-		list = append(list, former)
+	if previous, ok := ownerIn(v.previousRing, id); ok && previous != owner && !chunk {
+		list = append(list, previous)
 	}
 	return append(list, owner)
 }
 
-// writeBoth writes a record to its former owner and then to its owner. Both must
-// accept it, unless the former owner is full: then no other registry can write there
-// either.
+// writeBoth writes a record to its previous owner and then to its owner. Both must accept it,
+// unless the previous owner is full, in which case no other registry can write there either.
 func writeBoth(ctx context.Context, sess *elliptics.Session, nodes []elliptics.BackendRef, id wire.ID, w elliptics.Write) error {
-	former, owner := sess.WithBackend(nodes[0]), sess.WithBackend(nodes[1])
-	_, err := former.Write(ctx, id, w)
+	previous, owner := sess.WithBackend(nodes[0]), sess.WithBackend(nodes[1])
+	_, err := previous.Write(ctx, id, w)
 	if err != nil && !errors.Is(err, wire.ErrNoSpace) {
 		return err
 	}
@@ -71,7 +70,7 @@ func writeBoth(ctx context.Context, sess *elliptics.Session, nodes []elliptics.B
 }
 
 // errHalfWritten is not a wire.ErrConflict, because readers may find the new version.
-var errHalfWritten = errors.New("a node has joined or left, and only one of two nodes accepted the write: others write at the same time")
+var errHalfWritten = errors.New("only one of two nodes accepted the write, because a node has joined or left and the record is written concurrently")
 
 // ownerIn returns the backend that owns a key on a ring.
 func ownerIn(ring []elliptics.Place, id wire.ID) (ref elliptics.BackendRef, ok bool) {
@@ -96,12 +95,12 @@ func (v *view) order(id wire.ID) []elliptics.BackendRef {
 	return list
 }
 
-// retryLost calls do, which sends requests to several nodes. If a node is lost
-// in the meantime, it calls do again without that node.
-func (p *placement) retryLost(ctx context.Context, v *view, do func(v *view) error) error {
+// retryOnDisconnect calls do, which sends requests to several nodes. If a node disconnects in the
+// meantime, it calls do again without that node.
+func (p *placement) retryOnDisconnect(ctx context.Context, v *view, do func(v *view) error) error {
 	for {
 		err := do(v)
-		if errors.Is(err, errAway) || !isLoss(err) {
+		if errors.Is(err, errOwnerMissing) || !isDisconnect(err) {
 			return err
 		}
 		next, changed := p.awaitChange(ctx, v)
@@ -112,18 +111,18 @@ func (p *placement) retryLost(ctx context.Context, v *view, do func(v *view) err
 	}
 }
 
-// isLoss reports whether an error may mean that a node is lost or stopping. A
+// isDisconnect reports whether an error may mean that a node has disconnected or is stopping. A
 // stopping node replies that it is busy.
-func isLoss(err error) bool {
+func isDisconnect(err error) bool {
 	return errors.Is(err, elliptics.ErrConnectionReset) || errors.Is(err, elliptics.ErrNoRoute) || errors.Is(err, elliptics.ErrAgain)
 }
 
-// lossTimeout bounds the wait until a lost node is no longer connected. A
-// stopping node completes its requests first.
-const lossTimeout = time.Second
+// disconnectTimeout bounds the wait until a stopping node has disconnected. It completes its
+// requests first.
+const disconnectTimeout = time.Second
 
 func (p *placement) awaitChange(ctx context.Context, v *view) (next *view, changed bool) {
-	ctx, cancel := context.WithTimeout(ctx, lossTimeout)
+	ctx, cancel := context.WithTimeout(ctx, disconnectTimeout)
 	defer cancel()
 	for {
 		next, err := p.view(ctx)
@@ -138,9 +137,9 @@ func (p *placement) awaitChange(ctx context.Context, v *view) (next *view, chang
 	}
 }
 
-// readSpread is Read in a group that is not settled.
-func (p *placement) readSpread(ctx context.Context, v *view, key string, offset, size uint64) (val replica.Value, err error) {
-	err = p.retryLost(ctx, v, func(v *view) error {
+// readUnbalanced implements Read for a group that is not balanced.
+func (p *placement) readUnbalanced(ctx context.Context, v *view, key string, offset, size uint64) (val replica.Value, err error) {
+	err = p.retryOnDisconnect(ctx, v, func(v *view) error {
 		val, err = p.readOnce(ctx, v, key, offset, size)
 		return err
 	})
@@ -177,13 +176,13 @@ func (p *placement) readAny(ctx context.Context, v *view, id wire.ID, offset, si
 		}
 	}
 	if failed == nil {
-		failed = p.absent(v, id)
+		failed = p.notFound(v, id)
 	}
 	return replica.Value{}, failed
 }
 
-// held is the record of a key on one node.
-type held struct {
+// nodeRecord is the result of reading a key from one node.
+type nodeRecord struct {
 	ref elliptics.BackendRef
 	rec *elliptics.Record // nil if there is none
 	err error
@@ -193,8 +192,8 @@ type held struct {
 // It reads from the owner last, so that it does not miss a record that is being
 // moved there. It fails if any node does not reply, because that node may have
 // the newest version.
-func (p *placement) readAll(ctx context.Context, v *view, id wire.ID, offset, size uint64) ([]held, error) {
-	list := make([]held, len(v.backends))
+func (p *placement) readAll(ctx context.Context, v *view, id wire.ID, offset, size uint64) ([]nodeRecord, error) {
+	list := make([]nodeRecord, len(v.backends))
 	read := func(i int, ref elliptics.BackendRef) {
 		rec, err := p.session.WithBackend(ref).Read(ctx, id, offset, size)
 		switch {
@@ -204,7 +203,7 @@ func (p *placement) readAll(ctx context.Context, v *view, id wire.ID, offset, si
 		case errors.Is(err, wire.ErrNotFound):
 			err = nil
 		}
-		list[i] = held{ref, rec, err}
+		list[i] = nodeRecord{ref, rec, err}
 	}
 	order := v.order(id)
 	var others sync.WaitGroup
@@ -226,7 +225,7 @@ func (p *placement) readAll(ctx context.Context, v *view, id wire.ID, offset, si
 	return list, nil
 }
 
-func release(list []held) {
+func release(list []nodeRecord) {
 	for _, h := range list {
 		if h.rec != nil {
 			h.rec.Release()
@@ -242,7 +241,7 @@ func compare(a, b *elliptics.Record) int {
 // newest returns the index of the newest version, or -1 if there is none. Of
 // two with the same timestamp it selects the one that replica.Copy.Newer
 // prefers.
-func newest(list []held) int {
+func newest(list []nodeRecord) int {
 	best := -1
 	for i, h := range list {
 		if h.rec == nil {
@@ -261,7 +260,7 @@ func newest(list []held) int {
 // readNewest reads the newest version of a record on any node, or the union of
 // a journal.
 func (p *placement) readNewest(ctx context.Context, v *view, id wire.ID, offset, size uint64) (replica.Value, error) {
-	if err := p.away(v, id); err != nil {
+	if err := p.checkReachable(v, id); err != nil {
 		return replica.Value{}, err
 	}
 	list, err := p.readAll(ctx, v, id, offset, size)
@@ -270,7 +269,7 @@ func (p *placement) readNewest(ctx context.Context, v *view, id wire.ID, offset,
 	}
 	best := newest(list)
 	if best < 0 {
-		return replica.Value{}, p.absent(v, id)
+		return replica.Value{}, p.notFound(v, id)
 	}
 	rec := list[best].rec
 	list[best].rec = nil
@@ -317,12 +316,11 @@ func readJournal(ctx context.Context, at *elliptics.Session, id wire.ID) (log []
 	}
 }
 
-// gather copies the newest version of a record to a node before a conditional
-// write there. bySum reports whether the condition is a checksum. gather fails
-// with wire.ErrConflict for a journal on several nodes, since no caller can have
-// read it as a single record.
-func (p *placement) gather(ctx context.Context, v *view, id wire.ID, to elliptics.BackendRef, bySum bool) error {
-	if err := p.away(v, id); bySum && err != nil {
+// copyNewestTo copies the newest version of a record to a node before a conditional write there.
+// bySum reports whether the condition is a checksum. It fails with wire.ErrConflict for a journal
+// on several nodes, because no caller can have read that as a single record.
+func (p *placement) copyNewestTo(ctx context.Context, v *view, id wire.ID, to elliptics.BackendRef, bySum bool) error {
+	if err := p.checkReachable(v, id); bySum && err != nil {
 		return err
 	}
 	list, err := p.readAll(ctx, v, id, 0, replica.MaxRecord)

@@ -42,7 +42,7 @@ func (n *diskNode) start() {
 		if assert.NoError(t, err) {
 			n.node, n.address, n.remote = started, started.Addr().String(), started.Remote()
 		}
-	}, patience, time.Millisecond)
+	}, testTimeout, time.Millisecond)
 }
 
 func (n *diskNode) stop() {
@@ -71,9 +71,9 @@ func startInSync(t *testing.T, nodes, running int) *wipeFixture {
 		f.nodes = append(f.nodes, n)
 	}
 	f.restartRegistry(running)
-	f.settle()
+	f.rebalance()
 	f.markInSync()
-	f.fill()
+	f.populate()
 	return f
 }
 
@@ -92,20 +92,20 @@ func (f *wipeFixture) restartRegistry(running int) {
 }
 
 // state returns the first sync state that the store reports without an error.
-func (f *wipeFixture) state() (m replica.Memory) {
+func (f *wipeFixture) state() (m replica.SyncState) {
 	f.Helper()
 	require.EventuallyWithT(f, func(t *assert.CollectT) {
 		var err error
-		m, err = f.store.Memory(f.Context(), 1)
+		m, err = f.store.SyncState(f.Context(), 1)
 		assert.NoError(t, err)
-	}, patience, time.Millisecond)
+	}, testTimeout, time.Millisecond)
 	return m
 }
 
 func (f *wipeFixture) markInSync() {
 	f.Helper()
-	require.NoError(f, f.store.Remember(f.Context(), 1, f.state().Lost, 3))
-	require.True(f, f.state().Whole)
+	require.NoError(f, f.store.MarkInSync(f.Context(), 1, f.state().LostAt, 3))
+	require.True(f, f.state().InSync)
 }
 
 // restart restarts a node, with or without its records. The store is not called while the node
@@ -132,7 +132,7 @@ func (f *wipeFixture) direct(i int) (s *elliptics.Session) {
 			}
 		}
 		return false
-	}, patience, time.Millisecond)
+	}, testTimeout, time.Millisecond)
 	return s
 }
 
@@ -190,7 +190,7 @@ func TestWipedNodeIsNotInSync(t *testing.T) {
 			first := f.state()
 			f.restart(0, true)
 			f.state()
-			require.ErrorIs(f, f.store.Remember(f.Context(), 1, first.Lost, 3), replica.ErrStale)
+			require.ErrorIs(f, f.store.MarkInSync(f.Context(), 1, first.LostAt, 3), replica.ErrStale)
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -199,16 +199,16 @@ func TestWipedNodeIsNotInSync(t *testing.T) {
 			before := f.state()
 			c.wipe(f)
 			wiped := f.state()
-			require.False(t, wiped.Whole)
-			require.Greater(t, wiped.Lost, before.Lost)
-			require.Equal(t, 3, wiped.Of, "the store must not look new if every group loses a node")
+			require.False(t, wiped.InSync)
+			require.Greater(t, wiped.LostAt, before.LostAt)
+			require.Equal(t, 3, wiped.GroupCount, "the store must not look new if every group loses a node")
 
 			f.restartRegistry(c.nodes)
 			require.Equal(t, wiped, f.state(), "the loss is recorded once, for all registries")
 			f.markInSync()
 			require.NoError(t, f.store.Settled(t.Context(), 1), "no record is misplaced, so no merge is needed")
 			f.restartRegistry(c.nodes)
-			require.True(t, f.state().Whole)
+			require.True(t, f.state().InSync)
 		})
 	}
 }
@@ -232,7 +232,7 @@ func TestUnreadableNodeIsNotInSync(t *testing.T) {
 	require.NoError(t, err)
 	f.nodes[0].node = n
 	f.await(2)
-	_, err = f.store.Memory(t.Context(), 1)
+	_, err = f.store.SyncState(t.Context(), 1)
 	require.Error(t, err)
 }
 
@@ -246,7 +246,7 @@ func TestRestartedOrJoinedNodeStaysInSync(t *testing.T) {
 	f.nodes[2].start()
 	f.await(3)
 	require.Equal(t, before, f.state(), "after a join")
-	f.settle()
+	f.rebalance()
 	require.Equal(t, before, f.state(), "after a merge")
 
 	f.removeMarkers()
@@ -257,7 +257,7 @@ func TestRestartedOrJoinedNodeStaysInSync(t *testing.T) {
 	for i := 2; i > 0; i-- {
 		remote := f.nodes[i].remote
 		require.NoError(t, f.store.Leave(t.Context(), 1, remote))
-		f.settle()
+		f.rebalance()
 		require.NoError(t, f.store.Left(t.Context(), 1, remote, true))
 		f.nodes[i].stop()
 		f.await(i)
@@ -272,9 +272,9 @@ func TestJoinedNodeIsWiped(t *testing.T) {
 	f.nodes[1].start()
 	f.await(2)
 	f.direct(1)
-	f.fill()
+	f.populate()
 	f.restart(1, true)
-	require.False(t, f.state().Whole)
+	require.False(t, f.state().InSync)
 	require.ErrorContains(t, f.store.Settled(t.Context(), 1), "joined or left", "the merge is still needed")
 }
 

@@ -16,73 +16,76 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// chunksAtOnce and othersAtOnce bound what is copied concurrently. Small records are mostly
-// waiting.
+// parallelChunks and parallelRecords limit the concurrent copies. The limit for small records is
+// higher because their cost is mostly latency.
 const (
-	chunksAtOnce = 4
-	othersAtOnce = 64
+	parallelChunks  = 4
+	parallelRecords = 64
 )
 
-// ErrMajorityLost means that acknowledged changes may have been on lost disks alone.
-var ErrMajorityLost = errors.New("have new disks, and the others may lack the latest changes: mount the old disks or, if they are gone for good, run elliptics-registry scrub --accept-loss")
+// ErrMajorityLost means that so many groups have lost records that the remaining groups may lack
+// acknowledged writes.
+var ErrMajorityLost = errors.New("have new or wiped disks, and the remaining groups may lack the latest changes: mount the old disks or, if they are gone permanently, run elliptics-registry scrub --accept-loss")
 
-// AcceptLoss has all groups count, whatever they have lost. Every group must answer.
+// AcceptLoss marks all groups as in sync, regardless of the records that they have lost. Every
+// group must answer.
 func (c *Checker) AcceptLoss(ctx context.Context) error {
-	all, begun, err := c.groups.Memories(ctx)
-	if err != nil || !begun || len(forgetful(all)) == 0 {
+	all, initialized, err := c.groups.SyncStates(ctx)
+	if err != nil || !initialized || len(outOfSync(all)) == 0 {
 		return err
 	}
-	return c.groups.Remember(ctx, all, len(c.groups.IDs))
+	return c.groups.MarkInSync(ctx, all, len(c.groups.IDs))
 }
 
-// Fill copies everything to groups that have a new disk or were added, after which they count
-// in majorities again, and returns them. Several processes may do so at the same time: they
-// begin at different places, and skip what is there. Every group must answer.
-func (c *Checker) Fill(ctx context.Context) (filled []uint32, err error) {
-	all, begun, err := c.groups.Memories(ctx)
+// Backfill copies the missing records to the groups that are not in sync, marks those groups as in
+// sync, and returns them. Every node of every group must answer. Several processes may backfill
+// concurrently: each starts at a random slice and skips the records that are already present.
+func (c *Checker) Backfill(ctx context.Context) (backfilled []uint32, err error) {
+	all, initialized, err := c.groups.SyncStates(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if !begun { // as far as this process knows
-		if all, begun, err = c.groups.Recall(ctx); err != nil {
+	if !initialized { // the cached state may be stale
+		if all, initialized, err = c.groups.RefreshSyncStates(ctx); err != nil {
 			return nil, err
 		}
 	}
-	if !begun {
-		return nil, c.noteWhole(ctx, all)
+	if !initialized {
+		return nil, c.initSyncState(ctx, all)
 	}
-	lost := forgetful(all)
-	if len(lost) == 0 {
+	targets := outOfSync(all)
+	if len(targets) == 0 {
 		return nil, nil
 	}
-	if !c.groups.Remembered(slices.Collect(maps.Values(all))) {
-		return nil, fmt.Errorf("groups %v %w", lost, ErrMajorityLost)
+	if !c.groups.EnoughInSync(slices.Collect(maps.Values(all))) {
+		return nil, fmt.Errorf("groups %v %w", targets, ErrMajorityLost)
 	}
-	if filled, err = c.fill(ctx, all, lost); err != nil {
-		return nil, fmt.Errorf("groups %v %w: %w", lost, errIncomplete, err)
+	if backfilled, err = c.backfill(ctx, all, targets); err != nil {
+		return nil, fmt.Errorf("groups %v %w: %w", targets, errIncomplete, err)
 	}
-	return filled, nil
+	return backfilled, nil
 }
 
 // errIncomplete wraps the error that has interrupted a backfill.
 var errIncomplete = errors.New("could not be backfilled yet")
 
-// fill backfills the groups in lost. all holds the sync states from before the backfill.
-func (c *Checker) fill(ctx context.Context, all map[uint32]replica.Memory, lost []uint32) (filled []uint32, err error) {
-	// A write that the lost disk had taken may still be acknowledged, when it reaches another
-	// group. Wait until the last of these has expired.
-	for _, g := range lost {
-		noted, known := c.noted[g]
-		if all[g].Lost != noted {
-			c.noticed = time.Now()
+// backfill copies the missing records to the target groups. all holds the sync states from before
+// the backfill.
+func (c *Checker) backfill(ctx context.Context, all map[uint32]replica.SyncState, targets []uint32) (backfilled []uint32, err error) {
+	// A write that the lost disk had accepted may still reach another group and be acknowledged.
+	// Wait until all such writes have timed out.
+	for _, g := range targets {
+		lostAt, known := c.lostAt[g]
+		if all[g].LostAt != lostAt {
+			c.lossSeenAt = time.Now()
 		}
-		if !known || all[g].Lost != noted {
-			remember(&c.noted, g, all[g].Lost)
+		if !known || all[g].LostAt != lostAt {
+			cachePut(&c.lostAt, g, all[g].LostAt)
 			c.store.Options().Logger.Info("a group was added or has a new or wiped disk; it is not part of the quorum until it is backfilled", "group", g)
 		}
 	}
 	select {
-	case <-time.After(time.Until(c.noticed.Add(c.store.Options().Timeout))):
+	case <-time.After(time.Until(c.lossSeenAt.Add(c.store.Options().Timeout))):
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
@@ -95,26 +98,26 @@ func (c *Checker) fill(ctx context.Context, all map[uint32]replica.Memory, lost 
 	n := census.Slices()
 	first := rand.IntN(n)
 	for i := range n {
-		if err := c.fillSlice(ctx, (first+i)%n, n, lost); err != nil {
+		if err := c.backfillSlice(ctx, (first+i)%n, n, targets); err != nil {
 			return nil, err
 		}
-		now, _, err := c.groups.Recall(ctx)
-		if err != nil || len(forgetful(now)) == 0 { // another process was faster
+		now, _, err := c.groups.RefreshSyncStates(ctx)
+		if err != nil || len(outOfSync(now)) == 0 { // another process has finished the backfill
 			return nil, err
 		}
 		for g := range all {
-			if now[g].Lost != all[g].Lost {
+			if now[g].LostAt != all[g].LostAt {
 				return nil, fmt.Errorf("group %d lost records during the backfill: %w", g, replica.ErrStale)
 			}
 		}
 	}
-	return lost, c.groups.Remember(ctx, all, len(c.groups.IDs))
+	return targets, c.groups.MarkInSync(ctx, all, len(c.groups.IDs))
 }
 
-// forgetful lists the groups that are not whole.
-func forgetful(all map[uint32]replica.Memory) (groups []uint32) {
+// outOfSync lists the groups that are not in sync.
+func outOfSync(all map[uint32]replica.SyncState) (groups []uint32) {
 	for g, m := range all {
-		if !m.Whole {
+		if !m.InSync {
 			groups = append(groups, g)
 		}
 	}
@@ -122,7 +125,7 @@ func forgetful(all map[uint32]replica.Memory) (groups []uint32) {
 	return groups
 }
 
-func (c *Checker) fillSlice(ctx context.Context, slice, of int, lost []uint32) error {
+func (c *Checker) backfillSlice(ctx context.Context, slice, of int, targets []uint32) error {
 	list, err := c.Slice(ctx, slice, of)
 	if err != nil {
 		return err
@@ -130,18 +133,18 @@ func (c *Checker) fillSlice(ctx context.Context, slice, of int, lost []uint32) e
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	var chunks, others errgroup.Group
-	chunks.SetLimit(chunksAtOnce)
-	others.SetLimit(othersAtOnce)
+	chunks.SetLimit(parallelChunks)
+	others.SetLimit(parallelRecords)
 	for _, s := range list {
 		all := &others
 		if s.Kind() == format.RecordChunk {
-			if c.holdAll(s, lost) {
+			if c.allHaveChunk(s, targets) {
 				continue
 			}
 			all = &chunks
 		}
 		all.Go(func() error {
-			if err := c.fillRecord(ctx, s, lost); err != nil {
+			if err := c.backfillRecord(ctx, s, targets); err != nil {
 				fail(err)
 			}
 			return nil
@@ -151,12 +154,12 @@ func (c *Checker) fillSlice(ctx context.Context, slice, of int, lost []uint32) e
 	return context.Cause(ctx)
 }
 
-func (c *Checker) fillRecord(ctx context.Context, s *Copies, lost []uint32) error {
+func (c *Checker) backfillRecord(ctx context.Context, s *Copies, targets []uint32) error {
 	switch s.Kind() {
 	case format.RecordBallot:
 		return c.revote(ctx, s)
 	case format.RecordDir:
-		return c.fillLog(ctx, s, lost)
+		return c.backfillLog(ctx, s, targets)
 	}
 	findings, err := c.Sync(ctx, s)
 	for _, f := range findings {
@@ -167,8 +170,9 @@ func (c *Checker) fillRecord(ctx context.Context, s *Copies, lost []uint32) erro
 	return err
 }
 
-// holdAll reports whether groups have a chunk, which never changes.
-func (c *Checker) holdAll(s *Copies, groups []uint32) bool {
+// allHaveChunk reports whether all the given groups have a chunk. Chunks are immutable, so
+// comparing the size is enough.
+func (c *Checker) allHaveChunk(s *Copies, groups []uint32) bool {
 	for i, g := range c.groups.IDs {
 		if slices.Contains(groups, g) && s.copies[i].Size != s.Size() {
 			return false
@@ -177,7 +181,8 @@ func (c *Checker) holdAll(s *Copies, groups []uint32) bool {
 	return true
 }
 
-// revote has the others accept what the lost disk had accepted with only one of them.
+// revote repeats a vote among the in-sync groups, because the lost disk may have been part of the
+// majority that accepted its value.
 func (c *Checker) revote(ctx context.Context, s *Copies) error {
 	n, err := c.name(ctx, s)
 	switch {
@@ -189,8 +194,8 @@ func (c *Checker) revote(ctx context.Context, s *Copies) error {
 	return c.groups.Revote(ctx, n.Key)
 }
 
-// fillLog gives groups the entries of a log that the others have.
-func (c *Checker) fillLog(ctx context.Context, s *Copies, lost []uint32) error {
+// backfillLog appends to the target groups the log entries that any other group has.
+func (c *Checker) backfillLog(ctx context.Context, s *Copies, targets []uint32) error {
 	n, err := c.name(ctx, s)
 	switch {
 	case errors.Is(err, store.ErrForeign), errors.Is(err, format.ErrDamaged):
@@ -207,7 +212,7 @@ func (c *Checker) fillLog(ctx context.Context, s *Copies, lost []uint32) error {
 		logs[i] = tail.Data
 	}
 	for i, g := range c.groups.IDs {
-		if !slices.Contains(lost, g) {
+		if !slices.Contains(targets, g) {
 			continue
 		}
 		var lacks []byte
@@ -225,19 +230,22 @@ func (c *Checker) fillLog(ctx context.Context, s *Copies, lost []uint32) error {
 	return nil
 }
 
-// noteWhole notes for the first time that the groups are whole. Those that have always been
-// new, while others are not, were added. If this is interrupted before all groups have the
-// first note, nothing counts, and it begins again.
-func (c *Checker) noteWhole(ctx context.Context, groups map[uint32]replica.Memory) error {
+// initSyncState marks the groups as in sync for the first time. If only some groups started empty,
+// those were added to an existing store and are left to be backfilled.
+//
+// It uses two phases. The first marks the groups with a group count of 0, which readers ignore, so
+// that an interruption cannot leave a part of the groups outside the quorum. The second sets the
+// count.
+func (c *Checker) initSyncState(ctx context.Context, groups map[uint32]replica.SyncState) error {
 	of, old := len(groups), maps.Clone(groups)
-	maps.DeleteFunc(old, func(_ uint32, m replica.Memory) bool { return m.Lost > 0 })
+	maps.DeleteFunc(old, func(_ uint32, m replica.SyncState) bool { return m.LostAt > 0 })
 	if len(old) == 0 {
 		old = groups
 	} else if len(old) < of-of/2 {
 		of = len(old)
 	}
-	if err := c.groups.Remember(ctx, old, 0); err != nil {
+	if err := c.groups.MarkInSync(ctx, old, 0); err != nil {
 		return err
 	}
-	return c.groups.Remember(ctx, old, of)
+	return c.groups.MarkInSync(ctx, old, of)
 }

@@ -8,15 +8,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
-// wholeInterval is how often KeepWhole looks for new disks, which sends no requests.
-const wholeInterval = 5 * time.Second
+// backfillInterval is how often StartBackfill checks the cached sync states.
+const backfillInterval = 5 * time.Second
 
-// KeepWhole copies everything to groups that get a new disk, or are added, in the background
-// until stop is called. Until that is done, they prove nothing: see Fill.
-func KeepWhole(s *store.Store) (stop func()) {
+// StartBackfill runs Checker.Backfill in the background, whenever a group is not in sync, until
+// stop is called.
+func StartBackfill(s *store.Store) (stop func()) {
 	c, err := NewChecker(s, Options{Repair: true, Incomplete: true})
 	if err != nil || len(s.Groups().IDs) == 1 {
-		return func() {} // nothing can be copied
+		return func() {} // there is no source for a backfill
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
@@ -24,18 +24,18 @@ func KeepWhole(s *store.Store) (stop func()) {
 		defer close(ended)
 		log := s.Options().Logger
 		for ctx.Err() == nil {
-			switch filled, err := c.Fill(ctx); {
+			switch backfilled, err := c.Backfill(ctx); {
 			case ctx.Err() != nil:
 			case errors.Is(err, ErrMajorityLost), errors.Is(err, errIncomplete):
 				s.Groups().Warn("disks", err.Error())
 			case err != nil:
-				log.Debug("groups cannot be filled now", "error", err) // mostly since one is away
-			case len(filled) > 0:
-				log.Info("everything was copied to the new disks", "groups", filled)
+				log.Debug("cannot check whether groups need a backfill", "error", err) // usually because a group is unreachable
+			case len(backfilled) > 0:
+				log.Info("everything was copied to the new disks", "groups", backfilled)
 			}
 			select {
 			case <-ctx.Done():
-			case <-time.After(wholeInterval):
+			case <-time.After(backfillInterval):
 			}
 		}
 	}()

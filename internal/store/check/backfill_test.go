@@ -79,7 +79,7 @@ func startServers(t *testing.T, shared ...uint32) (servers []*server) {
 	return servers
 }
 
-// openRegistry opens the store of a registry that keeps some of the servers' groups whole.
+// openRegistry opens a store on the given groups, and backfills them as a registry does.
 func openRegistry(t *testing.T, servers []*server, ids ...uint32) *store.Store {
 	var remotes []string
 	for _, s := range servers {
@@ -95,19 +95,19 @@ func openRegistry(t *testing.T, servers []*server, ids ...uint32) *store.Store {
 		store.Options{Timeout: 2 * time.Second})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, s.Close()) })
-	t.Cleanup(check.KeepWhole(s))
+	t.Cleanup(check.StartBackfill(s))
 	return s
 }
 
-// areWhole reports whether registries know that all their groups are whole.
-func areWhole(registries ...*store.Store) bool {
+// areInSync reports whether the registries know that all their groups are in sync.
+func areInSync(registries ...*store.Store) bool {
 	for _, s := range registries {
-		all, begun, err := s.Groups().Memories(context.Background())
-		if err != nil || !begun {
+		all, initialized, err := s.Groups().SyncStates(context.Background())
+		if err != nil || !initialized {
 			return false
 		}
 		for _, m := range all {
-			if !m.Whole {
+			if !m.InSync {
 				return false
 			}
 		}
@@ -117,14 +117,14 @@ func areWhole(registries ...*store.Store) bool {
 
 const patience, often = 2 * time.Minute, 20 * time.Millisecond
 
-// A group gets an empty disk. Whatever was acknowledged before is read, or an error, also
-// while another node is away; and registries fill the disk by themselves.
-func TestNewDiskIsFilled(t *testing.T) {
+// A node gets a new disk. Reads return the acknowledged version or fail, even while another node is
+// down, and the registries backfill the disk automatically.
+func TestNewDiskIsBackfilled(t *testing.T) {
 	servers := startServers(t)
 	registries := []*store.Store{openRegistry(t, servers, 1, 2, 3), openRegistry(t, servers, 1, 2, 3)}
 	ctx := t.Context()
-	whole := func() bool { return areWhole(registries...) }
-	require.Eventually(t, whole, patience, often)
+	inSync := func() bool { return areInSync(registries...) }
+	require.Eventually(t, inSync, patience, often)
 
 	const records = 20
 	name := func(i int) string { return fmt.Sprintf("tag:r:%d", i) }
@@ -136,7 +136,7 @@ func TestNewDiskIsFilled(t *testing.T) {
 			}, patience, often)
 		}
 	}
-	// read returns what both registries find; errors are right, older versions are not.
+	// read reads all records through both registries. It counts errors, and rejects older versions.
 	read := func() (failed int) {
 		for i := range records {
 			for _, s := range registries {
@@ -164,7 +164,7 @@ func TestNewDiskIsFilled(t *testing.T) {
 	require.Eventually(t, func() bool { // no read returns an old version, even before each registry has noticed the new disk
 		failed := read()
 		for _, s := range registries {
-			if _, _, err := s.Groups().Memories(ctx); err == nil {
+			if _, _, err := s.Groups().SyncStates(ctx); err == nil {
 				return false
 			}
 		}
@@ -176,7 +176,7 @@ func TestNewDiskIsFilled(t *testing.T) {
 
 	servers[0].start()
 	require.Eventually(t, func() bool { return read() == 0 }, patience, often)
-	require.Eventually(t, whole, patience, often)
+	require.Eventually(t, inSync, patience, often)
 	servers[0].stop()
 	require.Eventually(t, func() bool { return read() == 0 }, patience, often)
 	again, err := registries[1].Groups().Decide(ctx, "ballot:x", []byte("third"))
@@ -197,7 +197,7 @@ func TestWipedServerIsBackfilled(t *testing.T) {
 	servers := startServers(t, 1, 2)
 	s := openRegistry(t, servers, 1, 2, 3)
 	gs := s.Groups()
-	inSync := func() bool { return areWhole(s) }
+	inSync := func() bool { return areInSync(s) }
 	require.Eventually(t, inSync, patience, often)
 	const records = 20
 	name := func(i int) string { return fmt.Sprintf("tag:r:%d", i) }
@@ -227,7 +227,7 @@ func TestWipedServerIsBackfilled(t *testing.T) {
 	c, err := check.NewChecker(once, check.Options{Repair: true, Incomplete: true})
 	require.NoError(t, err)
 	require.EventuallyWithT(t, func(t *assert.CollectT) {
-		_, err := c.Fill(context.Background())
+		_, err := c.Backfill(context.Background())
 		assert.ErrorContains(t, err, servers[1].address+":2 is unreachable and may have data")
 	}, patience, often)
 	require.Positive(t, failedReads())
@@ -243,7 +243,7 @@ func TestWipedServerIsBackfilled(t *testing.T) {
 func TestSourceIsWipedDuringBackfill(t *testing.T) {
 	groups := replicatest.NewMem(1, 2, 3)
 	for g := range uint32(3) {
-		require.NoError(t, groups.Remember(t.Context(), g+1, 0, 3))
+		require.NoError(t, groups.MarkInSync(t.Context(), g+1, 0, 3))
 	}
 	groups.ReplaceDisk(1)
 	s, err := store.New(&wipedAtScan{Mem: groups}, store.Options{Timeout: time.Millisecond})
@@ -251,9 +251,9 @@ func TestSourceIsWipedDuringBackfill(t *testing.T) {
 	t.Cleanup(func() { require.NoError(t, s.Close()) })
 	c, err := check.NewChecker(s, check.Options{Repair: true, Incomplete: true})
 	require.NoError(t, err)
-	_, err = c.Fill(t.Context())
+	_, err = c.Backfill(t.Context())
 	require.ErrorContains(t, err, "group 2 lost records")
-	_, err = c.Fill(t.Context())
+	_, err = c.Backfill(t.Context())
 	require.ErrorIs(t, err, check.ErrMajorityLost)
 }
 
@@ -268,38 +268,40 @@ func (s *wipedAtScan) Scan(ctx context.Context, group uint32, first, last wire.I
 	return s.Mem.Scan(ctx, group, first, last, f)
 }
 
-// late is the outdated view of a registry: it does not know that another one has noted that the
-// groups are whole.
-type late struct{ *replicatest.Mem }
+// staleState is the view of a registry that does not know that another registry has marked the
+// groups as in sync.
+type staleState struct{ *replicatest.Mem }
 
-func (late) Memory(context.Context, uint32) (replica.Memory, error) { return replica.Memory{}, nil }
+func (staleState) SyncState(context.Context, uint32) (replica.SyncState, error) {
+	return replica.SyncState{}, nil
+}
 
-func (s late) Recall(ctx context.Context, group uint32) (replica.Memory, error) {
-	return s.Mem.Memory(ctx, group)
+func (s staleState) RefreshSyncState(ctx context.Context, group uint32) (replica.SyncState, error) {
+	return s.Mem.SyncState(ctx, group)
 }
 
 // A registry with an outdated view does not mistake a new disk for a group of a new cluster.
-func TestLateRegistryFills(t *testing.T) {
+func TestRegistryWithStaleStateBackfills(t *testing.T) {
 	groups := replicatest.NewMem(1, 2, 3)
 	rec := &format.Record{Name: "tag:r:v1", State: format.StateFile, Timestamp: 1}
 	require.NoError(t, newStore(t, groups).Groups().WriteRecord(t.Context(), rec))
 	for g := range uint32(3) {
-		require.NoError(t, groups.Remember(t.Context(), g+1, 0, 3))
+		require.NoError(t, groups.MarkInSync(t.Context(), g+1, 0, 3))
 	}
 	groups.ReplaceDisk(2)
-	s, err := store.New(late{groups}, store.Options{Timeout: time.Millisecond})
+	s, err := store.New(staleState{groups}, store.Options{Timeout: time.Millisecond})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, s.Close()) })
 	c, err := check.NewChecker(s, check.Options{Repair: true, Incomplete: true})
 	require.NoError(t, err)
-	filled, err := c.Fill(t.Context())
+	backfilled, err := c.Backfill(t.Context())
 	require.NoError(t, err)
-	require.Equal(t, []uint32{2}, filled)
+	require.Equal(t, []uint32{2}, backfilled)
 	require.Len(t, groups.Keys(2, ""), 1)
 }
 
-// A group that was removed is used again, as docs/groups.md says: with an empty disk. What
-// its old one had, and was deleted meanwhile, does not come back.
+// A removed group is added again with an empty disk, as docs/groups.md describes. Records that were
+// deleted in the meantime do not come back.
 func TestRemovedGroupReturns(t *testing.T) {
 	servers := startServers(t)
 	write := func(gs *replica.Groups, version string) {
@@ -309,7 +311,7 @@ func TestRemovedGroupReturns(t *testing.T) {
 	}
 	require.True(t, t.Run("three groups", func(t *testing.T) {
 		s := openRegistry(t, servers, 1, 2, 3)
-		require.Eventually(t, func() bool { return areWhole(s) }, patience, often)
+		require.Eventually(t, func() bool { return areInSync(s) }, patience, often)
 		write(s.Groups(), "old")
 	}))
 	require.True(t, t.Run("two groups", func(t *testing.T) {
@@ -321,9 +323,9 @@ func TestRemovedGroupReturns(t *testing.T) {
 	require.NoError(t, os.RemoveAll(servers[2].dir))
 	servers[2].start()
 	s := openRegistry(t, servers, 1, 2, 3)
-	require.Eventually(t, func() bool { return areWhole(s) }, patience, often)
-	for _, away := range servers[:2] {
-		away.stop()
+	require.Eventually(t, func() bool { return areInSync(s) }, patience, often)
+	for _, stopped := range servers[:2] {
+		stopped.stop()
 		require.EventuallyWithT(t, func(t *assert.CollectT) {
 			recs, err := s.Groups().ReadRecords(context.Background(), "tag:r:moved", "token:revoked")
 			if assert.NoError(t, err) {
@@ -331,7 +333,7 @@ func TestRemovedGroupReturns(t *testing.T) {
 				assert.Nil(t, recs[1])
 			}
 		}, patience, often)
-		away.start()
-		require.Eventually(t, func() bool { return areWhole(s) }, patience, often)
+		stopped.start()
+		require.Eventually(t, func() bool { return areInSync(s) }, patience, often)
 	}
 }

@@ -10,15 +10,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// LoadTrash reads what the trash logs name, so that it is not reported. It
-// comes before CheckRecord and CheckChunk.
+// LoadTrash reads the trash logs, so that content that awaits removal is not reported as orphaned.
+// It must be called before CheckRecord and CheckChunk.
 func (c *Checker) LoadTrash(ctx context.Context) error {
 	cursor, _, err := c.store.TrashCursor(ctx)
 	if err != nil {
 		return err
 	}
 	now := format.TrashHour(format.Timestamp(c.store.Options().Now().UnixNano()))
-	trashed, sent, forgets := make(map[format.ContentID]bool), make(map[format.ContentID]bool), make(map[string]bool)
+	trashed, inFlight, tombstones := make(map[format.ContentID]bool), make(map[format.ContentID]bool), make(map[string]bool)
 	for h, err := range c.store.TrashHours(ctx, c.groups.Need, cursor, now+1) {
 		if err != nil {
 			return err
@@ -31,41 +31,41 @@ func (c *Checker) LoadTrash(ctx context.Context) error {
 			format.EachTrash(l.Value, func(e format.TrashEntry) {
 				known := trashed
 				if e.Sent > 0 {
-					known = sent
+					known = inFlight
 				}
 				known[e.Content.ID] = true
 				for _, x := range e.Content.Extents {
 					known[x.ID] = true
 				}
 				if e.Tombstone != "" {
-					forgets[e.Tombstone] = true
+					tombstones[e.Tombstone] = true
 				}
 			})
 		}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.trashed, c.sent, c.forgets = trashed, sent, forgets
+	c.trashed, c.inFlight, c.tombstones = trashed, inFlight, tombstones
 	return nil
 }
 
-func (c *Checker) knownTrash(id format.ContentID) bool {
+func (c *Checker) inTrash(id format.ContentID) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.trashed[id]
 }
 
-func (c *Checker) forgotten(p string) bool {
+func (c *Checker) tombstoneInTrash(p string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.forgets[p]
+	return c.tombstones[p]
 }
 
-// CheckChunk finds content that neither a record nor the trash knows. It must
-// come after CheckRecord has seen every record: that notes the owners of
-// content again, by which this finds the records.
+// CheckChunk finds content that neither a record nor the trash refers to. It must be called after
+// CheckRecord has seen every record, because CheckRecord repairs the owner logs through which
+// CheckChunk finds the referring records.
 //
-// The repair is a note in the trash. Emptying that checks once more.
+// The repair adds the content to the trash, which checks it again before removing it.
 func (c *Checker) CheckChunk(ctx context.Context, s *Copies) (*Finding, error) {
 	if s.Kind() != format.RecordChunk || !c.Old(s.newest()) {
 		return nil, nil
@@ -81,8 +81,8 @@ func (c *Checker) CheckChunk(ctx context.Context, s *Copies) (*Finding, error) {
 		return nil, err
 	}
 	c.mu.Lock()
-	_, known := c.verdicts[n.Extent]
-	known = known || c.sent[n.Extent]
+	_, known := c.needed[n.Extent]
+	known = known || c.inFlight[n.Extent]
 	c.mu.Unlock()
 	if known {
 		return nil, nil
@@ -92,8 +92,8 @@ func (c *Checker) CheckChunk(ctx context.Context, s *Copies) (*Finding, error) {
 		return nil, err
 	}
 	c.mu.Lock()
-	_, known = c.verdicts[n.Extent] // by now, from another chunk of it
-	remember(&c.verdicts, n.Extent, needed)
+	_, known = c.needed[n.Extent] // another chunk of the extent may have been checked in the meantime
+	cachePut(&c.needed, n.Extent, needed)
 	c.mu.Unlock()
 	if needed || known {
 		return nil, nil
@@ -111,10 +111,10 @@ func (c *Checker) CheckChunk(ctx context.Context, s *Copies) (*Finding, error) {
 	return &f, nil
 }
 
-// isNeeded reports whether a record or the trash knows a chunk's extent, or
-// that cannot be known.
+// isNeeded reports whether a record or the trash refers to a chunk's extent. It returns true if
+// damage makes that impossible to determine.
 func (c *Checker) isNeeded(ctx context.Context, n store.Name) (bool, error) {
-	if c.knownTrash(n.Extent) {
+	if c.inTrash(n.Extent) {
 		return true, nil
 	}
 	needed, _, err := c.store.Needed(ctx, n.Content, []string{n.Path})
@@ -124,7 +124,8 @@ func (c *Checker) isNeeded(ctx context.Context, n store.Name) (bool, error) {
 	return needed[n.Extent], err
 }
 
-// countChunks finds out how many chunks an extent has, from one that exists.
+// countChunks finds the number of chunks in an extent by exponential search, starting from a chunk
+// that exists.
 func (c *Checker) countChunks(ctx context.Context, n store.Name) (int, error) {
 	count := n.Number + 1
 	for step := 1; step > 0; {

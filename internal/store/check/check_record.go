@@ -10,27 +10,25 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// Overlay checks what a package keeps on a store in a way of its own: records
-// whose names begin with "/", and logs that list them. A Checker asks it about
-// these. See package driverfs.
+// Overlay checks the data that another package keeps in the store in its own format: records whose
+// names begin with "/", and the logs that list them. Package driverfs implements it.
 type Overlay interface {
-	// CheckRecord checks such a record, except its content. done says that there
-	// is nothing else to check about it.
+	// CheckRecord checks an overlay record, but not its content. done reports that the record needs
+	// no further checks.
 	CheckRecord(ctx context.Context, rec *format.Record) (findings []Finding, done bool, err error)
-	// Bury replaces a record whose content has moved elsewhere by a tombstone with
-	// the timestamp ts. Something newer stays.
+	// Bury replaces a record whose content was moved by a tombstone with the timestamp ts, unless
+	// the record has a newer version.
 	Bury(ctx context.Context, rec *format.Record, ts format.Timestamp) error
-	// Outdated reports whether a log knows of something newer than rec, which is
-	// the newest version that can be read.
+	// Outdated reports whether a log lists a version newer than rec, which is the newest readable
+	// version.
 	Outdated(ctx context.Context, rec *format.Record) (bool, error)
-	// Unique reports whether a name never comes back once it is deleted.
+	// Unique reports whether a name is never reused after it was deleted.
 	Unique(name string) bool
-	// SyncLog compares the copies of the log with a name, and restores what a group
-	// lacks.
+	// SyncLog compares the replicas of the named log, and restores the entries that a group lacks.
 	SyncLog(ctx context.Context, name string) ([]Finding, error)
 }
 
-// overlay returns who checks the record with a name; nil for the store itself.
+// overlay returns the Overlay that is responsible for a record, or nil if there is none.
 func (c *Checker) overlay(name string) Overlay {
 	if format.Unlisted(name) {
 		return nil
@@ -54,7 +52,7 @@ func (c *Checker) CheckRecord(ctx context.Context, s *Copies) ([]Finding, error)
 	}
 	n, err := c.name(ctx, s)
 	switch {
-	case errors.Is(err, store.ErrForeign), errors.Is(err, format.ErrDamaged): // what lists it reports it
+	case errors.Is(err, store.ErrForeign), errors.Is(err, format.ErrDamaged): // the check of its list reports the damage
 		return nil, nil
 	case err != nil:
 		return nil, err
@@ -71,10 +69,10 @@ func (c *Checker) checkNamed(ctx context.Context, name string) (findings []Findi
 	}
 	overlay := c.overlay(name)
 	if !rec.Alive() {
-		if overlay == nil || !overlay.Unique(name) || !c.Old(rec.Changed()) || c.forgotten(name) {
+		if overlay == nil || !overlay.Unique(name) || !c.Old(rec.Changed()) || c.tombstoneInTrash(name) {
 			return nil, nil
 		}
-		f := Finding{Problem: "leftover tombstone", Path: name, Detail: "of a name that never comes back", Remedy: RemedyRepair}
+		f := Finding{Problem: "leftover tombstone", Path: name, Detail: "its name is never reused", Remedy: RemedyRepair}
 		return []Finding{c.Repair(f, func() error {
 			return c.store.AddTrash(ctx, format.TrashEntry{Timestamp: c.groups.Clock.Next(), Paths: []string{name}, Tombstone: name})
 		})}, nil
@@ -92,8 +90,8 @@ func (c *Checker) checkNamed(ctx context.Context, name string) (findings []Findi
 	return append(findings, more...), err
 }
 
-// checkOwned finds content whose path is not in its owner log, and content at
-// two paths.
+// checkOwned finds a record that is missing from its content's owner log, and content that an
+// interrupted move has left at two paths.
 func (c *Checker) checkOwned(ctx context.Context, rec *format.Record) (findings []Finding, err error) {
 	o, err := c.store.ReadOwners(ctx, rec.Content.ID)
 	if err != nil && !replica.IsDamage(err) {
@@ -115,7 +113,7 @@ func (c *Checker) checkOwned(ctx context.Context, rec *format.Record) (findings 
 	if o.Adopted { // blobs and manifests of several names may share it
 		return nil, nil
 	}
-	for _, q := range o.Paths[:at] { // where it was moved from
+	for _, q := range o.Paths[:at] { // the paths from which the content was moved
 		src, err := c.groups.ReadRecord(ctx, q)
 		if err != nil {
 			return findings, err
@@ -129,19 +127,19 @@ func (c *Checker) checkOwned(ctx context.Context, rec *format.Record) (findings 
 			if err != nil || !now.Alive() || now.Content.ID != rec.Content.ID {
 				return err
 			}
-			return c.bury(ctx, src, src.Timestamp.After())
+			return c.writeTombstone(ctx, src, src.Timestamp.After())
 		}))
 	}
 	return findings, nil
 }
 
-// bury replaces a record whose content has moved elsewhere by a tombstone.
-func (c *Checker) bury(ctx context.Context, rec *format.Record, ts format.Timestamp) error {
+// writeTombstone replaces a record whose content was moved by a tombstone.
+func (c *Checker) writeTombstone(ctx context.Context, rec *format.Record, ts format.Timestamp) error {
 	if o := c.overlay(rec.Name); o != nil {
 		return o.Bury(ctx, rec, ts)
 	}
 	err := c.groups.WriteRecord(ctx, &format.Record{State: format.StateTombstone, Timestamp: ts, Mtime: ts, Name: rec.Name})
-	if err == nil && len(rec.Attrs) > 0 { // an upload, whose name never comes back
+	if err == nil && len(rec.Attrs) > 0 { // an upload, whose name is never reused
 		err = c.store.Forget(ctx, rec.Name)
 	}
 	return err
@@ -163,12 +161,12 @@ func (c *Checker) origin(ctx context.Context, rec *format.Record) (string, error
 		last = err
 	}
 	if replica.IsLost(last) {
-		return rec.Name, nil // scrub reports that
+		return rec.Name, nil // scrub reports the lost chunk
 	}
 	return "", last
 }
 
-// checkOwner finds owner records of content that no file has any more.
+// checkOwner finds the owner log of content that no file refers to.
 func (c *Checker) checkOwner(ctx context.Context, n store.Name) ([]Finding, error) {
 	o, err := c.store.ReadOwners(ctx, n.Content)
 	if replica.IsDamage(err) {
@@ -186,9 +184,9 @@ func (c *Checker) checkOwner(ctx context.Context, n store.Name) ([]Finding, erro
 			return nil, nil
 		}
 	}
-	if c.knownTrash(n.Content) {
+	if c.inTrash(n.Content) {
 		return nil, nil
 	}
-	f := Finding{Problem: "leftover owner record", Key: n.Key, Detail: "of content that no file has", Remedy: RemedyRepair}
+	f := Finding{Problem: "leftover owner record", Key: n.Key, Detail: "no file refers to its content", Remedy: RemedyRepair}
 	return []Finding{c.Repair(f, func() error { return c.groups.RemoveEverywhere(ctx, n.Key) })}, nil
 }

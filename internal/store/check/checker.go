@@ -18,65 +18,63 @@ import (
 
 // Options configure a Checker.
 type Options struct {
-	// Repair makes the checker repair what it finds. Without it nothing is written.
+	// Repair enables repairs. Without it, nothing is written.
 	Repair bool
-	// Grace is how long something must have been unchanged before it counts as
-	// left behind, and not as work in progress. It should be at least
-	// MinContentGrace, unless there are no writers.
+	// Grace is how long a record must have been unchanged before it counts as abandoned instead of
+	// as work in progress. It should be at least store.MinContentGrace, unless there are no
+	// writers.
 	Grace time.Duration
-	// Throttle is called before n bytes are read, and may wait; nil: no limit.
+	// Throttle is called before n bytes are read, and may block. nil means no limit.
 	Throttle func(ctx context.Context, n int) error
-	// Overlay checks what is kept on the store in records whose names begin with
-	// "/"; nil: these are checked as all others are.
+	// Overlay checks the records whose names begin with "/". If it is nil, they are checked like
+	// all other records.
 	Overlay Overlay
-	// Incomplete says that some servers are away. What they hold may look
-	// lost, so nothing is quarantined.
+	// Incomplete says that some servers may be unreachable. Their data may appear to be lost, so
+	// nothing is quarantined.
 	Incomplete bool
-	// AcceptLoss goes on with what is left: what no group can read is forgotten,
-	// and where most copies are damaged the newest of the others counts. Every
-	// server must be there.
+	// AcceptLoss discards records that no group can read. If most replicas of a record are damaged,
+	// it keeps the newest valid one. Every server must be reachable.
 	AcceptLoss bool
 }
 
-// Checker looks for what crashes, lost disks and mistakes have left in a store,
-// one record at a time, and repairs it. It may work while any number of registries
-// serve: it looks again before each repair, and writes with the timestamps of what
-// it repairs, so that a concurrent writer wins. Its methods may be called by
-// several goroutines.
+// Checker finds and repairs inconsistencies in a store, one record at a time. It may run while
+// registries serve requests: it reads again before each repair, and it writes with the timestamp of
+// the repaired version, so that a concurrent writer wins. It is safe for concurrent use, except for
+// Backfill.
 type Checker struct {
 	store   *store.Store
 	groups  *replica.Groups
 	scanner replica.Scanner
 	opt     Options
 
-	mu       sync.Mutex
-	trashed  map[format.ContentID]bool // extents that the trash knows
-	sent     map[format.ContentID]bool // extents that it looks at, because their writers may have died
-	forgets  map[string]bool           // tombstones that the trash knows
-	verdicts map[format.ContentID]bool // extents: needed or not
+	mu         sync.Mutex
+	trashed    map[format.ContentID]bool // extents that are listed in the trash
+	inFlight   map[format.ContentID]bool // extents of unfinished writes, which the trash checks later
+	tombstones map[string]bool           // tombstones that are listed in the trash
+	needed     map[format.ContentID]bool // whether each checked extent is still needed
 
-	noted   map[uint32]format.Timestamp // Memory.Lost of groups that Fill has seen,
-	noticed time.Time                   // and when it last saw a new one
+	lostAt     map[uint32]format.Timestamp // the SyncState.LostAt that Backfill has seen for each group
+	lossSeenAt time.Time                   // when Backfill last saw a new loss
 }
 
-// maxRemembered bounds what a Checker remembers of each kind.
-const maxRemembered = 100_000
+// maxCached bounds the entries of each map that cachePut fills.
+const maxCached = 100_000
 
 // NewChecker returns a checker for a store whose groups can be scanned.
 func NewChecker(s *store.Store, opt Options) (*Checker, error) {
 	scanner, ok := s.Groups().Store.(replica.Scanner)
 	if !ok {
-		return nil, errors.New("these servers cannot be asked what they hold")
+		return nil, errors.New("this storage cannot list its records")
 	}
 	return &Checker{store: s, groups: s.Groups(), scanner: scanner, opt: opt}, nil
 }
 
-// Finding is something that is not as it should be.
+// Finding is an inconsistency that a check has found.
 type Finding struct {
-	Problem  string   `json:"problem"` // what it is, always in the same words
+	Problem  string   `json:"problem"` // the kind of problem; the wording is stable
 	Path     string   `json:"path,omitempty"`
 	Key      string   `json:"key,omitempty"`
-	Groups   []uint32 `json:"groups,omitempty"` // the groups concerned, if not all
+	Groups   []uint32 `json:"groups,omitempty"` // the affected groups; empty if all are affected
 	Detail   string   `json:"detail,omitempty"`
 	Remedy   string   `json:"remedy"`
 	Repaired bool     `json:"repaired"`
@@ -106,7 +104,7 @@ func (f Finding) String() string {
 	return s + ": " + f.Remedy
 }
 
-// RemedyRepair is the Remedy of what a checker can repair.
+// RemedyRepair is the Remedy of the findings that a checker can repair.
 const RemedyRepair = "run fsck --repair"
 
 // Repair runs the repair of a finding if Options.Repair is set.
@@ -135,14 +133,14 @@ func (c *Checker) Throttle(ctx context.Context, n int) error {
 	return c.opt.Throttle(ctx, n)
 }
 
-// Copies is a record that some groups hold.
+// Copies describes the replicas of one record.
 type Copies struct {
 	ID     wire.ID
-	copies []replica.Found // by group; zero where the group has none
-	loaded []replica.Value // by group, see Load; nil: none
+	copies []replica.Found // indexed like Groups.IDs; zero if the group has no replica
+	loaded []replica.Value // the data that Load has read, indexed like copies; nil if none
 }
 
-// Kind returns what the record claims to be.
+// Kind returns the kind of record according to its user flags.
 func (s *Copies) Kind() format.RecordKind {
 	for _, f := range s.copies {
 		if f.Flags != 0 {
@@ -152,7 +150,7 @@ func (s *Copies) Kind() format.RecordKind {
 	return format.RecordForeign
 }
 
-// Size returns that of the largest copy, in bytes.
+// Size returns the size of the largest replica, in bytes.
 func (s *Copies) Size() (n uint64) {
 	for _, f := range s.copies {
 		n = max(n, f.Size)
@@ -168,27 +166,28 @@ func (s *Copies) newest() (ts format.Timestamp) {
 	return ts
 }
 
-// Census is how much there is, in the largest group.
+// Census holds the totals of the largest group.
 type Census struct {
 	Records int
-	Chunks  int // of Records
+	Chunks  int // included in Records
 	Bytes   uint64
 }
 
-// A slice is held in memory, and repeated after an interruption.
+// These limits keep a slice small, because its listing is held in memory and it is repeated after
+// an interruption.
 const (
 	recordsInSlice = 20_000
 	bytesInSlice   = 4 << 30
 	maxSlices      = 1 << 16
 )
 
-// Slices returns in how many slices to check that much.
+// Slices returns the number of slices into which a scan should be divided.
 func (c Census) Slices() int {
 	return min(maxSlices, 1+max(c.Records/recordsInSlice, int(c.Bytes/bytesInSlice)))
 }
 
-// Count counts the records of stores in each group. seen is
-// called now and then with the number so far.
+// Count counts the records of registries in each group, and returns the totals of the largest
+// group. If seen is not nil, it is called periodically with the number of records so far.
 func (c *Checker) Count(ctx context.Context, seen func(records int)) (Census, error) {
 	counts := make([]Census, len(c.groups.IDs))
 	var mu sync.Mutex
@@ -228,9 +227,8 @@ func (c *Checker) eachGroup(ctx context.Context, f func(ctx context.Context, i i
 	return all.Wait()
 }
 
-// Slice lists the records of one of a number of equal parts of the key space,
-// in the order of their ids, with what each group has of them. Every group must
-// answer.
+// Slice divides the key space into of equal parts, and lists the records of one part in the order
+// of their ids. Every group must answer.
 func (c *Checker) Slice(ctx context.Context, slice, of int) ([]*Copies, error) {
 	first, last := sliceRange(slice, of)
 	found := make([][]replica.Found, len(c.groups.IDs))
@@ -264,7 +262,7 @@ func (c *Checker) Slice(ctx context.Context, slice, of int) ([]*Copies, error) {
 	return list, nil
 }
 
-// sliceRange cuts the key space by the first four bytes.
+// sliceRange divides the key space by the first four bytes of the ids.
 func sliceRange(slice, n int) (first, last wire.ID) {
 	bound := func(i int) uint64 { return uint64(i) << 32 / uint64(n) }
 	put := func(id *wire.ID, v uint64) {
@@ -276,7 +274,7 @@ func sliceRange(slice, n int) (first, last wire.ID) {
 	return first, last
 }
 
-// name finds out what a record is from the first copy that shows it.
+// name identifies a record from the first replica that is readable.
 func (c *Checker) name(ctx context.Context, s *Copies) (n store.Name, err error) {
 	err = format.ErrDamaged
 	for i, g := range c.groups.IDs {
@@ -290,7 +288,7 @@ func (c *Checker) name(ctx context.Context, s *Copies) (n store.Name, err error)
 			return n, fmt.Errorf("group %d: %w", g, err)
 		}
 	}
-	if s.Kind() == format.RecordTrash { // there are few of them
+	if s.Kind() == format.RecordTrash { // there are few enough trash keys to try them all
 		now := format.TrashHour(format.Timestamp(c.store.Options().Now().UnixNano()))
 		for h := format.FirstHour(now); h <= now+1; h++ {
 			if key := format.TrashKey(h); c.scanner.ID(key) == s.ID {
@@ -301,8 +299,8 @@ func (c *Checker) name(ctx context.Context, s *Copies) (n store.Name, err error)
 	return n, fmt.Errorf("%w: %w", format.ErrDamaged, err)
 }
 
-func remember[K comparable, V any](m *map[K]V, key K, v V) {
-	if *m == nil || len(*m) >= maxRemembered {
+func cachePut[K comparable, V any](m *map[K]V, key K, v V) {
+	if *m == nil || len(*m) >= maxCached {
 		*m = make(map[K]V)
 	}
 	(*m)[key] = v

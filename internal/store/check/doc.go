@@ -1,5 +1,13 @@
-// Package check looks at every record of a store, in all groups: it finds what
-// crashes, lost disks, and wrong clocks have left, compares the copies, and repairs
-// what can be repaired without losing anything. It decides about one record at a
-// time; package fsck goes through all of them.
+// Package check implements anti-entropy repair by full scan. It lists the records of all groups in
+// slices of the key space, and processes one record at a time:
+//
+//   - Checker.Sync compares the replicas of a record, and restores missing, outdated or damaged
+//     ones from a valid replica.
+//   - Checker.CheckRecord and Checker.CheckChunk find inconsistencies that crashes have left, and
+//     repair those that can be repaired without data loss.
+//   - Checker.Backfill copies all records to a group that was added or has lost records, and then
+//     admits the group to the read quorum.
+//   - Rewriter corrects timestamps that a wrong clock has written.
+//
+// Package fsck drives the scans of the commands fsck and scrub.
 package check

@@ -16,18 +16,18 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-const remedyFuture = "if it is not the clock of this machine that is wrong, stop all registries and run fsck --rewrite-future"
+const remedyFuture = "if this machine's clock is correct, stop all registries and run fsck --rewrite-future"
 
-// CheckFuture finds a record or log that was written by a clock far ahead of
-// this machine's. What it names cannot be changed until then. Content is not
-// reported: the record that it belongs to is.
+// CheckFuture finds a record or log whose timestamp is far ahead of this machine's clock. Such a
+// record cannot be changed until that time. Chunks are not reported, because the record that refers
+// to them is.
 func (c *Checker) CheckFuture(ctx context.Context, s *Copies) ([]Finding, error) {
 	if s.Kind() == format.RecordChunk {
 		return nil, nil
 	}
 	var newest format.Timestamp
 	var groups []uint32
-	err := c.stamps(ctx, s, func(group uint32, ts format.Timestamp) {
+	err := c.eachTimestamp(ctx, s, func(group uint32, ts format.Timestamp) {
 		if !c.groups.FromTheFuture(ts) {
 			return
 		}
@@ -59,9 +59,9 @@ func (c *Checker) CheckFuture(ctx context.Context, s *Copies) ([]Finding, error)
 	return []Finding{f}, nil
 }
 
-// stamps calls f for the timestamps of all copies of a record: those that the
-// servers know, and those inside.
-func (c *Checker) stamps(ctx context.Context, s *Copies, f func(group uint32, ts format.Timestamp)) error {
+// eachTimestamp calls f for the timestamps of all replicas of a record, both those in the servers'
+// metadata and those in the record's data.
+func (c *Checker) eachTimestamp(ctx context.Context, s *Copies, f func(group uint32, ts format.Timestamp)) error {
 	for i, g := range c.groups.IDs {
 		at := s.copies[i]
 		if at.Flags == 0 {
@@ -69,7 +69,7 @@ func (c *Checker) stamps(ctx context.Context, s *Copies, f func(group uint32, ts
 		}
 		f(g, at.Timestamp)
 		if at.Kind() == format.RecordChunk {
-			continue // it has none inside
+			continue // a chunk's data has no timestamps
 		}
 		if err := c.Throttle(ctx, int(at.Size)); err != nil {
 			return err
@@ -87,23 +87,21 @@ func (c *Checker) stamps(ctx context.Context, s *Copies, f func(group uint32, ts
 	return nil
 }
 
-// Rewriter brings what was written by a clock that was ahead back to now. The
-// order of all that it rewrites stays as it is, and all of it becomes newer
-// than what was written by clocks that were right. There must be no other
-// writer meanwhile.
+// Rewriter maps future timestamps to the present. The mapping preserves their order, and makes them
+// newer than all timestamps from correct clocks. No other writer may run at the same time.
 //
-// The new value of each timestamp is decided once, from all of them, and kept
-// in a record of its own until the end: the next run continues an interrupted
-// one with that, so that groups and records stay consistent.
+// The mapping is computed once from all timestamps, and stored in a plan record until the rewrite
+// is complete. An interrupted run is continued with the same plan, so that groups and records stay
+// consistent.
 type Rewriter struct {
 	c *Checker
-	// rename returns the new name of a list that is named after a time, or its
-	// name.
+	// rename returns the new name of a list that is named after a time, and any other name
+	// unchanged.
 	rename func(list string) string
 
 	mu     sync.Mutex
 	ahead  map[format.Timestamp]bool // versions from the future
-	newest format.Timestamp          // of those that are not
+	newest format.Timestamp          // the newest timestamp that is not from the future
 	plan   *futurePlan
 }
 
@@ -116,13 +114,13 @@ type futurePlan struct {
 
 const (
 	planKey = "clock:plan"
-	// maxPlan bounds the versions of a plan: its memory, and its record's size.
+	// maxPlan bounds the number of versions in a plan, and thereby its memory and the size of its
+	// record.
 	maxPlan = 2_000_000
 )
 
-// NewRewriter returns a rewriter. The work is Load, Collect for each record,
-// Seal, Rewrite for each record, Finish; after a Load that found a plan,
-// Collect and Seal do nothing.
+// NewRewriter returns a rewriter. Call Load, then Collect for each record, Seal, Rewrite for each
+// record, and Finish. If Load has found a plan, Collect and Seal do nothing.
 func (c *Checker) NewRewriter(rename func(list string) string) *Rewriter {
 	if rename == nil {
 		rename = func(list string) string { return list }
@@ -138,18 +136,18 @@ func (r *Rewriter) Load(ctx context.Context) error {
 		return err
 	}
 	plan, err := decodePlan(rec.Inline)
-	if err == nil && !r.c.groups.FromTheFuture(plan.base) { // else it was made by such a clock itself
+	if err == nil && !r.c.groups.FromTheFuture(plan.base) { // ignore a plan that a wrong clock has made
 		r.plan = plan
 	}
 	return err
 }
 
-// Collect notes the timestamps of a record that are from the future.
+// Collect gathers the future timestamps of a record.
 func (r *Rewriter) Collect(ctx context.Context, s *Copies) ([]Finding, error) {
 	if r.plan != nil {
 		return nil, nil
 	}
-	err := r.c.stamps(ctx, s, func(_ uint32, ts format.Timestamp) {
+	err := r.c.eachTimestamp(ctx, s, func(_ uint32, ts format.Timestamp) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		if !r.c.groups.FromTheFuture(ts) {
@@ -161,8 +159,7 @@ func (r *Rewriter) Collect(ctx context.Context, s *Copies) ([]Finding, error) {
 	return nil, err
 }
 
-// Seal decides the new value of each timestamp. It reports false if none is
-// from the future.
+// Seal computes and stores the plan. It returns false if no timestamp is from the future.
 func (r *Rewriter) Seal(ctx context.Context) (bool, error) {
 	switch {
 	case r.plan != nil:
@@ -170,7 +167,7 @@ func (r *Rewriter) Seal(ctx context.Context) (bool, error) {
 	case len(r.ahead) == 0:
 		return false, nil
 	case len(r.ahead) > maxPlan:
-		return false, fmt.Errorf("more than %d changes were written in the future: that is more than can be put into order again", maxPlan)
+		return false, fmt.Errorf("more than %d changes have timestamps in the future, which is too many to rewrite", maxPlan)
 	}
 	gs := r.c.groups
 	plan := &futurePlan{base: max(r.newest, gs.Clock.Next())}
@@ -190,21 +187,21 @@ func (r *Rewriter) Seal(ctx context.Context) (bool, error) {
 	return true, nil
 }
 
-// ErrChangedMeanwhile means that a record was changed while it was being
-// rewritten: not all registries are stopped.
+// ErrChangedMeanwhile means that a record was changed while it was being rewritten, so a registry
+// is still running.
 var ErrChangedMeanwhile = errors.New("was changed at the same time: a registry is running; stop all of them, and run this again")
 
-// Rewrite brings all copies of a record back to now.
+// Rewrite applies the plan to all replicas of a record.
 func (r *Rewriter) Rewrite(ctx context.Context, s *Copies) ([]Finding, error) {
-	concerned := false
-	err := r.c.stamps(ctx, s, func(_ uint32, ts format.Timestamp) { concerned = concerned || r.plan.now(ts) != ts })
-	if err != nil || !concerned {
+	affected := false
+	err := r.c.eachTimestamp(ctx, s, func(_ uint32, ts format.Timestamp) { affected = affected || r.plan.now(ts) != ts })
+	if err != nil || !affected {
 		return nil, err
 	}
 	n, err := r.c.name(ctx, s)
 	switch {
 	case errors.Is(err, store.ErrForeign), errors.Is(err, format.ErrDamaged):
-		return nil, nil // CheckFuture names what is left, scrub what is damaged
+		return nil, nil // CheckFuture reports the remaining timestamps, and scrub reports the damage
 	case err != nil:
 		return nil, err
 	}
@@ -233,12 +230,12 @@ func (r *Rewriter) Rewrite(ctx context.Context, s *Copies) ([]Finding, error) {
 	return []Finding{f}, nil
 }
 
-// rewrite brings one group's copy back.
+// rewrite applies the plan to one group's replica.
 func (r *Rewriter) rewrite(ctx context.Context, g uint32, n store.Name, at replica.Found) error {
 	store := r.c.groups.Store
 	kind, ts := at.Kind(), r.plan.now(at.Timestamp)
 	if kind == format.RecordCursor {
-		return store.Remove(ctx, g, n.Key) // it holds nothing of use
+		return store.Remove(ctx, g, n.Key) // the cursor is only an optimization
 	}
 	v, err := store.Read(ctx, g, n.Key, 0, 0)
 	if err != nil {
@@ -271,8 +268,7 @@ func (r *Rewriter) rewrite(ctx context.Context, g uint32, n store.Name, at repli
 	return store.Write(ctx, g, n.Key, replica.Write{Data: [][]byte{value}, Timestamp: ts, Flags: at.Flags, IfSum: &sum})
 }
 
-// moveTrash puts the notes of a log into those of the hours that they now
-// belong to.
+// moveTrash moves the entries of a trash log to the logs of their corrected hours.
 func (r *Rewriter) moveTrash(ctx context.Context, g uint32, key string, old []byte, flags uint64) error {
 	store := r.c.groups.Store
 	hours := make(map[int64][]byte)
@@ -288,7 +284,7 @@ func (r *Rewriter) moveTrash(ctx context.Context, g uint32, key string, old []by
 	})
 	for hour, b := range hours {
 		if format.TrashKey(hour) == key {
-			return nil // nothing of it is from the future
+			return nil // the log itself is not from the future
 		}
 		err := store.Write(ctx, g, format.TrashKey(hour), replica.Write{Data: [][]byte{b}, Timestamp: newest, Flags: flags, Append: true})
 		if err != nil {
@@ -298,7 +294,7 @@ func (r *Rewriter) moveTrash(ctx context.Context, g uint32, key string, old []by
 	return store.Remove(ctx, g, key)
 }
 
-// Finish forgets the plan.
+// Finish removes the plan.
 func (r *Rewriter) Finish(ctx context.Context) error {
 	return r.c.groups.RemoveEverywhere(ctx, planKey)
 }

@@ -10,23 +10,23 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// Most records are so small that a request costs more than the read. So many are read with one
-// request to each group before they are checked.
+// Most records are so small that the request costs more than the read, so they are prefetched with
+// one batch for each group.
 
 const (
-	// LoadTogether is how many records one Load should have.
+	// LoadTogether is the recommended number of records for one call of Load.
 	LoadTogether = 64
 	// maxLoaded bounds the size of a record that Load reads, in bytes.
 	maxLoaded = 16 << 10
 )
 
-// Loads reports whether Load reads a record of one of the kinds.
+// Loads reports whether the record has one of the given kinds and is small enough for Load.
 func (s *Copies) Loads(kinds []format.RecordKind) bool {
 	return slices.Contains(kinds, s.Kind()) && s.Size() <= maxLoaded
 }
 
-// Load reads all copies of some records into memory, where checks find them until unload is
-// called. Checks read again what could not be read.
+// Load prefetches all replicas of the records, and keeps them in memory until unload is called. The
+// checks read any replica that could not be prefetched.
 func (c *Checker) Load(ctx context.Context, list []*Copies) (unload func()) {
 	for i, g := range c.groups.IDs {
 		var parts []replica.Part
@@ -60,7 +60,7 @@ func (c *Checker) Load(ctx context.Context, list []*Copies) (unload func()) {
 	}
 }
 
-// reader returns a scanner that finds in memory what Load has read of a record.
+// reader returns a scanner that serves the prefetched replicas of a record from memory.
 func (c *Checker) reader(s *Copies) replica.Scanner {
 	if s.loaded == nil {
 		return c.scanner
@@ -85,8 +85,8 @@ func (l loadedRecord) ReadID(ctx context.Context, group uint32, id wire.ID, offs
 	return replica.NewValue(v.Data, v.Size, nil), nil
 }
 
-// hasNoContent reports whether a record of which all copies were loaded needs nothing else:
-// they are the same, and refer to no content.
+// hasNoContent reports whether all replicas of a record were prefetched, are identical, and refer
+// to no content. Such a record needs no further checks.
 func (s *Copies) hasNoContent() bool {
 	if s.loaded == nil || s.loaded[0].Data == nil {
 		return false

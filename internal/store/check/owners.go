@@ -10,7 +10,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// syncOwners gives every group the owners that it lacks.
+// syncOwners restores the owner log entries that a group lacks.
 func (c *Checker) syncOwners(ctx context.Context, id format.ContentID) ([]Finding, error) {
 	logs := make(map[uint32][]byte)
 	know := make(map[uint32]format.Owners)
@@ -46,7 +46,7 @@ func (c *Checker) syncOwners(ctx context.Context, id format.ContentID) ([]Findin
 		w := replica.Write{Data: [][]byte{all.Encode()}, Timestamp: all.Timestamp, Flags: format.FlagsOwner, Append: true}
 		if slices.Contains(damaged, g) {
 			w.Append = false
-			if b := logs[g]; b != nil { // what is appended meanwhile must not be lost
+			if b := logs[g]; b != nil { // concurrent appends must not be lost
 				sum := sha512.Sum512(b)
 				w.IfSum = &sum
 			}

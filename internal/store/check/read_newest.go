@@ -11,9 +11,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// ReadNewest returns the name of an unlisted record or a list that Slice has found,
-// and the newest copy of the record. The name is "" for everything else, and for
-// what is damaged in every group.
+// ReadNewest returns the name of an unlisted record or list that Slice has found, and the newest
+// replica of the record. The name is "" for other kinds of records, and for a record that is
+// damaged in every group.
 func (c *Checker) ReadNewest(ctx context.Context, s *Copies) (name string, rec *format.Record, err error) {
 	kind := s.Kind()
 	size := uint64(replica.MaxRecord)
@@ -58,10 +58,10 @@ func (c *Checker) ReadNewest(ctx context.Context, s *Copies) (name string, rec *
 	if damaged && kind == format.RecordUnlisted {
 		return "", nil, format.ErrDamaged
 	}
-	return "", nil, nil // of another namespace, or scrub reports it
+	return "", nil, nil // the record belongs to another namespace, or scrub reports it
 }
 
-// keyOf returns the key of a record, or of a list, which has none.
+// keyOf returns the key of a record or, if rec is nil, the key of the named list.
 func keyOf(name string, rec *format.Record) string {
 	if rec == nil {
 		return name

@@ -14,11 +14,11 @@ import (
 
 const remedyScrub = "scrub without --dry-run restores it"
 
-// Sync reads every group's copy of a record, whole, and restores what is
-// missing, behind or damaged from a good one. What no group has is a finding
-// that it cannot repair; the file that needs it is quarantined.
+// Sync reads every replica of a record completely, and restores missing, outdated or damaged
+// replicas from a valid one. Content that no group has cannot be repaired: it is reported, and the
+// file that needs it is quarantined.
 //
-// Ballots differ from group to group, and must: they are left alone.
+// Ballots are skipped, because each group's ballot is its own Paxos acceptor state.
 func (c *Checker) Sync(ctx context.Context, s *Copies) ([]Finding, error) {
 	if s.Kind() == format.RecordBallot {
 		return nil, nil
@@ -49,20 +49,20 @@ func (c *Checker) Sync(ctx context.Context, s *Copies) ([]Finding, error) {
 	case format.RecordOwner:
 		return c.syncOwners(ctx, n.Content)
 	}
-	return c.syncRecord(ctx, n.Key, s)
+	return c.syncSmallRecord(ctx, n.Key, s)
 }
 
-// unreadable reports a record of which no group can say what it is, and forgets
-// it if the loss is accepted.
+// unreadable reports a record that no replica can identify, and discards it if Options.AcceptLoss
+// is set.
 func (c *Checker) unreadable(ctx context.Context, s *Copies) Finding {
-	f := Finding{Problem: "unreadable " + s.Kind().String(), Key: s.ID.String(), Groups: c.holders(s), Detail: "no group has a copy that shows what it is",
-		Remedy: "reconnect the disk that had it, or push again what fsck reports and discard the rest with scrub --accept-loss"}
+	f := Finding{Problem: "unreadable " + s.Kind().String(), Key: s.ID.String(), Groups: c.holders(s), Detail: "no group has a replica that identifies the record",
+		Remedy: "reconnect the disk that had it, or push the images that fsck reports again and discard the rest with scrub --accept-loss"}
 	if !c.opt.AcceptLoss {
 		return f
 	}
 	return c.Repair(f, func() error {
 		for _, g := range f.Groups {
-			if err := c.scanner.ForgetID(ctx, g, s.ID, s.newest()); err != nil && !replica.IsConflict(err) { // refused: it was pushed again
+			if err := c.scanner.ForgetID(ctx, g, s.ID, s.newest()); err != nil && !replica.IsConflict(err) { // a conflict means that the record was pushed again
 				return fmt.Errorf("group %d: %w", g, err)
 			}
 		}
@@ -70,7 +70,7 @@ func (c *Checker) unreadable(ctx context.Context, s *Copies) Finding {
 	})
 }
 
-// holders returns the groups that have something under an id.
+// holders returns the groups that have a replica of a record.
 func (c *Checker) holders(s *Copies) (groups []uint32) {
 	for i, g := range c.groups.IDs {
 		if s.copies[i].Flags != 0 {
@@ -80,7 +80,8 @@ func (c *Checker) holders(s *Copies) (groups []uint32) {
 	return groups
 }
 
-// Restore reports that some groups lacked a good copy, and writes it there.
+// Restore returns a finding for the groups that lack a valid replica, and calls write for each of
+// them if repairs are enabled. what is the finding's Problem.
 func (c *Checker) Restore(what, path, key string, groups []uint32, write func(g uint32) error) []Finding {
 	if len(groups) == 0 {
 		return nil
@@ -89,7 +90,7 @@ func (c *Checker) Restore(what, path, key string, groups []uint32, write func(g 
 	return []Finding{c.Repair(f, func() error {
 		var errs []error
 		for _, g := range groups {
-			if err := write(g); err != nil && !replica.IsConflict(err) { // refused: something newer is there
+			if err := write(g); err != nil && !replica.IsConflict(err) { // a conflict means that the group has a newer version
 				errs = append(errs, fmt.Errorf("group %d: %w", g, err))
 			}
 		}
@@ -127,9 +128,9 @@ func (c *Checker) syncChunk(ctx context.Context, s *Copies, n store.Name) ([]Fin
 	if len(missing)+len(damaged) == 0 {
 		return nil, nil
 	}
-	// Content that is about to be removed is not copied: the copy would bring
-	// it back.
-	if needed, err := c.isNeeded(ctx, n); err != nil || !needed || c.knownTrash(n.Extent) {
+	// Content that is about to be removed is not copied, because the copy could outlive the
+	// removal.
+	if needed, err := c.isNeeded(ctx, n); err != nil || !needed || c.inTrash(n.Extent) {
 		return nil, err
 	}
 	if !have {
@@ -144,8 +145,8 @@ func (c *Checker) syncChunk(ctx context.Context, s *Copies, n store.Name) ([]Fin
 	return append(c.Restore("missing chunk", "", n.Key, missing, write), c.Restore("damaged chunk", "", n.Key, damaged, write)...), nil
 }
 
-// lostChunk reports the files that need a chunk that no group has, and
-// quarantines them.
+// lostChunk reports and quarantines the files that need a chunk of which no group has a valid
+// replica.
 func (c *Checker) lostChunk(ctx context.Context, n store.Name) (findings []Finding, err error) {
 	o, err := c.store.ReadOwners(ctx, n.Content)
 	if err != nil {
@@ -205,7 +206,7 @@ func (c *Checker) syncNamed(ctx context.Context, p string) (findings []Finding, 
 	if newest.Record == nil {
 		return nil, nil
 	}
-	var missing, behind, bad []uint32
+	var missing, outdatedIn, bad []uint32
 	for i, g := range groups {
 		switch {
 		case damaged[i]:
@@ -213,31 +214,31 @@ func (c *Checker) syncNamed(ctx context.Context, p string) (findings []Finding, 
 		case copies[i].Record == nil:
 			missing = append(missing, g)
 		case newest.Newer(copies[i]):
-			behind = append(behind, g)
+			outdatedIn = append(outdatedIn, g)
 		}
 	}
 	if !c.opt.AcceptLoss && len(bad) > 0 && len(groups)-len(bad) < len(groups)-len(groups)/2 {
-		// A damaged copy may have been newer than the one that is left.
+		// A damaged replica may have been newer than the remaining one.
 		overlay := c.overlay(p)
 		if overlay == nil {
 			return []Finding{{Problem: "damaged record", Path: p, Groups: bad, Detail: "too few groups have a good copy",
-				Remedy: "it reads as missing; push what it belongs to again, or keep the good copy with scrub --accept-loss"}}, nil
+				Remedy: "it reads as missing; push its image again, or keep the good copy with scrub --accept-loss"}}, nil
 		}
 		if outdated, err := overlay.Outdated(ctx, newest.Record); err != nil {
 			return nil, err
 		} else if outdated {
-			return []Finding{{Problem: "damaged record", Path: p, Groups: bad, Detail: "what is left is older than the listing",
+			return []Finding{{Problem: "damaged record", Path: p, Groups: bad, Detail: "the remaining replica is older than the listing",
 				Remedy: "it reads as missing; push it again, or delete it"}}, nil
 		}
 	}
 	if o := c.overlay(p); !newest.Record.Alive() && len(missing) > 0 && o != nil && o.Unique(p) {
-		missing = nil // being forgotten
+		missing = nil // the tombstone is being removed
 	}
 	write := func(g uint32) error {
 		w := replica.Write{Data: [][]byte{newest.Raw}, Timestamp: newest.Record.Timestamp, Flags: format.RecordFlags(p), IfNotNewer: true}
 		err := c.groups.Store.Write(ctx, g, format.RecordKey(p), w)
 		if replica.IsConflict(err) {
-			// Newer and damaged: a write that was never acknowledged.
+			// The replica is newer but damaged, so its write was never acknowledged.
 			if _, again := c.groups.ReadCopy(ctx, g, p); replica.IsDamage(again) {
 				w.IfNotNewer = false
 				err = c.groups.Store.Write(ctx, g, format.RecordKey(p), w)
@@ -245,7 +246,7 @@ func (c *Checker) syncNamed(ctx context.Context, p string) (findings []Finding, 
 		}
 		return err
 	}
-	for what, list := range map[string][]uint32{"missing record": missing, "outdated record": behind, "damaged record": bad} {
+	for what, list := range map[string][]uint32{"missing record": missing, "outdated record": outdatedIn, "damaged record": bad} {
 		findings = append(findings, c.Restore(what, p, "", list, write)...)
 	}
 	if !newest.Record.Alive() || newest.Record.Content.Empty() {
@@ -255,19 +256,18 @@ func (c *Checker) syncNamed(ctx context.Context, p string) (findings []Finding, 
 	return append(findings, more...), err
 }
 
-// syncContent checks that every chunk of a file is in some group: Slice does
-// not find those that no group has. A quarantined file that has all its chunks
-// is released.
+// syncContent checks that every chunk of a file is in some group, because Slice cannot list a chunk
+// that no group has. It releases a quarantined file whose chunks are all present.
 func (c *Checker) syncContent(ctx context.Context, rec *format.Record) ([]Finding, error) {
 	for i := range rec.Content.Extents {
 		x := &rec.Content.Extents[i]
 		for n := range x.Chunks() {
 			size := int(min(uint64(x.Chunk), x.Size-uint64(n)*uint64(x.Chunk)))
-			there, err := c.hasChunk(ctx, x.ID, n, size, rec.State == format.StateQuarantined)
+			found, err := c.hasChunk(ctx, x.ID, n, size, rec.State == format.StateQuarantined)
 			if err != nil {
 				return nil, err
 			}
-			if there {
+			if found {
 				continue
 			}
 			now, err := c.groups.ReadRecord(ctx, rec.Name)
@@ -281,25 +281,26 @@ func (c *Checker) syncContent(ctx context.Context, rec *format.Record) ([]Findin
 	if rec.State != format.StateQuarantined {
 		return nil, nil
 	}
-	f := Finding{Problem: "quarantined file", Path: rec.Name, Detail: "all of it can be read again", Remedy: remedyScrub}
+	f := Finding{Problem: "quarantined file", Path: rec.Name, Detail: "all of its content is readable again", Remedy: remedyScrub}
 	return []Finding{c.Repair(f, func() error {
 		_, err := c.groups.SetState(ctx, rec, format.StateFile)
 		return err
 	})}, nil
 }
 
-// hasChunk reports whether a group has a chunk: only its header, or all of it.
-func (c *Checker) hasChunk(ctx context.Context, id format.ContentID, n, size int, whole bool) (bool, error) {
+// hasChunk reports whether any group has a chunk. It verifies the header and, if verifyData is set,
+// the data.
+func (c *Checker) hasChunk(ctx context.Context, id format.ContentID, n, size int, verifyData bool) (bool, error) {
 	for _, g := range c.groups.IDs {
 		length := 0
-		if !whole {
+		if !verifyData {
 			length = format.ChunkDataAt(size)
 		}
 		if err := c.Throttle(ctx, max(length, format.ChunkHeader)); err != nil {
 			return false, err
 		}
 		v, err := c.groups.Store.Read(ctx, g, format.ChunkKey(id, n), 0, uint64(length))
-		if err == nil && whole {
+		if err == nil && verifyData {
 			err = format.CheckChunk(id, n, size, v.Data)
 		} else if err == nil {
 			_, err = format.ParseChunk(id, n, size, v.Data)
@@ -315,16 +316,16 @@ func (c *Checker) hasChunk(ctx context.Context, id format.ContentID, n, size int
 	return false, nil
 }
 
-// syncTrash gives every group the notes that it lacks.
+// syncTrash restores the trash entries that a group lacks.
 func (c *Checker) syncTrash(ctx context.Context, key string) ([]Finding, error) {
-	notes := make([]map[string]bool, len(c.groups.IDs))
+	entries := make([]map[string]bool, len(c.groups.IDs))
 	all := make(map[string]format.Timestamp)
 	unreadable := make([]bool, len(c.groups.IDs))
 	take := func(i int, b []byte, damaged bool) {
-		notes[i], unreadable[i] = make(map[string]bool), damaged
+		entries[i], unreadable[i] = make(map[string]bool), damaged
 		format.EachTrash(b, func(e format.TrashEntry) {
 			frame := string(e.Encode())
-			notes[i][frame] = true
+			entries[i][frame] = true
 			all[frame] = e.Timestamp
 		})
 	}
@@ -338,7 +339,7 @@ func (c *Checker) syncTrash(ctx context.Context, key string) ([]Finding, error) 
 				return nil, fmt.Errorf("group %d: %w", g, err)
 			}
 			take(i, left, true)
-			notes[i] = nil // it is written again
+			entries[i] = nil // the log is rewritten completely
 		}
 	}
 	limit := format.Timestamp(c.store.Options().Now().Add(-c.store.Options().TrashGrace).UnixNano())
@@ -346,7 +347,7 @@ func (c *Checker) syncTrash(ctx context.Context, key string) ([]Finding, error) 
 	missing := make(map[uint32][]byte)
 	for i, g := range c.groups.IDs {
 		for frame, ts := range all {
-			if notes[i][frame] || ts < limit { // about to be emptied
+			if entries[i][frame] || ts < limit { // about to be emptied
 				continue
 			}
 			missing[g] = append(missing[g], frame...)
@@ -369,9 +370,9 @@ func (c *Checker) syncTrash(ctx context.Context, key string) ([]Finding, error) 
 	return append(c.Restore("incomplete trash log", "", key, lacking, write), c.Restore("damaged trash log", "", key, damaged, write)...), nil
 }
 
-// syncRecord copies the newest version of a small record that is only ever
-// replaced whole.
-func (c *Checker) syncRecord(ctx context.Context, key string, s *Copies) ([]Finding, error) {
+// syncSmallRecord replicates the newest version of a small record that is only ever replaced, never
+// appended to.
+func (c *Checker) syncSmallRecord(ctx context.Context, key string, s *Copies) ([]Finding, error) {
 	var newest []byte
 	var ts format.Timestamp
 	raws := make([][]byte, len(c.groups.IDs))

@@ -48,8 +48,7 @@ func syncAll(t *testing.T, groups *replicatest.Mem) (all []check.Finding) {
 	return all
 }
 
-// scrub fills a new group with unlisted records and lists as well, and mends
-// what is damaged in one.
+// Scrub copies unlisted records and lists to a new group, and repairs their damaged replicas.
 func TestScrubOfUnlistedRecords(t *testing.T) {
 	groups := replicatest.NewMem(1, 2, 3)
 	r := newStore(t, groups)
@@ -91,8 +90,8 @@ type oneGroup struct {
 
 func (s oneGroup) Groups() []uint32 { return []uint32{s.group} }
 
-// A ballot is what one group has promised: no repair copies it to another one, or
-// gives it to a group that has none (see replica.TestRepairedBallotsDecideAnew).
+// A ballot holds one group's promises, so no repair may copy it to another group (see
+// replica.TestRepairedBallotsDecideAnew).
 func TestScrubLeavesBallotsAlone(t *testing.T) {
 	groups := replicatest.NewMem(1, 2, 3)
 	r := newStore(t, groups)

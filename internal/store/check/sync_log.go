@@ -11,15 +11,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// Log is a log of names whose copies are compared.
+// Log describes a log of names whose replicas are to be compared.
 type Log[S store.State[S]] struct {
 	Key   string
-	Name  string // for people
+	Name  string // the name in findings
 	What  string // the kind of log, such as "list"
 	Flags uint64
-	Empty func(key string) S // returns the state of one without entries
-	// Lossy permits repairing a log of which no group has a whole copy. Others stay damaged:
-	// nothing may be removed on the evidence of an incomplete list.
+	Empty func(key string) S // returns the state of a log without entries
+	// Lossy permits repairing a log of which no group has an intact replica. Without it, such a log
+	// stays damaged, because nothing may be removed on the evidence of an incomplete list.
 	Lossy bool
 }
 
@@ -27,8 +27,8 @@ type Log[S store.State[S]] struct {
 type logCopy[S any] struct {
 	group      uint32
 	raw        []byte
-	unreadable bool // raw is not known
-	sound      bool // raw has entries and nothing else
+	unreadable bool // the group could not return the log, so raw is empty
+	valid      bool // raw consists of valid entries only
 	state      S
 }
 
@@ -55,7 +55,7 @@ func (l *Log[S]) read(ctx context.Context, c *Checker) (copies []logCopy[S], mer
 		one := logCopy[S]{group: c.groups.IDs[i], raw: raw, unreadable: unreadable, state: l.Empty(l.Key)}
 		if !unreadable {
 			used, _, damaged := one.state.Add(raw)
-			one.sound = !damaged && used == len(raw)
+			one.valid = !damaged && used == len(raw)
 			merged.Add(raw)
 		}
 		copies = append(copies, one)
@@ -63,8 +63,8 @@ func (l *Log[S]) read(ctx context.Context, c *Checker) (copies []logCopy[S], mer
 	return copies, merged, err
 }
 
-// RepairLog replaces damaged copies of a log by what is left of all copies. readable is the number
-// of groups whose copy could be read, or that have none.
+// RepairLog replaces the damaged replicas of a log by the valid entries of all replicas. readable
+// is the number of groups that returned the log or have none.
 func RepairLog[S store.State[S]](ctx context.Context, c *Checker, l Log[S]) (findings []Finding, readable int, err error) {
 	copies, _, err := l.read(ctx, c)
 	if err != nil {
@@ -80,18 +80,18 @@ func RepairLog[S store.State[S]](ctx context.Context, c *Checker, l Log[S]) (fin
 
 func (l *Log[S]) repair(ctx context.Context, c *Checker, copies []logCopy[S]) (findings []Finding) {
 	var raws [][]byte
-	whole := l.Lossy
+	repairable := l.Lossy
 	for _, one := range copies {
 		raws = append(raws, one.raw)
-		whole = whole || one.sound && len(one.raw) > 0
+		repairable = repairable || one.valid && len(one.raw) > 0
 	}
 	for _, one := range copies {
-		if one.sound {
+		if one.valid {
 			continue
 		}
 		f := Finding{Problem: "damaged " + l.What, Path: l.Name, Groups: []uint32{one.group}, Remedy: remedyScrub}
-		if !whole {
-			f.Remedy = "no group has a whole copy: nothing that it lists is removed any more; push what is missing again"
+		if !repairable {
+			f.Remedy = "no group has an intact replica, so the entries of this list are no longer removed; push the missing images again"
 			findings = append(findings, f)
 			continue
 		}
@@ -101,7 +101,7 @@ func (l *Log[S]) repair(ctx context.Context, c *Checker, copies []logCopy[S]) (f
 				return c.groups.Store.Remove(ctx, one.group, l.Key)
 			}
 			w := replica.Write{Data: [][]byte{b}, Timestamp: c.groups.Clock.Next(), Flags: l.Flags}
-			if !one.unreadable { // what is appended meanwhile must not be lost
+			if !one.unreadable { // concurrent appends must not be lost
 				sum := sha512.Sum512(one.raw)
 				w.IfSum = &sum
 			}
@@ -111,7 +111,7 @@ func (l *Log[S]) repair(ctx context.Context, c *Checker, copies []logCopy[S]) (f
 	return findings
 }
 
-// SyncLog is RepairLog that also gives every group the entries that it lacks.
+// SyncLog repairs a log like RepairLog, and also appends the entries that each group lacks.
 func SyncLog[S store.State[S]](ctx context.Context, c *Checker, l Log[S]) ([]Finding, error) {
 	for attempt := 0; ; attempt++ {
 		copies, merged, err := l.read(ctx, c)
@@ -121,7 +121,7 @@ func SyncLog[S store.State[S]](ctx context.Context, c *Checker, l Log[S]) ([]Fin
 		var lacking []uint32
 		missing := make(map[uint32][]byte)
 		for _, one := range copies {
-			if !one.sound {
+			if !one.valid {
 				continue
 			}
 			if b := one.state.Lacks(merged); len(b) > 0 {
@@ -129,7 +129,7 @@ func SyncLog[S store.State[S]](ctx context.Context, c *Checker, l Log[S]) ([]Fin
 				missing[one.group] = b
 			}
 		}
-		// The difference may be a request in progress: look again.
+		// The difference may come from a write in progress, so compare once more.
 		if len(lacking) > 0 && attempt == 0 && !c.Old(merged.Newest()) {
 			select {
 			case <-time.After(2 * replica.StraggleGrace):

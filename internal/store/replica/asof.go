@@ -11,18 +11,18 @@ type asOfKey struct{}
 // so the bound must stay far below the tolerated clock skew.
 const maxAge = time.Second
 
-// AsOf returns a context for the reads of an operation that began at t. Together they see one
-// order of changes, with the operation's own writes and everything that was acknowledged before t,
-// but they may miss what others change in the meantime: as if the operation had been faster. A
-// cluster then asks its leader once for the operation, not once for each read.
+// AsOf returns a context for the reads of an operation that began at t. These reads see one order
+// of changes, which includes the operation's own writes and every write acknowledged before t. They
+// may miss concurrent changes, as if the operation had finished earlier. A cluster can then confirm
+// its leader once for the operation instead of once for each read.
 //
-// T must have a monotonic reading, as from time.Now.
+// t must have a monotonic clock reading, as from time.Now.
 func AsOf(ctx context.Context, t time.Time) context.Context {
 	return context.WithValue(ctx, asOfKey{}, t)
 }
 
-// ReadTime returns the time before which a read must see all acknowledged changes: that of AsOf,
-// but at most a second ago; by default now.
+// ReadTime returns the time before which a read must see all acknowledged changes. It is the time
+// given to AsOf, but at most maxAge ago, and the current time by default.
 func ReadTime(ctx context.Context) time.Time {
 	now := time.Now()
 	t, ok := ctx.Value(asOfKey{}).(time.Time)

@@ -13,23 +13,21 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// voteAttempts bounds how often a change starts over because another proposal was
-// faster.
+// voteAttempts bounds how often a change is retried because a competing proposal has won.
 const voteAttempts = 40
 
-// change replaces the value of a vote by what f makes of it, and returns the result. The
-// value is nil before the first change. Each change sees the result of the one before,
-// whoever makes them, and all groups but a minority may fail. f may be called several
-// times; when it returns its argument, nothing is written.
+// change atomically replaces the value of a register by f(value), and returns the result. The value
+// is nil before the first change. f may be called several times. If it returns its argument,
+// nothing is written.
 //
-// A majority in which the newest version wins cannot do this: two writers may both
-// believe that they were the last. So each group keeps a ballot (this is CASPaxos, with
-// the groups as acceptors that compare and swap). A proposal has a number. A majority
-// promises to accept none below it, and returns what it accepted before; of those, f gets
-// the one with the highest number. What a majority has accepted is decided.
+// The algorithm is CASPaxos, with the groups as acceptors that update their ballots by
+// compare-and-swap. A majority first promises to accept no proposal with a lower number, and
+// returns the values that it has accepted. f gets the value with the highest number. Its result is
+// decided once a majority has accepted it. Last-writer-wins records are not enough for this,
+// because two writers could both believe that they had won.
 //
-// A group that has lost its disk has no ballot, and no vote until it was filled. By then, the
-// others have held each vote once more: see Revote.
+// A group that has lost its disk has lost its ballots, so it does not vote until it is backfilled.
+// The backfill repeats each vote among the other groups; see Revote.
 func (gs *Groups) change(ctx context.Context, key string, f func(value []byte) []byte) ([]byte, error) {
 	for attempt := range voteAttempts {
 		votes, err := gs.readBallots(ctx, key)
@@ -61,17 +59,17 @@ func (gs *Groups) change(ctx context.Context, key string, f func(value []byte) [
 		if !IsConflict(err) {
 			return nil, err
 		}
-		select { // longer after each lost attempt
+		select { // exponential backoff with jitter
 		case <-time.After(rand.N(time.Millisecond << min(attempt, 7))):
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}
 	}
-	return nil, fmt.Errorf("%s: other proposals were faster %d times; gave up", key, voteAttempts)
+	return nil, fmt.Errorf("%s: competing proposals won in all %d attempts", key, voteAttempts)
 }
 
-// Decide decides a value once: every call, at any time, returns the same one. It is value
-// if nothing was decided before.
+// Decide returns the value that is decided for a key, and proposes value if there is none yet. All
+// calls for a key return the same value.
 func (gs *Groups) Decide(ctx context.Context, key string, value []byte) ([]byte, error) {
 	return gs.change(ctx, key, func(decided []byte) []byte {
 		if decided != nil {
@@ -81,19 +79,19 @@ func (gs *Groups) Decide(ctx context.Context, key string, value []byte) ([]byte,
 	})
 }
 
-// Revote makes every group that votes accept what was decided, or may have been.
+// Revote makes the voting groups accept the value that was, or may have been, decided.
 func (gs *Groups) Revote(ctx context.Context, key string) error {
 	_, err := gs.change(ctx, key, func(value []byte) []byte { return value })
 	return err
 }
 
-// Replace makes rec the next version of a record, of which base was read; nil for none. Of
-// several such changes of the same version one succeeds, and the others fail with ErrStale.
-// A write that needs no condition always wins over them, since its timestamp is newer.
+// Replace stores rec as the successor of the version base, which is nil if the record did not
+// exist. Of several replacements of the same version, one succeeds and the others fail with
+// ErrStale. An unconditional write always wins over them, because its timestamp is newer.
 //
-// With several groups, a vote decides what the next version is. Whoever learns the result
-// writes it, since the winner may have died. A vote is about one version, and over once that
-// was replaced, so a lost ballot does no more harm than the lost record beside it.
+// With several groups, a vote decides the next version. Every process that learns the result writes
+// it, because the winner may have crashed. A vote concerns only one version, so losing a ballot
+// does no more harm than losing the record.
 func (gs *Groups) Replace(ctx context.Context, rec, base *format.Record) error {
 	next, version := *rec, format.Timestamp(0)
 	if base != nil {
@@ -101,7 +99,7 @@ func (gs *Groups) Replace(ctx context.Context, rec, base *format.Record) error {
 	}
 	next.Timestamp = version.Next()
 	if len(gs.IDs) == 1 {
-		var sum [sha512.Size]byte // of nothing
+		var sum [sha512.Size]byte // zero means that the record must not exist
 		if base != nil {
 			sum = base.Sum()
 		}
@@ -143,8 +141,8 @@ func (gs *Groups) Replace(ctx context.Context, rec, base *format.Record) error {
 	return nil
 }
 
-// Decided returns what the next Decide would find to be decided; nil if nothing was
-// proposed. It changes nothing, and does without a minority of the groups.
+// Decided returns the value that the next Decide would return, or nil if no value was proposed. It
+// writes nothing, and needs only a majority of the groups.
 func (gs *Groups) Decided(ctx context.Context, key string) ([]byte, error) {
 	votes, err := gs.readBallots(ctx, key)
 	return votes.accepted(), err
@@ -153,20 +151,20 @@ func (gs *Groups) Decided(ctx context.Context, key string) ([]byte, error) {
 // ballots holds the votes of groups, by group.
 type ballots map[uint32]vote
 
-// vote is the ballot of a group; one without a name stands for a group that has none.
+// vote is the ballot of a group. An empty name means that the group has no ballot.
 type vote struct {
 	format.Ballot
-	lost format.Timestamp // Memory.Lost when it was read
+	lost format.Timestamp // the group's SyncState.LostAt when the ballot was read
 }
 
-// readBallots reads the ballots of a majority, and of all others that are not slow: only who
-// has answered can vote.
+// readBallots reads the ballots of a majority and of all other groups that are not lagging, because
+// only groups that have answered can vote.
 func (gs *Groups) readBallots(ctx context.Context, key string) (ballots, error) {
 	answers, err := Ask(ctx, gs, func(ctx context.Context, g uint32) (format.Ballot, error) { return gs.readBallot(ctx, g, key) }, nil)
 	found := make(ballots)
 	for _, a := range answers {
-		if a.memory.Whole || gs.of.Load() == 0 {
-			found[gs.IDs[a.Index]] = vote{a.Value, a.memory.Lost}
+		if a.syncState.InSync || gs.groupCount.Load() == 0 {
+			found[gs.IDs[a.Index]] = vote{a.Value, a.syncState.LostAt}
 		}
 	}
 	return found, err
@@ -193,14 +191,15 @@ func (gs *Groups) readBallot(ctx context.Context, g uint32, key string) (b forma
 	return b, fmt.Errorf("%s: %w", key, ErrCorrupt)
 }
 
-// swapBallots needs a majority. Groups swap only what is unchanged.
+// swapBallots replaces the ballots in from by those in to, with compare-and-swap in each group. It
+// needs a majority.
 func (gs *Groups) swapBallots(ctx context.Context, key string, from, to ballots) error {
 	return gs.Write(ctx, func(ctx context.Context, g uint32) error {
 		next, ok := to[g]
 		if !ok {
 			return errNoVote
 		}
-		var sum [64]byte // only where there is nothing
+		var sum [64]byte // zero means that the ballot must not exist
 		if old := from[g]; old.Name != "" {
 			sum = old.Sum()
 		}
@@ -210,17 +209,17 @@ func (gs *Groups) swapBallots(ctx context.Context, key string, from, to ballots)
 		if err != nil {
 			return err
 		}
-		m, err := gs.memory(ctx, slices.Index(gs.IDs, g))
-		if err == nil && m.Lost != next.lost {
+		state, err := gs.syncState(ctx, slices.Index(gs.IDs, g))
+		if err == nil && state.LostAt != next.lost {
 			err = ErrBackfilling
 		}
 		return err
 	}, nil)
 }
 
-var errNoVote = errors.New("did not return its promise")
+var errNoVote = errors.New("did not take part in the promise phase")
 
-// nextNumber returns a number above all that were promised.
+// nextNumber returns a proposal number above all promised ones.
 func (gs *Groups) nextNumber(key string, votes ballots) (n format.BallotNumber, err error) {
 	var highest format.BallotNumber
 	for _, v := range votes {

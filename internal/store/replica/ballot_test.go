@@ -26,8 +26,8 @@ func proposers(t *testing.T, store replica.Store, n int) (list []*replica.Groups
 	return list
 }
 
-// Whatever gets lost, is late or is repeated, and whichever group is away or
-// has lost its disk, everyone who gets an answer gets the same one.
+// All callers get the same value, even if requests are lost, delayed or repeated, and any one group
+// is unreachable or has lost its disk.
 func TestOneValueIsDecided(t *testing.T) {
 	lost := errors.New("lost")
 	for seed := range uint64(60) {
@@ -70,7 +70,7 @@ func TestOneValueIsDecided(t *testing.T) {
 		for a := range answers {
 			require.Equal(t, first, a, "seed %d", seed)
 		}
-		// Each group in turn loses its disk, or is away.
+		// Each group in turn loses its disk, or is unreachable.
 		for g := range uint32(3) {
 			store.Forget(g+1, "ballot:")
 			v, err := all[1].Decide(t.Context(), "ballot:x", []byte("later"))
@@ -83,12 +83,12 @@ func TestOneValueIsDecided(t *testing.T) {
 	}
 }
 
-// A group with a new disk does not vote, nor does it take part in the next votes before the
-// others have repeated those that it may have forgotten.
-func TestNewDiskDoesNotVote(t *testing.T) {
+// A group with a new disk does not vote until the other groups have repeated the votes that it may
+// have lost.
+func TestWipedGroupDoesNotVote(t *testing.T) {
 	store := replicatest.NewMem(1, 2, 3)
 	gs := proposers(t, store, 1)[0]
-	noteWhole(t, store)
+	markAllInSync(t, store)
 	store.SetDown(3, true)
 	v, err := gs.Decide(t.Context(), "ballot:x", []byte("a"))
 	require.NoError(t, err, "a first decision needs a majority")
@@ -103,7 +103,7 @@ func TestNewDiskDoesNotVote(t *testing.T) {
 	}
 	store.SetDown(1, false)
 	require.NoError(t, gs.Revote(t.Context(), "ballot:x"))
-	require.NoError(t, store.Remember(t.Context(), 2, 1, 3))
+	require.NoError(t, store.MarkInSync(t.Context(), 2, 1, 3))
 	for away := range uint32(3) {
 		store.SetDown(away+1, true)
 		v, err = gs.Decide(t.Context(), "ballot:x", []byte("b"))
@@ -113,10 +113,10 @@ func TestNewDiskDoesNotVote(t *testing.T) {
 	}
 }
 
-// noteWhole says of all groups that they have everything.
-func noteWhole(t *testing.T, store *replicatest.Mem) {
+// markAllInSync marks all groups as in sync.
+func markAllInSync(t *testing.T, store *replicatest.Mem) {
 	for _, g := range store.Groups() {
-		require.NoError(t, store.Remember(t.Context(), g, 0, len(store.Groups())))
+		require.NoError(t, store.MarkInSync(t.Context(), g, 0, len(store.Groups())))
 	}
 }
 
@@ -155,8 +155,8 @@ func TestDecisionOfOneGroup(t *testing.T) {
 	}
 }
 
-// A ballot says what its group has promised and accepted. Nothing may bring groups in
-// line with the newest one, as it does with records: that would undo what was decided.
+// A ballot holds one group's promise and accepted value. Copying the newest ballot to other groups,
+// as read repair does with records, could overturn a decision.
 func TestRepairedBallotsDecideAnew(t *testing.T) {
 	for _, repaired := range []bool{false, true} {
 		store := replicatest.NewMem(1, 2, 3)

@@ -13,20 +13,19 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Part is a read or a write that is sent to a group together with others, and
-// its outcome.
+// Part is one read or write of a batch, together with its result.
 type Part struct {
 	Key          string
-	ID           wire.ID // for a read from a Scanner, if the key is not known; Key is ""
-	Write        *Write  // nil: a read
-	Offset, Size uint64  // of a read, as in Store.Read
+	ID           wire.ID // replaces an empty Key in a read from a Scanner
+	Write        *Write  // nil for a read
+	Offset, Size uint64  // the range of a read, as in Store.Read
 
-	Value Value // that was read; it must be released
+	Value Value // the result of a read; the caller must release it
 	Err   error
 }
 
-// Batcher is a Store that can send several requests to a group together, which costs
-// less. They are executed in any order, and each succeeds or fails on its own.
+// Batcher is a Store that can send several requests to a group at a lower cost than one by one. The
+// requests are executed in any order, and each succeeds or fails independently.
 type Batcher interface {
 	Batch(ctx context.Context, group uint32, parts []Part)
 }
@@ -61,9 +60,9 @@ func SendEach(ctx context.Context, store Store, group uint32, parts []Part) {
 	others.Wait()
 }
 
-// majorityFor returns the groups to ask first for a record: a majority, all of
-// which keep up. It is another one every minute, so that readers find a copy
-// that is behind, and repair it. Unless all groups keep up, it is all of them.
+// majorityFor returns the groups to read a record from first. This is a majority that rotates every
+// minute, so that readers eventually find and repair stale replicas. If any group is lagging, it is
+// all groups.
 func (gs *Groups) majorityFor(name string) []int {
 	if gs.Need == len(gs.IDs) {
 		return gs.all
@@ -74,7 +73,7 @@ func (gs *Groups) majorityFor(name string) []int {
 	for i := range gs.IDs {
 		at := (start + i) % len(gs.IDs)
 		switch h := &gs.health.groups[at]; {
-		case h.behind.Load():
+		case h.lagging.Load():
 			return gs.all
 		case h.slowRecords.Load() > now.UnixNano():
 			last = append(last, at)
@@ -85,8 +84,8 @@ func (gs *Groups) majorityFor(name string) []int {
 	return append(first, last...)[:gs.Need]
 }
 
-// ReadRecords is ReadRecord for several names. It asks each group for all of them
-// together, and then again for those whose copies differ.
+// ReadRecords is like ReadRecord for several names. It sends each group one batch, and reads those
+// records again individually whose replicas differ.
 func (gs *Groups) ReadRecords(ctx context.Context, names ...string) ([]*format.Record, error) {
 	records := make([]*format.Record, len(names))
 	if len(names) == 1 || len(names) == 2 && len(gs.IDs) == 1 { // a batch would cost more than it saves
@@ -113,7 +112,7 @@ func (gs *Groups) ReadRecords(ctx context.Context, names ...string) ([]*format.R
 		if rec, ok := b.agreed(answers, i); ok {
 			records[i] = rec
 			if rec != nil {
-				_ = gs.Follow(rec.Timestamp, name) // reading goes on, whatever a clock said
+				_ = gs.Follow(rec.Timestamp, name) // a wrong clock must not fail a read
 			}
 			continue
 		}
@@ -123,17 +122,17 @@ func (gs *Groups) ReadRecords(ctx context.Context, names ...string) ([]*format.R
 	return records, errors.Join(errs...)
 }
 
-// recordsBatch is a ReadRecords under way.
+// recordsBatch is the state of one call of ReadRecords.
 type recordsBatch struct {
 	gs    *Groups
 	names []string
 
 	mu   sync.Mutex
-	open []int // indexes of the names to ask the next groups for
+	open []int // indexes of the names that are still undecided
 }
 
-// copies are a group's copies of records, by the indexes of their names. Damaged
-// ones are absent.
+// copies holds one group's replicas, by the indexes of their names. Damaged and unreadable replicas
+// are absent.
 type copies map[int]Copy
 
 func (b *recordsBatch) read(ctx context.Context, group uint32) (copies, error) {
@@ -148,7 +147,7 @@ func (b *recordsBatch) read(ctx context.Context, group uint32) (copies, error) {
 	found := make(copies, len(parts))
 	var failed error
 	for i, n := range open {
-		c, err := b.gs.copyOf(b.names[n], parts[i].Value, parts[i].Err)
+		c, err := b.gs.decodeCopy(b.names[n], parts[i].Value, parts[i].Err)
 		switch {
 		case err == nil:
 			found[n] = c
@@ -157,7 +156,7 @@ func (b *recordsBatch) read(ctx context.Context, group uint32) (copies, error) {
 		}
 	}
 	if len(found) > 0 {
-		failed = nil // what is absent is read again
+		failed = nil // the absent records are read again
 	}
 	return found, failed
 }
@@ -179,16 +178,16 @@ func (b *recordsBatch) enough(answers []Answer[copies]) bool {
 	return false
 }
 
-// agreed returns a record of which a majority has the same version, and no
-// group that answered another one; nil if none has any.
+// agreed returns a record if a quorum has answered for it and all answers have the same version.
+// rec is nil if no group has the record.
 func (b *recordsBatch) agreed(answers []Answer[copies], name int) (rec *format.Record, ok bool) {
 	same := make([]Answer[Copy], 0, len(answers))
 	for _, a := range answers {
 		if c, ok := a.Value[name]; ok {
-			same = append(same, Answer[Copy]{Index: a.Index, Value: c, memory: a.memory})
+			same = append(same, Answer[Copy]{Index: a.Index, Value: c, syncState: a.syncState})
 		}
 	}
-	if len(same) < b.gs.Need || !remember(b.gs, same) {
+	if len(same) < b.gs.Need || !answersInSync(b.gs, same) {
 		return nil, false
 	}
 	none := func(c Answer[Copy]) bool { return c.Value.Record == nil }
@@ -198,8 +197,8 @@ func (b *recordsBatch) agreed(answers []Answer[copies], name int) (rec *format.R
 	return same[0].Value.Record, sameCopies(same)
 }
 
-// WriteAll is WriteRecord for several records and Write for other keys, which are all sent to each group
-// together. It returns an error for each record, and then for each other key.
+// WriteAll writes records as WriteRecord does, and other keys as Write does, with one batch for
+// each group. It returns an error for each record, followed by one for each other key.
 func (gs *Groups) WriteAll(ctx context.Context, records []*format.Record, others []Part) []error {
 	n := len(records) + len(others)
 	writes := make([]Part, 0, n)
@@ -211,7 +210,7 @@ func (gs *Groups) WriteAll(ctx context.Context, records []*format.Record, others
 		writes = append(writes, Part{Key: format.RecordKey(rec.Name), Write: new(versionWrite(rec, raw))})
 	}
 	writes = append(writes, others...)
-	taken := make([]atomic.Int32, len(records)) // by so many groups
+	taken := make([]atomic.Int32, len(records)) // the number of groups that have accepted each record
 	errs := gs.writeParts(ctx, n, func(ctx context.Context, group uint32, errs []error) {
 		parts := slices.Clone(writes)
 		gs.Send(ctx, group, parts)
@@ -232,8 +231,8 @@ func (gs *Groups) WriteAll(ctx context.Context, records []*format.Record, others
 	return errs
 }
 
-// Exist reports for each key whether a group has anything under it. At least want groups
-// must answer. It sends each group one batch.
+// Exist reports for each key whether any group has a value for it. At least want groups must
+// answer. It sends each group one batch.
 func (gs *Groups) Exist(ctx context.Context, want int, keys ...string) ([]bool, error) {
 	answers, err := AskN(ctx, gs, want, func(ctx context.Context, group uint32) ([]bool, error) {
 		parts := make([]Part, len(keys))

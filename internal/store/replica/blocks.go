@@ -10,9 +10,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// WriteChunk stores chunk n of an extent, which is written for path, in a
-// majority; sealed is the header and the data (format.SealChunk), in parts.
-// done, if not nil, is called when no request uses sealed any more.
+// WriteChunk stores chunk n of an extent in a majority of the groups. path is the file that the
+// chunk is written for, and sealed holds its header and data (format.SealChunk). If done is not
+// nil, it is called when no request uses sealed any more.
 func (gs *Groups) WriteChunk(ctx context.Context, id format.ContentID, n int, sealed [][]byte, path string, ts format.Timestamp, done func()) error {
 	wait, err := gs.StartChunk(ctx, id, n, sealed, path, ts, done)
 	if err != nil || wait == nil {
@@ -21,9 +21,9 @@ func (gs *Groups) WriteChunk(ctx context.Context, id format.ContentID, n int, se
 	return wait(ctx)
 }
 
-// StartChunk is WriteChunk in two steps. Once it has returned, a record can be written
-// that names the chunk: no power failure leaves that without the chunk. Neither must be
-// acknowledged before wait has returned nil. wait is nil if the chunk is stored already.
+// StartChunk is WriteChunk in two steps. Once it has returned, a record that refers to the chunk
+// may be written, because no power failure can keep that record and lose the chunk. Neither may be
+// acknowledged before wait has returned nil. wait is nil if the chunk is already durable.
 func (gs *Groups) StartChunk(ctx context.Context, id format.ContentID, n int, sealed [][]byte, path string, ts format.Timestamp, done func()) (wait func(context.Context) error, err error) {
 	if done == nil {
 		done = func() {}
@@ -36,7 +36,7 @@ func (gs *Groups) StartChunk(ctx context.Context, id format.ContentID, n int, se
 	return nil, gs.Write(ctx, func(ctx context.Context, g uint32) error { return gs.Store.Write(ctx, g, key, w) }, done)
 }
 
-func (gs *Groups) readBlocksOf(ctx context.Context, group uint32, id format.ContentID, n, size, from, to int, table *format.ChunkTable) (v Value, data []byte, t format.ChunkTable, err error) {
+func (gs *Groups) readBlocksFrom(ctx context.Context, group uint32, id format.ContentID, n, size, from, to int, table *format.ChunkTable) (v Value, data []byte, t format.ChunkTable, err error) {
 	key, base := format.ChunkKey(id, n), format.ChunkDataAt(size)
 	read := func(from, to int) (Value, error) {
 		v, err := gs.Store.Read(ctx, group, key, uint64(from), uint64(to-from))
@@ -49,7 +49,7 @@ func (gs *Groups) readBlocksOf(ctx context.Context, group uint32, id format.Cont
 	switch {
 	case table != nil:
 		t = *table
-	case from > 0: // the header is far away: two reads
+	case from > 0: // the range is not adjacent to the header, so two reads are needed
 		h, err := read(0, base)
 		if err != nil {
 			return v, nil, t, err
@@ -59,7 +59,7 @@ func (gs *Groups) readBlocksOf(ctx context.Context, group uint32, id format.Cont
 		if err != nil {
 			return v, nil, t, err
 		}
-	default: // one read for both
+	default: // one read covers the header and the range
 		v, err = read(0, base+to)
 		if err != nil {
 			return v, nil, t, err
@@ -87,8 +87,8 @@ func (gs *Groups) readBlocksOf(ctx context.Context, group uint32, id format.Cont
 	return v, v.Data, t, nil
 }
 
-// ReadChunk reads a whole chunk, with size bytes of data, from one group and
-// checks every byte of it.
+// ReadChunk reads an entire chunk, with size bytes of data, from one group and verifies its
+// checksums.
 func (gs *Groups) ReadChunk(ctx context.Context, g uint32, id format.ContentID, n, size int) (Value, error) {
 	v, err := gs.Store.Read(ctx, g, format.ChunkKey(id, n), 0, 0)
 	if err != nil {

@@ -12,8 +12,8 @@ import (
 // *ClockError has the details.
 var ErrClock = errors.New("carries a timestamp far in the future")
 
-// ClockError is returned when a record was written by a clock far ahead of this
-// machine's, so that nothing written now could be newer.
+// ClockError is returned when a record was written by a clock far ahead of this machine's, so that
+// no write could supersede it now.
 type ClockError struct {
 	Record    string
 	Timestamp format.Timestamp
@@ -25,15 +25,15 @@ func (e *ClockError) Error() string {
 		e.Timestamp.Time().Format(time.RFC3339), e.Now.UTC().Format(time.RFC3339))
 }
 
-// Is makes it an ErrClock.
+// Is reports whether target is ErrClock.
 func (e *ClockError) Is(target error) bool { return target == ErrClock }
 
 // Ahead returns how far the record is in the future.
 func (e *ClockError) Ahead() time.Duration { return e.Timestamp.Time().Sub(e.Now) }
 
-// Follow makes the clock follow a timestamp that was read in a record or log
-// called what. It returns a *ClockError, and logs a warning, when the timestamp
-// is too far in the future to be followed.
+// Follow advances the hybrid logical clock to a timestamp that was read from the record or log
+// named what. If the timestamp is too far in the future, it logs a warning and returns a
+// *ClockError instead.
 func (gs *Groups) Follow(ts format.Timestamp, what string) error {
 	if gs.Clock.Observe(ts) {
 		return nil
@@ -44,8 +44,8 @@ func (gs *Groups) Follow(ts format.Timestamp, what string) error {
 	return err
 }
 
-// FromTheFuture reports whether a timestamp is so far ahead of this machine's
-// clock that it is not followed.
+// FromTheFuture reports whether a timestamp is so far ahead of this machine's clock that Follow
+// rejects it.
 func (gs *Groups) FromTheFuture(ts format.Timestamp) bool {
 	return ts.Time().After(gs.opt.Now().Add(format.MaxAhead))
 }

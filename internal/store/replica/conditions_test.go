@@ -24,7 +24,7 @@ func version(gs *replica.Groups, text string) *format.Record {
 	return &format.Record{Name: "tag:r:v1", State: format.StateFile, Timestamp: gs.Clock.Next(), Inline: []byte(text)}
 }
 
-// readEachMajority reads a record with each group away in turn.
+// readEachMajority reads a record with each group unreachable in turn.
 func readEachMajority(t *testing.T, mem *replicatest.Mem, gs *replica.Groups, name string) (found []string) {
 	for away := range uint32(3) {
 		mem.SetDown(away+1, true)
@@ -87,7 +87,8 @@ func TestReplaceHasOneWinner(t *testing.T) {
 	}
 }
 
-// Changes under a condition go on while any one group is away, also the first one of a record.
+// Conditional writes, including the creation of a record, succeed while any one group is
+// unreachable.
 func TestReplaceWithoutAMinority(t *testing.T) {
 	mem := replicatest.NewMem(1, 2, 3)
 	gs, other := newGroups(t, mem), newGroups(t, mem)
@@ -106,7 +107,7 @@ func TestReplaceWithoutAMinority(t *testing.T) {
 	}
 }
 
-// A change under a condition never hides a write that it has not seen.
+// A conditional write never hides a write that it has not seen.
 func TestReplaceLosesToAnyWrite(t *testing.T) {
 	mem := replicatest.NewMem(1, 2, 3)
 	gs := newGroups(t, mem)
@@ -117,7 +118,7 @@ func TestReplaceLosesToAnyWrite(t *testing.T) {
 	require.Equal(t, []string{"push", "push", "push"}, readEachMajority(t, mem, gs, base.Name))
 }
 
-// The winner of a vote may die before it has written what it has won.
+// The winner of a vote may crash before it writes the record.
 func TestReplaceCompletesTheWinner(t *testing.T) {
 	mem := replicatest.NewMem(1, 2, 3)
 	gs := newGroups(t, mem)
@@ -137,8 +138,7 @@ func TestReplaceCompletesTheWinner(t *testing.T) {
 	require.Equal(t, []string{"winner", "winner", "winner"}, readEachMajority(t, mem, gs, base.Name))
 }
 
-// A version that is marked for deletion is removed, or kept for somebody who needs it; never
-// both, and never neither.
+// A version that is marked for deletion is either removed or revived, never both and never neither.
 func TestRemovalOrRevival(t *testing.T) {
 	for round := range 200 {
 		mem := replicatest.NewMem(1, 2, 3)

@@ -1,19 +1,17 @@
-// Package replica keeps values in several groups of servers, and makes
-// one answer of theirs.
+// Package replica implements majority quorum replication over groups of servers.
 //
-// A Store is one group at a time: a value for each key. Groups are all groups of
-// a Store together. What they acknowledge is in a majority, and what they read
-// was in a majority or is when they return it:
+// A Store addresses one group at a time, and Groups combines the groups of a Store. A write is
+// acknowledged when a majority has it. There are four kinds of values:
 //
-//   - records (ReadRecord, WriteRecord, Replace): the newest timestamp
-//     wins, and copies that are behind or damaged are repaired before the answer;
-//   - logs (AppendLog, ReadLog, ReadTails), to which entries are only ever
-//     appended: the copies are merged by their reader, who knows the entries;
-//   - chunks of content (WriteChunk, ReadBlocks): immutable, so that one good
-//     copy is enough; a second group is asked when one is slow, and one that has
-//     lost a chunk gets it again.
+//   - Records (ReadRecord, WriteRecord) are last-writer-wins registers with read repair, as in the
+//     ABD algorithm: a read writes the newest version to a majority before it returns.
+//   - Ballots (Decide, Replace) provide compare-and-swap across groups with CASPaxos.
+//   - Logs (AppendLog, ReadLog, ReadTails) are append-only. The caller, which knows the format of
+//     the entries, merges the replicas.
+//   - Chunks (WriteChunk, ReadBlocks) are immutable, so one valid replica is enough. Reads are
+//     hedged, and restore lost replicas in the background.
 //
-// One account of how fast the groups answer (health.go) serves all three. It
-// knows no files and no directories, caches nothing that is stored, and never
-// removes anything by itself.
+// A group that has lost records is not part of the read quorum until it is backfilled
+// (syncstate.go). All kinds of requests share one estimate of the groups' latency (health.go). The
+// package caches no stored data, and removes nothing on its own.
 package replica

@@ -12,22 +12,22 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Options tune Groups; the zero value of each field means its default.
+// Options configure Groups. The zero value of each field selects its default.
 type Options struct {
-	// Timeout bounds a write to the groups that no caller waits for any more, and
-	// work in the background; default 1 minute.
+	// Timeout bounds background work, including writes that no caller waits for any more. The
+	// default is 1 minute.
 	Timeout time.Duration
-	// AllGroups makes every operation need all groups instead of a majority:
-	// for tools that must not miss what an absent group may know.
+	// AllGroups makes every operation need all groups instead of a majority. It is meant for tools
+	// that must not miss data that only a minority has.
 	AllGroups bool
-	// ReadOrder says which group is asked first for a chunk; default InTurn.
+	// ReadOrder selects the group from which a chunk is read first. The default is InTurn.
 	ReadOrder ReadOrder
-	// Logger gets what an operator should know; default: nothing is logged.
+	// Logger receives messages for operators. By default, nothing is logged.
 	Logger *slog.Logger
-	// Now is the wall clock; default time.Now.
+	// Now is the wall clock. The default is time.Now.
 	Now func() time.Time
-	// Clock makes the timestamps; default: one on Now. Set it in tests whose
-	// runs must be repeatable.
+	// Clock generates the timestamps. The default is a clock based on Now. Tests set it to be
+	// repeatable.
 	Clock *format.Clock
 }
 
@@ -46,24 +46,23 @@ func (o *Options) fill() {
 	}
 }
 
-// Groups are the replicas of a Store. All users of the same groups in a process
-// share one Groups: its clock, what it knows of the speed of the groups, and
-// its background work. It is safe for concurrent use; its fields must not be
-// changed.
+// Groups forms quorums over the groups of a Store. A process should use one Groups for each store,
+// so that its users share the clock, the latency estimates and the background work. It is safe for
+// concurrent use. Its fields must not be changed.
 type Groups struct {
 	Store Store
-	IDs   []uint32 // those of Store.Groups
-	Need  int      // how many must take a write or answer a read: a majority, or all
+	IDs   []uint32 // the result of Store.Groups
+	Need  int      // the quorum size: a majority, or all groups
 	Clock *format.Clock
-	Life  *Lifetime // of what runs in the background
+	Life  *Lifetime // tracks the background work
 
-	opt    Options
-	keeper Keeper       // nil: the groups lose nothing
-	of     atomic.Int32 // the largest Memory.Of that was seen
-	all    []int        // the indexes of IDs
-	health *health
-	healer healer
-	counts counts
+	opt          Options
+	tracker      SyncTracker  // nil if the store does not track sync states
+	groupCount   atomic.Int32 // the largest SyncState.GroupCount that was seen
+	all          []int        // the indexes of IDs
+	health       *health
+	chunkRepairs chunkRepairs
+	counts       counts
 
 	groupCounts []groupCounts // in the order of IDs
 
@@ -71,7 +70,7 @@ type Groups struct {
 	warned map[string]time.Time
 }
 
-// New returns Groups. It sends nothing. Life must be closed in the end.
+// New returns the Groups of a store without sending any request. The caller must close Life.
 func New(store Store, opt Options) (*Groups, error) {
 	opt.fill()
 	ids := store.Groups()
@@ -83,7 +82,7 @@ func New(store Store, opt Options) (*Groups, error) {
 		opt: opt, Life: newLifetime(), health: newHealth(len(ids), opt.ReadOrder), warned: make(map[string]time.Time),
 		groupCounts: make([]groupCounts, len(ids)),
 	}
-	gs.keeper, _ = store.(Keeper)
+	gs.tracker, _ = store.(SyncTracker)
 	if opt.AllGroups {
 		gs.Need = len(ids)
 	}
@@ -93,9 +92,9 @@ func New(store Store, opt Options) (*Groups, error) {
 	return gs, nil
 }
 
-// RemoveEverywhere removes a key from every group, or returns an error that says
-// from which it could not be removed. Servers remove unconditionally: only keys
-// that never come again may be removed while others write.
+// RemoveEverywhere removes a key from every group, or returns an error that names the group that
+// failed. Servers remove unconditionally, so while other processes write, it is safe only for keys
+// that are never reused.
 func (gs *Groups) RemoveEverywhere(ctx context.Context, key string) error {
 	for _, g := range gs.IDs {
 		if err := gs.Store.Remove(ctx, g, key); err != nil && !IsNotFound(err) {
@@ -105,14 +104,14 @@ func (gs *Groups) RemoveEverywhere(ctx context.Context, key string) error {
 	return nil
 }
 
-// Failed logs that a request to a group failed, at most once a minute for each
-// group. Refused conditions and cancelled requests are no failures.
+// Failed logs that a request to a group has failed, at most once a minute for each group. It
+// ignores failed conditions and canceled requests.
 func (gs *Groups) Failed(group uint32, err error) {
 	if IsConflict(err) || errors.Is(err, context.Canceled) {
 		return
 	}
 	message := "a group does not answer or refuses"
-	if errors.Is(err, errBehind) {
+	if errors.Is(err, errLagging) {
 		message = "a group is slower than the others"
 	}
 	gs.Warn(fmt.Sprint("group ", group), message, "group", group, "error", err)

@@ -8,92 +8,85 @@ import (
 	"golang.org/x/sync/semaphore"
 )
 
-// StraggleGrace is how long a write that a majority already holds waits for the
-// other groups, so that normally all groups are equal when it returns and the
-// next read has nothing to repair, and how long a read whose answers differ
-// waits for one more. A group that misses it is not waited for until it keeps
-// up again.
+// StraggleGrace is how long an operation waits for the remaining groups once it has a majority. A
+// write waits so that the next read normally has nothing to repair, and a read waits if the answers
+// differ. A group that exceeds this time counts as lagging, and is not waited for until it answers
+// in time again.
 const StraggleGrace = 100 * time.Millisecond
 
-// maxBehind bounds the writes that wait for a group that is lagging. More are
-// only sent to it while their majority needs it, or a frozen group would keep
-// the data of all uploads in memory; it gets what it missed from scrub, or from
-// a reader's repair.
-const maxBehind = 16
+// maxLaggingWrites bounds the writes in flight to a lagging group, because a frozen group would
+// otherwise keep the data of all uploads in memory. Further writes are sent only while they are
+// needed for a majority. Read repair or scrub restores the writes that the group has missed.
+const maxLaggingWrites = 16
 
-// askOthersAfter is how long a read of records waits for the majority that was
-// asked first before it asks the other groups as well. It is above what a node
-// takes to sync the version that it is about to return.
-const askOthersAfter = 10 * time.Millisecond
+// recordHedgeDelay is how long a record read waits for the first majority before it also reads from
+// the remaining groups. It exceeds the time that a node needs to sync the version that it returns.
+const recordHedgeDelay = 10 * time.Millisecond
 
-// slowFor is how long a group that was slow is asked last.
-const slowFor = 10 * time.Second
+// slowPenalty is how long a group is read last after it was slow.
+const slowPenalty = 10 * time.Second
 
-// health is what this process has seen of the speed of the groups: the one
-// place that decides which of them are slow. A group that is late with a record
-// or a log is also asked last for content; one that is slow with content alone
-// is still waited for with records, since those are small.
+// health tracks the latency of the groups, and is the only place that classifies a group as slow. A
+// group that lags on records or logs is also read last for chunks. A group that is slow only on
+// chunks is still waited for on records, because records are small.
 type health struct {
 	readOrder ReadOrder
 	groups    []groupHealth
-	usual     atomic.Int64 // nanoseconds that a read of content takes, smoothed; 0: unknown
-	hedges    atomic.Int32 // on their way
+	usual     atomic.Int64 // moving average of the duration of chunk reads, in nanoseconds; 0 if unknown
+	hedges    atomic.Int32 // the number of hedged reads in flight
 
 	mu sync.Mutex // guards the costs
 }
 
 type groupHealth struct {
-	// behind is set if the group had not answered when the others had decided,
-	// and has not been in time since. No operation waits for it once a majority
-	// is there.
-	behind atomic.Bool
-	since  atomic.Int64 // when that began, in Unix nanoseconds
-	// slow is the time until which the group is asked last for content, in Unix
-	// nanoseconds.
+	// lagging is set from when the group misses StraggleGrace until it answers in time again.
+	// Operations that have a majority do not wait for a lagging group.
+	lagging atomic.Bool
+	since   atomic.Int64 // when the group began to lag, in Unix nanoseconds
+	// slow is the time until which the group is read last for chunks, in Unix nanoseconds.
 	slow atomic.Int64
-	// slowRecords is the same for records.
+	// slowRecords is the time until which the group is read last for records, in Unix nanoseconds.
 	slowRecords atomic.Int64
-	writing     *semaphore.Weighted // the first maxBehind writes under way
-	// cost is how many microseconds a byte of content took lately; 0: unknown.
-	// It is known only where the order of reads depends on it.
+	writing     *semaphore.Weighted // counts the first maxLaggingWrites writes in flight
+	// cost is the recent read time for each byte of a chunk, in microseconds, or 0 if unknown. It
+	// is measured only for BySpeed.
 	cost float64
 }
 
 func newHealth(groups int, order ReadOrder) *health {
 	h := &health{readOrder: order, groups: make([]groupHealth, groups)}
 	for i := range h.groups {
-		h.groups[i].writing = semaphore.NewWeighted(maxBehind)
+		h.groups[i].writing = semaphore.NewWeighted(maxLaggingWrites)
 	}
 	return h
 }
 
-// inTime notes that a group answered while its answer was waited for.
-func (h *health) inTime(group int) {
-	if h.groups[group].behind.Load() { // usually not: a load costs other processors less
-		h.groups[group].behind.Store(false)
+// answeredInTime records that a group has answered while it was waited for.
+func (h *health) answeredInTime(group int) {
+	if h.groups[group].lagging.Load() { // a load is cheaper than a store for other processors
+		h.groups[group].lagging.Store(false)
 	}
 }
 
-// late notes that a group kept the others waiting.
+// late records that a group has missed StraggleGrace.
 func (h *health) late(group int) {
-	if !h.groups[group].behind.Swap(true) {
+	if !h.groups[group].lagging.Swap(true) {
 		h.groups[group].since.Store(time.Now().UnixNano())
 	}
-	h.lost(group)
+	h.slowChunkRead(group)
 }
 
-// lost notes that a group was so slow with content that another one was asked,
-// and was faster.
-func (h *health) lost(group int) {
-	h.groups[group].slow.Store(time.Now().Add(slowFor).UnixNano())
+// slowChunkRead records that a hedged read from another group was faster.
+func (h *health) slowChunkRead(group int) {
+	h.groups[group].slow.Store(time.Now().Add(slowPenalty).UnixNano())
 }
 
-// askLast notes that a group kept a read of records waiting.
-func (h *health) askLast(group int) {
-	h.groups[group].slowRecords.Store(time.Now().Add(slowFor).UnixNano())
+// slowRecordRead records that a group has exceeded recordHedgeDelay.
+func (h *health) slowRecordRead(group int) {
+	h.groups[group].slowRecords.Store(time.Now().Add(slowPenalty).UnixNano())
 }
 
-// took notes how long a read of content took, whichever group answered.
+// took adds the duration of a chunk read, from any group, to the moving average.
 func (h *health) took(d time.Duration) {
 	if old := h.usual.Load(); old != 0 {
 		d = time.Duration(old + (int64(d)-old)/8)
@@ -101,8 +94,7 @@ func (h *health) took(d time.Duration) {
 	h.usual.Store(max(1, int64(d)))
 }
 
-// hedgeAfter returns how long a read of content is waited for before another
-// group is asked as well.
+// hedgeAfter returns how long a chunk read may take before it is hedged.
 func (h *health) hedgeAfter() time.Duration {
 	usual := time.Duration(h.usual.Load())
 	if usual == 0 {

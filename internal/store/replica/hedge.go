@@ -8,40 +8,38 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// A chunk is read from one group. One that fails is replaced by the next at
-// once; when one is slow, another is asked as well (a hedge), and the first
-// answer wins. So a frozen group costs one reader a moment, and the reads after
-// that nothing: it is asked last for a while.
+// Chunk reads are hedged requests. A chunk is read from one group; if that group fails, the next
+// one is tried at once. If it is slow, the next group is read as well, and the first answer wins. A
+// frozen group therefore delays only one read, after which it is read last for slowPenalty.
 const (
-	// A hedge is sent when a read takes several times as long as reads did
-	// lately, within these bounds. Under load all reads take longer, so that
-	// load alone brings few hedges.
-	hedgeFirst  = 250 * time.Millisecond // while nothing is known
+	// A hedge is sent when a read takes hedgeFactor times the recent average, within these bounds.
+	// Load slows all reads and so raises the average, which keeps hedges rare.
+	hedgeFirst  = 250 * time.Millisecond // until there is an average
 	hedgeMin    = 50 * time.Millisecond
 	hedgeMax    = time.Second
 	hedgeFactor = 4
-	// hedgesAtOnce bounds them: more requests do not help when all groups are
+	// maxHedges bounds the hedges in flight, because more requests do not help when all groups are
 	// slow.
-	hedgesAtOnce = 16
+	maxHedges = 16
 )
 
-// piece is some checked bytes of a chunk.
-type piece struct {
+// verifiedRange is a part of a chunk whose checksums have been verified.
+type verifiedRange struct {
 	value Value
 	data  []byte
 	table format.ChunkTable
 }
 
-// ReadBlocks reads bytes [from, to) of chunk n of an extent, which has size
-// bytes of data; from is the start of a block, and to the end of one or of the
-// chunk. table is that of an earlier read of the same chunk, or nil. The bytes
-// are checked, and part of the Value, which must be released. If no group has
-// them, it returns a *QuorumError with the error of each.
+// ReadBlocks reads and verifies bytes [from, to) of chunk n of an extent. size is the length of the
+// chunk's data. from must be the start of a block, and to the end of a block or of the chunk. table
+// is the checksum table from an earlier read of the same chunk, or nil. The returned bytes belong
+// to the Value, which the caller must release. If no group can return them, the error is a
+// *QuorumError.
 func (gs *Groups) ReadBlocks(ctx context.Context, id format.ContentID, n, size, from, to int, table *format.ChunkTable) (Value, []byte, format.ChunkTable, error) {
 	groups := gs.IDs
 	errs := make([]error, len(groups))
 	if len(groups) == 1 {
-		v, data, t, err := gs.readBlocksOf(ctx, groups[0], id, n, size, from, to, table)
+		v, data, t, err := gs.readBlocksFrom(ctx, groups[0], id, n, size, from, to, table)
 		if err == nil || ctx.Err() != nil {
 			return v, data, t, err
 		}
@@ -52,7 +50,7 @@ func (gs *Groups) ReadBlocks(ctx context.Context, id format.ContentID, n, size, 
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	answers := make(chan Answer[piece], len(groups))
+	answers := make(chan Answer[verifiedRange], len(groups))
 	order, asked, running := gs.health.order(n), 0, 0
 	ask := func() {
 		at := order[asked]
@@ -61,17 +59,17 @@ func (gs *Groups) ReadBlocks(ctx context.Context, id format.ContentID, n, size, 
 		go func() {
 			defer gs.Life.End()
 			begun := time.Now()
-			v, data, t, err := gs.readBlocksOf(ctx, groups[at], id, n, size, from, to, table)
+			v, data, t, err := gs.readBlocksFrom(ctx, groups[at], id, n, size, from, to, table)
 			switch {
 			case err == nil:
 				gs.health.read(at, to-from, time.Since(begun))
 			case ctx.Err() == nil:
 				gs.health.read(at, 0, time.Since(begun))
 			}
-			answers <- Answer[piece]{Index: at, Value: piece{v, data, t}, err: err}
+			answers <- Answer[verifiedRange]{Index: at, Value: verifiedRange{v, data, t}, err: err}
 		}()
 	}
-	// Requests that are not waited for any more give back what they got.
+	// Release the buffers of the requests that are still in flight.
 	defer func() {
 		if running == 0 {
 			return
@@ -88,7 +86,7 @@ func (gs *Groups) ReadBlocks(ctx context.Context, id format.ContentID, n, size, 
 	ask()
 	hedge := time.NewTimer(gs.health.hedgeAfter())
 	defer hedge.Stop()
-	hedged := 0 // how many of those asked first were too slow
+	hedged := 0 // the number of groups, from the start of order, that were too slow
 	var lost []uint32
 	for running > 0 {
 		select {
@@ -97,11 +95,11 @@ func (gs *Groups) ReadBlocks(ctx context.Context, id format.ContentID, n, size, 
 			if a.err == nil {
 				for _, at := range order[:hedged] {
 					if at != a.Index && errs[at] == nil {
-						gs.health.lost(at)
+						gs.health.slowChunkRead(at)
 					}
 				}
 				if len(lost) > 0 {
-					gs.healLater(id, n, size, groups[a.Index], lost)
+					gs.repairChunkLater(id, n, size, groups[a.Index], lost)
 				}
 				return a.Value.value, a.Value.data, a.Value.table, nil
 			}
@@ -117,7 +115,7 @@ func (gs *Groups) ReadBlocks(ctx context.Context, id format.ContentID, n, size, 
 				ask()
 			}
 		case <-hedge.C:
-			if asked == len(order) || gs.health.hedges.Load() >= hedgesAtOnce {
+			if asked == len(order) || gs.health.hedges.Load() >= maxHedges {
 				continue
 			}
 			gs.groupCounts[order[asked-1]].hedged.Add(1)

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Lifetime counts what runs in the background, so that Close can wait for it.
-// It is safe for concurrent use.
+// Lifetime tracks background goroutines so that Close can wait for them. It is safe for concurrent
+// use.
 type Lifetime struct {
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -26,7 +26,7 @@ func (l *Lifetime) Closed() bool { return l.ctx.Err() != nil }
 // Begin makes Close wait until End is called.
 func (l *Lifetime) Begin() { l.wg.Add(1) }
 
-// End ends what Begin began.
+// End marks the work of one call of Begin as done.
 func (l *Lifetime) End() { l.wg.Done() }
 
 // Start runs f in the background with a context that ends with Close or after d.
@@ -44,8 +44,7 @@ func (l *Lifetime) Start(d time.Duration, f func(ctx context.Context)) {
 	}()
 }
 
-// Close cancels the contexts of what Start has started and waits until nothing
-// runs any more.
+// Close cancels the contexts of the functions passed to Start, and waits for all background work.
 func (l *Lifetime) Close() {
 	l.cancel()
 	l.wg.Wait()

@@ -8,22 +8,22 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// LocalStore is implemented by a Store of which groups may be in this process, or on this
-// machine.
+// LocalStore is a Store whose groups may be in this process or on this machine.
 type LocalStore interface {
-	// OpenLocal returns a value of size bytes that can be read without requests, and
-	// without a wait for the disk. An error, also of a read, means that Read has to get it.
+	// OpenLocal returns a reader for a value of size bytes that neither sends requests nor waits
+	// for the disk. If it or the reader fails, the caller must fall back to Read.
 	OpenLocal(ctx context.Context, group uint32, key string, size int) (io.ReaderAt, error)
 }
 
-// LocalWriter is implemented by a Store of which groups may be in this process.
+// LocalWriter is a Store whose groups may be in this process.
 type LocalWriter interface {
-	// WriteLocal is Write without a request and without a copy of the data, which must
-	// not change until done was called. That may be after WriteLocal has returned, since
-	// a disk may never answer. After a power failure, no record that is written once
-	// WriteLocal has returned is there without this one, which counts as stored when
-	// wait has returned nil; a nil wait means that it is stored already. After
-	// ErrNotLocal nothing was written, and done is not called.
+	// WriteLocal is like Write, but neither sends a request nor copies the data. The data must not
+	// change until done is called, which may be after WriteLocal has returned, because a disk may
+	// hang.
+	//
+	// No record that is written after WriteLocal has returned survives a power failure without this
+	// one. The value is durable when wait has returned nil, or at once if wait is nil. If the error
+	// is ErrNotLocal, nothing was written and done is not called.
 	WriteLocal(ctx context.Context, group uint32, key string, w Write, done func()) (wait func(context.Context) error, err error)
 }
 
@@ -56,9 +56,9 @@ type LocalChunk struct {
 	table format.ChunkTable
 }
 
-// OpenLocalChunk opens chunk n of an extent, with size bytes of data, in the first group
-// that is on this machine. Whatever is wrong, ReadBlocks gets the chunk nevertheless if
-// that is possible, and repairs it.
+// OpenLocalChunk opens chunk n of an extent, with size bytes of data, in the first group that is on
+// this machine. After any error, the caller should fall back to ReadBlocks, which also repairs the
+// chunk.
 func (gs *Groups) OpenLocalChunk(ctx context.Context, id format.ContentID, n, size int) (*LocalChunk, error) {
 	store, ok := gs.Store.(LocalStore)
 	if !ok {

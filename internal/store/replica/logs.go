@@ -13,51 +13,50 @@ const (
 	logWindow = 1 << 20 // bytes of a log in one read
 	// CompactMin is the length below which a log is never compacted, bytes.
 	CompactMin = 32 << 10
-	// MaxTidying bounds the background jobs that compact logs or make their
-	// copies equal, including waiting ones. The next reader starts a job again
-	// that found no room.
+	// MaxTidying bounds the background jobs, running or waiting, that compact logs or reconcile
+	// their replicas. A job that exceeds the limit is dropped, and the next reader starts it again.
 	MaxTidying = 64
 
-	// Entries for deleted names stay at least this long in a log: with one group
-	// a late request can only bring back a name without a record; with several a
-	// group may come back that has not heard of the deletion.
-	forgetAlone    = 10 * time.Minute
-	forgetTogether = 24 * time.Hour
+	// A log keeps the entry of a deleted name at least this long. With one group, the worst that a
+	// late request can do is to bring back a name without a record. With several groups, a group
+	// that has missed the deletion may return.
+	retainDeletedOneGroup   = 10 * time.Minute
+	retainDeletedReplicated = 24 * time.Hour
 )
 
-// ForgetBefore returns the time before which the entry of a deleted name may be
-// dropped from a log, if every group knows that the name is gone.
+// ForgetBefore returns the time before which the entry of a deleted name may be dropped from a log,
+// provided that every group has the deletion.
 func (gs *Groups) ForgetBefore() format.Timestamp {
-	age := forgetAlone
+	age := retainDeletedOneGroup
 	if len(gs.IDs) > 1 {
-		age = forgetTogether
+		age = retainDeletedReplicated
 	}
 	return format.Timestamp(gs.opt.Now().Add(-age).UnixNano())
 }
 
-// Mark is a place in a group's copy of a log.
+// Mark is a position in one group's replica of a log.
 type Mark struct {
-	Used uint64 // bytes before it
-	Last []byte // the last frame before it: proof that the log was not rewritten
+	Used uint64 // the offset in bytes
+	Last []byte // the frame that ends at the offset, which proves that the log was not rewritten
 }
 
-// ReadLogOf reads a whole log from one group; a missing one is empty.
+// ReadLogOf reads an entire log from one group. A missing log is empty.
 func (gs *Groups) ReadLogOf(ctx context.Context, group uint32, key string) ([]byte, error) {
 	t, err := gs.ReadTail(ctx, group, key, Mark{})
 	return t.Data, err
 }
 
-// ReadLog reads a whole log from want groups, as AskN does; a missing one is
-// empty. The copies may hold the entries in different orders, may hold them
-// twice, and may each lack what was appended last: their union is the log.
+// ReadLog reads an entire log from want groups, as AskN does. A missing log is empty. The replicas
+// may order the entries differently, contain duplicates, and lack the latest entries; the log is
+// their union.
 func (gs *Groups) ReadLog(ctx context.Context, key string, want int) ([]Answer[[]byte], error) {
 	return AskN(ctx, gs, want, func(ctx context.Context, g uint32) ([]byte, error) {
 		return gs.ReadLogOf(ctx, g, key)
 	}, nil)
 }
 
-// ReadLeftOf reads what is left of a damaged log in one group: each entry has a
-// checksum of its own.
+// ReadLeftOf reads a damaged log from one group, so that the caller can salvage the entries whose
+// checksums are valid.
 func (gs *Groups) ReadLeftOf(ctx context.Context, group uint32, key string) ([]byte, error) {
 	s, ok := gs.Store.(Salvager)
 	if !ok {
@@ -67,25 +66,25 @@ func (gs *Groups) ReadLeftOf(ctx context.Context, group uint32, key string) ([]b
 	return t.Data, err
 }
 
-// Tail is a group's copy of a log from a mark on.
+// Tail is the part of a group's replica of a log that follows a mark.
 type Tail struct {
 	From Mark   // the mark
-	Data []byte // the log from From.Last on, which it begins with
-	// Void is set if the log was rewritten, so that what was known of it is
-	// void; then Data is the whole log, and From the zero Mark.
+	Data []byte // From.Last, followed by the rest of the log
+	// Void is set if the log was rewritten, so that the caller must discard its cached state. Data
+	// is then the entire log, and From is the zero Mark.
 	Void bool
 }
 
-// Salvager is a Store that can read what is left of a damaged value.
+// Salvager is a Store that can read the intact parts of a damaged value.
 type Salvager interface {
-	// ReadLeft is Read with anything in the place of damaged bytes.
+	// ReadLeft is like Read, but returns arbitrary bytes in place of damaged ones.
 	ReadLeft(ctx context.Context, group uint32, key string, offset, size uint64) (Value, error)
 }
 
-// ReadTails reads a log to its end in want groups, as AskN does, each from the
-// mark known for the group's copy; known is in the order of Groups.IDs. If too
-// few copies are whole, and no group is away, what is left of the others will
-// do: each entry has a checksum of its own.
+// ReadTails reads the new entries of a log from want groups, as AskN does. known holds the mark for
+// each group, in the order of Groups.IDs. If too few replicas are intact and all groups are
+// reachable, it salvages the damaged replicas, which is safe because each entry has its own
+// checksum.
 func (gs *Groups) ReadTails(ctx context.Context, key string, known []Mark, want int) ([]Answer[Tail], error) {
 	ask := func(read readFunc) ([]Answer[Tail], error) {
 		return AskN(ctx, gs, want, func(ctx context.Context, g uint32) (Tail, error) {
@@ -102,8 +101,7 @@ func (gs *Groups) ReadTails(ctx context.Context, key string, known []Mark, want 
 
 type readFunc func(ctx context.Context, group uint32, key string, offset, size uint64) (Value, error)
 
-// sameTails reports whether logs are there and do not differ, as far as that can
-// be seen without parsing them.
+// sameTails reports whether the log exists in all groups and the tails are byte for byte identical.
 func sameTails(logs []Answer[Tail]) bool {
 	a := logs[0].Value
 	for _, l := range logs {
@@ -115,8 +113,7 @@ func sameTails(logs []Answer[Tail]) bool {
 	return true
 }
 
-// ReadTail reads a log to its end in one group, from the mark known for it; a
-// missing log is empty.
+// ReadTail reads a log from a mark to its end in one group. A missing log is empty.
 func (gs *Groups) ReadTail(ctx context.Context, group uint32, key string, known Mark) (Tail, error) {
 	return readTail(ctx, gs.Store.Read, group, key, known)
 }
@@ -130,7 +127,7 @@ func readTail(ctx context.Context, read readFunc, group uint32, key string, know
 		case IsNotFound(err):
 			return Tail{Void: true}, nil
 		case IsBehindEnd(err) && len(t.Data) == 0 && t.From.Used > 0:
-			t = Tail{Void: true} // shorter than before: it was rewritten
+			t = Tail{Void: true} // the log is shorter than before, so it was rewritten
 			continue
 		case IsBehindEnd(err):
 			return t, nil
@@ -154,8 +151,8 @@ func readTail(ctx context.Context, read readFunc, group uint32, key string, know
 	}
 }
 
-// AppendLog adds data, one or more whole entries, to the end of a log in a
-// majority of the groups. A group may execute it later than others, or twice.
+// AppendLog appends one or more complete entries to a log in a majority of the groups. A group may
+// execute the append later than the others, or twice.
 func (gs *Groups) AppendLog(ctx context.Context, key string, flags uint64, ts format.Timestamp, data []byte) error {
 	return gs.Write(ctx, func(ctx context.Context, g uint32) error {
 		return gs.Store.Write(ctx, g, key, Write{

@@ -7,34 +7,31 @@ import (
 	"time"
 )
 
-// ReadOrder says which group is asked first for a chunk.
+// ReadOrder selects the group from which a chunk is read first.
 type ReadOrder uint8
 
 const (
-	// InTurn begins with a group that the chunk's number chooses, so that the
-	// groups share the work.
+	// InTurn selects the group round-robin by the chunk's number.
 	InTurn ReadOrder = iota
-	// AtRandom begins with any group.
+	// AtRandom selects a group uniformly at random.
 	AtRandom
-	// BySpeed also begins with a random group; the faster it was, the likelier
-	// it is first.
+	// BySpeed selects a group at random, weighted by its recent throughput.
 	BySpeed
 )
 
 const (
-	// failureFactor multiplies the cost of a group that did not answer: it then
-	// gets about a tenth of the reads.
+	// failureFactor multiplies the cost of a group that has failed, so that it gets about a tenth
+	// of the reads.
 	failureFactor = 10
-	// recovery brings the cost of a group that was not asked down to that of the
-	// best one, by a hundredth each time another group is asked, so that it is
-	// tried again some time.
+	// recovery lowers the cost of a group each time another group is selected, down to the lowest
+	// cost of any group, so that a slow group is eventually tried again.
 	recovery = 0.99
 	// minCost and maxCost keep the numbers in a sane range.
 	minCost, maxCost = 1e-6, 1e6
 )
 
-// order returns the indexes of the groups in the order in which they are asked
-// for chunk n. Those that were slow lately come last in every order.
+// order returns the indexes of the groups in the order in which chunk n is read from them. Groups
+// that were slow recently come last, regardless of the ReadOrder.
 func (h *health) order(n int) []int {
 	order := make([]int, len(h.groups))
 	for i := range order {
@@ -63,8 +60,8 @@ func (h *health) order(n int) []int {
 	return order
 }
 
-// drawBySpeed puts the groups into a random order in which fast ones are
-// likelier to come first.
+// drawBySpeed shuffles the groups by weighted sampling without replacement, which favors fast
+// groups.
 func (h *health) drawBySpeed(order []int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -95,8 +92,8 @@ func (h *health) drawBySpeed(order []int) {
 	}
 }
 
-// bestCost returns the lowest known cost; a group of unknown cost is taken to
-// have it. Called with h.mu held.
+// bestCost returns the lowest known cost, which is also assumed for groups of unknown cost. Called
+// with h.mu held.
 func (h *health) bestCost() float64 {
 	best := math.Inf(1)
 	for i := range h.groups {
@@ -107,8 +104,7 @@ func (h *health) bestCost() float64 {
 	return min(best, maxCost)
 }
 
-// read notes how long a group took to read a number of bytes; 0: it did not
-// answer, or did not have them.
+// read records how long a group took to read a number of bytes. bytes is 0 if the read failed.
 func (h *health) read(group, bytes int, d time.Duration) {
 	if bytes > 0 {
 		h.took(d)

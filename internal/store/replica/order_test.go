@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Every group is asked some time, also one that failed: it may be better by now.
+// Every group is selected eventually, including one that has failed, because it may have recovered.
 func TestOrderBySpeed(t *testing.T) {
 	h := newHealth(3, BySpeed)
 	for group, bytes := range []int{1000, 1000, 0} {
@@ -39,7 +39,7 @@ func TestSlowGroupsComeLast(t *testing.T) {
 		for n := range 30 {
 			require.Equal(t, 1, h.order(n)[2])
 		}
-		h.lost(0)
+		h.slowChunkRead(0)
 		for n := range 30 {
 			require.Equal(t, 2, h.order(n)[0])
 		}

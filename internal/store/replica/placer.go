@@ -8,11 +8,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Placer is a Store whose groups may have several nodes, each of which has a
-// part of the keys. When a node joins or leaves, keys get other owners, and
-// their records stay where they are: they are misplaced until they are moved.
-// A Placer finds them there. Until it is settled, it reads what several nodes
-// have, and removes nothing.
+// Placer is a Store whose groups may be partitioned over several nodes. When a node joins or
+// leaves, keys get new owners, and their records are misplaced until they are moved. A group
+// without misplaced records is balanced. While a group is unbalanced, a Placer reads from all its
+// nodes and removes nothing.
 type Placer interface {
 	Scanner
 	// Nodes lists the nodes of a group that are connected.
@@ -20,57 +19,52 @@ type Placer interface {
 	// Gaps returns the part of a group that cannot be read because nodes are missing. It
 	// normally sends no requests.
 	Gaps(ctx context.Context, group uint32) (Gaps, error)
-	// Settled asks every node of a group again for its notes on routes. It
-	// returns nil if a record that its owner lacks does not exist; otherwise an
-	// error that wraps ErrUnsettled and says what to do.
+	// Settled reads the topology log of a group from every node. It returns nil if the group is
+	// balanced, and otherwise an error that wraps ErrUnsettled and names the remedy.
 	Settled(ctx context.Context, group uint32) error
-	// BeginScan begins to look for misplaced records, which Strays does. It
-	// fails with ErrUnsettled while that would prove nothing: a node is away,
-	// or routes changed so lately that others may not know it yet.
+	// BeginScan starts a search for misplaced records with Strays. It fails with ErrUnsettled if
+	// the search could miss records, because a node is missing or other registries may not know the
+	// latest ring change yet.
 	BeginScan(ctx context.Context, group uint32) (Scan, error)
-	// Strays calls f for every record of a group whose id is from first to last
-	// and that is on a node which does not own it; it ends with f's error.
-	// seen, if not nil, is called now and then with the numbers of records that
-	// a node has passed, and has.
+	// Strays calls f for every misplaced record of a group whose id is in r, and stops at f's first
+	// error. If seen is not nil, it is called periodically with the number of records scanned on
+	// the current node and that node's total.
 	Strays(ctx context.Context, group uint32, r Range, seen func(done, total uint64), f func(Stray) error) error
 	// ReadStray is ReadID for a misplaced record.
 	ReadStray(ctx context.Context, s Stray, offset, size uint64) (Value, error)
-	// Move brings a misplaced record to its owner, reads it there again, and
-	// leaves an empty record in its place, which Sweep removes. It returns how
-	// many bytes were read and written. A newer version at the owner stays. It
-	// fails with ErrMoving while others write the record; then it can be tried
-	// again.
+	// Move copies a misplaced record to its owner, verifies the copy, and leaves an empty record
+	// for Sweep to remove. It keeps a newer version on the owner, and returns the number of bytes
+	// copied. It fails with ErrMoving if the record is written concurrently, and can then be
+	// retried.
 	Move(ctx context.Context, s Stray) (bytes int64, err error)
-	// Sweep removes the empty records that Move left hours ago, and returns how
-	// many those were.
+	// Sweep removes the empty records that Move left several hours ago, and returns their number.
 	Sweep(ctx context.Context, group uint32) (n int, err error)
-	// Leave prepares nodes for leaving: they own nothing any more, and all that they
-	// have is misplaced. It does nothing for one that has no part of the group.
+	// Leave takes nodes off the ring, so that all their records become misplaced. It ignores nodes
+	// that are not in the group.
 	Leave(ctx context.Context, group uint32, remotes ...string) error
-	// Holdings lists what keeps a node from being stopped: its groups in which it
-	// still owns keys, or has records of any program.
+	// Holdings lists the groups that prevent stopping a node, because the node still owns keys or
+	// has records of any program there.
 	Holdings(ctx context.Context, remote string) ([]Holding, error)
-	// Left ends what Leave began, after all records of this namespace were moved:
-	// nothing is missed when the node stops. With all, that is so for every
-	// namespace, since the node has no records at all.
+	// Left completes a departure after all records of this namespace were moved, so that the node
+	// does not count as missing when it stops. If all is set, the node has no records at all, and
+	// the departure applies to every namespace.
 	Left(ctx context.Context, group uint32, remote string, all bool) error
-	// Gone notes that every node that is known and not connected has left for
-	// good, with all that it had. It returns their addresses.
+	// Gone records that all missing nodes are lost permanently, together with their records. It
+	// returns their addresses.
 	Gone(ctx context.Context, group uint32) (remotes []string, err error)
-	// EndScan ends a scan that found nothing misplaced, or moved all of it. From
-	// then on the group is settled, unless its routes changed meanwhile:
-	// ErrUnsettled.
+	// EndScan marks a group as balanced after a search that has left no misplaced record. It fails
+	// with ErrUnsettled if the ring has changed during the search.
 	EndScan(ctx context.Context, scan Scan) error
 }
 
-// Scan is a search for misplaced records that is under way.
+// Scan identifies a running search for misplaced records.
 type Scan struct {
 	Group  uint32
-	Routes string // that it began with
+	Routes string // fingerprint of the ring when the search began
 	Newest format.Timestamp
 }
 
-// Holding is what a node has of a group.
+// Holding describes a node's share of a group.
 type Holding struct {
 	Group   uint32
 	Listed  bool  // the group is one of Store.Groups
@@ -87,22 +81,21 @@ type Stray struct {
 }
 
 var (
-	// ErrUnsettled means that some records of a group may be on nodes that do
-	// not own them, or on a node that is away. A record that is not found may
-	// exist.
+	// ErrUnsettled means that a record that is not found may still exist, because a group is
+	// unbalanced, misses a node, or is being backfilled.
 	ErrUnsettled = errors.New("nothing is removed or repaired meanwhile")
-	// ErrYoung means that routes have changed so lately that others may not
-	// know it yet. It wraps ErrUnsettled.
+	// ErrYoung means that the ring has changed so recently that other registries may not know it
+	// yet. It wraps ErrUnsettled.
 	ErrYoung = fmt.Errorf("nodes have joined or left a moment ago: %w", ErrUnsettled)
-	// ErrMoving means that a misplaced record is written again and again.
-	ErrMoving = errors.New("others write it at the same time")
+	// ErrMoving means that concurrent writes have prevented the move of a record.
+	ErrMoving = errors.New("the record is being written concurrently")
 )
 
-// Settled returns nil if something that a group does not find does not exist,
-// for every group; otherwise an error that wraps ErrUnsettled. It is called
-// before anything is removed or repaired.
+// Settled returns nil if all groups are in sync and balanced, so that "not found" is reliable.
+// Otherwise it returns an error that wraps ErrUnsettled. It must be called before anything is
+// removed or repaired.
 func (gs *Groups) Settled(ctx context.Context) error {
-	if err := gs.settledMemory(ctx); err != nil {
+	if err := gs.checkInSync(ctx); err != nil {
 		return err
 	}
 	p, ok := gs.Store.(Placer)

@@ -10,13 +10,13 @@ import (
 type Probe struct {
 	Group uint32
 	Err   error // why the group does not answer; nil if it does
-	// State is the group's sync state. Its Of is the largest that any group has reported.
-	State Memory
+	// State is the group's sync state. Its GroupCount is the largest that any group has reported.
+	State SyncState
 	Gaps  Gaps
 }
 
 // Backfilling reports whether the group answers, but is not part of the read quorum yet.
-func (p Probe) Backfilling() bool { return p.Err == nil && p.State.Of > 0 && !p.State.Whole }
+func (p Probe) Backfilling() bool { return p.Err == nil && p.State.GroupCount > 0 && !p.State.InSync }
 
 // Gaps describes the part of a group that cannot be read because nodes are missing.
 type Gaps struct {
@@ -33,18 +33,18 @@ const GapSamples = 64
 // answers, and enough of those groups are in sync.
 func CanRead(probes []Probe) bool {
 	for sample := range GapSamples {
-		answering, inSync, of := 0, 0, 0
+		answering, inSync, groupCount := 0, 0, 0
 		for _, p := range probes {
-			of = max(of, p.State.Of)
+			groupCount = max(groupCount, p.State.GroupCount)
 			if p.Err != nil || p.Gaps.Keys&(1<<sample) != 0 {
 				continue
 			}
 			answering++
-			if p.State.Whole {
+			if p.State.InSync {
 				inSync++
 			}
 		}
-		if answering <= len(probes)/2 || inSync < neededInSync(of, len(probes)) {
+		if answering <= len(probes)/2 || inSync < neededInSync(groupCount, len(probes)) {
 			return false
 		}
 	}
@@ -77,13 +77,13 @@ func (gs *Groups) Probe(ctx context.Context, key string) []Probe {
 			answers <- answer{i, gs.probe(ctx, i, key)}
 		}()
 	}
-	good, of := 0, int(gs.of.Load())
+	good, groupCount := 0, int(gs.groupCount.Load())
 	var grace <-chan time.Time
 wait:
 	for range gs.IDs {
 		select {
 		case a := <-answers:
-			probes[a.index], of = a.probe, max(of, a.probe.State.Of)
+			probes[a.index], groupCount = a.probe, max(groupCount, a.probe.State.GroupCount)
 			if a.probe.Err == nil {
 				good++
 			}
@@ -97,7 +97,7 @@ wait:
 		}
 	}
 	for i := range probes {
-		probes[i].State.Of = of
+		probes[i].State.GroupCount = groupCount
 	}
 	return probes
 }
@@ -110,8 +110,8 @@ func (gs *Groups) probe(ctx context.Context, i int, key string) Probe {
 		p.Err = err
 		return p
 	}
-	if p.State, p.Err = gs.memory(ctx, i); p.Err == nil && !p.State.Whole {
-		p.State, p.Err = gs.recall(ctx, i) // another registry may have finished the backfill
+	if p.State, p.Err = gs.syncState(ctx, i); p.Err == nil && !p.State.InSync {
+		p.State, p.Err = gs.refreshSyncState(ctx, i) // another registry may have finished the backfill
 	}
 	if placer, ok := gs.Store.(Placer); ok && p.Err == nil {
 		p.Gaps, p.Err = placer.Gaps(ctx, p.Group)

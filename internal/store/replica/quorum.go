@@ -9,43 +9,41 @@ import (
 	"time"
 )
 
-// errPending stands for a group that had not answered when the others had
-// decided. Its request goes on.
+// errPending is the error of a group that had not answered when the outcome was decided. Its
+// request continues.
 var errPending = errors.New("still waiting for an answer")
 
-var errBehind = errors.New("too many writes wait for it already; it is brought up to date later")
+var errLagging = errors.New("the write was skipped because too many writes to this group are in flight; it is repaired later")
 
-// Answer is what one group returned. A missing value is an answer, too: a read
-// function returns it as a value, not as an error.
+// Answer is the result of a read from one group. Read functions return a missing value as a value,
+// not as an error, because it counts toward the quorum.
 type Answer[T any] struct {
-	Index  int // of the group in Groups.IDs
-	Value  T
-	memory Memory
-	err    error
+	Index     int // the group's index in Groups.IDs
+	Value     T
+	syncState SyncState
+	err       error
 }
 
-// Ask sends a read to all groups and returns when a majority (Groups.Need)
-// answered, if enough reports that their answers are enough; else it gives the
-// other groups StraggleGrace to answer as well. Groups that have not answered
-// are absent from the result. With a nil enough it waits for all groups that
-// are not known to be slow. The error is a *QuorumError.
+// Ask performs a quorum read. It calls read for all groups, and returns as soon as Groups.Need of
+// them have answered and enough accepts their answers. If enough does not, or is nil, Ask waits up
+// to StraggleGrace for the remaining groups that are not lagging. Groups that have not answered are
+// absent from the result. The error is a *QuorumError.
 //
-// A majority holds whatever was acknowledged. More answers are wanted where the
-// answers differ, or where none has anything: then one of the groups that
-// answered may be behind, and another one may have lost what it had. Groups with a new disk
-// are no part of the majority: see Keeper.
+// A majority has every acknowledged write. More answers still help if the answers differ or are all
+// empty, because one group may be stale and another may have lost its replica. Enough of the
+// answering groups must be in sync; see SyncTracker.
 func Ask[T any](ctx context.Context, gs *Groups, read func(ctx context.Context, group uint32) (T, error), enough func([]Answer[T]) bool) ([]Answer[T], error) {
 	return AskN(ctx, gs, gs.Need, read, enough)
 }
 
-// AskN is Ask for the answers of want groups. Fewer will do if they are a
-// majority and the others failed.
+// AskN is like Ask, but waits for want answers. If groups fail, it returns fewer answers as long as
+// they form a quorum.
 func AskN[T any](ctx context.Context, gs *Groups, want int, read func(ctx context.Context, group uint32) (T, error), enough func([]Answer[T]) bool) ([]Answer[T], error) {
 	return ask(ctx, gs, want, gs.all, read, enough)
 }
 
-// ask is AskN that begins with some of the groups. It asks the others when one
-// of those fails or is slow, or when their answers are not enough.
+// ask is like AskN, but starts with the groups in first. It reads from the remaining groups if one
+// of the first fails or is slow, or if their answers are not enough.
 func ask[T any](ctx context.Context, gs *Groups, want int, first []int, read func(ctx context.Context, group uint32) (T, error), enough func([]Answer[T]) bool) ([]Answer[T], error) {
 	if len(gs.IDs) == 1 {
 		v, err := read(ctx, gs.IDs[0])
@@ -55,7 +53,7 @@ func ask[T any](ctx context.Context, gs *Groups, want int, first []int, read fun
 		return []Answer[T]{{Value: v}}, nil
 	}
 	answers, errs := askOnce(ctx, gs, want, first, read, enough)
-	if slices.Contains(errs, ErrBackfilling) && gs.countMore(ctx) {
+	if slices.Contains(errs, ErrBackfilling) && gs.refreshQuorum(ctx) {
 		answers, errs = askOnce(ctx, gs, want, gs.all, read, enough)
 	}
 	if errs != nil {
@@ -64,7 +62,8 @@ func ask[T any](ctx context.Context, gs *Groups, want int, first []int, read fun
 	return answers, nil
 }
 
-// askOnce returns the errors of the groups, and the answers that count, if these are too few.
+// askOnce makes one attempt at a quorum read. If there is no quorum, it returns the answers that
+// count and the error of each group.
 func askOnce[T any](ctx context.Context, gs *Groups, want int, first []int, read func(ctx context.Context, group uint32) (T, error), enough func([]Answer[T]) bool) (good []Answer[T], failed []error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -79,7 +78,7 @@ func askOnce[T any](ctx context.Context, gs *Groups, want int, first []int, read
 			gs.Life.Begin()
 			go func() {
 				defer gs.Life.End()
-				v, m, err := remembering(ctx, gs, i, read)
+				v, m, err := readWithSyncState(ctx, gs, i, read)
 				ch <- Answer[T]{i, v, m, err}
 			}()
 		}
@@ -87,7 +86,7 @@ func askOnce[T any](ctx context.Context, gs *Groups, want int, first []int, read
 	begin(first)
 	var slow <-chan time.Time
 	if len(first) < len(gs.IDs) {
-		t := time.NewTimer(askOthersAfter)
+		t := time.NewTimer(recordHedgeDelay)
 		defer t.Stop()
 		slow = t.C
 	}
@@ -95,7 +94,7 @@ func askOnce[T any](ctx context.Context, gs *Groups, want int, first []int, read
 	for i := range errs {
 		errs[i] = errPending
 	}
-	var patience <-chan time.Time
+	var grace <-chan time.Time
 	for answers := 0; answers < len(gs.IDs); {
 		select {
 		case a := <-ch:
@@ -106,19 +105,19 @@ func askOnce[T any](ctx context.Context, gs *Groups, want int, first []int, read
 				begin(gs.all)
 				break
 			}
-			gs.health.inTime(a.Index)
+			gs.health.answeredInTime(a.Index)
 			good = append(good, a)
 		case <-slow:
 			slow = nil
 			for _, i := range first {
 				if errors.Is(errs[i], errPending) {
-					gs.health.askLast(i)
+					gs.health.slowRecordRead(i)
 				}
 			}
 			begin(gs.all)
 			continue
-		case <-patience:
-			gs.noteLate(errs)
+		case <-grace:
+			gs.markLate(errs)
 			return good, nil
 		case <-ctx.Done():
 			return good, errs
@@ -126,40 +125,39 @@ func askOnce[T any](ctx context.Context, gs *Groups, want int, first []int, read
 		if len(good) < want {
 			continue
 		}
-		if !remember(gs, good) {
+		if !answersInSync(gs, good) {
 			begin(gs.all)
 			continue
 		}
-		if enough != nil && enough(good) || gs.onlyLate(errs) {
+		if enough != nil && enough(good) || gs.onlyLagging(errs) {
 			return good, nil
 		}
 		begin(gs.all)
-		if patience == nil {
+		if grace == nil {
 			t := time.NewTimer(StraggleGrace)
 			defer t.Stop()
-			patience = t.C
+			grace = t.C
 		}
 	}
-	if remember(gs, good) {
+	if answersInSync(gs, good) {
 		if len(good) >= gs.Need { // fewer than wanted, but enough
 			return good, nil
 		}
 	} else {
 		good = slices.DeleteFunc(good, func(a Answer[T]) bool {
-			if !a.memory.Whole {
+			if !a.syncState.InSync {
 				errs[a.Index] = ErrBackfilling
 			}
-			return !a.memory.Whole
+			return !a.syncState.InSync
 		})
 	}
 	return good, errs
 }
 
-// Write calls write for all groups. It returns nil as soon as a majority
-// (Groups.Need) holds what was written and the others had StraggleGrace to
-// follow, and a *QuorumError as soon as a majority cannot be had. The end of ctx
-// ends the waiting, not the writing. done, if not nil, is called when the last
-// request has ended, which may be after Write has returned.
+// Write performs a quorum write by calling write for all groups. It returns nil once Groups.Need
+// groups have succeeded and the rest have had StraggleGrace to follow. It returns a *QuorumError as
+// soon as a quorum is impossible. Canceling ctx ends the wait, but not the writes. If done is not
+// nil, it is called when the last request has ended, which may be after Write has returned.
 func (gs *Groups) Write(ctx context.Context, write func(ctx context.Context, group uint32) error, done func()) error {
 	return gs.writeParts(ctx, 1, func(ctx context.Context, group uint32, errs []error) { errs[0] = write(ctx, group) }, done)[0]
 }
@@ -167,12 +165,12 @@ func (gs *Groups) Write(ctx context.Context, write func(ctx context.Context, gro
 // partWrite is the outcome of one part of a write.
 type partWrite struct {
 	ok, failed int
-	errs       []error // of the groups
+	errs       []error // indexed like Groups.IDs
 }
 
-// writeParts is Write for n parts that are sent together: write sets the error
-// of each. A part succeeds or fails on its own, with whatever majority has it.
-// writeParts returns when all are decided.
+// writeParts is like Write for a batch of n parts; write sets the error of each part. Each part
+// needs its own quorum, which may consist of different groups. writeParts returns when all parts
+// are decided.
 func (gs *Groups) writeParts(ctx context.Context, n int, write func(ctx context.Context, group uint32, errs []error), done func()) []error {
 	if len(gs.IDs) == 1 {
 		errs := make([]error, n)
@@ -189,7 +187,7 @@ func (gs *Groups) writeParts(ctx context.Context, n int, write func(ctx context.
 	}
 	type result struct {
 		group int
-		errs  []error // of the parts
+		errs  []error // one for each part
 	}
 	ch := make(chan result, len(gs.IDs))
 	undecided, decide := context.WithCancel(ctx)
@@ -259,10 +257,10 @@ func (gs *Groups) writeParts(ctx context.Context, n int, write func(ctx context.
 				}
 			}
 			if !slices.ContainsFunc(r.errs, isError) {
-				gs.health.inTime(r.group)
+				gs.health.answeredInTime(r.group)
 			}
 		case <-grace:
-			gs.noteLate(parts[0].errs)
+			gs.markLate(parts[0].errs)
 			return outcome()
 		case <-ctx.Done():
 			return outcome()
@@ -276,7 +274,7 @@ func (gs *Groups) writeParts(ctx context.Context, n int, write func(ctx context.
 		if !decided {
 			continue
 		}
-		if failed || answers == len(gs.IDs) || gs.onlyLate(parts[0].errs) {
+		if failed || answers == len(gs.IDs) || gs.onlyLagging(parts[0].errs) {
 			return outcome()
 		}
 		if grace == nil {
@@ -289,23 +287,22 @@ func (gs *Groups) writeParts(ctx context.Context, n int, write func(ctx context.
 
 func isError(err error) bool { return err != nil }
 
-// queue lets a write to a group begin: at once, or, while too many wait for a
-// group that is behind, when one of those has ended. A write whose outcome is
-// decided before that is not sent.
+// queue admits a write to a group. If the group is lagging and has maxLaggingWrites in flight,
+// queue waits for a free slot, and fails if the write's outcome is decided first.
 func (gs *Groups) queue(undecided context.Context, group int) (leave func(), err error) {
 	h := &gs.health.groups[group]
 	switch {
 	case h.writing.TryAcquire(1):
-	case !h.behind.Load():
+	case !h.lagging.Load():
 		return func() {}, nil
 	case h.writing.Acquire(undecided, 1) != nil:
-		return nil, errBehind
+		return nil, errLagging
 	}
 	return func() { h.writing.Release(1) }, nil
 }
 
-// noteLate notes which groups had not answered when the others had decided.
-func (gs *Groups) noteLate(errs []error) {
+// markLate marks the groups that had not answered when the outcome was decided as lagging.
+func (gs *Groups) markLate(errs []error) {
 	for i, err := range errs {
 		if errors.Is(err, errPending) {
 			gs.health.late(i)
@@ -313,11 +310,10 @@ func (gs *Groups) noteLate(errs []error) {
 	}
 }
 
-// onlyLate reports whether every group that has not answered was late the last
-// time, too.
-func (gs *Groups) onlyLate(errs []error) bool {
+// onlyLagging reports whether all groups that have not answered yet are known to be lagging.
+func (gs *Groups) onlyLagging(errs []error) bool {
 	for i, err := range errs {
-		if errors.Is(err, errPending) && !gs.health.groups[i].behind.Load() {
+		if errors.Is(err, errPending) && !gs.health.groups[i].lagging.Load() {
 			return false
 		}
 	}

@@ -15,8 +15,7 @@ type noStore struct{ Store }
 
 func (noStore) Groups() []uint32 { return []uint32{1, 2, 3} }
 
-// Slow is not down: a write that needs a group which others wait for already
-// waits, too, instead of failing.
+// A write that needs a lagging group for its quorum waits for that group instead of failing.
 func TestManyWritesOnSlowGroups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gs, err := New(noStore{}, Options{})
@@ -26,7 +25,7 @@ func TestManyWritesOnSlowGroups(t *testing.T) {
 			gs.health.late(i)
 		}
 		var all errgroup.Group
-		for range 4 * maxBehind {
+		for range 4 * maxLaggingWrites {
 			all.Go(func() error {
 				return gs.Write(context.Background(), func(context.Context, uint32) error {
 					time.Sleep(time.Second)

@@ -14,12 +14,12 @@ import (
 
 // Copy is one group's copy of a record.
 type Copy struct {
-	Record *format.Record // nil: the group has none
+	Record *format.Record // nil if the group has no replica
 	Raw    []byte         // as stored; nil if there is only one group
 }
 
-// Newer orders copies: by timestamp and, if two processes ever made the same
-// timestamp, by content, so that every reader prefers the same copy.
+// Newer reports whether c is newer than another copy. Equal timestamps are ordered by content, so
+// that every reader prefers the same copy.
 func (c Copy) Newer(than Copy) bool {
 	switch {
 	case c.Record == nil:
@@ -32,10 +32,11 @@ func (c Copy) Newer(than Copy) bool {
 	return bytes.Compare(c.Raw, than.Raw) > 0
 }
 
-// ErrNotEverywhere is returned when a group did not answer that had to.
+// ErrNotEverywhere is returned when an operation needs more groups than have answered, although
+// they may form a majority.
 var ErrNotEverywhere = errors.New("not every group can be read")
 
-// sameCopies reports whether there is a record, and all have the same.
+// sameCopies reports whether the record exists and all copies are the same version.
 func sameCopies(copies []Answer[Copy]) bool {
 	for _, c := range copies {
 		if c.Value.Record == nil || c.Value.Newer(copies[0].Value) || copies[0].Value.Newer(c.Value) {
@@ -45,8 +46,8 @@ func sameCopies(copies []Answer[Copy]) bool {
 	return true
 }
 
-// tornReads is how often a damaged copy is read again: real servers overwrite
-// small records in place, and a reader can see a write that is half done.
+// tornReads is how often a damaged copy is read before it counts as corrupt. dnet_ioserv overwrites
+// small records in place, so a reader can see a partial write.
 const tornReads = 3
 
 // ReadCopy reads the copy of a record that one group has. It fails with
@@ -61,15 +62,15 @@ func (gs *Groups) ReadCopy(ctx context.Context, group uint32, p string) (c Copy,
 			}
 		}
 		v, err := gs.Store.Read(ctx, group, format.RecordKey(p), 0, MaxRecord)
-		if c, err = gs.copyOf(p, v, err); !errors.Is(err, format.ErrDamaged) {
+		if c, err = gs.decodeCopy(p, v, err); !errors.Is(err, format.ErrDamaged) {
 			return c, err
 		}
 	}
 	return Copy{}, ErrCorrupt
 }
 
-// copyOf converts the result of reading the key of a record. It releases v.
-func (gs *Groups) copyOf(p string, v Value, err error) (c Copy, _ error) {
+// decodeCopy converts the result of reading the key of a record. It releases v.
+func (gs *Groups) decodeCopy(p string, v Value, err error) (c Copy, _ error) {
 	if IsNotFound(err) {
 		return c, nil
 	}
@@ -104,11 +105,10 @@ func versionWrite(rec *format.Record, raw []byte) Write {
 	return Write{Data: [][]byte{raw}, Timestamp: rec.Timestamp, Flags: format.RecordFlags(rec.Name), IfNotNewer: true}
 }
 
-// ReadRecord returns the newest version of a record: nil when there never was
-// one; it may be a tombstone. A majority has that version when ReadRecord
-// returns, even if it had not before, so that no later read returns an older
-// one. A record that is damaged in too many groups is returned as one that is
-// Unknown.
+// ReadRecord returns the newest version of a record, which may be a tombstone, or nil if the record
+// never existed. It writes that version to a majority if necessary, so that no later read returns
+// an older one. If the record is damaged in too many groups, the result's Unknown method returns
+// true.
 func (gs *Groups) ReadRecord(ctx context.Context, p string) (*format.Record, error) {
 	return gs.readRecordFrom(ctx, p, gs.Need, sameCopies)
 }
@@ -127,7 +127,7 @@ func (gs *Groups) readRecordFrom(ctx context.Context, p string, want int, enough
 			return gs.readDamaged(ctx, p, gs.quorumError(ctx, &gs.counts.readFailures, 0, []error{err}))
 		}
 		if c.Record != nil {
-			_ = gs.Follow(c.Record.Timestamp, p) // reading goes on, whatever a clock said
+			_ = gs.Follow(c.Record.Timestamp, p) // a wrong clock must not fail a read
 		}
 		return c.Record, nil
 	}
@@ -159,7 +159,7 @@ func (gs *Groups) readRecordFrom(ctx context.Context, p string, want int, enough
 	if newest.Record == nil {
 		return nil, nil
 	}
-	_ = gs.Follow(newest.Record.Timestamp, p) // reading goes on, whatever a clock said
+	_ = gs.Follow(newest.Record.Timestamp, p) // a wrong clock must not fail a read
 	have := make(map[uint32]bool)
 	for _, c := range copies {
 		if !newest.Newer(c.Value) {
@@ -169,8 +169,8 @@ func (gs *Groups) readRecordFrom(ctx context.Context, p string, want int, enough
 	if len(have) == len(copies) && len(bad) == 0 {
 		return newest.Record, nil
 	}
-	// Groups that did not answer get it as well: they may need it, and a majority may
-	// need them. One that has something newer by now is as good as one that takes it.
+	// Read repair also goes to the groups that did not answer, because they may be stale and may be
+	// needed for the majority. A group that has a newer version by now counts as repaired.
 	err = gs.Write(ctx, func(ctx context.Context, g uint32) error {
 		if have[g] {
 			return nil
@@ -208,10 +208,10 @@ func (s *groupSet) list() []uint32 {
 	return slices.Clone(s.groups)
 }
 
-// WriteRecord stores a version of a record in a majority of the groups. A group that has
-// something newer counts, too: there the version has been replaced already. So a write
-// succeeds whatever others write at the same time, and leaves nothing to be undone. It
-// fails with ErrClock if what is newer comes from a clock that is far ahead.
+// WriteRecord stores a version of a record in a majority of the groups. A group that already has a
+// newer version counts as a success, so concurrent writes never make a write fail, and nothing
+// needs to be rolled back. It fails with ErrClock if the newer version comes from a clock that is
+// far ahead.
 func (gs *Groups) WriteRecord(ctx context.Context, rec *format.Record) error {
 	if len(gs.IDs) > 1 {
 		return gs.WriteAll(ctx, []*format.Record{rec}, nil)[0]
@@ -230,8 +230,8 @@ func (gs *Groups) WriteRecord(ctx context.Context, rec *format.Record) error {
 	return nil
 }
 
-// checkReplaced checks that groups refused a version because they have a newer one: a real
-// server also refuses to replace a copy that is damaged.
+// checkReplaced verifies that groups have refused a version because they have a newer one.
+// dnet_ioserv also refuses to replace a damaged copy.
 func (gs *Groups) checkReplaced(ctx context.Context, rec *format.Record) error {
 	now, err := gs.ReadRecord(ctx, rec.Name)
 	switch {
@@ -250,9 +250,9 @@ func checkSize(raw []byte) error {
 	return nil
 }
 
-// Remove replaces a version of a record that is marked for deletion, base, by rec in all
-// groups, or fails with ErrStale. So of a removal and a revival (Revive) at the same moment,
-// one fails: a removal needs all groups to have base, and a revival one of them.
+// Remove replaces base, a version that is marked for deletion, by rec in all groups, or fails with
+// ErrStale. A removal needs every group to have base and Revive needs only one, so a concurrent
+// Remove and Revive cannot both succeed.
 func (gs *Groups) Remove(ctx context.Context, rec, base *format.Record) error {
 	n, err := gs.exchange(ctx, rec, base)
 	if err == nil && n < len(gs.IDs) {
@@ -261,8 +261,8 @@ func (gs *Groups) Remove(ctx context.Context, rec, base *format.Record) error {
 	return err
 }
 
-// Revive replaces a version of a record that is marked for deletion, base, by rec, which
-// keeps its content. It fails with ErrStale if base was removed, or replaced.
+// Revive replaces base, a version that is marked for deletion, by rec, which keeps its content. It
+// fails with ErrStale if base was removed or replaced.
 func (gs *Groups) Revive(ctx context.Context, rec, base *format.Record) error {
 	n, err := gs.exchange(ctx, rec, base)
 	if err == nil && n == 0 {
@@ -271,11 +271,11 @@ func (gs *Groups) Revive(ctx context.Context, rec, base *format.Record) error {
 	if err != nil {
 		return err
 	}
-	return gs.WriteRecord(ctx, rec) // where a removal that has failed by now was faster
+	return gs.WriteRecord(ctx, rec) // overwrites the remains of a concurrent Remove, which has failed
 }
 
-// exchange replaces base by rec in each group that has exactly this version, and returns how
-// many these were. It waits for all groups.
+// exchange replaces base by rec with compare-and-swap in each group, and returns the number of
+// groups in which that succeeded. It waits for all groups.
 func (gs *Groups) exchange(ctx context.Context, rec, base *format.Record) (n int, err error) {
 	raw, sum := rec.Encode(), base.Sum()
 	if err := checkSize(raw); err != nil {
@@ -291,15 +291,14 @@ func (gs *Groups) exchange(ctx context.Context, rec, base *format.Record) (n int
 		return err == nil, err
 	}, nil)
 	for _, a := range answers {
-		if a.Value && (a.memory.Whole || gs.of.Load() == 0) { // a group that has nothing refuses nothing
+		if a.Value && (a.syncState.InSync || gs.groupCount.Load() == 0) { // a wiped group accepts any compare-and-swap
 			n++
 		}
 	}
 	return n, err
 }
 
-// onlyDamage reports whether too few groups answered because their copies are
-// damaged, and none for another reason.
+// onlyDamage reports whether a quorum has failed solely because of damaged copies.
 func onlyDamage(err error) bool {
 	var q *QuorumError
 	if !errors.As(err, &q) {
@@ -315,11 +314,10 @@ func onlyDamage(err error) bool {
 	return damage
 }
 
-// readDamaged finds a record of which too few copies could be read. What was
-// acknowledged is in a majority; so with few enough copies damaged, one of the
-// others has it, and the damaged ones are written again. Otherwise the record
-// counts as quarantined, with no known content. failed is the error of the
-// usual way; it is returned when some group did not answer.
+// readDamaged recovers a record whose quorum read has failed with the error failed. If the intact
+// copies intersect every majority, one of them has the acknowledged version, and the damaged copies
+// are repaired from it. Otherwise the record is returned as quarantined, without content. If any
+// group is unreachable, readDamaged returns failed.
 func (gs *Groups) readDamaged(ctx context.Context, p string, failed error) (*format.Record, error) {
 	groups := gs.IDs
 	if !onlyDamage(failed) {
@@ -358,8 +356,8 @@ func (gs *Groups) readDamaged(ctx context.Context, p string, failed error) (*for
 	return newest.Record, nil
 }
 
-// SetState gives a version of a record another state, unless a newer version is there. It
-// returns what was written.
+// SetState writes a version of a record with another state, unless a newer version exists. It
+// returns the version that it wrote.
 func (gs *Groups) SetState(ctx context.Context, rec *format.Record, state format.State) (*format.Record, error) {
 	changed := *rec
 	changed.State, changed.Timestamp = state, rec.Timestamp+1

@@ -11,9 +11,9 @@ type reserveKey struct{}
 
 type reclaimKey struct{}
 
-// UseReserve marks everything that is written with the returned context as part
-// of an operation that frees space. A node whose disk is full takes these writes
-// out of the space that it has reserved. Never mark a write that stores content.
+// UseReserve returns a context for the writes of an operation that frees space. A node whose disk
+// is full serves these writes from its reserved space. It must not be used for writes that store
+// content.
 func UseReserve(ctx context.Context) context.Context {
 	if UsesReserve(ctx) {
 		return ctx
@@ -25,8 +25,9 @@ func UseReserve(ctx context.Context) context.Context {
 // from a marked one are marked, too.
 func UsesReserve(ctx context.Context) bool { return ctx.Value(reserveKey{}) != nil }
 
-// Reclaim is UseReserve for an operation that has freed space by its end. It may
-// use what is left when those that free space after a grace period find none.
+// Reclaim is like UseReserve, for an operation that frees space immediately. It may use the last
+// part of the reserve, which is not available to operations that free space only after a grace
+// period.
 func Reclaim(ctx context.Context) context.Context {
 	if Reclaims(ctx) {
 		return ctx

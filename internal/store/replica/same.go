@@ -5,9 +5,8 @@ import (
 	"context"
 )
 
-// ReadSame reads small values of which all groups have the same copy, up to size bytes. It
-// sends each group one batch. A value is nil if it is longer, missing, or damaged anywhere, or
-// if the copies differ.
+// ReadSame reads values of up to size bytes from all groups, with one batch for each group. A value
+// is nil if it is longer, is missing or damaged in any group, or differs between groups.
 func (gs *Groups) ReadSame(ctx context.Context, size uint64, keys ...string) ([][]byte, error) {
 	answers, err := AskN(ctx, gs, len(gs.IDs), func(ctx context.Context, group uint32) ([][]byte, error) {
 		parts := make([]Part, len(keys))

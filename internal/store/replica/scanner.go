@@ -7,21 +7,19 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Scanner is a Store whose servers can be asked what they hold, which finds what
-// no listing names.
+// Scanner is a Store that can enumerate its records, including those that no list refers to.
 type Scanner interface {
 	Store
-	// ID returns the id under which the servers have a key.
+	// ID returns the id under which the servers store a key.
 	ID(key string) wire.ID
-	// Scan calls f for every record of a group whose id is from first to last,
-	// in any order; it ends with f's error. What is written, moved or removed
-	// meanwhile may be missing, or come twice. Records of others are among
-	// them: of another namespace, or of another program.
+	// Scan calls f, in any order, for every record of a group whose id is between first and last,
+	// inclusive. It stops at f's first error. Records that change during the scan may be skipped or
+	// repeated. Records of other namespaces and programs are included.
 	Scan(ctx context.Context, group uint32, first, last wire.ID, f func(Found) error) error
 	// ReadID is Read for a record whose key is not known.
 	ReadID(ctx context.Context, group uint32, id wire.ID, offset, size uint64) (Value, error)
-	// ForgetID makes a record whose key is not known read as not found. It fails
-	// with wire.ErrConflict if something newer than the timestamp is there.
+	// ForgetID makes a record whose key is unknown read as not found. It fails with
+	// wire.ErrConflict if the record is newer than ts.
 	ForgetID(ctx context.Context, group uint32, id wire.ID, ts format.Timestamp) error
 }
 
@@ -36,7 +34,7 @@ func RequireAllNodes(ctx context.Context) context.Context {
 // RequiresAllNodes reports whether a context is derived from RequireAllNodes.
 func RequiresAllNodes(ctx context.Context) bool { return ctx.Value(allNodesKey{}) != nil }
 
-// Found is a record as Scan meets it.
+// Found holds the metadata of a record that Scan has found.
 type Found struct {
 	ID        wire.ID
 	Timestamp format.Timestamp
@@ -44,10 +42,10 @@ type Found struct {
 	Size      uint64 // bytes
 }
 
-// Kind returns what the record claims to be; only its flags are looked at.
+// Kind returns the kind of record according to its user flags.
 func (f Found) Kind() format.RecordKind {
 	return format.RecordKindOf(f.Flags)
 }
 
-// Range are the ids from First to Last.
+// Range is the interval of ids from First to Last, inclusive.
 type Range struct{ First, Last wire.ID }

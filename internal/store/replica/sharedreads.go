@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// SharedReads lets callers that want the same thing read share one read. A
-// caller never shares a read that began before it asked.
+// SharedReads coalesces concurrent reads of the same data. A caller never joins a read that began
+// before its call.
 type SharedReads struct {
 	mu      sync.Mutex
 	running *sharedRead
@@ -27,8 +27,8 @@ type Sequencer interface {
 	WaitTurn(ctx context.Context)
 }
 
-// Do runs read, or waits for a read of another caller that begins after now.
-// All callers of one SharedReads must pass a read that does the same.
+// Do runs read, or waits for another caller's read that begins after this call. All callers of one
+// SharedReads must pass equivalent functions.
 func (s *SharedReads) Do(ctx context.Context, gs *Groups, read func(ctx context.Context) error) error {
 	if seq, ok := gs.Store.(Sequencer); ok {
 		seq.WaitTurn(ctx)
@@ -57,7 +57,7 @@ func (s *SharedReads) Do(ctx context.Context, gs *Groups, read func(ctx context.
 	}
 }
 
-// run does a read, then starts the one that queued up behind it.
+// run performs a read, and then starts the queued read, if any.
 func (s *SharedReads) run(ctx context.Context, gs *Groups, read func(ctx context.Context) error, call *sharedRead) {
 	call.err = read(ctx)
 	s.mu.Lock()
@@ -66,7 +66,7 @@ func (s *SharedReads) run(ctx context.Context, gs *Groups, read func(ctx context
 	s.mu.Unlock()
 	close(call.done)
 	if next != nil {
-		// On behalf of all waiting callers, so under the context of none.
+		// The read serves all waiting callers, so no single caller's context may cancel it.
 		gs.Life.Begin()
 		go func() {
 			defer gs.Life.End()

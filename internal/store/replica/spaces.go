@@ -11,15 +11,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// Spaces knows which groups of a Store take writes.
+// Spaces tracks which groups of a Store are full or read-only.
 type Spaces struct {
 	groups []uint32
 	spaces map[uint32]*space
 	try    func(ctx context.Context, group uint32, size int64) error
 }
 
-// NewSpaces returns the Spaces of a Store, which tells it what was Wrote. try writes and
-// removes a record of some bytes, under TriedKey.
+// NewSpaces returns the Spaces for a Store, which must report each write to Wrote. try must write
+// and then remove a record of the given size under TriedKey.
 func NewSpaces(groups []uint32, try func(ctx context.Context, group uint32, size int64) error) *Spaces {
 	s := &Spaces{groups: groups, spaces: make(map[uint32]*space, len(groups)), try: try}
 	for _, g := range groups {
@@ -28,11 +28,11 @@ func NewSpaces(groups []uint32, try func(ctx context.Context, group uint32, size
 	return s
 }
 
-// TriedKey is the key of what is written to find out whether a group takes writes. Its flags
-// say that it is no record of a registry.
+// TriedKey is the key of the record that tests whether a group takes writes. The record's flags
+// mark it as foreign, so that scans ignore it.
 const TriedKey = "space:tried"
 
-// Wrote notes the result of a write.
+// Wrote records the result of a write.
 func (s *Spaces) Wrote(ctx context.Context, group uint32, data [][]byte, err error) {
 	s.spaces[group].wrote(sizeOf(data), UsesReserve(ctx), err)
 }
@@ -63,8 +63,8 @@ func (s *Spaces) LastRefusal() (last time.Time) {
 	return last
 }
 
-// RetryRefused finds out whether groups that are full or read-only take writes again, which
-// they may without any from a client. It writes what was refused and removes it.
+// RetryRefused tests whether full or read-only groups take writes again, so that their state
+// recovers without a client's write. It writes and removes a record of the refused size.
 func (s *Spaces) RetryRefused(ctx context.Context) {
 	var groups sync.WaitGroup
 	for _, g := range s.groups {
@@ -82,7 +82,7 @@ type space struct {
 	refused  atomic.Int64 // size of the smallest write that failed for lack of space, in bytes; 0 if there is space
 	readOnly atomic.Bool
 	last     atomic.Int64 // time of the last failure for lack of space, in nanoseconds since 1970
-	tried    atomic.Int64 // likewise, of the last retryDue
+	tried    atomic.Int64 // time of the last retry, in nanoseconds since 1970
 }
 
 // retryInterval limits how often a refused write is tried again.
@@ -130,7 +130,7 @@ func (r *space) wrote(size int64, reserve bool, err error) {
 	}
 }
 
-// sizeOf returns the size of a write in bytes. Empty ones count, too.
+// sizeOf returns the size of a write in bytes, plus one so that it is never zero.
 func sizeOf(data [][]byte) int64 {
 	size := int64(1)
 	for _, b := range data {

@@ -9,7 +9,7 @@ import (
 )
 
 // A disk without space for a chunk can still accept many small records.
-func TestFullUntilSomethingAsLargeIsTaken(t *testing.T) {
+func TestFullUntilWriteOfSameSizeSucceeds(t *testing.T) {
 	t.Parallel()
 	var r space
 	full := func() bool { return r.refused.Load() != 0 }
@@ -31,8 +31,8 @@ func TestFullUntilSomethingAsLargeIsTaken(t *testing.T) {
 	require.True(t, full())
 }
 
-// A group that refused a write is tried again, whatever it refused it for.
-func TestRetryOfWhatWasRefused(t *testing.T) {
+// A group that refused a write is tried again, regardless of the reason.
+func TestRetryRefused(t *testing.T) {
 	t.Parallel()
 	var r space
 	later := func() {

@@ -8,36 +8,33 @@ import (
 	"time"
 )
 
-// Stats is what this process has seen of the groups since Groups was made.
+// Stats holds this process's counters since Groups was created.
 type Stats struct {
-	Need          int    // how many must take a write or answer a read
+	Need          int    // the quorum size
 	ReadFailures  uint64 // reads for which too few groups answered
-	WriteFailures uint64 // writes that too few groups took
-	Quarantined   uint64 // files and records of which no group had all content
+	WriteFailures uint64 // writes that too few groups accepted
+	Quarantined   uint64 // files and records that were quarantined because content was lost in all groups
 	Groups        []GroupStats
 }
 
-// GroupStats is what this process has seen of one group.
+// GroupStats holds this process's counters for one group.
 type GroupStats struct {
 	Group uint32
-	// Behind is for how long it has answered after the others had decided; 0: it
-	// keeps up.
+	// Behind is how long the group has been lagging, or 0 if it is not lagging.
 	Behind time.Duration
-	// Missed counts the writes that were acknowledged without it, and that it
-	// did not take later: readers and scrub bring it up to date.
+	// Missed counts the acknowledged writes that the group never accepted. Read repair and scrub
+	// restore them.
 	Missed uint64
-	// QuorumFailures counts the operations that failed for lack of a majority
-	// while it did not answer or refused.
+	// QuorumFailures counts the operations that had no quorum while this group failed.
 	QuorumFailures uint64
-	// Hedged counts the reads of content for which another group was asked as
-	// well because it was slow.
+	// Hedged counts the chunk reads that were hedged because this group was slow.
 	Hedged uint64
-	// Repaired counts what was written to it because it lacked it, or had an
-	// older or a damaged version, by what it was.
+	// Repaired counts the missing, outdated or damaged values that were restored in the group, by
+	// kind.
 	Repaired map[string]uint64
 }
 
-// What Repaired counts.
+// The keys of GroupStats.Repaired.
 const (
 	RepairedRecord  = "record"
 	RepairedContent = "content"
@@ -52,15 +49,15 @@ type SelfRepairer interface {
 	Repairs() (records, chunks uint64)
 }
 
-// counts are those of all groups together.
+// counts holds the counters that concern all groups.
 type counts struct {
 	readFailures, writeFailures, quarantined atomic.Uint64
 }
 
-// groupCounts are those of one group.
+// groupCounts holds the counters of one group.
 type groupCounts struct {
 	missed, quorumFailures, hedged atomic.Uint64
-	repaired                       [3]atomic.Uint64 // as repairKinds
+	repaired                       [3]atomic.Uint64 // indexed like repairKinds
 }
 
 // Stats takes a snapshot.
@@ -75,7 +72,7 @@ func (gs *Groups) Stats() Stats {
 		one := GroupStats{
 			Group: g, Missed: c.missed.Load(), QuorumFailures: c.quorumFailures.Load(), Hedged: c.hedged.Load(), Repaired: make(map[string]uint64),
 		}
-		if since := h.since.Load(); h.behind.Load() && since != 0 {
+		if since := h.since.Load(); h.lagging.Load() && since != 0 {
 			one.Behind = max(1, now.Sub(time.Unix(0, since)))
 		}
 		for k, kind := range repairKinds {
@@ -91,8 +88,7 @@ func (gs *Groups) Stats() Stats {
 	return s
 }
 
-// Repaired takes in that a group was given what it lacked; kind is one of
-// RepairedRecord, RepairedContent and RepairedList.
+// Repaired counts a repair in a group. kind is RepairedRecord, RepairedContent or RepairedList.
 func (gs *Groups) Repaired(group uint32, kind string) {
 	i, k := slices.Index(gs.IDs, group), slices.Index(repairKinds, kind)
 	if i >= 0 && k >= 0 {
@@ -100,11 +96,11 @@ func (gs *Groups) Repaired(group uint32, kind string) {
 	}
 }
 
-// Quarantined takes in that a file or a record was quarantined.
+// Quarantined counts a quarantined file or record.
 func (gs *Groups) Quarantined() { gs.counts.quarantined.Add(1) }
 
-// failedQuorum takes in an operation for which too few groups answered. Those
-// of clients that went away, refused conditions, and damage are none.
+// failedQuorum counts an operation that had no quorum. It ignores canceled operations, failed
+// conditions and damage.
 func (gs *Groups) failedQuorum(ctx context.Context, all *atomic.Uint64, errs []error) {
 	unanswered := func(err error) bool {
 		return err != nil && !IsConflict(err) && !IsLost(err) && !errors.Is(err, context.Canceled)
@@ -120,7 +116,7 @@ func (gs *Groups) failedQuorum(ctx context.Context, all *atomic.Uint64, errs []e
 	}
 }
 
-// missed takes in what became of the parts of a write in all groups.
+// missed counts, for each group, the acknowledged parts of a write that the group did not accept.
 func (gs *Groups) missed(outcome [][]error) {
 	for part := range outcome[0] {
 		taken := 0

@@ -11,11 +11,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Store is the cluster as this package sees it: one value for each key and
-// group. Its errors satisfy errors.Is with the statuses of the protocol:
-// wire.ErrNotFound (missing), wire.ErrConflict (a condition was refused),
-// wire.ErrTooBig (a read at or behind the end). Every call ends in bounded
-// time, whatever the context says. It is safe for concurrent use.
+// Store is a key-value store with one independent replica for each group. Its errors match the
+// statuses of the protocol with errors.Is: wire.ErrNotFound for a missing key, wire.ErrConflict for
+// a failed condition, and wire.ErrTooBig for a read at or after the end of a value. Every call ends
+// in bounded time, even if the context has no deadline. It is safe for concurrent use.
 type Store interface {
 	// Groups lists the replicas, in the order in which they are asked.
 	Groups() []uint32
@@ -27,20 +26,19 @@ type Store interface {
 	Remove(ctx context.Context, group uint32, key string) error
 }
 
-// Value is what Read found. It must be released.
+// Value is the result of Read. The caller must release it.
 type Value struct {
 	Data    []byte
-	Size    uint64 // of the whole value
+	Size    uint64 // the size of the entire value, in bytes
 	release func()
 }
 
-// NewValue makes a Value; release, if not nil, is called when Data is not used
-// any more.
+// NewValue returns a Value. If release is not nil, it is called when data is no longer in use.
 func NewValue(data []byte, size uint64, release func()) Value {
 	return Value{Data: data, Size: size, release: release}
 }
 
-// Release gives Data back to its owner; it must not be used afterwards.
+// Release returns Data to its owner. Data must not be used afterwards.
 func (v Value) Release() {
 	if v.release != nil {
 		v.release()
@@ -66,8 +64,8 @@ type Write struct {
 // kind of the key: "chunk", "tag", "dir"…
 type Tracer func(ctx context.Context, op string, group uint32, kind string) (context.Context, func(error))
 
-// QuorumError is returned when too few groups answered or took a write. The
-// operation was not acknowledged; it may have happened in some groups.
+// QuorumError is returned when too few groups have answered a read or accepted a write. The
+// operation was not acknowledged, but may have taken effect in some groups.
 type QuorumError struct {
 	Need   int
 	OK     int
@@ -103,17 +101,17 @@ func IsNotFound(err error) bool { return errors.Is(err, wire.ErrNotFound) }
 // IsConflict reports whether a group refused a conditional write.
 func IsConflict(err error) bool { return errors.Is(err, wire.ErrConflict) }
 
-// IsBehindEnd reports whether a read began at or behind the end of a value.
+// IsBehindEnd reports whether a read began at or after the end of a value.
 func IsBehindEnd(err error) bool { return errors.Is(err, wire.ErrTooBig) }
 
-// Errors of the storage. They arrive wrapped.
+// Storage errors. They are returned wrapped, so use errors.Is.
 var (
-	// ErrStale means that a write was refused because something newer, or
-	// something else, is there. With a newer timestamp it may succeed. A
-	// minority of the groups may hold it nevertheless.
+	// ErrStale means that a write was refused because a newer or different version is stored. A
+	// retry with a newer timestamp may succeed. A minority of the groups may have accepted the
+	// write.
 	ErrStale = errors.New("something newer is there")
-	// ErrConcurrent means that others changed the record between two steps,
-	// again and again; nothing was acknowledged.
+	// ErrConcurrent means that concurrent writers changed the record during every attempt. Nothing
+	// was acknowledged.
 	ErrConcurrent = errors.New("was changed by someone else at the same time")
 	// ErrCorrupt means that a group's copy is damaged.
 	ErrCorrupt = errors.New("is damaged")
@@ -122,19 +120,17 @@ var (
 	ErrNoMajority = errors.New("too few machines of the cluster answer")
 )
 
-// IsDamage reports whether an error says that a group's copy is not what was
-// written.
+// IsDamage reports whether an error means that a group's copy is corrupt.
 func IsDamage(err error) bool {
 	return errors.Is(err, format.ErrDamaged) || errors.Is(err, ErrCorrupt) || errors.Is(err, wire.ErrChecksum)
 }
 
-// IsLost reports whether asking a group again is of no use: its copy is
-// damaged, cut off, or missing.
+// IsLost reports whether a group's copy is damaged, truncated or missing, so that a retry cannot
+// succeed.
 func IsLost(err error) bool { return IsDamage(err) || IsNotFound(err) || IsBehindEnd(err) }
 
-// LostEverywhere reports whether every group answered, and none had it. While a
-// node is away, another node of its group reports its records as missing: see
-// Groups.Settled.
+// LostEverywhere reports whether every group has answered and none had a valid copy. That proves a
+// loss only if Groups.Settled returns nil.
 func LostEverywhere(err error) bool {
 	var q *QuorumError
 	return errors.As(err, &q) && !slices.ContainsFunc(q.Errs, func(err error) bool { return err == nil || !IsLost(err) })

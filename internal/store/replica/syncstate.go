@@ -8,166 +8,168 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// A majority that acknowledged something meets every later majority in one group at least.
-// That ends when this group gets a new, empty disk. So such a group takes writes, but its
-// answers prove nothing, and it does not vote, until it has got everything from the others.
-// Package check does that.
+// Quorum replication relies on any two majorities sharing a group that has seen both operations.
+// That no longer holds when the shared group loses its records. Such a group still takes writes,
+// but its answers and votes do not count until package check has backfilled it.
 
-// Keeper is a Store that notices when a group has lost what it stored.
-type Keeper interface {
-	// Memory returns what is known about a group, or an error while its servers cannot be
-	// asked. It is called for each read and, while the servers are the same, sends
-	// nothing.
-	Memory(ctx context.Context, group uint32) (Memory, error)
-	// Recall is Memory that asks the servers, since another process may have filled the
-	// group.
-	Recall(ctx context.Context, group uint32) (Memory, error)
-	// Remember notes in a group that it is whole, and Memory.Of. It fails with ErrStale if
-	// the group has lost something since lost, which is Memory.Lost.
-	Remember(ctx context.Context, group uint32, lost format.Timestamp, of int) error
+// SyncTracker is a Store that detects when a group has lost records.
+type SyncTracker interface {
+	// SyncState returns the cached sync state of a group, or an error while that is unknown. It is
+	// called for each read, and sends no requests while the connections are unchanged, except for a
+	// periodic refresh.
+	SyncState(ctx context.Context, group uint32) (SyncState, error)
+	// RefreshSyncState reads the sync state from the servers, because another process may have
+	// backfilled the group.
+	RefreshSyncState(ctx context.Context, group uint32) (SyncState, error)
+	// MarkInSync records that a group is in sync, together with SyncState.GroupCount. lost is the
+	// SyncState.LostAt from before the backfill. It fails with ErrStale if the group has lost
+	// records since.
+	MarkInSync(ctx context.Context, group uint32, lost format.Timestamp, groupCount int) error
 }
 
-// Memory says what the answers of a group are worth. It is zero for a group in which nothing
-// was ever noted.
-type Memory struct {
-	Lost  format.Timestamp // when it was noticed that its disk was empty; 0: never
-	Whole bool             // it has everything that it must have
-	// Of is the number of groups there were when this one was noted to be whole; 0 while
-	// that was not yet noted in all of them.
-	Of int
+// SyncState says whether a group's answers count toward a quorum. It is zero for a group whose
+// state was never recorded.
+type SyncState struct {
+	LostAt format.Timestamp // when a loss of records was last detected; 0 if never
+	InSync bool             // the group has every write that it has acknowledged
+	// GroupCount is the number of groups that existed when this group was marked as in sync. It is
+	// 0 until all groups of a new store have been marked.
+	GroupCount int
 }
 
 // ErrBackfilling is the error of a group whose answers do not count because it is not in sync.
 var ErrBackfilling = errors.New("has a new or wiped disk, and is not part of the quorum until it is backfilled")
 
-// memory returns the Memory of a group by its index. That of an only group, which nobody could
-// fill, is of no interest.
-func (gs *Groups) memory(ctx context.Context, i int) (Memory, error) {
-	if !gs.forgets() {
-		return Memory{Whole: true}, nil
+// syncState returns the sync state of group i. A single group always counts as in sync, because
+// there is nothing to backfill it from.
+func (gs *Groups) syncState(ctx context.Context, i int) (SyncState, error) {
+	if !gs.tracksSync() {
+		return SyncState{InSync: true}, nil
 	}
-	return gs.keeper.Memory(ctx, gs.IDs[i])
+	return gs.tracker.SyncState(ctx, gs.IDs[i])
 }
 
-// recall is memory that asks the servers.
-func (gs *Groups) recall(ctx context.Context, i int) (Memory, error) {
-	if !gs.forgets() {
-		return Memory{Whole: true}, nil
+// refreshSyncState is like syncState, but reads the state from the servers.
+func (gs *Groups) refreshSyncState(ctx context.Context, i int) (SyncState, error) {
+	if !gs.tracksSync() {
+		return SyncState{InSync: true}, nil
 	}
-	return gs.keeper.Recall(ctx, gs.IDs[i])
+	return gs.tracker.RefreshSyncState(ctx, gs.IDs[i])
 }
 
-func (gs *Groups) forgets() bool { return gs.keeper != nil && len(gs.IDs) > 1 }
+func (gs *Groups) tracksSync() bool { return gs.tracker != nil && len(gs.IDs) > 1 }
 
-// remembering calls read, and returns what its answer is worth. The group may get a new disk
-// before it answers.
-func remembering[T any](ctx context.Context, gs *Groups, i int, read func(ctx context.Context, group uint32) (T, error)) (v T, m Memory, err error) {
-	before, unknown := gs.memory(ctx, i)
+// readWithSyncState calls read, and returns the sync state that applies to its result. It compares
+// the states before and after the read, because the group may be wiped or backfilled in between.
+func readWithSyncState[T any](ctx context.Context, gs *Groups, i int, read func(ctx context.Context, group uint32) (T, error)) (v T, state SyncState, err error) {
+	before, unknown := gs.syncState(ctx, i)
 	if v, err = read(ctx, gs.IDs[i]); err != nil {
-		return v, m, err
+		return v, state, err
 	}
-	m, err = gs.memory(ctx, i)
-	if unknown == nil && before != m && m.Whole {
-		if before.Lost == m.Lost && !before.Whole { // it was filled meanwhile
-			return remembering(ctx, gs, i, read)
+	state, err = gs.syncState(ctx, i)
+	if unknown == nil && before != state && state.InSync {
+		if before.LostAt == state.LostAt && !before.InSync { // the backfill ended during the read
+			return readWithSyncState(ctx, gs, i, read)
 		}
-		m.Whole = before.Lost == m.Lost
+		state.InSync = before.LostAt == state.LostAt
 	}
-	return v, m, err
+	return v, state, err
 }
 
-// Remembered reports whether at least one of some groups must have whatever was acknowledged.
-// Then half of the groups that there were are whole, rounded up. In a cluster that is so new,
-// or so old, that nothing was noted, every group is trusted.
-func (gs *Groups) Remembered(groups []Memory) bool {
-	of, whole := int(gs.of.Load()), 0
-	for _, m := range groups {
-		if m.Of > of {
-			of = m.Of
-			gs.of.Store(int32(of))
+// EnoughInSync reports whether at least one of the groups must have every acknowledged write. That
+// is the case if at least half of all groups, rounded up, are among them and in sync. If no sync
+// state was recorded yet, as in a new store or one of an early version, every group is trusted.
+func (gs *Groups) EnoughInSync(groups []SyncState) bool {
+	groupCount, inSync := int(gs.groupCount.Load()), 0
+	for _, state := range groups {
+		if state.GroupCount > groupCount {
+			groupCount = state.GroupCount
+			gs.groupCount.Store(int32(groupCount))
 		}
-		if m.Whole {
-			whole++
+		if state.InSync {
+			inSync++
 		}
 	}
-	return whole >= neededInSync(of, len(gs.IDs))
+	return inSync >= neededInSync(groupCount, len(gs.IDs))
 }
 
 // neededInSync returns how many groups of a read quorum must be in sync so that one of them has
-// taken part in every write. of is Memory.Of, and configured is the current number of groups.
-func neededInSync(of, configured int) int {
-	n := min(of, configured)
+// taken part in every write. groupCount is SyncState.GroupCount, and configured is the current
+// number of groups.
+func neededInSync(groupCount, configured int) int {
+	n := min(groupCount, configured)
 	return n - n/2
 }
 
-// countMore asks the groups that did not count whether they do now, and reports whether enough
-// of them count.
-func (gs *Groups) countMore(ctx context.Context) bool {
-	var known []Memory
+// refreshQuorum refreshes the state of the groups that are not in sync, and reports whether enough
+// groups are in sync now.
+func (gs *Groups) refreshQuorum(ctx context.Context) bool {
+	var known []SyncState
 	for i := range gs.IDs {
-		m, err := gs.memory(ctx, i)
-		if err == nil && !m.Whole {
-			m, err = gs.recall(ctx, i)
+		state, err := gs.syncState(ctx, i)
+		if err == nil && !state.InSync {
+			state, err = gs.refreshSyncState(ctx, i)
 		}
 		if err == nil {
-			known = append(known, m)
+			known = append(known, state)
 		}
 	}
-	return gs.Remembered(known)
+	return gs.EnoughInSync(known)
 }
 
-// remember is Remembered for the groups that have answered.
-func remember[T any](gs *Groups, answers []Answer[T]) bool {
-	memories := make([]Memory, len(answers))
+// answersInSync applies EnoughInSync to the groups that have answered.
+func answersInSync[T any](gs *Groups, answers []Answer[T]) bool {
+	syncStates := make([]SyncState, len(answers))
 	for i, a := range answers {
-		memories[i] = a.memory
+		syncStates[i] = a.syncState
 	}
-	return gs.Remembered(memories)
+	return gs.EnoughInSync(syncStates)
 }
 
-// Memories returns the Memory of each group. begun is false while nothing was noted in all of
-// them, which another process may have done by now: see Recall. All must be connected.
-func (gs *Groups) Memories(ctx context.Context) (all map[uint32]Memory, begun bool, err error) {
-	return gs.memories(ctx, gs.memory)
+// SyncStates returns the cached sync state of each group. initialized is false if, according to the
+// cache, the groups were never marked as in sync. Every group must be connected.
+func (gs *Groups) SyncStates(ctx context.Context) (all map[uint32]SyncState, initialized bool, err error) {
+	return gs.syncStates(ctx, gs.syncState)
 }
 
-// Recall is Memories that asks the servers of all groups.
-func (gs *Groups) Recall(ctx context.Context) (all map[uint32]Memory, begun bool, err error) {
-	return gs.memories(ctx, gs.recall)
+// RefreshSyncStates is like SyncStates, but reads the states from the servers.
+func (gs *Groups) RefreshSyncStates(ctx context.Context) (all map[uint32]SyncState, initialized bool, err error) {
+	return gs.syncStates(ctx, gs.refreshSyncState)
 }
 
-func (gs *Groups) memories(ctx context.Context, memory func(ctx context.Context, i int) (Memory, error)) (all map[uint32]Memory, begun bool, err error) {
-	all = make(map[uint32]Memory)
+func (gs *Groups) syncStates(ctx context.Context, syncState func(ctx context.Context, i int) (SyncState, error)) (all map[uint32]SyncState, initialized bool, err error) {
+	all = make(map[uint32]SyncState)
 	for i, g := range gs.IDs {
-		if all[g], err = memory(ctx, i); err != nil {
+		if all[g], err = syncState(ctx, i); err != nil {
 			return nil, false, fmt.Errorf("group %d: %w", g, err)
 		}
-		begun = begun || all[g].Of > 0
+		initialized = initialized || all[g].GroupCount > 0
 	}
-	return all, begun || !gs.forgets(), nil
+	return all, initialized || !gs.tracksSync(), nil
 }
 
-// Remember notes that groups are whole, unless they have lost something since Memories.
-func (gs *Groups) Remember(ctx context.Context, groups map[uint32]Memory, of int) error {
-	for g, m := range groups {
-		if m.Whole && m.Of == of {
+// MarkInSync marks groups as in sync. It fails with ErrStale if a group has lost records since its
+// state was read.
+func (gs *Groups) MarkInSync(ctx context.Context, groups map[uint32]SyncState, groupCount int) error {
+	for g, state := range groups {
+		if state.InSync && state.GroupCount == groupCount {
 			continue
 		}
-		if err := gs.keeper.Remember(ctx, g, m.Lost, of); err != nil {
+		if err := gs.tracker.MarkInSync(ctx, g, state.LostAt, groupCount); err != nil {
 			return fmt.Errorf("group %d: %w", g, err)
 		}
 	}
 	return nil
 }
 
-// settledMemory returns an error that wraps ErrUnsettled while a group is being filled.
-func (gs *Groups) settledMemory(ctx context.Context) error {
-	all, begun, err := gs.Memories(ctx)
+// checkInSync returns an error that wraps ErrUnsettled while any group is not in sync.
+func (gs *Groups) checkInSync(ctx context.Context) error {
+	all, initialized, err := gs.SyncStates(ctx)
 	if err != nil {
 		return fmt.Errorf("%w: %w", err, ErrUnsettled)
 	}
 	for _, g := range gs.IDs {
-		if begun && !all[g].Whole {
+		if initialized && !all[g].InSync {
 			return fmt.Errorf("group %d %w: %w", g, ErrBackfilling, ErrUnsettled)
 		}
 	}

@@ -12,12 +12,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
 )
 
-// Two of three groups have acknowledged a push, and one of them gets a new disk. With the
-// group that has missed the push, it is a majority, which knows nothing of it.
-func TestNewDiskProvesNothing(t *testing.T) {
+// Two of three groups have acknowledged a push, and one of them gets a new disk. Together with the
+// group that missed the push, it forms a majority that does not have the push.
+func TestWipedGroupIsNotInQuorum(t *testing.T) {
 	mem := replicatest.NewMem(1, 2, 3)
 	gs := newGroups(t, mem)
-	noteWhole(t, mem)
+	markAllInSync(t, mem)
 	old := version(gs, "old")
 	require.NoError(t, gs.WriteRecord(t.Context(), old))
 	mem.SetDown(3, true)
@@ -43,7 +43,7 @@ func TestNewDiskProvesNothing(t *testing.T) {
 		require.NotNil(t, recs[1])
 		require.Nil(t, recs[2])
 	}
-	// It takes writes, and they count.
+	// The wiped group takes writes, and they count toward the write quorum.
 	mem.SetDown(3, true)
 	require.NoError(t, gs.WriteRecord(t.Context(), version(gs, "newest")))
 }
@@ -53,7 +53,7 @@ func TestNewDiskProvesNothing(t *testing.T) {
 func TestWipedGroupIsNotInQuorumOfBatch(t *testing.T) {
 	mem := replicatest.NewMem(1, 2, 3)
 	gs := newGroups(t, mem)
-	noteWhole(t, mem)
+	markAllInSync(t, mem)
 	rec := version(gs, "new")
 	mem.SetDown(3, true)
 	require.NoError(t, gs.WriteRecord(t.Context(), rec))
@@ -69,31 +69,31 @@ func TestWipedGroupIsNotInQuorumOfBatch(t *testing.T) {
 	require.ErrorIs(t, err, replica.ErrBackfilling)
 }
 
-// outdated is the view of a registry that does not know yet that groups 2 and 3 are whole, which
-// another registry has noted.
+// outdated is the view of a registry that does not know yet that another registry has marked groups
+// 2 and 3 as in sync.
 type outdated struct {
 	*replicatest.Mem
-	recalled atomic.Bool
+	refreshed atomic.Bool
 }
 
-func (s *outdated) Memory(ctx context.Context, group uint32) (replica.Memory, error) {
-	if group != 1 && !s.recalled.Load() {
-		return replica.Memory{}, nil
+func (s *outdated) SyncState(ctx context.Context, group uint32) (replica.SyncState, error) {
+	if group != 1 && !s.refreshed.Load() {
+		return replica.SyncState{}, nil
 	}
-	return s.Mem.Memory(ctx, group)
+	return s.Mem.SyncState(ctx, group)
 }
 
-func (s *outdated) Recall(ctx context.Context, group uint32) (replica.Memory, error) {
-	s.recalled.Store(true)
-	return s.Memory(ctx, group)
+func (s *outdated) RefreshSyncState(ctx context.Context, group uint32) (replica.SyncState, error) {
+	s.refreshed.Store(true)
+	return s.SyncState(ctx, group)
 }
 
-func TestAnotherRegistryFilledTheGroups(t *testing.T) {
+func TestBackfillByAnotherRegistry(t *testing.T) {
 	mem := replicatest.NewMem(1, 2, 3)
 	gs := newGroups(t, mem)
 	rec := version(gs, "new")
 	require.NoError(t, gs.WriteRecord(t.Context(), rec))
-	noteWhole(t, mem)
+	markAllInSync(t, mem)
 	for range 10 { // which groups are asked first is random
 		found, err := newGroups(t, &outdated{Mem: mem}).ReadRecord(t.Context(), rec.Name)
 		require.NoError(t, err)
@@ -101,10 +101,10 @@ func TestAnotherRegistryFilledTheGroups(t *testing.T) {
 	}
 }
 
-// Groups that are added have lost nothing: those that there were have all.
+// Added groups do not prevent reads, because the original groups have every write.
 func TestAddedGroups(t *testing.T) {
 	mem := replicatest.NewMem(1, 2, 3)
-	require.NoError(t, mem.Remember(t.Context(), 1, 0, 1))
+	require.NoError(t, mem.MarkInSync(t.Context(), 1, 0, 1))
 	gs := newGroups(t, mem)
 	base := version(gs, "base")
 	require.NoError(t, gs.WriteCopy(t.Context(), 1, replica.Copy{Record: base}))

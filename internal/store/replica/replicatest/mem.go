@@ -21,11 +21,11 @@ type Mem struct {
 	Values     map[uint32]Values // by group
 	Calls      int               // requests so far
 
-	order    []uint32
-	memories map[uint32]replica.Memory
-	down     map[uint32]bool
-	fault    func(group uint32, op, key string) (before, after error)
-	delay    func() time.Duration
+	order      []uint32
+	syncStates map[uint32]replica.SyncState
+	down       map[uint32]bool
+	fault      func(group uint32, op, key string) (before, after error)
+	delay      func() time.Duration
 }
 
 // ErrDown is the error of a group that is down.
@@ -33,7 +33,7 @@ var ErrDown = errors.New("connection refused")
 
 // NewMem returns empty groups.
 func NewMem(groups ...uint32) *Mem {
-	s := &Mem{Values: make(map[uint32]Values), order: groups, memories: make(map[uint32]replica.Memory), down: make(map[uint32]bool)}
+	s := &Mem{Values: make(map[uint32]Values), order: groups, syncStates: make(map[uint32]replica.SyncState), down: make(map[uint32]bool)}
 	for _, g := range groups {
 		s.Values[g] = make(Values)
 	}
@@ -50,33 +50,33 @@ func (s *Mem) SetDown(group uint32, down bool) {
 	s.down[group] = down
 }
 
-// ReplaceDisk empties a group, which notices that.
+// ReplaceDisk empties a group, and records the loss in its sync state.
 func (s *Mem) ReplaceDisk(group uint32) {
 	s.Lock()
 	defer s.Unlock()
 	s.Values[group] = make(Values)
-	s.memories[group] = replica.Memory{Lost: s.memories[group].Lost + 1}
+	s.syncStates[group] = replica.SyncState{LostAt: s.syncStates[group].LostAt + 1}
 }
 
-// Memory implements replica.Keeper.
-func (s *Mem) Memory(_ context.Context, group uint32) (replica.Memory, error) {
+// SyncState implements replica.SyncTracker.
+func (s *Mem) SyncState(_ context.Context, group uint32) (replica.SyncState, error) {
 	s.Lock()
 	defer s.Unlock()
-	return s.memories[group], nil
+	return s.syncStates[group], nil
 }
 
-// Recall implements replica.Keeper.
-func (s *Mem) Recall(ctx context.Context, group uint32) (replica.Memory, error) {
-	return s.Memory(ctx, group)
+// RefreshSyncState implements replica.SyncTracker.
+func (s *Mem) RefreshSyncState(ctx context.Context, group uint32) (replica.SyncState, error) {
+	return s.SyncState(ctx, group)
 }
 
-// Remember implements replica.Keeper.
-func (s *Mem) Remember(ctx context.Context, group uint32, lost format.Timestamp, of int) error {
+// MarkInSync implements replica.SyncTracker.
+func (s *Mem) MarkInSync(ctx context.Context, group uint32, lost format.Timestamp, groupCount int) error {
 	return s.do(ctx, group, "remember", "", func(Values) error {
-		if s.memories[group].Lost != lost {
+		if s.syncStates[group].LostAt != lost {
 			return replica.ErrStale
 		}
-		s.memories[group] = replica.Memory{Lost: lost, Whole: true, Of: max(of, s.memories[group].Of)}
+		s.syncStates[group] = replica.SyncState{LostAt: lost, InSync: true, GroupCount: max(groupCount, s.syncStates[group].GroupCount)}
 		return nil
 	})
 }

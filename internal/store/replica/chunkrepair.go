@@ -7,21 +7,20 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// healer writes good copies of chunks over lost ones, in the background and a
-// few at a time. What exceeds the limit is left to the next reader, or to
-// scrub.
-type healer struct {
+// chunkRepairs tracks the background repairs of chunks. Repairs beyond maxChunkRepairs are left to
+// the next reader or to scrub.
+type chunkRepairs struct {
 	mu      sync.Mutex
 	running map[string]bool // by key
 }
 
-const healsAtOnce = 2
+const maxChunkRepairs = 2
 
-// begin reports whether a chunk can be healed now.
-func (h *healer) begin(key string) bool {
+// begin reports whether the repair of a chunk may start now.
+func (h *chunkRepairs) begin(key string) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.running[key] || len(h.running) >= healsAtOnce {
+	if h.running[key] || len(h.running) >= maxChunkRepairs {
 		return false
 	}
 	if h.running == nil {
@@ -31,24 +30,24 @@ func (h *healer) begin(key string) bool {
 	return true
 }
 
-func (h *healer) end(key string) {
+func (h *chunkRepairs) end(key string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	delete(h.running, key)
 }
 
-// healLater restores a chunk in the groups that have lost it, from one that has
-// it.
-func (gs *Groups) healLater(id format.ContentID, n, size int, from uint32, lost []uint32) {
+// repairChunkLater copies a chunk from one group to the groups that have lost it, in the
+// background.
+func (gs *Groups) repairChunkLater(id format.ContentID, n, size int, from uint32, lost []uint32) {
 	key := format.ChunkKey(id, n)
-	if !gs.healer.begin(key) {
+	if !gs.chunkRepairs.begin(key) {
 		return
 	}
 	gs.Life.Start(gs.opt.Timeout, func(ctx context.Context) {
-		defer gs.healer.end(key)
+		defer gs.chunkRepairs.end(key)
 		v, err := gs.ReadChunk(ctx, from, id, n, size)
 		if err != nil {
-			return // its readers will report it
+			return // the next reader reports the error
 		}
 		defer v.Release()
 		for _, g := range lost {
@@ -58,7 +57,7 @@ func (gs *Groups) healLater(id format.ContentID, n, size int, from uint32, lost 
 				continue
 			}
 			gs.Repaired(g, RepairedContent)
-			gs.opt.Logger.Warn("restored a lost piece of content", "group", g, "from", from, "key", key)
+			gs.opt.Logger.Warn("restored a lost chunk", "group", g, "from", from, "key", key)
 		}
 	})
 }
