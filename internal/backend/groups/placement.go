@@ -46,7 +46,6 @@ type placement struct {
 	ringChangedAt    time.Time        // when ids last changed
 	lastChange       format.Timestamp // timestamp of the newest entryChanged
 	lastChangeSeenAt time.Time        // when this process first read that entry
-	lostAt           format.Timestamp // timestamp of the newest entryLost
 
 	started        bool      // the initial wait for known nodes is over
 	refreshedAt    time.Time // when the last read of all logs began

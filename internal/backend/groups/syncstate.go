@@ -138,19 +138,18 @@ func (p *placement) checkDisks(ctx context.Context, v *view) (_ *view, ok bool) 
 			}
 			v = p.buildView(ctx, false)
 		}
-		p.lostAt = p.log[entryLost].Timestamp
 	}
 	v.syncState = p.syncState(v)
 	return v, !p.replicated || v.readErr == nil
 }
 
-// hasNewLossEntry reports whether another process has recorded a loss since the last check.
+// hasNewLossEntry reports whether another process has recorded a loss since p.lastLog was read.
 func (p *placement) hasNewLossEntry() bool {
 	var lost format.Timestamp
 	for _, nodeLog := range p.nodeLogs {
 		lost = max(lost, nodeLog[entryLost].Timestamp)
 	}
-	return lost != 0 && lost != p.lostAt
+	return lost != 0 && lost != p.lastLog[entryLost].Timestamp
 }
 
 // hasNewDisks reports whether no node has any of the entries that this process has read before.

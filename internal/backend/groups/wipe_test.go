@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
@@ -289,4 +290,25 @@ func TestReplacedDiskIsNamed(t *testing.T) {
 	require.ErrorContains(t, err, fmt.Sprint(f.nodes[1].remote, " is running with a different disk"))
 	require.ErrorContains(t, err, "merge --gone")
 	require.NotContains(t, err.Error(), "unreachable")
+}
+
+// Markers are read once for each connection, so they add no requests to reads and writes.
+func TestMarkersAddNoRequests(t *testing.T) {
+	t.Parallel()
+	servers := ellipticstest.Start(t, 1)
+	client, err := elliptics.New(elliptics.Config{Remotes: servers.Remotes()})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, client.Close()) })
+	require.NoError(t, client.Settle(t.Context()))
+	f := &fixture{T: t, store: groups.New(client, groups.Options{Groups: []uint32{1, 2, 3}, ContentRequests: 8, OtherRequests: 8})}
+	requests := func() int { return servers.Requests(0, wire.CmdRead) + servers.Requests(0, wire.CmdWrite) }
+	// The first attempts include the setup of the topology log and the marker.
+	require.EventuallyWithT(t, func(c *assert.CollectT) {
+		before := requests()
+		assert.NoError(c, f.write("a", record("a", "text", 1)))
+		_, readErr := f.read("a")
+		_, stateErr := f.store.SyncState(t.Context(), 1)
+		assert.NoError(c, errors.Join(readErr, stateErr))
+		assert.Equal(c, 2, requests()-before)
+	}, testTimeout, time.Millisecond)
 }
