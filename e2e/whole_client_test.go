@@ -310,6 +310,9 @@ func (c *racer) send(t *contest, r request, method, reference string, header htt
 	r.end = c.history.now()
 	if err == nil {
 		r.status = resp.StatusCode
+		if resp.Header.Get("Warning") != "" { // A machine without a quorum promises nothing about the order.
+			r.status = http.StatusServiceUnavailable
+		}
 		switch found := r.status == http.StatusOK; {
 		case r.do == read && (found || r.status == http.StatusNotFound):
 			if r.result = done; found {

@@ -3,18 +3,21 @@ package main
 import (
 	"crypto/sha256"
 	"fmt"
+	"io"
 	"io/fs"
 	"net"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/crypto/bcrypt"
 )
 
 // testMember is one process of a cluster on loopback addresses.
@@ -161,5 +164,130 @@ func TestOnlyMemberStartsAfterDamagedFrame(t *testing.T) {
 	m.await("/v2/app/manifests/" + image.String())
 	for _, tag := range []string{"broken", "last"} {
 		c.do("PUT", "/v2/app/manifests/"+tag, ociIndex, index, http.StatusCreated)
+	}
+}
+
+// get sends a GET request, with a password unless that is empty.
+func (m *testMember) get(path, password string) (status int, body, warning string) {
+	m.t.Helper()
+	r, err := http.NewRequestWithContext(m.t.Context(), http.MethodGet, m.base+path, nil)
+	require.NoError(m.t, err)
+	r.Header.Set("Accept", ociImage)
+	if password != "" {
+		r.SetBasicAuth("anna", password)
+	}
+	resp, err := http.DefaultClient.Do(r)
+	require.NoError(m.t, err)
+	defer resp.Body.Close()
+	content, err := io.ReadAll(resp.Body)
+	require.NoError(m.t, err)
+	return resp.StatusCode, string(content), resp.Header.Get("Warning")
+}
+
+// restart kills the member, edits its configuration, and starts it again.
+func (m *testMember) restart(edit func(string) string) {
+	m.t.Helper()
+	m.kill()
+	text, err := os.ReadFile(m.config)
+	require.NoError(m.t, err)
+	require.NoError(m.t, os.WriteFile(m.config, []byte(edit(string(text))), 0o600))
+	m.start()
+	m.await("/startupz")
+}
+
+// Without a quorum, passwords work, and stored tokens only after the operator has opted in. A mirror
+// keeps its blocks, and passes images through that it has not cached.
+func TestAccessWithoutQuorum(t *testing.T) {
+	t.Parallel()
+	upstream, image := startTestCluster(t, 1)
+	members, _ := startTestCluster(t, 3)
+	m := members[2]
+	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), bcrypt.MinCost)
+	require.NoError(t, err)
+	users := filepath.Join(t.TempDir(), "users")
+	require.NoError(t, os.WriteFile(users, fmt.Appendf(nil, "anna:%s\n", hash), 0o600))
+	m.restart(func(s string) string {
+		return s + fmt.Sprintf("auth: {htpasswd: {realm: test, path: %q}}\nmirror: {registries: [{name: example.com, url: %q}]}\n", users, upstream[0].base)
+	})
+	m.await("/readyz")
+	created := runProgram(t, nil, "token", "create", "--for", "robot:ci", "--config", m.config)
+	token := regexp.MustCompile(`ellreg_\w+`).FindString(created.out)
+	require.NotEmpty(t, token, created.errOut)
+	blocked := runProgram(t, nil, "mirror", "block", "example.com/app:bad", "--config", m.config)
+	require.Zero(t, blocked.status, blocked.errOut)
+	byDigest := "/v2/app/manifests/" + image.String()
+	require.Equal(t, http.StatusOK, first(m.get(byDigest, token)))
+
+	members[0].kill()
+	members[1].kill()
+	m.restart(func(s string) string { return s })
+	require.Equal(t, http.StatusOK, first(m.get(byDigest, "secret")))
+	require.Equal(t, http.StatusUnauthorized, first(m.get(byDigest, "wrong")))
+	require.Equal(t, http.StatusServiceUnavailable, first(m.get(byDigest, token)))
+	require.Equal(t, http.StatusOK, first(m.get("/v2/example.com/app/manifests/"+image.String(), "secret")))
+	require.Equal(t, http.StatusOK, first(m.get("/v2/example.com/app/blobs/"+digest.FromString("{}").String(), "secret")))
+
+	m.restart(func(s string) string { return strings.Replace(s, "embedded:", "stalereads: all, embedded:", 1) })
+	require.Equal(t, http.StatusOK, first(m.get("/v2/app/manifests/latest", token)))
+	require.Equal(t, http.StatusOK, first(m.get("/v2/app/tags/list", token)))
+	require.Equal(t, http.StatusOK, first(m.get("/v2/example.com/app/manifests/latest", "secret")))
+	require.Equal(t, http.StatusForbidden, first(m.get("/v2/example.com/app/manifests/bad", "secret")))
+}
+
+func first(status int, _, _ string) int { return status }
+
+// TestQuorumLossManual runs the commands of docs/quorum-loss.md on the last of three members.
+func TestQuorumLossManual(t *testing.T) {
+	t.Parallel()
+	text, err := os.ReadFile("../../docs/quorum-loss.md")
+	require.NoError(t, err)
+	members, image := startTestCluster(t, 3)
+	m := members[2]
+	members[0].kill()
+	members[1].kill()
+
+	const noQuorum = "no quorum: 1 of 3 machines is reachable, 2 are needed"
+	status, _, warning := m.get("/v2/app/manifests/"+image.String(), "")
+	require.Equal(t, http.StatusOK, status)
+	require.NotEmpty(t, warning)
+	require.Contains(t, string(text), "Warning: "+warning)
+	for path, want := range map[string]int{
+		"/v2/app/manifests/latest":                               http.StatusServiceUnavailable,
+		"/v2/app/blobs/" + digest.FromString("missing").String(): http.StatusServiceUnavailable,
+		"/readyz": http.StatusOK,
+	} {
+		status, body, _ := m.get(path, "")
+		require.Equal(t, want, status, path)
+		require.Contains(t, body, noQuorum, path)
+	}
+
+	rescued := filepath.Join(t.TempDir(), "rescued")
+	here := strings.NewReplacer("/var/backups/rescued", rescued, "/etc/elliptics-registry/config.yml", m.config)
+	blocks := regexp.MustCompile("(?s)<!-- survivor (running|stopped) -->\\s+```console\n(.*?)```").FindAllStringSubmatch(string(text), -1)
+	require.Len(t, blocks, strings.Count(string(text), "```console"), "every block is run")
+	running := true
+	for _, block := range blocks {
+		switch {
+		case block[1] == "stopped":
+			m.kill()
+			running = false
+		case !running:
+			m.start()
+			m.await("/v2/app/manifests/latest")
+			running = true
+		}
+		for line := range strings.Lines(strings.TrimSpace(block[2])) {
+			r := runProgram(t, nil, strings.Fields(here.Replace(line))[2:]...)
+			require.Zero(t, r.status, "%s%s%s", line, r.out, r.errOut)
+		}
+	}
+	require.Equal(t, []string{"latest"}, tagsIn(t, filepath.Join(rescued, "app")))
+
+	for _, lost := range members[:2] {
+		require.NoError(t, os.RemoveAll(lost.data))
+		lost.start()
+	}
+	for _, m := range members {
+		m.await("/v2/app/manifests/latest")
 	}
 }

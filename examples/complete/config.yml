@@ -103,6 +103,7 @@ storage:
     #cluster: [one, two, three]            # replicate the embedded node on these machines
     #secret: /etc/elliptics-registry/cluster.secret
     #clusterlisten: 10.0.0.1:5010          # for the other machines; default: every address
+    #stalereads: all                       # serve tags and accept tokens without a quorum; default: digests
 
     # A cluster instead of embedded, sync and listen.
     #nodes: [db1:1025, db2:1025, db3:1025]   # or host:port:family, 2 for IPv4 and 10 for IPv6

@@ -3,57 +3,61 @@ package backend
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// Reason returns why the storage cannot serve, in words for users who push and
-// pull: without addresses. It is empty for an error of another kind.
+const seeClusterStatus = "; see 'elliptics-registry cluster status'"
+
+// Reason returns a message for clients that says why the storage is unavailable. The message contains
+// no addresses. It is empty if err is not about unavailable storage.
 func Reason(err error) string {
-	var clock *replica.ClockError
-	if errors.As(err, &clock) {
+	if clock, ok := errors.AsType[*replica.ClockError](err); ok {
 		return fmt.Sprintf("%s was written %s ahead of this registry's clock, which says %s: a clock was wrong. If it is this one, it has to be set; "+
-			"if it was another, 'elliptics-registry fsck --rewrite-future' is the way out", clock.Record, span(clock.Ahead()), clock.Now.UTC().Format(time.RFC3339))
+			"if it was another, 'elliptics-registry fsck --rewrite-future' is the way out", clock.Record, roughDuration(clock.Ahead()), clock.Now.UTC().Format(time.RFC3339))
 	}
-	if errors.Is(err, store.ErrBusy) {
-		return "the registry is busy: the memory for uploads is in use by others"
+	if noQuorum, ok := errors.AsType[*replica.NoQuorumError](err); ok {
+		return noQuorum.Error()
 	}
-	if errors.Is(err, replica.ErrNoMajority) {
-		return replica.ErrNoMajority.Error() + ": see 'elliptics-registry cluster status'"
-	}
-	var q *replica.QuorumError
 	switch {
-	case errors.As(err, &q):
+	case errors.Is(err, store.ErrBusy):
+		return "the registry is busy: the memory for uploads is in use by others"
+	case errors.Is(err, replica.ErrNoMajority):
+		return "no quorum" + seeClusterStatus
+	}
+	q, ok := errors.AsType[*replica.QuorumError](err)
+	switch {
+	case ok:
 	case errors.Is(err, replica.ErrNotEverywhere):
 		return "a group does not answer, and this needs all of them"
 	default:
 		return ""
 	}
-	counts := fmt.Sprintf("%d of %d groups answered, %d needed", q.OK, len(q.Groups), q.Need)
-	if i := slices.IndexFunc(q.Errs, func(err error) bool { return errors.Is(err, replica.ErrBackfilling) }); i >= 0 {
-		return fmt.Sprintf("group %d has a new or wiped disk that is not backfilled yet, and too few other groups are reachable and in sync (%s)", q.Groups[i], counts)
+	details := fmt.Sprintf(" (%d of %d groups answered, %d needed)", q.OK, len(q.Groups), q.Need)
+	if replicated.IsClusterError(err) { // The users of a cluster know machines, not groups.
+		details = seeClusterStatus
 	}
 	switch {
 	case errors.Is(err, elliptics.ErrNoSpace):
-		return "the storage is full (" + counts + ")"
+		return "the storage is full" + details
 	case errors.Is(err, elliptics.ErrReadOnly):
-		return "the storage is read-only (" + counts + ")"
+		return "the storage is read-only" + details
 	case errors.Is(err, elliptics.ErrTimeout):
-		return "the storage does not answer in time (" + counts + ")"
+		return "the storage does not answer in time" + details
 	case errors.Is(err, elliptics.ErrNoRoute), errors.Is(err, elliptics.ErrConnectionReset):
-		return "the storage cannot be reached (" + counts + ")"
+		return "the storage cannot be reached" + details
 	case errors.Is(err, elliptics.ErrAgain):
-		return "the storage is busy, or stops (" + counts + ")"
+		return "the storage is busy, or stops" + details
 	}
-	return "the storage refuses (" + counts + ")"
+	return "the storage refuses" + details
 }
 
-// span is a duration in words, no more exact than is of use.
-func span(d time.Duration) string {
+// roughDuration formats a duration in days, hours, or minutes.
+func roughDuration(d time.Duration) string {
 	switch {
 	case d >= 48*time.Hour:
 		return fmt.Sprintf("%d days", d/(24*time.Hour))

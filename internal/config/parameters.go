@@ -25,6 +25,16 @@ import (
 // Name is the name of the storage in a configuration: storage.elliptics.
 const Name = "elliptics"
 
+// StaleReads is the value of storage.elliptics.stalereads.
+type StaleReads string
+
+// What a machine of a cluster serves from its own data while it has no quorum.
+const (
+	StaleNone    StaleReads = "none"    // nothing
+	StaleDigests StaleReads = "digests" // blobs, and manifests by digest
+	StaleAll     StaleReads = "all"     // also tags and referrers, and it accepts stored tokens
+)
+
 // Parameters are the values of storage.elliptics. docs/configuration.md documents
 // the keys.
 type Parameters struct {
@@ -47,6 +57,8 @@ type Parameters struct {
 	// ClusterListen is the address for the other machines of the cluster; "" means every address,
 	// with the port in Cluster.
 	ClusterListen string
+	// StaleReads says what a machine of a cluster serves without a quorum. "" means StaleDigests.
+	StaleReads StaleReads
 	// AcceptLoss lets the embedded node start although files are missing. It is a
 	// flag of one start, not part of the configuration.
 	AcceptLoss bool
@@ -175,6 +187,11 @@ var parameters = map[string]parameter{
 		p.ClusterListen, _ = text(n)
 		_, port, err := net.SplitHostPort(p.ClusterListen)
 		return unexpectedIf(err != nil || port == "")
+	}},
+	"stalereads": {textForm, "none, digests or all", func(p *Parameters, n *yaml.Node) error {
+		s, _ := text(n)
+		p.StaleReads = StaleReads(s)
+		return unexpectedIf(!slices.Contains([]StaleReads{StaleNone, StaleDigests, StaleAll}, p.StaleReads))
 	}},
 	"groups": {listForm, "a list of positive group numbers, such as [1, 2, 3] or separated by spaces", func(p *Parameters, n *yaml.Node) error {
 		groups, err := groupList(n)

@@ -78,6 +78,13 @@ var forms = map[string]struct {
 		good: []form{{"10.0.0.1:5010", func(p config.Parameters) bool { return p.ClusterListen == "10.0.0.1:5010" }}},
 		bad:  []any{"", "10.0.0.1", "one:"},
 	},
+	"stalereads": {
+		good: []form{
+			{"all", func(p config.Parameters) bool { return p.StaleReads == config.StaleAll }},
+			{"none", func(p config.Parameters) bool { return p.StaleReads == config.StaleNone }},
+		},
+		bad: []any{"", "tags", true},
+	},
 	"sync": {
 		good: []form{
 			{"always", func(p config.Parameters) bool { return p.Sync == "always" }},

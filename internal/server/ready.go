@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -51,6 +52,8 @@ type Condition struct {
 	Needed  int          `json:"groups_needed"` // number that must answer
 	Groups  []GroupState `json:"groups"`
 	Reasons []string     `json:"reasons,omitempty"` // why the status is not ok
+
+	noQuorum bool // Metrics must report this as not ready, even if stale pulls work.
 }
 
 // ready is false for a machine that is copying, so that nobody stops another one until this has everything.
@@ -79,6 +82,8 @@ type readiness struct {
 	cluster  *cluster.Cluster // nil: there is none
 	stopping atomic.Bool
 
+	servesStale bool // see the function of that name
+
 	mu     sync.Mutex // held during a probe, so that others wait for its result
 	asked  time.Time
 	probes []replica.Probe
@@ -91,11 +96,37 @@ func (r *readiness) groups() []replica.Probe {
 	if r.probes == nil || time.Since(r.asked) >= probeInterval {
 		ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
 		defer cancel()
-		r.probes = r.probe(ctx)
+		r.probes = r.probeGroups(ctx)
 		r.storage.RetryRefused(ctx)
 		r.asked = time.Now()
 	}
 	return r.probes
+}
+
+// staleProbe is the result of a probe that a cluster member could answer only from its local state.
+type staleProbe struct{ *replica.NoQuorumError }
+
+func (r *readiness) probeGroups(ctx context.Context) []replica.Probe {
+	if !r.servesStale {
+		return r.probe(ctx)
+	}
+	var reads replica.StaleReads
+	probes := r.probe(replica.WithStaleReads(ctx, &reads))
+	if cause := reads.Used(); cause != nil && probes[0].Err == nil { // A cluster has one group.
+		probes[0].Err = staleProbe{cause}
+	}
+	return probes
+}
+
+// clusterUnreadable returns the status and the reason for a cluster member whose probe has failed.
+func clusterUnreadable(probe error) (status, reason string) {
+	if stale, ok := errors.AsType[staleProbe](probe); ok {
+		return statusDegraded, stale.Error() + "; only pulls of this machine's data work"
+	}
+	if noQuorum, ok := errors.AsType[*replica.NoQuorumError](probe); ok {
+		return statusUnavailable, noQuorum.Error()
+	}
+	return statusUnavailable, "this machine cannot confirm that its data is up to date"
 }
 
 // condition returns the present condition.
@@ -167,7 +198,8 @@ func (r *readiness) condition(ctx context.Context) Condition {
 		reason := fmt.Sprintf("%d of %d groups answer, but %d are needed", up, len(probes), c.Needed)
 		switch {
 		case r.cluster != nil:
-			reason = "too few machines of the cluster answer"
+			c.Status, reason = clusterUnreadable(probes[0].Err)
+			c.noQuorum = true
 		case up >= c.Needed:
 			reason = "pulls fail because too few groups are in sync and have all their nodes"
 		}
@@ -191,7 +223,7 @@ func (r *readiness) condition(ctx context.Context) Condition {
 // numbers returns the condition for metrics.
 func (r *readiness) numbers() metrics.Health {
 	c := r.condition(context.Background())
-	h := metrics.Health{Ready: c.Status != statusUnavailable, Degraded: c.Status == statusDegraded}
+	h := metrics.Health{Ready: c.Status != statusUnavailable && !c.noQuorum, Degraded: c.Status == statusDegraded}
 	for _, g := range c.Groups {
 		h.Groups = append(h.Groups, metrics.GroupHealth{
 			Group: g.Group, Up: g.State != groupAway, Full: g.State == groupFull, ReadOnly: g.State == groupReadOnly, Backfilling: g.backfilling,

@@ -100,11 +100,11 @@ func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, 
 		server.storage.Trace(traceGroups())
 	}
 	server.storage.Wait(ctx)
-	if err := server.convert(ctx, s); err != nil {
+	if err := server.convert(tolerateStale(ctx, &s.Storage), s); err != nil {
 		return nil, err
 	}
 	ctx = context.WithoutCancel(ctx)
-	if server.host, err = newHost(ctx, s, parts, server.storage, log); err != nil {
+	if server.host, err = newHost(tolerateStale(ctx, &s.Storage), s, parts, server.storage, log); err != nil {
 		return nil, err
 	}
 	if c := server.storage.Cluster; c != nil {
@@ -116,8 +116,8 @@ func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, 
 	}
 	checking, endChecks := context.WithCancel(ctx)
 	server.endChecks = endChecks
-	registerChecks(checking, s.Config, checks, server.host.store.Check, log)
-	server.ready = &readiness{probe: server.host.records.Probe, storage: server.storage, nodes: server.storage.Nodes, checks: checks, cluster: server.storage.Cluster}
+	registerChecks(tolerateStale(checking, &s.Storage), s.Config, checks, server.host.store.Check, log)
+	server.ready = &readiness{probe: server.host.records.Probe, storage: server.storage, nodes: server.storage.Nodes, checks: checks, cluster: server.storage.Cluster, servesStale: servesStale(&s.Storage)}
 	server.metrics = newRegistryMetrics(s, server.storage, server.host, server.ready, log)
 	if server.pages, err = server.newPages(parts); err != nil {
 		return nil, err

@@ -195,6 +195,7 @@ func (c *Cluster) start(ctx context.Context) error {
 	cfg := replicated.Config{
 		ID: uint64(id.Member), Founder: id.Bootstrap, Peers: transport{c.network}, Logger: c.log,
 		OnlyMember: func() bool { return IsOnlyMember(c.cfg.Dir) }, Rejoin: c.rejoinAfterRollback,
+		Excluded: c.isExcluded, Reachable: c.isReachable,
 	}
 	if id.Bootstrap {
 		cfg.Voters = []uint64{cfg.ID}

@@ -16,8 +16,10 @@ type SharedReads struct {
 
 type sharedRead struct {
 	asOf time.Time // the latest ReadTime of its callers
-	done chan struct{}
-	err  error
+	// stale is nil unless all of its callers permit stale reads.
+	stale *StaleReads
+	done  chan struct{}
+	err   error
 }
 
 // Sequencer is a simulated Store whose runs must be repeatable. Callers that share a read
@@ -33,6 +35,7 @@ func (s *SharedReads) Do(ctx context.Context, gs *Groups, read func(ctx context.
 	if seq, ok := gs.Store.(Sequencer); ok {
 		seq.WaitTurn(ctx)
 	}
+	stale := StaleReadsOf(ctx)
 	s.mu.Lock()
 	call := s.queued
 	if call == nil {
@@ -43,7 +46,10 @@ func (s *SharedReads) Do(ctx context.Context, gs *Groups, read func(ctx context.
 			s.run(ctx, gs, read, call)
 			return call.err
 		}
-		s.queued = call
+		s.queued, call.stale = call, &StaleReads{}
+	}
+	if stale == nil {
+		call.stale = nil
 	}
 	if t := ReadTime(ctx); t.After(call.asOf) {
 		call.asOf = t
@@ -51,6 +57,9 @@ func (s *SharedReads) Do(ctx context.Context, gs *Groups, read func(ctx context.
 	s.mu.Unlock()
 	select {
 	case <-call.done:
+		if cause := call.stale.Used(); cause != nil {
+			stale.Use(cause)
+		}
 		return call.err
 	case <-ctx.Done():
 		return context.Cause(ctx)
@@ -72,7 +81,7 @@ func (s *SharedReads) run(ctx context.Context, gs *Groups, read func(ctx context
 			defer gs.Life.End()
 			ctx, cancel := context.WithTimeout(AsOf(context.WithoutCancel(ctx), next.asOf), gs.opt.Timeout)
 			defer cancel()
-			s.run(ctx, gs, read, next)
+			s.run(WithStaleReads(ctx, next.stale), gs, read, next)
 		}()
 	}
 }

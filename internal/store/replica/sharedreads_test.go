@@ -52,3 +52,41 @@ func TestSharedReadsAreRepeatableInASimulation(t *testing.T) {
 		require.Equal(t, first, run())
 	}
 }
+
+// A shared read may be stale only if all of its callers permit that, and then they all learn of it.
+func TestSharedReadsAndStaleReads(t *testing.T) {
+	for _, strictCaller := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			groups, err := replica.New(oneGroup{}, replica.Options{})
+			require.NoError(t, err)
+			defer groups.Life.Close()
+			var shared replica.SharedReads
+			release := make(chan struct{})
+			read := func(ctx context.Context) error {
+				<-release
+				if stale := replica.StaleReadsOf(ctx); stale != nil {
+					stale.Use(&replica.NoQuorumError{})
+				}
+				return nil
+			}
+			callers := []*replica.StaleReads{{}, {}, {}} // The first runs its own read, and the others share the next.
+			if strictCaller {
+				callers = append(callers, nil)
+			}
+			for _, stale := range callers {
+				go func() { _ = shared.Do(replica.WithStaleReads(t.Context(), stale), groups, read) }()
+				synctest.Wait()
+			}
+			close(release)
+			synctest.Wait()
+			for _, stale := range callers[1:] {
+				require.Equal(t, strictCaller, stale.Used() == nil)
+			}
+		})
+	}
+}
+
+// oneGroup is a store that is never read or written.
+type oneGroup struct{ replica.Store }
+
+func (oneGroup) Groups() []uint32 { return []uint32{1} }

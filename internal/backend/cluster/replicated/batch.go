@@ -43,7 +43,7 @@ func (s *Store) Batch(ctx context.Context, group uint32, parts []replica.Part) {
 	if reads == 0 {
 		return
 	}
-	err := s.settle(ctx, parts[0].Key)
+	err := s.readBarrier(ctx, parts[0].Key)
 	for i := range parts {
 		if p := &parts[i]; p.Write == nil {
 			if p.Err = err; err == nil {
@@ -68,14 +68,14 @@ func (s *Store) changeAll(ctx context.Context, key string, changes []consensus.C
 		for i := range changes {
 			size += len(changes[i].Data)
 		}
-		if err := cmp.Or(s.hopeless(), s.room(ctx, size)); err != nil {
-			return err
+		if err := cmp.Or(s.hopeless(), refuseAfterStaleRead(ctx), s.room(ctx, size)); err != nil {
+			return s.explain(err)
 		}
 		outcomes, err := s.Member().Change(ctx, changes...)
 		for i, o := range outcomes {
 			errs[i] = errorOf(o)
 		}
-		return statusOf(err)
+		return s.explain(statusOf(err))
 	})
 	for i := range errs {
 		if err != nil {

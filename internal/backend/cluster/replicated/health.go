@@ -110,7 +110,7 @@ func (s *Store) hopeless() error {
 		return err
 	}
 	if m := s.Member(); m.Leaderless() >= s.patience && m.Err() == nil {
-		return fmt.Errorf("%w: %w", wire.ErrNoRoute, replica.ErrNoMajority)
+		return s.explain(fmt.Errorf("%w: %w", wire.ErrNoRoute, replica.ErrNoMajority))
 	}
 	return nil
 }

@@ -2,13 +2,124 @@ package replicated
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
+const (
+	// quorumLostAfter is how long a member must be without a leader to assume that there is no quorum.
+	// An election normally ends within two seconds.
+	quorumLostAfter = 3 * time.Second
+	// leaderSuspectAfter is how long heartbeats must be missing before a read barrier is unlikely to succeed.
+	leaderSuspectAfter = 500 * time.Millisecond
+	// leaderPollInterval is how often a read that may be stale checks whether an election has ended.
+	leaderPollInterval = 10 * time.Millisecond
+)
+
+// readBarrier waits until this member has applied every write that was acknowledged before
+// replica.ReadTime (Raft's ReadIndex). Without a quorum, it returns nil at once if ctx permits stale reads.
+func (s *Store) readBarrier(ctx context.Context, key string) error {
+	t := replica.ReadTime(ctx)
+	if s.leaderIsSuspect() && s.fallsBack(ctx) {
+		return nil
+	}
+	err := s.own.Do(ctx, "settle", key, func(ctx context.Context) error {
+		if err := s.hopeless(); err != nil && !s.isOnlyVoter() { // The only voter can serve from its cache.
+			return err
+		}
+		return s.explain(statusOf(s.Member().ReadBarrierAsOf(ctx, t)))
+	})
+	if err != nil && s.fallsBack(ctx) { // The quorum was lost during the wait.
+		return nil
+	}
+	return err
+}
+
+func (s *Store) leaderIsSuspect() bool {
+	m := s.Member()
+	return m.Status().Leader == 0 || m.Leaderless() >= leaderSuspectAfter
+}
+
+// fallsBack reports whether a read is answered from local state. It waits for an election in progress,
+// because a member with a quorum must never serve stale data.
+func (s *Store) fallsBack(ctx context.Context) bool {
+	stale := replica.StaleReadsOf(ctx)
+	if stale == nil {
+		return false
+	}
+	for end := time.Now().Add(2 * quorumLostAfter); s.Member().Leaderless() < quorumLostAfter; {
+		if !s.leaderIsSuspect() || s.Member().Err() != nil || ctx.Err() != nil || time.Now().After(end) {
+			return false
+		}
+		sleep(ctx, leaderPollInterval)
+	}
+	if !s.canServeStale() {
+		return false
+	}
+	stale.Use(s.noQuorum())
+	return true
+}
+
+// canServeStale reports whether the local records are a state that the cluster really had, and whether
+// this member may still serve them.
+func (s *Store) canServeStale() bool {
+	m := s.Member()
+	status := m.Status()
+	isMember := slices.Contains(slices.Concat(status.Voters, status.Learners), s.id())
+	return m.Err() == nil && m.Consistent() && isMember && !s.hangs() && (s.excluded == nil || !s.excluded())
+}
+
+// noQuorum counts the voters that this member can reach.
+func (s *Store) noQuorum() *replica.NoQuorumError {
+	voters := s.Member().Status().Voters
+	e := &replica.NoQuorumError{Voters: len(voters)}
+	for _, id := range voters {
+		if id == s.id() || s.reachable != nil && s.reachable(id) {
+			e.Reachable++
+		}
+	}
+	return e
+}
+
+// clusterError marks an error as that of a cluster.
+type clusterError struct{ error }
+
+func (e clusterError) Unwrap() error { return e.error }
+
+// IsClusterError reports whether err comes from a write or a read barrier of a cluster.
+func IsClusterError(err error) bool { return errors.As(err, &clusterError{}) }
+
+// explain marks the error of a write or a read barrier for IsClusterError. If the member has no leader,
+// it adds a replica.NoQuorumError.
+func (s *Store) explain(err error) error {
+	if err == nil || IsClusterError(err) {
+		return err
+	}
+	m := s.Member()
+	ownFault := m.Err() != nil || s.hangs() || errors.Is(err, wire.ErrNoSpace) || errors.Is(err, wire.ErrReadOnly) || errors.Is(err, context.Canceled)
+	if !ownFault && len(m.Status().Voters) > 0 && s.leaderIsSuspect() {
+		err = fmt.Errorf("%w: %w", err, s.noQuorum())
+	}
+	return clusterError{err}
+}
+
+// refuseAfterStaleRead returns an error if ctx has read stale data. The protocols of the registry rely on
+// linearizable reads, so such an operation must not write, even if the quorum is back.
+func refuseAfterStaleRead(ctx context.Context) error {
+	if cause := replica.StaleReadsOf(ctx).Used(); cause != nil {
+		return fmt.Errorf("%w: %w: %w", wire.ErrNoRoute, replica.ErrNoMajority, cause)
+	}
+	return nil
+}
+
 // CheckQuorum returns why this member cannot serve linearizable reads, or nil if it can.
-func (s *Store) CheckQuorum(ctx context.Context) error { return s.settle(ctx, "") }
+func (s *Store) CheckQuorum(ctx context.Context) error { return s.readBarrier(ctx, "") }
 
 // ReadLocal is Read without a read barrier, so the result may be out of date. It also works on a member
 // that has stopped or diverged.

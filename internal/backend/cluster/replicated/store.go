@@ -43,6 +43,11 @@ type Config struct {
 	// OnlyMember reports whether the cluster has no other member. It must not depend on the log, which
 	// may be damaged. If it is nil, other members are assumed to exist.
 	OnlyMember func() bool
+	// Excluded reports whether this member is leaving the cluster, or is refused by it. It then serves no
+	// stale reads. It may be nil.
+	Excluded func() bool
+	// Reachable reports whether another member answers. It is used only for messages, and may be nil.
+	Reachable func(id uint64) bool
 }
 
 // Store is a replica.Store with one group, which is the same on all machines of a cluster.
@@ -64,7 +69,9 @@ type Store struct {
 	life     context.Context
 	end      context.CancelFunc
 
-	onlyMember func() bool // see Config
+	// See Config.
+	onlyMember, excluded func() bool
+	reachable            func(id uint64) bool
 
 	// What is known about the disk.
 	readErrors readErrors
@@ -97,7 +104,7 @@ func New(n *node.Node, group uint32, opts local.Options) (*Store, error) {
 func (s *Store) Start(cfg Config) error {
 	s.memberID.Store(cfg.ID)
 	s.peers, s.log, s.rejoin = cfg.Peers, cfg.Logger, cfg.Rejoin
-	s.onlyMember = cfg.OnlyMember
+	s.onlyMember, s.excluded, s.reachable = cfg.OnlyMember, cfg.Excluded, cfg.Reachable
 	s.patience = cmp.Or(cfg.Patience, defaultPatience)
 	s.config = consensus.Config{ID: cfg.ID, Voters: cfg.Voters, LogCapacity: cfg.LogCapacity, Records: records{s.records, s.life, cfg.Founder, s.repairLater}}
 	if err := s.runOrSalvage(); err != nil {
@@ -190,24 +197,13 @@ func (s *Store) Groups() []uint32 { return []uint32{s.group} }
 // ID implements replica.Scanner.
 func (s *Store) ID(key string) wire.ID { return s.own.ID(key) }
 
-// settle returns when this machine has all records that were acknowledged before replica.ReadTime.
-func (s *Store) settle(ctx context.Context, key string) error {
-	t := replica.ReadTime(ctx)
-	return s.own.Do(ctx, "settle", key, func(ctx context.Context) error {
-		if err := s.hopeless(); err != nil && !s.isOnlyVoter() { // the only voter can serve from its cache
-			return err
-		}
-		return statusOf(s.Member().ReadBarrierAsOf(ctx, t))
-	})
-}
-
 func (s *Store) isOnlyVoter() bool { return slices.Equal(s.Member().Status().Voters, []uint64{s.id()}) }
 
 func (s *Store) Read(ctx context.Context, group uint32, key string, offset, size uint64) (v replica.Value, err error) {
 	if format.IsChunk(key) {
 		return s.readChunk(ctx, key, offset, size)
 	}
-	if err = s.settle(ctx, key); err != nil {
+	if err = s.readBarrier(ctx, key); err != nil {
 		return v, err
 	}
 	return s.readRepaired(ctx, s.ID(key), func() (replica.Value, error) { return s.own.Read(ctx, group, key, offset, size) })
@@ -215,7 +211,7 @@ func (s *Store) Read(ctx context.Context, group uint32, key string, offset, size
 
 // ReadLeft implements replica.Salvager.
 func (s *Store) ReadLeft(ctx context.Context, group uint32, key string, offset, size uint64) (replica.Value, error) {
-	if err := s.settle(ctx, key); err != nil {
+	if err := s.readBarrier(ctx, key); err != nil {
 		return replica.Value{}, err
 	}
 	return s.own.ReadLeft(ctx, group, key, offset, size)
@@ -223,7 +219,7 @@ func (s *Store) ReadLeft(ctx context.Context, group uint32, key string, offset, 
 
 // ReadID implements replica.Scanner.
 func (s *Store) ReadID(ctx context.Context, group uint32, id wire.ID, offset, size uint64) (replica.Value, error) {
-	if err := s.settle(ctx, ""); err != nil {
+	if err := s.readBarrier(ctx, ""); err != nil {
 		return replica.Value{}, err
 	}
 	return s.readRepaired(ctx, id, func() (replica.Value, error) { return s.own.ReadID(ctx, group, id, offset, size) })
@@ -239,7 +235,7 @@ func (s *Store) OpenLocal(ctx context.Context, group uint32, key string, size in
 
 // Scan implements replica.Scanner.
 func (s *Store) Scan(ctx context.Context, group uint32, first, last wire.ID, f func(replica.Found) error) error {
-	if err := s.settle(ctx, ""); err != nil {
+	if err := s.readBarrier(ctx, ""); err != nil {
 		return err
 	}
 	return s.own.Scan(ctx, group, first, last, f)
@@ -251,11 +247,11 @@ func (s *Store) WriteLocal(ctx context.Context, _ uint32, key string, w replica.
 		return nil, replica.ErrNotLocal
 	}
 	return nil, s.own.Do(ctx, "write", key, func(ctx context.Context) error {
-		if err := s.hopeless(); err != nil {
+		if err := cmp.Or(s.hopeless(), refuseAfterStaleRead(ctx)); err != nil {
 			done()
 			return err
 		}
-		return s.writeContent(ctx, s.ID(key), Attributes{w.Timestamp, w.Flags}, w.Data, done)
+		return s.explain(s.writeContent(ctx, s.ID(key), Attributes{w.Timestamp, w.Flags}, w.Data, done))
 	})
 }
 
@@ -270,6 +266,8 @@ func (s *Store) Write(ctx context.Context, group uint32, key string, w replica.W
 		err := s.room(ctx, len(c.Data))
 		if err == nil {
 			err = s.change(ctx, c)
+		} else {
+			err = s.explain(err)
 		}
 		s.own.Wrote(ctx, s.group, [][]byte{c.Data}, err)
 		return err
@@ -321,12 +319,12 @@ func (s *Store) refusal() error {
 
 // change makes a change on all machines, and returns when a majority has it and this one shows it.
 func (s *Store) change(ctx context.Context, c consensus.Change) error {
-	if err := s.hopeless(); err != nil {
+	if err := cmp.Or(s.hopeless(), refuseAfterStaleRead(ctx)); err != nil {
 		return err
 	}
 	outcomes, err := s.Member().Change(ctx, c)
 	if err != nil {
-		return statusOf(err)
+		return s.explain(statusOf(err))
 	}
 	return errorOf(outcomes[0])
 }

@@ -1,0 +1,103 @@
+package server
+
+import (
+	"context"
+	"net/http"
+	"path"
+	"strings"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// staleWarning is the Warning header of a response that a member gave without a quorum. The OCI
+// distribution specification prescribes the code and the agent.
+const staleWarning = `299 - "the registry has no quorum; this response may be out of date"`
+
+// servesStale reports whether a registry is a cluster member that may serve pulls without a quorum.
+func servesStale(p *config.Parameters) bool {
+	return len(p.Cluster) > 0 && p.StaleReads != config.StaleNone
+}
+
+// tolerateStale returns a context for a check that must also pass on a member that serves without a quorum.
+func tolerateStale(ctx context.Context, p *config.Parameters) context.Context {
+	if !servesStale(p) {
+		return ctx
+	}
+	return replica.WithStaleReads(ctx, &replica.StaleReads{})
+}
+
+// withStaleReads lets a cluster member answer pulls from its local state while it has no quorum.
+func withStaleReads(next http.Handler, p *config.Parameters) http.Handler {
+	if !servesStale(p) {
+		return next
+	}
+	all := p.StaleReads == config.StaleAll
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !mayBeStale(r, all) {
+			next.ServeHTTP(w, r)
+			return
+		}
+		response := &staleResponse{ResponseWriter: w, request: r}
+		response.reads.Credentials = all
+		next.ServeHTTP(response, r.WithContext(replica.WithStaleReads(r.Context(), &response.reads)))
+	})
+}
+
+// mayBeStale reports whether a request is a login or a pull by digest, or, with all, any other step of a
+// pull. It looks at the end of the path, which is the same with a prefix and for a mirrored registry.
+func mayBeStale(r *http.Request, all bool) bool {
+	p := strings.TrimSuffix(r.URL.Path, "/")
+	kind, reference := path.Base(path.Dir(p)), path.Base(p)
+	switch {
+	case strings.HasSuffix(p, access.TokenPath):
+		return true // OAuth clients log in with POST.
+	case r.Method != http.MethodGet && r.Method != http.MethodHead:
+		return false
+	case kind == "blobs" || kind == "manifests":
+		return all || strings.Contains(reference, ":")
+	case kind == "referrers" || kind == "tags":
+		return all
+	}
+	return kind != "uploads" && reference == "v2"
+}
+
+// staleResponse adds staleWarning to a response that is based on stale reads. It replaces a 404 with a 503,
+// because the rest of the cluster may have the content, and clients do not retry a 404.
+type staleResponse struct {
+	http.ResponseWriter
+	request  *http.Request
+	reads    replica.StaleReads
+	started  bool
+	replaced bool // the handler's body is discarded
+}
+
+func (w *staleResponse) WriteHeader(status int) {
+	if w.started {
+		return
+	}
+	w.started = true
+	switch cause := w.reads.Used(); {
+	case cause == nil:
+	case status == http.StatusNotFound:
+		w.replaced = true
+		api.Unavailable(cause.Error()+", and this machine does not have the content", nil).ServeHTTP(w.ResponseWriter, w.request)
+		return
+	default:
+		w.Header().Add("Warning", staleWarning)
+	}
+	w.ResponseWriter.WriteHeader(status)
+}
+
+func (w *staleResponse) Write(p []byte) (int, error) {
+	w.WriteHeader(http.StatusOK)
+	if w.replaced {
+		return len(p), nil
+	}
+	return w.ResponseWriter.Write(p)
+}
+
+// Unwrap is for http.ResponseController.
+func (w *staleResponse) Unwrap() http.ResponseWriter { return w.ResponseWriter }
