@@ -34,7 +34,7 @@ func TestVariablesStay(t *testing.T) {
 			return true
 		})
 	})
-	var lines []string
+	lines := []string{"GOMAXPROCS"} // read by the Go runtime
 	sources(t, parser.SkipObjectResolution, func(dir, _ string, _ *token.FileSet, parsed *ast.File) {
 		if strings.HasPrefix(dir, "benchmarks/") || strings.HasSuffix(dir, "test") {
 			return

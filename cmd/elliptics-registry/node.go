@@ -18,7 +18,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/procs"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/systemd"
 )
 
@@ -120,7 +119,6 @@ registry, or name the other nodes with --peer: clients then learn about all from
 			if err := systemd.Ready("node at " + n.Remote()); err != nil {
 				log.Warn(err.Error())
 			}
-			go procs.Adapt(cmd.Context())
 			<-cmd.Context().Done()
 			_ = systemd.Stopping("waiting for requests")
 			ctx, cancel := context.WithTimeout(context.Background(), nodeShutdownTimeout)

@@ -17,7 +17,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/procs"
 )
 
 // Soft memory limits, in bytes: of serve and import-v1, and of tools that process
@@ -110,9 +109,6 @@ Exit status: 0 stopped by a signal, 1 it failed, 2 wrong usage or a bad configur
 			known.write(settings.Storage.Embedded, log)
 			running.Store(server)
 			printWelcome(cmd.OutOrStdout(), settings, server)
-			if server.Storage().Node == nil { // an embedded node would wait for its own syncs
-				go procs.Adapt(cmd.Context())
-			}
 			return server.Run(cmd.Context())
 		},
 	}

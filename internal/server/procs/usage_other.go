@@ -1,5 +1,0 @@
-//go:build !unix
-
-package procs
-
-func read() (usage, bool) { return usage{}, false }
