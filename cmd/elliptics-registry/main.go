@@ -68,16 +68,26 @@ To try it: elliptics-registry serve`,
 		SilenceUsage:      true,
 		CompletionOptions: cobra.CompletionOptions{HiddenDefaultCmd: true},
 	}
-	root.AddCommand(serveCommand(), clusterCommand(), nodeCommand())
 	collect := garbageCollectCommand()
 	acceptOldFlags(collect)
-	root.AddCommand(lsCommand(), rmCommand(), historyCommand(), undeleteCommand(), repositoryCommand(), purgeCommand(), duCommand())
-	root.AddCommand(tokenCommand(), mirrorCommand())
-	root.AddCommand(collect, fsckCommand(), scrubCommand(), mergeCommand())
-	root.AddCommand(exportCommand(), importCommand(), importV1Command(), checkConfigCommand(), checkAccessCommand(), schemaCommand(), convertConfigCommand(), versionCommand(), healthCommand(), manCommand())
+	addGroup(root, "Run", serveCommand(), healthCommand(), clusterCommand())
+	addGroup(root, "Manage images", lsCommand(), rmCommand(), historyCommand(), undeleteCommand(), repositoryCommand(), purgeCommand(), mirrorCommand())
+	addGroup(root, "Maintain the storage", duCommand(), collect, fsckCommand(), scrubCommand())
+	addGroup(root, "Back up and migrate", exportCommand(), importCommand(), importV1Command(), convertConfigCommand())
+	addGroup(root, "Configuration and access", checkConfigCommand(), checkAccessCommand(), schemaCommand(), tokenCommand())
+	addGroup(root, "Elliptics servers", nodeCommand(), mergeCommand(), ellipticsCommand())
+	root.AddCommand(versionCommand(), manCommand())
 	root.SetVersionTemplate(versionLine() + "\n")
-	root.AddCommand(ellipticsCommand())
 	new(logFormat).add(root)
 	cli.CheckUsage(root)
 	return root
+}
+
+// addGroup adds commands to root, and lists them under a common title in its help.
+func addGroup(root *cobra.Command, title string, commands ...*cobra.Command) {
+	root.AddGroup(&cobra.Group{ID: title, Title: title + ":"})
+	for _, cmd := range commands {
+		cmd.GroupID = title
+		root.AddCommand(cmd)
+	}
 }

@@ -97,3 +97,10 @@ func TestVersionAndHelp(t *testing.T) {
 		require.Regexp(t, `Exit status: 0 [^,]+, 1 [^,]+, 2 [^3]+, 3 `, runCommand(t, name, "--help").out)
 	}
 }
+
+// A new command must be added to one of the groups in the help.
+func TestHelpGroupsCommands(t *testing.T) {
+	help := runCommand(t, "--help").out
+	require.Regexp(t, `\nRun:\n(  .*\n)*  serve `, help)
+	require.Regexp(t, `\nAdditional Commands:\n  help .*\n  version .*\n\n`, help)
+}
