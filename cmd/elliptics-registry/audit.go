@@ -23,14 +23,14 @@ func withAudit(settings *config.Settings, dryRun bool, record *access.Record, ru
 	err = run()
 	record.User = account()
 	if err != nil {
-		record.Reason = "failed" // the error may repeat a secret
+		record.Reason = "failed" // omit the error text, which may contain a secret
 	}
 	log.Write(*record)
 	return err
 }
 
-// openAudit opens the audit log of the registry. If that is the registry's standard
-// output, which a command does not share, it is the command's standard error.
+// openAudit opens the audit log of the registry. A command cannot write to the registry's
+// standard output, so it uses its own standard error if the log goes there.
 func openAudit(settings *config.Settings) (*access.Audit, error) {
 	if settings.Config.Log.Audit == "stdout" {
 		return access.AuditTo(os.Stderr, slog.Default()), nil

@@ -38,14 +38,14 @@ func ellipticsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "elliptics",
 		Short: "Inspect and change records of an Elliptics cluster",
-		Long: `Inspect an Elliptics cluster, and change its records. This is for operators: the registry
-has its own names and formats for records, and images can become unreadable when its records
-are changed or removed.
+		Long: `Inspect an Elliptics cluster, and change its records. These are low-level commands:
+changing or removing the registry's records can make images unreadable.
 
---remote is any node of the cluster; the others are found through it. --data is the data
-directory of an embedded node, running or not. --config is the configuration of a registry;
-its groups and namespace become the defaults. Without any of them, the node in
-` + config.DefaultData + ` is used if there is one, and otherwise the node at ` + defaultRemote + `.
+--remote is any node of the cluster, through which the other nodes are discovered.
+--data is the data directory of an embedded node, running or not. --config is the
+configuration of a registry, whose groups and namespace become the defaults. Without any
+of these flags, the command uses the node in
+` + config.DefaultData + ` if there is one, and otherwise the node at ` + defaultRemote + `.
 
 A KEY is a name, which is hashed together with --namespace. With --id, it is the ID of a
 record: 128 hexadecimal digits, as printed by lookup and iterate.`,
@@ -58,7 +58,7 @@ record: 128 hexadecimal digits, as printed by lookup and iterate.`,
 	p.StringSliceVar(&f.remotes, "remote", nil, "`host:port:family` of a node (family 2: IPv4, 10: IPv6), or unix:PATH; can be repeated")
 	f.settings.add(p)
 	p.Lookup("data").Usage = "data `directory` of an embedded node"
-	p.UintSliceVar(&f.groups, "group", nil, "`number` of a group; can be repeated, in the order in which to ask them (default: all groups)")
+	p.UintSliceVar(&f.groups, "group", nil, "`number` of a group; can be repeated, in the order in which to query them (default: all groups)")
 	p.Lookup("group").DefValue = "" // otherwise the help shows it twice
 	p.StringVar(&f.namespace, "namespace", "", "`name` to hash together with the keys (default: that of --config, or none)")
 	p.StringVar(&f.checker, "checker", "quorum", "`groups` that must succeed: one, quorum, or all")
@@ -181,7 +181,7 @@ func (f *storeFlags) connectTo(remotes []string) (*target, error) {
 // running, until the command ends.
 func (f *storeFlags) openStorage(cmd *cobra.Command, settings *config.Settings, groups []uint32, namespace string) (*target, error) {
 	section := settings.Config.Log
-	section.Level = "error" // the command's error holds the rest
+	section.Level = "error" // the command's own error reports unreachable nodes
 	log, err := startLog(cmd, section)
 	if err != nil {
 		return nil, err

@@ -32,8 +32,8 @@ func (f *storeFlags) statCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "stat",
 		Short: "Print the statistics of every node",
-		Long: `Print the statistics of every node in JSON: one document for each, with its address as
-"remote" and its statistics as "statistics".`,
+		Long: `Print one JSON document for each node, with its address in "remote" and its statistics
+in "statistics".`,
 		Args: cobra.NoArgs,
 		RunE: f.run(func(cmd *cobra.Command, n *elliptics.Client, _ *elliptics.Session, _ []string) error {
 			var wanted wire.MonitorCategories
@@ -215,7 +215,7 @@ func (f *storeFlags) backendsCommand() *cobra.Command {
 		command    wire.BackendCommand
 	}{
 		{"enable", "Enable a backend", wire.BackendEnable},
-		{"disable", "Disable a backend; others of its group then own its keys, without its records", wire.BackendDisable},
+		{"disable", "Disable a backend; its keys go to other backends of its group, but its records do not", wire.BackendDisable},
 		{"read-only", "Make a backend reject writes", wire.BackendReadOnly},
 		{"writable", "Make a backend accept writes again", wire.BackendWritable},
 		{"defrag", "Start defragmentation, which frees the space of removed records", wire.BackendStartDefrag},

@@ -42,7 +42,7 @@ those that were never committed are listed with --uncommitted only.`,
 		Args: cobra.NoArgs,
 		RunE: f.run(func(cmd *cobra.Command, _ *elliptics.Client, s *elliptics.Session, _ []string) error {
 			if data && !f.json {
-				return cli.Usagef("--with-data: needs --json, in which it is base64")
+				return cli.Usagef("--with-data: needs --json, which prints the data in base64")
 			}
 			it := elliptics.Iteration{Data: data}
 			var err error

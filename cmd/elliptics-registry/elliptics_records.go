@@ -38,8 +38,9 @@ func (f *storeFlags) readCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "read KEY",
 		Short: "Print a record",
-		Long: `Write a record to the standard output, as the first group has it, or with --latest the group
-with the newest version. --json adds the timestamp and user flags; the data is in base64.`,
+		Long: `Write a record to the standard output. It is read from the first group that has it or,
+with --latest, from the group with the newest version. --json adds the timestamp and the
+user flags, and encodes the data in base64.`,
 		Args: cobra.ExactArgs(1),
 		RunE: f.run(func(cmd *cobra.Command, _ *elliptics.Client, s *elliptics.Session, args []string) error {
 			key, err := f.key(s, args[0])
@@ -74,7 +75,8 @@ with the newest version. --json adds the timestamp and user flags; the data is i
 	return cmd
 }
 
-// part returns the size of the next request after done of size bytes (0: all).
+// part returns the size of the next request, after done bytes of size were read. A size
+// of 0 means the entire record.
 func part(done, size uint64) uint64 {
 	if size == 0 {
 		return pieceSize
@@ -255,8 +257,8 @@ func (f *storeFlags) removeCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "remove KEY...",
 		Short: "Remove records from all groups",
-		Long: `Remove records from all groups. Groups that are down keep their copies, since Elliptics keeps
-no trace of removed records. This fails if no group has a record.`,
+		Long: `Remove records from all groups. A group that is down keeps its copy, because Elliptics
+has no tombstones. The command fails if a record exists in no group.`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: f.run(func(cmd *cobra.Command, _ *elliptics.Client, s *elliptics.Session, args []string) error {
 			var errs []error

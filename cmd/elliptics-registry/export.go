@@ -17,23 +17,24 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 )
 
-const exportHelp = `Write all images, or those of some repositories and all below them, as OCI image
-layouts, one for each repository: to a new directory or, if DESTINATION ends with
-.tar, to a tar. skopeo, crane, oras, and zot read them; "import" brings them back.
+const exportHelp = `Export images as OCI image layouts, one for each repository. DESTINATION is a new
+directory, or a tar archive if it ends with .tar. skopeo, crane, oras, and zot can read
+the result, and "import" restores it. REPOSITORY arguments select those repositories and
+the ones nested below them; the default is all.
 
-The export shows the registry at the time of its start, even if clients push and delete.
-It includes untagged manifests, referrers, the history of tags, decisions about
+The export is a snapshot of the registry at its start, even if clients push and delete
+meanwhile. It includes untagged manifests, referrers, tag histories, the digests of
 immutable tags, and the hashes of tokens.
 
-For backups, --snapshot makes a new directory in DESTINATION each time, in which
-unchanged blobs are links to the previous one: it only takes space for new ones, and
-old snapshots can be removed with rm.
+For backups, use --snapshot. Each run then creates a new directory in DESTINATION, in
+which unchanged blobs are hard links to the previous snapshot. Only new blobs take
+space, and any snapshot can be deleted with rm -r.
 
-It needs no running registry, and changes nothing. --group exports from a single
-replica if the others are lost. On a machine of a cluster that is stopped or has no
-quorum, it exports that machine's data, which may be out of date.
+The registry need not be running, and its data is not changed. If other replicas are
+lost, --group exports from a single one. On a cluster machine that is stopped or has no
+quorum, the command exports that machine's data, which may be out of date.
 
-If something cannot be read, it is listed, and the exit status is 1.` + cli.ExitHelp
+Anything that cannot be read is listed, and makes the exit status 1.` + cli.ExitHelp
 
 const exportExamples = `  elliptics-registry export images
   elliptics-registry export team.tar team
@@ -64,8 +65,8 @@ func exportCommand() *cobra.Command {
 	f.report.AddFlags(cmd, "print only what failed")
 	f.rate.AddFlags(cmd, "the registry")
 	fs := cmd.Flags()
-	fs.BoolVar(&f.options.Snapshots, "snapshot", false, "make a new directory in DESTINATION, with links to the previous one")
-	fs.IntVar(&f.options.Keep, "keep", 0, "with --snapshot, remove all but the newest `number` afterwards (default: none)")
+	fs.BoolVar(&f.options.Snapshots, "snapshot", false, "create a new directory in DESTINATION, with hard links to the previous snapshot")
+	fs.IntVar(&f.options.Keep, "keep", 0, "with --snapshot, keep only this `number` of snapshots (default: all)")
 	fs.BoolVar(&f.options.Verify, "verify", false, "read back and verify everything that was written")
 	fs.BoolVarP(&f.options.DryRun, "dry-run", "d", false, "only count what would be exported")
 	fs.UintSliceVar(&f.groups, "group", nil, "read only these `groups` (replicas); they may lack the latest changes")
@@ -146,7 +147,7 @@ func (f *exportFlags) runExport(cmd *cobra.Command, ex *backup.Exporter, destina
 		return errors.Join(asProblem(ended), err)
 	}
 	if n := report.ProblemCount; n > 0 {
-		return cli.ProblemsError{Err: fmt.Errorf("cannot export %s for the reasons above", cli.Plural(n, "thing"))}
+		return cli.ProblemsError{Err: fmt.Errorf("cannot export %s for the reasons above", cli.Plural(n, "item"))}
 	}
 	return nil
 }
@@ -178,8 +179,8 @@ func printExported(w io.Writer, r *backup.ExportReport, quiet bool) {
 	}
 }
 
-// withReplicas lets a tool read the images of a registry, whether it is running
-// or unable to start. It tolerates missing groups, and changes nothing.
+// withReplicas runs a read-only tool on the images of a registry, which need not be
+// running or even able to start. It tolerates missing groups.
 func withReplicas(cmd *cobra.Command, settings *config.Settings, tool func(*images.Store, *tokens.Store) error) (err error) {
 	limitMemory(toolMemoryLimit)
 	ctx := cmd.Context()

@@ -15,18 +15,18 @@ func fsckCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "fsck",
 		Short: "Check images for inconsistencies, and repair them",
-		Long: `Check that everything a registry stores is consistent: images have all of their parts, tags
-point to manifests, lists match records, and unreferenced data is scheduled for removal. It
-also finds what crashes leave behind, such as content without an owner and damaged journals.
-
---repair fixes everything that can be fixed without data loss, and says what to do about
+		Long: `Check that the registry's data is consistent: images have all of their parts, tags point
+to manifests, lists match records, and unreferenced data is scheduled for removal. fsck
+also finds the leftovers of crashes, such as orphaned chunks and damaged journals.
+--repair fixes the problems that can be fixed without data loss, and prints advice for
 the rest.
 
-Registries can run meanwhile: data younger than --grace is not touched. Every group must
-answer.
+Registries can keep running, because data younger than --grace is not touched. Every
+group must be reachable.
 
---rewrite-future repairs data that a registry wrote while its clock was ahead. Without it,
-such data cannot be changed until that time. Correct all clocks and stop all registries first.` + cli.ExitHelp,
+--rewrite-future repairs data that a registry wrote while its clock was ahead. Such data
+otherwise cannot be changed until the time in its timestamp. Correct all clocks and stop
+all registries first.` + cli.ExitHelp,
 		Args: cobra.NoArgs,
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			switch {
@@ -37,7 +37,7 @@ such data cannot be changed until that time. Correct all clocks and stop all reg
 			}
 			if future {
 				if repairs || dryRun || tool.options.Digests || tool.options.State != "" {
-					return cli.Usagef("--rewrite-future cannot be combined with --repair, --dry-run, --digests, or --state; fsck without flags lists what is from the future")
+					return cli.Usagef("--rewrite-future cannot be combined with --repair, --dry-run, --digests, or --state; fsck without flags lists the data with future timestamps")
 				}
 				return tool.rewriteFuture(cmd, &flags)
 			}
@@ -49,7 +49,7 @@ such data cannot be changed until that time. Correct all clocks and stop all reg
 	tool.add(cmd)
 	cmd.Flags().BoolVar(&repairs, "repair", false, "repair what is found (default: only report it)")
 	cmd.Flags().BoolVarP(&dryRun, "dry-run", "d", false, "only report, as without --repair")
-	cmd.Flags().BoolVar(&future, "rewrite-future", false, "repair what was written while a clock was ahead; all registries must be stopped")
+	cmd.Flags().BoolVar(&future, "rewrite-future", false, "repair data that was written while a clock was ahead; all registries must be stopped")
 	cmd.Flags().BoolVar(&tool.options.Digests, "digests", false, "also read every blob and manifest, and verify its digest")
 	cmd.Flags().DurationVar(&tool.options.Grace, "grace", store.MinContentGrace, "leave younger data alone; at least "+store.MinContentGrace.String())
 	cmd.Flags().BoolVar(&tool.options.Offline, "offline", false, "no registry is running: check data of any age")

@@ -68,7 +68,7 @@ Exit status: 0 healthy, 1 not healthy or not running, 2 wrong usage.`,
 	return cmd
 }
 
-// findHealth asks the registry of these settings, wherever it listens.
+// findHealth finds the address of the local registry and queries its health.
 func findHealth(ctx context.Context, flags *settingsFlags, settings *config.Settings, listen string) (*server.Condition, error) {
 	if listen != "" {
 		return askHealth(ctx, settings)
@@ -108,8 +108,7 @@ func withRunningAddress(s *config.Settings) (*config.Settings, bool) {
 	return &running, true
 }
 
-// listeningTLS stands for the certificate of a running registry, which health
-// does not need.
+// listeningTLS is a placeholder certificate path that only selects HTTPS.
 const listeningTLS = "unknown"
 
 func isRefusedConnection(err error) bool {
@@ -158,7 +157,7 @@ func askHealth(ctx context.Context, s *config.Settings) (*server.Condition, erro
 	return condition, fmt.Errorf("health: %s responds with %s: %s", address, resp.Status, why)
 }
 
-// scheme returns that of the URLs at which the registry itself answers.
+// scheme returns the URL scheme that the registry itself serves.
 func scheme(c *config.HTTP) string {
 	if c.TLS.Certificate != "" || c.TLS.LetsEncrypt.CacheFile != "" {
 		return "https"
@@ -170,7 +169,7 @@ func scheme(c *config.HTTP) string {
 // from this machine, and the URL to request.
 func selfAddress(s *config.Settings) (network, address, base string, err error) {
 	c := s.Config.HTTP
-	const path = "/readyz" // whatever http.prefix is
+	const path = "/readyz" // not affected by http.prefix
 	if c.Net == "unix" {
 		return "unix", c.Addr, scheme(&c) + "://localhost" + path, nil
 	}

@@ -18,14 +18,14 @@ import (
 // tagVersion is the JSON output of history for a state of a tag.
 type tagVersion struct {
 	Time   time.Time     `json:"time"`
-	Digest digest.Digest `json:"digest,omitempty"` // missing: the tag was deleted
+	Digest digest.Digest `json:"digest,omitempty"` // empty if the tag was deleted
 	By     string        `json:"by,omitempty"`
 	With   digest.Digest `json:"with,omitempty"` // deleted together with this manifest
 	State  string        `json:"state,omitempty"`
 	Until  *time.Time    `json:"until,omitempty"` // when it can no longer be restored
 }
 
-// The state of a manifest that a tag has pointed to.
+// The values of tagVersion.State in JSON.
 const (
 	stateThere   = "there"
 	stateDeleted = "deleted"
@@ -39,12 +39,12 @@ func historyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "history REPOSITORY:TAG[@DIGEST]",
 		Short: "List the images that a tag has pointed to",
-		Long: `List the images that a tag has pointed to, newest first: when the tag was set or deleted
-and by whom, and whether the image exists, is deleted and can be restored with
-"undelete", or is gone. With a DIGEST, list only when the tag pointed to that image. A tag
-remembers its last 50 changes.
+		Long: `List the last 50 changes of a tag, newest first: when it was set or deleted, and by
+whom. The column IMAGE shows whether the image is available, is deleted but can be
+restored with "undelete", or was removed permanently. With a DIGEST, list only the
+changes that set the tag to that image.
 
-Users are known if the registry authenticates them. Names in parentheses, such as
+The user is shown if the registry requires authentication. Names in parentheses, such as
 (undelete) and (review), are commands and background jobs of this program.` + cli.ExitHelp,
 		Args: cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
@@ -78,8 +78,8 @@ Users are known if the registry authenticates them. Names in parentheses, such a
 	return cmd
 }
 
-// versionsOf returns the states in which the tag pointed to the requested digest,
-// or all.
+// versionsOf returns the versions in which the tag pointed to want.Digest, or all
+// versions if that is empty.
 func versionsOf(list []images.TagVersion, want images.Undelete) ([]images.TagVersion, error) {
 	if want.Digest == "" {
 		return list, nil
@@ -124,9 +124,13 @@ func writeHistory(out io.Writer, list []images.TagVersion, asJSON bool, table *c
 		what, by, state := string(v.Digest), v.By, v.State
 		switch {
 		case v.Digest == "" && v.With != "":
-			what, state = "(deleted)", "with its image"
+			what, state = "(deleted)", "image deleted too"
 		case v.Digest == "":
 			what, state = "(deleted)", "-"
+		case v.State == stateThere:
+			state = "available"
+		case v.State == stateGone:
+			state = "removed permanently"
 		case v.Until != nil:
 			state = "deleted, can be restored until " + v.Until.Format(time.RFC3339)
 		}

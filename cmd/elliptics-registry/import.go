@@ -19,28 +19,30 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 )
 
-const importHelp = `Import images with their digests, tags, and referrers, from
+const importHelp = `Import images with their digests, tags, and referrers. SOURCE is one of:
 
-  - OCI image layouts: a directory or a tar with one or many, as "export", zot,
-    skopeo, and docker save write them; of a directory with snapshots, the newest
-  - the storage of CNCF Distribution (registry:2 and registry:3) with the filesystem
-    driver: its rootdirectory, often /var/lib/registry
+  - a directory or a tar archive with one or more OCI image layouts, as written by
+    "export", zot, skopeo, or docker save
+  - a directory with snapshots from "export --snapshot", of which the newest is used
+  - the rootdirectory of CNCF Distribution (registry:2 or registry:3) with the
+    filesystem driver, often /var/lib/registry
 
-Registries can run meanwhile. Existing content is not transferred again, so that the
-same command continues after an interruption, and later imports what is new in the
-source. Every digest is verified, and manifests stay the same byte for byte.
+Registries can keep running. Content that the registry already has is skipped, so
+running the command again resumes an interrupted import, or adds new images from the
+source. Every digest is verified, and manifests are not modified.
 
-REPOSITORY selects repositories, with all below them; for a single layout, which has
-no name, it is the new name. If images in such a layout have the same tag, each goes
-below it, by its own name: team/alpine and team/busybox. Tags that were pushed to this
-registry are kept, unless --overwrite is given. A backup also restores the history of
-tags and, with --tokens, the tokens.
+REPOSITORY arguments select those repositories and the ones nested below them. A single
+layout has no repository name, so REPOSITORY gives it one. If several images in such a
+layout have the same tag, each is imported below REPOSITORY under its own name, such as
+team/alpine and team/busybox.
 
-If something cannot be imported, it is listed, and the exit status is 1.
+Tags that were pushed to this registry are kept, unless --overwrite is given. Importing
+a backup also restores tag histories and, with --tokens, the tokens. Anything that
+cannot be imported is listed, and makes the exit status 1.
 
-Without SOURCE, this converts images that the registry's own storage has in the format
-of CNCF Distribution, from the first versions or from a registry with the storage
-driver. Layers are not copied. This can only be undone with a copy made before.` + cli.ExitHelp
+Without SOURCE, the command converts the registry's own storage in place from the layout
+of CNCF Distribution, which early versions and the storage driver use. Layers are not
+copied. The conversion cannot be undone, so copy the data first.` + cli.ExitHelp
 
 const importExamples = `  elliptics-registry import /var/lib/registry --dry-run
   elliptics-registry import backup/2026-12-20T03-00-00Z team/app
@@ -102,7 +104,7 @@ func (f *importFlags) run(cmd *cobra.Command, name string, repositories []string
 		return explainPermission(err)
 	}
 	f.options.Repositories, f.options.Rate = repositories, int64(f.rate)
-	if len(names) > 0 && backup.IsUnnamed(names[len(names)-1]) { // no other name is before it
+	if len(names) > 0 && backup.IsUnnamed(names[len(names)-1]) { // names are sorted, and Unnamed sorts before any valid name
 		if len(repositories) != 1 {
 			return cli.Usagef("%s is a single layout without a name; choose one: import %s team/app", name, name)
 		}
@@ -167,7 +169,7 @@ func (f *importFlags) runImport(cmd *cobra.Command, im *backup.Importer) error {
 		return errors.Join(ended, err)
 	}
 	if n := report.ProblemCount; n > 0 {
-		return cli.ProblemsError{Err: fmt.Errorf("cannot import %s for the reasons above", cli.Plural(n, "thing"))}
+		return cli.ProblemsError{Err: fmt.Errorf("cannot import %s for the reasons above", cli.Plural(n, "item"))}
 	}
 	return nil
 }

@@ -70,13 +70,14 @@ func (f *importFlags) convert(cmd *cobra.Command) error {
 			return errors.Join(ended, err)
 		}
 		if n := len(report.Problems); n > 0 {
-			return cli.ProblemsError{Err: fmt.Errorf("cannot convert %s for the reasons above", cli.Plural(n, "thing"))}
+			return cli.ProblemsError{Err: fmt.Errorf("cannot convert %s for the reasons above", cli.Plural(n, "item"))}
 		}
 		return nil
 	})
 }
 
-// warnOfConversion explains how to keep a way back.
+// warnOfConversion warns that the conversion is irreversible, and explains how to make a
+// backup first.
 func warnOfConversion(w io.Writer, p config.Parameters) {
 	where := "the data of every node"
 	if p.Embedded != "" {

@@ -18,23 +18,23 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/v1"
 )
 
-const importV1Help = `Import images from docker-registry 0.9 with the Elliptics driver. Without arguments, all
-images are imported; otherwise only the given repositories or tags, named as for docker
-pull: ubuntu, team/app:1.0.
+const importV1Help = `Import images from docker-registry 0.9 with the Elliptics driver. Arguments select
+repositories or tags, written as for docker pull: ubuntu, team/app:1.0. The default is
+all images.
 
-Both registries can run meanwhile, and the old one is not changed. An interrupted import
-continues when the command is run again, and a later run imports what is new. Tags that were
-pushed to the new registry are kept.
+Both registries can keep running, and the old one is not changed. Running the command
+again resumes an interrupted import, or adds new images. Tags that were pushed to the
+new registry are kept.
 
-By default, the old images are in the same cluster, groups, and namespace, as in --config.
-For others, use --source-config, which accepts the old registry's own configuration, or the
-other --source- flags.
+By default, the old images are read from the cluster, groups, and namespace in --config.
+To read them from elsewhere, use --source-config, which accepts the old registry's own
+configuration file, or the other --source- flags.
 
-Each image is verified while it is read. Damaged images are reported, and skipped.
+Each image is verified while it is read. Damaged images are reported and skipped.
 
-Repositories of the namespace library get both of their names, such as ubuntu and
-library/ubuntu: Docker asks a private registry for the first, and a mirror of Docker Hub for
-the second.` + cli.ExitHelp
+Repositories in the namespace "library" are imported under two names, such as ubuntu and
+library/ubuntu. Docker requests the first from a private registry, and the second from a
+mirror of Docker Hub.` + cli.ExitHelp
 
 const importV1Examples = `  elliptics-registry import-v1 --config config.yml --dry-run
   elliptics-registry import-v1 --config config.yml ubuntu team/app:1.0

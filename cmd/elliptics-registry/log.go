@@ -12,7 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
-// logFormat is the value of --log-format; "": that of the configuration.
+// logFormat is the value of --log-format. If it is empty, the configuration decides.
 type logFormat string
 
 const logFormatFlag = "log-format"
@@ -21,7 +21,7 @@ func (f *logFormat) add(root *cobra.Command) {
 	root.PersistentFlags().Var(f, logFormatFlag, "`format` of the log: text or json (default: log.formatter of the configuration, or text)")
 }
 
-// Set takes a name of a format.
+// Set implements pflag.Value.
 func (f *logFormat) Set(s string) error {
 	if s != "text" && s != "json" {
 		return errors.New("expected text or json")

@@ -72,7 +72,7 @@ func TestListAndRemove(t *testing.T) {
 		{"ls shop/app:none", cli.StatusProblems, "unknown tag"},
 		{"rm shop/app", cli.StatusUsage, "to remove all of it, use repository rm shop/app"},
 		{"rm shop/app:none", cli.StatusProblems, "unknown tag"},
-		{"rm shop/app@sha256:0123456789ab", cli.StatusUsage, "no digest here begins like this"},
+		{"rm shop/app@sha256:0123456789ab", cli.StatusUsage, "no known digest has this prefix"},
 		{"rm shop/app@" + string(app.Digest), cli.StatusProblems, "is used by manifest " + string(index.Digest)},
 		{"rm team/app:v1.0", cli.StatusProblems, `rule "releases"`},
 		{"purge shop/app@" + string(leak.Digest)[:19], cli.StatusUsage, "give the full digest"},
@@ -112,7 +112,7 @@ func TestNarrowTerminal(t *testing.T) {
 		p.image("shop/app", "1.0", "anna", "the app", nil)
 	})
 	config := filepath.Join(dir, "registry.yml")
-	for cols, want := range map[int]string{80: `^\S+Z  (sha256:[0-9a-f]{12})  anna  there$`, 120: `^\S+Z  (sha256:[0-9a-f]{64})  anna  there$`} {
+	for cols, want := range map[int]string{80: `^\S+Z  (sha256:[0-9a-f]{12})  anna  available$`, 120: `^\S+Z  (sha256:[0-9a-f]{64})  anna  available$`} {
 		seen := screen{cols: cols, rows: 20}.run(t, nil, "history", "shop/app:1.0", "--config", config)
 		require.Zero(t, seen.status)
 		require.Len(t, seen.lines, 3)

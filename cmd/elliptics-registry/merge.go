@@ -25,16 +25,17 @@ func mergeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "merge",
 		Short: "Rebalance records after nodes have joined or left",
-		Long: `Move records to the nodes that own them. After a node joins a group, the other nodes still
-hold keys that it now owns; while a node is down, others take its writes. Registries find
-such records, but remove no garbage until they are moved.
+		Long: `Move records to the nodes that own their keys. Records become misplaced when a node
+joins a group and takes over keys, or when a node is down and other nodes take its
+writes. Registries can still read such records, but suspend garbage collection until
+they are moved.
 
-To take a node out of a cluster, run this with --leave: it moves the node's records to the
-others, and says when the node can be stopped. Until then it exits with 1. --gone declares
-that unreachable nodes are lost for good. All registries of the cluster learn about both.
+To decommission a node, use --leave. It moves the node's records to the other nodes, and
+exits with status 1 until the node can be stopped. --gone declares that the unreachable
+nodes are lost permanently. Both take effect on all registries of the cluster.
 
-Registries can run meanwhile; --rate limits the load. An interrupted run can be repeated.
-Only records of this registry are moved, unless --all-namespaces is given.` + cli.ExitHelp,
+Registries can keep running; --rate limits the load. An interrupted run can be repeated.
+Only the records of this registry are moved, unless --all-namespaces is given.` + cli.ExitHelp,
 		Args: cobra.NoArgs,
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			if opt.Parallel < 1 || opt.Parallel > 64 {
@@ -70,7 +71,7 @@ Only records of this registry are moved, unless --all-namespaces is given.` + cl
 	cmd.Flags().BoolVarP(&opt.DryRun, "dry-run", "d", false, "only count the records that would be moved")
 	cmd.Flags().BoolVar(&opt.AllNamespaces, "all-namespaces", false, "also move records of other namespaces and programs")
 	cmd.Flags().StringSliceVar(&opt.Leaving, "leave", nil, "`address:port` of a node to take out of the cluster; can be repeated")
-	cmd.Flags().BoolVar(&opt.Gone, "gone", false, "unreachable nodes are lost for good, with the data that only they had")
+	cmd.Flags().BoolVar(&opt.Gone, "gone", false, "declare the unreachable nodes lost permanently, including data that only they had")
 	return cmd
 }
 
@@ -119,7 +120,7 @@ func summarizeMerge(w io.Writer, r *fsck.MergeReport) {
 		fmt.Fprintf(w, "removed %s empty records of earlier runs\n", humanize.Comma(int64(r.Removed)))
 	}
 	if len(r.Gone) > 0 {
-		fmt.Fprintf(w, "lost for good: %s\n", strings.Join(r.Gone, " "))
+		fmt.Fprintf(w, "lost permanently: %s\n", strings.Join(r.Gone, " "))
 	}
 	if r.Complete && len(r.Leaving) > 0 {
 		fmt.Fprintf(w, "can be stopped and removed from the configuration: %s\n", strings.Join(r.Leaving, " "))

@@ -36,21 +36,22 @@ func nodeCommand() *cobra.Command {
 		peers              []string
 		maxRecord          string
 		remote, acceptLoss bool
-		known              memory
+		known              markerFile
 	)
 	cmd := &cobra.Command{
 		Use:   "node",
 		Short: "Run an Elliptics node without a registry",
 		Long: `Run an Elliptics node for registries and other clients of the Elliptics protocol. It
-stores a replica for each --group in --data, on this machine alone.
+stores one replica for each --group in --data, and does not replicate data itself.
 
 Without --listen, only processes of the same user can connect, through the socket
-node.sock in --data. Registries call it unix:DIR/node.sock, and tools take --data DIR.
-With --listen, the node accepts TCP connections as well. The protocol has no
-authentication: anyone who can connect can read, change, and delete everything.
+node.sock in --data. Registries address it as unix:DIR/node.sock, and other commands
+with --data DIR. With --listen, the node also accepts TCP connections. The protocol has
+no authentication, so anyone who can connect can read, change, and delete everything.
 
-Nodes do not discover each other. Either list all of them in the configuration of every
-registry, or name the other nodes with --peer: clients then learn about all from one.`,
+Nodes do not discover each other. Either list all nodes in the configuration of every
+registry, or name the other nodes with --peer, so that a client learns all of them from
+any one.`,
 		Example: `  elliptics-registry node --data /var/lib/node1
   elliptics-registry node --data /var/lib/node1 --group 1 --listen 10.0.0.1:1025 --allow-remote \
     --peer 10.0.0.2:1025:2 --peer 10.0.0.3:1025:2`,

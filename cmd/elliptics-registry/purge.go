@@ -41,16 +41,18 @@ func purgeCommand() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "purge REPOSITORY@DIGEST",
-		Short: "Remove a manifest or a blob immediately and for good",
-		Long: `Remove a manifest or a blob from all groups immediately and for good, for example a secret
-that was pushed by mistake. A manifest takes its tags with it, and its blobs unless
-something else uses them; these are listed with their users. A blob that another repository
-has as well stays readable there until it is purged from that one, too. What an existing
-image or index needs cannot be purged: remove that first.
+		Short: "Remove a manifest or a blob immediately and permanently",
+		Long: `Remove a manifest or a blob from all groups immediately and permanently, for example a
+secret that was pushed by mistake.
 
-Without --yes, this only lists what it would do, and exits with 2. All groups must answer.
-Registries can run meanwhile; downloads of the blob break off. A node may keep overwritten
-bytes on disk until it compacts its files.` + cli.ExitHelp,
+Purging a manifest also removes its tags and its blobs. Blobs that are still in use are
+kept, and listed with the objects that use them. A blob that is also in another
+repository stays readable there until it is purged there too. To purge a part of an
+existing image or index, remove that image or index first.
+
+Without --yes, the command only lists what it would remove, and exits with status 2.
+Every group must be reachable. Registries can keep running, but running downloads of the
+blob fail. A node may keep the bytes on disk until it compacts its files.` + cli.ExitHelp,
 		Args: cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			want, err := parseReference(args[0])
@@ -60,7 +62,7 @@ bytes on disk until it compacts its files.` + cli.ExitHelp,
 			if want.Digest == "" {
 				return cli.Usagef("%q names no digest; expected REPOSITORY@DIGEST", args[0])
 			}
-			if err := want.Digest.Validate(); err != nil { // a short one
+			if err := want.Digest.Validate(); err != nil { // an abbreviated digest
 				return cli.Usagef("%w: %q; give the full digest", err, want.Digest)
 			}
 			settings, err := flags.loadFor(&report)
@@ -112,7 +114,7 @@ func printPurged(w io.Writer, r *purgeReport) {
 		fmt.Fprintln(w, verb, "tag", tag)
 	}
 	for _, d := range r.Blobs {
-		what := "deleted before"
+		what := "already deleted"
 		switch {
 		case slices.Contains(r.Gone, d):
 			what = "with its content"

@@ -12,16 +12,17 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 )
 
-// A mount point looks like a new, empty data directory while its disk is not mounted.
-// memory is a file elsewhere that names the directory as soon as that has a store.
-type memory string
+// markerFile is the value of --remember. A mount point looks like a new, empty data
+// directory while its disk is not mounted. The marker file is on another disk, and
+// records the path of the data directory once that holds a store.
+type markerFile string
 
-func (m *memory) add(flags *pflag.FlagSet) {
-	pathVar(flags, (*string)(m), "remember", "", "`file` outside the data directory that remembers its store: do not start with an empty directory, whose disk may not be mounted")
+func (m *markerFile) add(flags *pflag.FlagSet) {
+	pathVar(flags, (*string)(m), "remember", "", "marker `file` on another disk; refuse to start if the data directory is unexpectedly empty, as when its disk is not mounted")
 }
 
-// check returns an error if a data directory had a store, and has none.
-func (m memory) check(dir string) error {
+// check returns an error if the marker file names dir, but dir is empty.
+func (m markerFile) check(dir string) error {
 	if m == "" || dir == "" {
 		return nil
 	}
@@ -39,8 +40,8 @@ func (m memory) check(dir string) error {
 	return fmt.Errorf("%s had a store and is empty now: mount its disk or restore it; for a new, empty store, remove %s", dir, m)
 }
 
-// write remembers a data directory, which has a store.
-func (m memory) write(dir string, log *slog.Logger) {
+// write records dir, which must hold a store, in the marker file.
+func (m markerFile) write(dir string, log *slog.Logger) {
 	if m == "" || dir == "" {
 		return
 	}
@@ -49,7 +50,7 @@ func (m memory) write(dir string, log *slog.Logger) {
 		return
 	}
 	if err := os.WriteFile(string(m), []byte(line), 0o600); err != nil {
-		log.Warn("cannot remember the data directory: if its disk is not mounted at the next start, that will go unnoticed", "error", err)
+		log.Warn("cannot write the --remember file; the next start will not detect an unmounted data directory", "error", err)
 	}
 }
 

@@ -29,7 +29,7 @@ type repairFlags struct {
 func (f *repairFlags) add(cmd *cobra.Command) {
 	f.rate.AddFlags(cmd, "the storage")
 	cmd.Flags().IntVar(&f.options.Parallel, "parallel", 4, "records to check in parallel, 1 to 64")
-	cmd.Flags().StringVar(&f.options.State, "state", "", "`file` for the progress of this run: after an interruption, the same command continues there")
+	cmd.Flags().StringVar(&f.options.State, "state", "", "`file` that saves the progress, so that the same command can resume after an interruption")
 	f.report.AddFlags(cmd, "print findings only")
 }
 

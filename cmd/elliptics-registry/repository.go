@@ -43,15 +43,13 @@ func repositoryRmCommand() *cobra.Command {
 		Use:   "rm NAME",
 		Short: "Remove a repository with all of its images",
 		Long: `Remove all images of a repository, including signatures and other referrers. The
-repository disappears from the catalog. Images that are pushed meanwhile stay, and so does
-the repository then.
+repository disappears from the catalog, unless images are pushed to it meanwhile.
 
-"undelete NAME" restores everything for a day, or as long as storage.elliptics.keepdeleted
-says. After that, layers that no other repository uses are removed. If this command is
-interrupted, run it again.
+"undelete NAME" can restore everything until storage.elliptics.keepdeleted has passed,
+which is one day by default. After that, layers that no other repository uses are
+removed. If this command is interrupted, run it again.
 
-A repository with a tag that a policy makes immutable is not changed at all. Registries can
-run meanwhile.` + cli.ExitHelp,
+If the repository has an immutable tag, nothing is removed. Registries can keep running.` + cli.ExitHelp,
 		Args: cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			if err := checkRepository(args[0]); err != nil {

@@ -13,15 +13,16 @@ func scrubCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "scrub",
 		Short: "Compare replicas, and restore missing or damaged data",
-		Long: `Read every replica of all data, and restore what is missing, outdated, or damaged from a good
-one. Run it after a disk was replaced or a group was added, and regularly. What no group can
-read is reported, and counts as missing from then on, so that the next push repairs it.
+		Long: `Read every replica of all data, and restore missing, outdated, or damaged copies from an
+intact one. Run it regularly, and after replacing a disk or adding a group.
 
---accept-loss continues after data was lost for good: what no group can read is discarded,
-and not reported again.
+Data that no group can read is reported and then treated as missing, so that the next
+push repairs it. If data is lost permanently, --accept-loss discards it, so that it is
+not reported again.
 
-Registries can run meanwhile; --rate limits the load. Every group must answer. In a cluster,
-it checks the machine where it runs; each machine also checks itself once in 30 days.` + cli.ExitHelp,
+Registries can keep running; --rate limits the load. Every group must be reachable. In a
+cluster, scrub checks the machine where it runs. Each machine also checks itself every
+30 days.` + cli.ExitHelp,
 		Args: cobra.NoArgs,
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			return tool.run(cmd, &flags, fsck.Scrub)

@@ -33,8 +33,8 @@ func limitMemory(bytes int64) {
 	}
 }
 
-// garbagePercent is the default of GOGC. The live heap is only some ten MiB,
-// while requests produce much garbage.
+// garbagePercent is the default for GOGC. The live heap is only tens of MiB, while
+// requests produce much garbage.
 const garbagePercent = 300
 
 func serveCommand() *cobra.Command {
@@ -43,19 +43,20 @@ func serveCommand() *cobra.Command {
 	var acceptLoss bool
 	var cluster []string
 	var secret string
-	var known memory
+	var known markerFile
 	cmd := &cobra.Command{
 		Use:   "serve",
 		Short: "Run the registry",
-		Long: `Run the registry until it receives SIGTERM or SIGINT, and then finish the requests in
-progress. SIGHUP reloads what can change without a restart. Without --config, images
-are stored in the embedded node, in --data.
+		Long: `Run the registry. Without --config, images are stored in the directory --data.
 
-Exit status: 0 stopped by a signal, 1 it failed, 2 wrong usage or a bad configuration.`,
+SIGTERM or SIGINT stops the registry after the running requests have finished. SIGHUP
+reloads the settings that can change without a restart.
+
+Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configuration.`,
 		Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 && len(cluster) > 0 {
-				return cli.Usagef("unexpected %q; separate the machines of --cluster with commas only, as in one,two,three", args[0])
+				return cli.Usagef("unexpected %q; separate the machines of --cluster with commas only, as in reg1,reg2,reg3", args[0])
 			}
 			if len(args) > 0 { // registry:3 takes its configuration as an argument
 				flag := "--config"
@@ -114,15 +115,14 @@ Exit status: 0 stopped by a signal, 1 it failed, 2 wrong usage or a bad configur
 	}
 	flags.add(cmd.Flags())
 	cmd.Flags().StringVar(&listen, "listen", "", "`address` to listen on, or a port on localhost (default "+config.DefaultListen+", or http.addr of the configuration)")
-	cmd.Flags().StringSliceVar(&cluster, "cluster", nil, "`machines` of a cluster, this one among them, as in one,two,three")
+	cmd.Flags().StringSliceVar(&cluster, "cluster", nil, "`machines` of the cluster, including this one, as in reg1,reg2,reg3")
 	pathVar(cmd.Flags(), &secret, "secret", "", "`file` with the secret of the cluster, see cluster secret")
 	known.add(cmd.Flags())
 	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false, acceptLossUsage)
 	return cmd
 }
 
-// unlessStopped returns the error of a start, or nil if a signal interrupted it:
-// a slow start may be stopped at any time.
+// unlessStopped returns a startup error, or nil if a signal interrupted the startup.
 func unlessStopped(ctx context.Context, err error) error {
 	if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
 		return nil

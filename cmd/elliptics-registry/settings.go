@@ -88,7 +88,7 @@ func (f *settingsFlags) loadExisting() (*config.Settings, error) {
 	return settings, checkStore(settings.Storage)
 }
 
-// loadFor is loadExisting for tools that write a report, which must be possible.
+// loadFor is like loadExisting, but first checks that the report can be written.
 func (f *settingsFlags) loadFor(report *cli.ReportFlags) (*config.Settings, error) {
 	if err := report.Check(); err != nil {
 		return nil, err
@@ -164,8 +164,8 @@ func explainPermission(err error) error {
 	return err
 }
 
-// explainFull adds the way out to the error of a removal on a full disk. What can be
-// restored takes space until it is collected, and little of that is reserved.
+// explainFull adds advice to the error of a removal on a full disk. Deleted images take
+// space until garbage collection, and the reserve for deletions is small.
 func explainFull(err error) error {
 	if errors.Is(err, elliptics.ErrNoSpace) {
 		return fmt.Errorf("the disk is full: make room with garbage-collect --now, and run the same command again: %w", err)

@@ -29,8 +29,8 @@ type tokenEntry struct {
 	ID           string          `json:"id"`
 	Name         string          `json:"name,omitempty"`
 	For          string          `json:"for"`
-	Repositories []string        `json:"repositories,omitempty"` // none: no restriction
-	Actions      []policy.Action `json:"actions,omitempty"`      // likewise
+	Repositories []string        `json:"repositories,omitempty"` // empty if unrestricted
+	Actions      []policy.Action `json:"actions,omitempty"`      // empty if unrestricted
 	Created      time.Time       `json:"created"`
 	By           string          `json:"by,omitempty"`
 	Expires      *time.Time      `json:"expires,omitempty"`
@@ -86,8 +86,8 @@ func withTokens(cmd *cobra.Command, settings *config.Settings, tool func(*tokens
 	})
 }
 
-// localOwners is tokens.Options.Check for a command, which knows only the users of
-// auth.htpasswd; nil if it cannot read them.
+// localOwners returns a tokens.Options.Check that knows only the users of auth.htpasswd.
+// It returns nil if they cannot be read.
 func localOwners(settings *config.Settings) func(context.Context, access.Identity) error {
 	passwords := settings.Config.Auth.HTPasswd
 	if passwords == nil || settings.Config.Auth.Token != nil {
@@ -98,7 +98,7 @@ func localOwners(settings *config.Settings) func(context.Context, access.Identit
 		return nil
 	}
 	return func(ctx context.Context, id access.Identity) error {
-		if strings.Contains(id.Name, ":") { // an issuer's
+		if strings.Contains(id.Name, ":") { // a user of an OIDC issuer, who cannot be checked here
 			return nil
 		}
 		return users.Check(ctx, id)
@@ -117,11 +117,11 @@ func checkTokenOwner(name string) error {
 	return cli.Usagef("--for: %q: users of an issuer get a token by signing in; expected robot:NAME, or a user of auth.htpasswd", name)
 }
 
-// ownerCredential returns what a local user's token depends on. It fails for an
-// unknown user, whose token would not work.
+// ownerCredential returns the credential that a local user's token is bound to. It fails
+// for an unknown user, whose token would not work.
 func ownerCredential(settings *config.Settings, name string) (string, error) {
 	passwords := settings.Config.Auth.HTPasswd
-	if strings.Contains(name, ":") || settings.Config.Auth.Token != nil { // whose server knows its users
+	if strings.Contains(name, ":") || settings.Config.Auth.Token != nil { // the token server manages its own users
 		return "", nil
 	}
 	if passwords == nil {
@@ -153,8 +153,8 @@ of docker login or any other client, with any user name:
     docker login -u robot --password-stdin registry.example.com
 
 policy.access determines what robot:shop-ci may do; --repositories and --actions restrict
-that further. A token for a user of auth.htpasswd ends with the user, and with the user's
-password.
+that further. The token of a user in auth.htpasswd becomes invalid when the user is removed
+or the password changes.
 
 All registries accept the token immediately.` + cli.ExitHelp,
 		Args: cobra.NoArgs,
@@ -207,7 +207,7 @@ All registries accept the token immediately.` + cli.ExitHelp,
 	}
 	flags.add(cmd.Flags())
 	cmd.Flags().StringVar(&owner, "for", "", "owner of the token: robot:`NAME`, or a user of auth.htpasswd")
-	cmd.Flags().StringVar(&name, "name", "", "`name` that tells the token from others, such as laptop")
+	cmd.Flags().StringVar(&name, "name", "", "`name` that identifies the token, such as laptop")
 	cmd.Flags().StringSliceVar(&repositories, "repositories", nil, "restrict the token to repositories that match these `patterns`, such as 'shop/**'")
 	cmd.Flags().StringSliceVar(&actions, "actions", nil, "restrict the token to these `actions`: pull, push, delete, admin")
 	cmd.Flags().StringVar(&expires, "expires", "", "`duration` until the token expires, such as 90d (default: never)")
@@ -222,9 +222,10 @@ func tokenListCommand() *cobra.Command {
 		Use:     "list",
 		Aliases: []string{"ls"},
 		Short:   "List tokens, with the day of their last use",
-		Long: `List the tokens of robots and people with their owner, permissions, expiry, and the day
-of their last use. Secrets are not stored. Expired tokens stay in the list for a week. "ended"
-means that the owner was removed or has a new password.` + cli.ExitHelp,
+		Long: `List the tokens of robots and users, with their owner, restrictions, expiry, and the day
+of their last use. Secrets are not stored. Expired tokens stay in the list for a week.
+"ended" marks a token that is invalid because its owner was removed or changed their
+password.` + cli.ExitHelp,
 		Args: cobra.NoArgs,
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			settings, err := flags.loadExisting()
@@ -287,9 +288,9 @@ func tokenRevokeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "revoke ID|SECRET",
 		Aliases: []string{"rm", "delete"},
-		Short:   "End a token",
-		Long: `End a token, by its ID from "token list", or by its secret if you have found that in a
-leak. All registries refuse it within ten seconds.` + cli.ExitHelp,
+		Short:   "Revoke a token",
+		Long: `Revoke a token by its ID from "token list", or by its secret, for example one found in a
+leak. All registries refuse the token within ten seconds.` + cli.ExitHelp,
 		Args: cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			settings, err := flags.loadExisting()

@@ -237,7 +237,7 @@ func TestUndeleteRefuses(t *testing.T) {
 func TestPurgeAgain(t *testing.T) {
 	var secret v1.Descriptor
 	dir := serving(t, func(p *pusher) { secret = p.blob("shop/app", "a password") })
-	for _, want := range []string{"with its content", "deleted before"} {
+	for _, want := range []string{"with its content", "already deleted"} {
 		r := runIn(t, dir, "purge", "--yes", "shop/app@"+string(secret.Digest))
 		require.Equal(t, result{out: "purged blob " + string(secret.Digest) + ", " + want + "\n"}, r)
 	}

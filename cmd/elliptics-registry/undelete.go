@@ -25,7 +25,7 @@ type undeleteReport struct {
 	Manifests []digest.Digest `json:"manifests"`        // restored manifests, including children and referrers
 	Tags      []string        `json:"tags"`             // restored tags
 	Digest    digest.Digest   `json:"digest,omitempty"` // where the requested tag points now
-	Until     *time.Time      `json:"until"`            // when the first of them can no longer be restored
+	Until     *time.Time      `json:"until"`            // when the restore period of the oldest item ends
 }
 
 func undeleteCommand() *cobra.Command {
@@ -35,16 +35,17 @@ func undeleteCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "undelete REPOSITORY[:TAG|@DIGEST]",
 		Short: "Restore deleted or overwritten images",
-		Long: `Restore images that were deleted, or overwritten by a push to their tag. This is possible
-for a day, or as long as storage.elliptics.keepdeleted says.
+		Long: `Restore images that were deleted, or overwritten by a push to their tag. This is
+possible until storage.elliptics.keepdeleted has passed, which is one day by default.
 
-REPOSITORY@DIGEST restores a deleted image or index with everything that was deleted with
-it: its children, signatures and other referrers, and its tags, unless they were set again.
-REPOSITORY:TAG sets a tag back to the image that it pointed to before; the current image
-stays in the repository. For an earlier state, add the digest that "history" lists:
-REPOSITORY:TAG@DIGEST. REPOSITORY restores what "repository rm" has removed.
+  - REPOSITORY@DIGEST restores a deleted image or index, with its children, its
+    signatures and other referrers, and those of its tags that were not set again.
+  - REPOSITORY:TAG points a tag to its previous image. The current image stays in the
+    repository.
+  - REPOSITORY:TAG@DIGEST points a tag to an earlier image that "history" lists.
+  - REPOSITORY restores the images that "repository rm" has removed.
 
-Registries can run meanwhile. An interrupted run can be repeated.` + cli.ExitHelp,
+Registries can keep running. An interrupted run can be repeated.` + cli.ExitHelp,
 		Args: cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			want, err := parseReference(args[0])
@@ -92,7 +93,7 @@ func checkRepository(name string) error {
 }
 
 // parseReference parses REPOSITORY[:TAG][@DIGEST]. The digest may be abbreviated;
-// see expand.
+// see cli.ExpandDigest.
 func parseReference(s string) (want images.Undelete, err error) {
 	if err := refuseAddress(s); err != nil {
 		return want, err
@@ -154,8 +155,8 @@ func undelete(cmd *cobra.Command, store *images.Store, want images.Undelete, fla
 	return errors.Join(asProblem(err), flags.Write(cmd.OutOrStdout(), report))
 }
 
-// asProblem returns errors about missing images as problems, since the storage
-// could be read.
+// asProblem marks errors about missing or protected images as problems (exit status 1).
+// They are definite answers, unlike a failure to read the storage.
 func asProblem(err error) error {
 	for _, e := range []error{images.ErrTooLate, images.ErrNotDeleted, images.ErrManifestUnknown, images.ErrBlobUnknown, images.ErrTagUnknown, images.ErrNameUnknown, images.ErrDenied, images.ErrPrecondition} {
 		if errors.Is(err, e) {

@@ -40,7 +40,7 @@ func TestWrongUse(t *testing.T) {
 		{[]string{"check-config", "--config", other}, `unknown flag --config; give the file without it, as in check-config FILE (see elliptics-registry check-config --help)`},
 		{[]string{"serve", other}, `unexpected "` + other + `"; did you mean --config ` + other + `? (see elliptics-registry serve --help)`},
 		{[]string{"garbage-collect", other}, `unexpected "` + other + `"; did you mean --config ` + other + `? (see elliptics-registry garbage-collect --help)`},
-		{[]string{"fsck", "–config", other}, `"–config" begins with the dash of a word processor; write --config`},
+		{[]string{"fsck", "–config", other}, `"–config" begins with a typographic dash; write --config`},
 		{[]string{"serve", ":5000"}, `unexpected ":5000"; did you mean --listen :5000? (see elliptics-registry serve --help)`},
 		{[]string{"completion", "tcsh"}, `unknown command "tcsh"; did you mean bash? (see elliptics-registry completion --help)`},
 		{[]string{"serve", "--config"}, `--config: a value is missing (see elliptics-registry serve --help)`},

@@ -20,6 +20,7 @@ type DigestTable struct {
 	whole bool
 }
 
+// AddFlags defines --no-trunc.
 func (t *DigestTable) AddFlags(flags *pflag.FlagSet) {
 	flags.BoolVar(&t.whole, "no-trunc", false, "print full digests, even on a narrow terminal")
 }
@@ -85,8 +86,9 @@ func terminalWidth(out io.Writer) int {
 // shortDigest matches an abbreviated digest.
 var shortDigest = regexp.MustCompile(`^[a-z0-9]+:[0-9a-f]{7,31}$`)
 
-// ExpandDigest completes an abbreviated digest with the unique match among those that
-// each reports.
+// ExpandDigest completes an abbreviated digest. each must call found for every candidate.
+// It returns a UsageError unless exactly one matches, and returns a full digest
+// unchanged.
 func ExpandDigest(d digest.Digest, each func(found func(digest.Digest)) error) (digest.Digest, error) {
 	if !shortDigest.MatchString(string(d)) {
 		return d, nil
@@ -101,9 +103,9 @@ func ExpandDigest(d digest.Digest, each func(found func(digest.Digest)) error) (
 	case err != nil:
 		return "", err
 	case len(matches) == 0:
-		return "", Usagef("%s: no digest here begins like this; give the full one", d)
+		return "", Usagef("%s: no known digest has this prefix; give the full digest", d)
 	case len(matches) > 1:
-		return "", Usagef("%s: several digests begin like this, such as %s and %s; give the full one", d, matches[0], matches[1])
+		return "", Usagef("%s: several digests have this prefix, such as %s and %s; give the full digest", d, matches[0], matches[1])
 	}
 	return matches[0], nil
 }

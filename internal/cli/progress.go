@@ -19,19 +19,21 @@ import (
 type Stage struct {
 	Name  string
 	Done  int64
-	Total int64  // 0: unknown
-	Unit  string // of Done and Total; UnitBytes for sizes; "": no numbers
-	// Left is the time until the end of all stages; 0: that of this one is estimated.
+	Total int64  // 0 if unknown
+	Unit  string // unit of Done and Total, such as UnitBytes; if it is empty, no numbers are shown
+	// Left is the remaining time for all stages. If it is 0, the time for this stage is
+	// estimated from its rate.
 	Left time.Duration
 	Note string // additional text
 }
 
+// UnitBytes is the Stage.Unit for sizes, which are shown with binary prefixes.
 const UnitBytes = "bytes"
 
 const (
 	// lineInterval is the time between lines of progress without a terminal.
 	lineInterval = 10 * time.Second
-	// pollInterval is how often follow updates the progress.
+	// pollInterval is how often Follow updates the progress.
 	pollInterval = 200 * time.Millisecond
 	// minRateTime is how long a stage must last before its rate is shown.
 	minRateTime = time.Second
@@ -39,12 +41,12 @@ const (
 	barWidth = 22
 )
 
-// Progress shows the progress of a command: on a terminal as a status line, which
-// disappears at the end; elsewhere as a line now and then. The command's other
-// output must go through stdout and stderr, and appears above it.
+// Progress shows the progress of a command. On a terminal it draws a status line that
+// disappears at the end; elsewhere it prints a line periodically. The command's other
+// output must go through Stdout and Stderr, so that it appears above the status line.
 type Progress struct {
 	name string
-	bars *mpb.Progress // nil: no terminal, or quiet
+	bars *mpb.Progress // nil without a terminal, or if quiet
 	bar  *mpb.Bar
 	out  io.Writer
 	err  io.Writer
@@ -54,16 +56,16 @@ type Progress struct {
 
 	mu    sync.Mutex
 	now   Stage
-	begun time.Time // of the stage
-	first int64     // Done at that time
+	begun time.Time // when the current stage began
+	first int64     // value of Done when the current stage began
 	ended bool
 }
 
-// StartProgress shows progress on the command's standard error, unless quiet is
-// set. The caller must end it.
+// StartProgress shows progress on the command's standard error, unless quiet is set. The
+// caller must call End.
 func StartProgress(cmd *cobra.Command, quiet bool) *Progress {
 	p := newProgress(cmd.Name(), cmd.OutOrStdout(), cmd.ErrOrStderr(), quiet, lineInterval)
-	logrus.SetOutput(p.Stderr()) // the log of the process, see startLog
+	logrus.SetOutput(p.Stderr()) // keep log lines above the status line
 	return p
 }
 
@@ -98,7 +100,7 @@ func newProgress(name string, out, errOut io.Writer, quiet bool, every time.Dura
 	return p
 }
 
-// drawn implements mpb's filler.
+// drawn adapts a BarFiller to mpb.BarFillerBuilder.
 type drawn struct{ mpb.BarFiller }
 
 func (d drawn) Build() mpb.BarFiller { return d.BarFiller }
@@ -106,12 +108,13 @@ func (d drawn) Build() mpb.BarFiller { return d.BarFiller }
 // canRedraw reports whether w is a terminal that can update a line.
 func canRedraw(w io.Writer) bool { return os.Getenv("TERM") != "dumb" && IsTerminal(w) }
 
+// IsTerminal reports whether w is a terminal.
 func IsTerminal(w io.Writer) bool {
 	f, ok := w.(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
-// lines prints a line per period until the end.
+// lines prints the progress periodically until End is called.
 func (p *Progress) lines(every time.Duration) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
@@ -124,7 +127,7 @@ func (p *Progress) lines(every time.Duration) {
 				if numbers := at.numbers(rate); numbers != "" {
 					line += ": " + numbers
 				}
-				if line != last { // unless there is no progress
+				if line != last { // do not repeat an unchanged line
 					fmt.Fprintln(p.err, line)
 				}
 				last = line
@@ -162,7 +165,8 @@ func (p *Progress) Follow(now func() Stage) {
 	})
 }
 
-// at returns the stage and its average rate, in units per second; 0: unknown.
+// at returns the current stage and its average rate in units per second, or 0 if that is
+// not known yet.
 func (p *Progress) at() (Stage, float64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -199,7 +203,7 @@ func (p *Progress) Stdout() io.Writer {
 	return above{p, p.out}
 }
 
-// Stderr is the same for standard error.
+// Stderr returns the writer for standard error while progress is shown.
 func (p *Progress) Stderr() io.Writer {
 	if p.bars == nil {
 		return p.err

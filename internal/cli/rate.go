@@ -17,6 +17,7 @@ type ByteRate int64
 // maxRate is faster than any storage, and fits every counter.
 const maxRate = 1 << 50
 
+// AddFlags defines --rate. of names the source of the reads in the help.
 func (r *ByteRate) AddFlags(cmd *cobra.Command, of string) {
 	cmd.Flags().Var(r, "rate", "read at most this `size` per second from "+of+", such as 50MiB (default: no limit)")
 }

@@ -16,7 +16,7 @@ import (
 // ReportFlags select the format of a long command's report: text, JSON, or text
 // with the JSON in a file.
 type ReportFlags struct {
-	file  string // stdoutReport: standard output
+	file  string // value of --report
 	JSON  bool
 	Quiet bool
 }
@@ -88,8 +88,8 @@ func (f *ReportFlags) Write(out io.Writer, reports ...any) error {
 	return nil
 }
 
-// Text returns the writer for the text of a report, which may contain names from
-// users.
+// Text returns the writer for the text form of a report. It escapes control characters,
+// and discards everything if JSON was requested.
 func (f *ReportFlags) Text(out io.Writer) io.Writer {
 	if f.JSON {
 		return io.Discard

@@ -14,8 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/suggest"
 )
 
-// The exit statuses. Commands that check something distinguish all of them;
-// others always fail with StatusProblems.
+// The exit statuses. Commands that use WithExitStatus distinguish all of them. Other
+// commands fail with StatusUsage or StatusProblems.
 const (
 	StatusProblems   = 1 // problems were found
 	StatusUsage      = 2 // the command line or the configuration is wrong
@@ -35,6 +35,7 @@ type UsageError struct{ Err error }
 func (e UsageError) Error() string { return e.Err.Error() }
 func (e UsageError) Unwrap() error { return e.Err }
 
+// Usagef returns a UsageError with a message formatted as by fmt.Errorf.
 func Usagef(format string, args ...any) error { return UsageError{Err: fmt.Errorf(format, args...)} }
 
 // ProblemsError means that problems remain.
@@ -64,9 +65,9 @@ func ExitStatus(err error) int {
 	return StatusProblems
 }
 
-// WithExitStatus wraps the RunE of a command that checks something. Errors other
-// than wrong usage and problems mean that the check is incomplete. The result
-// begins with the command's name.
+// WithExitStatus wraps the RunE of a command that checks something. It turns every error
+// other than a UsageError or a ProblemsError into an IncompleteError. It prefixes all but
+// usage errors with the command's name.
 func WithExitStatus(run func(cmd *cobra.Command, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		err := run(cmd, args)
@@ -121,12 +122,12 @@ func CheckUsage(root *cobra.Command) {
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error { return noEmptyValues(cmd.Flags()) }
 }
 
-// strayArgument refuses flags whose dashes a word processor has replaced, and the
-// configuration without its flag, as registry:2 takes it.
+// strayArgument rejects two common mistakes: a flag with a typographic dash, and a
+// configuration file given without --config, as registry:2 expects it.
 func strayArgument(cmd *cobra.Command, args []string) error {
 	for _, arg := range args {
 		if dash, size := utf8.DecodeRuneInString(arg); cmd.ArgsLenAtDash() < 0 && size > 1 && unicode.Is(unicode.Pd, dash) {
-			return Usagef("%q begins with the dash of a word processor; write --%s", arg, strings.TrimLeftFunc(arg, func(r rune) bool { return unicode.Is(unicode.Pd, r) }))
+			return Usagef("%q begins with a typographic dash; write --%s", arg, strings.TrimLeftFunc(arg, func(r rune) bool { return unicode.Is(unicode.Pd, r) }))
 		}
 		isConfig := strings.HasSuffix(arg, ".yml") || strings.HasSuffix(arg, ".yaml")
 		if isConfig && cmd.Flags().Lookup("config") != nil && !cmd.Flags().Changed("config") && !strings.Contains(cmd.Use, " ") {
@@ -136,6 +137,7 @@ func strayArgument(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
+// SeeHelp returns the pointer to the help of cmd that ends a usage error.
 func SeeHelp(cmd *cobra.Command) string { return fmt.Sprintf("(see %s --help)", cmd.CommandPath()) }
 
 // helpOn prints the help of the command that the arguments name.
@@ -198,7 +200,7 @@ func flagMeant(cmd *cobra.Command, name string) string {
 	if meant := otherNames[name]; meant != "" && cmd.Flag(meant) != nil {
 		return "; did you mean --" + meant + "?"
 	}
-	if strings.HasSuffix(cmd.Use, " FILE") && name == "config" { // which other commands have
+	if strings.HasSuffix(cmd.Use, " FILE") && name == "config" { // the command takes the file as an argument
 		return "; give the file without it, as in " + cmd.Use
 	}
 	var known []string
