@@ -41,7 +41,12 @@ const (
 	hasAppend
 	hasIfNotNewer
 	hasIfSum
+	knownBits = hasRemove | hasAppend | hasIfNotNewer | hasIfSum
 )
+
+// MaxEntrySize bounds the encoded changes of one proposal, in bytes. It leaves room for the framing within the 64 MiB
+// that every version accepts in a message. A record can grow larger through appends.
+const MaxEntrySize = 62 << 20
 
 // changeSize is the length of a change without its data and its sum.
 const changeSize = 64 + 1 + 8 + 8 + 4
@@ -66,10 +71,13 @@ func encode(id uint64, changes []Change) ([]byte, error) {
 		keys[c.Key] = true
 		size += changeSize + len(c.Data) + 64
 	}
+	if size > MaxEntrySize {
+		return nil, fmt.Errorf("%w: it has %d bytes, and the limit is %d", ErrTooLarge, size, MaxEntrySize)
+	}
 	b := binary.LittleEndian.AppendUint64(make([]byte, 0, size), id)
 	for _, c := range changes {
 		b = append(b, c.Key[:]...)
-		b = append(b, flag(c.Remove, hasRemove)|flag(c.Append, hasAppend)|flag(c.IfNotNewer, hasIfNotNewer)|flag(c.IfSum != nil, hasIfSum))
+		b = append(b, bitIf(c.Remove, hasRemove)|bitIf(c.Append, hasAppend)|bitIf(c.IfNotNewer, hasIfNotNewer)|bitIf(c.IfSum != nil, hasIfSum))
 		b = binary.LittleEndian.AppendUint64(b, c.Timestamp)
 		b = binary.LittleEndian.AppendUint64(b, c.Flags)
 		b = binary.LittleEndian.AppendUint32(b, uint32(len(c.Data)))
@@ -81,7 +89,7 @@ func encode(id uint64, changes []Change) ([]byte, error) {
 	return b, nil
 }
 
-func flag(set bool, bit byte) byte {
+func bitIf(set bool, bit byte) byte {
 	if set {
 		return bit
 	}
@@ -99,6 +107,9 @@ func decode(b []byte) (id uint64, changes []Change, err error) {
 			return 0, nil, errMalformed
 		}
 		bits := b[64]
+		if bits&^knownBits != 0 {
+			return 0, nil, fmt.Errorf("a change with the flags %#x was %w", bits, ErrUnknownFormat)
+		}
 		c := Change{
 			Key: Key(b[:64]), Remove: bits&hasRemove != 0, Append: bits&hasAppend != 0, IfNotNewer: bits&hasIfNotNewer != 0,
 			Timestamp: binary.LittleEndian.Uint64(b[65:]), Flags: binary.LittleEndian.Uint64(b[73:]),

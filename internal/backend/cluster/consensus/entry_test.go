@@ -44,3 +44,8 @@ func FuzzDecode(f *testing.F) {
 		require.Equal(t, changes, same)
 	})
 }
+
+func TestEntryTooLarge(t *testing.T) {
+	_, err := encode(1, []Change{{Key: Key{1}, Data: make([]byte, MaxEntrySize)}})
+	require.ErrorIs(t, err, ErrTooLarge)
+}

@@ -11,4 +11,9 @@ var (
 	// ErrLostEntries means that the member no longer has log entries that it acknowledged. Its committed history
 	// is a prefix of the cluster's, so it can rejoin under a new ID without losing anything.
 	ErrLostEntries = errors.New("this member's disk has lost log entries that it had acknowledged")
+	// ErrUnknownFormat means that the member has met an entry or a snapshot that only a newer version can apply.
+	ErrUnknownFormat = errors.New("written by a newer version of the registry; upgrade this member")
 )
+
+// ErrTooLarge means that a proposal exceeds MaxEntrySize. None of its changes is made.
+var ErrTooLarge = errors.New("the change is too large for the cluster's log")

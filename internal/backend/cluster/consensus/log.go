@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
@@ -29,6 +30,10 @@ type log struct {
 	recent  []*pb.Entry // the last ones
 	size    int         // of their data, in bytes
 	failure error       // of Entries, which raft cannot handle
+
+	history      history // epochs up to the last entry
+	horizon      horizon
+	historyStamp uint64 // checkpoint index with which the history was last stored
 }
 
 // state is what a member knows besides its entries.
@@ -68,7 +73,15 @@ func reservedKey(n uint64) Key {
 // IsReserved reports whether a record belongs to the member alone.
 func IsReserved(k *Key) bool { return string(k[:reservedSize]) == string(reserved[:reservedSize]) }
 
-var stateKey = reservedKey(math.MaxUint64)
+// The reserved keys that are not slots of the log.
+var (
+	stateKey    = reservedKey(math.MaxUint64)
+	historyKey  = reservedKey(math.MaxUint64 - 1)
+	divergedKey = reservedKey(math.MaxUint64 - 2)
+)
+
+// bootstrapIndex is the index at which the log of a new group starts. No entry has this index.
+const bootstrapIndex = 1
 
 // openLog reads the log. A new one begins with these members, or, without any, before the beginning.
 func openLog(records Records, places uint64, voters []uint64) (*log, error) {
@@ -80,7 +93,7 @@ func openLog(records Records, places uint64, voters []uint64) (*log, error) {
 	if r.Index == 0 {
 		l.state = state{hard: &pb.HardState{}, applied: position{members: &pb.ConfState{}}}
 		if len(voters) > 0 {
-			l.state.applied = position{1, 1, &pb.ConfState{Voters: voters}}
+			l.state.applied = position{bootstrapIndex, 1, &pb.ConfState{Voters: voters}}
 		}
 		l.reset()
 		_, err := l.save()
@@ -102,6 +115,7 @@ func (l *log) reset() {
 // find finds the entries that fit to the last one that is known to be applied.
 func (l *log) find() error {
 	l.reset()
+	hasHistory := l.loadHistory()
 	for {
 		e, before, err := l.load(l.last() + 1)
 		if err != nil {
@@ -113,11 +127,16 @@ func (l *log) find() error {
 		l.add(e)
 	}
 	// Those before it are for members that are behind.
+	l.state.hard.Commit = new(l.committed())
 	var older []uint64
+	var olderEpochs history
 	for term := l.applied.term; l.first > 1; l.first-- {
 		e, before, err := l.load(l.first - 1)
 		if err != nil || e == nil || e.GetTerm() != term { // members that need older entries get a copy instead
 			break
+		}
+		if started, ok := epochStartedBy(e, before); ok && !hasHistory {
+			olderEpochs = append(olderEpochs, started)
 		}
 		older = append(older, before)
 		term = before
@@ -127,10 +146,18 @@ func (l *log) find() error {
 		terms = append(terms, older[len(older)-1-i])
 	}
 	l.terms = append(terms, l.terms...)
+	slices.Reverse(olderEpochs)
+	l.history = append(olderEpochs, l.history...)
+	l.history = l.history[max(0, len(l.history)-maxEpochs):]
 	return nil
 }
 
 func (l *log) last() uint64 { return l.first + uint64(len(l.terms)) - 2 }
+
+// committed returns the stored commit index.
+func (l *log) committed() uint64 {
+	return min(max(l.state.hard.GetCommit(), l.state.applied.index), l.last())
+}
 
 // load reads the entry with an index, and the term of the one before; nil if another one is there.
 func (l *log) load(index uint64) (e *pb.Entry, before uint64, err error) {
@@ -184,6 +211,9 @@ func (l *log) add(e *pb.Entry) {
 	if e.GetType() != pb.EntryNormal {
 		l.change = e.GetIndex()
 	}
+	if started, ok := epochStartedBy(e, l.terms[len(l.terms)-1]); ok {
+		l.history = l.history.add(started)
+	}
 	l.terms = append(l.terms, e.GetTerm())
 	l.recent, l.size = append(l.recent, e), l.size+len(e.GetData())
 	for l.size > maxRecent && len(l.recent) > 1 {
@@ -194,7 +224,10 @@ func (l *log) add(e *pb.Entry) {
 
 // cut forgets the entries from an index on.
 func (l *log) cut(from uint64) {
-	l.change = min(l.change, from-1)
+	if from > l.last() {
+		return
+	}
+	l.change, l.history = min(l.change, from-1), l.history.upTo(from-1)
 	for l.last() >= from {
 		l.terms = l.terms[:len(l.terms)-1]
 		if n := len(l.recent); n > 0 {
@@ -206,7 +239,7 @@ func (l *log) cut(from uint64) {
 
 // save writes the state.
 func (l *log) save() (Sync, error) {
-	b, err := l.state.encode()
+	b, err := l.prepareState()
 	if err != nil {
 		return nil, err
 	}
@@ -231,17 +264,27 @@ func (l *log) storeCommit(index uint64) error {
 
 // saveLazily writes the state, and leaves it to the next sync of the log to make it durable.
 func (l *log) saveLazily() error {
-	b, err := l.state.encode()
+	b, err := l.prepareState()
 	if err != nil {
 		return err
 	}
 	return l.records.Apply(stateKey, Record{Index: 1, Data: b}, false)
 }
 
+// prepareState returns the encoded state. If the checkpoint has moved, it first stores the history up to there.
+func (l *log) prepareState() ([]byte, error) {
+	if l.historyStamp != l.state.applied.index {
+		if err := l.saveHistory(); err != nil {
+			return nil, err
+		}
+	}
+	return l.state.encode()
+}
+
 // InitialState implements raft.Storage.
 func (l *log) InitialState() (*pb.HardState, *pb.ConfState, error) {
 	hard := proto.CloneOf(l.state.hard)
-	hard.Commit = new(min(max(hard.GetCommit(), l.state.applied.index), l.last()))
+	hard.Commit = new(l.committed())
 	return hard, l.state.applied.members, nil
 }
 
@@ -294,6 +337,35 @@ func (l *log) Entries(lo, hi, maxSize uint64) (entries []*pb.Entry, err error) {
 // Snapshot implements raft.Storage. It has no data: records are copied separately.
 func (l *log) Snapshot() (*pb.Snapshot, error) {
 	return &pb.Snapshot{Metadata: l.applied.metadata()}, nil
+}
+
+// snapshotFormat is the first number in the data of a MsgSnap's snapshot. The history follows it.
+const snapshotFormat = 1
+
+// snapshot describes the applied position for a MsgSnap.
+func (l *log) snapshot() *pb.Snapshot {
+	return &pb.Snapshot{Metadata: l.applied.metadata(), Data: l.history.upTo(l.applied.index).appendTo(appendNumbers(nil, snapshotFormat))}
+}
+
+// restore discards all entries, and continues the log after a snapshot. The caller must save the state.
+func (l *log) restore(s *pb.Snapshot) error {
+	var epochs history // unknown if the leader's version has no epochs
+	if len(s.GetData()) > 0 {
+		var format uint64
+		b, err := parseNumbers(s.GetData(), &format)
+		if format != snapshotFormat {
+			return fmt.Errorf("a snapshot in format %d was %w", format, ErrUnknownFormat)
+		}
+		if err == nil {
+			epochs, err = parseHistory(b)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	l.state.applied, l.history, l.historyStamp = positionOf(s.GetMetadata()), epochs, 0
+	l.reset()
+	return nil
 }
 
 func (s *state) encode() ([]byte, error) {

@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/rand"
 	"encoding/binary"
@@ -27,34 +28,42 @@ type Config struct {
 	LogCapacity uint64
 }
 
-// Member is a member of a group. It is used by one goroutine at a time.
+// Member is one member of a Raft group. Only one goroutine may use it at a time.
 type Member struct {
-	id            uint64
-	log           *log
-	raft          *raft.RawNode
-	requests      requests
-	work          Work
-	failed        error
-	syncing       int            // writes that wait for the disk
-	ticks         int            // since Open
-	heard         map[uint64]int // the tick of the last message from each peer
-	leaderContact int            // the tick at which this member last was the leader, or heard from one
-	// ahead is the highest index in the records that have come from another member.
+	id        uint64
+	log       *log
+	raft      *raft.RawNode
+	requests  requests
+	peers     map[uint64]*peer
+	transfers map[uint64]*transfer // outgoing snapshots, by recipient
+	received  transferPosition     // how much of an incoming snapshot is installed
+	random    func() uint64
+	work      Work // accumulates until Advance returns it
+	syncing   int  // number of writes that wait for the disk
+
+	ticks         int // since Open
+	leaderContact int // the tick at which this member last was the leader, or heard from one
+
+	failed         error // why the member has stopped
+	divergenceSync Sync  // makes the divergence mark durable, if one was written
+
+	// ahead is the highest index that records from other members may reflect.
 	ahead atomic.Uint64
 }
 
-// Work is what a member asks for.
+// Work is the output of a member, which its caller must act on.
 type Work struct {
-	// Send are messages to other members. They may get lost. Those of type MsgSnap come after a copy
-	// of the records, and ReportSnapshot must be called for each.
+	// Send holds messages for other members. They may be lost.
 	Send []*pb.Message
-	// Writes must be passed to Written in this order, each once Sync.Wait has returned nil.
+	// Snapshots holds the parts of snapshots to send.
+	Snapshots []*SnapshotTask
+	// Writes must be passed to Written in this order, each after its Sync.Wait has returned nil.
 	Writes []Write
-	// Results are those of proposals of this member.
+	// Results holds the outcomes of this member's proposals.
 	Results []Result
-	// Lost are proposals of this member with an unknown result. They may have been applied.
+	// Lost holds the IDs of this member's proposals whose outcome is unknown. They may have been applied.
 	Lost []uint64
-	// Reads are questions of this member that can be answered from the records now.
+	// Reads holds the IDs of the reads that can now be served from the local records.
 	Reads []uint64
 }
 
@@ -78,17 +87,21 @@ const (
 	defaultPlaces  = 8192
 )
 
-// Open opens a member, and applies again what a crash may have undone.
+// Open opens a member. The following calls of Advance replay the entries whose effects a crash may have undone. A
+// member that has diverged is opened in the stopped state, so that Advance returns ErrDiverged.
 func Open(cfg Config) (*Member, error) {
 	l, err := openLog(cfg.Records, cmp.Or(cfg.LogCapacity, defaultPlaces), cfg.Voters)
 	if err != nil {
 		return nil, err
 	}
-	m := &Member{id: cfg.ID, log: l, heard: map[uint64]int{}}
-	// An answer to a question from before the start must not be taken for another one.
-	var random [8]byte
-	_, _ = rand.Read(random[:]) // never fails
-	m.requests.round = binary.LittleEndian.Uint64(random[:]) / 2
+	mark, err := cfg.Records.Get(divergedKey)
+	if err != nil {
+		return nil, err
+	}
+	m := &Member{id: cfg.ID, log: l, peers: map[uint64]*peer{}, transfers: map[uint64]*transfer{}, random: randomID}
+	m.failed = storedDivergence(mark, cfg.ID)
+	m.ahead.Store(l.horizon.index)
+	m.requests.round = m.random() / 2 // so that a response to a read from before the restart matches no new read
 	err = m.guard(func() error {
 		m.raft, err = raft.NewRawNode(&raft.Config{
 			ID: cfg.ID, Storage: l, Applied: l.applied.index, AsyncStorageWrites: true,
@@ -107,6 +120,12 @@ func Open(cfg Config) (*Member, error) {
 	return m, nil
 }
 
+func randomID() uint64 {
+	var b [8]byte
+	_, _ = rand.Read(b[:]) // never fails
+	return binary.LittleEndian.Uint64(b[:])
+}
+
 // Tick tells the member that a tenth of a second has passed, or whatever the group calls a tick.
 func (m *Member) Tick() {
 	m.do(func() error {
@@ -119,40 +138,14 @@ func (m *Member) Tick() {
 	})
 }
 
-// Receive takes a message from another member.
+// Receive processes a message from another member.
 func (m *Member) Receive(msg *pb.Message) {
 	m.do(func() error {
-		m.heard[msg.GetFrom()] = m.ticks
-		switch msg.GetType() {
-		case pb.MsgProp:
-			if msg.Index != nil && !m.requests.remembers(msg.GetTerm(), msg.GetIndex()) {
-				return nil // The sender repeats the proposal after it has caught up, unless it finds it in the log.
-			}
-			for _, e := range msg.GetEntries() {
-				if err := m.take(msg.GetTerm(), e.GetData()); err != nil {
-					return err
-				}
-			}
-			return nil
-		case pb.MsgReadIndex:
-			if !m.knowsCommitted() {
-				return nil // it is asked again
-			}
-		case pb.MsgHeartbeat:
-			if msg.GetCommit() > m.log.last() && msg.GetTerm() >= m.raft.BasicStatus().GetTerm() {
-				return ErrLostEntries // a leader sends no higher index than the member has acknowledged
-			}
-		case pb.MsgApp:
-			room := m.log.state.applied.index + m.log.places
-			if last := msg.GetIndex() + uint64(len(msg.GetEntries())); last > room && msg.GetIndex() <= room {
-				msg = proto.CloneOf(msg) // the rest comes again
-				msg.Entries = msg.GetEntries()[:room-msg.GetIndex()]
-				if err := m.log.checkpoint(); err != nil {
-					return err
-				}
-			}
+		if ok, err := m.admit(msg); !ok || err != nil {
+			return err
 		}
-		err := ignore(m.raft.Step(msg))
+		m.peer(msg.GetFrom()).activeUntil = m.ticks + electionTicks + 1
+		err := m.step(msg)
 		if m.raft.BasicStatus().Lead == msg.GetFrom() {
 			m.leaderContact = m.ticks
 		}
@@ -160,13 +153,45 @@ func (m *Member) Receive(msg *pb.Message) {
 	})
 }
 
-// ReportSnapshot tells the member what became of the copy for another one that a MsgSnap has asked for.
-func (m *Member) ReportSnapshot(to uint64, ok bool) {
-	status := raft.SnapshotFinish
-	if !ok {
-		status = raft.SnapshotFailure
+// step passes an admitted message to Raft, unless this package handles it.
+func (m *Member) step(msg *pb.Message) error {
+	switch msg.GetType() {
+	case pb.MsgProp:
+		if msg.Index != nil && !m.requests.remembers(msg.GetTerm(), msg.GetIndex()) {
+			return nil // The sender repeats the proposal after it has caught up, unless it finds it in the log.
+		}
+		for _, e := range msg.GetEntries() {
+			if err := m.take(msg.GetTerm(), e.GetData()); err != nil {
+				return err
+			}
+		}
+		return nil
+	case pb.MsgReadIndex:
+		if !m.knowsCommitted() {
+			return nil // The sender retries.
+		}
+	case pb.MsgApp:
+		// Entries must not overwrite the slots of entries after the checkpoint. The leader resends the excess.
+		limit := m.log.state.applied.index + m.log.places
+		if last := msg.GetIndex() + uint64(len(msg.GetEntries())); last > limit && msg.GetIndex() <= limit {
+			msg = proto.CloneOf(msg)
+			msg.Entries = msg.GetEntries()[:limit-msg.GetIndex()]
+			if err := m.log.checkpoint(); err != nil {
+				return err
+			}
+		}
+	case pb.MsgSnap:
+		if msg.GetSnapshot().GetMetadata().GetIndex() > m.raft.BasicStatus().GetCommit() && !m.hasAllParts(msg) {
+			m.work.Send = append(m.work.Send, &pb.Message{Type: pb.MsgSnapStatus.Enum(), From: new(m.id), To: msg.From, Context: msg.GetContext()})
+			return nil
+		}
+	case pb.MsgSnapStatus: // The sender has refused a MsgSnap.
+		if t := m.transfers[msg.GetFrom()]; t != nil && m.isCurrent(t) && bytes.Equal(msg.GetContext(), t.encode()) {
+			m.abortTransfer(t.to)
+		}
+		return nil
 	}
-	m.do(func() error { m.raft.ReportSnapshot(to, status); return nil })
+	return ignore(m.raft.Step(msg))
 }
 
 // Written tells the member that a write is on stable storage.
@@ -205,28 +230,33 @@ func (m *Member) Advance() (Work, error) {
 		}
 		m.requests.changing = false // the log knows it now
 		m.requests.expire(m.ticks, m.log.last())
-		return nil
+		m.advanceTransfers()
+		return m.checkOwnLeadership()
 	})
 	w := m.work
 	m.work = Work{}
 	if m.failed != nil {
 		return Work{}, m.failed
 	}
+	m.attachSummaries(w.Send)
 	w.Reads = m.requests.upToDate(m.log.applied.index)
 	return w, nil
 }
 
 func (m *Member) handle(rd raft.Ready) error {
+	m.identifyEpoch(rd.Entries)
 	for _, r := range rd.ReadStates {
 		m.requests.answered(r)
 	}
 	for _, msg := range rd.Messages {
 		var err error
-		switch msg.GetTo() {
-		case raft.LocalAppendThread:
+		switch {
+		case msg.GetTo() == raft.LocalAppendThread:
 			err = m.write(msg)
-		case raft.LocalApplyThread:
+		case msg.GetTo() == raft.LocalApplyThread:
 			err = m.apply(msg)
+		case msg.GetType() == pb.MsgSnap:
+			m.startPass(msg.GetTo())
 		default:
 			m.work.Send = append(m.work.Send, msg)
 		}
@@ -240,6 +270,16 @@ func (m *Member) handle(rd raft.Ready) error {
 	return nil
 }
 
+// identifyEpoch puts a random ID into the empty entry with which Raft begins this member's leadership. Raft's log and
+// its outgoing messages point to the same entry, and nothing has been stored or sent yet.
+func (m *Member) identifyEpoch(entries []*pb.Entry) {
+	for _, e := range entries {
+		if e.GetType() == pb.EntryNormal && len(e.GetData()) == 0 && m.IsLeader() && e.GetTerm() == m.raft.BasicStatus().GetTerm() {
+			e.Data = binary.LittleEndian.AppendUint64(nil, m.random())
+		}
+	}
+}
+
 // write persists the term, the vote, a snapshot position, new entries, and the commit index, in that order.
 // A crash keeps a prefix of these writes, so the stored commit index never covers an entry that was about to be
 // replaced.
@@ -251,9 +291,10 @@ func (m *Member) write(msg *pb.Message) (err error) {
 		s.hard = &pb.HardState{Term: msg.Term, Vote: msg.Vote, Commit: s.hard.Commit}
 		save = true
 	}
-	if meta := msg.GetSnapshot().GetMetadata(); meta != nil {
-		s.applied = positionOf(meta)
-		m.log.reset()
+	if msg.GetSnapshot().GetMetadata() != nil {
+		if err := m.log.restore(msg.GetSnapshot()); err != nil {
+			return err
+		}
 		for _, p := range m.requests.proposals { // one may be among the entries that are skipped
 			m.work.Lost = append(m.work.Lost, p.id)
 		}
@@ -286,35 +327,21 @@ func (m *Member) apply(msg *pb.Message) error {
 	at := &m.log.applied
 	again := false
 	for _, e := range msg.GetEntries() {
-		var change pb.ConfChangeI
+		var err error
 		switch e.GetType() {
 		case pb.EntryNormal:
-			if len(e.GetData()) == 0 { // of a new leader
-				break
-			}
-			id, changes, err := decode(e.GetData())
-			if err != nil {
-				return err
-			}
-			outcomes, err := apply(m.log.records, e.GetIndex(), changes)
-			if err != nil {
-				return err
-			}
-			if m.requests.applied(id) {
-				m.work.Results = append(m.work.Results, Result{id, outcomes})
-			}
+			err = m.applyChanges(e)
 		case pb.EntryConfChange:
-			change = &pb.ConfChange{}
+			err = m.applyMembership(e, &pb.ConfChange{})
 		case pb.EntryConfChangeV2:
-			change = &pb.ConfChangeV2{}
+			err = m.applyMembership(e, &pb.ConfChangeV2{})
+		default:
+			err = fmt.Errorf("log entry %d of type %d was %w", e.GetIndex(), e.GetType(), ErrUnknownFormat)
 		}
-		if change != nil {
-			if err := proto.Unmarshal(e.GetData(), change.(proto.Message)); err != nil {
-				return err
-			}
-			at.members = m.raft.ApplyConfChange(change)
-			again = true // proposals had to wait
+		if err != nil {
+			return err
 		}
+		again = again || e.GetType() != pb.EntryNormal // Proposals have waited for the membership change.
 		// What was proposed in an earlier term and is not applied can be proposed again.
 		again = again || at.term != e.GetTerm()
 		at.index, at.term = e.GetIndex(), e.GetTerm()
@@ -330,6 +357,43 @@ func (m *Member) apply(msg *pb.Message) error {
 		}
 	}
 	return m.respond(msg.GetResponses())
+}
+
+// applyChanges applies an entry that changes records.
+func (m *Member) applyChanges(e *pb.Entry) error {
+	if len(e.GetData()) == 0 {
+		return nil // The entry begins an epoch without an ID.
+	}
+	id, changes, err := decode(e.GetData())
+	if err != nil {
+		return fmt.Errorf("log entry %d: %w", e.GetIndex(), err)
+	}
+	outcomes, err := apply(m.log.records, e.GetIndex(), changes)
+	if err != nil {
+		return err
+	}
+	for i := range changes {
+		m.noteChanged(changes[i].Key)
+	}
+	if m.requests.applied(id) {
+		m.work.Results = append(m.work.Results, Result{id, outcomes})
+	}
+	return nil
+}
+
+// confChange is a *pb.ConfChange or a *pb.ConfChangeV2.
+type confChange interface {
+	proto.Message
+	pb.ConfChangeI
+}
+
+// applyMembership decodes an entry into change, and applies it.
+func (m *Member) applyMembership(e *pb.Entry, change confChange) error {
+	if err := proto.Unmarshal(e.GetData(), change); err != nil {
+		return fmt.Errorf("log entry %d: %w", e.GetIndex(), err)
+	}
+	m.log.applied.members = m.raft.ApplyConfChange(change)
+	return nil
 }
 
 func (m *Member) respond(responses []*pb.Message) error {

@@ -69,19 +69,52 @@ func TestLostEntries(t *testing.T) {
 	require.ErrorIs(t, err, ErrLostEntries)
 }
 
-// Small records are copied in several pieces, although they would fit into one.
-func TestPiecesOfSmallRecords(t *testing.T) {
-	const records = 2*maxPieceRecords + 1
+// A snapshot part has a bounded number of records, and a large record gets a part of its own.
+func TestSnapshotPartSizes(t *testing.T) {
+	const records = 2*maxPartRecords + 1
 	d := newDisk()
 	for i := range records {
 		require.NoError(t, d.Apply(Key{byte(i >> 8), byte(i), 1}, Record{Index: 1, Data: []byte("x")}, false))
 	}
-	m, err := Open(Config{ID: 1, Records: d, Voters: []uint64{1}})
-	require.NoError(t, err)
+	require.NoError(t, d.Apply(Key{3}, Record{Index: 1, Data: make([]byte, partSize+1)}, false))
+	require.NoError(t, d.Apply(Key{4}, Record{Index: 1}, false))
 	var sizes []int
 	for p := (SnapshotPart{}); !p.Last; sizes = append(sizes, len(p.Keys)) {
-		p, err = m.ReadSnapshotPart(p.To, pieceSize)
-		require.NoError(t, err)
+		task := &SnapshotTask{records: d, from: p.To}
+		require.NoError(t, task.Read(partSize))
+		p = task.part
 	}
-	require.Equal(t, []int{maxPieceRecords, maxPieceRecords, 1}, sizes)
+	require.Equal(t, []int{maxPartRecords, maxPartRecords, 1, 1, 1}, sizes)
+}
+
+// A later version may add a condition, an entry type, or a snapshot format. Guessing would make this member diverge.
+func TestUnknownFormatStopsMember(t *testing.T) {
+	conditional, err := encode(1, []Change{{Key: keys[0], Data: []byte("x")}})
+	require.NoError(t, err)
+	conditional[8+len(Key{})] |= hasIfSum << 1
+	one, two := new(uint64(1)), new(uint64(2))
+	replicate := func(e *pb.Entry) *pb.Message {
+		e.Index, e.Term = two, two
+		return &pb.Message{Type: pb.MsgApp.Enum(), Index: one, LogTerm: one, Commit: two, Entries: []*pb.Entry{e}}
+	}
+	for name, msg := range map[string]*pb.Message{
+		"condition":  replicate(&pb.Entry{Data: conditional}),
+		"entry type": replicate(&pb.Entry{Type: pb.EntryType(99).Enum()}),
+		"snapshot": {Type: pb.MsgSnap.Enum(), Snapshot: &pb.Snapshot{
+			Data: []byte{snapshotFormat + 1, 0}, Metadata: position{9, 2, &pb.ConfState{Voters: []uint64{1, 2}}}.metadata(),
+		}},
+	} {
+		d := newDisk()
+		m, err := Open(Config{ID: 1, Records: d, Voters: []uint64{1, 2}})
+		require.NoError(t, err)
+		msg.From, msg.To, msg.Term = two, one, two
+		m.Receive(msg)
+		work, _ := m.Advance()
+		for _, w := range work.Writes {
+			m.Written(w)
+		}
+		_, err = m.Advance()
+		require.ErrorIs(t, err, ErrUnknownFormat, name)
+		require.Zero(t, d.now[keys[0]], name)
+	}
 }

@@ -77,18 +77,6 @@ func (m *Member) SetVoters(voters []uint64) error {
 	return m.changeMembership(change)
 }
 
-// Promote makes a learner a voter.
-func (m *Member) Promote(id uint64) error {
-	voters, _ := m.Members()
-	return m.SetVoters(append(slices.Clone(voters), id))
-}
-
-// Demote makes a voter a learner.
-func (m *Member) Demote(id uint64) error {
-	voters, _ := m.Members()
-	return m.SetVoters(slices.DeleteFunc(slices.Clone(voters), func(voter uint64) bool { return voter == id }))
-}
-
 // Remove removes a voter or a learner from the group.
 func (m *Member) Remove(id uint64) error {
 	voters, learners := m.Members()

@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"crypto/sha512"
+	"flag"
 	"fmt"
 	"slices"
 	"testing"
@@ -9,6 +10,11 @@ import (
 	"github.com/anishathalye/porcupine"
 	"github.com/stretchr/testify/require"
 )
+
+var seeds = flag.Uint64("seeds", 40, "number of seeds for each simulation")
+
+// steps is the number of random events in one run of the simulation.
+const steps = 20000
 
 var keys = []Key{{1}, {2}, {3, 1}, {250}}
 
@@ -107,8 +113,8 @@ var model = porcupine.Model{
 }
 
 // run returns what is wrong after some steps.
-func run(t *testing.T, seed uint64, plant string, steps int) (*world, string) {
-	w := newWorld(t, seed, plant)
+func run(t *testing.T, seed uint64, plant string) (*world, string) {
+	w := newWorld(t, seed, plant, false)
 	for range steps {
 		if w.step(); w.wrong != "" {
 			break
@@ -122,34 +128,17 @@ func run(t *testing.T, seed uint64, plant string, steps int) (*world, string) {
 
 // Clients see one register for each key, whatever messages, disks and members do.
 func TestMembers(t *testing.T) {
-	copies, crashes, answers, unasked := 0, 0, 0, 0
-	for seed := range uint64(40) {
-		w, wrong := run(t, seed, "", 20000)
+	copies, crashes, answers, unasked, incremental := 0, 0, 0, 0, 0
+	for seed := range *seeds {
+		w, wrong := run(t, seed, "")
 		require.Empty(t, wrong, "seed %d", seed)
+		incremental += w.incremental
 		copies, crashes, answers, unasked = copies+w.copies, crashes+w.crashes, answers+w.answers, unasked+w.unasked
 	}
 	t.Logf("%d answers, %d reads in sessions, %d crashes, %d copies", answers, unasked, crashes, copies)
+	require.Positive(t, incremental)
 	require.Positive(t, copies)
 	require.Positive(t, crashes)
 	require.Positive(t, answers)
 	require.Positive(t, unasked)
-}
-
-// The simulation finds mistakes.
-func TestPlantedMistakes(t *testing.T) {
-	for _, plant := range []string{
-		"lying disk", "restored backup", "no index", "reads without a majority", "leader that takes proposals twice",
-		"proposals that do not wait for the new term", "copy that only adds", "copy without indexes", "copy of the first half",
-		"session during a copy", "session without an answer",
-	} {
-		t.Run(plant, func(t *testing.T) {
-			for seed := range uint64(300) {
-				if _, wrong := run(t, seed, plant, 20000); wrong != "" {
-					t.Logf("seed %d: %s", seed, wrong)
-					return
-				}
-			}
-			t.Fatal("not found")
-		})
-	}
 }

@@ -116,8 +116,8 @@ func (m *Member) take(term uint64, data []byte) error {
 		r.oldEnd, r.forgotten = 0, 0
 	}
 	id, _, err := decode(data)
-	if err != nil {
-		return nil // no member could apply it
+	if err != nil || len(data) > MaxEntrySize {
+		return nil // The entry would stop every member that cannot apply or receive it.
 	}
 	_, now := r.taken[id]
 	if _, before := r.old[id]; now || before {
@@ -197,6 +197,9 @@ func (m *Member) knowsCommitted() bool {
 
 // answered notes the answer to a question.
 func (r *requests) answered(s raft.ReadState) {
+	if len(s.RequestCtx) != 8 {
+		return
+	}
 	round := binary.LittleEndian.Uint64(s.RequestCtx)
 	if round > r.round {
 		return // The request was sent before this member restarted.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -37,7 +38,9 @@ type Runner struct {
 	// waiting are the calls that wait for a proposal or a read, by its id. Only the goroutine of the
 	// member uses it.
 	waiting map[uint64]chan<- answer
-	held    []held // in the order of their indexes
+	// installing admits one incoming snapshot part at a time.
+	installing chan struct{}
+	held       []held // in the order of their indexes
 }
 
 // held is an answer that waits for the copies of the records up to an index.
@@ -69,8 +72,8 @@ const (
 	// maxEvents bounds what waits for the member, and maxWrites what waits for its disk.
 	maxEvents = 4096
 	maxWrites = 256
-	// pieceSize is the size of the pieces in which records are copied, in bytes.
-	pieceSize = 1 << 20
+	// markTimeout bounds the wait for the sync of the divergence mark.
+	markTimeout = 10 * time.Second
 )
 
 // Run opens a member and runs it until Close, or until its storage fails.
@@ -81,14 +84,32 @@ func Run(cfg Config, network Network) (*Runner, error) {
 	}
 	r := &Runner{
 		member: m, network: network, events: make(chan func(*Member), maxEvents), writes: make(chan Write, maxWrites), written: make(chan Write, maxWrites),
-		waiting: map[uint64]chan<- answer{},
+		waiting: map[uint64]chan<- answer{}, installing: make(chan struct{}, 1),
 	}
 	r.status.Store(m.status())
 	r.life, r.end = context.WithCancelCause(context.Background())
+	if m.failed != nil {
+		r.stop(m.failed)
+		return r, nil
+	}
 	r.all.Go(r.run)
 	r.all.Go(r.sync)
 	r.all.Go(func() { r.watchdog.run(r.life.Done()) })
 	return r, nil
+}
+
+// stop ends the runner because its member has failed.
+func (r *Runner) stop(cause error) { r.end(fmt.Errorf("%w: %w", ErrStopped, cause)) }
+
+// Diverged stops the member with ErrDiverged, also after later restarts. It is for callers that have found the
+// member's records to differ from the majority's. It returns an error if the member has stopped for another reason.
+func (r *Runner) Diverged(reason string) error {
+	_ = r.post(r.life, func(m *Member) { m.do(func() error { return m.diverge(reason) }) }) // Err reports a failure.
+	r.all.Wait()
+	if err := r.Err(); !errors.Is(err, ErrDiverged) {
+		return err
+	}
+	return nil
 }
 
 // Close stops the member.
@@ -157,7 +178,7 @@ func (r *Runner) Do(ctx context.Context, f func(*Member) error) error {
 
 // Receive passes a message of another member on, or loses it.
 func (r *Runner) Receive(msg *pb.Message) {
-	if t := msg.GetType(); t == pb.MsgApp || t == pb.MsgHeartbeat {
+	if t := msg.GetType(); (t == pb.MsgApp || t == pb.MsgHeartbeat) && !slices.Contains(r.Status().Conflicts, msg.GetFrom()) {
 		r.watchdog.leaderless.Store(0)
 	}
 	select {
@@ -168,7 +189,26 @@ func (r *Runner) Receive(msg *pb.Message) {
 
 // InstallSnapshotPart stores a piece of the records of another member.
 func (r *Runner) InstallSnapshotPart(ctx context.Context, p SnapshotPart) error {
-	return r.Do(ctx, func(m *Member) error { return m.InstallSnapshotPart(p) })
+	select {
+	case r.installing <- struct{}{}:
+		defer func() { <-r.installing }()
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	if err := r.Err(); err != nil {
+		return err
+	}
+	applied := r.Status().Applied
+	obsolete, err := obsoleteKeys(r.member.log.records, &p)
+	if err != nil {
+		return err
+	}
+	return r.Do(ctx, func(m *Member) error {
+		if m.log.applied.index != applied { // Entries have changed the records during the scan.
+			return m.InstallSnapshotPart(p)
+		}
+		return m.installPart(&p, obsolete)
+	})
 }
 
 // RepairRecord is Member.RepairRecord for a member that has stopped.
@@ -250,7 +290,8 @@ func (r *Runner) run() {
 		for more := true; more; {
 			work, err := r.member.Advance()
 			if err != nil {
-				r.end(fmt.Errorf("%w: %w", ErrStopped, err))
+				r.stop(err)
+				r.syncDivergenceMark()
 				return
 			}
 			status := r.member.status()
@@ -265,14 +306,23 @@ func (r *Runner) run() {
 	}
 }
 
+// syncDivergenceMark waits until the mark of a member that has just diverged is durable. If that fails, the member
+// finds the conflict again after its next start.
+func (r *Runner) syncDivergenceMark() {
+	if sync := r.member.divergenceSync; sync != nil {
+		ctx, cancel := context.WithTimeout(context.Background(), markTimeout)
+		defer cancel()
+		_ = sync.Wait(ctx)
+	}
+}
+
 // handle does what the member asks for. It returns true if the member has more to do.
 func (r *Runner) handle(work Work) (more bool) {
 	for _, msg := range work.Send {
-		if msg.GetType() == pb.MsgSnap {
-			r.all.Go(func() { r.copy(msg) })
-		} else {
-			r.network.Send(msg)
-		}
+		r.network.Send(msg)
+	}
+	for _, task := range work.Snapshots {
+		r.all.Go(func() { r.sendPart(task) })
 	}
 	for i := 0; i < len(work.Writes); {
 		select {
@@ -319,7 +369,7 @@ func (r *Runner) sync() {
 				err := w.Sync.Wait(r.life)
 				r.watchdog.syncing.Store(0)
 				if err != nil {
-					r.end(fmt.Errorf("%w: %w", ErrStopped, err))
+					r.stop(err)
 					return
 				}
 			}
@@ -334,22 +384,18 @@ func (r *Runner) sync() {
 	}
 }
 
-// copy copies all records to another member, and then sends it the message that relies on them.
-func (r *Runner) copy(msg *pb.Message) {
-	to := msg.GetTo()
-	var p SnapshotPart
-	var err error
-	for err == nil && !p.Last {
+// sendPart reads one part of a snapshot and sends it.
+func (r *Runner) sendPart(task *SnapshotTask) {
+	var part SnapshotPart
+	err := task.Read(partSize)
+	if err == nil {
 		err = r.Do(r.life, func(m *Member) (err error) {
-			p, err = m.ReadSnapshotPart(p.To, pieceSize)
+			part, err = m.SealSnapshotPart(task)
 			return err
 		})
-		if err == nil {
-			err = r.network.SendSnapshotPart(r.life, to, p)
-		}
 	}
 	if err == nil {
-		r.network.Send(msg)
+		err = r.network.SendSnapshotPart(r.life, task.To, part)
 	}
-	_ = r.post(r.life, func(m *Member) { m.ReportSnapshot(to, err == nil) })
+	_ = r.post(r.life, func(m *Member) { m.ReportSnapshot(task, err) }) // It fails only after the member has stopped.
 }

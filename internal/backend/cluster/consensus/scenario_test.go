@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"errors"
 	"slices"
 	"testing"
 
@@ -11,13 +12,14 @@ import (
 // group runs members through a scripted scenario. Disks sync immediately, and a message is delivered if pass
 // returns true for it.
 type group struct {
-	t       *testing.T
-	disks   map[uint64]*disk
-	members map[uint64]*Member
-	queue   []*pb.Message
-	pass    func(*pb.Message) bool
-	results map[uint64]bool // acknowledged proposals
-	stopped map[uint64]error
+	t        *testing.T
+	disks    map[uint64]*disk
+	members  map[uint64]*Member
+	capacity uint64 // of the logs of members that start; 0 means the default
+	queue    []*pb.Message
+	pass     func(*pb.Message) bool
+	results  map[uint64]bool // IDs of the acknowledged proposals and completed reads
+	stopped  map[uint64]error
 }
 
 func newGroup(t *testing.T, voters ...uint64) *group {
@@ -34,9 +36,10 @@ func (g *group) start(id uint64, voters ...uint64) {
 	if g.disks[id] == nil {
 		g.disks[id] = newDisk()
 	}
-	m, err := Open(Config{ID: id, Records: g.disks[id], Voters: voters})
+	m, err := Open(Config{ID: id, Records: g.disks[id], Voters: voters, LogCapacity: g.capacity})
 	require.NoError(g.t, err)
 	g.members[id] = m
+	delete(g.stopped, id)
 }
 
 // connect partitions the network into the given sets of members. A nil set contains every member.
@@ -67,6 +70,13 @@ func (g *group) run() {
 				m.Written(w)
 				busy = true
 			}
+			for _, task := range work.Snapshots {
+				m.ReportSnapshot(task, g.sendPart(m, task))
+				busy = true
+			}
+			for _, id := range work.Reads {
+				g.results[id] = true
+			}
 			for _, r := range work.Results {
 				g.results[r.ID] = true
 			}
@@ -74,22 +84,25 @@ func (g *group) run() {
 		queue := g.queue
 		g.queue = nil
 		for _, msg := range queue {
-			from, to := g.members[msg.GetFrom()], g.members[msg.GetTo()]
-			if busy = true; !g.pass(msg) {
+			to := g.members[msg.GetTo()]
+			if busy = true; to == nil || !g.pass(msg) {
 				continue
-			}
-			if msg.GetType() == pb.MsgSnap {
-				for p := (SnapshotPart{}); !p.Last; {
-					var err error
-					p, err = from.ReadSnapshotPart(p.To, pieceSize)
-					require.NoError(g.t, err)
-					require.NoError(g.t, to.InstallSnapshotPart(p))
-				}
-				from.ReportSnapshot(msg.GetTo(), true)
 			}
 			to.Receive(msg)
 		}
 	}
+}
+
+func (g *group) sendPart(from *Member, task *SnapshotTask) error {
+	require.NoError(g.t, task.Read(100))
+	part, err := from.SealSnapshotPart(task)
+	if err != nil {
+		return err
+	}
+	if g.members[task.To] == nil || !g.pass(&pb.Message{Type: pb.MsgSnap.Enum(), From: new(from.id), To: new(task.To)}) {
+		return errors.New("unreachable")
+	}
+	return g.members[task.To].InstallSnapshotPart(part)
 }
 
 func (g *group) tick(n int, ids ...uint64) {
@@ -124,13 +137,13 @@ func TestTwoMembershipChangesInOneMessage(t *testing.T) {
 	// 2 misses the first change. 3 stores it, and is cut off before it hears that it is committed.
 	first := leader.log.last() + 1
 	g.pass = func(m *pb.Message) bool { return m.GetTo() != 2 && (m.GetTo() != 3 || m.GetCommit() < first) }
-	require.NoError(t, leader.Promote(4))
+	require.NoError(t, leader.SetVoters([]uint64{1, 2, 3, 4}))
 	g.run()
 	require.Equal(t, []uint64{1, 2, 3, 4}, leader.log.applied.members.GetVoters())
 
 	// 2 is back and gets both. It is killed before it hears that the second is committed.
 	g.pass = func(m *pb.Message) bool { return m.GetTo() != 3 && (m.GetTo() != 2 || m.GetCommit() <= first) }
-	require.NoError(t, leader.Promote(5))
+	require.NoError(t, leader.SetVoters([]uint64{1, 2, 3, 4, 5}))
 	g.run()
 	require.Equal(t, []uint64{1, 2, 3, 4, 5}, leader.log.applied.members.GetVoters())
 	g.start(2)

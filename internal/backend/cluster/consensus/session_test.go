@@ -29,7 +29,7 @@ func (w *world) replay(m *Member) {
 			return
 		}
 		state := maps.Clone(w.states[index-1])
-		if e := m.log.recent[i]; e.GetType() == pb.EntryNormal && len(e.GetData()) > 0 {
+		if e := m.log.recent[i]; e.GetType() == pb.EntryNormal && len(e.GetData()) > epochIDSize {
 			id, _, err := decode(e.GetData())
 			require.NoError(w.t, err)
 			in := w.inputs[id]

@@ -20,11 +20,11 @@ import (
 // disk holds records in memory. A crash undoes some of the last changes that are not synced.
 type disk struct {
 	now, stable map[Key]Record
-	changes     []change // not synced
-	done        int      // changes that are synced, ever
-	lies        bool     // it says that changes are synced which are not
-	forgets     bool     // it does not store the index of records
-	broken      bool     // it fails
+	changes     []change           // not synced
+	done        int                // changes that are synced, ever
+	lies        bool               // it says that changes are synced which are not
+	corrupt     func(Key, *Record) // if not nil, it alters records before they are stored
+	broken      bool               // it fails
 }
 
 var errBroken = errors.New("the disk is broken")
@@ -63,8 +63,8 @@ func (d *disk) Apply(k Key, r Record, more bool) error {
 		r.Data = slices.Concat(d.now[k].Data, r.Data)
 	}
 	r.Data = bytes.Clone(r.Data)
-	if d.forgets && !IsReserved(&k) {
-		r.Index = 1
+	if d.corrupt != nil {
+		d.corrupt(k, &r)
 	}
 	d.now[k] = r
 	d.changes = append(d.changes, change{key: k, Record: r})
@@ -118,21 +118,27 @@ func isSynced(s Sync) bool { return s == nil || s.(synced).isDone() }
 
 // server is a member with what surrounds it.
 type server struct {
-	id       uint64
-	disk     *disk
-	founders []uint64 // nil: it has joined later
-	member   *Member  // nil: it is down
-	writes   []Write
-	session  session
-	backup   map[Key]Record // of the disk, from the crash before
-	away     bool           // others cannot reach it
+	id         uint64
+	disk       *disk
+	founders   []uint64 // nil: it has joined later
+	member     *Member  // nil: it is down
+	writes     []Write
+	session    session
+	backup     map[Key]Record // of the disk, from the crash before
+	away       bool           // others cannot reach it
+	lastChange uint64         // for a planted bug
+	legacy     bool           // whether the server neither sends nor understands summaries and contexts, like older versions
+	stopped    error          // why the member has stopped after a rollback
+	served     bool           // whether the member has answered finalRead
 }
 
-// transfer copies the records of a server to another one, before it receives the message.
-type transfer struct {
-	msg      *pb.Message
-	from, to *Member
-	next     Key
+// flight is a snapshot part on its way to another server.
+type flight struct {
+	task   *SnapshotTask
+	from   *Member
+	read   bool
+	sealed bool
+	part   SnapshotPart
 }
 
 // request is one of a client, which waits for it.
@@ -146,31 +152,40 @@ type request struct {
 
 // world is a group of servers with clients, in one goroutine.
 type world struct {
-	t         *testing.T
-	rng       *rand.Rand
-	plant     string
-	servers   []*server
-	messages  []*pb.Message
-	transfers []*transfer
-	clients   []*request
-	states    []map[Key]value  // after the entry with each index
-	inputs    map[uint64]input // by the ids of requests
-	unasked   int              // reads in sessions
-	history   []porcupine.Operation
-	now       int64
-	copies    int // complete ones
-	crashes   int
-	answers   int
-	voted     int       // members that got a vote
-	members   []*server // in the end
-	wrong     string    // a member has stopped
+	t        *testing.T
+	rng      *rand.Rand
+	plant    string
+	servers  []*server
+	messages []*pb.Message
+	flights  []*flight
+	clients  []*request
+	states   []map[Key]value  // after the entry with each index
+	inputs   map[uint64]input // by the ids of requests
+	unasked  int              // reads in sessions
+	history  []porcupine.Operation
+	now      int64
+	copies   int // complete ones
+	crashes  int
+	answers  int
+	voted    int       // members that got a vote
+	members  []*server // in the end
+	wrong    string    // a member has stopped
+
+	late        []*flight // parts whose delivery has timed out
+	incremental int       // number of incremental parts delivered
+	faulty      bool      // false after heal
+
+	rollbacks                      bool // whether disks are restored from earlier images
+	fixedMembership                bool
+	diverged, lostEntries, readers int // numbers of members
 }
 
 const places = 16 // short, so that members fall behind it
 
-func newWorld(t *testing.T, seed uint64, plant string) *world {
+func newWorld(t *testing.T, seed uint64, plant string, rollbacks bool) *world {
 	cryptotest.SetGlobalRandom(t, seed) // raft's election timeouts
-	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 1)), plant: plant, clients: make([]*request, 4), states: []map[Key]value{{}, {}}}
+	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 1)), plant: plant, faulty: true, clients: make([]*request, 4), states: []map[Key]value{{}, {}}}
+	w.rollbacks, w.fixedMembership = rollbacks, rollbacks && seed%2 == 0
 	w.inputs = map[uint64]input{}
 	founders := [][]uint64{{1}, {1, 2, 3}, {1, 2, 3, 4, 5}}[w.rng.IntN(3)]
 	for range founders {
@@ -182,7 +197,8 @@ func newWorld(t *testing.T, seed uint64, plant string) *world {
 // add starts another server.
 func (w *world) add(founders []uint64) *server {
 	s := &server{id: uint64(len(w.servers) + 1), disk: newDisk(), founders: founders}
-	s.disk.lies, s.disk.forgets = w.plant == "lying disk", w.plant == "no index"
+	s.legacy = !w.rollbacks && w.rng.IntN(5) == 0
+	w.plantInDisk(s.disk)
 	w.servers = append(w.servers, s)
 	w.start(s)
 	return s
@@ -190,7 +206,7 @@ func (w *world) add(founders []uint64) *server {
 
 // operate changes the members of the group.
 func (w *world) operate(s *server) {
-	if s.member == nil || !s.member.IsLeader() {
+	if s.member == nil || !s.member.IsLeader() || w.fixedMembership {
 		return
 	}
 	voters, learners := s.member.Members()
@@ -221,6 +237,7 @@ func (w *world) start(s *server) {
 	m, err := Open(Config{ID: s.id, Records: s.disk, Voters: s.founders, LogCapacity: places})
 	require.NoError(w.t, err)
 	s.member = m
+	w.plantAtStart(s)
 }
 
 func (w *world) crash(s *server) {
@@ -240,6 +257,15 @@ func (w *world) crash(s *server) {
 func (w *world) failed(s *server, err error) bool {
 	if errors.Is(err, errBroken) {
 		w.crash(s)
+	} else if w.rollbacks && isRollbackError(err) {
+		if s.stopped == nil && errors.Is(err, ErrDiverged) {
+			w.diverged++
+		} else if s.stopped == nil {
+			w.lostEntries++
+		}
+		s.stopped = err
+		s.disk.sync(len(s.disk.changes))
+		w.crash(s)
 	} else if err != nil {
 		w.wrong = err.Error()
 	}
@@ -251,20 +277,22 @@ func (w *world) advance(s *server) {
 	if s.member == nil {
 		return
 	}
-	switch w.plant {
-	case "leader that takes proposals twice":
-		s.member.requests.taken = map[uint64]struct{}{}
-	case "proposals that do not wait for the new term":
-		for _, p := range s.member.requests.proposals {
-			p.term = 0
-		}
-	}
+	w.plantInMember(s)
 	work, err := s.member.Advance()
 	if w.failed(s, err) {
 		return
 	}
-	w.replay(s.member)
+	if !w.rollbacks {
+		w.replay(s.member)
+	}
+	s.served = s.served || slices.Contains(work.Reads, finalRead)
 	w.messages = append(w.messages, work.Send...)
+	for _, task := range work.Snapshots {
+		w.flights = append(w.flights, &flight{task: task, from: s.member})
+	}
+	if len(w.messages) > 20000 {
+		w.wrong, w.messages = "the members send messages without end", nil
+	}
 	s.writes = append(s.writes, work.Writes...)
 	for _, r := range work.Results {
 		for i, c := range w.clients {
@@ -344,54 +372,63 @@ func (w *world) deliver(n int) {
 	msg := w.messages[n]
 	w.messages = slices.Delete(w.messages, n, n+1)
 	from, to := w.servers[msg.GetFrom()-1], w.servers[msg.GetTo()-1]
-	if msg.GetType() == pb.MsgSnap {
-		w.transfers = append(w.transfers, &transfer{msg: msg, from: from.member, to: to.member})
-		return
-	}
 	if from.away || to.away || to.member == nil {
 		return
 	}
 	if w.rng.IntN(20) == 0 {
 		w.messages = append(w.messages, msg) // once more, later
 	}
-	to.member.Receive(msg)
+	if msg.GetType() == pb.MsgSnap {
+		w.copies++
+	}
+	to.member.Receive(w.plantInMessage(msg, from, to))
 	w.advance(to)
 }
 
-// copy goes on with a transfer.
+// copy moves a snapshot part one stage further: it is read, sealed, and then delivered or lost.
 func (w *world) copy(n int) {
-	c := w.transfers[n]
-	from, to := w.servers[c.msg.GetFrom()-1], w.servers[c.msg.GetTo()-1]
+	f := w.flights[n]
+	from, to := w.servers[f.from.id-1], w.servers[f.task.To-1]
+	alive := from.member == f.from
+	var err error
 	switch {
-	case from.member != c.from || to.member != c.to || c.from == nil || c.to == nil || from.away || to.away:
-		w.transfers = slices.Delete(w.transfers, n, n+1)
-		if from.member == c.from && c.from != nil {
-			c.from.ReportSnapshot(to.id, false)
-			w.advance(from)
-		}
-	default:
-		p, err := c.from.ReadSnapshotPart(c.next, 100)
-		require.NoError(w.t, err)
-		switch w.plant {
-		case "copy that only adds":
-			p.Index = 0
-		case "copy without indexes":
-			for i := range p.Records {
-				p.Records[i].Index = c.msg.GetSnapshot().GetMetadata().GetIndex()
-			}
-		case "copy of the first half":
-			p.Last = true
-		}
-		if c.next = p.To; w.failed(to, c.to.InstallSnapshotPart(p)) || !p.Last {
+	case !alive && !f.sealed:
+	case !f.read:
+		if f.read, err = true, f.task.Read(100); err == nil {
 			return
 		}
-		w.transfers = slices.Delete(w.transfers, n, n+1)
-		w.copies++
-		c.to.Receive(c.msg)
-		w.advance(to)
-		c.from.ReportSnapshot(to.id, true)
+	case !f.sealed:
+		if f.part, err = f.from.SealSnapshotPart(f.task); err == nil {
+			f.sealed = true
+			return
+		}
+	case to.member == nil || from.away || to.away || w.faulty && w.rng.IntN(50) == 0:
+		err = errors.New("timeout")
+		w.late = append(w.late, f)
+	default:
+		err = w.install(f)
+	}
+	w.flights = slices.Delete(w.flights, n, n+1)
+	if alive {
+		f.from.ReportSnapshot(f.task, err)
 		w.advance(from)
 	}
+}
+
+// install passes a snapshot part to its recipient.
+func (w *world) install(f *flight) error {
+	to := w.servers[f.task.To-1]
+	if to.member == nil {
+		return errors.New("unreachable")
+	}
+	if f.part.Index == 0 {
+		w.incremental++
+	}
+	err := to.member.InstallSnapshotPart(w.plantInPart(f.part, to))
+	if !errors.Is(err, errPartRefused) {
+		w.failed(to, err)
+	}
+	return err
 }
 
 func (w *world) written(s *server) {
@@ -407,7 +444,11 @@ func (w *world) step() {
 	w.now++
 	s := w.servers[w.rng.IntN(len(w.servers))]
 	client := w.rng.IntN(len(w.clients))
-	w.readInSession(s, keys[w.now%int64(len(keys))])
+	if w.rollbacks {
+		w.rollBack(s)
+	} else {
+		w.readInSession(s, keys[w.now%int64(len(keys))])
+	}
 	switch n := w.rng.IntN(10000); {
 	case n < 500:
 		if s.member != nil {
@@ -430,9 +471,17 @@ func (w *world) step() {
 		if w.clients[client] != nil {
 			w.abandon(client)
 		}
+	case n < 9515:
+		if len(w.late) > 0 { // A part arrives after its sender has given up.
+			_ = w.install(w.late[w.rng.IntN(len(w.late))])
+		}
 	case n < 9930:
-		if len(w.transfers) > 0 {
-			w.copy(w.rng.IntN(len(w.transfers)))
+		if len(w.flights) > 0 {
+			w.copy(w.rng.IntN(len(w.flights)))
+		}
+	case n < 9935:
+		if s.member != nil { // Minutes pass between two messages.
+			s.member.requests.expire(s.member.requests.rotated+takenTicks, s.member.log.last())
 		}
 	case n < 9952:
 		if s.member != nil {
@@ -457,32 +506,42 @@ func (w *world) step() {
 	}
 }
 
-// settle ends all faults and waits until the members agree, and have answered all requests.
-func (w *world) settle() bool {
+// heal ends all faults.
+func (w *world) heal() {
+	w.faulty = false
 	for _, s := range w.servers {
 		s.away, s.disk.broken = false, false
 	}
+}
+
+// round lets one tick pass without faults.
+func (w *world) round() {
+	w.now++
+	for _, s := range w.servers {
+		if s.member == nil && s.stopped != nil {
+			continue
+		}
+		if s.member == nil {
+			w.start(s)
+		}
+		s.member.Tick()
+		w.advance(s)
+		s.disk.sync(len(s.disk.changes))
+		w.written(s)
+	}
+	for n := len(w.messages); n > 0 && w.wrong == ""; n-- {
+		w.deliver(0)
+	}
+	for n := len(w.flights) - 1; n >= 0; n-- {
+		w.copy(n)
+	}
+}
+
+// settle ends all faults, and waits until the members agree and have answered all requests.
+func (w *world) settle() bool {
+	w.heal()
 	for range 2000 {
-		if w.wrong != "" {
-			return true
-		}
-		w.now++
-		for _, s := range w.servers {
-			if s.member == nil { // its disk was broken
-				w.start(s)
-			}
-			s.member.Tick()
-			w.advance(s)
-			s.disk.sync(len(s.disk.changes))
-			w.written(s)
-		}
-		for n := len(w.messages); n > 0; n-- {
-			w.deliver(0)
-		}
-		for n := len(w.transfers) - 1; n >= 0; n-- {
-			w.copy(n)
-		}
-		if w.agree() && w.answered() {
+		if w.round(); w.wrong != "" || w.agree() && w.answered() {
 			return true
 		}
 	}
@@ -508,7 +567,7 @@ func (w *world) agree() bool {
 	w.members = nil
 	var leader *Member
 	for _, s := range w.servers {
-		if s.member.IsLeader() && (leader == nil || s.member.raft.BasicStatus().GetTerm() > leader.raft.BasicStatus().GetTerm()) {
+		if s.member != nil && s.member.IsLeader() && (leader == nil || s.member.raft.BasicStatus().GetTerm() > leader.raft.BasicStatus().GetTerm()) {
 			leader = s.member
 		}
 	}

@@ -148,3 +148,81 @@ func TestSnapshotPartFromDeposedLeader(t *testing.T) {
 		}
 	})
 }
+
+// More entries are appended during a snapshot than the log holds. Here the log holds 64 entries, a snapshot takes
+// two seconds, and 50 entries arrive in each second.
+func TestSnapshotConvergesUnderLoad(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := &network{runners: map[uint64]*Runner{}}
+		var copies atomic.Int64
+		slow := hooked{n, func(p SnapshotPart) {
+			time.Sleep(time.Second)
+			if p.Last && p.Index != 0 {
+				copies.Add(1)
+			}
+		}}
+		leader, err := Run(Config{ID: 1, Records: filled(300), Voters: []uint64{1}, LogCapacity: 64}, slow)
+		require.NoError(t, err)
+		defer leader.Close()
+		n.set(1, leader)
+		joiner, err := Run(Config{ID: 2, Records: filled(0), LogCapacity: 64}, n)
+		require.NoError(t, err)
+		defer joiner.Close()
+		n.set(2, joiner)
+		require.NoError(t, leader.ReadBarrier(t.Context()))
+		require.NoError(t, leader.Do(t.Context(), func(m *Member) error { return m.AddLearner(2) }))
+		for range 50 * 30 {
+			_, err := leader.Change(t.Context(), Change{Key: numbered(0), Data: []byte("y")})
+			require.NoError(t, err)
+			time.Sleep(20 * time.Millisecond)
+		}
+		require.EqualValues(t, 1, copies.Load(), "full passes")
+		require.Equal(t, leader.Status().Applied, joiner.Status().Applied)
+	})
+}
+
+// spinning is a disk that needs 8 ms for each record of a scan.
+type spinning struct{ *memory }
+
+func (d spinning) Scan(from Key, f func(Key, Record) bool) error {
+	n := 0
+	err := d.memory.Scan(from, func(k Key, r Record) bool { n++; return f(k, r) })
+	time.Sleep(time.Duration(n) * 8 * time.Millisecond)
+	return err
+}
+
+// Reading one part from a spinning disk takes longer than an election timeout. It must delay neither heartbeats nor
+// commits.
+func TestSnapshotFromSlowDiskKeepsLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := &network{runners: map[uint64]*Runner{}}
+		runners := map[uint64]*Runner{}
+		for id := range uint64(4) {
+			cfg := Config{ID: id + 1, Records: filled(0)}
+			if id < 3 {
+				cfg.Voters, cfg.Records = []uint64{1, 2, 3}, spinning{filled(2560)} // A snapshot takes 20 s.
+			}
+			r, err := Run(cfg, n)
+			require.NoError(t, err)
+			defer r.Close()
+			runners[id+1] = r
+			n.set(id+1, r)
+		}
+		require.NoError(t, runners[1].ReadBarrier(t.Context()))
+		leader := runners[1].Status().Leader
+		require.NoError(t, runners[leader].Do(t.Context(), func(m *Member) error { return m.AddLearner(4) }))
+		failed, all, began := 0, 0, time.Now()
+		for ; runners[4].Status().Applied == 0 && time.Since(began) < 5*time.Minute; all++ {
+			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+			if _, err := runners[uint64(all%3+1)].Change(ctx, Change{Key: numbered(0), Data: []byte("y")}); err != nil {
+				failed++
+			}
+			cancel()
+			time.Sleep(100 * time.Millisecond)
+		}
+		t.Logf("after %v, %d of %d changes have timed out; the new member is at %d", time.Since(began), failed, all, runners[4].Status().Applied)
+		assert.Zero(t, failed)
+		assert.Equal(t, leader, runners[4].Status().Leader, "the leader")
+		assert.Less(t, time.Since(began)/time.Duration(all), time.Second, "for each change")
+	})
+}

@@ -17,6 +17,14 @@ type Status struct {
 	Applied     uint64 // index of the last applied entry
 	AppliedTerm uint64 // term of the last applied entry
 
+	// InstallingSnapshot reports whether the member has stored parts of a snapshot, and has not yet applied the log
+	// up to their index. Until it has, its records mix older and newer states. A restart does not reset this.
+	InstallingSnapshot bool
+
+	// Conflicts lists the members whose logs have contradicted this member's in the last five seconds. Their
+	// messages are dropped. The side without a quorum normally stops with ErrDiverged within a few seconds.
+	Conflicts []uint64
+
 	// Voters and Learners are the applied configuration. In a joint configuration, Voters are the new voters,
 	// Outgoing are the old ones, and Learners includes the old voters that are being demoted. Otherwise Outgoing
 	// is empty.
@@ -50,6 +58,7 @@ func (m *Member) status() *Status {
 	s := &Status{
 		Leader: basic.Lead, IsLeader: basic.RaftState == raft.StateLeader, Term: basic.GetTerm(), Commit: basic.GetCommit(),
 		Applied: applied.index, AppliedTerm: applied.term, Outgoing: applied.members.GetVotersOutgoing(),
+		InstallingSnapshot: m.log.horizon.index > applied.index, Conflicts: m.conflicts(),
 	}
 	s.Voters, s.Learners = m.Members()
 	if s.IsLeader {
@@ -73,6 +82,5 @@ func (m *Member) progress() []Progress {
 // isActive reports whether a member has sent a message within the last election timeout. Raft's RecentActive cannot
 // be used for this, because every quorum check clears it for all peers.
 func (m *Member) isActive(id uint64) bool {
-	tick, ok := m.heard[id]
-	return id == m.id || ok && m.ticks-tick <= electionTicks
+	return id == m.id || m.ticks < m.peer(id).activeUntil
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
@@ -21,6 +22,8 @@ import (
 const (
 	messagesPath = "/consensus/messages"
 	piecePath    = "/consensus/piece"
+	// contextParameter carries SnapshotPart.Context in the query, where older versions ignore it.
+	contextParameter = "context"
 
 	maxQueue      = 4096     // messages for a member
 	maxQueueBytes = 32 << 20 // of them, unless a single one is larger
@@ -132,7 +135,7 @@ func (n *Network) SendSnapshotPart(ctx context.Context, to uint64, p consensus.S
 	if err != nil {
 		return err
 	}
-	resp, err := n.Call(ctx, to, piecePath, bytes.NewReader(b))
+	resp, err := n.Call(ctx, to, piecePath+"?"+contextParameter+"="+hex.EncodeToString(p.Context), bytes.NewReader(b))
 	if err != nil {
 		return err
 	}

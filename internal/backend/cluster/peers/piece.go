@@ -6,13 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"math"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 )
 
 const (
-	// maxPiece bounds a piece in bytes: about a mebibyte, and a large record.
-	maxPiece = 64 << 20
+	// maxPiece bounds a snapshot part, in bytes. Parts normally have about 1 MiB, but a record is never split, and a
+	// list can grow to any size through appends.
+	maxPiece = math.MaxInt32
 	// pieceHeader is the length of a piece without records: From, To, Last, Index, and the sum.
 	pieceHeader = 64 + 64 + 1 + 8 + 4
 	// recordHeader is the length of a record without its data: key, Removed, Index, Timestamp, Flags, and
@@ -26,9 +28,9 @@ var (
 )
 
 func encodePiece(p consensus.SnapshotPart) ([]byte, error) {
-	size := pieceHeader
+	size := int64(pieceHeader)
 	for _, r := range p.Records {
-		size += recordHeader + len(r.Data)
+		size += recordHeader + int64(len(r.Data))
 	}
 	if size > maxPiece {
 		return nil, fmt.Errorf("a piece has %d bytes, more than %d", size, maxPiece)

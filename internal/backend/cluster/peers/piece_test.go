@@ -51,8 +51,20 @@ func TestPiece(t *testing.T) {
 		_, err = decodePiece(b[:rapid.IntRange(0, len(b)-1).Draw(t, "length")])
 		require.Error(t, err)
 	})
-	_, err := encodePiece(consensus.SnapshotPart{Last: true, Keys: make([]consensus.Key, 1), Records: []consensus.Record{{Data: make([]byte, maxPiece)}}})
-	require.ErrorContains(t, err, "more than")
+}
+
+// A list can grow beyond the size of any message. A snapshot must still be able to carry it.
+func TestRecordLargerThanAMessage(t *testing.T) {
+	secret := NewSecret()
+	to := newPeer(t, 2, secret)
+	n := NewNetwork(newClient(t, keysOf(t, secret), 1))
+	defer n.Close()
+	n.SetAddress(2, to.address)
+	key, record := consensus.Key{1}, consensus.Record{Index: 5, Data: make([]byte, maxMessage+1)}
+	require.NoError(t, n.SendSnapshotPart(t.Context(), 2, consensus.SnapshotPart{Last: true, Index: 5, Keys: []consensus.Key{key}, Records: []consensus.Record{record}}))
+	got, err := to.records.Get(key)
+	require.NoError(t, err)
+	require.Equal(t, len(record.Data), len(got.Data))
 }
 
 // What is taken for a piece has each key once, in order and in its range: others would remove records.

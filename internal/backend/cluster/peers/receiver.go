@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"encoding/binary"
+	"encoding/hex"
 	"fmt"
 	"io"
 	"net/http"
@@ -49,6 +50,9 @@ func Handle(mux *http.ServeMux, to Receiver) {
 		var p consensus.SnapshotPart
 		if err == nil {
 			p, err = decodePiece(b)
+		}
+		if err == nil {
+			p.Context, err = hex.DecodeString(r.URL.Query().Get(contextParameter))
 		}
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusBadRequest)

@@ -90,7 +90,7 @@ func TestStepIsOneEntry(t *testing.T) {
 		mu.Lock()
 		defer mu.Unlock()
 		for _, e := range msg.GetEntries() {
-			if msg.GetType() == pb.MsgApp && len(e.GetData()) > 0 {
+			if msg.GetType() == pb.MsgApp && len(e.GetData()) > 8 { // A leader's first entry holds only an ID.
 				entries[string(e.GetData())] = true
 			}
 		}

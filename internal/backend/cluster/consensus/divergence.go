@@ -1,0 +1,222 @@
+package consensus
+
+import (
+	"fmt"
+	"slices"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+)
+
+// Every message carries a summary of its sender's log. Members whose logs contradict each other drop each other's
+// messages, so they share no entries, snapshots, votes, or quorums.
+//
+// A conflict does not show which side is in the minority: the sender may be a leader that was suspended while the
+// rest of the group was rolled back. So neither side stops at first. A leader that keeps its quorum without the
+// other member adds a verdict to its summaries, and only a verdict makes a member stop.
+
+// verdictTicks is how long a leader must outlast a conflict before it issues a verdict. A leader without a quorum
+// steps down within two election timeouts (CheckQuorum; thesis, section 6.2).
+const verdictTicks = 2*electionTicks + 1
+
+// conflictTicks is how long a conflict with a member that has fallen silent stays in the status.
+const conflictTicks = 5 * electionTicks
+
+// msgSummary is the type of a message that carries nothing but a summary. Raft ignores messages of this type when
+// they come from the network.
+const msgSummary = pb.MsgUnreachable
+
+// peer is this member's knowledge of another one.
+type peer struct {
+	activeUntil int   // the tick at which the last accepted message stops counting as recent
+	lastEpoch   epoch // from the peer's last summary
+	legacy      bool  // the peer's last message had no summary
+
+	comparedAt  int  // the tick at which the peer's last summary was compared
+	contradicts bool // the peer's last summary contradicted this member's log
+	objects     bool // the peer's last summary had an objection
+	// disputeTerm and disputeSince are the term and the tick at which this member, as the leader, learned of the
+	// conflict.
+	disputeTerm  uint64
+	disputeSince int
+}
+
+func (m *Member) peer(id uint64) *peer {
+	p := m.peers[id]
+	if p == nil {
+		p = &peer{}
+		m.peers[id] = p
+	}
+	return p
+}
+
+// summary describes this member's log.
+func (m *Member) summary() summary {
+	l := m.log
+	s := summary{
+		term: l.state.hard.GetTerm(), commit: l.committed(), last: l.last(),
+		voters: uint64(len(l.applied.members.GetVoters())), epochs: l.history,
+	}
+	if m.IsLeader() && l.history.last().term == m.raft.BasicStatus().GetTerm() {
+		s.flags = fromLeader
+	}
+	return s
+}
+
+// attachSummaries adds a summary to each message that originates at this member.
+func (m *Member) attachSummaries(messages []*pb.Message) {
+	if len(messages) == 0 {
+		return
+	}
+	own := m.summary()
+	for _, msg := range messages {
+		if msg.GetFrom() != m.id {
+			continue // A forwarded message keeps the summary of its author.
+		}
+		s, p := own, m.peer(msg.GetTo())
+		if n := len(s.epochs); n > 1 && msg.GetType() != msgSummary && (p.legacy || p.lastEpoch == s.epochs.last()) {
+			s.flags, s.epochs = s.flags|abridged, s.epochs[n-1:]
+		}
+		if p.contradicts {
+			s.flags |= objection
+		}
+		if s.has(fromLeader) && p.disputeTerm == s.term && m.ticks-p.disputeSince >= verdictTicks {
+			s.flags |= verdict
+		}
+		s.attachTo(msg)
+	}
+}
+
+// admit reports whether a message may be passed to Raft. An error stops the member.
+func (m *Member) admit(msg *pb.Message) (bool, error) {
+	theirs, ok, err := summaryOf(msg)
+	if err != nil {
+		return false, nil
+	}
+	p := m.peer(msg.GetFrom())
+	if p.legacy = !ok; p.legacy {
+		p.contradicts, p.objects, p.disputeTerm = false, false, 0
+	} else if agree, err := m.compare(msg, p, &theirs); !agree || err != nil {
+		return false, err
+	}
+	if msg.GetTerm() < m.raft.BasicStatus().GetTerm() {
+		return true, nil // Raft rejects the message, and tells its sender the current term.
+	}
+	switch msg.GetType() {
+	case pb.MsgHeartbeat:
+		// A heartbeat commits only entries that its recipient has acknowledged.
+		if c := msg.GetCommit(); c > m.log.last() || m.log.history.at(c).differs(theirs.epochs.at(c)) {
+			return false, ErrLostEntries
+		}
+	case pb.MsgApp:
+		if index := m.replacesCommitted(msg); index != 0 {
+			return false, m.diverge(fmt.Sprintf("the leader has a different entry at the committed index %d", index))
+		}
+	case pb.MsgAppResp:
+		// A diverged follower of a version without summaries acknowledges its own commit index.
+		return msg.GetReject() || msg.GetIndex() <= m.log.last() || msg.GetTerm() > m.log.state.hard.GetTerm(), nil
+	}
+	return true, nil
+}
+
+// compare reports whether the summary of a message agrees with this member's log. If it does not, compare replies
+// with this member's own summary. It expands an abridged summary.
+func (m *Member) compare(msg *pb.Message, p *peer, theirs *summary) (agree bool, err error) {
+	own := m.summary()
+	p.lastEpoch = theirs.epochs.last()
+	reply := func() {
+		if msg.GetType() != msgSummary {
+			m.work.Send = append(m.work.Send, &pb.Message{Type: msgSummary.Enum(), From: new(m.id), To: msg.From})
+		}
+	}
+	if theirs.has(abridged) {
+		if theirs.epochs = own.epochs.upTo(p.lastEpoch.first); theirs.epochs.last() != p.lastEpoch {
+			reply() // The sender learns that it must send its whole history.
+			return false, nil
+		}
+	}
+
+	p.comparedAt = m.ticks
+	p.contradicts, p.objects = own.contradicts(theirs) || m.contradictsHorizon(theirs), theirs.has(objection)
+	switch {
+	case !p.contradicts && !p.objects:
+		p.disputeTerm = 0
+	case own.has(fromLeader) && p.disputeTerm != own.term:
+		p.disputeTerm, p.disputeSince = own.term, m.ticks
+	}
+	if !p.contradicts {
+		return msg.GetType() != msgSummary, nil
+	}
+	// A member that was rolled back to an earlier configuration can have a quorum of its own. The larger group wins,
+	// and of two working groups of the same size, neither stops.
+	if theirs.has(verdict) && (theirs.voters > own.voters || theirs.voters == own.voters && !m.hasLeader()) {
+		return false, m.diverge(fmt.Sprintf("its log, committed up to entry %d, contradicts the log of the leader of term %d", own.commit, theirs.term))
+	}
+	reply()
+	return false, nil
+}
+
+// contradictsHorizon reports whether a leader lacks entries whose effects this member has received in a snapshot.
+func (m *Member) contradictsHorizon(leader *summary) bool {
+	h := m.log.horizon
+	return h.index > m.log.committed() && leader.leads(m.log.state.hard.GetTerm()) && leader.epochs.at(min(h.index, leader.last)).differs(h.epoch)
+}
+
+// checkOwnLeadership stops a leader whose log lacks entries that it has received in a snapshot. Only voters that
+// were rolled back can elect such a member.
+func (m *Member) checkOwnLeadership() error {
+	if own := m.summary(); m.contradictsHorizon(&own) {
+		return m.diverge(fmt.Sprintf("it has records up to entry %d from a snapshot, and the cluster has lost those entries", m.log.horizon.index))
+	}
+	return nil
+}
+
+// replacesCommitted returns the index of a committed entry that a MsgApp contradicts, or 0. This check needs no
+// summary, so it also works with a leader of an older version, but it cannot detect a reused term.
+func (m *Member) replacesCommitted(msg *pb.Message) uint64 {
+	index, term, entries := msg.GetIndex(), msg.GetLogTerm(), msg.GetEntries()
+	for index <= m.log.committed() {
+		if own, err := m.log.Term(index); err == nil && own != term {
+			return index
+		}
+		if len(entries) == 0 {
+			break
+		}
+		index, term, entries = entries[0].GetIndex(), entries[0].GetTerm(), entries[1:]
+	}
+	return 0
+}
+
+// hasLeader reports whether this member is the leader or has heard from one within the last election timeout.
+func (m *Member) hasLeader() bool {
+	return m.raft.BasicStatus().Lead != 0 && m.ticks-m.leaderContact <= electionTicks
+}
+
+// conflicts returns the IDs of the members that have recently contradicted this member's log, in ascending order.
+func (m *Member) conflicts() (ids []uint64) {
+	for id, p := range m.peers {
+		if (p.contradicts || p.objects) && m.ticks-p.comparedAt <= conflictTicks {
+			ids = append(ids, id)
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}
+
+// diverge stores the mark that keeps this member stopped, and returns the error with which it stops. The mark names
+// the member, so it does not apply to a directory that has been given a new ID.
+func (m *Member) diverge(reason string) error {
+	var err error
+	if m.divergenceSync, err = m.log.records.Put(divergedKey, Record{Index: 1, Data: append(appendNumbers(nil, m.id), reason...)}); err != nil {
+		reason += " (this could not be stored: " + err.Error() + ")"
+	}
+	return fmt.Errorf("%w: %s", ErrDiverged, reason)
+}
+
+// storedDivergence returns the error of an earlier call of diverge, or nil if there was none.
+func storedDivergence(mark Record, id uint64) error {
+	var marked uint64
+	if reason, err := parseNumbers(mark.Data, &marked); err == nil && marked == id {
+		return fmt.Errorf("%w: %s", ErrDiverged, reason)
+	}
+	return nil
+}

@@ -1,0 +1,170 @@
+package consensus
+
+import (
+	"encoding/binary"
+	"slices"
+	"sort"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+)
+
+// Raft assumes that two entries with the same index and term are the same entry (the Log Matching property; thesis,
+// section 3.5). That is false after disks were rolled back, because a term can then be used twice. Each leader
+// therefore puts a random ID into its first entry, and every member remembers these IDs even after the entries have
+// left the log. PostgreSQL's timelines and Kafka's leader epochs serve the same purpose.
+
+// epoch is the run of log entries that one leader appended.
+type epoch struct {
+	term  uint64
+	first uint64 // index of the first entry
+	id    uint64 // random; 0 if the leader ran a version that assigns no IDs
+}
+
+// epochIDSize is the length of the data of an epoch's first entry. Versions without epochs read such an entry as a
+// proposal without changes.
+const epochIDSize = 8
+
+// epochStartedBy returns the epoch that begins with an entry, if there is one.
+func epochStartedBy(e *pb.Entry, previousTerm uint64) (epoch, bool) {
+	// The first leader of a group can have the term of the bootstrap position, which no leader wrote.
+	if e.GetTerm() == previousTerm && e.GetIndex() != bootstrapIndex+1 {
+		return epoch{}, false
+	}
+	started := epoch{term: e.GetTerm(), first: e.GetIndex()}
+	if e.GetType() == pb.EntryNormal && len(e.GetData()) == epochIDSize {
+		started.id = binary.LittleEndian.Uint64(e.GetData())
+	}
+	return started, true
+}
+
+// history lists the most recent epochs of a log, oldest first and without gaps. Nothing is known about the entries
+// before the first epoch.
+type history []epoch
+
+// maxEpochs bounds a history. An encoded epoch takes about 15 bytes.
+const maxEpochs = 1024
+
+// add returns the history with one more epoch, and without the oldest one if it is full.
+func (h history) add(e epoch) history {
+	return append(slices.Clip(h[max(0, len(h)+1-maxEpochs):]), e)
+}
+
+// upTo returns the epochs that begin at or before an index.
+func (h history) upTo(index uint64) history {
+	return h[:sort.Search(len(h), func(i int) bool { return h[i].first > index })]
+}
+
+// last returns the newest epoch, or the zero epoch if the history is empty.
+func (h history) last() epoch {
+	if len(h) == 0 {
+		return epoch{}
+	}
+	return h[len(h)-1]
+}
+
+// at returns the epoch of the entry with an index, or the zero epoch if it is unknown.
+func (h history) at(index uint64) epoch { return h.upTo(index).last() }
+
+// differs reports whether both epochs are known and are not the same.
+func (e epoch) differs(other epoch) bool { return e != other && e != epoch{} && other != epoch{} }
+
+// reusesTerm reports whether two histories have different epochs with the same term.
+func (h history) reusesTerm(other history) bool {
+	for len(h) > 0 && len(other) > 0 {
+		switch {
+		case h[0].term < other[0].term:
+			h = h[1:]
+		case h[0].term > other[0].term:
+			other = other[1:]
+		case h[0] != other[0]:
+			return true
+		default:
+			h, other = h[1:], other[1:]
+		}
+	}
+	return false
+}
+
+func (h history) appendTo(b []byte) []byte {
+	b = appendNumbers(b, uint64(len(h)))
+	for _, e := range h {
+		b = appendNumbers(b, e.term, e.first, e.id)
+	}
+	return b
+}
+
+// parseHistory parses the output of appendTo, and ignores any bytes after it.
+func parseHistory(b []byte) (h history, err error) {
+	var n uint64
+	if b, err = parseNumbers(b, &n); err != nil || n > maxEpochs {
+		return nil, errMalformed
+	}
+	for range n {
+		var e epoch
+		if b, err = parseNumbers(b, &e.term, &e.first, &e.id); err != nil || e.first <= h.last().first {
+			return nil, errMalformed
+		}
+		h = append(h, e)
+	}
+	return h, nil
+}
+
+// appendNumbers appends unsigned varints.
+func appendNumbers(b []byte, numbers ...uint64) []byte {
+	for _, n := range numbers {
+		b = binary.AppendUvarint(b, n)
+	}
+	return b
+}
+
+// parseNumbers parses unsigned varints, and returns the bytes after them.
+func parseNumbers(b []byte, numbers ...*uint64) ([]byte, error) {
+	for _, n := range numbers {
+		var size int
+		if *n, size = binary.Uvarint(b); size <= 0 {
+			return nil, errMalformed
+		}
+		b = b[size:]
+	}
+	return b, nil
+}
+
+// horizon is the newest entry whose effects a snapshot may have stored in a member's records. While it is ahead of
+// the applied index, the records depend on entries that are not in the member's log.
+type horizon struct {
+	index uint64
+	epoch epoch // zero if unknown
+}
+
+// saveHistory stores the horizon and the history up to the checkpoint; later epochs are found in the log. The record
+// is stamped with the checkpoint's index, and must be written before the state that contains the checkpoint.
+func (l *log) saveHistory() error {
+	stamp, h := l.state.applied.index, l.horizon
+	b := appendNumbers(nil, stamp, h.index, h.epoch.term, h.epoch.first, h.epoch.id)
+	if err := l.records.Apply(historyKey, Record{Index: 1, Data: l.history.upTo(stamp).appendTo(b)}, false); err != nil {
+		return err
+	}
+	l.historyStamp = stamp
+	return nil
+}
+
+// loadHistory reads the record of saveHistory. It returns false if the record is missing or damaged, or if it is
+// older than the checkpoint, which means that a version without epochs has run since.
+func (l *log) loadHistory() bool {
+	r, err := l.records.Get(historyKey)
+	if err != nil {
+		return false
+	}
+	var stamp uint64
+	var h horizon
+	b, err := parseNumbers(r.Data, &stamp, &h.index, &h.epoch.term, &h.epoch.first, &h.epoch.id)
+	if err != nil || stamp < l.state.applied.index {
+		return false
+	}
+	epochs, err := parseHistory(b)
+	if err != nil {
+		return false
+	}
+	l.history, l.historyStamp, l.horizon = epochs.upTo(l.state.applied.index), stamp, h
+	return true
+}

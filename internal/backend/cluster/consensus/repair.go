@@ -1,0 +1,40 @@
+package consensus
+
+import "cmp"
+
+// RepairRecord replaces a damaged record with the copy of another member, which had applied the log up to index. It
+// fails with ErrBehind if this member may have a later version of the record.
+func (m *Member) RepairRecord(k Key, r Record, index uint64) error {
+	if IsReserved(&k) {
+		return errReserved
+	}
+	if index < m.log.applied.index {
+		if old, err := m.log.records.Info(k); err != nil || r.Removed || r.Index == 0 || r.Index != old.Index {
+			return cmp.Or(err, ErrBehind)
+		}
+	}
+	m.markAhead(max(index, r.Index))
+	if r.Index == 0 { // The other member has no such record.
+		r = Record{Index: index, Removed: true}
+	}
+	return m.log.records.Apply(k, r, false)
+}
+
+// EraseTombstones erases the tombstones with the given keys. It skips live records, and tombstones that are still
+// needed to ignore a replayed entry or to complete a snapshot.
+func (m *Member) EraseTombstones(keys []Key) error {
+	limit := m.log.state.applied.index // Entries up to the checkpoint are never replayed.
+	for _, t := range m.transfers {
+		limit = min(limit, t.startedAt)
+	}
+	for _, k := range keys {
+		r, err := m.log.records.Info(k)
+		if err == nil && r.Removed && r.Index <= limit {
+			err = m.log.records.Erase(k)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

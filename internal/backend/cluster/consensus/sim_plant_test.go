@@ -1,0 +1,143 @@
+package consensus
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+)
+
+// A planted bug disables one safeguard from the outside. The simulation must find each of them, which shows that its
+// faults and checks are strong enough to notice the loss of that safeguard.
+
+// Bugs that ordinary faults reveal.
+var plantedBugs = []string{
+	"lying disk", "restored backup", "no index", "reads without a majority", "session during a copy", "session without an answer",
+	"leader accepts duplicates", "proposals ignore the term",
+	"snapshot removes nothing", "snapshot without indexes", "snapshot drops records", "changed keys are not tracked",
+	"parts are not counted",
+}
+
+// Bugs that only rolled-back disks reveal.
+var plantedRollbackBugs = []string{"no summaries", "epochs without IDs", "history is not stored"}
+
+func TestSimulationFindsPlantedBugs(t *testing.T) {
+	find := func(name, plant string, simulate func(*testing.T, uint64, string) (*world, string)) {
+		t.Run(name, func(t *testing.T) {
+			for seed := range uint64(300) {
+				if _, wrong := simulate(t, seed, plant); wrong != "" {
+					t.Logf("seed %d: %s", seed, wrong)
+					return
+				}
+			}
+			t.Fatal("the bug was not found")
+		})
+	}
+	for _, plant := range plantedBugs {
+		find(plant, plant, run)
+	}
+	for _, plant := range plantedRollbackBugs {
+		find(plant+", with rollbacks", plant, runWithRollbacks)
+	}
+}
+
+func (w *world) plantInDisk(d *disk) {
+	d.lies = w.plant == "lying disk"
+	d.corrupt = func(k Key, r *Record) {
+		switch {
+		case w.plant == "no index" && !IsReserved(&k):
+			r.Index = 1
+		case w.plant == "history is not stored" && k == historyKey:
+			r.Data = nil
+		case w.plant == "commit index is not stored" && k == stateKey:
+			var s state
+			require.NoError(w.t, s.decode(r.Data))
+			s.hard.Commit = nil
+			r.Data, _ = s.encode()
+		}
+	}
+}
+
+func (w *world) plantAtStart(s *server) {
+	switch w.plant {
+	case "epochs without IDs":
+		s.member.random = func() uint64 { return 0 }
+	case "read rounds restart lower":
+		s.member.requests.round = 0
+	}
+}
+
+func (w *world) plantInMember(s *server) {
+	m := s.member
+	switch w.plant {
+	case "leader accepts duplicates":
+		m.requests.taken = map[uint64]struct{}{}
+	case "leader forgets proposals":
+		m.requests.forgotten = 0
+	case "proposals ignore the term":
+		for _, p := range m.requests.proposals {
+			p.term = 0
+		}
+	case "replaced membership change stays pending":
+		s.lastChange = max(s.lastChange, m.log.change)
+		m.log.change = s.lastChange
+	case "changed keys are not tracked":
+		for _, t := range m.transfers {
+			clear(t.changed)
+		}
+	}
+}
+
+// plantInMessage returns a message as its recipient sees it.
+func (w *world) plantInMessage(msg *pb.Message, from, to *server) *pb.Message {
+	legacy := from.legacy || to.legacy || w.plant == "no summaries"
+	if !legacy && w.plant != "parts are not counted" {
+		return msg
+	}
+	msg = proto.CloneOf(msg)
+	if legacy {
+		msg.ProtoReflect().SetUnknown(nil)
+	}
+	if msg.GetType() == pb.MsgSnap && legacy {
+		msg.Snapshot.Data = nil
+	} else if msg.GetType() == pb.MsgSnap {
+		msg.Context = nil
+	}
+	return msg
+}
+
+// plantInPart returns a snapshot part as its recipient sees it.
+func (w *world) plantInPart(p SnapshotPart, to *server) SnapshotPart {
+	var c partContext
+	_, err := parseNumbers(p.Context, c.fields()...)
+	require.NoError(w.t, err)
+	p.Records = slices.Clone(p.Records)
+	switch w.plant {
+	case "snapshot removes nothing":
+		p.Index = 0
+	case "snapshot without indexes":
+		for i := range p.Records {
+			p.Records[i].Index = min(p.Records[i].Index, w.servers[c.leader-1].passIndex(to.id))
+		}
+	case "snapshot drops records":
+		p.Index, p.Keys = 0, p.Keys[:len(p.Keys)/2]
+	case "parts are not counted":
+		c.parts = 0
+	case "late parts are accepted":
+		s := to.member.raft.BasicStatus()
+		c.leader, c.term, c.readAt = s.Lead, s.GetTerm(), to.member.log.applied.index
+		to.member.received = c.transferPosition
+	}
+	p.Context = c.encode()
+	return p
+}
+
+// passIndex returns the index of the snapshot that a server is sending to a member, or 1 if there is none.
+func (s *server) passIndex(to uint64) uint64 {
+	if s.member == nil || s.member.transfers[to] == nil {
+		return 1
+	}
+	return s.member.transfers[to].index()
+}

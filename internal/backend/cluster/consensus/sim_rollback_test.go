@@ -1,0 +1,103 @@
+package consensus
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// Rolling back disks breaks Raft's assumptions, so acknowledged writes can be lost and histories are not
+// linearizable. The remaining guarantee is that members which serve reads together have the same records.
+
+// rollBack sometimes saves an image of a server's disk, and sometimes cuts the power and restores a random subset
+// of the servers from their images.
+func (w *world) rollBack(s *server) {
+	switch n := w.rng.IntN(5000); {
+	case n < 10:
+		s.backup = maps.Clone(s.disk.now)
+	case n < 11:
+		for _, s := range w.servers {
+			restore := s.backup != nil && w.rng.IntN(2) == 0
+			if s.member != nil && (restore || w.rng.IntN(4) > 0) {
+				w.crash(s)
+			}
+			if restore {
+				s.disk.now, s.disk.stable, s.stopped = maps.Clone(s.backup), maps.Clone(s.backup), nil
+			}
+		}
+	}
+}
+
+// isRollbackError reports whether a member has stopped because it detected a rollback.
+func isRollbackError(err error) bool {
+	return errors.Is(err, ErrDiverged) || errors.Is(err, ErrLostEntries)
+}
+
+// checkReaders ends all faults, and compares the records of the members that then complete a linearizable read
+// through the same leader. It returns the violation, or "".
+func (w *world) checkReaders() string {
+	w.heal()
+	for range 300 {
+		w.round()
+	}
+	for _, s := range w.servers {
+		if s.member != nil {
+			s.member.ReadIndex(finalRead)
+		}
+	}
+	for range 50 {
+		w.round()
+	}
+	if w.wrong != "" {
+		return w.wrong
+	}
+	readers := map[uint64]*server{} // by leader
+	for _, s := range w.servers {
+		if s.member == nil || !s.served {
+			continue
+		}
+		w.readers++
+		leader := s.member.status().Leader
+		if readers[leader] == nil {
+			readers[leader] = s
+		}
+		for _, k := range keys {
+			if a, b := readers[leader], s; !same(a.disk.now[k], b.disk.now[k]) {
+				return fmt.Sprintf("members %d and %d serve different records: %v and %v", a.id, b.id, a.disk.now[k], b.disk.now[k])
+			}
+		}
+	}
+	if leaders := slices.Sorted(maps.Keys(readers)); len(leaders) > 1 && w.fixedMembership {
+		return fmt.Sprintf("the leaders %v serve reads at the same time", leaders)
+	}
+	return ""
+}
+
+// finalRead is the ID of the reads of checkReaders.
+const finalRead = 1
+
+// runWithRollbacks simulates a group whose disks are rolled back, and returns the violation, or "".
+func runWithRollbacks(t *testing.T, seed uint64, plant string) (*world, string) {
+	w := newWorld(t, seed, plant, true)
+	for i := 0; i < steps && w.wrong == ""; i++ {
+		w.step()
+	}
+	return w, w.checkReaders()
+}
+
+func TestSimulationWithRollbacks(t *testing.T) {
+	diverged, lost, readers := 0, 0, 0
+	for seed := range *seeds {
+		w, wrong := runWithRollbacks(t, seed, "")
+		require.Empty(t, wrong, "seed %d", seed)
+		diverged, lost, readers = diverged+w.diverged, lost+w.lostEntries, readers+w.readers
+	}
+	t.Logf("%d members served reads, %d diverged, %d had lost entries", readers, diverged, lost)
+	require.Positive(t, readers)
+	require.Positive(t, diverged)
+	require.Positive(t, lost)
+}

@@ -1,0 +1,181 @@
+package consensus
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+)
+
+// A member that is too far behind for the log gets a snapshot (thesis, section 5.1). The snapshot is fuzzy, as in
+// ZooKeeper: the leader reads its records while they change, so each record is at least as new as the snapshot's
+// index, and some are newer. Replaying the log from that index makes them consistent, because a record ignores the
+// entries that it already reflects.
+//
+// The parts of a snapshot go straight into the recipient's records. The MsgSnap that follows them carries only the
+// index, the configuration, and the history. This file has the recipient's side, and transfer.go the leader's.
+
+// SnapshotPart holds records of the leader, in the order of their keys.
+type SnapshotPart struct {
+	// From and To bound the keys of the part; To is exclusive. If Last is set, the range has no upper bound, and To
+	// is zero.
+	From, To Key
+	Last     bool
+	// Index is the leader's applied index before it read the records. The recipient removes its older records in
+	// the range unless the part lists them. An incremental part has the index 0, and so removes nothing.
+	Index   uint64
+	Keys    []Key
+	Records []Record
+	// Context identifies the transfer to which the part belongs. It has at most 100 bytes, and is opaque to the
+	// network. It is empty if the leader runs a version that sends none.
+	Context []byte
+}
+
+// partContext is the content of SnapshotPart.Context.
+type partContext struct {
+	transferPosition
+	leader, term uint64
+	base         uint64 // the transfer omits the records that have not changed since this index
+	readAt       uint64 // the leader's applied index before it read the records
+	horizon      horizon
+}
+
+// transferPosition is a point in a transfer.
+type transferPosition struct {
+	transfer uint64 // random ID
+	parts    uint64 // number of parts before this point
+}
+
+func (p transferPosition) encode() []byte { return appendNumbers(nil, p.transfer, p.parts) }
+
+func (c *partContext) fields() []*uint64 {
+	h := &c.horizon
+	return []*uint64{&c.transfer, &c.parts, &c.leader, &c.term, &c.base, &c.readAt, &h.index, &h.epoch.term, &h.epoch.first, &h.epoch.id}
+}
+
+func (c *partContext) encode() (b []byte) {
+	for _, n := range c.fields() {
+		b = appendNumbers(b, *n)
+	}
+	return b
+}
+
+// errPartRefused means that a part must not be installed. The leader then starts the snapshot again.
+var errPartRefused = errors.New("the snapshot part was refused")
+
+// InstallSnapshotPart stores a part of the leader's snapshot. An error does not stop the member.
+func (m *Member) InstallSnapshotPart(p SnapshotPart) error {
+	obsolete, err := obsoleteKeys(m.log.records, &p)
+	if err != nil {
+		return err
+	}
+	return m.installPart(&p, obsolete)
+}
+
+// obsoleteKeys returns the keys of the local records that a part removes. It reads the part's whole range, so a
+// Runner calls it outside the member's goroutine.
+func obsoleteKeys(records Records, p *SnapshotPart) (obsolete []Key, err error) {
+	if p.Index == 0 {
+		return nil, nil
+	}
+	listed := make(map[Key]bool, len(p.Keys))
+	for _, k := range p.Keys {
+		listed[k] = true
+	}
+	err = records.Scan(p.From, func(k Key, r Record) bool {
+		if !p.Last && compareKeys(k, p.To) >= 0 {
+			return false
+		}
+		if !IsReserved(&k) && !listed[k] && r.Index < p.Index {
+			obsolete = append(obsolete, k)
+		}
+		return true
+	})
+	return obsolete, err
+}
+
+func compareKeys(a, b Key) int { return bytes.Compare(a[:], b[:]) }
+
+// installPart stores the records of a part, and replaces the obsolete ones with tombstones.
+func (m *Member) installPart(p *SnapshotPart, obsolete []Key) error {
+	c, err := m.checkPart(p)
+	if err != nil {
+		return err
+	}
+	m.markAhead(c.horizon.index)
+	if c.horizon.index > m.log.horizon.index {
+		previous := m.log.horizon
+		m.log.horizon = c.horizon
+		if err := m.log.saveHistory(); err != nil {
+			m.log.horizon = previous
+			return err
+		}
+	}
+	for i, k := range p.Keys {
+		if err := m.storeIfNewer(k, p.Records[i]); err != nil {
+			return err
+		}
+	}
+	for _, k := range obsolete {
+		if err := m.storeIfNewer(k, Record{Index: p.Index, Removed: true}); err != nil {
+			return err
+		}
+	}
+	m.received = transferPosition{c.transfer, c.parts + 1}
+	return nil
+}
+
+func (m *Member) storeIfNewer(k Key, r Record) error {
+	if IsReserved(&k) {
+		return errReserved
+	}
+	old, err := m.log.records.Info(k)
+	if err != nil || old.Index >= r.Index {
+		return err
+	}
+	return m.log.records.Apply(k, r, false)
+}
+
+// checkPart returns the context of a part, or the reason why the part must not be installed.
+func (m *Member) checkPart(p *SnapshotPart) (c partContext, err error) {
+	refuse := func(reason string) (partContext, error) { return c, fmt.Errorf("%w: %s", errPartRefused, reason) }
+	if m.failed != nil {
+		return c, m.failed
+	}
+	if len(p.Context) == 0 {
+		c.readAt, c.horizon.index = p.Index, p.Index
+		for _, r := range p.Records {
+			c.horizon.index = max(c.horizon.index, r.Index)
+		}
+	} else if _, err := parseNumbers(p.Context, c.fields()...); err != nil {
+		return refuse("its context is malformed")
+	}
+	switch s := m.raft.BasicStatus(); {
+	case c.readAt < m.log.state.applied.index:
+		// The part could restore a record whose tombstone has been erased.
+		return refuse("it is older than this member's checkpoint")
+	case len(p.Context) == 0:
+	case c.leader != s.Lead || c.term != s.GetTerm() || c.term != m.log.state.hard.GetTerm() || m.peer(c.leader).contradicts:
+		// A member follows a leader only after comparing their histories.
+		return refuse("its sender is not this member's leader")
+	case c.parts > 0 && c.transferPosition != m.received, c.base > m.log.applied.index:
+		// Parts are not synced, so those from before a restart may be lost.
+		return refuse("this member does not have the preceding parts")
+	}
+	return c, nil
+}
+
+// hasAllParts reports whether every part that a MsgSnap relies on has been installed since this member started.
+func (m *Member) hasAllParts(msg *pb.Message) bool {
+	// Without a context, the leader's version does not count parts.
+	return len(msg.GetContext()) == 0 || bytes.Equal(msg.GetContext(), m.received.encode())
+}
+
+// markAhead must be called before storing a record that may reflect entries after the applied index.
+func (m *Member) markAhead(index uint64) { m.ahead.Store(max(m.ahead.Load(), index)) }
+
+// inOrder reports whether the records reflect a prefix of the log, given the applied index. If they do not, one read
+// could see a change, and the next read could miss an earlier change to another record. It is safe for concurrent
+// use.
+func (m *Member) inOrder(applied uint64) bool { return m.ahead.Load() <= applied }

@@ -1,0 +1,81 @@
+package consensus
+
+import (
+	pb "go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/encoding/protowire"
+)
+
+// summary describes the log of a message's sender. It travels in a protobuf field that Raft's schema does not
+// define, so versions without summaries ignore it.
+type summary struct {
+	flags  summaryFlags
+	term   uint64
+	commit uint64
+	last   uint64 // index of the last entry
+	voters uint64 // size of the applied configuration
+	epochs history
+}
+
+type summaryFlags uint64
+
+const (
+	// fromLeader means that the sender is the leader of the summary's term.
+	fromLeader summaryFlags = 1 << iota
+	// abridged means that the summary has only the last epoch, because the recipient is believed to have it too.
+	abridged
+	// objection means that the recipient's previous message contradicted the sender's log.
+	objection
+	// verdict means that the sender is a leader and has kept a quorum without the recipient since their logs were
+	// found to conflict.
+	verdict
+)
+
+// summaryField is the number of the protobuf field. An incompatible encoding must use another number.
+const summaryField protowire.Number = 1000
+
+func (s *summary) has(f summaryFlags) bool { return s.flags&f != 0 }
+
+// attachTo adds the summary to a message.
+func (s *summary) attachTo(msg *pb.Message) {
+	var buffer [64]byte // enough for an abridged summary
+	b := s.epochs.appendTo(appendNumbers(buffer[:0], uint64(s.flags), s.term, s.commit, s.last, s.voters))
+	field := protowire.AppendTag(make([]byte, 0, len(b)+8), summaryField, protowire.BytesType)
+	msg.ProtoReflect().SetUnknown(protowire.AppendBytes(field, b))
+}
+
+// summaryOf returns the summary of a message, and whether it has one.
+func summaryOf(msg *pb.Message) (s summary, ok bool, err error) {
+	for b := []byte(msg.ProtoReflect().GetUnknown()); len(b) > 0; {
+		number, kind, size := protowire.ConsumeField(b)
+		if size < 0 {
+			return s, false, errMalformed
+		}
+		if number == summaryField && kind == protowire.BytesType {
+			value, _ := protowire.ConsumeBytes(b[protowire.SizeTag(number):size])
+			if value, err = parseNumbers(value, (*uint64)(&s.flags), &s.term, &s.commit, &s.last, &s.voters); err == nil {
+				s.epochs, err = parseHistory(value)
+			}
+			return s, err == nil, err
+		}
+		b = b[size:]
+	}
+	return s, false, nil
+}
+
+// contradicts reports whether two logs cannot both come from a correct run of Raft.
+func (s *summary) contradicts(other *summary) bool {
+	index := min(s.bindingIndex(other), other.bindingIndex(s))
+	return s.epochs.at(index).differs(other.epochs.at(index)) || s.epochs.reusesTerm(other.epochs)
+}
+
+// bindingIndex returns the index up to which this log must agree with the committed entries of the other one. A
+// leader's whole log must, unless the leader is out of date (Leader Completeness; thesis, section 3.6.1).
+func (s *summary) bindingIndex(other *summary) uint64 {
+	if s.leads(other.term) {
+		return s.last
+	}
+	return s.commit
+}
+
+// leads reports whether the sender is the leader of the given term or of a later one.
+func (s *summary) leads(term uint64) bool { return s.has(fromLeader) && s.term >= term }

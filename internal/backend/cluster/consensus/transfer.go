@@ -1,0 +1,224 @@
+package consensus
+
+import (
+	"errors"
+	"maps"
+	"slices"
+
+	"go.etcd.io/raft/v3"
+	pb "go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
+)
+
+// The log has a fixed capacity, so it can wrap around while a snapshot is being sent. The leader therefore works in
+// passes, like the pre-copy migration of a virtual machine. The first pass sends every record. Each later pass sends
+// only the records that changed during the pass before, until the recipient can continue from the log.
+
+const (
+	// partSize and maxPartRecords bound a part. A record that is larger than partSize gets a part of its own.
+	partSize       = 1 << 20 // bytes
+	maxPartRecords = 256
+	// maxChangedKeys bounds the memory of a transfer. If more records change during a pass, the next pass sends
+	// every record again.
+	maxChangedKeys = 1 << 18
+	// transferTicks is how long the leader waits for the recipient to catch up after a pass.
+	transferTicks = 30 * electionTicks
+)
+
+// transfer is the leader's state for one pass of a snapshot.
+type transfer struct {
+	transferPosition
+	to, term  uint64
+	startedAt uint64       // applied index when the first pass began
+	snapshot  *pb.Snapshot // applied position when this pass began
+	base      uint64       // index of the previous pass's snapshot; 0 if this pass sends every record
+
+	next    Key              // first unsent key, if this pass sends every record
+	pending []Key            // sorted unsent keys, if this pass is incremental
+	changed map[Key]struct{} // keys that have changed since this pass began; nil if there are too many
+
+	sent     bool // whether all parts have been delivered
+	sentAt   int  // the tick at which that happened
+	resendAt int  // the tick at which an unacknowledged MsgSnap is repeated
+}
+
+func (t *transfer) index() uint64 { return t.snapshot.GetMetadata().GetIndex() }
+
+// SnapshotTask asks the member's caller to send one part of a snapshot. The caller must call Read, then
+// Member.SealSnapshotPart, send the part, and finally call Member.ReportSnapshot, also after an error.
+type SnapshotTask struct {
+	To uint64 // ID of the recipient
+
+	transfer *transfer // only the member may use it
+	records  Records
+	base     uint64
+	readAt   uint64
+	from     Key
+	keys     []Key // Read shortens them to the keys that it has read
+	part     SnapshotPart
+}
+
+// Read reads the records of the part, which holds about size bytes. It may run concurrently with the member, so that
+// a slow disk does not delay heartbeats.
+func (t *SnapshotTask) Read(size int) error {
+	p := &t.part
+	*p = SnapshotPart{Last: true}
+	room := size
+	add := func(k Key, r Record) bool {
+		if len(p.Keys) > 0 && (room <= 0 || len(r.Data) > size) || len(p.Keys) == maxPartRecords {
+			return false
+		}
+		room -= len(k) + len(r.Data)
+		p.Keys, p.Records = append(p.Keys, k), append(p.Records, r)
+		return true
+	}
+	if t.base == 0 {
+		p.From, p.Index = t.from, t.readAt
+		return t.records.Scan(t.from, func(k Key, r Record) bool {
+			if !IsReserved(&k) && !add(k, r) {
+				p.To, p.Last = k, false
+			}
+			return p.Last
+		})
+	}
+	for i, k := range t.keys {
+		r, err := t.records.Get(k)
+		if err != nil {
+			return err
+		}
+		if r.Index > t.base && !add(k, r) {
+			t.keys = t.keys[:i]
+			break
+		}
+	}
+	return nil
+}
+
+var errTransferEnded = errors.New("the snapshot is no longer needed")
+
+// SealSnapshotPart returns the part that a task has read. It fails if the transfer has ended in the meantime.
+func (m *Member) SealSnapshotPart(task *SnapshotTask) (SnapshotPart, error) {
+	t := task.transfer
+	if !m.isCurrent(t) {
+		return SnapshotPart{}, errTransferEnded
+	}
+	newest := min(max(m.log.applied.index, m.ahead.Load()), m.log.last())
+	c := partContext{
+		transferPosition: t.transferPosition, leader: m.id, term: t.term, base: t.base, readAt: task.readAt,
+		horizon: horizon{newest, m.log.history.at(newest)},
+	}
+	task.part.Context = c.encode()
+	return task.part, nil
+}
+
+// ReportSnapshot ends a task. Err is nil if the recipient has installed the part.
+func (m *Member) ReportSnapshot(task *SnapshotTask, err error) {
+	m.do(func() error {
+		t := task.transfer
+		switch {
+		case !m.isCurrent(t):
+		case err != nil:
+			m.abortTransfer(t.to)
+		default:
+			t.parts++
+			t.next, t.pending = task.part.To, t.pending[len(task.keys):]
+			if t.sent = task.part.Last && len(t.pending) == 0; t.sent {
+				t.sentAt = m.ticks
+				m.sendSnapshot(t)
+			} else {
+				m.requestPart(t)
+			}
+		}
+		return nil
+	})
+}
+
+// isCurrent reports whether a pass belongs to this member's current leadership and has not been replaced.
+func (m *Member) isCurrent(t *transfer) bool {
+	return m.failed == nil && m.transfers[t.to] == t && m.IsLeader() && m.raft.BasicStatus().GetTerm() == t.term
+}
+
+// startPass begins a pass of a snapshot. It is incremental if the recipient has acknowledged the previous pass.
+func (m *Member) startPass(to uint64) {
+	p, ok := m.progressOf(to)
+	if !ok || p.State != tracker.StateSnapshot {
+		return // This member has stepped down, or the recipient has caught up, since Raft asked for the snapshot.
+	}
+	t := &transfer{
+		transferPosition: transferPosition{transfer: m.random()}, to: to, term: m.raft.BasicStatus().GetTerm(),
+		startedAt: m.log.applied.index, snapshot: m.log.snapshot(), changed: map[Key]struct{}{},
+	}
+	if previous := m.transfers[to]; previous != nil && m.isCurrent(previous) && previous.sent && p.Match >= previous.index() && previous.changed != nil {
+		t.startedAt, t.base = previous.startedAt, previous.index()
+		t.pending = slices.SortedFunc(maps.Keys(previous.changed), compareKeys)
+	}
+	m.transfers[to] = t
+	m.requestPart(t)
+}
+
+func (m *Member) requestPart(t *transfer) {
+	m.work.Snapshots = append(m.work.Snapshots, &SnapshotTask{
+		To: t.to, transfer: t, records: m.log.records, base: t.base, readAt: m.log.applied.index,
+		from: t.next, keys: t.pending[:min(len(t.pending), maxPartRecords)],
+	})
+}
+
+// sendSnapshot sends the MsgSnap that ends a pass.
+func (m *Member) sendSnapshot(t *transfer) {
+	t.resendAt = m.ticks + electionTicks
+	m.work.Send = append(m.work.Send, &pb.Message{
+		Type: pb.MsgSnap.Enum(), From: new(m.id), To: new(t.to), Term: new(t.term),
+		Snapshot: t.snapshot, Context: t.encode(),
+	})
+}
+
+// abortTransfer makes Raft probe the recipient again, and ask for a new snapshot if it still needs one.
+func (m *Member) abortTransfer(to uint64) {
+	delete(m.transfers, to)
+	m.raft.ReportSnapshot(to, raft.SnapshotFailure)
+}
+
+// noteChanged records that an entry has changed a record.
+func (m *Member) noteChanged(k Key) {
+	for _, t := range m.transfers {
+		if len(t.changed) == maxChangedKeys {
+			t.changed = nil
+		} else if t.changed != nil {
+			t.changed[k] = struct{}{}
+		}
+	}
+}
+
+// advanceTransfers ends the transfers that are complete or have timed out, and continues the others.
+func (m *Member) advanceTransfers() {
+	if len(m.transfers) == 0 {
+		return
+	}
+	for _, to := range slices.Sorted(maps.Keys(m.transfers)) {
+		t := m.transfers[to]
+		p, ok := m.progressOf(to)
+		switch {
+		case !ok || !m.isCurrent(t), p.State != tracker.StateSnapshot && (!t.sent || p.Match >= m.log.applied.index):
+			delete(m.transfers, to)
+		case !t.sent:
+		case m.ticks-t.sentAt > transferTicks:
+			m.abortTransfer(to)
+		case p.State != tracker.StateSnapshot:
+			// The recipient is reading the log. If the log overtakes it, the next pass can still be incremental.
+		case p.Match >= t.index():
+			m.startPass(to)
+		case m.ticks >= t.resendAt:
+			m.sendSnapshot(t)
+		}
+	}
+}
+
+// progressOf returns Raft's replication state for a member. It returns false unless this member is the leader.
+func (m *Member) progressOf(id uint64) (progress tracker.Progress, ok bool) {
+	m.raft.WithProgress(func(other uint64, _ raft.ProgressType, p tracker.Progress) {
+		if other == id {
+			progress, ok = p, m.IsLeader()
+		}
+	})
+	return progress, ok
+}
