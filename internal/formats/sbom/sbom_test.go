@@ -93,6 +93,7 @@ func TestEveryFormatInEveryWrapper(t *testing.T) {
 	for name, wrap := range map[string]func(string) string{
 		"alone":            func(s string) string { return s },
 		"byte-order mark":  func(s string) string { return "\ufeff" + s },
+		"CR line endings":  func(s string) string { return strings.ReplaceAll(s, "\n", "\r") },
 		"UTF-16LE":         utf16Text(binary.LittleEndian),
 		"UTF-16BE":         utf16Text(binary.BigEndian),
 		"statement":        func(s string) string { return statement(asJSON(s)) },

@@ -2,6 +2,7 @@ package sbom
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"fmt"
 	"io"
@@ -12,6 +13,7 @@ import (
 func (b *builder) readTagValue(r io.Reader) error {
 	lines := bufio.NewScanner(r)
 	lines.Buffer(nil, 2*MaxBytes) // UTF-16 can grow when it is decoded.
+	lines.Split(splitLines)
 	var version string
 	var e *entry // the current package, or nil outside a package
 	endPackage := func() {
@@ -55,6 +57,14 @@ func (b *builder) readTagValue(r io.Reader) error {
 	}
 	b.doc.Format = cmp.Or(b.doc.Format, spdxFormat(version))
 	return nil
+}
+
+// splitLines is a bufio.SplitFunc that ends a line at CR or LF. CRLF adds an empty line.
+func splitLines(data []byte, atEOF bool) (advance int, line []byte, err error) {
+	if i := bytes.IndexAny(data, "\r\n"); i >= 0 {
+		return i + 1, data[:i], nil
+	}
+	return bufio.ScanLines(data, atEOF)
 }
 
 func (e *entry) setTag(tag, value string) {
