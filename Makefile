@@ -57,7 +57,7 @@ lint: ## check the form: gofmt, golangci-lint with vet, go.mod
 
 # The clients mostly wait. Then a minute of make whole for each kind of cluster, always with the same faults, and
 # without the other clock, for which everything would be compiled again.
-e2e: ## run real clients against the program: wants root, docker.io, podman, buildah, skopeo and rpm
+e2e: ## run real clients against the program: wants root, docker.io, podman, buildah, skopeo, rpm and cosign
 	$(GO) test -tags e2e -timeout 30m -parallel 4 ./e2e
 	@dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && \
 	$(GO) build -o "$$dir/elliptics-registry" ./cmd/elliptics-registry && \

@@ -87,9 +87,13 @@ func sign(ctx context.Context, repo registry.Repository, config, reference strin
 
 func verify(ctx context.Context, repo registry.Repository, config, reference string) error {
 	dir.UserConfigDir = config
+	stores := []string{"ca:" + store}
+	if _, err := os.Stat(filepath.Join(config, "truststore", "x509", "tsa", store)); err == nil {
+		stores = append(stores, "tsa:"+store)
+	}
 	v, err := verifier.New(&trustpolicy.Document{Version: "1.0", TrustPolicies: []trustpolicy.TrustPolicy{{
-		Name: "tests", RegistryScopes: []string{"*"}, TrustStores: []string{"ca:" + store}, TrustedIdentities: []string{"*"},
-		SignatureVerification: trustpolicy.SignatureVerification{VerificationLevel: trustpolicy.LevelStrict.Name},
+		Name: "tests", RegistryScopes: []string{"*"}, TrustStores: stores, TrustedIdentities: []string{"*"},
+		SignatureVerification: trustpolicy.SignatureVerification{VerificationLevel: trustpolicy.LevelStrict.Name, VerifyTimestamp: trustpolicy.OptionAfterCertExpiry},
 	}}}, truststore.NewX509TrustStore(dir.ConfigFS()), nil)
 	if err != nil {
 		return err

@@ -39,7 +39,7 @@ func (s *Store) Cosign(now time.Time, payload []byte, annotations map[string]str
 	if annotations[annotationCertificate] == "" {
 		// With a key, cosign's --signature-digest-algorithm allows the other hashes.
 		return s.verify(now, &evidence{signedBy: func(key crypto.PublicKey) bool {
-			return verifySignature(key, payload, signature, crypto.SHA384, crypto.SHA512)
+			return verifySignature(key, payload, signature, crypto.SHA256, crypto.SHA384, crypto.SHA512)
 		}}, result)
 	}
 
@@ -53,7 +53,7 @@ func (s *Store) Cosign(now time.Time, payload []byte, annotations map[string]str
 		return result.reject(err)
 	}
 	result.setSigner(chain[0])
-	e, err := sigstoreEvidence(chain[0], chain[1:], payload, signature)
+	e, err := sigstoreEvidence(chain[0], chain[1:], payload, signature, crypto.SHA256)
 	if err != nil {
 		return result.reject(err)
 	}
@@ -78,9 +78,9 @@ func (s *Store) Cosign(now time.Time, payload []byte, annotations map[string]str
 }
 
 // sigstoreEvidence checks a signature against its certificate, for both of cosign's formats.
-func sigstoreEvidence(c *x509.Certificate, intermediates []*x509.Certificate, message, signature []byte) (*evidence, error) {
+func sigstoreEvidence(c *x509.Certificate, intermediates []*x509.Certificate, message, signature []byte, hashes ...crypto.Hash) (*evidence, error) {
 	switch {
-	case !verifySignature(c.PublicKey, message, signature):
+	case !verifySignature(c.PublicKey, message, signature, hashes...):
 		return nil, errMismatch
 	case len(c.URIs) == 0 && len(c.EmailAddresses) == 0:
 		return nil, errors.New("its certificate has no URI or email address as its subject alternative name")

@@ -51,21 +51,31 @@ func newPool(lists ...[]*x509.Certificate) *x509.CertPool {
 	return pool
 }
 
+// hashesFor returns the hashes that Sigstore bundles and logs use with a key: SHA-256, and
+// the hash that matches the curve.
+func hashesFor(key crypto.PublicKey) []crypto.Hash {
+	if k, ok := key.(*ecdsa.PublicKey); ok {
+		switch k.Curve {
+		case elliptic.P384():
+			return []crypto.Hash{crypto.SHA256, crypto.SHA384}
+		case elliptic.P521():
+			return []crypto.Hash{crypto.SHA256, crypto.SHA512}
+		}
+	}
+	return []crypto.Hash{crypto.SHA256}
+}
+
 // verifySignature checks a signature with Sigstore's algorithms: Ed25519, RSA PKCS #1
-// v1.5, or ECDSA. It tries SHA-256, the hash that matches the curve, and extraHashes.
-func verifySignature(key crypto.PublicKey, message, signature []byte, extraHashes ...crypto.Hash) bool {
-	hashes := append([]crypto.Hash{crypto.SHA256}, extraHashes...)
+// v1.5, or ECDSA. It tries the given hashes; the default is hashesFor(key).
+func verifySignature(key crypto.PublicKey, message, signature []byte, hashes ...crypto.Hash) bool {
+	if len(hashes) == 0 {
+		hashes = hashesFor(key)
+	}
 	var verify func(hash crypto.Hash, sum []byte) bool
 	switch k := key.(type) {
 	case ed25519.PublicKey:
 		return ed25519.Verify(k, message, signature)
 	case *ecdsa.PublicKey:
-		switch k.Curve {
-		case elliptic.P384():
-			hashes = append(hashes, crypto.SHA384)
-		case elliptic.P521():
-			hashes = append(hashes, crypto.SHA512)
-		}
 		verify = func(_ crypto.Hash, sum []byte) bool { return ecdsa.VerifyASN1(k, sum, signature) }
 	case *rsa.PublicKey:
 		verify = func(hash crypto.Hash, sum []byte) bool {

@@ -42,6 +42,7 @@ type Signed struct {
 	Key, TrustedRoot, CA, TSA string
 	// Logged and Timestamped report whether the signature has a log entry or a timestamp.
 	Logged, Timestamped bool
+	Hash                crypto.Hash // of the signature
 }
 
 // recipe describes a signature. A case changes the recipe of a valid one.
@@ -88,7 +89,7 @@ func (c Case) Sign(t testing.TB, target v1.Descriptor) Signed {
 		TrustedRoot: write("trusted_root.json", r.trusted.trustedRoot(r.validFor)),
 		CA:          write("ca.pem", certificatePEM(r.trusted.ca)),
 		TSA:         write("tsa.pem", certificatePEM(r.trusted.ca)),
-		Logged:      r.log != nil, Timestamped: r.tsa != nil,
+		Logged:      r.log != nil, Timestamped: r.tsa != nil, Hash: r.opts.HashFunc(),
 	}
 	var certificate *x509.Certificate
 	switch {

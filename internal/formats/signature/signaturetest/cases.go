@@ -60,21 +60,27 @@ func Cases() (cases []Case) {
 
 	add(cosign, "key", "", bareKey)
 	add(cosign, "RSA key", "", rsaKey(2048), bareKey)
-	add(bundle, "P-384 key", "", func(r *recipe) { r.key, r.opts = newKey(r.t, elliptic.P384()), crypto.SHA384 }, bareKey)
+	add(cosign, "P-384 key", "", p384(crypto.SHA384), bareKey)
 	add(cosign, "RSA key with PSS padding", untrusted, rsaKey(2048), bareKey, func(r *recipe) { r.opts = pss })
 	add(cosign, "untrusted key", untrusted, func(r *recipe) { r.trustedKey = newKey(r.t, elliptic.P256()) })
 
 	add(all, "certificate", "")
 	add(all, "RSA certificate", "", rsaKey(2048))
+	add(cosign, "P-384 certificate with SHA-256", "", p384(crypto.SHA256))
+	add(bundle, "P-384 certificate with SHA-384", "", p384(crypto.SHA384))
+	add([]Format{Legacy}, "P-384 certificate with SHA-384", "does not match", p384(crypto.SHA384))
 	add(all, "certificate without extended key usage", "", func(r *recipe) { r.certificate.ExtKeyUsage = nil })
 	add(all, "untrusted CA", untrusted, func(r *recipe) { r.issuer = r.newPKI() })
 	add(all, "certificate of another key", "does not match its certificate", func(r *recipe) { r.certified = newKey(r.t, elliptic.P256()) })
 	add(all, "certificate that is not yet valid", "not valid before", func(r *recipe) { r.certificate.NotBefore = r.now.Add(12 * time.Hour) })
 	add(all, "expired certificate", undated, expired)
-	add(all, "expired CA", undated, func(r *recipe) {
+	expiredCA := func(r *recipe) {
 		r.trusted = newPKI(r.t, r.now.AddDate(-5, 0, 0), r.now.Add(-30*time.Minute))
 		r.issuer = r.trusted
-	})
+	}
+	add([]Format{Bundle, Notation}, "expired CA", undated, expiredCA)
+	// For the legacy format, cosign checks the CA only at the time of issuance.
+	addCase([]Format{Legacy}, Case{Name: "expired CA", Problem: undated, Stricter: true}, expiredCA)
 	add(cosign, "retired CA", undated, retired("certificateAuthorities"))
 	add(cosign, "SHA-512 with a P-256 certificate", "does not match", func(r *recipe) { r.opts = crypto.SHA512 })
 	add(cosign, "other identity", "not among the identities", func(r *recipe) { r.certificate.URIs[0].Path = "/other/app" })
@@ -111,7 +117,7 @@ func Cases() (cases []Case) {
 	add(cosign, "log entry with another certificate", undated, expired, logged, func(r *recipe) { r.logsOtherSigner = true })
 	add(cosign, "untrusted log", undated, expired, func(r *recipe) { r.log = r.newPKI() })
 	add(cosign, "retired log", undated, expired, logged, retired("tlogs"))
-	add(bundle, "CA retired before the signature", notThen, expired, logged, retired("certificateAuthorities"))
+	add(cosign, "CA retired before the signature", notThen, expired, logged, retired("certificateAuthorities"))
 	add(cosign, "CA retired after the signature", "", expired, logged, func(r *recipe) {
 		r.validFor = map[string]object{"certificateAuthorities": {"start": r.now.AddDate(-3, 0, 0), "end": r.now.AddDate(0, -1, 0)}}
 	})
@@ -183,6 +189,10 @@ func retired(section string) func(*recipe) {
 	return func(r *recipe) {
 		r.validFor = map[string]object{section: {"start": r.now.AddDate(-3, 0, 0), "end": r.now.AddDate(-2, 0, 0)}}
 	}
+}
+
+func p384(hash crypto.Hash) func(*recipe) {
+	return func(r *recipe) { r.key, r.opts = newKey(r.t, elliptic.P384()), hash }
 }
 
 func rsaKey(bits int) func(*recipe) {
