@@ -15,40 +15,39 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
-// Access is the page for tokens and, for those who manage the registry, the audit
-// log.
+// Access is the page for tokens and, for administrators, the audit log.
 type Access struct {
-	// Tokens are those of the viewer or, for those who manage the registry, all.
+	// Tokens are the viewer's tokens, or all tokens for an administrator.
 	Tokens []Token `json:"tokens"`
-	Audit  []Event `json:"audit,omitempty"` // the latest first
-	// Search selects lines of the audit log that have all of its words.
+	Audit  []Event `json:"audit,omitempty"` // newest first
+	// Search selects the audit events that contain all of its words.
 	Search string `json:"search,omitempty"`
-	// Since and Until select days, as in 2026-12-01, and Rows is how many lines there may be.
+	// Since and Until are dates such as 2026-12-01, and Rows bounds the events.
 	Since string `json:"since,omitempty"`
 	Until string `json:"until,omitempty"`
 	Rows  int    `json:"-"`
 	// AuditNotices say which events the list lacks.
 	AuditNotices Notices `json:"audit_notices,omitempty"`
-	// MayCreate says that the viewer can make tokens, at least for itself.
+	// MayCreate reports whether the viewer can create at least personal tokens.
 	MayCreate bool   `json:"may_create"`
-	Secret    string `json:"secret,omitempty"` // of a token that was just made; it is shown once
-	For       string `json:"for,omitempty"`    // whose it is
+	Secret    string `json:"secret,omitempty"` // of a new token; it is shown only once
+	For       string `json:"for,omitempty"`    // the owner of the new token
 }
 
-// Token is a password that the registry has made.
+// Token is a password that the registry generated.
 type Token struct {
 	ID           string    `json:"id"`
-	Name         string    `json:"name,omitempty"` // as in "laptop"
+	Name         string    `json:"name,omitempty"` // such as "laptop"
 	For          string    `json:"for"`
-	Repositories []string  `json:"repositories,omitempty"` // that it is limited to
-	Actions      []string  `json:"actions,omitempty"`      // likewise
+	Repositories []string  `json:"repositories,omitempty"` // empty: no restriction
+	Actions      []string  `json:"actions,omitempty"`      // empty: no restriction
 	Created      time.Time `json:"created,omitzero"`
 	Expires      time.Time `json:"expires,omitzero"`
 	Used         time.Time `json:"used,omitzero"` // the day of its last use
 	Ended        bool      `json:"ended,omitempty"`
 }
 
-// Event is a line of the audit log.
+// Event is an entry of the audit log.
 type Event struct {
 	Time   time.Time `json:"time"`
 	User   string    `json:"user,omitempty"`
@@ -60,10 +59,10 @@ type Event struct {
 	Rule   string    `json:"rule,omitempty"`
 }
 
-// Tokens manages the passwords that the registry makes.
+// Tokens manages tokens and reads the audit log.
 type Tokens interface {
 	List(ctx context.Context) ([]Token, error)
-	// Create returns the secret of a new token. By and r are for the audit log.
+	// Create returns the secret of a new token. r and by are recorded in the audit log.
 	Create(r *http.Request, t Token, by string) (secret string, err error)
 	Revoke(r *http.Request, id, by string) error
 	// Events calls each for the audit events before a time, newest first, until each
@@ -71,14 +70,14 @@ type Tokens interface {
 	Events(before time.Time, each func(Event) bool) error
 }
 
-// shownEvents is how many lines of the audit log the page lists, and moreEvents what else
-// one can choose.
+// shownEvents is the default number of audit events on the page, and moreEvents is the
+// alternative.
 const (
 	shownEvents = 100
 	moreEvents  = 1000
 )
 
-// matches reports whether a line of the audit log has all words.
+// matches reports whether the event contains all words.
 func (e *Event) matches(words []string) bool {
 	line := strings.ToLower(strings.Join([]string{cmp.Or(e.User, "anonymous"), e.Client, e.Action, e.What, e.Rule}, " "))
 	if e.Denied {
@@ -116,7 +115,7 @@ func (h *Handler) accessPage(r *request, v *Access) (*page, error) {
 	return &page{Title: "Access", Section: "access", template: "access.html", view: v}, nil
 }
 
-// readAudit finds the lines of the audit log that are asked for.
+// readAudit finds the audit events that match the search in v.
 func (h *Handler) readAudit(v *Access) error {
 	var from, before time.Time
 	var err, lastErr error
@@ -164,8 +163,8 @@ func (h *Handler) readAudit(v *Access) error {
 	return nil
 }
 
-// isLocalName reports whether a user is one of the registry's own. Others get a token
-// when they sign in with their issuer.
+// isLocalName reports whether a user is in the htpasswd file. Users of an OIDC issuer
+// get their token when they sign in.
 func isLocalName(name string) bool { return !strings.Contains(name, ":") }
 
 func (h *Handler) createToken(r *request) (*page, error) {

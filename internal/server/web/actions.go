@@ -14,11 +14,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// Deletion says what a deletion would do, before anybody confirms it.
+// Deletion is the confirmation page for a deletion.
 type Deletion struct {
 	Repository string         `json:"repository"`
 	Images     []DeletedEntry `json:"images"`
-	// Until is how long all of it can be restored.
+	// Until is the end of the restore period.
 	Until time.Time `json:"until"`
 }
 
@@ -26,12 +26,12 @@ type Deletion struct {
 type DeletedEntry struct {
 	Tag    string        `json:"tag,omitempty"`
 	Digest digest.Digest `json:"digest"`
-	// Tags are all tags that go.
+	// Tags are all tags that will be deleted.
 	Tags []string `json:"tags,omitempty"`
-	// Stays is the tag or the index that still needs the image; "": the image
-	// goes, too.
+	// Stays is the tag or index that still references the image, or "" if the image is
+	// deleted too.
 	Stays string `json:"stays,omitempty"`
-	// Refused says why it cannot be deleted; "" if it can.
+	// Refused is the reason why it cannot be deleted, or "".
 	Refused string `json:"refused,omitempty"`
 }
 
@@ -41,10 +41,10 @@ const maxSelected = 2 * pageSize
 // removal is one selected tag or image.
 type removal struct {
 	images.RemoveImage
-	keepImage bool // only the tag goes
+	keepImage bool // delete only the tag
 }
 
-// selection reads which images of a repository a form is about.
+// selection reads the selected tags and images from a form.
 func selection(r *request, form url.Values) (repository string, list []removal, err error) {
 	repository = form.Get("repository")
 	if images.CheckRepository(repository) != nil || !r.viewer.mayPull(repository) {
@@ -54,7 +54,7 @@ func selection(r *request, form url.Values) (repository string, list []removal, 
 		return "", nil, forbidden(r, "delete from "+repository)
 	}
 	for i, selected := range slices.Concat(form["tag"], form["untag"]) {
-		tag, d, pinned := strings.Cut(selected, "@") // TAG@DIGEST, if the person has seen what it is
+		tag, d, pinned := strings.Cut(selected, "@") // TAG@DIGEST pins the image that the user confirmed.
 		if images.CheckTag(tag) != nil || pinned && digest.Digest(d).Validate() != nil {
 			return "", nil, &Problem{http.StatusBadRequest, "There is no tag of this name."}
 		}
@@ -85,7 +85,7 @@ func forbidden(r *request, what string) error {
 	return &Problem{http.StatusForbidden, "You may not " + what + ": ask somebody who manages this registry."}
 }
 
-// denied notes that somebody may not do something in the repository of a form.
+// denied records a refused action in the audit log.
 func (h *Handler) denied(r *request, action string, err error) {
 	var why *Problem
 	if errors.As(err, &why) && why.Status == http.StatusForbidden {
@@ -93,7 +93,7 @@ func (h *Handler) denied(r *request, action string, err error) {
 	}
 }
 
-// confirmDelete shows what goes and what stays.
+// confirmDelete shows the effect of a deletion with a dry run.
 func (h *Handler) confirmDelete(r *request) (*page, error) {
 	repository, list, err := selection(r, r.URL.Query())
 	if err != nil {
@@ -123,7 +123,7 @@ func (h *Handler) confirmDelete(r *request) (*page, error) {
 	return &page{Title: "Delete from " + repository, Section: "repositories", template: "delete.html", view: v}, nil
 }
 
-// deleteImages deletes what was confirmed.
+// deleteImages performs a confirmed deletion.
 func (h *Handler) deleteImages(r *request) (*page, error) {
 	if err := r.ParseForm(); err != nil {
 		return nil, &Problem{http.StatusBadRequest, "This form cannot be read."}
@@ -141,10 +141,10 @@ func (h *Handler) deleteImages(r *request) (*page, error) {
 			_, err = h.opt.Images.RemoveImage(r.Context(), one.RemoveImage)
 		}
 		if errors.Is(err, images.ErrTagUnknown) || errors.Is(err, images.ErrManifestUnknown) {
-			continue // somebody was faster
+			continue // It was deleted concurrently.
 		}
 		if err != nil && len(deleted["tag"]) > 0 {
-			// Those before it are gone, and the next page can bring them back.
+			// The earlier images are deleted, so the next page must offer to restore them.
 			h.opt.Logger.Error("not all selected images could be deleted", "repository", repository, "tag", one.Tag, "error", err)
 			deleted.Set("left", strconv.Itoa(len(list)-i))
 			break
@@ -203,7 +203,7 @@ func (h *Handler) undelete(r *request) (*page, error) {
 		request.By = images.Author(r.viewer.Name)
 		got, err := h.opt.Images.Undelete(r.Context(), request)
 		if errors.Is(err, images.ErrNotDeleted) {
-			nothing = err // it came back with the one before, or was pushed again
+			nothing = err // An earlier request restored it, or it was pushed again.
 			if request.Tag != "" && !slices.Contains(tags, request.Tag) {
 				kept = true
 			}
@@ -228,8 +228,8 @@ func (h *Handler) undelete(r *request) (*page, error) {
 	return h.restored(r, target, repository, restored, kept), nil
 }
 
-// restoration reads what a form restores: images by digest, and deleted tags; or the
-// whole repository.
+// restoration returns the images and tags that a form restores. A form without any
+// restores the whole repository.
 func restoration(repository string, form url.Values) (list []images.Undelete, err error) {
 	for _, d := range form["digest"] {
 		list = append(list, images.Undelete{Repository: repository, Digest: digest.Digest(d)})

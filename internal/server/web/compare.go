@@ -36,7 +36,7 @@ type Comparison struct {
 	Notices          Notices `json:"notices,omitempty"`
 }
 
-// Compared is one of two images.
+// Compared is one image of a comparison.
 type Compared struct {
 	Repository string        `json:"repository"`
 	Tag        string        `json:"tag,omitempty"`
@@ -48,18 +48,18 @@ type Compared struct {
 	Packages   int           `json:"-"`              // the number of packages in SBOM
 }
 
-// Reference names the image in addresses of pages.
+// Reference returns the image's name for use in links.
 func (c *Compared) Reference() string {
 	return (&target{repository: c.Repository, tag: c.Tag, digest: c.Digest}).reference()
 }
 
-// LayerPair are the layers of two images at the same place. One of them may have none.
+// LayerPair has the layers of both images at one position. Either may be nil.
 type LayerPair struct {
 	From *Layer `json:"from,omitempty"`
 	To   *Layer `json:"to,omitempty"`
 }
 
-// Difference is something with different values in two images; "" if one has none.
+// Difference is a name whose values differ. A value is "" if that image lacks the name.
 type Difference struct {
 	Name string `json:"name"`
 	From string `json:"from,omitempty"`
@@ -119,7 +119,7 @@ func (h *Handler) compare(r *request) (*page, error) {
 	return &page{Title: "Compare " + from.reference() + " and " + to.reference(), Section: "repositories", template: "compare.html", view: v}, nil
 }
 
-// completed adds the repository of a form to a tag or a digest.
+// completed prefixes a bare tag or digest with the repository from the form.
 func (r *request) completed(reference string) string {
 	reference = strings.TrimSpace(reference)
 	switch repository := r.query("repository"); {
@@ -216,8 +216,7 @@ func missingBytes(from, to []Layer) (bytes int64) {
 	return bytes
 }
 
-// pairs puts the layers of two images side by side, without those that both begin or end
-// with.
+// pairs aligns the layers of two images, and omits their common prefix and suffix.
 func pairs(from, to []Layer) (same int, list []LayerPair) {
 	list = []LayerPair{}
 	for len(from) > 0 && len(to) > 0 && from[0].Digest == to[0].Digest {

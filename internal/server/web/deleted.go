@@ -9,16 +9,16 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 )
 
-// Deleted lists what the viewer can restore.
+// Deleted is the page with the deleted images that the viewer can restore.
 type Deleted struct {
 	Images []DeletedImage `json:"images"`
-	// More says that there are others, deleted earlier.
+	// More is true if older deletions are not listed.
 	More bool `json:"more,omitempty"`
-	// Read is when the list was read; what was deleted elsewhere since then is
-	// missing. Zero: it is still being read.
+	// Read is when the list was read, or zero if it is still being read. Later deletions
+	// on other machines are missing.
 	Read    time.Time `json:"read,omitzero"`
 	Notices Notices   `json:"notices,omitempty"`
-	Reading bool      `json:"-"` // a newer list follows
+	Reading bool      `json:"-"` // a refresh is in progress
 }
 
 // DeletedImage is a deleted image with its tags, or a whole repository.
@@ -29,13 +29,13 @@ type DeletedImage struct {
 	Images     int           `json:"images"`
 	Deleted    time.Time     `json:"deleted,omitzero"`
 	By         string        `json:"by,omitempty"`
-	Until      time.Time     `json:"until,omitzero"` // it can be restored at least so long; zero: as long as the image is there
+	Until      time.Time     `json:"until,omitzero"` // the end of the restore period; zero: as long as the image exists
 }
 
 const (
 	deletedAge = time.Minute
-	// maxDeleted bounds the deleted images that are remembered, and shownDeleted
-	// those on the page.
+	// maxDeleted bounds the deleted images in the cache, and shownDeleted those on the
+	// page.
 	maxDeleted   = 5000
 	shownDeleted = 200
 )

@@ -1,11 +1,13 @@
-// Package web is the registry's page for people: it shows what the registry
-// holds, deletes, and undoes deletions.
+// Package web serves the registry's web pages below /ui/, on which users browse,
+// compare, delete, and restore images.
 //
-// Pages are HTML from the server and work without scripts; script.js only adds
-// search while one types, and copying. Each page has one view model, which a
-// client that accepts application/json gets as it is.
+// The pages are rendered on the server and work without JavaScript; script.js only adds
+// live search, copying, and selection. Each page has one view model, which a client that
+// accepts application/json receives as a document.
 //
-// Everything is below /ui/. What somebody may see and do is decided by Viewer,
-// with the same rules as the API: a repository that one may not pull does not
-// exist here.
+// A Viewer has the same permissions as in the API. A repository that the viewer may not
+// pull is treated as if it did not exist.
+//
+// A page never presents unread content as empty or unchanged: it reports every omission
+// in its Notices. limits.go has the bounds on reading user content.
 package web

@@ -11,11 +11,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 )
 
-// Gone is the page of a deleted tag or image, for those who may restore it.
+// Gone is the page of a deleted tag or image, for viewers who may restore it.
 type Gone struct {
 	Message    string       `json:"error"`
 	Deleted    DeletedImage `json:"deleted"`
-	MayRestore bool         `json:"may_restore"` // it is not too late
+	MayRestore bool         `json:"may_restore"` // the restore period has not ended
 }
 
 func gonePage(title string, deleted *DeletedImage, mayRestore bool) *page {
@@ -23,7 +23,8 @@ func gonePage(title string, deleted *DeletedImage, mayRestore bool) *page {
 	return &page{Title: title, Section: "repositories", template: "gone.html", view: v, status: http.StatusNotFound}
 }
 
-// goneTag shows when a tag was deleted. It returns unknown for one that never was.
+// goneTag shows when a tag was deleted. It returns the error unknown if the tag never
+// existed.
 func (h *Handler) goneTag(r *request, repository, tag string, unknown error) (*page, error) {
 	versions, err := h.opt.Images.History(r.Context(), repository, tag)
 	if errors.Is(err, images.ErrTagUnknown) {
@@ -45,7 +46,8 @@ func (h *Handler) goneTag(r *request, repository, tag string, unknown error) (*p
 	return gonePage(repository+":"+tag, deleted, mayRestore), nil
 }
 
-// goneImage shows when an image was deleted. It returns unknown for one that never was.
+// goneImage shows when an image was deleted. It returns the error unknown if the image
+// never existed.
 func (h *Handler) goneImage(r *request, repository string, d digest.Digest, unknown error) (*page, error) {
 	deleted := &DeletedImage{Repository: repository, Digest: d, Images: 1}
 	plan, err := h.opt.Images.Undelete(r.Context(), images.Undelete{Repository: repository, Digest: d, DryRun: true})
@@ -57,7 +59,8 @@ func (h *Handler) goneImage(r *request, repository string, d digest.Digest, unkn
 		return nil, unknown
 	}
 	deleted.Until = plan.Until
-	// The history of its tags knows at once who has deleted it, the list in a while.
+	// The tag history names the deleting user immediately, while the cached list lags
+	// behind.
 	if tags := slices.DeleteFunc(plan.Tags, func(tag string) bool { return images.AttachedTo(tag) != "" }); len(tags) > 0 {
 		versions, err := h.opt.Images.History(r.Context(), repository, tags[0])
 		if err != nil {

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Login is the form to sign in with.
+// Login is the sign-in form.
 type Login struct {
 	Next      string     `json:"-"` // the page to return to, below /ui/
 	Name      string     `json:"-"`
@@ -14,8 +14,8 @@ type Login struct {
 	Error     string     `json:"error,omitempty"`
 }
 
-// next returns the page to go to after signing in: one of ours, whatever a link
-// says.
+// next returns the page to open after signing in, relative to /ui/. It returns "" for
+// any target outside these pages, to prevent an open redirect.
 func (h *Handler) next(r *request, s string) string {
 	rest, ok := strings.CutPrefix(s, h.Base(r.Request))
 	if !ok || strings.HasPrefix(rest, "log") || strings.ContainsAny(rest, "\\\r\n") || strings.HasPrefix(rest, "/") || strings.Contains(rest, "..") {
@@ -26,7 +26,7 @@ func (h *Handler) next(r *request, s string) string {
 
 func (h *Handler) canSignIn(r *request) bool { return r.viewer.Name == "" && r.viewer.Users }
 
-// providers returns other ways to sign in, which lead to the page next as well.
+// providers returns the OIDC issuers, with URLs that return to the page next.
 func (h *Handler) providers(r *request, next string) []Provider {
 	list := h.opt.Sessions.Providers(r.Request)
 	for i := range list {

@@ -11,7 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// Move says where a tag would point, before anybody confirms it.
+// Move is the confirmation page for moving a tag back to an earlier image.
 type Move struct {
 	Repository string     `json:"repository"`
 	Tag        string     `json:"tag"`
@@ -19,7 +19,7 @@ type Move struct {
 	Then       TagVersion `json:"then"`
 }
 
-// confirmMove asks before a tag goes back to an earlier image.
+// confirmMove shows the current and the earlier image of a tag.
 func (h *Handler) confirmMove(r *request) (*page, error) {
 	v := &Move{Repository: r.query("repository"), Tag: r.query("tag")}
 	if err := checkRestore(r, v.Repository); err != nil {
@@ -37,8 +37,8 @@ func (h *Handler) confirmMove(r *request) (*page, error) {
 	return &page{Title: "Move " + v.Tag + " back", Section: "repositories", template: "move.html", view: v}, nil
 }
 
-// move has a tag point to an earlier image again. A form that says what the tag points to
-// now changes nothing else.
+// move points a tag to an earlier image. If the form has the digest that the user saw,
+// the tag is moved only if it still has that digest.
 func (h *Handler) move(r *request, repository string) (*page, error) {
 	tag, version, seen := r.PostForm.Get("tag"), digest.Digest(r.PostForm.Get("version")), digest.Digest(r.PostForm.Get("now"))
 	before, err := h.opt.Images.Tag(r.Context(), repository, tag)

@@ -13,10 +13,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// note says on the next page what a change did.
+// note is the message about a change that the next page shows (a flash message).
 type note struct {
 	Text string
-	// Undo is the form that undoes it, at UndoPath below /ui/; nil: there is none.
+	// Undo is the form that reverts the change, or nil. It is posted to UndoPath below
+	// /ui/.
 	Undo     url.Values
 	UndoPath string
 }
@@ -29,15 +30,15 @@ const (
 	doneRevoked  = "revoked"
 )
 
-// maxNote bounds the query of a note in bytes, which proxies must accept in an address.
+// maxNote bounds the query of a note in bytes, so that proxies accept the URL.
 const maxNote = 6000
 
-// redirect sends the browser to a page, with a note. The note is signed: with a link of
-// their own, others could have people undo what nobody did.
+// redirect sends the browser to a page with a note. The note has an HMAC, because a
+// forged link could otherwise trick a user into pressing "Undo".
 func (h *Handler) redirect(ctx context.Context, path string, q url.Values) *page {
 	seal, err := h.seal(ctx, q)
 	if err != nil {
-		h.opt.Logger.Warn("a page cannot say what was changed", "error", err)
+		h.opt.Logger.Warn("cannot sign the message about a change", "error", err)
 		return &page{redirect: path}
 	}
 	q.Set("seal", seal)
@@ -54,7 +55,7 @@ func (h *Handler) seal(ctx context.Context, q url.Values) (string, error) {
 	return base64.RawURLEncoding.EncodeToString(mac.Sum(nil)), nil
 }
 
-// note reads the note that redirect has written; an empty one if there is none.
+// note reads the note that redirect wrote. It is empty if there is no valid one.
 func (h *Handler) note(ctx context.Context, q url.Values) (n note) {
 	seal := q.Get("seal")
 	if seal == "" {
@@ -103,12 +104,12 @@ func (h *Handler) note(ctx context.Context, q url.Values) (n note) {
 	return n
 }
 
-// restored says on a page what came back, except for kept tags, and offers to delete it
-// again.
-func (h *Handler) restored(r *request, path, repository string, what []images.Undeleted, kept bool) *page {
-	query, err := h.undoRestore(r.Context(), repository, what)
-	if err != nil { // somebody has deleted it again
-		h.opt.Logger.Info("a restoration cannot be undone", "repository", repository, "error", err)
+// restored redirects to a page that confirms a restore and offers to undo it. kept is
+// true if some tags were not restored because they were pushed again.
+func (h *Handler) restored(r *request, path, repository string, results []images.Undeleted, kept bool) *page {
+	query, err := h.undoRestore(r.Context(), repository, results)
+	if err != nil { // The image was deleted again.
+		h.opt.Logger.Info("cannot offer to undo a restore", "repository", repository, "error", err)
 	}
 	if len(query.Encode()) > maxNote {
 		query = nil
@@ -124,8 +125,9 @@ func (h *Handler) restored(r *request, path, repository string, what []images.Un
 	return h.redirect(r.Context(), path, query)
 }
 
-// undoRestore returns the form that deletes again what was restored; nil if that is too
-// much for a note. Tags that are pushed until then stay.
+// undoRestore returns the form that deletes the restored images again, or nil if it
+// would be too large. Its tags are pinned to digests, so that later pushes are not
+// deleted.
 func (h *Handler) undoRestore(ctx context.Context, repository string, restored []images.Undeleted) (url.Values, error) {
 	undo := make(url.Values)
 	came := make(map[digest.Digest]bool)
@@ -137,7 +139,7 @@ func (h *Handler) undoRestore(ctx context.Context, repository string, restored [
 	for _, one := range restored {
 		tagged := false
 		for _, name := range one.Tags {
-			if images.AttachedTo(name) != "" { // it goes with its image
+			if images.AttachedTo(name) != "" { // It is deleted with its image.
 				continue
 			}
 			if len(undo["tag"])+len(undo["untag"]) == maxSelected {
@@ -150,12 +152,12 @@ func (h *Handler) undoRestore(ctx context.Context, repository string, restored [
 			tagged = true
 			if came[tag.Digest] {
 				undo.Add("tag", name+"@"+string(tag.Digest))
-			} else { // the image was there without the tag
+			} else { // Only the tag was restored.
 				undo.Add("untag", name+"@"+string(tag.Digest))
 			}
 		}
 		if n := len(one.Manifests); !tagged && n > 0 {
-			undo.Add("digest", string(one.Manifests[n-1])) // after its parts
+			undo.Add("digest", string(one.Manifests[n-1])) // An index is restored after its children.
 		}
 	}
 	return undo, nil

@@ -9,15 +9,15 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-// PullCommand gets an image or an artifact.
+// PullCommand is a shell command that downloads an image or an artifact.
 type PullCommand struct {
 	Client  string `json:"client"` // docker, podman, helm, modctl, ollama, or oras
 	By      string `json:"by"`     // "tag" or "digest"
 	Command string `json:"command"`
 }
 
-// pullCommands lists ways to get something of a kind, the most usual first. name is its
-// repository with the host; tag may be "".
+// pullCommands lists the commands for a kind of artifact, with the most common one
+// first. name is the repository with its host, and tag may be "".
 func pullCommands(kind string, m *manifest, name, tag string, d digest.Digest) (list []PullCommand) {
 	add := func(get, rest string) {
 		client, _, _ := strings.Cut(get, " ")
@@ -32,11 +32,11 @@ func pullCommands(kind string, m *manifest, name, tag string, d digest.Digest) (
 		add("podman pull "+name, "")
 		return list
 	case kindChart:
-		if tag != "" { // tags cannot have the + of versions
+		if tag != "" { // Helm stores the + of a version as _.
 			list = append(list, PullCommand{"helm", "tag", "helm pull oci://" + name + " --version " + strings.ReplaceAll(tag, "_", "+")})
 		}
 		list = append(list, PullCommand{"helm", "digest", "helm pull oci://" + name + "@" + string(d)})
-	case kindModel: // its clients take a tag
+	case kindModel: // These clients cannot pull by digest.
 		switch {
 		case tag == "" || m.Config == nil:
 		case isOllamaModel(m):
@@ -49,7 +49,7 @@ func pullCommands(kind string, m *manifest, name, tag string, d digest.Digest) (
 	}
 	if slices.ContainsFunc(m.Layers, func(l v1.Descriptor) bool { return l.Annotations[v1.AnnotationTitle] != "" }) {
 		add("oras pull "+name, "")
-	} else { // it would leave out all files, since they have no names
+	} else { // "oras pull" skips files without a name.
 		add("oras copy "+name, " --to-oci-layout "+path.Base(name))
 	}
 	return list

@@ -6,12 +6,11 @@ import (
 	"time"
 )
 
-// snapshot is something that takes long to find out. Pages show it as it was when
-// it was last read, and it is read again in the background when somebody looks at
-// it and it is old.
+// snapshot caches a value that is slow to compute. A request gets the cached value, and
+// starts a refresh in the background if it is stale (stale-while-revalidate).
 type snapshot[T any] struct {
 	now  func() time.Time
-	age  time.Duration // from which on it is old
+	age  time.Duration // after which the value is stale
 	read func(context.Context) (T, error)
 
 	ctx  context.Context
@@ -21,14 +20,14 @@ type snapshot[T any] struct {
 	mu       sync.Mutex
 	value    T
 	at       time.Time     // when value was read; zero: not yet
-	took     time.Duration // to read it
+	took     time.Duration // the duration of the last refresh
 	changes  int           // how often changed was called
-	included int           // the changes that value has
-	reading  chan struct{} // closed when the reading under way ends; nil: there is none
-	err      error         // of the last reading
+	included int           // the number of changes that value reflects
+	reading  chan struct{} // closed when the running refresh ends; nil if none is running
+	err      error         // of the last refresh
 }
 
-// snapshotTimeout bounds a reading.
+// snapshotTimeout bounds one refresh.
 const snapshotTimeout = 30 * time.Minute
 
 func newSnapshot[T any](now func() time.Time, age time.Duration, read func(context.Context) (T, error)) *snapshot[T] {
@@ -37,29 +36,29 @@ func newSnapshot[T any](now func() time.Time, age time.Duration, read func(conte
 	return s
 }
 
-// reading is a value with what a page says about its age.
+// reading is a cached value with its age.
 type reading[T any] struct {
 	Value T
 	At    time.Time // zero: it has not been read yet
-	Err   error     // why the last reading failed
-	Old   bool      // it is being read again, since something has changed
+	Err   error     // why the last refresh failed
+	Old   bool      // it was invalidated, and a refresh is running
 }
 
-// listPatience is how long people wait for a list that takes long in a large registry. The
-// page loads itself again until it is there.
+// listPatience is how long a browser waits for a slow list. The page then reloads itself
+// until the list is ready.
 const listPatience = 250 * time.Millisecond
 
-// get returns the value. If it has not been read yet, or has changed, get waits
-// for up to patience for a new one.
-func (s *snapshot[T]) get(ctx context.Context, patience time.Duration) reading[T] {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+// get returns the value. If it is missing or was invalidated, get waits up to timeout
+// for a refresh.
+func (s *snapshot[T]) get(ctx context.Context, timeout time.Duration) reading[T] {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	changes := s.changes
-	for range 2 { // the reading under way may have begun before the change
+	for range 2 { // The running refresh may have started before the change.
 		missing := s.at.IsZero() || s.included < changes
-		// What takes long is not read all the time.
+		// A slow refresh runs at most a tenth of the time.
 		old := missing || s.now().Sub(s.at) > max(s.age, 10*s.took)
 		if old && s.reading == nil && s.ctx.Err() == nil {
 			s.start()
@@ -78,7 +77,7 @@ func (s *snapshot[T]) get(ctx context.Context, patience time.Duration) reading[T
 	return reading[T]{s.value, s.at, s.err, s.included < changes && s.reading != nil}
 }
 
-// start reads the value in the background. Called with s.mu held.
+// start begins a refresh in the background. The caller holds s.mu.
 func (s *snapshot[T]) start() {
 	ended := make(chan struct{})
 	s.reading = ended
@@ -98,7 +97,7 @@ func (s *snapshot[T]) start() {
 	})
 }
 
-// changed has the next get read the value again.
+// changed invalidates the value.
 func (s *snapshot[T]) changed() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

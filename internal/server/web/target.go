@@ -12,7 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// target is the image or artifact that a page is about.
+// target is the image or artifact that a page shows.
 type target struct {
 	repository, tag string
 	digest          digest.Digest // of the index that the tag points to, or of the image
@@ -25,7 +25,7 @@ type target struct {
 	notices Notices
 }
 
-// reference names the target as people do.
+// reference returns REPOSITORY:TAG or REPOSITORY@DIGEST.
 func (t *target) reference() string {
 	if t.tag != "" {
 		return t.repository + ":" + t.tag
@@ -42,8 +42,9 @@ func splitReference(s string) (repository, tag string, d digest.Digest) {
 	return repository, tag, ""
 }
 
-// target finds what a reference names, and the image for a platform. If that is unknown
-// in a repository that the viewer may pull, it also returns what was looked for.
+// target resolves a reference, and selects the image for a platform. If the tag or
+// digest is unknown in a repository that the viewer may pull, it returns the parsed
+// reference together with the error.
 func (h *Handler) target(r *request, reference, platform string) (t *target, err error) {
 	t = new(target)
 	if t.repository, t.tag, t.digest = splitReference(reference); images.CheckRepository(t.repository) != nil || !r.viewer.mayPull(t.repository) {

@@ -11,7 +11,7 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-// functions are what the templates call.
+// functions are available to the templates.
 var functions = template.FuncMap{
 	"bytes":  func(n int64) string { return humanize.Bytes(uint64(max(n, 0))) },
 	"exact":  func(n int64) string { return humanize.Comma(n) + " bytes" },
@@ -31,8 +31,7 @@ var functions = template.FuncMap{
 	"author":   author,
 }
 
-// link joins the parts of a path, each escaped, but for the slashes in names of
-// repositories.
+// link joins the parts of a path, and escapes everything but slashes.
 func link(base string, parts ...string) string {
 	for i, p := range parts {
 		parts[i] = strings.ReplaceAll(url.PathEscape(p), "%2F", "/")
@@ -52,16 +51,15 @@ func many(n int, one string) string {
 	return humanize.Comma(int64(n)) + " " + plural
 }
 
-// author returns who has changed a tag, from its history.
+// author returns the display name for the author of a tag version.
 func author(by string) string {
-	if by == "(undelete)" { // somebody without a name
+	if by == "(undelete)" { // an anonymous user
 		return "restored"
 	}
 	return by
 }
 
-// short returns the first characters of a digest, which people compare, and
-// everything else as it is.
+// short abbreviates a digest, and returns any other text unchanged.
 func short[T ~string](s T) string {
 	if d := digest.Digest(s); d.Validate() == nil {
 		return d.Encoded()[:12]
@@ -69,7 +67,7 @@ func short[T ~string](s T) string {
 	return string(s)
 }
 
-// ago says how long ago t was, as people do.
+// ago formats the time since t, such as "3 hours ago".
 func ago(t, now time.Time) string {
 	switch d := now.Sub(t); {
 	case t.IsZero():
@@ -94,7 +92,7 @@ func ago(t, now time.Time) string {
 	return t.UTC().Format("2 Jan 2006")
 }
 
-// until says how long it is until t.
+// until formats the time until t, such as "3 hours".
 func until(t, now time.Time) string {
 	switch d := t.Sub(now); {
 	case t.IsZero():

@@ -9,54 +9,52 @@ const (
 	Delete = "delete"
 )
 
-// Viewer is who looks at a page.
+// Viewer is the user who requests a page.
 type Viewer struct {
-	Name string // "" for somebody who has not signed in
-	// ByToken says that the viewer has signed in with a token. It makes no others, which
-	// could do more or live longer.
+	Name string // "" for an anonymous viewer
+	// ByToken is true if the viewer authenticated with a token. A token cannot create
+	// other tokens, because they could have more permissions or last longer.
 	ByToken bool
-	// Users says that there are names to sign in with.
+	// Users is true if the registry has authentication.
 	Users bool
 	// May reports whether the viewer may pull from, push to, or delete from a
 	// repository.
 	May func(action, repository string) bool
-	// Admin may see nodes, disks, and the space of everything.
+	// Admin is true if the viewer may see nodes, disks, and the total space.
 	Admin bool
-	// Why says in one sentence why nothing can be changed here; "" if it can.
+	// Why is a sentence that explains why the pages are read-only, or "" if they are
+	// not.
 	Why string
-	// Refused says why the login of a program does not count; "" if it does, or there
-	// is none.
+	// Refused is the reason why the Authorization header was rejected, or "".
 	Refused string
 }
 
 func (v *Viewer) mayPull(repository string) bool { return v.May(Pull, repository) }
 
-// mayDelete reports whether the viewer may delete, which needs a way back: see
-// mayRestore.
+// mayDelete reports whether the viewer may delete images.
 func (v *Viewer) mayDelete(repository string) bool {
 	return v.Why == "" && v.May(Delete, repository)
 }
 
-// mayRestore reports whether the viewer may see and restore what was deleted.
+// mayRestore reports whether the viewer may see and restore deleted images.
 func (v *Viewer) mayRestore(repository string) bool {
 	return v.Why == "" && v.May(Push, repository) && v.May(Delete, repository)
 }
 
-// Sessions sign people in. Their cookie counts below /ui/ only.
+// Sessions authenticates viewers. The session cookie is valid only below /ui/.
 type Sessions interface {
-	// Viewer returns who sends a request. It never fails: somebody unknown is
-	// anonymous.
+	// Viewer returns the sender of a request, who is anonymous if authentication fails.
 	Viewer(r *http.Request) *Viewer
-	// Providers are the names of other ways to sign in, with their addresses.
+	// Providers returns the OIDC issuers with which users can sign in.
 	Providers(r *http.Request) []Provider
-	// Login checks a name and a password, and sets the cookie. Its error is a
-	// sentence for the person.
+	// Login checks a name and a password, and sets the cookie. Its error is shown to the
+	// user.
 	Login(w http.ResponseWriter, r *http.Request, name, password string) error
 	// Logout ends the session and removes the cookie.
 	Logout(w http.ResponseWriter, r *http.Request) error
 }
 
-// Provider is a service that people sign in with.
+// Provider is an OIDC issuer with the URL that starts a sign-in.
 type Provider struct {
 	Name string `json:"name"`
 	URL  string `json:"url"`
