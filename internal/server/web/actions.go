@@ -143,7 +143,7 @@ func (h *Handler) deleteImages(r *request) (*page, error) {
 		if errors.Is(err, images.ErrTagUnknown) || errors.Is(err, images.ErrManifestUnknown) {
 			continue // It was deleted concurrently.
 		}
-		if err != nil && len(deleted["tag"]) > 0 {
+		if err != nil && len(deleted["tag"])+len(deleted["digest"]) > 0 {
 			// The earlier images are deleted, so the next page must offer to restore them.
 			h.opt.Logger.Error("not all selected images could be deleted", "repository", repository, "tag", one.Tag, "error", err)
 			deleted.Set("left", strconv.Itoa(len(list)-i))
