@@ -200,7 +200,7 @@ func flagMeant(cmd *cobra.Command, name string) string {
 	if meant := otherNames[name]; meant != "" && cmd.Flag(meant) != nil {
 		return "; did you mean --" + meant + "?"
 	}
-	if strings.HasSuffix(cmd.Use, " FILE") && name == "config" { // the command takes the file as an argument
+	if (strings.HasSuffix(cmd.Use, " FILE") || strings.HasSuffix(cmd.Use, " [FILE]")) && name == "config" { // the command takes the file as an argument
 		return "; give the file without it, as in " + cmd.Use
 	}
 	var known []string
