@@ -96,8 +96,8 @@ func (d *distribution) manifest(repository, tag, mediaType string, m any) v1.Des
 	return x
 }
 
-// All that registry:3 has stored comes as it was: images of Docker and OCI, indexes,
-// signatures, manifests without a tag, digests of other algorithms.
+// Everything that registry:3 stores is imported unchanged: Docker and OCI images,
+// indexes, signatures, untagged manifests, and other digest algorithms.
 func TestImportDistribution(t *testing.T) {
 	d := startDistribution(t)
 	config, layer := d.blob("team/app", "{}", digest.SHA256), d.blob("team/app", "a layer", digest.SHA256)
@@ -179,8 +179,7 @@ func TestImportDamagedDistribution(t *testing.T) {
 	require.Equal(t, map[string]digest.Digest{"good": good.Digest}, contentsOf(t, target)["app"].Tags)
 }
 
-// Files that registry 2.8.3 has written, with images of schema 2, indexes, and manifests
-// without a tag, come, leave, and come again as they are.
+// Storage written by registry 2.8.3 survives an import, an export, and another import unchanged.
 func TestImportRegistry2(t *testing.T) {
 	dir := t.TempDir()
 	file, err := os.Open("testdata/registry-2.8.3.tar.gz")
@@ -222,7 +221,7 @@ func TestImportRegistry2(t *testing.T) {
 	require.Equal(t, all, contentsOf(t, again))
 }
 
-// A crash may leave an empty link: that manifest is listed, and all others come.
+// A crash may leave an empty link. That manifest is reported, and all others are imported.
 func TestImportDamagedLinks(t *testing.T) {
 	d := startDistribution(t)
 	config := d.blob("app", "{}", digest.SHA256)

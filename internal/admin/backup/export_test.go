@@ -32,7 +32,7 @@ func runExport(t testing.TB, s *images.Store, destination string, opt ExportOpti
 	return report
 }
 
-// fill pushes one of everything, and returns what no tag leads to.
+// fill pushes one object of every kind, and returns the manifests that no tag reaches.
 func fill(t testing.TB, s *images.Store) (untagged []v1.Descriptor) {
 	t.Helper()
 	app := pusher{t, s, "team/app"}
@@ -45,7 +45,7 @@ func fill(t testing.TB, s *images.Store) (untagged []v1.Descriptor) {
 	return []v1.Descriptor{alone}
 }
 
-// What leaves in layouts comes back: to a directory and to a tar, again and again.
+// Repeated round trips through a directory and through a tar archive preserve the registry.
 func TestExportAndImport(t *testing.T) {
 	s := registry(t)
 	untagged := fill(t, s)
@@ -67,7 +67,7 @@ func TestExportAndImport(t *testing.T) {
 	}
 }
 
-// A backup that has lost something says so, also in a dry run.
+// Importing an incomplete backup reports the losses, also in a dry run.
 func TestBackupWithLosses(t *testing.T) {
 	s := registry(t)
 	fill(t, s)
@@ -93,7 +93,7 @@ func TestBackupWithLosses(t *testing.T) {
 }
 
 // A backup of an empty registry can be restored, too.
-func TestExportOfNothing(t *testing.T) {
+func TestExportOfEmptyRegistry(t *testing.T) {
 	for _, name := range []string{"images", "images.tar"} {
 		name = filepath.Join(t.TempDir(), name)
 		require.Empty(t, runExport(t, registry(t), name, ExportOptions{Verify: true}).Problems)
@@ -133,7 +133,7 @@ func TestSnapshots(t *testing.T) {
 	require.ErrorIs(t, err, ErrDestination)
 }
 
-// An interrupted export leaves no snapshot, and what it has copied is used by the next.
+// An interrupted export leaves no snapshot, and the next export reuses its blobs.
 func TestInterruptedExport(t *testing.T) {
 	s := registry(t)
 	for i := range 20 {
@@ -162,7 +162,7 @@ func TestInterruptedExport(t *testing.T) {
 	require.NoDirExists(t, filepath.Join(dir, unfinishedDir))
 }
 
-// Another export may begin only when this one has removed all that it replaces.
+// An export holds its lock until it has removed the old snapshots.
 func TestExportsDoNotOverlap(t *testing.T) {
 	dir := t.TempDir()
 	d, err := openDestination(dir, true)
@@ -186,8 +186,8 @@ func TestExportsDoNotOverlap(t *testing.T) {
 	require.NoError(t, next.close())
 }
 
-// An export to a tar removes what a killed one has left beside it, and nothing that another
-// one is writing.
+// An export to a tar removes the work directories of killed exports, but not those of
+// running ones.
 func TestExportRemovesWhatAKilledOneLeft(t *testing.T) {
 	s := registry(t)
 	fill(t, s)
@@ -213,8 +213,8 @@ func TestExportRemovesWhatAKilledOneLeft(t *testing.T) {
 	require.Equal(t, contentsOf(t, s), contentsOf(t, next))
 }
 
-// A backup of a mirror is whole without the layers that nobody has pulled, and what it
-// restores follows the other registry again. What was blocked stays out.
+// A backup of a mirror is complete without the layers that were never pulled. Restored
+// images follow their upstream again, and blocked images stay blocked.
 func TestBackupOfMirror(t *testing.T) {
 	s := registry(t)
 	hub := pusher{t, s, "docker.io/library/app"}
@@ -254,7 +254,7 @@ func TestBackupOfMirror(t *testing.T) {
 	}
 }
 
-// A backup has what tags pointed to before, what immutable tags must point to, and tokens.
+// A backup restores tag histories, the digests of immutable tags, and tokens.
 func TestRestoredState(t *testing.T) {
 	rules := &policy.Rules{Immutable: []policy.Immutable{{Name: "releases", Repositories: policy.Patterns{"**"}, Tags: policy.Patterns{"v*"}}}}
 	s := open(t, replicatest.NewMem(1, 2, 3), images.Options{Rules: rules})
@@ -299,9 +299,8 @@ func TestRestoredState(t *testing.T) {
 	require.ErrorIs(t, err, images.ErrDenied, "v1 was decided to be %s", release.Digest)
 }
 
-// An export is what was there when it began, whatever is deleted, set, and pushed while it
-// runs.
-func TestExportOfAMoment(t *testing.T) {
+// An export is a snapshot of its start time, despite concurrent deletions and pushes.
+func TestExportIsPointInTime(t *testing.T) {
 	s := registry(t)
 	app := pusher{t, s, "app"}
 	one, two := app.image("one", nil, "one", "moving"), app.image("two", nil, "two")
@@ -328,8 +327,8 @@ func TestExportOfAMoment(t *testing.T) {
 	require.Equal(t, want, contentsOf(t, next))
 }
 
-// A tag remembers 50 states. One that changes more often while an export begins is read
-// first when that begins anew.
+// A tag keeps 50 states. If it changes more often during the capture, the capture
+// restarts and reads that tag first.
 func TestExportOfBusyTags(t *testing.T) {
 	s := registry(t)
 	app := pusher{t, s, "app"}
@@ -363,7 +362,7 @@ func TestExportOfBusyTags(t *testing.T) {
 	require.Equal(t, want, contentsOf(t, next)["app"].Tags["busy"])
 }
 
-// What the registry has lost is listed; the rest leaves.
+// Lost data is reported, and the rest is exported.
 func TestExportOfADamagedRegistry(t *testing.T) {
 	groups := replicatest.NewMem(1)
 	s := open(t, groups, images.Options{})
@@ -383,8 +382,7 @@ func TestExportOfADamagedRegistry(t *testing.T) {
 	}
 }
 
-// A storage that fails now and then delays an export and an import, and leaves nothing
-// out.
+// Transient storage errors delay exports and imports, but cause no omissions.
 func TestTransferThroughFaults(t *testing.T) {
 	groups := replicatest.NewMem(1)
 	s := open(t, groups, images.Options{})
@@ -412,8 +410,8 @@ func TestTransferThroughFaults(t *testing.T) {
 	require.Greater(t, requests.Load(), int64(500))
 }
 
-// zot serves the manifests that index.json lists, and no others: those in an index, which
-// may be in another one, have to be there as well, and tags only where they point to.
+// zot serves only the manifests in index.json. It must therefore list the children of
+// indexes, including nested ones, and tag only the tagged manifests.
 func TestExportListsAllManifests(t *testing.T) {
 	s := registry(t)
 	app := pusher{t, s, "app"}

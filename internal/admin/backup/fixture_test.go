@@ -227,7 +227,7 @@ func (l *layout) blob(content string) v1.Descriptor {
 	return v1.Descriptor{MediaType: v1.MediaTypeImageLayer, Digest: d, Size: int64(len(content))}
 }
 
-// manifest adds a manifest: one as it is, or what is to be encoded.
+// manifest adds a manifest, given as raw content or as a value to encode.
 func (l *layout) manifest(m any, algorithm digest.Algorithm, names ...string) v1.Descriptor {
 	l.t.Helper()
 	content, ok := m.(string)
@@ -256,7 +256,7 @@ func (l *layout) manifest(m any, algorithm digest.Algorithm, names ...string) v1
 	return x
 }
 
-// problems are those of a report, by what they are about.
+// problems returns the reasons in a report, keyed by the affected image.
 func problems(r *ImportReport) map[string]string {
 	all := make(map[string]string)
 	for _, p := range r.Problems {

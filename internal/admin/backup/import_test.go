@@ -35,8 +35,8 @@ func (c *counted) Open(ctx context.Context, repository string, d digest.Digest) 
 	return c.Source.Open(ctx, repository, d)
 }
 
-// All kinds of manifests come from layouts, byte for byte, and the second import has
-// nothing to do.
+// All kinds of manifests are imported from layouts byte for byte, and a second import
+// changes nothing.
 func TestImportLayouts(t *testing.T) {
 	dir := t.TempDir()
 	app := newLayout(t, filepath.Join(dir, "team/app"))
@@ -50,7 +50,7 @@ func TestImportLayouts(t *testing.T) {
 	signed := app.manifest(signature, digest.SHA256)
 	long := app.manifest(image(config, app.blob("of a long digest")), digest.SHA512, "sha512")
 
-	// What pushes are refused for today.
+	// A manifest that a push would reject.
 	wrong := layer
 	wrong.Size++
 	sized := app.manifest(image(config, wrong), digest.SHA256, "wrong-size")
@@ -91,7 +91,7 @@ func TestImportLayouts(t *testing.T) {
 	require.Equal(t, all, contentsOf(t, target, arm, signed))
 }
 
-// What cannot be imported is listed with the reason, and stops nothing else.
+// Items that cannot be imported are reported with the reason, and do not stop the import.
 func TestImportProblems(t *testing.T) {
 	dir := t.TempDir()
 	l := newLayout(t, filepath.Join(dir, "app"))
@@ -135,8 +135,8 @@ func TestImportProblems(t *testing.T) {
 	require.Equal(t, map[string]digest.Digest{"good": good.Digest, "index": index.Digest}, contentsOf(t, target)["app"].Tags)
 }
 
-// Two imports of the same images at a time do not take each other's tags for pushed ones.
-func TestImportsAtOnce(t *testing.T) {
+// Concurrent imports of the same images do not mistake each other's tags for pushed ones.
+func TestConcurrentImports(t *testing.T) {
 	dir := t.TempDir()
 	l := newLayout(t, filepath.Join(dir, "app"))
 	config := l.blob("{}")
@@ -160,7 +160,7 @@ func TestImportsAtOnce(t *testing.T) {
 	}
 }
 
-// People keep images on another disk, and a link to them.
+// The source may be a symbolic link.
 func TestImportFromLink(t *testing.T) {
 	dir := t.TempDir()
 	l := newLayout(t, filepath.Join(dir, "images/app"))
@@ -221,7 +221,7 @@ func writeTar(t *testing.T, dir string) string {
 	return name
 }
 
-// A tar is read where it is; what is no tar, or a part of one, says so.
+// A tar archive is read without extracting it. Invalid and truncated archives are reported.
 func TestImportTar(t *testing.T) {
 	dir := t.TempDir()
 	l := newLayout(t, dir)
@@ -249,8 +249,8 @@ func TestImportTar(t *testing.T) {
 	require.ErrorIs(t, err, ErrNoSource)
 }
 
-// The storage's errors end an import, and the next one goes on.
-func TestImportGoesOn(t *testing.T) {
+// Storage errors abort an import, and the next run resumes it.
+func TestImportResumes(t *testing.T) {
 	dir := t.TempDir()
 	l := newLayout(t, dir)
 	for _, name := range []string{"a", "b", "c", "d", "e", "f"} {

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// An import goes on after a node that restarts.
+// The retries last long enough for a node to restart.
 func TestRetryOutlastsARestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()

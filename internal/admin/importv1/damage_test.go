@@ -181,7 +181,7 @@ func TestDamagedCopy(t *testing.T) {
 }
 
 // Consecutive storage errors end the run, and other errors do not.
-func TestGiveUp(t *testing.T) {
+func TestStopsAfterStorageErrors(t *testing.T) {
 	t.Parallel()
 	f := start(t, 1)
 	var names []string

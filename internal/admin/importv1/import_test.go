@@ -118,7 +118,7 @@ func TestImportAgain(t *testing.T) {
 }
 
 // An interrupted import continues where it ended.
-func TestImportGoesOn(t *testing.T) {
+func TestImportResumes(t *testing.T) {
 	t.Parallel()
 	f := start(t, 1)
 	img := &v1test.Image{}
@@ -224,7 +224,7 @@ func TestImportAndPushes(t *testing.T) {
 }
 
 // A layer is converted again if garbage collection has removed its blob.
-func TestImportDoesNotTrustItsMemory(t *testing.T) {
+func TestImportReconvertsCollectedLayers(t *testing.T) {
 	t.Parallel()
 	f := start(t, 1)
 	base, _, tool := family()

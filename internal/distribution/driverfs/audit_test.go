@@ -7,8 +7,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
 )
 
-// finish lets the cluster heal and looks at everything, with each group away
-// that may be away.
+// finish ends all faults, and audits the state once for each group that may be unreachable.
 func (m *model) finish() {
 	s := m.sim
 	m.settle()

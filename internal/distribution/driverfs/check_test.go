@@ -81,10 +81,9 @@ func unrepaired(findings []check.Finding) []check.Finding {
 	return slices.DeleteFunc(slices.Clone(findings), func(f check.Finding) bool { return f.Repaired })
 }
 
-// A process dies between any two of its writes, in the middle of any operation.
-// What was there before is whole; fsck finds what is left behind, mends it, and
-// finds nothing afterwards; and what no record needs is gone in the end.
-func TestCrashesLeaveNothingThatFsckCannotMend(t *testing.T) {
+// A process crashes between any two writes of any operation. Existing files stay intact,
+// fsck finds and repairs the leftovers, and unreferenced content is eventually removed.
+func TestFsckRepairsCrashes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
@@ -150,7 +149,7 @@ func TestCrashesLeaveNothingThatFsckCannotMend(t *testing.T) {
 				fs.store.Close()
 				s.SetFaults(nil, nil)
 				if err == nil && writes <= crash {
-					return // it did not die
+					return // the operation finished without a crash
 				}
 				now = now.Add(48 * time.Hour)
 				after := newTestFS(t, s, store.Options{Now: clock})
@@ -166,13 +165,13 @@ func TestCrashesLeaveNothingThatFsckCannotMend(t *testing.T) {
 					t.Fatalf("crash at write %d: found %v, repaired %v", crash, found, repaired)
 				}
 				if again := inspect(t, after, true); len(again) > 0 {
-					again = inspect(t, after, false) // a repair may lay open another problem
+					again = inspect(t, after, false) // a repair may expose another problem
 					if len(again) > 0 {
 						t.Fatalf("crash at write %d: after the repair of %v: %v", crash, repaired, again)
 					}
 				}
-				// What the operation does not touch is as it was; what it does
-				// is old or new, but whole.
+				// Unrelated files are unchanged, and affected files are in their complete
+				// old or new state.
 				for _, p := range []string{"/dir/large", "/dir/small", "/other/large", "/new/dir/file", "/else/where", "/blobs/1"} {
 					b, err := after.Get(ctx, p)
 					if errors.Is(err, ErrNotExist) || errors.Is(err, ErrUnfinished) {
@@ -220,7 +219,7 @@ func TestCrashesLeaveNothingThatFsckCannotMend(t *testing.T) {
 	}
 }
 
-// Nothing that is damaged or lost goes unnoticed, whatever it is.
+// fsck reports every kind of corrupted or lost data.
 func TestFsckFindsDamage(t *testing.T) {
 	s := replicatest.NewMem(1)
 	now := time.Now()
@@ -276,8 +275,8 @@ func TestFsckFindsDamage(t *testing.T) {
 	}
 }
 
-// Registries go on while fsck repairs and scrub restores: nothing that is alive
-// is touched, and in the end all is well.
+// Registries keep working during fsck and scrub. No live data is touched, and the final
+// check is clean.
 func TestFsckBesideRegistries(t *testing.T) {
 	t.Parallel()
 	eachSetup(t, func(t *testing.T, s *replicatest.Mem) {
@@ -291,7 +290,7 @@ func TestFsckBesideRegistries(t *testing.T) {
 			return now
 		}
 		ctx := context.Background()
-		// As if the trash had been emptied before: 40 days are not looked at.
+		// Set the trash cursor, so that 40 days of trash are not scanned.
 		must(t, emptiedUntil(s, now.Unix()/3600-24))
 		s.SetFaults(nil, func() time.Duration { return time.Duration(rand.IntN(20)) * time.Microsecond })
 		// The clock jumps only while no operation runs: none takes as long as
@@ -380,8 +379,7 @@ func TestFsckBesideRegistries(t *testing.T) {
 	})
 }
 
-// A writer that lived longer than content without a record is kept must not
-// store what may be gone.
+// A writer that has outlived the grace period for orphaned chunks must not write its record.
 func TestWritersDoNotOutliveTheGraceOfContent(t *testing.T) {
 	now := time.Now()
 	fs := newTestFS(t, replicatest.NewMem(1), store.Options{Now: func() time.Time { return now }})

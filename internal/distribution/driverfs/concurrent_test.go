@@ -19,9 +19,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
 )
 
-// Several registries put, move and delete files and trees at the same time.
-// Whatever the order: a file that can be read is listed, in its directory and
-// its directory in all its parents; no content is mixed; and all registries
+// Several registries concurrently put, move, and delete files and trees. In any order,
+// every readable file is listed up to the root, no content is mixed, and all registries
 // agree at the end.
 func TestConcurrentTrees(t *testing.T) {
 	t.Parallel()
@@ -137,8 +136,8 @@ func listed(t *testing.T, fs *FS, p string) bool {
 	return false
 }
 
-// Many uploads at once: content is whole, and what was cancelled or replaced
-// leaves nothing behind once the trash is emptied.
+// Concurrent uploads store intact content. Canceled and replaced uploads leave nothing
+// once the trash is emptied.
 func TestConcurrentUploads(t *testing.T) {
 	s := replicatest.NewMem(1, 2, 3)
 	start := time.Now()
@@ -194,7 +193,7 @@ func TestConcurrentUploads(t *testing.T) {
 	}
 }
 
-// Of many who write one file at the same time, nobody is told to give up.
+// All concurrent writers of one file succeed.
 func TestManyWritersOfOneFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := replicatest.NewMem(1, 2, 3)

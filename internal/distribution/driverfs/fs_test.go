@@ -22,7 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
 )
 
-// The tests keep little and throw away much, which need not be collected as often.
+// The tests create much garbage and keep little, so the garbage collector can run less often.
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(400)
 	goleak.VerifyTestMain(m)
@@ -202,8 +202,8 @@ func TestResumeAcrossProcesses(t *testing.T) {
 	})
 }
 
-// A status poll opens a second writer while a PATCH runs; its Close must not
-// take anything back.
+// A status poll opens a second writer during a PATCH. Closing that writer must not undo
+// the upload's progress.
 func TestIdleWriterChangesNothing(t *testing.T) {
 	s := replicatest.NewMem(1, 2, 3)
 	fs := newTestFS(t, s, store.Options{})
@@ -303,7 +303,7 @@ func TestSessionIsOneRecord(t *testing.T) {
 	if err := fs.SetAttrs(ctx, "/up/1", map[string][]byte{"hash": nil}, false); !errors.Is(err, ErrNotExist) {
 		t.Fatalf("attributes of a session that is gone: %v", err)
 	}
-	// The note that the tombstone can go is made in the background.
+	// The removal of the tombstone is scheduled in the background.
 	require.Eventually(t, func() bool { return len(s.Keys(1, "trash:")) > 0 }, 20*time.Second, time.Millisecond)
 	fs.store.Close()
 	fs = newTestFS(t, s, store.Options{Now: func() time.Time { return now }})

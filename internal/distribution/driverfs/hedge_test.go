@@ -73,7 +73,7 @@ func TestFrozenGroupCostsOneHedge(t *testing.T) {
 		require.Less(t, time.Since(begun), 500*time.Millisecond) // a hedge is sent after half of that
 		require.LessOrEqual(t, int(f.asked.Load()), 5, "the slow group was asked again and again")
 		f.thaw.Store(true)
-		time.Sleep(20 * time.Second) // a slow group is asked last for half of that
+		time.Sleep(20 * time.Second) // a slow group is deprioritized for half of this time
 		calls := countReads(f)
 		mustGet(t, fs, "/f", data)
 		require.Positive(t, calls(), "a group that is back is not read any more")
@@ -101,7 +101,7 @@ func (c readCounter) Read(ctx context.Context, g uint32, key string, offset, siz
 	return c.Store.Read(ctx, g, key, offset, size)
 }
 
-// Writes go on while a group is frozen, and do not pile up in front of it.
+// Writes continue while a group is frozen, and its queue stays bounded.
 func TestFrozenGroupHoldsABoundedNumberOfWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &frozen{Store: replicatest.NewMem(1, 2, 3), group: 3}
@@ -110,7 +110,7 @@ func TestFrozenGroupHoldsABoundedNumberOfWrites(t *testing.T) {
 		for i := range 100 {
 			require.NoError(t, fs.Put(ctx, "/f", bytes.Repeat([]byte{byte(i)}, 200_000)))
 		}
-		require.LessOrEqual(t, int(f.most.Load()), 16+8) // 16 wait in any case; some before it was known to lag, and the reads
+		require.LessOrEqual(t, int(f.most.Load()), 16+8) // the queue holds 16; the rest are reads, and writes from before the lag was detected
 		mustGet(t, fs, "/f", bytes.Repeat([]byte{99}, 200_000))
 	})
 }

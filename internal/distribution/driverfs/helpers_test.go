@@ -30,7 +30,7 @@ func newTestFS(t testing.TB, s replica.Store, opt store.Options) *FS {
 	return New(store)
 }
 
-// emptiedUntil writes up to which hour the trash was emptied.
+// emptiedUntil sets the trash cursor.
 func emptiedUntil(s *replicatest.Mem, hour int64) error {
 	var errs []error
 	for _, g := range s.Groups() {

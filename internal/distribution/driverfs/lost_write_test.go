@@ -14,8 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
 )
 
-// A file that is replaced in the moment in which it is written leaves no content: who
-// replaces it has not seen it.
+// A file that is overwritten while it is being written leaks no content, although the
+// second writer never saw it.
 func TestReplacedWhileWrittenLeavesNoContent(t *testing.T) {
 	ctx := context.Background()
 	start := time.Now()
@@ -29,7 +29,7 @@ func TestReplacedWhileWrittenLeavesNoContent(t *testing.T) {
 	fs := newTestFS(t, b, opt)
 	require.NoError(t, fs.Put(ctx, "/d/f", randomBytes(300_000, 1)))
 	mustGet(t, fs, "/d/f", second)
-	for range 2 { // a record that was changed lately makes it wait for another period
+	for range 2 { // a recently changed record adds another grace period
 		passed.Add(int64(5 * time.Hour))
 		_, err := fs.store.EmptyTrash(ctx)
 		require.NoError(t, err)

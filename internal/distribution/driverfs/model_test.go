@@ -21,11 +21,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
 )
 
-// A model is one run: some users of some registries on one simulated cluster,
-// their history, and what went wrong.
+// model is one run of the deterministic simulation: clients of several registries on
+// simulated groups, their history, and the first violation.
 type model struct {
 	sim        *replicatest.Sim
-	rng        *rand.Rand // of what the users do
+	rng        *rand.Rand // chooses the clients' operations
 	hist       *replicatest.History
 	registries []*registry
 	users      []*user
@@ -38,11 +38,11 @@ type model struct {
 	sessions []*session
 	onEnd    []func() error
 	listings []listing
-	opened   format.Timestamp // registries so far
-	uploads  bool             // the run is mostly about them
-	tidy     bool             // it is much about compaction
-	trash    float64          // how often time passes, so that it can be emptied
-	draining bool             // no operation begins, so that much time can pass
+	opened   format.Timestamp // number of registries started so far
+	uploads  bool             // the run consists mostly of uploads
+	compacts bool             // the run has many compactions
+	trash    float64          // probability of advancing time far enough to empty the trash
+	draining bool             // no operation may begin, so that time can advance
 }
 
 type registry struct {
@@ -57,7 +57,7 @@ type user struct {
 	running *call
 }
 
-// call is an operation under way.
+// call is a running operation.
 type call struct {
 	operation
 	registry *registry
@@ -67,7 +67,7 @@ type call struct {
 	answer   chan outcome
 }
 
-// outcome is what an operation answered.
+// outcome is the result of an operation.
 type outcome struct {
 	result any
 	err    error
@@ -78,7 +78,7 @@ type session struct {
 	path      string
 	committed bool // the upload was acknowledged
 	contested bool // another user removed it
-	failed    bool // one of its steps, or its registry: what it wrote last may not be listed
+	failed    bool // a step or its registry failed, so its last write may be unlisted
 }
 
 type callKey struct{}
@@ -90,7 +90,7 @@ var (
 
 const uploads = "/u"
 
-// newModel makes the cluster that a seed stands for.
+// newModel builds the simulation for a seed.
 func newModel(seed uint64) *model {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	groups := []int{1, 2, 3, 3, 3}[rng.IntN(5)]
@@ -114,10 +114,10 @@ func newModel(seed uint64) *model {
 		sim: replicatest.NewSim(seed, groups, f), rng: rng, hist: replicatest.NewHistory(),
 		contents: make(map[format.ContentID]replicatest.Value),
 		uploads:  rng.IntN(3) == 0,
-		tidy:     rng.IntN(4) == 0,
+		compacts: rng.IntN(4) == 0,
 		trash:    []float64{0, 0.003, 0.01}[rng.IntN(3)],
 	}
-	for _, g := range m.sim.Groups { // or 40 days of trash are looked at
+	for _, g := range m.sim.Groups { // otherwise 40 days of trash are scanned
 		g.Values[format.CursorKey] = replicatest.Stored{Data: format.EncodeCursor(time.Now().Unix() / 3600), Timestamp: 1}
 	}
 	users := 2 + rng.IntN(2)
@@ -169,7 +169,7 @@ func (m *model) open(i int) *registry {
 	return r
 }
 
-// look learns from the writes of a registry which content a Move has moved.
+// look inspects the writes of a registry to learn which content a Move has moved.
 func (m *model) look(ctx context.Context, key string, w replica.Write) {
 	if id, ok := strings.CutPrefix(key, "chunk:"); ok {
 		b := w.Data[0]
@@ -249,7 +249,8 @@ func (m *model) run() {
 	}
 }
 
-// starts reports whether an idle user begins, although others wait for answers.
+// starts reports whether an idle client begins an operation while others are still
+// waiting for replies.
 func (m *model) starts(idle []*user) bool {
 	s := m.sim
 	if s.Priority == nil {
@@ -290,7 +291,7 @@ func (m *model) end(u *user, c *call, a outcome) {
 	u.running = nil
 	how := "done"
 	if err != nil {
-		how, _, _ = strings.Cut(err.Error(), ";") // which group was last to fail is chance
+		how, _, _ = strings.Cut(err.Error(), ";") // omit which group failed last, because that is nondeterministic
 	}
 	m.sim.Note("user %d: %s: %s", u.id, c.operation, how)
 	for _, s := range m.sessions {
@@ -304,7 +305,7 @@ func (m *model) end(u *user, c *call, a outcome) {
 	c.enter(m, c, err)
 }
 
-// settle waits until no user can go on, and notes which have finished.
+// settle waits until every client is blocked, and records those that have finished.
 func (m *model) settle() (waiting bool) {
 	waiting = m.sim.Settle()
 	for _, u := range m.users {
@@ -335,11 +336,11 @@ func (m *model) crash(i int) {
 	m.open(i)
 }
 
-// passHours happens while all users are idle: more than the grace period of
-// the trash, and now and then more than that of forgetting.
+// passHours advances time while all clients are idle: past the grace period of the trash,
+// and sometimes past the lifetime of tombstones.
 func (m *model) passHours() {
 	s := m.sim
-	time.Sleep(2 * replicatest.Timeout) // no request is under way any more, so that none is late by hours
+	time.Sleep(2 * replicatest.Timeout) // let all requests finish, so that none is delayed by hours
 	synctest.Wait()
 	s.Calm()
 	d := 3 * time.Hour
@@ -427,7 +428,7 @@ func TestModel(t *testing.T) {
 	t.Logf("%d runs, %d steps", runs, steps)
 }
 
-// A seed that fails is of use only if it fails again.
+// A failing seed is useful only if it is reproducible.
 func TestModelIsDeterministic(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")

@@ -13,15 +13,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// mutant is a Store that makes the protocol above it wrong: a filesystem on it
-// behaves as if its own code had the bug. So the bugs that the model must find
-// are planted without a line in the code that they are planted in.
+// mutant wraps a Store so that a file system on it behaves as if its own code had a bug.
+// This plants bugs for the model to find without changing production code.
 type mutant struct {
 	replica.Store
 	tag format.Timestamp // of the registry
 
 	mu    sync.Mutex
-	newer format.Timestamp     // than anything that was written
+	newer format.Timestamp     // newer than any timestamp written so far
 	held  map[string]heldLinks // by directory and group
 }
 
@@ -211,8 +210,8 @@ func (m lastRequestWins) Write(ctx context.Context, g uint32, key string, w repl
 	return m.Store.Write(ctx, g, key, w)
 }
 
-// freshUpdate gives what depends on a condition the timestamp of the moment. A group that
-// took it while the others took something else would win.
+// freshUpdate gives conditional writes the current time as their timestamp. One that
+// reached only a single group would then override a concurrent write.
 func (m freshUpdate) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
 	rec := fileWrite(key, w)
 	if conditional(rec) && rec.Mtime > rec.Timestamp && len(rec.Attrs) > 0 == m.uploads {
@@ -229,7 +228,7 @@ func (m blindCompaction) Write(ctx context.Context, g uint32, key string, w repl
 	return m.Store.Write(ctx, g, key, w)
 }
 
-// The model is worth what it finds.
+// The model must find every planted bug.
 func TestModelFindsPlantedBugs(t *testing.T) {
 	bugs := []struct {
 		name  string

@@ -16,18 +16,17 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
 )
 
-// operation is what a user of a model asks of a registry.
+// operation is a request of a simulated client to a registry.
 type operation struct {
 	name     string
 	from, to string
 	value    replicatest.Value
 	large    bool
-	must     bool // it cannot fail: nothing is wrong any more
-	minority bool // what it writes under a condition reaches one group
+	must     bool // the operation must succeed, because all faults have ended
+	minority bool // its conditional writes reach only one group
 	do       func(ctx context.Context, m *model, fs *FS, c *call) (any, error)
-	enter    func(m *model, c *call, err error) // into the history
-	// Of an upload: the registries of its steps, and whether it ends before
-	// its last one.
+	enter    func(m *model, c *call, err error) // adds the call to the history
+	// For an upload, route selects the registry of each step, and whether the upload ends early.
 	route     int
 	abandoned bool
 }
@@ -60,7 +59,7 @@ func (m *model) invent() operation {
 	if m.uploads && r.IntN(2) == 0 {
 		which = 17 + r.IntN(3)
 	}
-	if m.tidy && r.IntN(3) == 0 {
+	if m.compacts && r.IntN(3) == 0 {
 		which = 20
 	}
 	switch which {
@@ -123,7 +122,8 @@ func (s minorityTakes) Write(ctx context.Context, g uint32, key string, w replic
 	return s.Store.Write(ctx, g, key, w)
 }
 
-// bytes of a value: nothing else repeats its number in every eight bytes.
+// bytes returns the content for a value. It repeats the value's number every eight bytes,
+// so that mixed content is detected.
 func (o operation) bytes() []byte {
 	n := 5
 	if o.large {
@@ -181,8 +181,7 @@ func doDelete(ctx context.Context, _ *model, fs *FS, c *call) (any, error) {
 	return nil, fs.Delete(ctx, c.to)
 }
 
-// enterDelete: a user who is told that nothing is there may as well have
-// deleted it.
+// enterDelete records a Delete. One that returns "not found" may still have deleted the file.
 func enterDelete(m *model, c *call, err error) {
 	answer := m.hist.Now()
 	for _, p := range modelFiles {
@@ -251,15 +250,15 @@ func enterList(m *model, c *call, err error) {
 	}
 }
 
-// listing is an access that a name without a file excuses.
+// listing is an observed directory entry, which may be explained by a dangling name.
 type listing struct {
 	path string
 	replicatest.Access
 }
 
-// enterListings adds what was listed to the history, when all is known that
-// was written. A group that is restored from a backup may bring back the name of a file
-// that was moved away, since a compaction forgets that early.
+// enterListings adds the listings to the history, once all writes are known. A group that
+// is restored from a backup may bring back the name of a moved file, because compaction
+// removes that tombstone early.
 func (m *model) enterListings() {
 	for _, l := range m.listings {
 		if !l.Not || !m.sim.FellBack && !m.hist.Linked(l.path, l.Call, l.Answer) {
@@ -269,7 +268,7 @@ func (m *model) enterListings() {
 	m.listings = nil
 }
 
-// doUpload is what Distribution does with a blob, every step at any registry.
+// doUpload uploads a blob as Distribution does, with each step on any registry.
 func doUpload(ctx context.Context, m *model, fs *FS, c *call) (any, error) {
 	return nil, upload(ctx, m, fs, c)
 }
@@ -336,8 +335,8 @@ func doRenew(ctx context.Context, _ *model, fs *FS, c *call) (any, error) {
 func enterRenew(m *model, c *call, err error) {
 	answer := m.hist.Now()
 	gone := errors.Is(err, ErrNotExist)
-	// It lists the name, and may bring back what a sweep at the same moment deletes, but
-	// never what another write has replaced.
+	// Renew lists the name, and may bring back a file that a concurrent sweep deletes,
+	// but never one that another write has replaced.
 	back := replicatest.Access{
 		What: c.String(), Call: c.begin, Answer: answer, Unknown: err != nil && !gone, Write: true, Optional: true, Replace: []replicatest.Value{0},
 	}
@@ -357,8 +356,8 @@ func doSweep(ctx context.Context, _ *model, fs *FS, c *call) (any, error) {
 	return fs.DeleteOlder(ctx, c.to, ts)
 }
 
-// enterSweep: what is not gone may have been deleted and made again, or some
-// of what is below a directory.
+// enterSweep records a sweep. If the path remains, it may have been deleted and
+// recreated, or partly deleted if it is a directory.
 func enterSweep(m *model, c *call, err error) {
 	answer := m.hist.Now()
 	gone, _ := c.result.(bool)

@@ -38,8 +38,8 @@ func TestReadersHealChunks(t *testing.T) {
 					s.Unlock()
 				}
 			}
-			// A reader heals what it comes across: the groups are asked in an
-			// order that the chunk's number chooses.
+			// A reader repairs only the copies that it reads. The chunk's number
+			// determines the order of the groups.
 			healed := func() bool {
 				got1, got2 := s.Snapshot(1, "chunk:"), s.Snapshot(2, "chunk:")
 				for key, v := range want {
@@ -62,8 +62,8 @@ func TestReadersHealChunks(t *testing.T) {
 	}
 }
 
-// A blob that no group has any more is never served, reads as missing, and is
-// whole again when it is pushed again.
+// A blob that is lost in every group is never served, reads as missing, and is restored
+// by the next push.
 func TestQuarantine(t *testing.T) {
 	eachSetup(t, func(t *testing.T, s *replicatest.Mem) {
 		for _, lose := range []string{"chunk:", "file:/blobs/"} {
@@ -118,8 +118,7 @@ func TestQuarantine(t *testing.T) {
 	})
 }
 
-// What is missing in every group is lost as well as what is damaged, a part of
-// it too.
+// A chunk that is missing in every group causes quarantine, just like a corrupted one.
 func TestQuarantineOfMissingContent(t *testing.T) {
 	eachSetup(t, func(t *testing.T, s *replicatest.Mem) {
 		fs := newTestFS(t, s, store.Options{})
@@ -141,8 +140,8 @@ func TestQuarantineOfMissingContent(t *testing.T) {
 	})
 }
 
-// A group that does not answer may have what the others have lost.
-func TestNoQuarantineWhileAGroupIsAway(t *testing.T) {
+// An unreachable group may have the data that the other groups have lost.
+func TestNoQuarantineWhileGroupIsUnreachable(t *testing.T) {
 	s := replicatest.NewMem(1, 2, 3)
 	fs := newTestFS(t, s, store.Options{})
 	ctx := context.Background()
@@ -163,8 +162,8 @@ func TestNoQuarantineWhileAGroupIsAway(t *testing.T) {
 	mustGet(t, fs, "/blob", data)
 }
 
-// Damaged copies of a record are written again from the others, as long as one
-// of those surely is the newest.
+// Corrupted copies of a record are repaired from another group, if that group certainly
+// has the newest version.
 func TestDamagedRecordsAreRestored(t *testing.T) {
 	for groups, bad := range map[int]int{2: 1, 3: 1, 5: 2} {
 		var list []uint32

@@ -19,7 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
 )
 
-// What the model has found, each as the shortest story that shows it.
+// This file has minimal reproductions of the bugs that the model has found.
 
 // between is a Store that lets something happen right before a write.
 type between struct {
@@ -40,7 +40,7 @@ func ahead(d time.Duration) store.Options {
 	return store.Options{Now: func() time.Time { return time.Now().Add(d) }}
 }
 
-func TestDeleteSparesNothingOfAClockAhead(t *testing.T) {
+func TestDeleteWithClockSkew(t *testing.T) {
 	s := replicatest.NewMem(1, 2, 3)
 	ctx := context.Background()
 	require.NoError(t, newTestFS(t, s, ahead(time.Minute)).Put(ctx, "/d/e/f", []byte("x")))
@@ -164,8 +164,8 @@ func TestTwoMovesOfOneFile(t *testing.T) {
 	mustGet(t, fs, "/b", data)
 }
 
-// A put that failed has left its record in one group. The trash, to which its
-// content went, must not be emptied below it: the next read makes it the file.
+// A failed Put has left its record in one group, and its content in the trash. Emptying
+// the trash must keep that content, because the next read may return the record.
 func TestTrashMeetsAVersionThatOnlyOneGroupHas(t *testing.T) {
 	s := replicatest.NewMem(1, 2, 3)
 	ctx := context.Background()
@@ -199,8 +199,8 @@ func TestTrashMeetsAVersionThatOnlyOneGroupHas(t *testing.T) {
 	require.True(t, slices.Equal(got, old) || slices.Equal(got, failed))
 }
 
-// The tombstone of an upload is removed in the end, but not while a group that
-// was away still has the upload.
+// The tombstone of an upload is eventually removed, but not while a group that missed the
+// deletion still has the upload.
 func TestRemovedTombstoneBringsNothingBack(t *testing.T) {
 	s := replicatest.NewMem(1, 2, 3)
 	ctx := context.Background()
@@ -250,8 +250,8 @@ func TestUpdateOverATombstone(t *testing.T) {
 	require.False(t, listed(t, fs, "/up/1"))
 }
 
-// Of three groups one was away when a file was written, and another has lost
-// its keys since: the third one decides, although the two others agree.
+// One of three groups missed a write, and another has since lost its keys. The third
+// group's copy wins, although the other two agree.
 func TestGroupThatLostItsKeysIsOutvoted(t *testing.T) {
 	for _, before := range []string{"", "old"} {
 		synctest.Test(t, func(t *testing.T) {
@@ -293,7 +293,7 @@ func (s *slowGroup) Read(ctx context.Context, g uint32, key string, offset, size
 
 // While a file is put, a renewal of the old one, by a registry whose clock is ahead, reaches a
 // single group: the old file must not come back.
-func TestRenewalThatAMinorityTook(t *testing.T) {
+func TestRenewalOnMinority(t *testing.T) {
 	s := replicatest.NewMem(1, 2, 3)
 	ctx := context.Background()
 	fast := newTestFS(t, s, ahead(time.Minute))

@@ -68,8 +68,8 @@ func TestDeleteOlderSparesWhatIsNewer(t *testing.T) {
 	})
 }
 
-// A renewal and a deletion of what is old meet. A file that was renewed is there, whole and
-// listed, also if the deletion was complete for a moment; otherwise it is gone.
+// Renew races with DeleteOlder. If Renew succeeds, the file is intact and listed, even if
+// it was briefly deleted. Otherwise it is deleted.
 func TestRenewalWinsOverDeletion(t *testing.T) {
 	t.Parallel()
 	eachSetup(t, func(t *testing.T, s *replicatest.Mem) {

@@ -29,7 +29,7 @@ func scrub(t testing.TB, fs *FS, repair bool) (findings []check.Finding) {
 	return findings
 }
 
-// A group that lost everything, or some of it, is filled from the others.
+// Scrub backfills a group that has lost some or all of its data.
 func TestScrub(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -138,7 +138,7 @@ func TestScrubReplacesDamageThatLooksNewer(t *testing.T) {
 	}
 }
 
-// What no group has is found and quarantined, and no longer so when it is back.
+// Scrub quarantines a file that no group has, and lifts the quarantine when the data is back.
 func TestScrubQuarantines(t *testing.T) {
 	s := replicatest.NewMem(1, 2, 3)
 	fs := newTestFS(t, s, store.Options{})

@@ -11,10 +11,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
 )
 
-// A registry whose clock differs by minutes is followed: the later write wins,
-// whatever the clocks say. One whose clock is an hour ahead is read, but what
-// it wrote is not overwritten with a timestamp that would lose: that is an
-// error until the clocks agree.
+// With a clock skew of minutes, the later write wins. Data from a registry whose clock is
+// an hour ahead can be read, but overwriting it is an error until the clocks agree,
+// because the new timestamp would lose.
 func TestClocksThatDiffer(t *testing.T) {
 	t.Parallel()
 	eachSetup(t, func(t *testing.T, s *replicatest.Mem) {

@@ -25,8 +25,8 @@ func (h *hooked) Read(ctx context.Context, group uint32, key string, offset, siz
 	return h.Mem.Read(ctx, group, key, offset, size)
 }
 
-// Content that was thrown away by mistake, as by a write whose acknowledgement
-// got lost, moves to another path just while the trash is emptied.
+// Content that is in the trash but still referenced, as after a lost acknowledgement, is
+// moved to another path while the trash is being emptied.
 func TestMoveWhileTrashIsEmptied(t *testing.T) {
 	for _, names := range [][2]string{{"/a", "/z"}, {"/z", "/a"}} {
 		t.Run(fmt.Sprint(names), func(t *testing.T) {

@@ -12,9 +12,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
 )
 
-// Whenever in an hour content is thrown away, it stays for the grace period, for
-// those who are reading it, and goes with the hour after that. The trash is looked
-// at all the time.
+// Discarded content stays for the full grace period, at whatever minute it was discarded,
+// and is removed within the following hour. The trash is emptied continuously.
 func TestTrashKeepsContentForTheGracePeriod(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -40,7 +39,7 @@ func TestTrashKeepsContentForTheGracePeriod(t *testing.T) {
 			now = now.Add(time.Minute)
 		}
 		now = thrown.Add(4 * time.Hour)
-		for range 2 { // a record that was changed lately makes it wait for another period
+		for range 2 { // a recently changed record adds another grace period
 			_, err = fs.store.EmptyTrash(ctx)
 			must(t, err)
 			now = now.Add(4 * time.Hour)

@@ -13,9 +13,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
 )
 
-// Behind any path, whether it exists or not, Walk visits what a whole walk does
-// there: nothing twice, nothing left out.
-func TestWalkGoesOn(t *testing.T) {
+// A walk that resumes after any path, existing or not, visits exactly the rest of a full walk.
+func TestWalkResumes(t *testing.T) {
 	fs := newTestFS(t, replicatest.NewMem(1), store.Options{})
 	walk := func(after string) (paths []string) {
 		require.NoError(t, fs.Walk(t.Context(), "/r", after, func(p string, _ Entry) error {

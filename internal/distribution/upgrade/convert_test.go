@@ -28,7 +28,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
 )
 
-// former is a storage that Distribution has filled through files, and what is in it.
+// former is a store in the layout of Distribution, with a record of its contents.
 type former struct {
 	*replicatest.Mem
 	t       *testing.T
@@ -48,7 +48,7 @@ func newFormer(t *testing.T, groups ...uint32) *former {
 	return &former{Mem: replicatest.NewMem(groups...), t: t, tags: make(map[string]digest.Digest)}
 }
 
-// open returns what a new process has.
+// open returns a new Store, as a restarted process would have.
 func (f *former) open() *store.Store {
 	s, err := store.New(f, store.Options{ChunkSize: 64 << 10})
 	require.NoError(f.t, err)
@@ -60,7 +60,7 @@ func pathOf(d digest.Digest) distpath.Digest {
 	return distpath.Digest{Algorithm: d.Algorithm().String(), Hex: d.Encoded()}
 }
 
-// blob pushes one as Distribution does: as an upload, which is moved.
+// blob pushes a blob as Distribution does, by moving an upload.
 func (f *former) blob(fs *driverfs.FS, repository, content string) digest.Digest {
 	ctx, d := f.t.Context(), digest.FromString(content)
 	f.uploads++
@@ -115,7 +115,8 @@ func (f *former) fill(fs *driverfs.FS) {
 	one, two := f.image(fs, "team/multi", "", 70_000, ""), f.image(fs, "team/multi", "", 10, "")
 	index := f.manifest(fs, "team/multi", "v1", fmt.Sprintf(`{"schemaVersion":2,"mediaType":%q,"manifests":[%s,%s]}`, typeIndex, one, two))
 	f.image(fs, "team/multi", "", 20, fmt.Sprintf(`,"subject":{"mediaType":%q,"digest":%q,"size":1}`, typeIndex, index))
-	// A manifest in chunks, which today's pushes may not have: a name in it occurs twice.
+	// A manifest that is stored in chunks, and that a push would now reject because it
+	// has a duplicate key.
 	f.image(fs, "large", "1", 30, `,"annotations":{"a":"`+strings.Repeat("x", 150_000)+`"},"annotations":{}`)
 	// Two repositories share such a manifest, and two digests a layer.
 	f.manifest(fs, "large/again", "1", f.pushed[len(f.pushed)-1].content)
@@ -223,7 +224,7 @@ func TestConversion(t *testing.T) {
 	}
 }
 
-// A link that cannot be read loses nothing: its name, or another link, says the same.
+// A corrupted link loses no data, because its path or another link holds the same digest.
 func TestDamagedLinks(t *testing.T) {
 	f := newFormer(t, 1)
 	f.fill(driverfs.New(f.open()))
@@ -238,7 +239,7 @@ func TestDamagedLinks(t *testing.T) {
 	f.requireConverted(newImages(t, s))
 }
 
-// A tag that names nothing is reported, and keeps nothing else from coming.
+// An empty tag is reported, and does not stop the conversion.
 func TestEmptyTag(t *testing.T) {
 	f := newFormer(t, 1)
 	fs := driverfs.New(f.open())
@@ -252,8 +253,8 @@ func TestEmptyTag(t *testing.T) {
 	f.requireConverted(newImages(t, s))
 }
 
-// The images of a pull-through cache stay those of one, and others do not become its
-// own: it removes what nobody pulls.
+// A pull-through cache stays one after the conversion. Pushed images never become cached
+// ones, because a cache evicts unused images.
 func TestPullThroughCache(t *testing.T) {
 	f := newFormer(t, 1)
 	fs := driverfs.New(f.open())
@@ -276,8 +277,8 @@ func TestPullThroughCache(t *testing.T) {
 	}
 }
 
-// Some images share content after a conversion. No check takes that for a mistake, and
-// what one of them loses the others keep.
+// Converted images may share content. fsck accepts that, and deleting one image does not
+// affect the others.
 func TestSharedContent(t *testing.T) {
 	now := time.Now()
 	f := newFormer(t, 1)
@@ -331,8 +332,8 @@ func TestSharedContent(t *testing.T) {
 	f.requireConverted(i)
 }
 
-// What an old registry pushes after the conversion is converted by the next one. What
-// was changed in the new one since then stays.
+// The next conversion picks up later pushes to an old registry, and keeps changes made
+// through the new one.
 func TestConversionAgain(t *testing.T) {
 	f := newFormer(t, 1)
 	old := driverfs.New(f.open())
@@ -358,7 +359,7 @@ func TestConversionAgain(t *testing.T) {
 	require.Len(t, latest, 3)
 }
 
-// What no client could pull is reported, and stops nothing.
+// Images that no client could pull are reported, and do not stop the conversion.
 func TestProblems(t *testing.T) {
 	f := newFormer(t, 1)
 	fs := driverfs.New(f.open())
@@ -385,7 +386,7 @@ func TestProblems(t *testing.T) {
 
 var errKilled = errors.New("the process was killed")
 
-// kill lets n more changes reach the groups, and then nothing.
+// kill lets n more writes reach the groups, and fails all later ones.
 func (f *former) kill(n int) {
 	f.SetFaults(func(_ uint32, op, _ string) (before, after error) {
 		if n < 0 || op == "write" || op == "remove" {
@@ -398,7 +399,7 @@ func (f *former) kill(n int) {
 	}, nil)
 }
 
-// missing lists what neither the old registry has nor today's.
+// missing lists the objects that are readable in neither the old nor the new layout.
 func (f *former) missing() (missing []string) {
 	s := f.open()
 	old, today := driverfs.New(s), newImages(f.t, s)
@@ -430,8 +431,8 @@ func (f *former) missing() (missing []string) {
 	return missing
 }
 
-// Wherever a conversion is killed, everything can be pulled from one or the other, and
-// the next run goes on.
+// Wherever a conversion is killed, every image is readable in the old or the new layout,
+// and the next run resumes.
 func TestKilledConversion(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -459,10 +460,10 @@ func TestKilledConversion(t *testing.T) {
 	}
 }
 
-// collectAsFormerly removes what the trash names, as the garbage collection of the
-// first versions did: it knew no records but files. They do not wait here.
+// collectAsFormerly empties the trash as the first versions did, which checked only file
+// records. It ignores the grace period.
 func (f *former) collectAsFormerly() (removed int) {
-	const known = "ERo" // what an entry of the owners had to begin with
+	const known = "ERo" // the only magic of an owner log entry that those versions knew
 	alive := func(name string) *format.Record {
 		rec, err := format.DecodeRecord(name, []byte(f.Snapshot(1, "file:"+name)["file:"+name]))
 		if err != nil || rec.State == format.StateTombstone {
@@ -504,8 +505,8 @@ func (f *former) collectAsFormerly() (removed int) {
 	return removed
 }
 
-// An old program that still runs deletes all that it has, and collects garbage, while
-// images are converted and afterwards: they keep their content.
+// An old program deletes all its images and collects garbage during and after the
+// conversion. The converted images keep their content.
 func TestFormerCollection(t *testing.T) {
 	f := newFormer(t, 1)
 	old := driverfs.New(f.open())
