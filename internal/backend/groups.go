@@ -8,13 +8,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
-// GroupsError is returned when groups of the configuration are on no connected
-// node.
+// GroupsError is returned when no connected node serves some of the configured groups.
 type GroupsError struct {
 	Groups []uint32
-	Need   int      // how many groups must take a write
-	Of     int      // how many are configured
-	Away   []string // nodes that are known and cannot be reached: they may have them
+	Need   int      // the write quorum
+	Of     int      // the number of configured groups
+	Away   []string // known nodes that are unreachable, and may serve the missing groups
 }
 
 func (e *GroupsError) Error() string {
@@ -40,9 +39,8 @@ func (s *Storage) MissingGroups() (groups []uint32) {
 	return groups
 }
 
-// CheckGroups returns a *GroupsError when no node has a group. It waits until
-// every node that is known was tried, or ctx ends; if none can be reached at
-// all, it returns that.
+// CheckGroups returns a *GroupsError if no node serves one of the groups. It waits until every
+// known node was tried or ctx ends. If no node is reachable at all, it returns that error instead.
 func (s *Storage) CheckGroups(ctx context.Context) error {
 	if err := s.Client.Settle(ctx); err != nil {
 		return err

@@ -14,7 +14,7 @@ import (
 // UnreachableError names the nodes that a tool cannot connect to.
 type UnreachableError struct {
 	Nodes  []string // their addresses
-	Causes []string // of each
+	Causes []string // the cause for each node
 }
 
 // maxNamed bounds the nodes that the message names.
@@ -57,11 +57,12 @@ func (s *Storage) Unreachable() error {
 	return e
 }
 
-// Explain returns what a tool says when it fails: if nodes are down, and the error is
-// about groups that did not answer, then that, and not what it led to.
+// Explain returns the error that a command should print. If err is a consequence of unreachable
+// nodes, the result names those nodes instead. Errors about an unbalanced or backfilling group are
+// kept, because they name their own remedy, and a node that is down may have left permanently.
 func (s *Storage) Explain(err error) error {
 	var quorum *replica.QuorumError
-	if !errors.As(err, &quorum) && !errors.Is(err, replica.ErrNotEverywhere) && !errors.Is(err, replica.ErrUnsettled) && !errors.Is(err, elliptics.ErrNoRoute) {
+	if !errors.As(err, &quorum) && !errors.Is(err, replica.ErrNotEverywhere) && !errors.Is(err, elliptics.ErrNoRoute) && !errors.Is(err, elliptics.ErrConnectionReset) {
 		return err
 	}
 	if down := s.Unreachable(); down != nil {
@@ -75,22 +76,21 @@ func startNodes(down error) error {
 }
 
 const (
-	// toolPatience bounds how long a tool waits for its storage, without which it can do
-	// nothing.
+	// toolPatience bounds how long a command waits for its storage.
 	toolPatience = 30 * time.Second
-	// restartPatience is how long it waits for nodes that refuse connections.
-	restartPatience = 3 * time.Second
+	// restartTimeout is how long a command waits for nodes that refuse connections.
+	restartTimeout = 3 * time.Second
 )
 
-// WaitForTool waits until all groups are reached, or every node was tried. It fails
-// unless a majority of the groups is.
+// WaitForTool waits until all groups are reachable or every node was tried. It fails unless a
+// majority of the groups is reachable.
 func (s *Storage) WaitForTool(ctx context.Context) error {
 	wait, cancel := context.WithTimeout(ctx, toolPatience)
 	defer cancel()
 	go func() {
-		tick := time.NewTicker(restartPatience / 30)
+		tick := time.NewTicker(restartTimeout / 30)
 		defer tick.Stop()
-		for refused := time.Now(); time.Since(refused) < restartPatience; {
+		for refused := time.Now(); time.Since(refused) < restartTimeout; {
 			if !s.allRefuse() {
 				refused = time.Now()
 			}

@@ -165,7 +165,7 @@ func record(name, text string, ts format.Timestamp) replica.Write {
 
 const keys = 40
 
-// fill writes records, journals and chunks.
+// populate writes records, journals and chunks.
 func (f *fixture) populate() {
 	f.Helper()
 	for i := range keys {
@@ -455,6 +455,18 @@ func TestLeave(t *testing.T) {
 	require.ErrorContains(t, f.store.Leave(t.Context(), 1, f.cluster.Remote(0)), "the group has no node")
 	f.rebalance()
 	requireReadable("one left")
+}
+
+// merge --gone needs a node to record the loss on, so it is no remedy for an entire group.
+func TestUnreachableGroupIsNotDeclaredGone(t *testing.T) {
+	t.Parallel()
+	f := start(t, 1, 1)
+	f.cluster.Stop(0)
+	f.await(0)
+	err := f.store.Settled(t.Context(), 1)
+	require.ErrorIs(t, err, replica.ErrUnsettled)
+	require.ErrorIs(t, err, elliptics.ErrNoRoute)
+	require.NotContains(t, err.Error(), "--gone")
 }
 
 // A lost node is missing until an operator declares it gone.

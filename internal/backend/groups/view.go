@@ -47,12 +47,12 @@ func (v *view) checkBalanced() error {
 	switch {
 	case v.readErr != nil:
 		return fmt.Errorf("a node of the group cannot be read: %w: %w", v.readErr, replica.ErrUnsettled)
+	case len(v.backends) == 0:
+		return fmt.Errorf("%w: no node of the group is connected; start its nodes: %w", elliptics.ErrNoRoute, replica.ErrUnsettled)
 	case len(v.missing) > 0:
 		return v.missingNodesError()
 	case v.propagating > 0:
 		return fmt.Errorf("other registries may not know the latest change for another %s: %w", v.propagating.Round(time.Second), replica.ErrYoung)
-	case len(v.backends) == 0:
-		return fmt.Errorf("no node of the group is connected: %w", replica.ErrUnsettled)
 	case !v.balanced:
 		return fmt.Errorf("nodes have joined or left; run elliptics-registry merge, which moves records to the nodes that own them now: %w", replica.ErrUnsettled)
 	}
