@@ -291,3 +291,36 @@ func TestQuorumLossManual(t *testing.T) {
 		m.await("/v2/app/manifests/latest")
 	}
 }
+
+// An earlier version let the command node change a member's directory. scrub finds such a member.
+func TestScrubFindsDivergedMember(t *testing.T) {
+	t.Parallel()
+	members, _ := startTestCluster(t, 3)
+	r := runProgram(t, nil, "scrub", "--config", members[0].config)
+	require.Zero(t, r.status, "%s%s", r.out, r.errOut)
+	require.NotContains(t, r.errOut, "not compared")
+
+	m := members[2]
+	m.kill()
+	identity := filepath.Join(m.data, "cluster.json")
+	require.NoError(t, os.Rename(identity, identity+".hidden"))
+	r = runProgram(t, nil, "token", "create", "--for", "robot:outside", "--data", m.data)
+	require.Zero(t, r.status, r.errOut)
+	require.NoError(t, os.Rename(identity+".hidden", identity))
+	m.start()
+	// On a slow machine, the comparison in the background can stop the member before scrub does.
+	require.Eventually(t, func() bool {
+		r = runProgram(t, nil, "scrub", "--config", members[0].config)
+		return strings.Contains(runProgram(t, nil, "cluster", "status", "--config", members[0].config).out, "diverged")
+	}, storePatience, 10*time.Millisecond)
+	if !strings.Contains(r.errOut, "not compared") {
+		require.Equal(t, 1, r.status, r.errOut)
+		require.Contains(t, r.out, "diverged machine")
+	}
+	require.Equal(t, http.StatusServiceUnavailable, first(m.get("/v2/app/blobs/"+digest.FromString("{}").String(), "")))
+
+	rescued := filepath.Join(t.TempDir(), "rescued")
+	r = runProgram(t, nil, "export", rescued, "--config", m.config)
+	require.Zero(t, r.status, r.errOut)
+	require.Equal(t, []string{"latest"}, tagsIn(t, filepath.Join(rescued, "app")))
+}

@@ -1,10 +1,19 @@
 package main
 
 import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"strings"
+
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 )
 
 func scrubCommand() *cobra.Command {
@@ -21,11 +30,12 @@ push repairs it. If data is lost permanently, --accept-loss discards it, so that
 not reported again.
 
 Registries can keep running; --rate limits the load. Every group must be reachable. In a
-cluster, scrub checks the machine where it runs. Each machine also checks itself every
-30 days.` + cli.ExitHelp,
+cluster, scrub checks the disk of the machine where it runs, and compares that machine's
+records with those of the others. A machine that differs from the majority stops, except
+with --dry-run. Each machine also does both in the background.` + cli.ExitHelp,
 		Args: cobra.NoArgs,
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
-			return tool.run(cmd, &flags, fsck.Scrub)
+			return tool.run(cmd, &flags, scrubAndCompare)
 		}),
 	}
 	flags.add(cmd.Flags())
@@ -33,4 +43,51 @@ cluster, scrub checks the machine where it runs. Each machine also checks itself
 	cmd.Flags().BoolVarP(&tool.options.DryRun, "dry-run", "d", false, "only report")
 	cmd.Flags().BoolVar(&tool.options.AcceptLoss, "accept-loss", false, "discard what no group can read")
 	return cmd
+}
+
+// scrubAndCompare is fsck.Scrub. Beside a running cluster member, it then compares the members' records.
+func scrubAndCompare(ctx context.Context, s *backend.Storage, opt fsck.Options) (*fsck.Report, error) {
+	report, err := fsck.Scrub(ctx, s, opt)
+	if dir := s.Parameters.Embedded; err != nil || dir == "" || s.Stale || !cluster.Belongs(dir) {
+		return report, err
+	}
+	c, err := cluster.Control{Dir: s.Parameters.Embedded, Secret: s.Parameters.Secret}.Compare(ctx, !opt.DryRun)
+	switch {
+	case errors.Is(err, cluster.ErrCannotCompare):
+		slog.Warn(err.Error())
+	case err != nil:
+		report.Complete = false
+		return report, err
+	case len(c.NotCompared) > 0:
+		slog.Warn("records were not compared with machines that are unreachable, catching up, or of an earlier version", "machines", strings.Join(c.NotCompared, ", "))
+	}
+	for _, f := range comparisonFindings(c) {
+		report.Findings = append(report.Findings, f)
+		report.Problems[f.Problem]++
+		report.Left++
+		opt.Found(f)
+	}
+	return report, nil
+}
+
+func comparisonFindings(c cluster.Comparison) (findings []check.Finding) {
+	for _, name := range c.Diverged {
+		findings = append(findings, check.Finding{
+			Problem: "diverged machine", Key: cli.Printable(name), Detail: "its records differ from the majority's",
+			Remedy: "run cluster rejoin --export on that machine",
+		})
+	}
+	// If this machine is the one that has diverged, it differs from all others.
+	if slices.ContainsFunc(c.Diverged, func(name string) bool { return !slices.Contains(c.Differing, name) }) {
+		return findings
+	}
+	for _, name := range c.Differing {
+		if !slices.Contains(c.Diverged, name) {
+			findings = append(findings, check.Finding{
+				Problem: "different records", Key: cli.Printable(name), Detail: "no majority could decide which machine is right",
+				Remedy: "start all machines, and run scrub again",
+			})
+		}
+	}
+	return findings
 }

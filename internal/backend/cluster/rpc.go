@@ -72,6 +72,7 @@ func (c *Cluster) handle(mux *http.ServeMux) {
 	handleContent(mux, c)
 	c.handleCommands(mux)
 	c.handleLocalReads(mux)
+	c.handleComparison(mux)
 	mux.HandleFunc("GET "+helloPath, func(w http.ResponseWriter, _ *http.Request) { reply(w, c.hello()) })
 	mux.HandleFunc("GET "+membershipPath, func(w http.ResponseWriter, _ *http.Request) { reply(w, c.describe()) })
 	mux.HandleFunc("GET "+statePath, func(w http.ResponseWriter, r *http.Request) {

@@ -68,6 +68,10 @@ type State struct {
 	LostChunks     uint64    `json:"lostChunks,omitempty"`
 	ChunksCompared time.Time `json:"chunksCompared,omitzero"`
 	ComparedIndex  uint64    `json:"comparedIndex,omitempty"`
+	// Comparison is the member's last comparison of records. RecordsCompared is its time, or zero if it
+	// covered no other member.
+	Comparison      *Comparison `json:"comparison,omitempty"`
+	RecordsCompared time.Time   `json:"recordsCompared,omitzero"`
 	// Missed are the members that have missed a chunk from this one, and have not been told yet.
 	Missed []ID `json:"missed,omitempty"`
 
@@ -91,8 +95,14 @@ type stateResponse struct {
 	Took time.Duration `json:"took"`
 }
 
-// Compared returns when the member last finished comparing its data with the other members, or the zero time.
-func (s *State) Compared() time.Time { return s.ChunksCompared }
+// Compared returns when the member last finished comparing both its chunks and its records with the other
+// members, or the zero time.
+func (s *State) Compared() time.Time {
+	if s.RecordsCompared.Before(s.ChunksCompared) {
+		return s.RecordsCompared
+	}
+	return s.ChunksCompared
+}
 
 // participates reports whether the member takes part in Raft.
 func (s *State) participates() bool { return s.Error == "" && !s.Isolated && s.Waits == "" }
@@ -120,6 +130,9 @@ func (s *State) String() string {
 		}
 	}
 	add(len(s.CannotReach) > 0, "cannot reach %s", quoteAll(s.CannotReach))
+	if s.Comparison != nil && !s.Diverged {
+		add(len(s.Comparison.undecided()) > 0, "records differ from %s", quoteAll(s.Comparison.undecided()))
+	}
 	add(s.LostChunks > 0, "chunks without an intact copy: %d", s.LostChunks)
 	add(s.ReadErrors > 0, "disk read errors: %d", s.ReadErrors)
 	add(s.Clock != "", "refuses writes because its clock is %s", s.Clock)
@@ -188,6 +201,9 @@ func (c *Cluster) addRaftState(s *State) {
 	s.Complete, s.Done, s.Left = progress.InSync, progress.Done, progress.Left.Round(time.Second).Seconds()
 	s.MissingChunks, s.LostChunks = progress.Missing, progress.Lost
 	s.ChunksCompared, s.ComparedIndex = progress.Compared, progress.ComparedIndex
+	if s.Comparison = c.LastComparison(); s.Comparison != nil && s.Comparison.coversAnother(len(status.Voters)+len(status.Learners)-1) {
+		s.RecordsCompared = s.Comparison.Finished
+	}
 	s.ReadErrors, s.Full = c.store.ReadErrors(), len(c.store.Full()) > 0
 	s.QuorumRTT = c.quorumRTT(status.Voters).Seconds()
 	for _, id := range c.store.Missed() {

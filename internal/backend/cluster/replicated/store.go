@@ -37,6 +37,8 @@ type Config struct {
 	// VerifyInterval is the time between two of the 65,536 steps in which the machine checks its disk.
 	// Default 40 s.
 	VerifyInterval time.Duration
+	// CompareInterval is the pause between two ranges of the comparison of records. The default is 5 s.
+	CompareInterval time.Duration
 	// Patience is how long the machine may be without a leader, or wait for its disk, before requests fail
 	// immediately instead of waiting. Default 15 s, which outlasts elections and quick restarts.
 	Patience time.Duration
@@ -68,6 +70,8 @@ type Store struct {
 	refuses  atomic.Pointer[error]
 	life     context.Context
 	end      context.CancelFunc
+
+	lastComparison atomic.Pointer[Comparison]
 
 	// See Config.
 	onlyMember, excluded func() bool
@@ -115,6 +119,7 @@ func (s *Store) Start(cfg Config) error {
 	s.content.start(s.runBackfill)
 	s.content.start(s.watchContact)
 	s.content.start(s.sweep)
+	s.content.start(func() { s.compareForever(cmp.Or(cfg.CompareInterval, defaultCompareInterval)) })
 	s.content.start(func() { s.verify(cmp.Or(cfg.VerifyInterval, defaultVerifyInterval)) })
 	return nil
 }
@@ -138,6 +143,11 @@ func (s *Store) supervise() {
 			return
 		}
 		for err := s.Member().Err(); err != nil && s.life.Err() == nil; err = s.runOrSalvage() {
+			if errors.Is(err, consensus.ErrDiverged) {
+				s.log.Error("this machine has diverged from its cluster and has stopped; it may hold pushes that the other machines lack, so save them with cluster rejoin --export", "error", err)
+				s.Member().Close()
+				return
+			}
 			if errors.Is(err, consensus.ErrLostEntries) {
 				if !s.becomeNewMember() {
 					return

@@ -1,0 +1,177 @@
+package cluster
+
+import (
+	"context"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
+)
+
+// Members of earlier versions answer these paths with 404, and count as not compared.
+const (
+	digestPath      = "/compare/digest/"
+	checkRangePath  = "/compare/check/"
+	compareStepPath = "/compare/step"
+
+	// compareStepTimeout limits the comparison of one range for a command.
+	compareStepTimeout = 2 * time.Minute
+)
+
+// ErrCannotCompare means that the running registry is of a version that does not compare records.
+var ErrCannotCompare = errors.New("the running registry is too old to compare records; restart it")
+
+// Comparison is the result of comparing all records of one member with those of the others.
+type Comparison struct {
+	Finished time.Time `json:"finished"`
+	Records  int       `json:"records"` // number of records that were compared with at least one other member
+	// NotCompared names the members that were unreachable, were receiving a snapshot, or run an earlier version.
+	NotCompared []string `json:"notCompared,omitempty"`
+	// Differing names the members whose records differ from this member's.
+	Differing []string `json:"differing,omitempty"`
+	// Diverged names the members, possibly including this one, that differ from a majority of the voters.
+	Diverged []string `json:"diverged,omitempty"`
+}
+
+// coversAnother reports whether at least one of the other members was compared completely.
+func (c *Comparison) coversAnother(others int) bool {
+	return others == 0 || len(c.NotCompared) < others
+}
+
+// undecided returns the differing members that no majority has found to be wrong.
+func (c *Comparison) undecided() []string {
+	return slices.DeleteFunc(slices.Clone(c.Differing), func(name string) bool { return slices.Contains(c.Diverged, name) })
+}
+
+// LastComparison returns the last comparison that this member has finished since it started, or nil.
+func (c *Cluster) LastComparison() *Comparison {
+	pass := c.store.LastComparison()
+	if pass == nil {
+		return nil
+	}
+	return new(c.describeComparison(pass))
+}
+
+func (c *Cluster) describeComparison(pass *replicated.Comparison) Comparison {
+	var machines []State
+	if watched := c.Watched(); watched != nil {
+		machines = watched.Machines
+	}
+	names := func(members []uint64) (names []string) {
+		for _, id := range members {
+			if i := slices.IndexFunc(machines, func(m State) bool { return m.ID == ID(id) }); i >= 0 {
+				names = append(names, machines[i].Name)
+			} else {
+				names = append(names, ID(id).String())
+			}
+		}
+		return names
+	}
+	return Comparison{pass.Finished, pass.Records, names(pass.NotCompared), names(pass.Differing), names(pass.Diverged)}
+}
+
+// compareStep is the request and the response of compareStepPath. The command drives the pass, so that
+// each call is short and an interrupted command leaves nothing running.
+type compareStep struct {
+	Enforce bool
+	Pass    replicated.Comparison
+	Result  Comparison // only in the response
+}
+
+// Compare has the member compare all its records with those of the other members. With enforce, members
+// that differ from the majority stop.
+func (c Control) Compare(ctx context.Context, enforce bool) (Comparison, error) {
+	client, address, err := c.connect()
+	if err != nil {
+		return Comparison{}, err
+	}
+	defer client.Close()
+	step := compareStep{Enforce: enforce}
+	for step.Pass.Finished.IsZero() {
+		var next compareStep
+		ctx, cancel := context.WithTimeout(ctx, compareStepTimeout)
+		_, err := exchangeJSON(ctx, client, address, compareStepPath, step, &next)
+		cancel()
+		if refused, ok := errors.AsType[*peers.ResponseError](err); ok && refused.Status == http.StatusNotFound {
+			return Comparison{}, ErrCannotCompare
+		}
+		if err != nil {
+			return Comparison{}, fmt.Errorf("cannot compare records with the other machines: %w", err)
+		}
+		step = next
+	}
+	return step.Result, nil
+}
+
+// handleComparison adds the handlers that Compare and the other members call.
+func (c *Cluster) handleComparison(mux *http.ServeMux) {
+	handleRange := func(pattern string, f func(http.ResponseWriter, *http.Request, wire.ID) error) {
+		mux.HandleFunc(pattern+"{first}", c.whenReady(func(w http.ResponseWriter, r *http.Request) {
+			first, err := hex.DecodeString(r.PathValue("first"))
+			if err != nil || len(first) != wire.IDSize {
+				http.Error(w, "invalid ID", http.StatusBadRequest)
+			} else if err := f(w, r, wire.ID(first)); err != nil {
+				http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			}
+		}))
+	}
+	handleRange("GET "+digestPath, func(w http.ResponseWriter, r *http.Request, first wire.ID) error {
+		d, err := c.store.Digest(r.Context(), first)
+		if err != nil {
+			return err
+		}
+		b, err := d.MarshalBinary()
+		_, _ = w.Write(b) // The peer refuses a truncated digest.
+		return err
+	})
+	handleRange("POST "+checkRangePath, func(_ http.ResponseWriter, r *http.Request, first wire.ID) error {
+		return c.store.CheckRange(r.Context(), first)
+	})
+	mux.HandleFunc("POST "+compareStepPath, c.whenReady(func(w http.ResponseWriter, r *http.Request) {
+		var step compareStep
+		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 1<<16)).Decode(&step); err != nil {
+			http.Error(w, "invalid request", http.StatusBadRequest)
+			return
+		}
+		if err := c.store.CompareNextRange(r.Context(), &step.Pass, step.Enforce); err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			return
+		}
+		step.Result = c.describeComparison(&step.Pass)
+		reply(w, step)
+	}))
+}
+
+var _ replicated.Comparer = transport{}
+
+// Digest implements replicated.Comparer.
+func (t transport) Digest(ctx context.Context, member uint64, first wire.ID) (*replicated.Digest, error) {
+	resp, err := t.Call(ctx, member, digestPath+hex.EncodeToString(first[:]), nil)
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	b, err := io.ReadAll(io.LimitReader(resp.Body, replicated.MaxDigestSize))
+	if err != nil {
+		return nil, err
+	}
+	var d replicated.Digest
+	return &d, d.UnmarshalBinary(b)
+}
+
+// CheckRange implements replicated.Comparer.
+func (t transport) CheckRange(ctx context.Context, member uint64, first wire.ID) error {
+	resp, err := t.Call(ctx, member, checkRangePath+hex.EncodeToString(first[:]), http.NoBody)
+	if err != nil {
+		return err
+	}
+	return resp.Body.Close()
+}

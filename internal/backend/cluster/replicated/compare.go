@@ -1,0 +1,186 @@
+package replicated
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+)
+
+// Raft assumes that members which applied the same entries have the same records. A rolled-back disk, a
+// write outside the log, or a bug breaks that silently, so each member compares its records with those of
+// the others, range by range, as CockroachDB's consistency checker and etcd's corruption check do.
+
+const (
+	// defaultCompareInterval is the pause between two ranges. A million records take about 40 minutes.
+	defaultCompareInterval = 5 * time.Second
+	// The pause after a pass is longer, and longest if all members were compared. Both are in intervals.
+	pauseAfterPartialPass, pauseAfterPass = 12, 120
+	// digestTimeout limits the time that members have to produce their digests of one range.
+	digestTimeout = 10 * time.Second
+)
+
+// Comparer reaches the other members for a comparison of records. Peers may implement it.
+type Comparer interface {
+	// Digest returns the result of Store.Digest on another member.
+	Digest(ctx context.Context, member uint64, first wire.ID) (*Digest, error)
+	// CheckRange has another member call Store.CheckRange.
+	CheckRange(ctx context.Context, member uint64, first wire.ID) error
+}
+
+// Comparison is the progress or the result of one pass over all records. The zero value starts a pass.
+type Comparison struct {
+	Next     wire.ID   // first ID of the next range
+	Finished time.Time // zero while the pass is in progress
+	Records  int       // number of this member's records that were compared
+	// NotCompared lists the members that gave no digest for some range. They were unreachable, were
+	// receiving a snapshot, or run a version without comparisons.
+	NotCompared []uint64
+	// Differing lists the members whose records differ from this member's.
+	Differing []uint64
+	// Diverged lists the members, possibly including this one, whose records differ from those of a majority
+	// of the voters. It can be empty in spite of differences, if too few voters were compared.
+	Diverged []uint64
+}
+
+// LastComparison returns the last pass that this member has finished since it started, or nil.
+func (s *Store) LastComparison() *Comparison { return s.lastComparison.Load() }
+
+// compareForever compares records until the store is closed.
+func (s *Store) compareForever(interval time.Duration) {
+	var pass Comparison
+	for sleep(s.life, interval); s.life.Err() == nil; sleep(s.life, interval) {
+		if err := s.CompareNextRange(s.life, &pass, true); err != nil {
+			s.log.Debug("cannot compare records with the other machines; will try again", "error", err)
+		}
+		switch {
+		case pass.Finished.IsZero():
+			continue
+		case len(pass.NotCompared) > 0:
+			sleep(s.life, pauseAfterPartialPass*interval)
+		default:
+			sleep(s.life, pauseAfterPass*interval)
+		}
+		pass = Comparison{}
+	}
+}
+
+// CompareNextRange advances a pass by one range. With enforce, every member that differs from the majority
+// stops with consensus.ErrDiverged. The pass ends early if that is this member.
+func (s *Store) CompareNextRange(ctx context.Context, pass *Comparison, enforce bool) error {
+	first, self := pass.Next, s.id()
+	v, absent, err := s.compareRange(ctx, first)
+	if err != nil {
+		return err
+	}
+	pass.Records += v.records
+	pass.NotCompared = union(pass.NotCompared, absent)
+	pass.Differing = union(pass.Differing, slices.Collect(maps.Keys(v.differing)))
+	pass.Diverged = union(pass.Diverged, slices.Collect(maps.Keys(v.outvoted)))
+	for member, id := range v.differing {
+		s.log.Error("the records of this machine differ from those of another machine of the cluster; see cluster status", "member", fmt.Sprintf("%x", member), "record", id.Short())
+	}
+	example, diverged := v.outvoted[self]
+	if enforce {
+		s.reportOutvoted(ctx, v, first)
+	}
+	if pass.Next = successor(v.last); v.last == lastID || diverged && enforce {
+		pass.Finished = time.Now()
+		s.lastComparison.Store(new(*pass))
+	}
+	if diverged && enforce {
+		return s.stopDiverged(example)
+	}
+	return nil
+}
+
+// reportOutvoted asks the other members that differ from the majority to check themselves. A member
+// never stops on the word of one peer.
+func (s *Store) reportOutvoted(ctx context.Context, v verdict, first wire.ID) {
+	ctx, cancel := context.WithTimeout(ctx, 3*digestTimeout)
+	defer cancel()
+	for member := range v.outvoted {
+		if member == s.id() {
+			continue
+		}
+		if err := s.peers.(Comparer).CheckRange(ctx, member, first); err != nil { // Its own pass finds it later.
+			s.log.Warn("cannot tell another machine that it has diverged", "member", fmt.Sprintf("%x", member), "error", err)
+		}
+	}
+}
+
+// CheckRange compares one range, and stops this member if it differs from the majority.
+func (s *Store) CheckRange(ctx context.Context, first wire.ID) error {
+	v, _, err := s.compareRange(ctx, first)
+	if example, diverged := v.outvoted[s.id()]; diverged {
+		return s.stopDiverged(example)
+	}
+	return err
+}
+
+func (s *Store) stopDiverged(example wire.ID) error {
+	return s.Member().Diverged("record " + example.Short() + " differs from the majority's")
+}
+
+// compareRange compares the range that starts at an ID, and lists the members that gave no digest. Because
+// the consequences are severe, it reports a difference only if a second round of digests confirms it.
+func (s *Store) compareRange(ctx context.Context, first wire.ID) (v verdict, absent []uint64, err error) {
+	v, absent, err = s.compareOnce(ctx, first)
+	if err != nil || len(v.differing) == 0 {
+		return v, absent, err
+	}
+	before := v
+	if v, absent, err = s.compareOnce(ctx, first); err != nil {
+		return v, absent, err
+	}
+	confirm := func(now, before map[uint64]wire.ID) {
+		maps.DeleteFunc(now, func(member uint64, _ wire.ID) bool { _, ok := before[member]; return !ok })
+	}
+	confirm(v.differing, before.differing)
+	confirm(v.outvoted, before.outvoted)
+	return v, absent, nil
+}
+
+func (s *Store) compareOnce(ctx context.Context, first wire.ID) (_ verdict, absent []uint64, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, digestTimeout)
+	defer cancel()
+	others := s.others()
+	theirs := make([]*Digest, len(others))
+	var requests sync.WaitGroup
+	if peers, ok := s.peers.(Comparer); ok {
+		for i, member := range others {
+			requests.Go(func() {
+				if d, err := peers.Digest(ctx, member, first); err == nil {
+					theirs[i] = d
+				}
+			})
+		}
+	}
+	own, err := s.Digest(ctx, first)
+	requests.Wait()
+	if err != nil {
+		return verdict{}, nil, err
+	}
+	digests := map[uint64]*Digest{s.id(): own}
+	for i, member := range others {
+		if theirs[i] == nil {
+			absent = append(absent, member)
+		} else {
+			digests[member] = theirs[i]
+		}
+	}
+	status := s.Member().Status()
+	if len(status.Outgoing) > 0 { // A joint configuration has no single majority.
+		return judge(s.id(), digests, nil), absent, nil
+	}
+	return judge(s.id(), digests, status.Voters), absent, nil
+}
+
+// union returns the sorted members of two lists, without duplicates.
+func union(a, b []uint64) []uint64 {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
+}

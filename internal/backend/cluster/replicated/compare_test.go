@@ -1,0 +1,133 @@
+package replicated_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/local"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+func (ms *machines) Digest(ctx context.Context, member uint64, first wire.ID) (*replicated.Digest, error) {
+	if s := ms.store(member); s != nil {
+		return s.Digest(ctx, first)
+	}
+	return nil, wire.ErrNoRoute
+}
+
+func (ms *machines) CheckRange(ctx context.Context, member uint64, first wire.ID) error {
+	if s := ms.store(member); s != nil {
+		return s.CheckRange(ctx, first)
+	}
+	return wire.ErrNoRoute
+}
+
+// compareAll runs a complete pass.
+func compareAll(t *testing.T, s *replicated.Store, enforce bool) (pass replicated.Comparison) {
+	t.Helper()
+	for pass.Finished.IsZero() {
+		require.NoError(t, s.CompareNextRange(t.Context(), &pass, enforce))
+	}
+	return pass
+}
+
+// writeOutsideLog adds a record to a member's directory, and starts the member again.
+func (ms *machines) writeOutsideLog(id uint64) *replicated.Store {
+	dir := ms.stop(id)
+	n, err := node.OpenDir(dir, []uint32{1}, node.Config{})
+	require.NoError(ms.t, err)
+	require.NoError(ms.t, local.New(n, 1, local.Options{Namespace: "TEST"}).Write(ms.t.Context(), 1, "file:outside", replica.Write{Data: [][]byte{{1}}, Flags: format.FlagsFile}))
+	require.NoError(ms.t, n.Close())
+	s := ms.start(id, dir).store
+	require.NoError(ms.t, s.Member().ReadBarrier(ms.t.Context()))
+	return s
+}
+
+// Writes, appends, and removals during a comparison of several ranges cause no false alarm.
+func TestCompareUnderLoad(t *testing.T) {
+	ms := newMachines(t, 3)
+	const stable = 5000
+	parts := make([]replica.Part, stable)
+	for i := range parts {
+		parts[i] = replica.Part{Key: fmt.Sprint("file:", i), Write: &replica.Write{Data: [][]byte{{1}}, Flags: format.FlagsFile}}
+	}
+	ms.store(1).Batch(t.Context(), 1, parts)
+	require.NoError(t, parts[0].Err)
+	ms.storeEverywhere(1, true)
+
+	ctx, cancel := context.WithCancel(t.Context())
+	var writers sync.WaitGroup
+	defer writers.Wait()
+	defer cancel()
+	for _, id := range ms.ids() {
+		writers.Go(func() {
+			for i := 0; ctx.Err() == nil; i++ {
+				key := fmt.Sprint("dir:", i%7)
+				_ = ms.store(id).Write(ctx, 1, key, replica.Write{Data: [][]byte{{1}}, Append: i%2 == 0, Timestamp: format.Timestamp(i), Flags: format.FlagsDirLog})
+				if i%3 == 0 {
+					_ = ms.store(id).Remove(ctx, 1, key)
+				}
+			}
+		})
+	}
+	for i := range 6 {
+		s := ms.store(uint64(i%3 + 1))
+		pass := compareAll(t, s, true)
+		require.Empty(t, pass.Differing)
+		require.Empty(t, pass.NotCompared)
+		require.InDelta(t, stable+4, pass.Records, 4)
+		require.Equal(t, &pass, s.LastComparison())
+	}
+}
+
+func TestDivergedMemberStaysStopped(t *testing.T) {
+	ms := newMachines(t, 3)
+	v := ms.storeEverywhere(1, false)
+	wrong := ms.writeOutsideLog(3)
+
+	// Two members that differ cannot tell who is right.
+	dir := ms.stop(2)
+	require.NoError(t, wrong.Member().ReadBarrier(t.Context()))
+	pass := compareAll(t, ms.store(1), true)
+	require.Equal(t, []uint64{3}, pass.Differing)
+	require.Equal(t, []uint64{2}, pass.NotCompared)
+	require.Empty(t, pass.Diverged)
+	require.NoError(t, ms.start(2, dir).store.Member().ReadBarrier(t.Context()))
+
+	require.Equal(t, []uint64{3}, compareAll(t, ms.store(1), false).Diverged)
+	require.NoError(t, wrong.Member().Err(), "a dry run stops no member")
+	require.Equal(t, []uint64{3}, compareAll(t, ms.store(1), true).Diverged)
+	require.ErrorIs(t, wrong.Member().Err(), consensus.ErrDiverged)
+
+	wrong = ms.start(3, ms.stop(3)).store
+	require.ErrorIs(t, wrong.Member().Err(), consensus.ErrDiverged)
+	ctx, _ := permitStale(t.Context())
+	err := v.read(ctx, wrong)
+	require.Error(t, err)
+	require.False(t, replica.IsLost(err), err)
+	kept, err := wrong.ReadLocal(t.Context(), "file:outside", 0, 0)
+	require.NoError(t, err, "its data can still be exported")
+	kept.Release()
+	require.NoError(t, v.read(t.Context(), ms.store(1)))
+}
+
+func TestCompareInBackground(t *testing.T) {
+	ms := newMachines(t, 3)
+	ms.storeEverywhere(1, false)
+	ms.writeOutsideLog(3)
+	ms.config.CompareInterval = time.Millisecond
+	wrong := ms.start(3, ms.stop(3)).store
+	require.Eventually(t, func() bool { return errors.Is(wrong.Member().Err(), consensus.ErrDiverged) }, time.Minute, 10*time.Millisecond)
+	require.Equal(t, []uint64{3}, wrong.LastComparison().Diverged)
+}

@@ -1,0 +1,186 @@
+package replicated
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+const (
+	// maxDigestEntries limits the records and tombstones in one Digest.
+	maxDigestEntries = 2048
+	// MaxDigestSize is an upper bound for the size of an encoded Digest, in bytes.
+	MaxDigestSize = 128 * (maxDigestEntries + 1)
+)
+
+var errInconsistent = errors.New("the member is receiving a snapshot")
+
+// Digest describes a member's replicated records in a range of IDs. It is built from the engine's index
+// alone. The data is covered by checksums, which verifyRange checks.
+type Digest struct {
+	Applied uint64  // The entries up to this index were applied before the scan began.
+	Last    wire.ID // last ID of the range, inclusive
+	Entries []DigestEntry
+}
+
+// DigestEntry identifies the version of one record. Timestamps have nanosecond resolution, so two different
+// writes of a record differ here even if a rollback has given them the same index.
+type DigestEntry struct {
+	ID                     wire.ID
+	Index                  uint64 // of the entry that changed the record last
+	Live                   bool   // false for a tombstone, whose remaining fields are 0
+	Timestamp, Flags, Size uint64
+}
+
+// digestHeader is the start of an encoded Digest.
+type digestHeader struct {
+	Applied uint64
+	Last    wire.ID
+	Entries uint32
+}
+
+// MarshalBinary implements encoding.BinaryMarshaler.
+func (d *Digest) MarshalBinary() ([]byte, error) {
+	b, err := binary.Append(nil, binary.LittleEndian, digestHeader{d.Applied, d.Last, uint32(len(d.Entries))})
+	if err != nil {
+		return nil, err
+	}
+	return binary.Append(b, binary.LittleEndian, d.Entries)
+}
+
+// UnmarshalBinary implements encoding.BinaryUnmarshaler. It refuses a truncated digest, whose missing
+// entries would look like missing records.
+func (d *Digest) UnmarshalBinary(b []byte) error {
+	var h digestHeader
+	n, err := binary.Decode(b, binary.LittleEndian, &h)
+	if err != nil || h.Entries > maxDigestEntries || len(b)-n != int(h.Entries)*binary.Size(DigestEntry{}) {
+		return fmt.Errorf("invalid digest of %d bytes", len(b))
+	}
+	*d = Digest{Applied: h.Applied, Last: h.Last, Entries: make([]DigestEntry, h.Entries)}
+	_, err = binary.Decode(b[n:], binary.LittleEndian, d.Entries)
+	return err
+}
+
+// Digest describes this member's records from an ID on, as far as one Digest reaches. It fails without a
+// quorum, and while the member receives a snapshot.
+func (s *Store) Digest(ctx context.Context, first wire.ID) (*Digest, error) {
+	// The barrier keeps the members that are compared close together. Otherwise, one of them could have
+	// erased the tombstone of a record that the other still has.
+	m := s.Member()
+	if err := m.ReadBarrier(ctx); err != nil {
+		return nil, statusOf(err)
+	}
+	d := &Digest{Applied: m.Status().Applied, Last: lastID}
+	if !m.Consistent() {
+		return nil, errInconsistent
+	}
+	spaceProbe := s.ID(replica.TriedKey) // Each member writes it to its own disk.
+	all := records{all: s.records, life: ctx}
+	err := all.scanStates(first, lastID, func(id wire.ID, r nodelink.State, _ func() ([]byte, error)) bool {
+		if len(d.Entries) == maxDigestEntries {
+			d.Last = d.Entries[len(d.Entries)-1].ID
+			return false
+		}
+		e := DigestEntry{ID: id, Index: max(r.Index, beforeLog)}
+		// A forgotten record counts as removed: a member may have stored a chunk in its place.
+		if r.Exists && r.UserFlags != format.FlagsMoved {
+			e.Live, e.Timestamp, e.Flags, e.Size = true, uint64(timestampOf(r.Timestamp)), r.UserFlags, r.Size
+		}
+		if id != spaceProbe {
+			d.Entries = append(d.Entries, e)
+		}
+		return true
+	})
+	if err = errors.Join(err, s.records.Err(), m.Err()); err != nil {
+		return nil, err
+	}
+	if !m.Consistent() {
+		return nil, errInconsistent
+	}
+	return d, nil
+}
+
+// verdict is the result of comparing the digests of several members for one range.
+type verdict struct {
+	last      wire.ID            // last ID that all digests cover
+	records   int                // live records of the comparing member that were compared with another member's
+	differing map[uint64]wire.ID // an example for each member that differs from the comparing member
+	outvoted  map[uint64]wire.ID // an example for each member that differs from a majority of the voters
+}
+
+// judge compares digests that start at the same ID. It skips a record if any member has changed it after
+// the lowest applied index, because the members may then be at different points of its history.
+func judge(self uint64, digests map[uint64]*Digest, voters []uint64) verdict {
+	v := verdict{last: lastID, differing: map[uint64]wire.ID{}, outvoted: map[uint64]wire.ID{}}
+	common := digests[self].Applied
+	for _, d := range digests {
+		common = min(common, d.Applied)
+		if bytes.Compare(d.Last[:], v.last[:]) < 0 {
+			v.last = d.Last
+		}
+	}
+	changed := map[wire.ID]bool{}
+	versions := map[wire.ID]map[uint64]DigestEntry{} // Missing records and tombstones are the zero entry.
+	for member, d := range digests {
+		for _, e := range d.Entries {
+			switch {
+			case bytes.Compare(e.ID[:], v.last[:]) > 0:
+			case e.Index > common:
+				changed[e.ID] = true
+			case e.Live:
+				if versions[e.ID] == nil {
+					versions[e.ID] = make(map[uint64]DigestEntry, len(digests))
+				}
+				versions[e.ID][member] = e
+			}
+		}
+	}
+	for id, of := range versions {
+		if changed[id] {
+			continue
+		}
+		if of[self].Live && len(digests) > 1 {
+			v.records++
+		}
+		majority, decided := majorityVersion(of, digests, voters)
+		for member := range digests {
+			if of[member] != of[self] {
+				keepLowest(v.differing, member, id)
+			}
+			if decided && of[member] != majority {
+				keepLowest(v.outvoted, member, id)
+			}
+		}
+	}
+	return v
+}
+
+// majorityVersion returns the version of a record that a majority of all voters has, if there is one.
+func majorityVersion(of map[uint64]DigestEntry, digests map[uint64]*Digest, voters []uint64) (DigestEntry, bool) {
+	for _, candidate := range voters {
+		votes := 0
+		for _, voter := range voters {
+			if digests[voter] != nil && of[voter] == of[candidate] {
+				votes++
+			}
+		}
+		if votes > len(voters)/2 {
+			return of[candidate], true
+		}
+	}
+	return DigestEntry{}, false
+}
+
+// keepLowest makes the examples of a verdict independent of the order of map iteration.
+func keepLowest(examples map[uint64]wire.ID, member uint64, id wire.ID) {
+	if old, ok := examples[member]; !ok || bytes.Compare(id[:], old[:]) < 0 {
+		examples[member] = id
+	}
+}
