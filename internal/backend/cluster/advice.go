@@ -125,9 +125,12 @@ func (s *Status) problems() []problem {
 		{(*State).isUnreachable, ActionStart, unreachable},
 		{func(m *State) bool { return m.diskFails() && !m.Full }, ActionRepairDisk, "Repair the disk of NAMES, then restart the registry there."},
 		{func(m *State) bool { return m.Full }, ActionFreeSpace, full},
-		{func(m *State) bool { return m.Isolated && m.Waits == "" || len(m.CannotReach) > 0 }, ActionCheckNetwork,
+		{func(m *State) bool {
+			return m.Isolated && m.Waits == "" && len(m.Conflicts) == 0 || len(m.CannotReach) > 0
+		}, ActionCheckNetwork,
 			"Check the network and the firewall of NAMES: every machine must be able to connect to every other."},
-		{func(m *State) bool { return m.Diverged }, ActionRejoin, "The data of NAMES differs from the cluster's, and may include pushes that the cluster has lost. " + rejoinAdvice("There")},
+		{func(m *State) bool { return m.Diverged || s.disagreesWithLeader(m) }, ActionRejoin,
+			"The data of NAMES differs from the cluster's, and may include pushes that the cluster has lost. " + rejoinAdvice("There")},
 		{func(m *State) bool { return m.Clock != "" }, ActionSetClock, "Set the clock of NAMES, preferably with NTP."},
 		{func(m *State) bool { return m.LostChunks > 0 }, ActionFsck, "Some chunks have no intact copy. Run fsck on NAME to find the images that must be pushed again."},
 		{func(m *State) bool { return !m.Complete }, ActionWait, "Wait for NAMES to catch up."},
@@ -139,8 +142,13 @@ func (s *Status) problems() []problem {
 // directories or their histories.
 func (s *Status) recoveryStep() (step Step, needed bool) {
 	voters := s.names(func(m *State) bool { return m.Votes })
-	lost := s.names(func(m *State) bool { return m.Votes && m.isLost() })
-	if len(lost) == 0 || len(voters)-len(lost) > len(voters)/2 {
+	couldLead := func(leader State) bool {
+		followers := s.names(func(m *State) bool {
+			return m.Votes && !m.isLost() && !slices.Contains(m.Conflicts, leader.ID) && !slices.Contains(leader.Conflicts, m.ID)
+		})
+		return leader.Votes && !leader.isLost() && len(followers) > len(voters)/2
+	}
+	if s.MayFail >= 0 || len(voters) == 0 || slices.ContainsFunc(s.Machines, couldLead) {
 		return step, false
 	}
 	// A member that does not answer may have the newest data.
@@ -151,8 +159,8 @@ func (s *Status) recoveryStep() (step Step, needed bool) {
 	best := slices.MaxFunc(s.Machines, func(a, b State) int {
 		return cmp.Or(compareBool(!a.Replaced, !b.Replaced), compareBool(!a.isLost(), !b.isLost()), cmp.Compare(a.Applied, b.Applied))
 	})
-	return Step{ActionRecover, best.Name, fmt.Sprintf("The quorum cannot return, because the data of %s was replaced or rolled back. Stop all machines, run elliptics-registry cluster recover on %s, and start them again.",
-		quoteAll(lost), quote(best.Name))}, true
+	return Step{ActionRecover, best.Name, fmt.Sprintf("The quorum cannot return, because too many data directories were replaced or rolled back. Stop all machines, export the images of each one that has data, run elliptics-registry cluster recover on %s, and start them again.",
+		quote(best.Name))}, true
 }
 
 // compareBool orders false before true.

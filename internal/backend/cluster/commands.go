@@ -90,6 +90,9 @@ type Control struct {
 // Status returns the result of Cluster.Status.
 func (c Control) Status(ctx context.Context) (s Status, err error) {
 	err = c.send(ctx, statusPath, nil, &s)
+	for i := range s.Machines {
+		s.Machines[i].setRole() // an older version does not report roles
+	}
 	return s, err
 }
 

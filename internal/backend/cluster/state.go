@@ -52,6 +52,9 @@ type State struct {
 	// among them that take part.
 	Unreachable []ID     `json:"unreachable,omitempty"`
 	CannotReach []string `json:"cannotReach,omitempty"`
+	// Conflicts are the members whose logs contradict its own. A leader with a quorum decides which side has
+	// diverged; without one, the conflict stays.
+	Conflicts []ID `json:"conflicts,omitempty"`
 	// QuorumRTT is the round-trip time to the nearest majority of the voters, in seconds; 0 if it is unknown.
 	QuorumRTT float64 `json:"quorumRTT,omitempty"`
 
@@ -116,6 +119,12 @@ func (s *State) isLost() bool { return s.Diverged || s.Replaced || s.Replaces !=
 // isUnreachable reports whether the member does not answer, or refuses to.
 func (s *State) isUnreachable() bool { return s.Error != "" && !s.Failed && !s.isLost() }
 
+// disagreesWith reports whether the member's records differ from those of a machine, and no majority could decide
+// which of the two is right.
+func (s *State) disagreesWith(name string) bool {
+	return s.Comparison != nil && slices.Contains(s.Comparison.undecided(), name)
+}
+
 // isReliable reports whether the member could keep the cluster running while others fail.
 func (s *State) isReliable() bool {
 	return s.participates() && s.Complete && !s.Full && !s.diskFails() && len(s.CannotReach) == 0
@@ -155,6 +164,8 @@ func (s *State) condition() string {
 		return "unreachable: " + s.Error
 	case s.Waits != "":
 		return "waiting for " + s.Waits
+	case s.Isolated && len(s.Conflicts) > 0:
+		return "running, but its log contradicts that of another machine"
 	case s.Isolated:
 		return "running, but cannot reach a quorum"
 	case s.Full:
@@ -206,6 +217,9 @@ func (c *Cluster) addRaftState(s *State) {
 	}
 	s.ReadErrors, s.Full = c.store.ReadErrors(), len(c.store.Full()) > 0
 	s.QuorumRTT = c.quorumRTT(status.Voters).Seconds()
+	for _, id := range status.Conflicts {
+		s.Conflicts = append(s.Conflicts, ID(id))
+	}
 	for _, id := range c.store.Missed() {
 		s.Missed = append(s.Missed, ID(id))
 	}

@@ -67,7 +67,7 @@ func (s *Status) evaluate(voters, outgoing []uint64) {
 		if m.Error == "" {
 			m.Lag = newest - min(newest, m.Applied)
 		}
-		if m.Complete && slices.Contains(missed, m.ID) { // it is about to be told
+		if m.Complete && (slices.Contains(missed, m.ID) || s.disagreesWithLeader(m)) {
 			m.Complete, m.Done = false, 0
 		}
 		for _, id := range m.Unreachable {
@@ -98,6 +98,12 @@ func (s *Status) tolerance(voters []uint64) int {
 	}
 	quorum := len(voters)/2 + 1
 	return min(running-quorum, max(reliable-quorum, 0))
+}
+
+// disagreesWithLeader reports an undecided difference between the records of a member and the leader's. The member
+// then counts as the wrong one, because a rejoin would give it the leader's records.
+func (s *Status) disagreesWithLeader(m *State) bool {
+	return slices.ContainsFunc(s.Machines, func(leader State) bool { return leader.Leads && m.disagreesWith(leader.Name) })
 }
 
 // IsSplit reports whether a recovered cluster and its predecessor are both running.

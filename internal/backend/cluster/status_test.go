@@ -55,6 +55,9 @@ func TestToleranceAndNextStep(t *testing.T) {
 		"two disks replaced":   {statusOf(3, replaced, isolated, replaced), -2, ActionRecover, "reg2"},
 		"voter of two lost":    {statusOf(1, replaced, isolated), -1, ActionRecover, "reg2"},
 		"two rolled back":      {statusOf(3, State{Error: "x", Replaces: 1}, State{Error: "x", Replaces: 2}, isolated), -2, ActionRecover, "reg3"},
+		"logs contradict":      {statusOf(3, State{Isolated: true, Conflicts: []ID{2}}, State{Isolated: true, Applied: 9}, replaced), -2, ActionRecover, "reg2"},
+		"verdict is pending":   {statusOf(3, State{Isolated: true, Conflicts: []ID{2, 3}}, inSync, inSync), 0, ActionWait, "reg1"},
+		"records differ":       {statusOf(1, State{Complete: true, Leads: true}, State{Complete: true, Comparison: &Comparison{Differing: []string{"reg1"}}}), 0, ActionRejoin, "reg2"},
 		"best copy is off":     {statusOf(3, State{Error: "x", Replaces: 1}, replaced, unreachable), -2, ActionStart, "reg3"},
 	} {
 		require.Equal(t, test.mayFail, test.status.MayFail, name)
