@@ -22,6 +22,9 @@ type memNet struct {
 	delay     map[link]time.Duration
 }
 
+// minDelay makes the clock advance even if two members exchange messages endlessly.
+const minDelay = time.Millisecond
+
 // link is the path of the connections that one host opens to another.
 type link struct{ from, to string }
 
@@ -190,7 +193,7 @@ func (c *memConn) Write(b []byte) (int, error) {
 		return 0, net.ErrClosed
 	}
 	if len(b) > 0 {
-		c.peer.inbox = append(c.peer.inbox, packet{append([]byte(nil), b...), time.Now().Add(c.net.delay[c.link])})
+		c.peer.inbox = append(c.peer.inbox, packet{append([]byte(nil), b...), time.Now().Add(max(c.net.delay[c.link], minDelay))})
 		c.peer.readable.Broadcast()
 	}
 	return len(b), nil

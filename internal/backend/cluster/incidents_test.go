@@ -1,0 +1,272 @@
+package cluster
+
+import (
+	"slices"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// incident is something that happens to the cluster of TestSimulation. It begins with a healthy cluster.
+type incident struct {
+	name   string
+	happen func(*world)
+}
+
+var incidents = []incident{
+	{"machines crash", (*world).crash},
+	{"links fail", (*world).cutLinks},
+	{"a writer is lost, and the cluster shrinks", (*world).loseWriterAndShrink},
+	{"machines are restored from snapshots", (*world).restoreSnapshots},
+	{"machines are added and removed", (*world).changeMembers},
+	{"disks are replaced", (*world).replaceDisks},
+	{"a stale majority is restored", (*world).restoreStaleMajority},
+	{"machines move", (*world).move},
+	{"a machine is cloned", (*world).clone},
+	{"a machine is recovered beside the majority", (*world).recoverBesideMajority},
+	{"the cluster migrates", (*world).migrate},
+	{"bytes flip", (*world).flipBytes},
+}
+
+func (w *world) crash() {
+	for _, name := range w.pick(1+w.rng.IntN(len(w.inventory)), w.inventory) {
+		w.halt(name)
+		w.sleep(5 * time.Second)
+		if w.rng.IntN(2) == 0 {
+			w.launch(name)
+		}
+		w.checkStatus()
+	}
+}
+
+// cutLinks blocks the connections from some machines to others, usually in one direction only.
+func (w *world) cutLinks() {
+	for range 1 + w.rng.IntN(3) {
+		pair := hosts(w.pick(2, w.inventory))
+		w.net.change(func() { w.net.cut[link{pair[0], pair[len(pair)-1]}] = len(pair) == 2 })
+	}
+	time.Sleep(linkFailureDetection)
+	w.sleep(20 * time.Second)
+	w.checkStatus()
+}
+
+// linkFailureDetection is how long a member may take to notice that its messages no longer reach another one.
+const linkFailureDetection = 6 * time.Second
+
+// growTo adds machines until the inventory has n.
+func (w *world) growTo(n int) {
+	for len(w.inventory) < n {
+		name := w.addMachine()
+		w.inventory = append(w.inventory, name)
+		w.launch(name)
+	}
+}
+
+func (w *world) atLeast(n int) {
+	if len(w.inventory) < n {
+		w.growTo(n)
+		w.followAdvice()
+	}
+}
+
+// remove requests the removal of a machine, and repeats the request until a quorum accepts it.
+func (w *world) remove(name string) {
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Second) {
+		err := w.at(w.pick(1, w.running())[0]).Remove(w.t.Context(), name)
+		if err == nil {
+			return
+		}
+		require.True(w.t, time.Now().Before(deadline), "%s cannot be removed: %v", name, err)
+	}
+}
+
+// destroy loses a machine with its disk.
+func (w *world) destroy(name string) {
+	w.halt(name)
+	w.dirs[name] = w.newDir()
+}
+
+// loseWriterAndShrink loses a machine whose pushes have missed another one, and removes all but that other one.
+func (w *world) loseWriterAndShrink() {
+	w.atLeast(3)
+	pair := w.pick(2, w.inventory)
+	writer, last := pair[0], pair[1]
+	w.net.partition(hosts(pair[:1]), hosts(pair[1:]))
+	time.Sleep(10 * time.Second)
+	w.destroy(writer)
+	w.inventory = without(w.inventory, writer)
+	w.remove(writer)
+	for _, name := range without(w.inventory, last) {
+		w.remove(name)
+	}
+}
+
+func (w *world) changeMembers() {
+	w.growTo(min(5, len(w.inventory)+w.rng.IntN(3)))
+	for _, name := range w.pick(w.rng.IntN(len(w.inventory)), w.inventory) {
+		w.remove(name)
+		w.sleep(10 * time.Second)
+		if w.rng.IntN(3) == 0 {
+			w.t.Logf("cancelling the removal of %s: %v", name, w.at(w.pick(1, w.running())[0]).CancelRemoval(w.t.Context(), name))
+		}
+	}
+	if victim := w.anyMachine(); w.rng.IntN(2) == 0 && w.at(victim) != nil && !w.at(victim).Self().Leaving {
+		w.halt(victim)
+	}
+}
+
+func (w *world) migrate() {
+	old := w.pick(len(w.inventory), w.inventory)
+	w.growTo(len(old) + []int{1, 3}[w.rng.IntN(2)])
+	for _, name := range old {
+		w.remove(name)
+	}
+}
+
+// replaceDisks empties the disks of a minority of the voters, or of all but one machine that is in sync.
+func (w *world) replaceDisks() {
+	w.atLeast(3)
+	if w.rng.IntN(3) > 0 {
+		for _, name := range w.pick((voterCount(len(w.inventory))-1)/2, w.inventory) {
+			w.destroy(name)
+			w.sleep(10 * time.Second)
+			w.launch(name)
+		}
+		return
+	}
+	w.withoutClients(func() {
+		survivor := w.anyMachine()
+		w.release(func(i int) bool { return !w.holds(survivor, i) })
+		for _, name := range without(w.inventory, survivor) {
+			w.destroy(name)
+		}
+	})
+}
+
+// snapshot returns a copy of the directory of a machine, which it restarts for that.
+func (w *world) snapshot(name string) string {
+	w.halt(name)
+	defer w.launch(name)
+	return w.copyDir(name)
+}
+
+// restore replaces the directories of some machines, and stops the machines in stopped. The images that no other
+// machine has are lost.
+func (w *world) restore(snapshots map[string]string, stopped []string) {
+	w.withoutClients(func() {
+		intact := slices.DeleteFunc(w.running(), func(name string) bool { return snapshots[name] != "" })
+		w.release(func(i int) bool {
+			return !slices.ContainsFunc(intact, func(name string) bool { return w.holds(name, i) })
+		})
+		for name, dir := range snapshots {
+			w.halt(name)
+			w.dirs[name] = dir
+		}
+		for _, name := range stopped {
+			w.halt(name)
+		}
+	})
+}
+
+// restoreSnapshots rolls back any machines, each to another time, while any of the rest are off.
+func (w *world) restoreSnapshots() {
+	snapshots := map[string]string{}
+	for _, name := range w.pick(1+w.rng.IntN(len(w.inventory)), w.inventory) {
+		snapshots[name] = w.snapshot(name)
+		w.sleep(10 * time.Second)
+	}
+	w.sleep(10 * time.Second)
+	w.restore(snapshots, w.pick(w.rng.IntN(len(w.inventory)+1), w.inventory))
+	for _, name := range w.pick(len(w.inventory), w.inventory) {
+		w.launch(name)
+		w.sleep(5 * time.Second)
+	}
+}
+
+// restoreStaleMajority lets a rolled-back majority continue before the last machine returns with the lost pushes.
+func (w *world) restoreStaleMajority() {
+	w.atLeast(3)
+	witness := w.pick(1, slices.Concat(w.withRole(RoleLeader), w.withRole(RoleVoter)))[0]
+	snapshots := map[string]string{}
+	for _, name := range without(w.inventory, witness) {
+		snapshots[name] = w.snapshot(name)
+	}
+	time.Sleep(10 * time.Second)
+	w.restore(snapshots, []string{witness})
+	for _, name := range without(w.inventory, witness) {
+		w.launch(name)
+	}
+	w.sleep(30 * time.Second)
+}
+
+// move copies the directories of some machines to machines with new names.
+func (w *world) move() {
+	for _, old := range w.pick(1+w.rng.IntN(len(w.inventory)), w.inventory) {
+		w.halt(old)
+		name := w.addMachine()
+		w.dirs[name] = w.copyDir(old)
+		w.inventory = append(without(w.inventory, old), name)
+	}
+}
+
+// clone starts a copy of a running member under another name, at first possibly in isolation.
+func (w *world) clone() {
+	w.atLeast(2)
+	original, clone := w.anyMachine(), w.addMachine()
+	w.dirs[clone] = w.snapshot(original)
+	id := w.at(original).Self().ID
+	if w.rng.IntN(2) == 0 {
+		w.isolate(clone)
+	}
+	w.launch(clone)
+	w.net.heal()
+	w.sleep(30 * time.Second)
+	w.await(original, "the original takes part beside its clone", func(s *Status) bool { return s.Self == id && s.find(id).Complete })
+	if w.at(clone) != nil {
+		w.await(clone, "the clone is refused", func(s *Status) bool { return s.Clone })
+	}
+	w.halt(clone)
+}
+
+// recoverBesideMajority recovers a machine whose peers were only cut off. Both sides then accept pushes.
+func (w *world) recoverBesideMajority() {
+	w.atLeast(3)
+	name := w.anyMachine()
+	w.withoutClients(func() {
+		w.isolate(name)
+		w.halt(name)
+		require.NoError(w.t, w.recover(name))
+		w.launch(name)
+		w.net.heal()
+		w.await(name, "the split is reported", (*Status).IsSplit)
+		// A push whose chunk and record go to different sides is outside the guarantees.
+		for _, side := range w.pick(2, w.inventory) {
+			i := w.beginPush()
+			store := w.at(side).Store()
+			if writeChunk(w.t.Context(), store, i) == nil && writeRecord(w.t.Context(), store, i) == nil {
+				w.pushes.Lock()
+				w.promised[i] = true
+				w.pushes.Unlock()
+			}
+		}
+		time.Sleep(5 * time.Second)
+		w.followAdvice()
+	})
+}
+
+// flipBytes damages a chunk and the membership record on one machine. Reading repairs them.
+func (w *world) flipBytes() {
+	w.atLeast(3)
+	time.Sleep(5 * time.Second)
+	w.followAdvice()
+	name, images := w.anyMachine(), w.acknowledged()
+	w.halt(name)
+	w.flip(name, `"formed":true`)
+	if len(images) > 0 {
+		w.flip(name, chunkData(images[w.rng.IntN(len(images))]))
+	}
+	w.followAdvice()
+	for _, i := range images {
+		require.NoError(w.t, readImage(w.t.Context(), w.at(name).Store(), i))
+	}
+}

@@ -1,0 +1,397 @@
+package cluster
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+var (
+	simSeeds = flag.Int("sim.seeds", 6, "number of seeds of TestSimulation")
+	simFirst = flag.Int("sim.first", 1, "first seed of TestSimulation")
+	simOnly  = flag.String("sim.incident", "", "limit TestSimulation to the incident with this name")
+)
+
+// TestSimulation runs real members, with their TLS connections and storage engines, while clients push and an
+// operator does everything that operators do. After each incident, a script that knows nothing but the status's
+// next step must restore a healthy cluster. The test checks four properties:
+//
+//  1. The members of a healthy cluster agree, and each of them has every chunk on its own disk.
+//  2. An acknowledged push is served. After a rollback, it is served or exported as long as one member has it.
+//  3. The status is true: if it says that N failures are tolerated, the cluster works with N voters killed.
+//  4. The advice works, and never destroys the last copy of a push.
+//
+// The seed determines the incidents. It does not determine the scheduling of goroutines.
+func TestSimulation(t *testing.T) {
+	incidents := slices.DeleteFunc(slices.Clone(incidents), func(i incident) bool { return *simOnly != "" && i.name != *simOnly })
+	require.NotEmpty(t, incidents, "no incident is named %q", *simOnly)
+	seeds := *simSeeds
+	if testing.Short() {
+		seeds = min(seeds, 2)
+	}
+	for seed := *simFirst; seed < *simFirst+seeds; seed++ {
+		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
+			rng := rand.New(rand.NewPCG(uint64(seed), 0))
+			simulate(t, []int{2, 3, 3, 3, 3, 4, 5}[rng.IntN(7)], func(t *testing.T, s *site) {
+				w := newWorld(s, rng)
+				defer w.end()
+				for round := range incidentsPerSeed {
+					// Consecutive seeds begin with different incidents, so that a short run covers all of them.
+					incident := incidents[rng.IntN(len(incidents))]
+					if round < 2 {
+						incident = incidents[(2*seed+round)%len(incidents)]
+					}
+					t.Logf("=== %s: %s", time.Now().Format(time.TimeOnly), incident.name)
+					incident.happen(w)
+					w.followAdvice()
+					w.checkData()
+				}
+			})
+		})
+	}
+}
+
+const incidentsPerSeed = 3
+
+// world is a site with clients and an operator.
+type world struct {
+	*site
+	rng *rand.Rand
+	// inventory are the machines that the operator wants to be running.
+	inventory []string
+	// starting cancels the start of a machine that waits for others.
+	starting map[string]func()
+	stopAll  func()
+
+	pushes sync.Mutex
+	next   int
+	paused int // nested calls of withoutClients
+	// promised are the images that must stay readable. An image leaves this set when a rollback has destroyed it
+	// on all machines, or when the operator has exported it.
+	promised map[int]bool
+	writing  int // clients between the start of a record's write and its result
+}
+
+func newWorld(s *site, rng *rand.Rand) *world {
+	s.form(s.names...)
+	w := &world{site: s, rng: rng, inventory: slices.Clone(s.names), starting: map[string]func(){}, promised: map[int]bool{}}
+	ctx, cancel := context.WithCancel(s.t.Context())
+	var clients sync.WaitGroup
+	for _, uploadTime := range []time.Duration{0, 20 * time.Second} {
+		rng := rand.New(rand.NewPCG(rng.Uint64(), 0))
+		clients.Go(func() { w.runClient(ctx, rng, uploadTime) })
+	}
+	w.stopAll = func() { cancel(); clients.Wait() }
+	return w
+}
+
+func (w *world) end() {
+	w.stopAll()
+	for name := range w.starting {
+		w.halt(name)
+	}
+}
+
+// runClient pushes images through random machines. A slow client writes the record long after the chunk.
+func (w *world) runClient(ctx context.Context, rng *rand.Rand, uploadTime time.Duration) {
+	anyStore := func() replica.Store {
+		if names := w.running(); len(names) > 0 {
+			if c := w.at(names[rng.IntN(len(names))]); c != nil {
+				return c.Store()
+			}
+		}
+		return nil
+	}
+	for ; ctx.Err() == nil; time.Sleep(time.Duration(rng.Int64N(int64(time.Second)))) {
+		i := w.beginPush()
+		if store := anyStore(); store == nil || withTimeout(ctx, func(ctx context.Context) error { return writeChunk(ctx, store, i) }) != nil {
+			continue
+		}
+		time.Sleep(time.Duration(rng.Int64N(int64(uploadTime) + 1)))
+		if store := anyStore(); store != nil {
+			w.finishPush(i, func() error {
+				return withTimeout(ctx, func(ctx context.Context) error { return writeRecord(ctx, store, i) })
+			})
+		}
+	}
+}
+
+func withTimeout(ctx context.Context, f func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	return f(ctx)
+}
+
+func (w *world) beginPush() int {
+	w.pushes.Lock()
+	defer w.pushes.Unlock()
+	w.next++
+	w.promised[w.next] = false
+	return w.next
+}
+
+// finishPush writes the record of an image, unless the push was aborted, and promises the image if that succeeds.
+func (w *world) finishPush(i int, write func() error) {
+	w.pushes.Lock()
+	_, alive := w.promised[i]
+	if alive = alive && w.paused == 0; alive {
+		w.writing++
+	}
+	w.pushes.Unlock()
+	if !alive {
+		return
+	}
+	err := write()
+	w.pushes.Lock()
+	defer w.pushes.Unlock()
+	w.writing--
+	w.promised[i] = err == nil
+}
+
+// withoutClients calls f while no push is acknowledged, and aborts the pushes that are under way. A chunk that a
+// rollback destroys in the middle of an upload is outside the guarantees.
+func (w *world) withoutClients(f func()) {
+	w.pushes.Lock()
+	w.paused++
+	for w.writing > 0 {
+		w.pushes.Unlock()
+		time.Sleep(10 * time.Millisecond)
+		w.pushes.Lock()
+	}
+	w.pushes.Unlock()
+	f()
+	w.pushes.Lock()
+	defer w.pushes.Unlock()
+	maps.DeleteFunc(w.promised, func(_ int, acknowledged bool) bool { return !acknowledged })
+	w.paused--
+}
+
+// acknowledged returns the images that are promised.
+func (w *world) acknowledged() (images []int) {
+	w.pushes.Lock()
+	defer w.pushes.Unlock()
+	for i, promised := range w.promised {
+		if promised {
+			images = append(images, i)
+		}
+	}
+	slices.Sort(images)
+	return images
+}
+
+// release withdraws the promise for the images for which match is true.
+func (w *world) release(match func(i int) bool) {
+	images := slices.DeleteFunc(w.acknowledged(), func(i int) bool { return !match(i) })
+	w.pushes.Lock()
+	defer w.pushes.Unlock()
+	for _, i := range images {
+		delete(w.promised, i)
+	}
+}
+
+// holds reports whether a running machine has all of an image on its own disk.
+func (w *world) holds(name string, i int) bool {
+	return readImage(w.t.Context(), w.disk(name), i) == nil
+}
+
+// launch starts a machine unless it is running. It returns once the machine runs, has failed, or waits for others.
+func (w *world) launch(name string) {
+	if w.at(name) != nil {
+		return
+	}
+	w.halt(name)
+	ctx, cancel := context.WithCancel(w.t.Context())
+	done := make(chan struct{})
+	dir, seeds := w.dirs[name], append(without(w.inventory, name), name)
+	go func() {
+		defer close(done)
+		if err := w.startOn(ctx, dir, name, seeds); err != nil && ctx.Err() == nil {
+			w.t.Logf("%s does not start: %v", name, err)
+		}
+	}()
+	w.starting[name] = func() { cancel(); <-done }
+	select {
+	case <-done:
+	case <-time.After(10 * time.Second):
+	}
+}
+
+// halt kills a machine, even if it is still starting.
+func (w *world) halt(name string) {
+	if cancel := w.starting[name]; cancel != nil {
+		cancel()
+		delete(w.starting, name)
+	}
+	w.kill(name)
+}
+
+func (w *world) sleep(longest time.Duration) { time.Sleep(time.Duration(w.rng.Int64N(int64(longest)))) }
+
+// pick returns n of the names, at random.
+func (w *world) pick(n int, names []string) []string {
+	names = slices.Clone(names)
+	w.rng.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
+	return names[:min(n, len(names))]
+}
+
+func (w *world) anyMachine() string { return w.pick(1, w.inventory)[0] }
+
+// followAdvice is the scripted operator. It asks a random machine for the status, and takes the next step, until
+// all machines agree that nothing is left to do.
+func (w *world) followAdvice() {
+	w.net.heal()
+	var last Status
+	healthy := map[string]bool{}
+	for deadline := time.Now().Add(15 * time.Minute); len(without(w.inventory, slices.Collect(maps.Keys(healthy))...)) > 0; w.sleep(2 * time.Second) {
+		require.True(w.t, time.Now().Before(deadline), "the advice does not lead to a healthy cluster: %s", describe(&last))
+		asked := w.anyMachine()
+		if w.at(asked) == nil { // there is no status to follow
+			clear(healthy)
+			w.launch(asked)
+			continue
+		}
+		last = w.at(asked).Status(w.t.Context())
+		if healthy[asked] = true; last.Next.Action != ActionNone || len(last.Machines) != len(w.inventory) {
+			clear(healthy)
+			w.take(last.Next, &last)
+		}
+	}
+}
+
+// take carries out one step of the advice.
+func (w *world) take(step Step, status *Status) {
+	name := step.Machine + ":" + DefaultPort
+	if step.Action != ActionWait && step.Action != ActionNone && step.Action != ActionCheckNetwork {
+		w.t.Logf("%s: the operator takes the step %s on %s: %s", time.Now().Format(time.TimeOnly), step.Action, step.Machine, describe(status))
+	}
+	switch step.Action {
+	case ActionNone, ActionWait, ActionCheckNetwork: // the network was healed
+	case ActionStart:
+		if slices.Contains(w.inventory, name) {
+			w.launch(name)
+		}
+	case ActionRepairDisk: // only bytes were flipped, which the member repairs from the others while the operator looks
+		time.Sleep(10 * time.Second)
+	case ActionSwitchOff:
+		w.halt(name)
+		w.inventory = without(w.inventory, name)
+	case ActionRejoin:
+		w.withoutClients(func() {
+			w.export(name)
+			w.halt(name)
+			require.NoError(w.t, Control{Dir: w.dirs[name]}.RequestRejoin())
+			w.launch(name)
+		})
+	case ActionRecover:
+		w.withoutClients(func() {
+			for _, other := range without(w.inventory, name) {
+				w.export(other)
+			}
+			for _, other := range w.inventory {
+				w.halt(other)
+			}
+			require.NoError(w.t, w.recover(name))
+			w.launch(name)
+			for _, other := range without(w.inventory, name) {
+				if w.launch(other); w.at(other) == nil && Belongs(w.dirs[other]) { // its error advises cluster rejoin
+					require.NoError(w.t, Control{Dir: w.dirs[other]}.RequestRejoin())
+				}
+			}
+		})
+	default:
+		require.Failf(w.t, "unexpected advice", "%s", describe(status))
+	}
+}
+
+// export stands for cluster rejoin --export: the images that only this machine has are safe from now on.
+func (w *world) export(name string) {
+	if w.at(name) == nil {
+		return
+	}
+	others := without(w.running(), name)
+	w.release(func(i int) bool {
+		return w.holds(name, i) && slices.ContainsFunc(others, func(other string) bool { return !w.holds(other, i) })
+	})
+}
+
+// checkData verifies the first two properties in a healthy cluster.
+func (w *world) checkData() {
+	ctx := w.t.Context()
+	images := w.acknowledged()
+	w.pushes.Lock()
+	attempted := w.next
+	w.pushes.Unlock()
+	for _, name := range w.inventory {
+		w.await(name, "it is in sync", func(s *Status) bool { return s.find(s.Self).Complete })
+		for _, i := range images {
+			require.NoError(w.t, readImage(ctx, w.disk(name), i), "%s is in sync, but lacks an acknowledged image", name)
+		}
+	}
+	w.withoutClients(func() {
+		time.Sleep(5 * time.Second) // a write that has timed out can still be committed
+		var first []bool
+		for _, name := range w.inventory {
+			require.NoError(w.t, w.at(name).Store().Member().ReadBarrier(ctx))
+			var has []bool
+			for i := range attempted {
+				v, err := w.disk(name).Read(ctx, 1, recordKey(i), 0, 0)
+				has = append(has, err == nil)
+				v.Release()
+			}
+			if first == nil {
+				first = has
+			}
+			require.Equal(w.t, first, has, "%s and %s have different records", w.inventory[0], name)
+		}
+	})
+}
+
+// checkStatus verifies the third property at this moment, with whatever faults are active.
+func (w *world) checkStatus() {
+	running := w.running()
+	if len(running) == 0 {
+		return
+	}
+	status := w.at(w.pick(1, running)[0]).Status(w.t.Context())
+	if status.MayFail < 1 {
+		return
+	}
+	var voters []string
+	for _, name := range status.names(func(m *State) bool { return m.Votes && m.participates() }) {
+		voters = append(voters, name+":"+DefaultPort)
+	}
+	victims := w.pick(status.MayFail, voters)
+	w.t.Logf("killing %v, which the status allows: %s", victims, describe(&status))
+	for _, name := range victims {
+		w.halt(name)
+	}
+	images, i := w.acknowledged(), w.beginPush()
+	works := func(store replica.Store) error {
+		return withTimeout(w.t.Context(), func(ctx context.Context) error {
+			err := writeChunk(ctx, store, i)
+			for j := 0; err == nil && j < len(images); j++ {
+				err = readImage(ctx, store, images[j])
+			}
+			return err
+		})
+	}
+	var err error
+	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(time.Second) {
+		if c := w.at(w.pick(1, without(voters, victims...))[0]); c != nil {
+			if err = works(c.Store()); err == nil {
+				return
+			}
+		}
+	}
+	require.Failf(w.t, "the status was wrong", "without %v: %v; the status was: %s", victims, err, describe(&status))
+}
