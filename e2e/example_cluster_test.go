@@ -14,17 +14,20 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// nginx in front of a cluster avoids a machine that is cut off from the others, and one that is down.
+// nginx in front of a cluster avoids a machine that is frozen, cut off from the others, or down.
 // When all refuse pushes, as with full disks, clients learn why, and pulls still work.
 func TestExampleNginxForACluster(t *testing.T) {
 	t.Parallel()
-	var cutOff, full atomic.Bool
+	var cutOff, full, frozen atomic.Bool
 	front := freePort(t)
-	replace := []string{"http://127.0.0.1:5000", "http://registry", "listen 443", "listen 127.0.0.1:" + front}
+	replace := []string{"http://127.0.0.1:5000", "http://registry", "listen 443", "listen 127.0.0.1:" + front, "proxy_read_timeout 20s", "proxy_read_timeout 2s"}
 	machines := map[string]*httptest.Server{}
-	for _, name := range []string{"one", "two", "three"} {
+	for _, name := range []string{"reg1", "reg2", "reg3"} {
 		machines[name] = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if name == "one" && cutOff.Load() || full.Load() && r.Method == http.MethodPost {
+			if name == "reg3" && frozen.Load() {
+				<-r.Context().Done()
+			}
+			if name == "reg1" && cutOff.Load() || full.Load() && r.Method == http.MethodPost {
 				http.Error(w, "the reason", http.StatusServiceUnavailable)
 			}
 		}))
@@ -50,6 +53,10 @@ func TestExampleNginxForACluster(t *testing.T) {
 		}
 	}
 
+	frozen.Store(true)
+	requireAnswers(http.MethodGet, http.StatusOK, "")
+	frozen.Store(false)
+
 	cutOff.Store(true)
 	requireAnswers(http.MethodPost, http.StatusOK, "")
 	requireAnswers(http.MethodGet, http.StatusOK, "")
@@ -59,6 +66,6 @@ func TestExampleNginxForACluster(t *testing.T) {
 	requireAnswers(http.MethodGet, http.StatusOK, "")
 
 	cutOff.Store(false)
-	machines["two"].Close()
+	machines["reg2"].Close()
 	requireAnswers(http.MethodGet, http.StatusOK, "")
 }
