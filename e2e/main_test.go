@@ -54,6 +54,21 @@ func run(m *testing.M) int {
 // hasty is the registry with hours of a second, see internal/store/timescale.
 const hasty = "elliptics-registry-hasty"
 
+// firstWithClusters is the oldest version that a cluster can be upgraded from.
+const firstWithClusters = "elliptics-registry-fa26b40"
+
+// buildCommit builds the registry of an earlier commit, which needs a clone with the full history.
+func buildCommit(commit, name string) error {
+	source, archive := filepath.Join(bin, name+"-source"), filepath.Join(bin, name+".tar")
+	if _, err := output("git", "-C", "..", "archive", "--prefix", filepath.Base(source)+"/", "-o", archive, commit); err != nil {
+		return err
+	}
+	if _, err := output("tar", "-C", bin, "-xf", archive); err != nil {
+		return err
+	}
+	return build(source, "./cmd/elliptics-registry", "-buildvcs=false", "-o", filepath.Join(bin, name))
+}
+
 // take puts a program that exists into bin.
 func take(path string) error {
 	if _, err := os.Stat(path); err != nil || !filepath.IsAbs(path) {
@@ -87,16 +102,17 @@ var tools = map[string]func() error{
 		}
 		return build("..", "./cmd/elliptics-registry", "-overlay", strings.TrimSpace(overlay), "-o", filepath.Join(bin, clocked))
 	}),
-	"crane":       tool("../tools", "github.com/google/go-containerregistry/cmd/crane"),
-	"oras":        tool("../tools", "oras.land/oras/cmd/oras"),
-	"regctl":      tool("../tools", "github.com/regclient/regclient/cmd/regctl"),
-	"regsync":     tool("../tools", "github.com/regclient/regclient/cmd/regsync"),
-	"conformance": tool("../tools", "github.com/opencontainers/distribution-spec/conformance"),
-	"helm":        tool("../tools/deploy", "helm.sh/helm/v3/cmd/helm"),
-	"notation":    tool("../tools/notation", "."),
-	"provider":    tool("../tools/provider", "."),
-	"browser":     tool("../tools/browser", "."),
-	"faultfs":     tool("../tools/faultfs", "."),
+	firstWithClusters: sync.OnceValue(func() error { return buildCommit("fa26b40e8fdeb3ea38c11e838cc9c24487224556", firstWithClusters) }),
+	"crane":           tool("../tools", "github.com/google/go-containerregistry/cmd/crane"),
+	"oras":            tool("../tools", "oras.land/oras/cmd/oras"),
+	"regctl":          tool("../tools", "github.com/regclient/regclient/cmd/regctl"),
+	"regsync":         tool("../tools", "github.com/regclient/regclient/cmd/regsync"),
+	"conformance":     tool("../tools", "github.com/opencontainers/distribution-spec/conformance"),
+	"helm":            tool("../tools/deploy", "helm.sh/helm/v3/cmd/helm"),
+	"notation":        tool("../tools/notation", "."),
+	"provider":        tool("../tools/provider", "."),
+	"browser":         tool("../tools/browser", "."),
+	"faultfs":         tool("../tools/faultfs", "."),
 }
 
 func tool(module, path string) func() error {

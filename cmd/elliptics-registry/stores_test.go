@@ -209,6 +209,42 @@ func TestRecoverMemberOfEarlierVersion(t *testing.T) {
 	testEarlierStore(t, dir, want)
 }
 
+// The stopped cluster that commit fa26b40 wrote resumes in other directories and under other addresses.
+func TestClusterOfEarlierVersion(t *testing.T) {
+	t.Parallel()
+	dir, want := storeOf(t, "fa26b40-cluster")
+	var addresses []string
+	for range 3 {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		require.NoError(t, err)
+		require.NoError(t, l.Close())
+		addresses = append(addresses, l.Addr().String())
+	}
+	for i, address := range addresses {
+		file := filepath.Join(dir, fmt.Sprint("reg", i+1), "registry.yml")
+		text, err := os.ReadFile(file)
+		require.NoError(t, err)
+		text = regexp.MustCompile(`cluster: \[.*\], clusterlisten: "[^"]*"`).ReplaceAll(text,
+			fmt.Appendf(nil, `cluster: ["%s"], clusterlisten: %q`, strings.Join(addresses, `", "`), address))
+		require.NoError(t, os.WriteFile(file, text, 0o600))
+	}
+	var registries []string
+	for i := range addresses {
+		address, stop := serveStore(t, filepath.Join(dir, fmt.Sprint("reg", i+1)))
+		defer stop()
+		registries = append(registries, address)
+	}
+	require.Eventually(t, func() bool {
+		r := runIn(t, filepath.Join(dir, "reg3"), "cluster", "status")
+		return strings.Contains(r.out, "Any one machine can fail") && !slices.ContainsFunc(addresses, func(a string) bool { return !strings.Contains(r.out, a) })
+	}, storePatience, 200*time.Millisecond)
+	for _, address := range registries {
+		requireAnswers(t, address, want.Answers)
+	}
+	requireUpload(t, registries[1], want)
+	inStore(t, filepath.Join(dir, "reg3"), "fsck", "--digests")
+}
+
 // testEarlierStore serves the unpacked store in dir, and checks everything that want records.
 func testEarlierStore(t *testing.T, dir string, want storeContents) {
 	run := func(args ...string) string { return inStore(t, dir, args...) }

@@ -1,0 +1,315 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// runbook executes the commands of docs/cluster-changes.md. Each host is a directory and a pair of loopback
+// ports, and systemctl stops and restarts the registry that the host ran last.
+type runbook struct {
+	t      *testing.T
+	secret []byte
+	hosts  map[string]*runbookHost
+
+	mu     sync.Mutex
+	images map[string]string // the digest of each pushed tag
+}
+
+type runbookHost struct {
+	dir, listen, peerAddress string
+	program                  string   // the installed version
+	serve                    []string // the arguments of the registry
+	*process                          // nil: the registry is stopped
+}
+
+func newRunbook(t *testing.T) *runbook {
+	t.Parallel()
+	return &runbook{t: t, secret: []byte(must(t, nil, "elliptics-registry", "cluster", "secret")), hosts: map[string]*runbookHost{}, images: map[string]string{}}
+}
+
+func (r *runbook) host(name string) *runbookHost {
+	if r.hosts[name] == nil {
+		h := &runbookHost{dir: r.t.TempDir(), listen: "127.0.0.1:" + freePort(r.t), peerAddress: "127.0.0.1:" + freePort(r.t), program: "elliptics-registry"}
+		require.NoError(r.t, os.WriteFile(filepath.Join(h.dir, "cluster.secret"), r.secret, 0o600))
+		require.NoError(r.t, os.Mkdir(filepath.Join(h.dir, "larger-disk"), 0o700))
+		r.hosts[name] = h
+	}
+	return r.hosts[name]
+}
+
+var (
+	runbookLine     = regexp.MustCompile(`(?m)^(\w+)\$ (.*)$`)
+	runbookHostName = regexp.MustCompile(`\b(reg|new)\d\b`)
+)
+
+// follow executes all commands in a section of the page.
+func (r *runbook) follow(heading string) {
+	r.t.Helper()
+	page, err := os.ReadFile("../docs/cluster-changes.md")
+	require.NoError(r.t, err)
+	_, section, _ := strings.Cut(string(page), "\n## "+heading+"\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	lines := runbookLine.FindAllStringSubmatch(section, -1)
+	require.NotEmpty(r.t, lines, "the page has commands under %q", heading)
+	for _, line := range lines {
+		r.run(line[1], line[2])
+	}
+}
+
+// run executes a command on a host, and returns its output.
+func (r *runbook) run(host, line string) string {
+	r.t.Helper()
+	h := r.host(host)
+	args := strings.Fields(runbookHostName.ReplaceAllStringFunc(line, func(name string) string { return r.host(name).peerAddress }))
+	switch {
+	case args[0] == "systemctl":
+		r.stop(host)
+		if args[1] == "restart" {
+			r.startRegistry(h)
+		}
+		return ""
+	case args[1] == "serve":
+		r.stop(host)
+		h.serve = args[1:]
+		r.startRegistry(h)
+		return ""
+	case h.process != nil && h.addr == "": // a person would not type the next command before the registry is up
+		require.NoError(r.t, h.await())
+	}
+	if i := slices.Index(h.serve, "--data"); i >= 0 && args[0] == "elliptics-registry" {
+		args = append(args, h.serve[i:i+2]...)
+	}
+	cmd := exec.CommandContext(r.t.Context(), program(r.t, args[0]), args[1:]...)
+	cmd.Dir = h.dir
+	out, err := cmd.CombinedOutput()
+	require.NoError(r.t, err, "%s$ %s\n%s", host, line, out)
+	return string(out)
+}
+
+func (r *runbook) startRegistry(h *runbookHost) {
+	cmd := exec.Command(program(r.t, h.program), slices.Concat(h.serve, []string{"--listen", h.listen})...)
+	cmd.Dir, cmd.Env = h.dir, os.Environ()
+	if slices.Contains(h.serve, "--cluster") {
+		cmd.Env = append(cmd.Env, "REGISTRY_STORAGE_ELLIPTICS_CLUSTERLISTEN="+h.peerAddress)
+	}
+	h.process = begin(r.t, registryLine, cmd)
+}
+
+func (r *runbook) stop(hosts ...string) {
+	for _, name := range hosts {
+		if h := r.host(name); h.process != nil {
+			h.stop()
+			h.process = nil
+		}
+	}
+}
+
+var threeHosts = []string{"reg1", "reg2", "reg3"}
+
+// form starts a cluster of three, and pushes an image.
+func (r *runbook) form() {
+	for _, host := range threeHosts {
+		r.run(host, "elliptics-registry serve --cluster reg1,reg2,reg3 --secret cluster.secret")
+	}
+	r.run("reg1", "elliptics-registry cluster status --wait-to-stop reg1")
+	require.NoError(r.t, r.push("reg1", "first"))
+}
+
+// awaitAction waits until a host advises an action for a cluster of the given size.
+func (r *runbook) awaitAction(host, action string, machines int) {
+	r.t.Helper()
+	for deadline := time.Now().Add(3 * time.Minute); ; time.Sleep(300 * time.Millisecond) {
+		out := r.run(host, "elliptics-registry cluster status --json")
+		var s struct {
+			Machines []struct{}
+			Next     struct{ Action string }
+		}
+		require.NoError(r.t, json.Unmarshal([]byte(out), &s))
+		if s.Next.Action == action && len(s.Machines) == machines {
+			return
+		}
+		require.True(r.t, time.Now().Before(deadline), "%s does not advise %q: %s", host, action, out)
+	}
+}
+
+// push pushes an image whose layer is large enough to be stored in a chunk. It is safe for concurrent use.
+func (r *runbook) push(host, tag string) error {
+	client := &process{addr: r.hosts[host].listen}
+	config := fmt.Sprintf(`{"author":%q}`, tag)
+	layer := strings.Repeat(tag+"\n", 100_000/len(tag))
+	configDigest, err := pushBlob(client, "app", strings.NewReader(config))
+	if err != nil {
+		return err
+	}
+	layerDigest, err := pushBlob(client, "app", strings.NewReader(layer))
+	if err != nil {
+		return err
+	}
+	manifest := fmt.Sprintf(`{"schemaVersion":2,"mediaType":%q,"config":{"mediaType":"application/vnd.oci.image.config.v1+json","digest":%q,"size":%d},`+
+		`"layers":[{"mediaType":"application/vnd.oci.image.layer.v1.tar","digest":%q,"size":%d}]}`, manifestType, configDigest, len(config), layerDigest, len(layer))
+	request, err := http.NewRequestWithContext(r.t.Context(), http.MethodPut, "http://"+client.addr+"/v2/app/manifests/"+tag, strings.NewReader(manifest))
+	if err != nil {
+		return err
+	}
+	request.Header.Set("Content-Type", manifestType)
+	resp, err := http.DefaultClient.Do(request)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusCreated {
+		return fmt.Errorf("pushing %s through %s: %s", tag, host, resp.Status)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.images[tag] = layerDigest
+	return nil
+}
+
+// requireHealthy waits until the hosts are a healthy cluster, and pulls every pushed image through each of them.
+func (r *runbook) requireHealthy(hosts ...string) {
+	r.t.Helper()
+	for _, host := range hosts {
+		r.awaitAction(host, "none", len(hosts))
+		for tag, layer := range r.images {
+			status, manifest, _ := get(r.t, r.host(host).process, "/v2/app/manifests/"+tag)
+			require.Equal(r.t, http.StatusOK, status, "%s through %s: %s", tag, host, manifest)
+			require.Contains(r.t, manifest, layer)
+			got, _, err := pullBlob(r.host(host).process, "app", layer)
+			require.NoError(r.t, err)
+			require.Equal(r.t, layer, got)
+		}
+	}
+}
+
+// underLoad pushes continuously while f runs. Like a load balancer, the client tries the hosts in turn, and one of
+// them must accept each image.
+func (r *runbook) underLoad(hosts []string, f func()) {
+	done := make(chan struct{})
+	var client sync.WaitGroup
+	defer client.Wait()
+	defer close(done)
+	prefix := fmt.Sprint("load", len(r.images))
+	client.Go(func() {
+		for i := 0; ; i++ {
+			var err error
+			for attempt := range 2 * len(hosts) {
+				if err = r.push(hosts[(i+attempt)%len(hosts)], fmt.Sprint(prefix, "-", i)); err == nil {
+					break
+				}
+			}
+			if err != nil {
+				r.t.Errorf("no machine accepts a push: %v", err)
+			}
+			select {
+			case <-done:
+				return
+			case <-time.After(100 * time.Millisecond):
+			}
+		}
+	})
+	f()
+}
+
+func TestRunbookGrow(t *testing.T) {
+	r := newRunbook(t)
+	r.run("reg1", "elliptics-registry serve")
+	require.NoError(t, r.host("reg1").await())
+	require.NoError(t, r.push("reg1", "standalone"))
+	r.follow("Grow from one machine")
+	r.requireHealthy(threeHosts...)
+}
+
+func TestRunbookAddAndRemove(t *testing.T) {
+	r := newRunbook(t)
+	r.form()
+	r.follow("Add, replace, or remove a machine")
+	r.run("reg1", "elliptics-registry cluster remove --cancel reg3")
+	r.requireHealthy("reg1", "reg2", "reg3", "reg4")
+}
+
+func TestRunbookMigrate(t *testing.T) {
+	r := newRunbook(t)
+	r.form()
+	fresh := []string{"reg4", "reg5", "reg6"}
+	r.follow("Migrate to new machines")
+	r.awaitAction("reg4", "none", len(fresh))
+	r.stop(threeHosts...)
+	r.requireHealthy(fresh...)
+}
+
+func TestRunbookLargerDiskAndNewNames(t *testing.T) {
+	r := newRunbook(t)
+	r.form()
+	r.underLoad(threeHosts, func() { r.follow("Move to a larger disk") })
+	r.requireHealthy(threeHosts...)
+
+	r.stop(threeHosts...)
+	for i, data := range []string{"registry-data", "larger-disk/registry-data", "registry-data"} {
+		require.NoError(t, os.Rename(filepath.Join(r.host(threeHosts[i]).dir, data), filepath.Join(r.host(fmt.Sprint("new", i+1)).dir, "registry-data")))
+	}
+	r.follow("Change names or addresses")
+	r.requireHealthy("new1", "new2", "new3")
+}
+
+// Two machines are restored, and go on without a push that the third one has. That push can be saved and imported.
+func TestRunbookRestore(t *testing.T) {
+	r := newRunbook(t)
+	r.form()
+	restored := threeHosts[1:]
+	for _, host := range restored {
+		r.run(host, "elliptics-registry cluster status --wait-to-stop "+host)
+		r.stop(host)
+		r.run(host, "cp -a registry-data snapshot")
+		r.run(host, "systemctl restart elliptics-registry")
+	}
+	r.requireHealthy(threeHosts...)
+	require.NoError(t, r.push("reg1", "after-the-snapshots"))
+	r.stop("reg2", "reg3", "reg1")
+	for _, host := range restored {
+		r.run(host, "rm -r registry-data")
+		r.run(host, "mv snapshot registry-data")
+		r.run(host, "systemctl restart elliptics-registry")
+	}
+	r.awaitAction("reg2", "start", 3)
+	require.Eventually(t, func() bool { return r.push("reg2", "after-the-restore") == nil }, startPatience, 100*time.Millisecond)
+	r.run("reg1", "systemctl restart elliptics-registry")
+	r.awaitAction("reg2", "rejoin", 3)
+	r.follow("Restore from snapshots")
+	r.requireHealthy(threeHosts...)
+}
+
+// A cluster of the first version with clusters is upgraded and downgraded while a client pushes.
+func TestRunbookUpgrade(t *testing.T) {
+	r := newRunbook(t)
+	install := func(version string) {
+		for _, host := range threeHosts {
+			r.host(host).program = version
+		}
+	}
+	install(firstWithClusters)
+	r.form()
+	for _, version := range []string{"elliptics-registry", firstWithClusters, "elliptics-registry"} {
+		install(version)
+		r.underLoad(threeHosts, func() {
+			r.follow("Upgrade")
+			r.run("reg3", "elliptics-registry cluster status --wait-to-stop reg1")
+		})
+	}
+	r.requireHealthy(threeHosts...)
+}
