@@ -2,24 +2,18 @@ package cluster
 
 import (
 	"context"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"slices"
 	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
 )
 
-// Members of earlier versions answer these paths with 404, and count as not compared.
 const (
-	digestPath      = "/compare/digest/"
-	checkRangePath  = "/compare/check/"
 	compareStepPath = "/compare/step"
 
 	// compareStepTimeout limits the comparison of one range for a command.
@@ -111,30 +105,8 @@ func (c Control) Compare(ctx context.Context, enforce bool) (Comparison, error) 
 	return step.Result, nil
 }
 
-// handleComparison adds the handlers that Compare and the other members call.
+// handleComparison adds the handler that Control.Compare calls.
 func (c *Cluster) handleComparison(mux *http.ServeMux) {
-	handleRange := func(pattern string, f func(http.ResponseWriter, *http.Request, wire.ID) error) {
-		mux.HandleFunc(pattern+"{first}", c.whenReady(func(w http.ResponseWriter, r *http.Request) {
-			first, err := hex.DecodeString(r.PathValue("first"))
-			if err != nil || len(first) != wire.IDSize {
-				http.Error(w, "invalid ID", http.StatusBadRequest)
-			} else if err := f(w, r, wire.ID(first)); err != nil {
-				http.Error(w, err.Error(), http.StatusServiceUnavailable)
-			}
-		}))
-	}
-	handleRange("GET "+digestPath, func(w http.ResponseWriter, r *http.Request, first wire.ID) error {
-		d, err := c.store.Digest(r.Context(), first)
-		if err != nil {
-			return err
-		}
-		b, err := d.MarshalBinary()
-		_, _ = w.Write(b) // The peer refuses a truncated digest.
-		return err
-	})
-	handleRange("POST "+checkRangePath, func(_ http.ResponseWriter, r *http.Request, first wire.ID) error {
-		return c.store.CheckRange(r.Context(), first)
-	})
 	mux.HandleFunc("POST "+compareStepPath, c.whenReady(func(w http.ResponseWriter, r *http.Request) {
 		var step compareStep
 		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 1<<16)).Decode(&step); err != nil {
@@ -148,30 +120,4 @@ func (c *Cluster) handleComparison(mux *http.ServeMux) {
 		step.Result = c.describeComparison(&step.Pass)
 		reply(w, step)
 	}))
-}
-
-var _ replicated.Comparer = transport{}
-
-// Digest implements replicated.Comparer.
-func (t transport) Digest(ctx context.Context, member uint64, first wire.ID) (*replicated.Digest, error) {
-	resp, err := t.Call(ctx, member, digestPath+hex.EncodeToString(first[:]), nil)
-	if err != nil {
-		return nil, err
-	}
-	defer resp.Body.Close()
-	b, err := io.ReadAll(io.LimitReader(resp.Body, replicated.MaxDigestSize))
-	if err != nil {
-		return nil, err
-	}
-	var d replicated.Digest
-	return &d, d.UnmarshalBinary(b)
-}
-
-// CheckRange implements replicated.Comparer.
-func (t transport) CheckRange(ctx context.Context, member uint64, first wire.ID) error {
-	resp, err := t.Call(ctx, member, checkRangePath+hex.EncodeToString(first[:]), http.NoBody)
-	if err != nil {
-		return err
-	}
-	return resp.Body.Close()
 }

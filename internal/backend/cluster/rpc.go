@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
 )
 
 const (
@@ -69,7 +70,7 @@ func (c *Cluster) describe() joinResponse {
 // handle registers the calls that other members and commands make.
 func (c *Cluster) handle(mux *http.ServeMux) {
 	peers.Handle(mux, c)
-	handleContent(mux, c)
+	replicated.Handle(mux, c.store, c.whenReady)
 	c.handleCommands(mux)
 	c.handleLocalReads(mux)
 	c.handleComparison(mux)

@@ -1,4 +1,4 @@
-package cluster
+package replicated
 
 import (
 	"context"
@@ -14,8 +14,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
-	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
 const (
@@ -24,24 +22,28 @@ const (
 	recordPath  = "/records/"
 	missedPath  = "/missed"
 
+	// Members of earlier versions answer these paths with 404, and count as not compared.
+	digestPath     = "/compare/digest/"
+	checkRangePath = "/compare/check/"
+
 	attributesHeader = "Elliptics-Content" // timestamp and flags
 	completeHeader   = "Elliptics-Complete"
 	maxContent       = 64 << 20 // bytes
 )
 
-// transport is a replicated.Peers.
-type transport struct{ *peers.Network }
+// Transport is a Peers.
+type Transport struct{ *peers.Network }
 
-func encodeAttributes(a replicated.Attributes) string {
+func encodeAttributes(a Attributes) string {
 	return fmt.Sprintf("%x-%x", uint64(a.Timestamp), a.Flags)
 }
 
-func parseAttributes(s string) (c replicated.Content, err error) {
+func parseAttributes(s string) (c Content, err error) {
 	_, err = fmt.Sscanf(s, "%x-%x", (*uint64)(&c.Timestamp), &c.Flags)
 	return c, err
 }
 
-func (t transport) Give(ctx context.Context, to uint64, id wire.ID, a replicated.Attributes, data io.Reader, size int64) error {
+func (t Transport) Give(ctx context.Context, to uint64, id wire.ID, a Attributes, data io.Reader, size int64) error {
 	resp, err := t.Call(ctx, to, contentPath+hex.EncodeToString(id[:])+"/"+encodeAttributes(a), peers.SizedBody{Reader: data, Size: size})
 	if err != nil {
 		return meaning(err)
@@ -49,7 +51,7 @@ func (t transport) Give(ctx context.Context, to uint64, id wire.ID, a replicated
 	return resp.Body.Close()
 }
 
-func (t transport) Fetch(ctx context.Context, from uint64, id wire.ID) (c replicated.Content, err error) {
+func (t Transport) Fetch(ctx context.Context, from uint64, id wire.ID) (c Content, err error) {
 	ctx, done := t.whileConnected(ctx, from)
 	defer done()
 	resp, err := t.get(ctx, from, contentPath, id)
@@ -65,7 +67,7 @@ func (t transport) Fetch(ctx context.Context, from uint64, id wire.ID) (c replic
 }
 
 // get asks a machine for something that a reader waits for, unless it is known to be away.
-func (t transport) get(ctx context.Context, from uint64, path string, id wire.ID) (*http.Response, error) {
+func (t Transport) get(ctx context.Context, from uint64, path string, id wire.ID) (*http.Response, error) {
 	if err := t.Err(from); err != nil {
 		return nil, err
 	}
@@ -75,10 +77,10 @@ func (t transport) get(ctx context.Context, from uint64, path string, id wire.ID
 
 // whileConnected returns a context that ends when the stream of Raft messages to a member breaks. That stream
 // detects a frozen or unreachable machine within seconds, whereas a transfer may legitimately take a minute.
-func (t transport) whileConnected(ctx context.Context, member uint64) (context.Context, context.CancelFunc) {
+func (t Transport) whileConnected(ctx context.Context, member uint64) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
-		for sleep.For(ctx, time.Second) == nil {
+		for sleep(ctx, time.Second); ctx.Err() == nil; sleep(ctx, time.Second) {
 			if err := t.Err(member); err != nil {
 				cancel(err)
 			}
@@ -103,7 +105,7 @@ func meaning(err error) error {
 	return err
 }
 
-func (t transport) Record(ctx context.Context, from uint64, id wire.ID) (r consensus.Record, index uint64, err error) {
+func (t Transport) Record(ctx context.Context, from uint64, id wire.ID) (r consensus.Record, index uint64, err error) {
 	resp, err := t.get(ctx, from, recordPath, id)
 	if err != nil {
 		return r, 0, err
@@ -119,7 +121,7 @@ type record struct {
 	Contains *uint64
 }
 
-func (t transport) List(ctx context.Context, from uint64, first wire.ID) (ids []wire.ID, complete bool, err error) {
+func (t Transport) List(ctx context.Context, from uint64, first wire.ID) (ids []wire.ID, complete bool, err error) {
 	ctx, done := t.whileConnected(ctx, from)
 	defer done()
 	resp, err := t.get(ctx, from, listPath, first)
@@ -138,8 +140,34 @@ func (t transport) List(ctx context.Context, from uint64, first wire.ID) (ids []
 	return ids, resp.Header.Get(completeHeader) != "", nil
 }
 
-func (t transport) Missed(ctx context.Context, to uint64) error {
+func (t Transport) Missed(ctx context.Context, to uint64) error {
 	resp, err := t.Call(ctx, to, missedPath, http.NoBody)
+	if err != nil {
+		return err
+	}
+	return resp.Body.Close()
+}
+
+var _ Comparer = Transport{}
+
+// Digest implements Comparer.
+func (t Transport) Digest(ctx context.Context, member uint64, first wire.ID) (*Digest, error) {
+	resp, err := t.Call(ctx, member, digestPath+hex.EncodeToString(first[:]), nil)
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	b, err := io.ReadAll(io.LimitReader(resp.Body, MaxDigestSize))
+	if err != nil {
+		return nil, err
+	}
+	var d Digest
+	return &d, d.UnmarshalBinary(b)
+}
+
+// CheckRange implements Comparer.
+func (t Transport) CheckRange(ctx context.Context, member uint64, first wire.ID) error {
+	resp, err := t.Call(ctx, member, checkRangePath+hex.EncodeToString(first[:]), http.NoBody)
 	if err != nil {
 		return err
 	}
@@ -151,15 +179,16 @@ func readAll(r io.Reader, length int64) ([]byte, error) {
 	if length < 0 || length > maxContent {
 		return nil, fmt.Errorf("content of %d bytes; 0 to %d are possible", length, maxContent)
 	}
-	b := replicated.Buffer(int(length))
+	b := Buffer(int(length))
 	_, err := io.ReadFull(r, b)
 	return b, err
 }
 
-// handleContent adds what a transport calls.
-func handleContent(mux *http.ServeMux, c *Cluster) {
-	handle := func(pattern string, f func(s *replicated.Store, id wire.ID, w http.ResponseWriter, r *http.Request) error) {
-		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
+// Handle adds the handlers that a Transport calls. The function whenReady must keep requests from them
+// until the store has started.
+func Handle(mux *http.ServeMux, store *Store, whenReady func(http.HandlerFunc) http.HandlerFunc) {
+	handle := func(pattern string, f func(s *Store, id wire.ID, w http.ResponseWriter, r *http.Request) error) {
+		mux.HandleFunc(pattern, whenReady(func(w http.ResponseWriter, r *http.Request) {
 			var id wire.ID
 			if s := r.PathValue("id"); len(s) != hex.EncodedLen(len(id)) && s != "" {
 				http.Error(w, "the id of the content is damaged", http.StatusBadRequest)
@@ -168,13 +197,7 @@ func handleContent(mux *http.ServeMux, c *Cluster) {
 				http.Error(w, "the id of the content is damaged", http.StatusBadRequest)
 				return
 			}
-			err := errStarting
-			select {
-			case <-c.ready:
-				err = f(c.store, id, w, r)
-			default:
-			}
-			switch {
+			switch err := f(store, id, w, r); {
 			case errors.Is(err, wire.ErrNoSpace):
 				http.Error(w, err.Error(), http.StatusInsufficientStorage)
 			case errors.Is(err, wire.ErrNotFound):
@@ -184,9 +207,9 @@ func handleContent(mux *http.ServeMux, c *Cluster) {
 			case err != nil:
 				http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			}
-		})
+		}))
 	}
-	handle("GET "+contentPath+"{id}", func(s *replicated.Store, id wire.ID, w http.ResponseWriter, r *http.Request) error {
+	handle("GET "+contentPath+"{id}", func(s *Store, id wire.ID, w http.ResponseWriter, r *http.Request) error {
 		content, err := s.Content(r.Context(), id)
 		if err != nil {
 			return err
@@ -196,7 +219,7 @@ func handleContent(mux *http.ServeMux, c *Cluster) {
 		_, _ = w.Write(content.Data) // the peer sees a broken answer
 		return nil
 	})
-	handle("POST "+contentPath+"{id}/{attributes}", func(s *replicated.Store, id wire.ID, _ http.ResponseWriter, r *http.Request) error {
+	handle("POST "+contentPath+"{id}/{attributes}", func(s *Store, id wire.ID, _ http.ResponseWriter, r *http.Request) error {
 		content, err := parseAttributes(r.PathValue("attributes"))
 		if err != nil {
 			return err
@@ -209,17 +232,18 @@ func handleContent(mux *http.ServeMux, c *Cluster) {
 		if content.Data, err = readAll(r.Body, r.ContentLength); err != nil {
 			return err
 		}
-		defer replicated.Free(content.Data) // nobody uses it after Take
+		defer Free(content.Data) // nobody uses it after Take
 		return s.Take(r.Context(), id, content)
 	})
-	handle("GET "+recordPath+"{id}", func(s *replicated.Store, id wire.ID, w http.ResponseWriter, r *http.Request) error {
+	handle("GET "+recordPath+"{id}", func(s *Store, id wire.ID, w http.ResponseWriter, r *http.Request) error {
 		rec, index, err := s.Record(r.Context(), id)
 		if err == nil {
-			reply(w, record{&rec, &index})
+			w.Header().Set("Content-Type", "application/json")
+			_ = json.NewEncoder(w).Encode(record{&rec, &index}) // the peer sees a broken answer
 		}
 		return err
 	})
-	handle("GET "+listPath+"{id}", func(s *replicated.Store, first wire.ID, w http.ResponseWriter, r *http.Request) error {
+	handle("GET "+listPath+"{id}", func(s *Store, first wire.ID, w http.ResponseWriter, r *http.Request) error {
 		ids, complete, err := s.List(r.Context(), first)
 		if err != nil {
 			return err
@@ -235,8 +259,20 @@ func handleContent(mux *http.ServeMux, c *Cluster) {
 		_, _ = w.Write(b)
 		return nil
 	})
-	handle("POST "+missedPath, func(s *replicated.Store, _ wire.ID, _ http.ResponseWriter, _ *http.Request) error {
+	handle("POST "+missedPath, func(s *Store, _ wire.ID, _ http.ResponseWriter, _ *http.Request) error {
 		s.Backfill()
 		return nil
+	})
+	handle("GET "+digestPath+"{id}", func(s *Store, first wire.ID, w http.ResponseWriter, r *http.Request) error {
+		d, err := s.Digest(r.Context(), first)
+		if err != nil {
+			return err
+		}
+		b, err := d.MarshalBinary()
+		_, _ = w.Write(b) // The peer refuses a truncated digest.
+		return err
+	})
+	handle("POST "+checkRangePath+"{id}", func(s *Store, first wire.ID, _ http.ResponseWriter, r *http.Request) error {
+		return s.CheckRange(r.Context(), first)
 	})
 }
