@@ -139,7 +139,7 @@ func TestBadSectorsOnAMachine(t *testing.T) {
 	for digest, size := range sizes {
 		requireBlob(t, m.process, "app", digest, size)
 	}
-	requireLog(t, m.process, "replaced damaged content")
+	requireLog(t, m.process, "replaced a damaged chunk")
 	requireLog(t, m.process, "replaced a damaged record")
 	w.mustToolOn(0, "scrub")
 	w.mustToolOn(0, "fsck", "--digests")

@@ -1,7 +1,6 @@
-// Package backend opens what a registry and its tools work on: a client of a
-// cluster, the embedded node if that runs in this process, and the one store on
-// both that everything in the process shares. It knows nothing
-// of HTTP and of images, and keeps no data itself.
+// Package backend opens the storage of a registry or a tool: a data directory, a member of a Raft cluster,
+// or groups of Elliptics nodes. It provides the one store that the whole process shares, and knows nothing
+// about HTTP or images.
 package backend
 
 import (
@@ -22,14 +21,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// Storage is where the images are: a client of a cluster, and the embedded
-// node if that runs in this process.
+// Storage holds the images of a registry. It consists of an Elliptics client and, if one runs in this
+// process, the embedded node.
 type Storage struct {
 	Parameters config.Parameters
 	Client     *elliptics.Client
-	Node       *node.Node // nil: the node runs elsewhere
+	Node       *node.Node // nil if the node runs in another process
 	logger     *slog.Logger
-	// Cluster is this machine's part of a cluster; nil: there is none.
+	// Cluster is this member's part of a Raft cluster, or nil.
 	Cluster *cluster.Cluster
 	// Stale is set if the storage is the data directory of a stopped cluster member. It is
 	// read-only, and may lack the latest changes.
@@ -40,7 +39,7 @@ type Storage struct {
 	localReader *cluster.LocalReader // set by ReadOnly; may be nil
 }
 
-// replicas are a local.Store, a replicated.Store, or a groups.Store.
+// replicas is implemented by local.Store, replicated.Store, and groups.Store.
 type replicas interface {
 	replica.Scanner
 	replica.Salvager
@@ -52,17 +51,16 @@ type replicas interface {
 	RetryRefused(context.Context)
 }
 
-// closePatience bounds how long the embedded node may take to answer the
-// requests that it has read.
-const closePatience = 5 * time.Second
+// closeTimeout limits how long the embedded node may take to finish its requests.
+const closeTimeout = 5 * time.Second
 
-// Open opens what a server works on. An embedded node that runs already
-// is an error, *node.InUseError. The end of ctx ends a start that takes long.
+// Open opens the storage for a registry. It fails with *node.InUseError if a node already runs on the data
+// directory. Canceling ctx aborts a slow start.
 func Open(ctx context.Context, p config.Parameters, logger *slog.Logger) (*Storage, error) {
 	return open(ctx, p, false, logger)
 }
 
-// open is Open, for a tool also of a data directory on a read-only file system.
+// open implements Open. With allowReadOnly, the data directory may be on a read-only file system.
 func open(ctx context.Context, p config.Parameters, allowReadOnly bool, logger *slog.Logger) (*Storage, error) {
 	cfg, err := p.ClientConfig(logger)
 	if err != nil {
@@ -83,8 +81,8 @@ func open(ctx context.Context, p config.Parameters, allowReadOnly bool, logger *
 	return s, s.connect(cfg)
 }
 
-// InUse returns the error that Open would return because a node runs on the
-// data directory; nil if none does, or on a cluster. It changes nothing.
+// InUse returns the error that Open would return because a node runs on the data directory. It returns nil
+// if none does, or if there is no embedded node. It changes nothing.
 func InUse(p config.Parameters) error {
 	if p.Embedded == "" {
 		return nil
@@ -92,9 +90,9 @@ func InUse(p config.Parameters) error {
 	return node.InUse(p.Embedded)
 }
 
-// OpenBeside opens what a tool works on, as Open does. If a node already runs
-// on the data directory, it connects to that. The directory may be on a read-only file
-// system, where changes fail. On a machine of a cluster, the registry must run.
+// OpenBeside opens the storage for a tool. If a node already runs on the data directory, it connects to
+// that node. The directory may be on a read-only file system, where changes fail. It refuses a stopped
+// cluster member; see OpenForReading.
 func OpenBeside(ctx context.Context, p config.Parameters, logger *slog.Logger) (*Storage, error) {
 	if p.Embedded == "" {
 		return Open(ctx, p, logger)
@@ -187,13 +185,12 @@ func (s *Storage) options() store.Options {
 	}
 }
 
-// connectPatience bounds how long a starting registry waits for its storage.
-const connectPatience = 5 * time.Second
+// connectTimeout limits how long a starting registry waits for its storage.
+const connectTimeout = 5 * time.Second
 
-// Wait gives the connections to all groups a moment, so that the first request
-// does not find a storage that is only just being reached.
+// Wait waits briefly for the connections to all groups, so that the first requests do not fail.
 func (s *Storage) Wait(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, connectPatience)
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	if err := s.Client.Wait(ctx, s.Parameters.Groups...); err != nil {
 		s.logger.Error("the storage cannot be reached yet; requests are answered 503 until it can", "error", err)
@@ -213,21 +210,19 @@ func (s *Storage) Nodes() []elliptics.RemoteStatus {
 	return nodes
 }
 
-// Store returns the store, in which package images keeps everything. It ends with
-// the storage.
+// Store returns the store that package images uses. Closing the storage closes it.
 func (s *Storage) Store() *store.Store { return s.store }
 
-// Trace has a tracer told of each request to a group. It must be called before
-// the first request.
+// Trace sets the tracer for requests to the groups. It must be called before the first request.
 func (s *Storage) Trace(t replica.Tracer) { s.groups.Trace(t) }
 
-// Full lists the groups that have no room for what is written.
+// Full lists the groups that have no space for writes.
 func (s *Storage) Full() []uint32 { return s.groups.Full() }
 
-// ReadOnlyGroups lists the groups that take no changes, as after a disk error.
+// ReadOnlyGroups lists the groups that refuse writes, as after a disk error.
 func (s *Storage) ReadOnlyGroups() []uint32 {
 	groups := s.groups.ReadOnly()
-	if s.Node != nil { // it knows before the next write
+	if s.Node != nil { // The node knows of a disk error before the next write fails.
 		for _, st := range s.Node.Stores() {
 			if st.ReadOnly != nil && !slices.Contains(groups, st.Group) {
 				groups = append(groups, st.Group)
@@ -237,23 +232,19 @@ func (s *Storage) ReadOnlyGroups() []uint32 {
 	return groups
 }
 
-// RetryRefused finds out whether the groups that Full and ReadOnlyGroups list take writes
-// again.
+// RetryRefused tests whether the groups that are full or read-only accept writes again.
 func (s *Storage) RetryRefused(ctx context.Context) { s.groups.RetryRefused(ctx) }
 
-// LastRefusal returns when a group last had no space for a write; the zero time
-// for never.
+// LastRefusal returns when a group last had no space for a write, or the zero time.
 func (s *Storage) LastRefusal() time.Time { return s.groups.LastRefusal() }
 
-// Compact has the nodes give the space of removed records back to their disks, and
-// waits for them.
+// Compact has the nodes release the disk space of removed records, and waits until they have finished.
 func (s *Storage) Compact(ctx context.Context) error {
 	return groups.Compact(ctx, s.Client, s.Parameters.WithDefaults().Groups)
 }
 
-// Away lists the nodes that are known and cannot be reached, without those that
-// have left for good. Tools cannot see what these hold. It waits until each of
-// them was tried.
+// Away lists the known nodes that are unreachable and have not left their group permanently. Tools cannot
+// see their data. It waits until each node has been tried.
 func (s *Storage) Away(ctx context.Context) (nodes []string) {
 	wait, cancel := context.WithTimeout(ctx, toolPatience)
 	defer cancel()
@@ -267,7 +258,7 @@ func (s *Storage) Away(ctx context.Context) (nodes []string) {
 	return nodes
 }
 
-// Close ends the client, and the node if it runs here.
+// Close closes the client, and stops the cluster member and the embedded node if they run in this process.
 func (s *Storage) Close() error {
 	var errs []error
 	if s.store != nil {
@@ -283,7 +274,7 @@ func (s *Storage) Close() error {
 		s.Cluster.Close()
 	}
 	if s.Node != nil {
-		ctx, cancel := context.WithTimeout(context.Background(), closePatience)
+		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 		defer cancel()
 		errs = append(errs, s.Node.Shutdown(ctx))
 	}

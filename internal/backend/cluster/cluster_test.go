@@ -100,7 +100,7 @@ func TestTwoMachines(t *testing.T) {
 			record, _, err := store.Record(t.Context(), store.ID(recordKey(i)))
 			require.NoError(t, err)
 			require.NotZero(t, record.Index, "the learner has the record")
-			_, err = store.Content(t.Context(), store.ID(chunkKey(i)))
+			_, err = store.LocalChunk(t.Context(), store.ID(chunkKey(i)))
 			require.NoError(t, err)
 		}
 		s.stop(learner)

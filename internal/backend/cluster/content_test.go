@@ -22,7 +22,7 @@ func TestChunksWaitForRoom(t *testing.T) {
 	give := func(patience time.Duration) error {
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
-		return replicated.Transport{Network: from.network}.Give(ctx, uint64(to.Self().ID), wire.ID{1}, replicated.Attributes{Flags: format.FlagsChunk}, strings.NewReader("x"), 1)
+		return replicated.Transport{Network: from.network}.SendChunk(ctx, uint64(to.Self().ID), wire.ID{1}, replicated.Attributes{Flags: format.FlagsChunk}, strings.NewReader("x"), 1)
 	}
 	var releases []func()
 	for {

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// store is a machine in a simulation of what is kept, fetched, and given up.
+// store is a member in a simulation of what is kept, fetched, and given up.
 type store struct {
 	id             uint64
 	content        map[int]bool
@@ -19,14 +19,14 @@ type store struct {
 	complete, lost bool
 }
 
-// world has the machines of a cluster. Those that are away miss what happens.
+// world has the members of a cluster. Those that are away miss what happens.
 type world struct {
 	rng      *rand.Rand
 	machines []*store
 	acked    map[int]bool
 	next     int
 	ids      uint64
-	careless bool // the planted mistake: whatever a single machine has is given up
+	careless bool // the planted mistake: whatever a single member has is given up
 }
 
 func (w *world) join(votes bool) *store {
@@ -124,7 +124,7 @@ func (w *world) step() {
 		if !m.away && !m.lost {
 			w.fill(m)
 		}
-	case 8: // a disk is lost while everything is well, and the machine joins as a new one
+	case 8: // a disk is lost while everything is well, and the member joins as a new one
 		if all >= 3 && m.votes && !slices.ContainsFunc(w.machines, func(o *store) bool { return !o.votes || o.away || o.lost || !o.complete }) {
 			m.lost = true
 			w.join(false)
@@ -132,7 +132,7 @@ func (w *world) step() {
 				o.complete = false // nobody knows whom the lost one wanted to tell
 			}
 		}
-	case 9: // a new machine gets the vote of the lost one, or grows the cluster
+	case 9: // a new member gets the vote of the lost one, or grows the cluster
 		if !m.votes && m.complete && !m.away {
 			m.votes = true
 			w.machines = slices.DeleteFunc(w.machines, func(o *store) bool { return o.lost })
@@ -152,7 +152,7 @@ func (w *world) missing() int {
 	return -1
 }
 
-// Whatever machines miss, lose, and give up: what was acknowledged stays.
+// Whatever members miss, lose, and give up: what was acknowledged stays.
 func TestNothingAcknowledgedIsAbandoned(t *testing.T) {
 	run := func(seed uint64, careless bool) error {
 		w := &world{rng: rand.New(rand.NewPCG(seed, 1)), acked: map[int]bool{}, careless: careless}

@@ -33,7 +33,7 @@ func readNumber(ctx context.Context, s replica.Store, key string) (int, error) {
 	return strconv.Atoi(string(v.Data))
 }
 
-// Operations on different machines each announce something, and then read what the others have announced.
+// Operations on different members each announce something, and then read what the others have announced.
 // Of any two, at least one sees the other; and each sees all that had ended before it began.
 func TestAnnounceThenRead(t *testing.T) {
 	ms := newMachines(t, 3)
@@ -65,7 +65,7 @@ func TestAnnounceThenRead(t *testing.T) {
 	}
 }
 
-// A machine without a majority answers no operation from what an earlier one has confirmed.
+// A member without a majority answers no operation from what an earlier one has confirmed.
 func TestNoReadsWithoutAMajority(t *testing.T) {
 	ms := newMachines(t, 3)
 	s := ms.store(1)

@@ -100,7 +100,7 @@ type Progress struct {
 
 // Progress returns the state of the backfill.
 func (s *Store) Progress() Progress {
-	b := &s.content.backfill
+	b := &s.chunks.backfill
 	b.mu.Lock()
 	last := b.last
 	b.mu.Unlock()
@@ -120,7 +120,7 @@ func (s *Store) Progress() Progress {
 // InSync reports whether this member has compared its chunks since it last had a reason to doubt them, and
 // has been in contact with a leader ever since.
 func (s *Store) InSync() bool {
-	b := &s.content.backfill
+	b := &s.chunks.backfill
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.finished == b.requested && time.Since(b.lastContact) < contactTimeout
@@ -128,7 +128,7 @@ func (s *Store) InSync() bool {
 
 // Backfill makes this member compare its chunks with those of the other members, and fetch the missing ones.
 // It returns immediately. The member is not in sync until that comparison has finished.
-func (s *Store) Backfill() { s.content.backfill.request() }
+func (s *Store) Backfill() { s.chunks.backfill.request() }
 
 // RequestBackfill calls Backfill on a member, which can be this one.
 func (s *Store) RequestBackfill(ctx context.Context, member uint64) error {
@@ -142,8 +142,8 @@ func (s *Store) RequestBackfill(ctx context.Context, member uint64) error {
 // watchContact requests a comparison after this member was cut off or suspended. The writers that noticed
 // its absence would tell it, but they may have crashed since.
 func (s *Store) watchContact() {
-	b := &s.content.backfill
-	for sleep(s.life, contactInterval); s.life.Err() == nil; sleep(s.life, contactInterval) {
+	b := &s.chunks.backfill
+	for sleep(s.ctx, contactInterval); s.ctx.Err() == nil; sleep(s.ctx, contactInterval) {
 		if m := s.Member(); m.Err() != nil || m.Leaderless() > contactInterval {
 			continue
 		}
@@ -161,22 +161,22 @@ func (s *Store) watchContact() {
 
 // runBackfill runs comparisons until the store is closed.
 func (s *Store) runBackfill() {
-	b := &s.content.backfill
+	b := &s.chunks.backfill
 	routine := time.NewTicker(backfillInterval)
 	defer routine.Stop()
 	for first, retry := true, minBackfillRetry; ; {
 		select {
 		case <-b.wake:
 		case <-routine.C: // the member stays in sync during a routine comparison
-		case <-s.life.Done():
+		case <-s.ctx.Done():
 			return
 		}
 		b.mu.Lock()
 		requested := b.requested
 		b.mu.Unlock()
-		result, err := s.compareChunks(s.life)
+		result, err := s.compareChunks(s.ctx)
 		if err != nil {
-			sleep(s.life, retry)
+			sleep(s.ctx, retry)
 			retry = min(2*retry, maxBackfillRetry)
 			b.signal()
 			continue

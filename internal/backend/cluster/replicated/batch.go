@@ -13,8 +13,7 @@ import (
 
 var _ replica.Batcher = (*Store)(nil)
 
-// Batch implements replica.Batcher. All records are changed with one entry of the log, and read after
-// one question whether they are up to date.
+// Batch implements replica.Batcher. All writes share one log entry, and all reads share one read barrier.
 func (s *Store) Batch(ctx context.Context, group uint32, parts []replica.Part) {
 	var changes []consensus.Change
 	keys := make(map[string]bool, len(parts))
@@ -60,7 +59,7 @@ func (s *Store) changeOf(key string, w *replica.Write) consensus.Change {
 	}
 }
 
-// changeAll makes changes of different records in one step, and returns an error for each.
+// changeAll proposes changes of different records as one entry, and returns an error for each.
 func (s *Store) changeAll(ctx context.Context, key string, changes []consensus.Change) []error {
 	errs := make([]error, len(changes))
 	err := s.own.Do(ctx, "write", key, func(ctx context.Context) error {
@@ -68,7 +67,7 @@ func (s *Store) changeAll(ctx context.Context, key string, changes []consensus.C
 		for i := range changes {
 			size += len(changes[i].Data)
 		}
-		if err := cmp.Or(s.hopeless(), refuseAfterStaleRead(ctx), s.room(ctx, size)); err != nil {
+		if err := cmp.Or(s.checkAvailable(), refuseAfterStaleRead(ctx), s.checkWritable(ctx, size)); err != nil {
 			return s.explain(err)
 		}
 		outcomes, err := s.Member().Change(ctx, changes...)
@@ -85,7 +84,7 @@ func (s *Store) changeAll(ctx context.Context, key string, changes []consensus.C
 	return errs
 }
 
-// errorOf returns what an outcome means to those who know nodes.
+// errorOf converts the outcome of a change to a wire.Status.
 func errorOf(o consensus.Outcome) error {
 	switch o {
 	case consensus.Refused:

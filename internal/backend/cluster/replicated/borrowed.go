@@ -6,18 +6,18 @@ import (
 	"sync"
 )
 
-// loan is data that belongs to a writer, who wants it back once a majority has it. Slower machines
-// must not keep the writer's memory, so they go on with a copy; usually none is needed.
-type loan struct {
+// borrowedBuffer is a writer's memory, which it needs back once a quorum has stored the data. Transfers to
+// slower members then continue on a copy. Usually no copy is needed.
+type borrowedBuffer struct {
 	size int64
 
 	mu      sync.RWMutex
 	parts   [][]byte
-	readers int // that have neither reached the end nor been closed
+	readers int // open readers that have not reached the end
 }
 
-func newLoan(parts [][]byte) *loan {
-	l := &loan{parts: parts}
+func borrow(parts [][]byte) *borrowedBuffer {
+	l := &borrowedBuffer{parts: parts}
 	for _, p := range parts {
 		l.size += int64(len(p))
 	}
@@ -25,15 +25,15 @@ func newLoan(parts [][]byte) *loan {
 }
 
 // open returns a reader of the data. It must be called before end.
-func (l *loan) open() io.ReadCloser {
+func (l *borrowedBuffer) open() io.ReadCloser {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.readers++
-	return &loanReader{loan: l}
+	return &borrowedReader{borrowedBuffer: l}
 }
 
 // end releases the writer's memory. Unfinished readers continue on a copy.
-func (l *loan) end() {
+func (l *borrowedBuffer) end() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.readers > 0 {
@@ -41,14 +41,14 @@ func (l *loan) end() {
 	}
 }
 
-// loanReader reads a loan. Close may be called at any time, also during a Read.
-type loanReader struct {
-	*loan
+// borrowedReader reads a borrowedBuffer. Close may be called at any time, even during a Read.
+type borrowedReader struct {
+	*borrowedBuffer
 	at     int64
-	closed bool // guarded by loan.mu
+	closed bool // guarded by borrowedBuffer.mu
 }
 
-func (r *loanReader) Read(b []byte) (int, error) {
+func (r *borrowedReader) Read(b []byte) (int, error) {
 	n, err := r.read(b)
 	if r.at == r.size {
 		_ = r.Close() // never fails
@@ -57,7 +57,7 @@ func (r *loanReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-func (r *loanReader) read(b []byte) (n int, err error) {
+func (r *borrowedReader) read(b []byte) (n int, err error) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	if r.closed {
@@ -72,7 +72,7 @@ func (r *loanReader) read(b []byte) (n int, err error) {
 	return n, nil
 }
 
-func (r *loanReader) Close() error {
+func (r *borrowedReader) Close() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.closed {

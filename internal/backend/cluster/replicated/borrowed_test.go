@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Readers get the data whenever the loan ends and the writer reuses its memory, or a part of it if they are closed.
-func TestLoan(t *testing.T) {
+// Readers get the data whenever the borrowing ends and the writer reuses its memory, or a part of it if they are closed.
+func TestBorrowedBuffer(t *testing.T) {
 	for seed := range uint64(500) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		parts := make([][]byte, rng.IntN(6))
@@ -24,7 +24,7 @@ func TestLoan(t *testing.T) {
 			}
 		}
 		want := slices.Concat(parts...)
-		l := newLoan(parts)
+		l := borrow(parts)
 		var all sync.WaitGroup
 		for range rng.IntN(4) {
 			r, piece, closed := l.open(), make([]byte, 1+rng.IntN(50)), rng.IntN(3) == 0
@@ -54,9 +54,9 @@ func TestLoan(t *testing.T) {
 	}
 }
 
-func TestLoanThatWasReadIsNotCopied(t *testing.T) {
+func TestBorrowedBufferThatWasReadIsNotCopied(t *testing.T) {
 	data := []byte("content")
-	l := newLoan([][]byte{data})
+	l := borrow([][]byte{data})
 	_, err := io.ReadFull(l.open(), make([]byte, len(data)))
 	require.NoError(t, err)
 	l.end()

@@ -2,11 +2,10 @@ package replicated
 
 import "sync"
 
-// Buffers are used again: new memory for each chunk takes a fifth of the processor time of a push.
-
+// buffers recycles the memory of chunks. Allocating it anew takes a fifth of the CPU time of a push.
 var buffers = sync.Pool{}
 
-// Buffer returns memory with any content.
+// Buffer returns size bytes of memory that is not zeroed.
 func Buffer(size int) []byte {
 	if b, ok := buffers.Get().(*[]byte); ok && cap(*b) >= size {
 		return (*b)[:size]
@@ -14,9 +13,9 @@ func Buffer(size int) []byte {
 	return make([]byte, size)
 }
 
-// Free gives memory back, which nobody uses any more.
+// Free recycles memory. The caller must not use it afterwards.
 func Free(b []byte) {
-	const small = 64 << 10 // made quickly
+	const small = 64 << 10 // Smaller buffers are cheap to allocate.
 	if cap(b) > small {
 		buffers.Put(&b)
 	}

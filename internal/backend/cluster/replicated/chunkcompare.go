@@ -32,13 +32,13 @@ var errTooFewLists = errors.New("too few voters listed their chunks")
 // fetches the chunks that this member lacks.
 func (s *Store) compareChunks(ctx context.Context) (result comparisonResult, err error) {
 	// The barrier applies the tombstones of removed chunks, which must not be fetched again.
-	barrier, cancel := context.WithTimeout(ctx, contentTimeout)
+	barrier, cancel := context.WithTimeout(ctx, chunkTimeout)
 	defer cancel()
 	member := s.Member()
 	if err := member.ReadBarrier(barrier); err != nil {
 		return result, err
 	}
-	status, b := member.Status(), &s.content.backfill
+	status, b := member.Status(), &s.chunks.backfill
 	b.began.Store(time.Now().UnixNano())
 	b.position.Store(0)
 	lists, err := s.openLists(ctx, status.Voters)
@@ -97,7 +97,7 @@ type chunkList struct {
 }
 
 func (l *chunkList) nextPage(ctx context.Context, s *Store) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, contentTimeout)
+	ctx, cancel := context.WithTimeout(ctx, chunkTimeout)
 	defer cancel()
 	if l.member == s.id() {
 		l.ids, l.inSync, err = s.List(ctx, l.from)
@@ -169,7 +169,7 @@ func isAbandoned(holders []uint64, lists []*chunkList, self uint64, voters int) 
 // reconcileChunks fetches the listed chunks that this member lacks, and discards old abandoned ones. It adds
 // the chunks without an intact copy to lost.
 func (s *Store) reconcileChunks(ctx context.Context, found []listedChunk, abandoned func(listedChunk) bool, lost *atomic.Uint64) error {
-	b := &s.content.backfill
+	b := &s.chunks.backfill
 	var missing []listedChunk
 	for _, c := range found {
 		here := slices.Contains(c.holders, s.id())
@@ -218,8 +218,8 @@ func (s *Store) reconcileChunks(ctx context.Context, found []listedChunk, abando
 // slow link twice.
 func (s *Store) fetchListed(ctx context.Context, listed listedChunk, abandoned bool) (failed error) {
 	for _, i := range rand.Perm(len(listed.holders)) {
-		fetch, cancel := context.WithTimeout(ctx, contentTimeout)
-		c, err := s.peers.Fetch(fetch, listed.holders[i], listed.id)
+		fetch, cancel := context.WithTimeout(ctx, chunkTimeout)
+		c, err := s.peers.FetchChunk(fetch, listed.holders[i], listed.id)
 		cancel()
 		switch {
 		case err == nil:
@@ -227,8 +227,8 @@ func (s *Store) fetchListed(ctx context.Context, listed listedChunk, abandoned b
 			if abandoned && age(timeOf(c.Timestamp)) > abandonedAfter {
 				return nil
 			}
-			s.content.backfill.fetched.Add(uint64(len(c.Data)))
-			return s.Take(ctx, listed.id, c)
+			s.chunks.backfill.fetched.Add(uint64(len(c.Data)))
+			return s.StoreChunk(ctx, listed.id, c)
 		case replica.IsNotFound(err):
 		case failed == nil || !replica.IsDamage(err): // a holder that did not answer may have an intact copy
 			failed = err

@@ -15,45 +15,44 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Content is a chunk, which is written once and never changes.
-type Content struct {
+// Chunk is a part of a blob. It is written once and never changes.
+type Chunk struct {
 	Attributes
 	Data []byte
 }
 
-// Attributes are what is stored with content.
+// Attributes are the metadata of a chunk.
 type Attributes struct {
 	Timestamp format.Timestamp
 	Flags     uint64
 }
 
-// Peers reaches the other machines. Each method has the same name as, or says, what the other
-// machine does.
+// Peers calls the stores of the other members. Transport implements it.
 type Peers interface {
 	consensus.Network
-	// Give has another machine Take content, whose data are size bytes of a reader.
-	Give(ctx context.Context, to uint64, id wire.ID, a Attributes, data io.Reader, size int64) error
-	// Fetch returns what Content returns there, also wire.ErrNotFound and wire.ErrChecksum.
-	Fetch(ctx context.Context, from uint64, id wire.ID) (Content, error)
-	// Record returns what Record returns there, also wire.ErrChecksum.
+	// SendChunk calls Store.StoreChunk on another member, with size bytes from data.
+	SendChunk(ctx context.Context, to uint64, id wire.ID, a Attributes, data io.Reader, size int64) error
+	// FetchChunk calls Store.LocalChunk on another member. It preserves wire.ErrNotFound and wire.ErrChecksum.
+	FetchChunk(ctx context.Context, from uint64, id wire.ID) (Chunk, error)
+	// Record calls Store.Record on another member. It preserves wire.ErrChecksum.
 	Record(ctx context.Context, from uint64, id wire.ID) (r consensus.Record, index uint64, err error)
-	// List returns what List returns there.
+	// List calls Store.List on another member.
 	List(ctx context.Context, from uint64, first wire.ID) (ids []wire.ID, complete bool, err error)
-	// Missed has another machine call Backfill.
+	// Missed calls Store.Backfill on another member.
 	Missed(ctx context.Context, to uint64) error
 }
 
 const (
-	// contentTimeout is how long a machine may take for a chunk that nobody waits for any more.
-	contentTimeout = time.Minute
-	// maxSending bounds the chunks that wait for one machine, of up to 4 MiB each.
+	// chunkTimeout limits a transfer that no client is waiting for.
+	chunkTimeout = time.Minute
+	// maxSending limits the chunks, of up to 4 MiB each, that are in flight to one member.
 	maxSending = 16
 	listLength = 4096
 	coldSize   = 1 << 20 // bytes
 )
 
-// content is what a machine knows of the content on the others.
-type content struct {
+// chunkState tracks chunk transfers, and the store's background goroutines.
+type chunkState struct {
 	all       sync.WaitGroup // goroutines
 	backfill  backfill
 	receiving *semaphore.Weighted // see Admit
@@ -61,17 +60,17 @@ type content struct {
 	mu      sync.Mutex
 	closed  bool
 	sending map[uint64]*semaphore.Weighted
-	missed  map[uint64]*lack
+	missed  map[uint64]*missedChunks
 }
 
-func (c *content) init() {
-	c.sending, c.missed = map[uint64]*semaphore.Weighted{}, map[uint64]*lack{}
+func (c *chunkState) init() {
+	c.sending, c.missed = map[uint64]*semaphore.Weighted{}, map[uint64]*missedChunks{}
 	c.receiving = semaphore.NewWeighted(maxReceiving)
 	c.backfill.init()
 }
 
-// start calls f on another goroutine, or returns false after close.
-func (c *content) start(f func()) bool {
+// start runs f in a goroutine that close waits for. After close, it only returns false.
+func (c *chunkState) start(f func()) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.closed {
@@ -81,14 +80,14 @@ func (c *content) start(f func()) bool {
 }
 
 // close waits for all goroutines.
-func (c *content) close() {
+func (c *chunkState) close() {
 	c.mu.Lock()
 	c.closed = true
 	c.mu.Unlock()
 	c.all.Wait()
 }
 
-func (c *content) slots(member uint64) *semaphore.Weighted {
+func (c *chunkState) slots(member uint64) *semaphore.Weighted {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.sending[member] == nil {
@@ -97,14 +96,15 @@ func (c *content) slots(member uint64) *semaphore.Weighted {
 	return c.sending[member]
 }
 
-// Take stores a copy of another machine's content, and returns when it is durable. A large one does not
-// stay in the page cache: every push to the cluster would displace what this machine's clients pull.
-func (s *Store) Take(ctx context.Context, id wire.ID, c Content) error {
-	return s.keep(ctx, id, c.Attributes, [][]byte{c.Data}, len(c.Data) >= coldSize, func() {})
+// StoreChunk stores a chunk from another member, and returns when it is durable. Large chunks are dropped
+// from the page cache, or every push to the cluster would evict the data that this member's clients pull.
+func (s *Store) StoreChunk(ctx context.Context, id wire.ID, c Chunk) error {
+	return s.putChunk(ctx, id, c.Attributes, [][]byte{c.Data}, len(c.Data) >= coldSize, func() {})
 }
 
-// keep stores content on this machine, and returns when it is durable. It calls written before it waits for that.
-func (s *Store) keep(ctx context.Context, id wire.ID, a Attributes, data [][]byte, cold bool, written func()) error {
+// putChunk stores a chunk locally, and returns when it is durable. It calls written before it waits for
+// the sync.
+func (s *Store) putChunk(ctx context.Context, id wire.ID, a Attributes, data [][]byte, cold bool, written func()) error {
 	old, err := s.records.Get(ctx, id, false)
 	if err != nil || !old.Exists && old.Index > 0 { // it was removed meanwhile
 		return err
@@ -118,78 +118,80 @@ func (s *Store) keep(ctx context.Context, id wire.ID, a Attributes, data [][]byt
 	return err
 }
 
-// Content returns the content with an id from this machine.
-func (s *Store) Content(ctx context.Context, id wire.ID) (Content, error) {
+// LocalChunk returns this member's copy of a chunk. It fails with wire.ErrNotFound or wire.ErrChecksum.
+func (s *Store) LocalChunk(ctx context.Context, id wire.ID) (Chunk, error) {
 	r, err := s.records.Get(ctx, id, true)
 	if err == nil && (!r.Exists || format.RecordKindOf(r.UserFlags) != format.RecordChunk) {
 		err = wire.ErrNotFound
 	}
-	return Content{Attributes{timestampOf(r.Timestamp), r.UserFlags}, r.Data}, err
+	return Chunk{Attributes{timestampOf(r.Timestamp), r.UserFlags}, r.Data}, err
 }
 
-// others are the machines of the cluster without this one.
+// others returns the IDs of the other voters and learners.
 func (s *Store) others() []uint64 {
 	status := s.Member().Status()
 	return slices.DeleteFunc(slices.Concat(status.Voters, status.Learners), func(m uint64) bool { return m == s.id() })
 }
 
-// lack is what a machine misses, and has to know.
-type lack struct {
-	gaps, told uint64 // told is how many of the gaps it knows
-	telling    bool
+// missedChunks counts the chunks that this member could not send to another one.
+type missedChunks struct {
+	count     uint64 // chunks that the member has missed
+	notified  uint64 // value of count when the member was last notified
+	notifying bool   // whether notifyMissed is running
 }
 
-// miss has a machine find out what it lacks, as soon as it answers.
+// miss records that a member has missed a chunk. The member starts a backfill as soon as it can be
+// notified.
 func (s *Store) miss(member uint64) {
 	if member == s.id() {
 		s.Backfill()
 		return
 	}
-	s.content.mu.Lock()
-	l := s.content.missed[member]
+	s.chunks.mu.Lock()
+	l := s.chunks.missed[member]
 	if l == nil {
-		l = &lack{}
-		s.content.missed[member] = l
+		l = &missedChunks{}
+		s.chunks.missed[member] = l
 	}
-	l.gaps++
-	telling := l.telling
-	l.telling = true
-	s.content.mu.Unlock()
-	if !telling {
-		s.content.start(func() { s.tell(member, l) })
+	l.count++
+	notifying := l.notifying
+	l.notifying = true
+	s.chunks.mu.Unlock()
+	if !notifying {
+		s.chunks.start(func() { s.notifyMissed(member, l) })
 	}
 }
 
-// tell tells a machine that it lacks something, until it knows of the last gap.
-func (s *Store) tell(member uint64, l *lack) {
+// notifyMissed retries until a member has been notified of the last chunk that it missed.
+func (s *Store) notifyMissed(member uint64, l *missedChunks) {
 	for wait := 100 * time.Millisecond; ; wait = min(2*wait, maxBackfillRetry) {
-		sleep(s.life, wait)
-		s.content.mu.Lock()
-		gaps := l.gaps
-		s.content.mu.Unlock()
-		ctx, cancel := context.WithTimeout(s.life, contentTimeout)
+		sleep(s.ctx, wait)
+		s.chunks.mu.Lock()
+		count := l.count
+		s.chunks.mu.Unlock()
+		ctx, cancel := context.WithTimeout(s.ctx, chunkTimeout)
 		err := s.peers.Missed(ctx, member)
 		cancel()
-		s.content.mu.Lock()
+		s.chunks.mu.Lock()
 		if err == nil {
-			l.told = gaps
+			l.notified = count
 		}
-		done := l.told == l.gaps || s.life.Err() != nil || !slices.Contains(s.others(), member)
-		l.telling = !done
-		s.content.mu.Unlock()
+		done := l.notified == l.count || s.ctx.Err() != nil || !slices.Contains(s.others(), member)
+		l.notifying = !done
+		s.chunks.mu.Unlock()
 		if done {
 			return
 		}
 	}
 }
 
-// Missed returns the machines that lack something and do not know it yet.
+// Missed returns the members that have missed a chunk and have not been notified yet.
 func (s *Store) Missed() (members []uint64) {
 	others := s.others()
-	s.content.mu.Lock()
-	defer s.content.mu.Unlock()
-	for m, l := range s.content.missed {
-		if l.told < l.gaps && slices.Contains(others, m) {
+	s.chunks.mu.Lock()
+	defer s.chunks.mu.Unlock()
+	for m, l := range s.chunks.missed {
+		if l.notified < l.count && slices.Contains(others, m) {
 			members = append(members, m)
 		}
 	}

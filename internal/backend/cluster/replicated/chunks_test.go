@@ -10,14 +10,14 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A slow machine does not keep the writer's memory, and gets the content nevertheless.
+// A slow member does not keep the writer's memory, and gets the content nevertheless.
 func TestSlowMachineKeepsNoMemory(t *testing.T) {
 	ms := newMachines(t, 3)
 	require.NoError(t, ms.store(1).Member().ReadBarrier(t.Context()))
 	slow := make(chan struct{})
 	resume := sync.OnceFunc(func() { close(slow) })
 	defer resume()
-	ms.beforeGive.Store(new(func(to uint64) {
+	ms.beforeSendChunk.Store(new(func(to uint64) {
 		if to == 3 {
 			<-slow
 		}
@@ -36,13 +36,13 @@ func TestSlowMachineKeepsNoMemory(t *testing.T) {
 	for _, id := range ms.ids() {
 		s := ms.store(id)
 		require.Eventually(t, func() bool {
-			c, err := s.Content(t.Context(), s.ID(key))
+			c, err := s.LocalChunk(t.Context(), s.ID(key))
 			return err == nil && bytes.Equal(want, c.Data)
 		}, time.Minute, time.Millisecond, "machine %d", id)
 	}
 }
 
-// A machine whose write of a chunk has failed fetches it, also if it is the writer's own, and if the others
+// A member whose write of a chunk has failed fetches it, also if it is the writer's own, and if the others
 // get the chunk only after it has compared its content with theirs.
 func TestFailedWriteIsMadeUpFor(t *testing.T) {
 	for name, failing := range map[string]uint64{"own": 1, "other": 3} {
@@ -60,7 +60,7 @@ func TestFailedWriteIsMadeUpFor(t *testing.T) {
 			require.NoError(t, ms.store(1).Write(t.Context(), 1, key, w))
 			s := ms.store(failing)
 			require.Eventually(t, func() bool {
-				_, err := s.Content(t.Context(), s.ID(key))
+				_, err := s.LocalChunk(t.Context(), s.ID(key))
 				return err == nil
 			}, 20*time.Second, time.Millisecond)
 		})

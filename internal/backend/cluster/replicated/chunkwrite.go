@@ -25,9 +25,9 @@ type chunkWrite struct {
 	id         wire.ID
 	attributes Attributes
 	data       [][]byte
-	lent       *loan        // data, as the transfers to other members read it
-	users      atomic.Int32 // goroutines that read data directly
-	done       func()       // called when users drops to zero
+	borrowed   *borrowedBuffer // data, as the transfers to other members read it
+	users      atomic.Int32    // goroutines that read data directly
+	done       func()          // called when users drops to zero
 	results    chan writeResult
 	returned   chan struct{} // closed when the writer no longer waits
 
@@ -42,15 +42,15 @@ type writeResult struct {
 	err    error
 }
 
-// writeContent writes a chunk to all members, and returns when a quorum has stored it. The data must not
+// writeChunk writes a chunk to all members, and returns when a quorum has stored it. The data must not
 // change until done is called, which can be later, because the local disk may never answer.
-func (s *Store) writeContent(ctx context.Context, id wire.ID, a Attributes, data [][]byte, done func()) error {
+func (s *Store) writeChunk(ctx context.Context, id wire.ID, a Attributes, data [][]byte, done func()) error {
 	w := &chunkWrite{
-		store: s, id: id, attributes: a, data: data, lent: newLoan(data), done: done,
+		store: s, id: id, attributes: a, data: data, borrowed: borrow(data), done: done,
 		results: make(chan writeResult), returned: make(chan struct{}),
 	}
 	defer w.use()()
-	defer w.lent.end()
+	defer w.borrowed.end()
 	defer close(w.returned)
 	queued, stop := context.WithCancel(ctx) // a member without a free slot by then backfills the chunk later
 	defer stop()
@@ -97,13 +97,15 @@ func (w *chunkWrite) start(queued context.Context, member uint64) bool {
 	var release func()
 	if member == s.id() {
 		release = w.use()
-		write = func(ctx context.Context) error { return s.keep(ctx, w.id, w.attributes, w.data, false, release) }
+		write = func(ctx context.Context) error { return s.putChunk(ctx, w.id, w.attributes, w.data, false, release) }
 	} else {
-		r := w.lent.open()
+		r := w.borrowed.open()
 		release = func() { _ = r.Close() }
-		write = func(ctx context.Context) error { return s.peers.Give(ctx, member, w.id, w.attributes, r, w.lent.size) }
+		write = func(ctx context.Context) error {
+			return s.peers.SendChunk(ctx, member, w.id, w.attributes, r, w.borrowed.size)
+		}
 	}
-	started := s.content.start(func() {
+	started := s.chunks.start(func() {
 		err := s.withSlot(queued, member, write)
 		release()
 		if err != nil {
@@ -129,12 +131,12 @@ func (w *chunkWrite) start(queued context.Context, member uint64) bool {
 // withSlot calls write once fewer than maxSending chunks are on their way to a member. The end of queued
 // cancels the wait for a slot, but not a write that has begun.
 func (s *Store) withSlot(queued context.Context, member uint64, write func(context.Context) error) error {
-	slots := s.content.slots(member)
+	slots := s.chunks.slots(member)
 	if err := slots.Acquire(queued, 1); err != nil {
 		return err
 	}
 	defer slots.Release(1)
-	ctx, cancel := context.WithTimeout(s.life, contentTimeout)
+	ctx, cancel := context.WithTimeout(s.ctx, chunkTimeout)
 	defer cancel()
 	return write(ctx)
 }

@@ -53,17 +53,17 @@ func (s *Store) LastComparison() *Comparison { return s.lastComparison.Load() }
 // compareForever compares records until the store is closed.
 func (s *Store) compareForever(interval time.Duration) {
 	var pass Comparison
-	for sleep(s.life, interval); s.life.Err() == nil; sleep(s.life, interval) {
-		if err := s.CompareNextRange(s.life, &pass, true); err != nil {
+	for sleep(s.ctx, interval); s.ctx.Err() == nil; sleep(s.ctx, interval) {
+		if err := s.CompareNextRange(s.ctx, &pass, true); err != nil {
 			s.log.Debug("cannot compare records with the other machines; will try again", "error", err)
 		}
 		switch {
 		case pass.Finished.IsZero():
 			continue
 		case len(pass.NotCompared) > 0:
-			sleep(s.life, pauseAfterPartialPass*interval)
+			sleep(s.ctx, pauseAfterPartialPass*interval)
 		default:
-			sleep(s.life, pauseAfterPass*interval)
+			sleep(s.ctx, pauseAfterPass*interval)
 		}
 		pass = Comparison{}
 	}

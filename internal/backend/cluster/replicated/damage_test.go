@@ -19,13 +19,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// stored is a value on all machines.
+// stored is a value on all members.
 type stored struct {
 	key  string
 	data []byte
 }
 
-// storeEverywhere writes a chunk or a record, and waits until all machines have it.
+// storeEverywhere writes a chunk or a record, and waits until all members have it.
 func (ms *machines) storeEverywhere(seed byte, isChunk bool) stored {
 	v, flags := stored{"file:" + string('a'+rune(seed)), make([]byte, 10_000)}, format.RecordFlags("x")
 	if isChunk {
@@ -52,7 +52,7 @@ func (v stored) read(ctx context.Context, s replica.Store) error {
 	return nil
 }
 
-// damage changes a byte of each copy of a value in the files of a machine.
+// damage changes a byte of each copy of a value in the files of a member.
 func (ms *machines) damage(id uint64, v stored) {
 	found := 0
 	require.NoError(ms.t, filepath.WalkDir(ms.all[id].dir, func(path string, _ fs.DirEntry, err error) error {
@@ -74,12 +74,12 @@ func (ms *machines) damage(id uint64, v stored) {
 	require.Positive(ms.t, found)
 }
 
-// readers returns how the registry of a machine reads, and how a tool does.
+// readers returns how the registry of a member reads, and how a tool does.
 func (ms *machines) readers(id uint64) []replica.Store {
 	return []replica.Store{ms.all[id].store, ms.all[id].outside}
 }
 
-// What is damaged on one machine is read from another one, and repaired. It counts as lost only if it is
+// What is damaged on one member is read from another one, and repaired. It counts as lost only if it is
 // on all of them: then a registry hides the blob from the whole cluster.
 func TestDamage(t *testing.T) {
 	ms := newMachines(t, 3)
@@ -125,7 +125,7 @@ func TestDamage(t *testing.T) {
 	}
 }
 
-// A machine finds and repairs damage in unread data, and the metrics count the repairs.
+// A member finds and repairs damage in unread data, and the metrics count the repairs.
 func TestVerify(t *testing.T) {
 	ms := newMachines(t, 3)
 	values := []stored{ms.storeEverywhere(1, false), ms.storeEverywhere(2, true), ms.storeEverywhere(3, true)}
@@ -152,12 +152,12 @@ func TestVerify(t *testing.T) {
 	}
 }
 
-// A machine that hangs does not keep another from getting a good copy from the third.
+// A member that hangs does not keep another from getting a good copy from the third.
 func TestRepairPastAHungMachine(t *testing.T) {
 	ms := newMachines(t, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	for seed := range byte(6) { // machines are asked for chunks in random order
+	for seed := range byte(6) { // members are asked for chunks in random order
 		v := ms.storeEverywhere(seed, seed > 0)
 		ms.damage(1, v)
 		ms.hung.Store(2)
@@ -166,7 +166,7 @@ func TestRepairPastAHungMachine(t *testing.T) {
 	}
 }
 
-// A machine without room for a chunk serves it from the others, and tells no tool that it is lost.
+// A member without room for a chunk serves it from the others, and tells no tool that it is lost.
 func TestReadWithoutSpace(t *testing.T) {
 	disks := fullDisks(t)
 	ms := newMachines(t, 3)
@@ -177,7 +177,7 @@ func TestReadWithoutSpace(t *testing.T) {
 	require.True(t, replica.IsNoSpace(err), err)
 }
 
-// Damage in entries that were applied long ago does not keep a machine from starting.
+// Damage in entries that were applied long ago does not keep a member from starting.
 func TestDamagedOldEntry(t *testing.T) {
 	ms := newMachinesWith(t, 3, replicated.Config{LogCapacity: 64})
 	v := ms.storeEverywhere(1, false)
@@ -189,7 +189,7 @@ func TestDamagedOldEntry(t *testing.T) {
 	require.Eventually(t, func() bool { return v.read(t.Context(), back.store) == nil }, time.Minute, 10*time.Millisecond)
 }
 
-// Damage in a record, and in the log, does not keep a machine from copying everything to one that is far behind.
+// Damage in a record, and in the log, does not keep a member from copying everything to one that is far behind.
 func TestCopyOfDamagedRecords(t *testing.T) {
 	const places = 64
 	ms := newMachinesWith(t, 3, replicated.Config{LogCapacity: places})

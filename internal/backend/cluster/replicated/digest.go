@@ -82,7 +82,7 @@ func (s *Store) Digest(ctx context.Context, first wire.ID) (*Digest, error) {
 		return nil, errInconsistent
 	}
 	spaceProbe := s.ID(replica.TriedKey) // Each member writes it to its own disk.
-	all := records{all: s.records, life: ctx}
+	all := records{all: s.records, ctx: ctx}
 	err := all.scanStates(first, lastID, func(id wire.ID, r nodelink.State, _ func() ([]byte, error)) bool {
 		if len(d.Entries) == maxDigestEntries {
 			d.Last = d.Entries[len(d.Entries)-1].ID

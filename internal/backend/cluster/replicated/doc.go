@@ -1,11 +1,15 @@
-// Package replicated keeps images the same on all machines of a cluster. Its Store is one group,
-// so to package images a cluster looks like one machine.
+// Package replicated replicates a registry's data to all members of a cluster. Its Store has one group,
+// so package images sees a cluster as a single replica.
 //
-// Records go through the log of package consensus, and so do removals. Content does not: a chunk is
-// written on a majority of the machines before Write returns, and only then does anybody write the
-// records that name it. A machine fetches missing chunks from the others in the background (Fill), or
-// immediately if a client needs one. It repairs damage on its own disk in the same way, and checks all
-// its data once in 30 days.
+// Records and removals go through the Raft log of package consensus. A read waits for a read barrier,
+// unless the member has no quorum and the caller permits stale reads (stale.go).
 //
-// Changes of tools that connect to the node of this machine take the same way.
+// Chunks bypass the log. Write returns when a quorum has stored the chunk, and only then does the caller
+// write the records that refer to it. A member fetches the chunks that it has missed in the background
+// (Backfill), or immediately if a client needs one.
+//
+// A member repairs damaged data from its peers (repair.go), reads its whole disk every 30 days
+// (verify.go), and compares its records with those of its peers (compare.go).
+//
+// Writes of tools that connect to the member's node are replicated in the same way (requests.go).
 package replicated

@@ -2,5 +2,5 @@ package replicated
 
 import "context"
 
-// SweepAll erases what remains of all removed records.
+// SweepAll erases all tombstones.
 func (s *Store) SweepAll(ctx context.Context) error { return s.sweepOnce(ctx, 0, 0) }

@@ -12,19 +12,19 @@ import (
 )
 
 const (
-	defaultPatience = 15 * time.Second
+	defaultFailFastAfter = 15 * time.Second
 
 	// FailingDisk is the number of read errors at which a disk counts as failing, not as having a few bad
 	// sectors.
 	FailingDisk = 100
 
-	// maxReceiving bounds the chunks of other machines that are in memory, of up to 4 MiB each.
+	// maxReceiving limits the incoming chunks in memory, of up to 4 MiB each.
 	maxReceiving = 4 * maxSending
 )
 
 var (
-	errStalled = errors.New("the disk does not answer")
-	errCrowded = errors.New("too many chunks are arriving")
+	errStalled       = errors.New("the disk does not answer")
+	errTooManyChunks = errors.New("too many chunks are arriving")
 )
 
 // readErrors counts the read errors of a disk. A record counts once until it is replaced, however many
@@ -56,7 +56,7 @@ func (e *readErrors) replaced(id wire.ID) {
 	delete(e.records, id)
 }
 
-// Failure returns why this machine cannot store changes, or nil.
+// Failure returns why this member cannot store changes, or nil.
 func (s *Store) Failure() error {
 	if err := s.Member().Err(); err != nil || !s.hangs() {
 		return err
@@ -67,16 +67,16 @@ func (s *Store) Failure() error {
 // hangs reports whether the disk has kept the member, or a probe, waiting for too long.
 func (s *Store) hangs() bool {
 	began := s.probing.Load()
-	return s.Member().Stalled() >= s.patience || began != nil && time.Since(*began) >= s.patience
+	return s.Member().Stalled() >= s.failFastAfter || began != nil && time.Since(*began) >= s.failFastAfter
 }
 
 // probe repeats a read that has timed out, without a deadline, to tell a slow disk from one that hangs.
 // One probe runs at a time.
 func (s *Store) probe(id wire.ID) {
 	if s.probing.CompareAndSwap(nil, new(time.Now())) {
-		s.content.start(func() {
+		s.chunks.start(func() {
 			defer s.probing.Store(nil)
-			_, _ = s.records.Get(s.life, id, true)
+			_, _ = s.records.Get(s.ctx, id, true)
 		})
 	}
 }
@@ -88,11 +88,12 @@ func (s *Store) ReadErrors() uint64 {
 	return s.readErrors.count
 }
 
-// unreadable reports whether a local read has failed in a way that another machine's copy can fix. Unlike
+// unreadable reports whether a local read has failed in a way that another member's copy can fix. Unlike
 // damage, a disk error may be temporary, so it never counts as a loss.
 func unreadable(err error) bool { return replica.IsDamage(err) || errors.Is(err, wire.ErrIO) }
 
-// noteRead notes what the result of a local read says about the disk, and reports whether the record is unreadable.
+// noteRead updates the disk's health from the result of a local read, and reports whether the record is
+// unreadable.
 func (s *Store) noteRead(id wire.ID, err error) bool {
 	switch {
 	case errors.Is(err, wire.ErrIO):
@@ -103,13 +104,13 @@ func (s *Store) noteRead(id wire.ID, err error) bool {
 	return unreadable(err)
 }
 
-// hopeless returns an error if a request would wait in vain for the disk, or for a leader. Clients and proxies
-// can then try another machine immediately.
-func (s *Store) hopeless() error {
+// checkAvailable returns an error if a request would wait in vain for the disk, or for a leader. Clients and proxies
+// can then try another member immediately.
+func (s *Store) checkAvailable() error {
 	if err := s.stalled(); err != nil {
 		return err
 	}
-	if m := s.Member(); m.Leaderless() >= s.patience && m.Err() == nil {
+	if m := s.Member(); m.Leaderless() >= s.failFastAfter && m.Err() == nil {
 		return s.explain(fmt.Errorf("%w: %w", wire.ErrNoRoute, replica.ErrNoMajority))
 	}
 	return nil
@@ -123,16 +124,16 @@ func (s *Store) stalled() error {
 	return nil
 }
 
-// Admit waits for room for a chunk of another machine. Call it before receiving the chunk, and call release
-// after Take.
+// Admit waits until there is memory for an incoming chunk. Call it before receiving the chunk, and call
+// release after StoreChunk.
 func (s *Store) Admit(ctx context.Context) (release func(), err error) {
 	if err := s.stalled(); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.patience)
+	ctx, cancel := context.WithTimeout(ctx, s.failFastAfter)
 	defer cancel()
-	if err := s.content.receiving.Acquire(ctx, 1); err != nil {
-		return nil, fmt.Errorf("%w: %w", wire.ErrTimeout, errCrowded)
+	if err := s.chunks.receiving.Acquire(ctx, 1); err != nil {
+		return nil, fmt.Errorf("%w: %w", wire.ErrTimeout, errTooManyChunks)
 	}
-	return func() { s.content.receiving.Release(1) }, nil
+	return func() { s.chunks.receiving.Release(1) }, nil
 }

@@ -9,12 +9,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// A machine whose syncs hang reports it, and lets no more work pile up. It recovers with its disk.
+// A member whose syncs hang reports it, and lets no more work pile up. It recovers with its disk.
 func TestHungDisk(t *testing.T) {
 	disks := fullDisks(t)
 	ms := newMachines(t, 3)
 	ctx := t.Context()
-	ms.config.Patience = 3 * time.Second
+	ms.config.FailFastAfter = 3 * time.Second
 	m := ms.start(3, ms.stop(3))
 	hang := make(chan struct{})
 	disks[m.node].hang.Store(&hang)

@@ -7,19 +7,19 @@ import (
 	"time"
 )
 
-// hedgeAfter is how long a reader waits for one machine before it asks the next as well.
+// hedgeAfter is how long a read waits for one member before it also asks the next.
 const hedgeAfter = time.Second
 
-// answer is what a machine has returned.
+// answer is the response of one member.
 type answer[T any] struct {
 	member uint64
 	value  T
 	err    error
 }
 
-// hedged asks the members in order, and yields their answers as they arrive. It asks the next member
-// after each answer, or after waiting for patience. Ending the loop cancels the remaining calls.
-func hedged[T any](ctx context.Context, members []uint64, patience time.Duration, ask func(context.Context, uint64) (T, error)) iter.Seq[answer[T]] {
+// hedged sends hedged requests to the members in order, and yields their answers as they arrive. It asks
+// the next member after each answer, or after delay. Ending the loop cancels the remaining calls.
+func hedged[T any](ctx context.Context, members []uint64, delay time.Duration, ask func(context.Context, uint64) (T, error)) iter.Seq[answer[T]] {
 	return func(yield func(answer[T]) bool) {
 		var calls sync.WaitGroup
 		defer calls.Wait()
@@ -35,7 +35,7 @@ func hedged[T any](ctx context.Context, members []uint64, patience time.Duration
 					v, err := ask(ctx, m)
 					answers <- answer[T]{m, v, err}
 				})
-				slow = time.After(patience)
+				slow = time.After(delay)
 			}
 			select {
 			case a := <-answers:

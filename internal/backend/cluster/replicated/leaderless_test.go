@@ -12,13 +12,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// A machine that has been without a majority for a while refuses requests without waiting. They have no
-// effect, and it serves again when another machine returns.
+// A member that has been without a majority for a while refuses requests without waiting. They have no
+// effect, and it serves again when another member returns.
 func TestRefusalWithoutMajority(t *testing.T) {
 	ms := newMachines(t, 3)
 	v := ms.storeEverywhere(1, false)
 	dirs := []string{ms.stop(1), ms.stop(2), ms.stop(3)}
-	ms.config.Patience = 2 * time.Second
+	ms.config.FailFastAfter = 2 * time.Second
 	s := ms.start(1, dirs[0]).store
 	require.Eventually(t, func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)

@@ -11,13 +11,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// records are the records of this machine, as package consensus sees them: without content, and
-// without what belongs to this machine alone.
+// records implements consensus.Records. Its Scan leaves out chunks and the records that are local to this
+// member.
 type records struct {
-	all     nodelink.Records
-	life    context.Context
-	founder bool          // see Config
-	damaged func(wire.ID) // called when a scan hits a damaged record; must not block
+	all       nodelink.Records
+	ctx       context.Context
+	bootstrap bool          // see Config
+	damaged   func(wire.ID) // called when a scan hits a damaged record; must not block
 }
 
 // beforeLog is the index of records that were written before there was a log.
@@ -25,8 +25,8 @@ const beforeLog = 1
 
 var lastID = wire.ID(slices.Repeat([]byte{0xff}, wire.IDSize))
 
-// isShared reports whether a record with these flags is part of the log.
-func isShared(flags uint64) bool {
+// isReplicated reports whether a record with these flags is changed through the log.
+func isReplicated(flags uint64) bool {
 	return format.RecordKindOf(flags) != format.RecordChunk && flags != format.FlagsRoutes
 }
 
@@ -34,12 +34,12 @@ func (r records) Get(k consensus.Key) (consensus.Record, error)  { return r.get(
 func (r records) Info(k consensus.Key) (consensus.Record, error) { return r.get(k, false) }
 
 func (r records) get(k consensus.Key, data bool) (consensus.Record, error) {
-	s, err := r.all.Get(r.life, wire.ID(k), data)
+	s, err := r.all.Get(r.ctx, wire.ID(k), data)
 	return r.recordOf(s), err
 }
 
 func (r records) recordOf(s nodelink.State) consensus.Record {
-	if s.Exists && s.Index == 0 && (r.founder || !isShared(s.UserFlags)) {
+	if s.Exists && s.Index == 0 && (r.bootstrap || !isReplicated(s.UserFlags)) {
 		s.Index = beforeLog
 	}
 	return consensus.Record{
@@ -62,16 +62,16 @@ type waitFunc func(context.Context) error
 func (w waitFunc) Wait(ctx context.Context) error { return w(ctx) }
 
 func (r records) Put(k consensus.Key, rec consensus.Record) (consensus.Sync, error) {
-	wait, err := r.all.Put(r.life, wire.ID(k), stateOf(rec), false, false)
+	wait, err := r.all.Put(r.ctx, wire.ID(k), stateOf(rec), false, false)
 	return waitFunc(wait), err
 }
 
 func (r records) Apply(k consensus.Key, rec consensus.Record, more bool) error {
-	_, err := r.all.Put(r.life, wire.ID(k), stateOf(rec), more, true)
+	_, err := r.all.Put(r.ctx, wire.ID(k), stateOf(rec), more, true)
 	return err
 }
 
-func (r records) Erase(k consensus.Key) error { return r.all.Erase(r.life, wire.ID(k)) }
+func (r records) Erase(k consensus.Key) error { return r.all.Erase(r.ctx, wire.ID(k)) }
 
 func (r records) Scan(from consensus.Key, f func(consensus.Key, consensus.Record) bool) error {
 	var failed error
@@ -91,8 +91,8 @@ func (r records) Scan(from consensus.Key, f func(consensus.Key, consensus.Record
 
 // scanStates calls f for the replicated records and tombstones from first to last, until it returns false.
 func (r records) scanStates(first, last wire.ID, f func(wire.ID, nodelink.State, func() ([]byte, error)) bool) error {
-	return r.all.Scan(r.life, first, last, func(id wire.ID, s nodelink.State, data func() ([]byte, error)) bool {
-		if s.Index == 0 && !s.Exists || s.Exists && !isShared(s.UserFlags) || consensus.IsReserved((*consensus.Key)(&id)) {
+	return r.all.Scan(r.ctx, first, last, func(id wire.ID, s nodelink.State, data func() ([]byte, error)) bool {
+		if s.Index == 0 && !s.Exists || s.Exists && !isReplicated(s.UserFlags) || consensus.IsReserved((*consensus.Key)(&id)) {
 			return true
 		}
 		return f(id, s, data)

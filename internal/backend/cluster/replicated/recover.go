@@ -38,11 +38,11 @@ type Offline struct {
 
 // OpenOffline takes over a group of a node, which then serves no requests for it.
 func OpenOffline(ctx context.Context, n *node.Node, group uint32) (*Offline, error) {
-	all, err := nodelink.Replicate(n, group, requests{&Store{ready: make(chan struct{}), life: ctx}})
+	all, err := nodelink.Replicate(n, group, requests{&Store{ready: make(chan struct{}), ctx: ctx}})
 	if err != nil {
 		return nil, err
 	}
-	return &Offline{records{all: all, life: ctx, founder: true}}, nil
+	return &Offline{records{all: all, ctx: ctx, bootstrap: true}}, nil
 }
 
 // Check returns what Recover would find, and writes nothing.
@@ -62,7 +62,7 @@ func (o *Offline) Recover(id uint64, note string, text []byte) (Recovery, error)
 	}
 	sync, err := o.records.Put(metadataKey(note), consensus.Record{Index: r.Index, Data: text})
 	if err == nil {
-		err = sync.Wait(o.records.life)
+		err = sync.Wait(o.records.ctx)
 	}
 	if err != nil {
 		return Recovery{}, err
@@ -107,7 +107,7 @@ func (s *Store) runOrSalvage() error {
 		return fmt.Errorf("the Raft log of this machine is damaged (%w); %s", err, DamageAdvice)
 	}
 	cfg := s.config
-	cfg.Records = withoutData{records{all: s.records, life: s.life, founder: true}}
+	cfg.Records = withoutData{records{all: s.records, ctx: s.ctx, bootstrap: true}}
 	r, failed := consensus.Recover(cfg, replica.IsDamage)
 	if failed != nil {
 		return errors.Join(err, failed)
@@ -142,7 +142,7 @@ func (s *Store) repairOrKeep(ctx context.Context, id wire.ID) error {
 		defer v.Release()
 		state.Data = v.Data
 	}
-	damaged := records{founder: true}.recordOf(state)
+	damaged := records{bootstrap: true}.recordOf(state)
 	member := s.Member()
 	if member.Err() != nil {
 		err = member.RepairRecord(consensus.Key(id), damaged, 0)

@@ -11,14 +11,14 @@ import (
 // eraseBatch bounds the keys that EraseRecords holds in memory.
 const eraseBatch = 4096
 
-// EraseRecords durably erases the Raft log and all replicated records, so that this machine can join a cluster
+// EraseRecords durably erases the Raft log and all replicated records, so that this member can join a cluster
 // as a new member. Chunks stay: they are immutable and have unique IDs, so they are valid in any history.
 // The Raft member must not be running.
 func (s *Store) EraseRecords(ctx context.Context) error {
 	// The log goes first, so that a half-erased directory cannot be mistaken for an intact member.
 	for _, reserved := range []bool{true, false} {
 		err := s.eraseWhere(ctx, func(id wire.ID, r nodelink.State) bool {
-			return consensus.IsReserved((*consensus.Key)(&id)) == reserved && (!r.Exists || isShared(r.UserFlags))
+			return consensus.IsReserved((*consensus.Key)(&id)) == reserved && (!r.Exists || isReplicated(r.UserFlags))
 		})
 		if err != nil {
 			return err
@@ -33,7 +33,7 @@ func (s *Store) EraseRecords(ctx context.Context) error {
 	if err := wait(ctx); err != nil {
 		return err
 	}
-	s.content.backfill.reset()
+	s.chunks.backfill.reset()
 	return s.records.Erase(ctx, marker)
 }
 
@@ -69,16 +69,16 @@ func (s *Store) id() uint64 { return s.memberID.Load() }
 // returns false if the member has to stay stopped.
 func (s *Store) becomeNewMember() bool {
 	s.Member().Close()
-	for s.rejoin != nil && s.life.Err() == nil {
-		id, err := s.rejoin(s.life)
+	for s.rejoin != nil && s.ctx.Err() == nil {
+		id, err := s.rejoin(s.ctx)
 		if err == nil {
 			s.memberID.Store(id)
 			s.config.ID, s.config.Voters = id, nil
 			return true
 		}
-		if s.life.Err() == nil {
+		if s.ctx.Err() == nil {
 			s.log.Error("this machine cannot rejoin its cluster; will try again", "error", err)
-			sleep(s.life, runAgain)
+			sleep(s.ctx, restartDelay)
 		}
 	}
 	return false

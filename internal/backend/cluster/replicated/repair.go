@@ -14,11 +14,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// Callers see a cluster as one group, and quarantine data that the group reports as lost. So a machine
+// Callers see a cluster as one group, and quarantine data that the group reports as lost. So a member
 // reports damaged or missing data only after checking with the others.
 
-// unknown is the error for data that may still exist on a machine that did not answer.
-func unknown(err error) error {
+// maybeElsewhere returns the error for data that may still exist on a member that did not answer.
+func maybeElsewhere(err error) error {
 	return fmt.Errorf("%w: it is missing or damaged here, and another machine may have it: %s", wire.ErrNoRoute, err.Error())
 }
 
@@ -27,7 +27,8 @@ func (s *Store) Repairs() (records, chunks uint64) {
 	return s.replaced.records.Load(), s.replaced.chunks.Load()
 }
 
-// noteRepair notes that a record was replaced. It logs that, unless the disk is failing and would flood the log.
+// noteRepair records that a record was replaced. It logs a message, unless the disk is failing and would
+// flood the log.
 func (s *Store) noteRepair(message string, id wire.ID) {
 	s.readErrors.replaced(id)
 	if s.ReadErrors() < FailingDisk {
@@ -35,41 +36,41 @@ func (s *Store) noteRepair(message string, id wire.ID) {
 	}
 }
 
-// restore replaces a damaged or missing record with another machine's copy. It fails
+// restore replaces a damaged or missing record with another member's copy. It fails
 // with an error for which replica.IsLost is true if there is none.
 func (s *Store) restore(ctx context.Context, id wire.ID, damaged bool) error {
 	here, err := s.records.Get(ctx, id, false)
 	switch {
 	case err != nil: // Damage to the local index says nothing about the copies of the other members.
-		return unknown(err)
+		return maybeElsewhere(err)
 	case !here.Exists && here.Index > 0:
 		return wire.ErrNotFound // it was removed
 	case here.Exists && !damaged:
-		return nil // it has come meanwhile
-	case here.Exists && isShared(here.UserFlags):
+		return nil // A backfill has fetched it meanwhile.
+	case here.Exists && isReplicated(here.UserFlags):
 		return s.repair(ctx, id)
 	case here.Exists && format.RecordKindOf(here.UserFlags) != format.RecordChunk:
-		return wire.ErrChecksum // it belongs to this machine alone
+		return wire.ErrChecksum // No other member has a copy of a local record.
 	}
-	c, err := s.fetchContent(ctx, id, here.Exists, hedgeAfter)
+	c, err := s.fetchChunk(ctx, id, here.Exists, hedgeAfter)
 	if err != nil {
 		return err
 	}
 	defer Free(c.Data)
-	return s.keepFetched(ctx, id, c, here.Exists)
+	return s.storeFetched(ctx, id, c, here.Exists)
 }
 
-// readChunk reads a part of a chunk, from another machine if necessary.
+// readChunk reads a part of a chunk, from another member if necessary.
 func (s *Store) readChunk(ctx context.Context, key string, offset, size uint64) (replica.Value, error) {
 	id := s.ID(key)
 	v, err := s.own.ReadID(ctx, s.group, id, offset, size) // unlike Read, it finds damage
 	damaged, slow := s.noteRead(id, err), errors.Is(err, wire.ErrTimeout)
 	switch {
-	case slow: // leave the disk alone
+	case slow: // Fetch the chunk instead of waiting for the disk.
 	case damaged, replica.IsNotFound(err):
 		here, failed := s.records.Get(ctx, id, false)
 		if failed != nil {
-			return v, unknown(failed)
+			return v, maybeElsewhere(failed)
 		}
 		if !here.Exists && here.Index > 0 {
 			return v, err
@@ -77,7 +78,7 @@ func (s *Store) readChunk(ctx context.Context, key string, offset, size uint64) 
 	default:
 		return v, err
 	}
-	c, failed := s.fetchContent(ctx, id, damaged, hedgeAfter)
+	c, failed := s.fetchChunk(ctx, id, damaged, hedgeAfter)
 	if replica.IsLost(failed) {
 		return v, err
 	}
@@ -85,8 +86,8 @@ func (s *Store) readChunk(ctx context.Context, key string, offset, size uint64) 
 		return v, failed
 	}
 	// On a failing disk, each part of a pull would rewrite the whole chunk.
-	if !slow && s.ReadErrors() < FailingDisk && s.keepFetched(ctx, id, c, damaged) != nil {
-		s.Backfill() // the client gets it nevertheless
+	if !slow && s.ReadErrors() < FailingDisk && s.storeFetched(ctx, id, c, damaged) != nil {
+		s.Backfill() // The client is served from memory anyway.
 	}
 	total := uint64(len(c.Data))
 	if offset >= total {
@@ -99,19 +100,19 @@ func (s *Store) readChunk(ctx context.Context, key string, offset, size uint64) 
 	return replica.NewValue(data, total, func() { Free(c.Data) }), nil
 }
 
-// keepFetched stores a chunk that somebody is about to read.
-func (s *Store) keepFetched(ctx context.Context, id wire.ID, c Content, damaged bool) error {
-	err := s.keep(ctx, id, c.Attributes, [][]byte{c.Data}, false, func() {})
+// storeFetched stores a chunk that a client is about to read, so the chunk stays in the page cache.
+func (s *Store) storeFetched(ctx context.Context, id wire.ID, c Chunk, damaged bool) error {
+	err := s.putChunk(ctx, id, c.Attributes, [][]byte{c.Data}, false, func() {})
 	if err == nil && damaged {
 		s.replaced.chunks.Add(1)
-		s.noteRepair("replaced damaged content with the copy of another machine", id)
+		s.noteRepair("replaced a damaged chunk with the copy of another machine", id)
 	}
 	return err
 }
 
-// fetchContent gets a chunk from another machine. The local copy is damaged if damaged is set, otherwise missing.
-// A machine that takes longer than patience does not hold up the next.
-func (s *Store) fetchContent(ctx context.Context, id wire.ID, damaged bool, patience time.Duration) (Content, error) {
+// fetchChunk gets a chunk from another member. The local copy is damaged if damaged is set, and missing
+// otherwise. After delay, it also asks the next member.
+func (s *Store) fetchChunk(ctx context.Context, id wire.ID, damaged bool, delay time.Duration) (Chunk, error) {
 	voters, others := s.Member().Status().Voters, s.others()
 	rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
 	lack, lost := 0, error(wire.ErrNotFound)
@@ -121,7 +122,7 @@ func (s *Store) fetchContent(ctx context.Context, id wire.ID, damaged bool, pati
 		lack++
 	}
 	var failed error
-	for a := range hedged(ctx, others, patience, func(ctx context.Context, m uint64) (Content, error) { return s.peers.Fetch(ctx, m, id) }) {
+	for a := range hedged(ctx, others, delay, func(ctx context.Context, m uint64) (Chunk, error) { return s.peers.FetchChunk(ctx, m, id) }) {
 		switch {
 		case a.err == nil:
 			return a.value, nil
@@ -132,16 +133,17 @@ func (s *Store) fetchContent(ctx context.Context, id wire.ID, damaged bool, pati
 		}
 	}
 	if failed != nil && lack <= len(voters)/2 { // a chunk that a majority lacks was removed, or never acknowledged
-		return Content{}, unknown(failed)
+		return Chunk{}, maybeElsewhere(failed)
 	}
-	return Content{}, lost
+	return Chunk{}, lost
 }
 
-// Record returns a record of this machine, and the index of the last entry that it contains.
+// Record returns this member's copy of a record, and its applied index, for a peer that repairs its own
+// copy.
 func (s *Store) Record(ctx context.Context, id wire.ID) (consensus.Record, uint64, error) {
-	patience, cancel := context.WithTimeout(ctx, time.Second)
+	barrier, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	_ = s.Member().ReadBarrier(patience) // there may be no majority without the machine that asks
+	_ = s.Member().ReadBarrier(barrier) // There may be no quorum without the member that asks.
 	var r consensus.Record
 	var index uint64
 	err := s.Member().Do(ctx, func(*consensus.Member) (err error) {
@@ -162,7 +164,8 @@ func (s *Store) Record(ctx context.Context, id wire.ID) (consensus.Record, uint6
 	return r, index, nil
 }
 
-// repair replaces a damaged record with the copy of another machine.
+// repair replaces a damaged record with another member's copy. It fails with wire.ErrChecksum if every
+// copy is damaged.
 func (s *Store) repair(ctx context.Context, id wire.ID) error {
 	member := s.Member()
 	var failed error
@@ -182,7 +185,7 @@ func (s *Store) repair(ctx context.Context, id wire.ID) error {
 			continue // A new learner has no copy, and can only get one from a snapshot.
 		case member.Err() == nil:
 			err = member.Do(ctx, func(m *consensus.Member) error { return m.RepairRecord(consensus.Key(id), r, index) })
-		default: // it has stopped because of this record
+		default: // The member has stopped because of this record.
 			err = member.RepairRecord(consensus.Key(id), r, index)
 		}
 		if err == nil {
@@ -195,28 +198,29 @@ func (s *Store) repair(ctx context.Context, id wire.ID) error {
 		}
 	}
 	if failed != nil {
-		return unknown(failed)
+		return maybeElsewhere(failed)
 	}
 	return wire.ErrChecksum
 }
 
-// repairLater repairs a record that has failed a copy, in the background. Raft retries the copy.
+// repairLater repairs a record that has made a snapshot fail, in the background. Raft retries the
+// snapshot.
 func (s *Store) repairLater(id wire.ID) {
 	if !s.repairs.CompareAndSwap(false, true) {
 		return
 	}
-	s.content.start(func() {
+	s.chunks.start(func() {
 		defer s.repairs.Store(false)
-		ctx, cancel := context.WithTimeout(s.life, contentTimeout)
+		ctx, cancel := context.WithTimeout(s.ctx, chunkTimeout)
 		defer cancel()
-		if err := s.repairOrKeep(ctx, id); err != nil && s.life.Err() == nil {
+		if err := s.repairOrKeep(ctx, id); err != nil && s.ctx.Err() == nil {
 			s.log.Error("a damaged record blocks a snapshot for another machine; start all machines of the cluster, so that it can be repaired", "record", id.Short(), "error", err)
-			sleep(s.life, runAgain)
+			sleep(s.ctx, restartDelay)
 		}
 	})
 }
 
-// readRepaired reads a record again after repair if it was damaged.
+// readRepaired calls read. If the record is damaged, it repairs the record and calls read again.
 func (s *Store) readRepaired(ctx context.Context, id wire.ID, read func() (replica.Value, error)) (replica.Value, error) {
 	v, err := read()
 	if !s.noteRead(id, err) {

@@ -9,7 +9,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// requests are those of tools that connect to the node of this machine: nodelink.Replicator.
+// requests implements nodelink.Replicator, which serves the tools that connect to this member's node.
 type requests struct{ *Store }
 
 func (r requests) Write(ctx context.Context, flags wire.Flags, io wire.IOAttr, data []byte) error {
@@ -20,12 +20,12 @@ func (r requests) Write(ctx context.Context, flags wire.Flags, io wire.IOAttr, d
 		return err
 	}
 	ts := timestampOf(io.Timestamp)
-	if !isShared(io.UserFlags) {
+	if !isReplicated(io.UserFlags) {
 		a := Attributes{ts, io.UserFlags}
 		if format.RecordKindOf(io.UserFlags) == format.RecordChunk {
-			return r.writeContent(ctx, io.ID, a, [][]byte{slices.Clone(data)}, func() {})
+			return r.writeChunk(ctx, io.ID, a, [][]byte{slices.Clone(data)}, func() {})
 		}
-		return r.Take(ctx, io.ID, Content{a, data})
+		return r.StoreChunk(ctx, io.ID, Chunk{a, data})
 	}
 	if flags&wire.FlagUseReserve == 0 && !r.records.HasRoom(len(data)) {
 		return wire.ErrNoSpace
@@ -62,12 +62,12 @@ func (r requests) Restore(ctx context.Context, id wire.ID, damaged bool) error {
 	return r.restore(ctx, id, damaged)
 }
 
-// await waits until the replica is open.
+// await waits until the store has started.
 func (r requests) await(ctx context.Context) error {
 	select {
 	case <-r.ready:
 		return nil
-	case <-r.life.Done():
+	case <-r.ctx.Done():
 		return wire.ErrAgain
 	case <-ctx.Done():
 		return context.Cause(ctx)

@@ -30,7 +30,7 @@ func (s *Store) readBarrier(ctx context.Context, key string) error {
 		return nil
 	}
 	err := s.own.Do(ctx, "settle", key, func(ctx context.Context) error {
-		if err := s.hopeless(); err != nil && !s.isOnlyVoter() { // The only voter can serve from its cache.
+		if err := s.checkAvailable(); err != nil && !s.isOnlyVoter() { // The only voter can serve from its cache.
 			return err
 		}
 		return s.explain(statusOf(s.Member().ReadBarrierAsOf(ctx, t)))

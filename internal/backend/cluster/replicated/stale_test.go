@@ -29,7 +29,7 @@ func TestStaleReads(t *testing.T) {
 
 	// The member starts alone, as after a power failure.
 	dirs := []string{ms.stop(1), ms.stop(2), ms.stop(3)}
-	ms.config.Patience = 3 * time.Second
+	ms.config.FailFastAfter = 3 * time.Second
 	s := ms.start(3, dirs[2]).store
 	require.NoError(t, record.read(ctx, s))
 	require.NoError(t, chunk.read(ctx, s))
@@ -56,7 +56,7 @@ func TestNoStaleReadsDuringSnapshot(t *testing.T) {
 	ms := newMachinesWith(t, 3, replicated.Config{})
 	record := ms.storeEverywhere(1, false)
 	dirs := []string{ms.stop(1), ms.stop(2), ms.stop(3)}
-	ms.config.Patience = 3 * time.Second
+	ms.config.FailFastAfter = 3 * time.Second
 	s := ms.start(3, dirs[2]).store
 	ctx, _ := permitStale(t.Context())
 	require.NoError(t, record.read(ctx, s))

@@ -21,27 +21,27 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// Config says who a machine is.
+// Config configures one member.
 type Config struct {
-	// ID, Voters and LogCapacity are those of consensus.Config.
+	// ID, LogCapacity, and Voters are passed to consensus.Config.
 	ID, LogCapacity uint64
 	Voters          []uint64
-	// Founder means that the cluster began with the records of this machine. Others get them in a copy,
-	// which replaces what they had.
-	Founder bool
-	Peers   Peers
-	Logger  *slog.Logger
+	// Bootstrap means that the cluster started from this member's records. The other members receive them in a
+	// snapshot, which replaces their own.
+	Bootstrap bool
+	Peers     Peers
+	Logger    *slog.Logger
 	// Rejoin is called when the member has stopped with consensus.ErrLostEntries. It must have the cluster accept a
 	// new ID, call EraseRecords, and return that ID. Without Rejoin, the member stays stopped.
 	Rejoin func(context.Context) (id uint64, err error)
-	// VerifyInterval is the time between two of the 65,536 steps in which the machine checks its disk.
-	// Default 40 s.
+	// VerifyInterval is the pause between two of the 65,536 steps in which the member checks its disk. The
+	// default is 40 s.
 	VerifyInterval time.Duration
 	// CompareInterval is the pause between two ranges of the comparison of records. The default is 5 s.
 	CompareInterval time.Duration
-	// Patience is how long the machine may be without a leader, or wait for its disk, before requests fail
-	// immediately instead of waiting. Default 15 s, which outlasts elections and quick restarts.
-	Patience time.Duration
+	// FailFastAfter is how long the member may be without a leader, or wait for its disk, before requests fail
+	// immediately. The default of 15 s outlasts elections and quick restarts.
+	FailFastAfter time.Duration
 	// OnlyMember reports whether the cluster has no other member. It must not depend on the log, which
 	// may be damaged. If it is nil, other members are assumed to exist.
 	OnlyMember func() bool
@@ -52,24 +52,24 @@ type Config struct {
 	Reachable func(id uint64) bool
 }
 
-// Store is a replica.Store with one group, which is the same on all machines of a cluster.
+// Store is a replica.Store with one group that is replicated to all members of a cluster.
 type Store struct {
-	own      *local.Store // what is on this machine
-	group    uint32
-	memberID atomic.Uint64 // see id
-	records  nodelink.Records
-	config   consensus.Config
-	member   atomic.Pointer[consensus.Runner]
-	peers    Peers
-	rejoin   func(context.Context) (uint64, error) // see Config
-	patience time.Duration                         // see Config
-	content  content
-	log      *slog.Logger
-	ready    chan struct{} // closed when there is a member
-	repairs  atomic.Bool   // repairLater is at work
-	refuses  atomic.Pointer[error]
-	life     context.Context
-	end      context.CancelFunc
+	own           *local.Store // the local replica
+	group         uint32
+	memberID      atomic.Uint64 // see id
+	records       nodelink.Records
+	config        consensus.Config
+	member        atomic.Pointer[consensus.Runner]
+	peers         Peers
+	rejoin        func(context.Context) (uint64, error) // see Config
+	failFastAfter time.Duration                         // see Config
+	chunks        chunkState
+	log           *slog.Logger
+	ready         chan struct{} // closed by Start
+	repairs       atomic.Bool   // whether repairLater is running
+	refuses       atomic.Pointer[error]
+	ctx           context.Context
+	cancel        context.CancelFunc
 
 	lastComparison atomic.Pointer[Comparison]
 
@@ -77,10 +77,10 @@ type Store struct {
 	onlyMember, excluded func() bool
 	reachable            func(id uint64) bool
 
-	// What is known about the disk.
+	// The health of the disk.
 	readErrors readErrors
-	probing    atomic.Pointer[time.Time]               // since when; nil if no probe runs
-	replaced   struct{ records, chunks atomic.Uint64 } // because they were unreadable
+	probing    atomic.Pointer[time.Time]               // start of the running probe, or nil
+	replaced   struct{ records, chunks atomic.Uint64 } // counts of repairs
 }
 
 var (
@@ -91,12 +91,12 @@ var (
 	_ replica.LocalWriter  = (*Store)(nil)
 )
 
-// New returns the replica of a group in a node, which has one backend for it. From now on, nobody else changes
-// or reads the group through the node before Start. It must be closed before the node.
+// New returns a store for a group of a node, which must have exactly one backend for it. Requests that
+// reach the group through the node wait until Start. Close the store before the node.
 func New(n *node.Node, group uint32, opts local.Options) (*Store, error) {
 	s := &Store{own: local.New(n, group, opts), group: group, ready: make(chan struct{})}
-	s.life, s.end = context.WithCancel(context.Background())
-	s.content.init()
+	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.chunks.init()
 	var err error
 	if s.records, err = nodelink.Replicate(n, group, requests{s}); err != nil {
 		return nil, err
@@ -104,27 +104,27 @@ func New(n *node.Node, group uint32, opts local.Options) (*Store, error) {
 	return s, nil
 }
 
-// Start makes the replica a member of a cluster. No other method but Close can be called before.
+// Start starts the Raft member and the background work. Only Close and EraseRecords may be called earlier.
 func (s *Store) Start(cfg Config) error {
 	s.memberID.Store(cfg.ID)
 	s.peers, s.log, s.rejoin = cfg.Peers, cfg.Logger, cfg.Rejoin
 	s.onlyMember, s.excluded, s.reachable = cfg.OnlyMember, cfg.Excluded, cfg.Reachable
-	s.patience = cmp.Or(cfg.Patience, defaultPatience)
-	s.config = consensus.Config{ID: cfg.ID, Voters: cfg.Voters, LogCapacity: cfg.LogCapacity, Records: records{s.records, s.life, cfg.Founder, s.repairLater}}
+	s.failFastAfter = cmp.Or(cfg.FailFastAfter, defaultFailFastAfter)
+	s.config = consensus.Config{ID: cfg.ID, Voters: cfg.Voters, LogCapacity: cfg.LogCapacity, Records: records{s.records, s.ctx, cfg.Bootstrap, s.repairLater}}
 	if err := s.runOrSalvage(); err != nil {
 		return err
 	}
 	close(s.ready)
-	s.content.start(s.supervise)
-	s.content.start(s.runBackfill)
-	s.content.start(s.watchContact)
-	s.content.start(s.sweep)
-	s.content.start(func() { s.compareForever(cmp.Or(cfg.CompareInterval, defaultCompareInterval)) })
-	s.content.start(func() { s.verify(cmp.Or(cfg.VerifyInterval, defaultVerifyInterval)) })
+	s.chunks.start(s.supervise)
+	s.chunks.start(s.runBackfill)
+	s.chunks.start(s.watchContact)
+	s.chunks.start(s.sweep)
+	s.chunks.start(func() { s.compareForever(cmp.Or(cfg.CompareInterval, defaultCompareInterval)) })
+	s.chunks.start(func() { s.verify(cmp.Or(cfg.VerifyInterval, defaultVerifyInterval)) })
 	return nil
 }
 
-// run begins to take part in the elections and the log.
+// run starts a Raft member on the stored log.
 func (s *Store) run() error {
 	r, err := consensus.Run(s.config, s.peers)
 	if err == nil {
@@ -133,16 +133,16 @@ func (s *Store) run() error {
 	return err
 }
 
-// supervise runs the member again after it has stopped, as on a full disk. It must not skip what it cannot
-// apply, nor refuse it.
+// supervise restarts the Raft member after a storage failure, such as a full disk. A member stops in that
+// case because it may neither skip an entry nor refuse it. A member that has diverged stays stopped.
 func (s *Store) supervise() {
 	for {
 		select {
 		case <-s.Member().Done():
-		case <-s.life.Done():
+		case <-s.ctx.Done():
 			return
 		}
-		for err := s.Member().Err(); err != nil && s.life.Err() == nil; err = s.runOrSalvage() {
+		for err := s.Member().Err(); err != nil && s.ctx.Err() == nil; err = s.runOrSalvage() {
 			if errors.Is(err, consensus.ErrDiverged) {
 				s.log.Error("this machine has diverged from its cluster and has stopped; it may hold pushes that the other machines lack, so save them with cluster rejoin --export", "error", err)
 				s.Member().Close()
@@ -155,50 +155,50 @@ func (s *Store) supervise() {
 				continue
 			}
 			var damaged *consensus.RecordError
-			if errors.As(err, &damaged) && s.noteRead(wire.ID(damaged.Key), err) && s.repairOrKeep(s.life, wire.ID(damaged.Key)) == nil {
+			if errors.As(err, &damaged) && s.noteRead(wire.ID(damaged.Key), err) && s.repairOrKeep(s.ctx, wire.ID(damaged.Key)) == nil {
 				continue
 			}
-			s.log.Error("this machine takes part in nothing until its storage works again; the others go on", "error", err)
+			s.log.Error("storage failed; this machine stays out of the cluster until it works again", "error", err)
 			s.Member().Close()
-			sleep(s.life, runAgain)
-			for s.records.Err() != nil && s.life.Err() == nil { // on a read-only disk, a restarted member would look healthy
-				sleep(s.life, runAgain)
+			sleep(s.ctx, restartDelay)
+			for s.records.Err() != nil && s.ctx.Err() == nil { // on a read-only disk, a restarted member would look healthy
+				sleep(s.ctx, restartDelay)
 			}
 		}
 	}
 }
 
-// runAgain is when a member that has stopped is run again.
-const runAgain = 5 * time.Second
+// restartDelay is the pause before a stopped member is restarted.
+const restartDelay = 5 * time.Second
 
-// Close ends the replica. The node goes on, without changes of the group.
+// Close stops the member. The node keeps running, but the group accepts no more changes.
 func (s *Store) Close() {
-	s.end()
-	s.content.close()
+	s.cancel()
+	s.chunks.close()
 	if m := s.Member(); m != nil {
 		m.Close()
 	}
 }
 
-// Member returns what takes part in the elections and the log.
+// Member returns the current Raft member. It is replaced after each restart.
 func (s *Store) Member() *consensus.Runner { return s.member.Load() }
 
 // Trace sets the tracer for all calls. It must be called before the store is used.
 func (s *Store) Trace(t replica.Tracer) { s.own.Trace(t) }
 
-// Stats returns what a client of the group would count.
+// Stats returns the request counters of the group.
 func (s *Store) Stats() elliptics.RequestStats { return s.own.Stats() }
 
-// Full lists the group if this machine has no space for writes.
+// Full returns the group if this member has no space for writes.
 func (s *Store) Full() []uint32 { return s.own.Full() }
 
-// ReadOnly lists the group if this machine takes no changes, as after a disk error.
+// ReadOnly returns the group if this member's disk refuses writes, as after an I/O error.
 func (s *Store) ReadOnly() []uint32 { return s.own.ReadOnly() }
 
 // LastRefusal returns when a write last failed for lack of space, or the zero time.
 func (s *Store) LastRefusal() time.Time { return s.own.LastRefusal() }
 
-// RetryRefused finds out whether this machine takes writes again.
+// RetryRefused tests whether a full or read-only disk accepts writes again.
 func (s *Store) RetryRefused(ctx context.Context) { s.own.RetryRefused(ctx) }
 
 // Groups implements replica.Store.
@@ -251,29 +251,29 @@ func (s *Store) Scan(ctx context.Context, group uint32, first, last wire.ID, f f
 	return s.own.Scan(ctx, group, first, last, f)
 }
 
-// WriteLocal implements replica.LocalWriter for chunks. It returns when a majority has the chunk.
+// WriteLocal implements replica.LocalWriter for chunks. It returns when a quorum has stored the chunk.
 func (s *Store) WriteLocal(ctx context.Context, _ uint32, key string, w replica.Write, done func()) (wait func(context.Context) error, err error) {
 	if !format.IsChunk(key) {
 		return nil, replica.ErrNotLocal
 	}
 	return nil, s.own.Do(ctx, "write", key, func(ctx context.Context) error {
-		if err := cmp.Or(s.hopeless(), refuseAfterStaleRead(ctx)); err != nil {
+		if err := cmp.Or(s.checkAvailable(), refuseAfterStaleRead(ctx)); err != nil {
 			done()
 			return err
 		}
-		return s.explain(s.writeContent(ctx, s.ID(key), Attributes{w.Timestamp, w.Flags}, w.Data, done))
+		return s.explain(s.writeChunk(ctx, s.ID(key), Attributes{w.Timestamp, w.Flags}, w.Data, done))
 	})
 }
 
 func (s *Store) Write(ctx context.Context, group uint32, key string, w replica.Write) error {
 	if format.IsChunk(key) {
-		w.Data = [][]byte{slices.Concat(w.Data...)} // a disk that hangs may take it later
+		w.Data = [][]byte{slices.Concat(w.Data...)} // A hung disk may still read the data after Write has returned.
 		_, err := s.WriteLocal(ctx, group, key, w, func() {})
 		return err
 	}
 	return s.own.Do(ctx, "write", key, func(ctx context.Context) error {
 		c := s.changeOf(key, &w)
-		err := s.room(ctx, len(c.Data))
+		err := s.checkWritable(ctx, len(c.Data))
 		if err == nil {
 			err = s.change(ctx, c)
 		} else {
@@ -290,10 +290,11 @@ func (s *Store) Remove(ctx context.Context, _ uint32, key string) error {
 	})
 }
 
-// remove removes a record, and remembers when, and whether it was content.
-func (s *Store) remove(ctx context.Context, id wire.ID, content bool) error {
+// remove replaces a record or a chunk with a tombstone. The tombstone's time and kind determine when it is
+// erased.
+func (s *Store) remove(ctx context.Context, id wire.ID, isChunk bool) error {
 	c := consensus.Change{Key: consensus.Key(id), Remove: true, Timestamp: uint64(time.Now().UnixNano())}
-	if content {
+	if isChunk {
 		c.Flags = format.FlagsChunk
 	}
 	return s.change(ctx, c)
@@ -306,11 +307,13 @@ func (s *Store) ForgetID(ctx context.Context, _ uint32, id wire.ID, ts format.Ti
 	})
 }
 
-// Refuse makes this machine take no changes from its clients, and why; nil ends that.
+// Refuse makes this member refuse the writes of its clients, with a reason. A nil reason accepts them
+// again.
 func (s *Store) Refuse(why error) { s.refuses.Store(&why) }
 
-// room returns an error if the disk is full, unless a change frees space.
-func (s *Store) room(ctx context.Context, size int) error {
+// checkWritable returns an error if writes are refused, or if the disk is full and ctx may not use the
+// reserve.
+func (s *Store) checkWritable(ctx context.Context, size int) error {
 	if err := s.refusal(); err != nil {
 		return err
 	}
@@ -327,9 +330,9 @@ func (s *Store) refusal() error {
 	return nil
 }
 
-// change makes a change on all machines, and returns when a majority has it and this one shows it.
+// change proposes a change, and returns when it is committed and applied on this member.
 func (s *Store) change(ctx context.Context, c consensus.Change) error {
-	if err := cmp.Or(s.hopeless(), refuseAfterStaleRead(ctx)); err != nil {
+	if err := cmp.Or(s.checkAvailable(), refuseAfterStaleRead(ctx)); err != nil {
 		return err
 	}
 	outcomes, err := s.Member().Change(ctx, c)

@@ -32,17 +32,17 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// machines are those of a cluster, in one process.
+// members are those of a cluster, in one process.
 type machines struct {
 	t      *testing.T
 	voters []uint64
-	config replicated.Config // what all machines share
+	config replicated.Config // what all members share
 	mu     sync.Mutex
 	all    map[uint64]*machine
 
-	beforeGive atomic.Pointer[func(to uint64)]
-	beforeSend atomic.Pointer[func(*pb.Message)]
-	hung       atomic.Uint64 // the machine that never answers Fetch and Record
+	beforeSendChunk atomic.Pointer[func(to uint64)]
+	beforeSend      atomic.Pointer[func(*pb.Message)]
+	hung            atomic.Uint64 // the member that never answers Fetch and Record
 }
 
 type machine struct {
@@ -55,7 +55,7 @@ type machine struct {
 
 func newMachines(t *testing.T, n int) *machines { return newMachinesWith(t, n, replicated.Config{}) }
 
-// newMachinesWith starts machines with the limits and intervals of config.
+// newMachinesWith starts members with the limits and intervals of config.
 func newMachinesWith(t *testing.T, n int, config replicated.Config) *machines {
 	ms := &machines{t: t, config: config, all: map[uint64]*machine{}}
 	for i := range n {
@@ -102,7 +102,7 @@ func (ms *machines) start(id uint64, dir string) *machine {
 	return m
 }
 
-// stop stops a machine and returns its data directory.
+// stop stops a member and returns its data directory.
 func (ms *machines) stop(id uint64) string {
 	ms.mu.Lock()
 	m := ms.all[id]
@@ -139,8 +139,8 @@ func (ms *machines) SendSnapshotPart(ctx context.Context, to uint64, p consensus
 	return wire.ErrNoRoute
 }
 
-func (ms *machines) Give(ctx context.Context, to uint64, id wire.ID, a replicated.Attributes, data io.Reader, size int64) error {
-	if before := ms.beforeGive.Load(); before != nil {
+func (ms *machines) SendChunk(ctx context.Context, to uint64, id wire.ID, a replicated.Attributes, data io.Reader, size int64) error {
+	if before := ms.beforeSendChunk.Load(); before != nil {
 		(*before)(to)
 	}
 	b := make([]byte, size)
@@ -148,18 +148,18 @@ func (ms *machines) Give(ctx context.Context, to uint64, id wire.ID, a replicate
 		return err
 	}
 	if s := ms.store(to); s != nil {
-		return s.Take(ctx, id, replicated.Content{Attributes: a, Data: b})
+		return s.StoreChunk(ctx, id, replicated.Chunk{Attributes: a, Data: b})
 	}
 	return wire.ErrNoRoute
 }
 
-func (ms *machines) Fetch(ctx context.Context, from uint64, id wire.ID) (c replicated.Content, err error) {
+func (ms *machines) FetchChunk(ctx context.Context, from uint64, id wire.ID) (c replicated.Chunk, err error) {
 	if from == ms.hung.Load() {
 		<-ctx.Done()
 		return c, ctx.Err()
 	}
 	if s := ms.store(from); s != nil {
-		return s.Content(ctx, id)
+		return s.LocalChunk(ctx, id)
 	}
 	return c, wire.ErrNoRoute
 }
@@ -190,7 +190,7 @@ func (ms *machines) Missed(_ context.Context, to uint64) error {
 	return wire.ErrNoRoute
 }
 
-// Users of all machines, and tools that connect to their nodes, see one order of all changes.
+// Users of all members, and tools that connect to their nodes, see one order of all changes.
 func TestOneOrderOnAllMachines(t *testing.T) {
 	ms := newMachines(t, 3)
 	var stores []replica.Store
@@ -200,13 +200,13 @@ func TestOneOrderOnAllMachines(t *testing.T) {
 	replicatest.OneOrder(t, 40, func(int) bool { return false }, stores...)
 }
 
-// A client's note of the nodes that it knows is about one machine. On another one, it would name a node that
+// A client's note of the nodes that it knows is about one member. On another one, it would name a node that
 // is unreachable there, and nothing would be removed any more.
 func TestNotesOfNodesStay(t *testing.T) {
 	ms := newMachines(t, 3)
 	id := wire.ID{1}
-	require.NoError(t, ms.store(1).Take(t.Context(), id, replicated.Content{Attributes: replicated.Attributes{Flags: format.FlagsRoutes}, Data: []byte("node 1")}))
-	_, err := ms.store(1).Content(t.Context(), id)
+	require.NoError(t, ms.store(1).StoreChunk(t.Context(), id, replicated.Chunk{Attributes: replicated.Attributes{Flags: format.FlagsRoutes}, Data: []byte("node 1")}))
+	_, err := ms.store(1).LocalChunk(t.Context(), id)
 	require.ErrorIs(t, err, wire.ErrNotFound)
 }
 
@@ -224,7 +224,7 @@ func requireChunk(t *testing.T, s replica.Store, i int) {
 	v.Release()
 }
 
-// A machine that was away has everything afterwards, and nothing that was removed meanwhile.
+// A member that was away has everything afterwards, and nothing that was removed meanwhile.
 func TestMachineReturns(t *testing.T) {
 	ms := newMachines(t, 3)
 	ctx := t.Context()
@@ -255,7 +255,7 @@ func TestMachineReturns(t *testing.T) {
 	require.Len(t, ids, 2*chunks-chunks/2)
 	for i := range 2 * chunks {
 		key, w := chunk(i)
-		c, err := back.store.Content(ctx, back.store.ID(key))
+		c, err := back.store.LocalChunk(ctx, back.store.ID(key))
 		if i < chunks/2 {
 			require.ErrorIs(t, err, wire.ErrNotFound)
 			continue
@@ -265,7 +265,7 @@ func TestMachineReturns(t *testing.T) {
 	}
 }
 
-// current is the store of a machine that may be away, or come back as another one.
+// current is the store of a member that may be away, or come back as another one.
 type current struct {
 	ms *machines
 	id uint64
@@ -295,7 +295,7 @@ func (c current) Remove(ctx context.Context, group uint32, key string) error {
 	return replicatest.ErrAway
 }
 
-// One machine after the other stops and starts, also the leader.
+// One member after the other stops and starts, also the leader.
 func TestOneOrderWhileMachinesRestart(t *testing.T) {
 	ms := newMachines(t, 3)
 	over := make(chan struct{})
@@ -350,7 +350,7 @@ func (d *fullDisk) PutContent(ctx context.Context, id wire.ID, c nodelink.Conten
 	return d.Records.PutContent(ctx, id, c)
 }
 
-// fullDisks gives the machines that start afterwards disks that can be full.
+// fullDisks gives the members that start afterwards disks that can be full.
 func fullDisks(t *testing.T) map[*node.Node]*fullDisk {
 	disks := map[*node.Node]*fullDisk{}
 	replicate := nodelink.Replicate
@@ -364,7 +364,7 @@ func fullDisks(t *testing.T) map[*node.Node]*fullDisk {
 	return disks
 }
 
-// A machine that cannot store what the others have decided stops, and goes on later with everything.
+// A member that cannot store what the others have decided stops, and goes on later with everything.
 func TestMachineWithoutSpace(t *testing.T) {
 	disks := fullDisks(t)
 	ms := newMachines(t, 3)
@@ -411,7 +411,7 @@ func (d *damaged) Put(ctx context.Context, id wire.ID, s nodelink.State, more, l
 	return d.Records.Put(ctx, id, s, more, lazy)
 }
 
-// A machine decides a condition on a damaged record like the others, with the copy of one of them.
+// A member decides a condition on a damaged record like the others, with the copy of one of them.
 func TestConditionOnADamagedRecord(t *testing.T) {
 	disks := map[*node.Node]*damaged{}
 	replicate := nodelink.Replicate
@@ -438,7 +438,7 @@ func TestConditionOnADamagedRecord(t *testing.T) {
 	}, time.Minute, 10*time.Millisecond)
 }
 
-// A machine that was away for very long gets a copy of all records, and gives up content that was removed
+// A member that was away for very long gets a copy of all records, and gives up content that was removed
 // meanwhile. It does not return elsewhere, either.
 func TestRemovedContentDoesNotReturn(t *testing.T) {
 	ms := newMachinesWith(t, 3, replicated.Config{LogCapacity: 64})

@@ -11,26 +11,26 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// What remains of a removed record says that an entry was applied, and what remains of removed
-// content that it must not be fetched from a machine that was away.
+// The tombstone of a record keeps a replayed entry from restoring it. The tombstone of a chunk keeps a
+// backfill from fetching it from a member that missed the removal, so it must last much longer.
 const (
-	sweepInterval  = 6 * timescale.Hour
-	recordRemains  = timescale.Hour
-	contentRemains = abandonedAfter + 24*timescale.Hour
-	sweepBatch     = 4096
+	sweepInterval           = 6 * timescale.Hour
+	recordTombstoneLifetime = timescale.Hour
+	chunkTombstoneLifetime  = abandonedAfter + 24*timescale.Hour
+	sweepBatch              = 4096
 )
 
-// sweep erases what remains of removed records for long enough.
+// sweep periodically erases expired tombstones.
 func (s *Store) sweep() {
-	for sleep(s.life, sweepInterval); s.life.Err() == nil; sleep(s.life, sweepInterval) {
-		if err := s.sweepOnce(s.life, recordRemains, contentRemains); err != nil && s.life.Err() == nil {
-			s.log.Warn("cannot remove traces of removed records; will try again", "error", err)
+	for sleep(s.ctx, sweepInterval); s.ctx.Err() == nil; sleep(s.ctx, sweepInterval) {
+		if err := s.sweepOnce(s.ctx, recordTombstoneLifetime, chunkTombstoneLifetime); err != nil && s.ctx.Err() == nil {
+			s.log.Warn("cannot erase tombstones; will try again", "error", err)
 		}
 	}
 }
 
-// sweepOnce erases what is older than that for records, and for content.
-func (s *Store) sweepOnce(ctx context.Context, records, content time.Duration) error {
+// sweepOnce erases the tombstones of records and of chunks that are older than the given lifetimes.
+func (s *Store) sweepOnce(ctx context.Context, records, chunks time.Duration) error {
 	for from, more := (wire.ID{}), true; more; {
 		var old []consensus.Key
 		n := 0
@@ -39,11 +39,11 @@ func (s *Store) sweepOnce(ctx context.Context, records, content time.Duration) e
 				from = id
 				return false
 			}
-			remains := records
+			lifetime := records
 			if format.RecordKindOf(r.UserFlags) == format.RecordChunk {
-				remains = content
+				lifetime = chunks
 			}
-			if !r.Exists && r.Index > 0 && age(r.Timestamp) > remains {
+			if !r.Exists && r.Index > 0 && age(r.Timestamp) > lifetime {
 				old = append(old, consensus.Key(id))
 			}
 			return true
@@ -61,5 +61,5 @@ func (s *Store) sweepOnce(ctx context.Context, records, content time.Duration) e
 	return nil
 }
 
-// age returns how long ago something was written.
+// age returns the time since a timestamp.
 func age(t wire.Time) time.Duration { return time.Since(time.Unix(int64(t.Sec), int64(t.Nsec))) }

@@ -17,10 +17,10 @@ import (
 )
 
 const (
-	contentPath = "/content/"
-	listPath    = "/contents/"
-	recordPath  = "/records/"
-	missedPath  = "/missed"
+	chunkPath  = "/content/"
+	listPath   = "/contents/"
+	recordPath = "/records/"
+	missedPath = "/missed"
 
 	// Members of earlier versions answer these paths with 404, and count as not compared.
 	digestPath     = "/compare/digest/"
@@ -28,33 +28,33 @@ const (
 
 	attributesHeader = "Elliptics-Content" // timestamp and flags
 	completeHeader   = "Elliptics-Complete"
-	maxContent       = 64 << 20 // bytes
+	maxBody          = 64 << 20 // bytes
 )
 
-// Transport is a Peers.
+// Transport implements Peers and Comparer over the connections between members.
 type Transport struct{ *peers.Network }
 
 func encodeAttributes(a Attributes) string {
 	return fmt.Sprintf("%x-%x", uint64(a.Timestamp), a.Flags)
 }
 
-func parseAttributes(s string) (c Content, err error) {
+func parseAttributes(s string) (c Chunk, err error) {
 	_, err = fmt.Sscanf(s, "%x-%x", (*uint64)(&c.Timestamp), &c.Flags)
 	return c, err
 }
 
-func (t Transport) Give(ctx context.Context, to uint64, id wire.ID, a Attributes, data io.Reader, size int64) error {
-	resp, err := t.Call(ctx, to, contentPath+hex.EncodeToString(id[:])+"/"+encodeAttributes(a), peers.SizedBody{Reader: data, Size: size})
+func (t Transport) SendChunk(ctx context.Context, to uint64, id wire.ID, a Attributes, data io.Reader, size int64) error {
+	resp, err := t.Call(ctx, to, chunkPath+hex.EncodeToString(id[:])+"/"+encodeAttributes(a), peers.SizedBody{Reader: data, Size: size})
 	if err != nil {
-		return meaning(err)
+		return wireError(err)
 	}
 	return resp.Body.Close()
 }
 
-func (t Transport) Fetch(ctx context.Context, from uint64, id wire.ID) (c Content, err error) {
+func (t Transport) FetchChunk(ctx context.Context, from uint64, id wire.ID) (c Chunk, err error) {
 	ctx, done := t.whileConnected(ctx, from)
 	defer done()
-	resp, err := t.get(ctx, from, contentPath, id)
+	resp, err := t.get(ctx, from, chunkPath, id)
 	if err != nil {
 		return c, err
 	}
@@ -66,17 +66,18 @@ func (t Transport) Fetch(ctx context.Context, from uint64, id wire.ID) (c Conten
 	return c, err
 }
 
-// get asks a machine for something that a reader waits for, unless it is known to be away.
+// get requests data that a reader is waiting for. It fails at once if the member is known to be
+// unreachable.
 func (t Transport) get(ctx context.Context, from uint64, path string, id wire.ID) (*http.Response, error) {
 	if err := t.Err(from); err != nil {
 		return nil, err
 	}
 	resp, err := t.Call(ctx, from, path+hex.EncodeToString(id[:]), nil)
-	return resp, meaning(err)
+	return resp, wireError(err)
 }
 
 // whileConnected returns a context that ends when the stream of Raft messages to a member breaks. That stream
-// detects a frozen or unreachable machine within seconds, whereas a transfer may legitimately take a minute.
+// detects a frozen or unreachable member within seconds, whereas a transfer may legitimately take a minute.
 func (t Transport) whileConnected(ctx context.Context, member uint64) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
@@ -89,8 +90,8 @@ func (t Transport) whileConnected(ctx context.Context, member uint64) (context.C
 	return ctx, func() { cancel(nil) }
 }
 
-// meaning returns the error of a node that a machine had.
-func meaning(err error) error {
+// wireError converts an HTTP error of a peer back to the wire.Status that Handle derived it from.
+func wireError(err error) error {
 	var refused *peers.ResponseError
 	if errors.As(err, &refused) {
 		switch refused.Status {
@@ -115,7 +116,7 @@ func (t Transport) Record(ctx context.Context, from uint64, id wire.ID) (r conse
 	return r, index, err
 }
 
-// record is how a record is sent, with the index of the last entry that it contains.
+// record is the JSON form of a record. Contains is the sender's applied index.
 type record struct {
 	*consensus.Record
 	Contains *uint64
@@ -131,7 +132,7 @@ func (t Transport) List(ctx context.Context, from uint64, first wire.ID) (ids []
 	defer resp.Body.Close()
 	b, err := readAll(resp.Body, resp.ContentLength)
 	if err != nil || len(b)%wire.IDSize != 0 {
-		return nil, false, errors.Join(err, errors.New("a list of content is damaged"))
+		return nil, false, errors.Join(err, errors.New("invalid list of chunks"))
 	}
 	ids = make([]wire.ID, len(b)/wire.IDSize)
 	for i := range ids {
@@ -176,8 +177,8 @@ func (t Transport) CheckRange(ctx context.Context, member uint64, first wire.ID)
 
 // readAll reads a body of a known length.
 func readAll(r io.Reader, length int64) ([]byte, error) {
-	if length < 0 || length > maxContent {
-		return nil, fmt.Errorf("content of %d bytes; 0 to %d are possible", length, maxContent)
+	if length < 0 || length > maxBody {
+		return nil, fmt.Errorf("invalid body length %d; the maximum is %d", length, maxBody)
 	}
 	b := Buffer(int(length))
 	_, err := io.ReadFull(r, b)
@@ -191,10 +192,10 @@ func Handle(mux *http.ServeMux, store *Store, whenReady func(http.HandlerFunc) h
 		mux.HandleFunc(pattern, whenReady(func(w http.ResponseWriter, r *http.Request) {
 			var id wire.ID
 			if s := r.PathValue("id"); len(s) != hex.EncodedLen(len(id)) && s != "" {
-				http.Error(w, "the id of the content is damaged", http.StatusBadRequest)
+				http.Error(w, "invalid ID", http.StatusBadRequest)
 				return
 			} else if _, err := hex.Decode(id[:], []byte(s)); err != nil {
-				http.Error(w, "the id of the content is damaged", http.StatusBadRequest)
+				http.Error(w, "invalid ID", http.StatusBadRequest)
 				return
 			}
 			switch err := f(store, id, w, r); {
@@ -209,17 +210,17 @@ func Handle(mux *http.ServeMux, store *Store, whenReady func(http.HandlerFunc) h
 			}
 		}))
 	}
-	handle("GET "+contentPath+"{id}", func(s *Store, id wire.ID, w http.ResponseWriter, r *http.Request) error {
-		content, err := s.Content(r.Context(), id)
+	handle("GET "+chunkPath+"{id}", func(s *Store, id wire.ID, w http.ResponseWriter, r *http.Request) error {
+		content, err := s.LocalChunk(r.Context(), id)
 		if err != nil {
 			return err
 		}
 		w.Header().Set(attributesHeader, encodeAttributes(content.Attributes))
 		w.Header().Set("Content-Length", strconv.Itoa(len(content.Data)))
-		_, _ = w.Write(content.Data) // the peer sees a broken answer
+		_, _ = w.Write(content.Data) // The peer notices a truncated response.
 		return nil
 	})
-	handle("POST "+contentPath+"{id}/{attributes}", func(s *Store, id wire.ID, _ http.ResponseWriter, r *http.Request) error {
+	handle("POST "+chunkPath+"{id}/{attributes}", func(s *Store, id wire.ID, _ http.ResponseWriter, r *http.Request) error {
 		content, err := parseAttributes(r.PathValue("attributes"))
 		if err != nil {
 			return err
@@ -232,14 +233,14 @@ func Handle(mux *http.ServeMux, store *Store, whenReady func(http.HandlerFunc) h
 		if content.Data, err = readAll(r.Body, r.ContentLength); err != nil {
 			return err
 		}
-		defer Free(content.Data) // nobody uses it after Take
-		return s.Take(r.Context(), id, content)
+		defer Free(content.Data) // StoreChunk does not keep the data.
+		return s.StoreChunk(r.Context(), id, content)
 	})
 	handle("GET "+recordPath+"{id}", func(s *Store, id wire.ID, w http.ResponseWriter, r *http.Request) error {
 		rec, index, err := s.Record(r.Context(), id)
 		if err == nil {
 			w.Header().Set("Content-Type", "application/json")
-			_ = json.NewEncoder(w).Encode(record{&rec, &index}) // the peer sees a broken answer
+			_ = json.NewEncoder(w).Encode(record{&rec, &index}) // The peer notices a truncated response.
 		}
 		return err
 	})

@@ -12,25 +12,25 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// Damage to data that is never pulled would go unnoticed until no good copy is left, so each machine
+// Damage to data that is never pulled would go unnoticed until no good copy is left, so each member
 // checks its own disk. IDs are hashes: their first two bytes split the data into 65,536 even slices.
 // At one slice every 40 seconds, a pass takes 30 days and reads 0.4 MB/s for each stored terabyte.
 const defaultVerifyInterval = 40 * time.Second
 
 // verify checks the slices in turn until the store is closed. The clock chooses the first, so no
-// state is stored. Slices that were due while the machine was off wait for the next pass.
+// state is stored. Slices that were due while the member was off wait for the next pass.
 func (s *Store) verify(interval time.Duration) {
 	ticks := time.NewTicker(interval)
 	defer ticks.Stop()
 	for slice := uint16(time.Now().UnixNano() / int64(interval)); ; slice++ {
 		select {
 		case <-ticks.C:
-		case <-s.life.Done():
+		case <-s.ctx.Done():
 			return
 		}
 		first, last := boundsOf(slice)
-		if err := s.verifyRange(s.life, first, last); err != nil && s.life.Err() == nil {
-			s.log.Error("cannot check the data of this machine: check its disk", "error", err)
+		if err := s.verifyRange(s.ctx, first, last); err != nil && s.ctx.Err() == nil {
+			s.log.Error("cannot verify the data of this machine; check its disk", "error", err)
 		}
 	}
 }
@@ -44,12 +44,12 @@ func boundsOf(slice uint16) (first, last wire.ID) {
 }
 
 // verifyRange reads the records and chunks in a range of IDs, and replaces unreadable ones with the copy of
-// another machine. It logs those that it cannot replace.
+// another member. It logs those that it cannot replace.
 func (s *Store) verifyRange(ctx context.Context, first, last wire.ID) error {
 	var damaged []wire.ID
 	err := s.records.Scan(ctx, first, last, func(id wire.ID, r nodelink.State, data func() ([]byte, error)) bool {
 		if !r.Exists || r.UserFlags == format.FlagsRoutes || consensus.IsReserved((*consensus.Key)(&id)) {
-			return true // no other machine has it
+			return true // no other member has it
 		}
 		if _, err := data(); s.noteRead(id, err) {
 			damaged = append(damaged, id)
@@ -57,11 +57,11 @@ func (s *Store) verifyRange(ctx context.Context, first, last wire.ID) error {
 		return true
 	})
 	for _, id := range damaged {
-		repairing, cancel := context.WithTimeout(ctx, contentTimeout)
+		repairing, cancel := context.WithTimeout(ctx, chunkTimeout)
 		failed := s.restore(repairing, id, true)
 		cancel()
 		if failed != nil && !replica.IsNotFound(failed) && ctx.Err() == nil {
-			s.log.Error("cannot repair damaged data: run scrub on this machine when all others answer", "record", id.Short(), "error", failed)
+			s.log.Error("cannot repair damaged data; run scrub on this machine when all other machines are reachable", "record", id.Short(), "error", failed)
 		}
 	}
 	return err
