@@ -271,6 +271,9 @@ func TestQuorumLossManual(t *testing.T) {
 		case block[1] == "stopped":
 			m.kill()
 			running = false
+			// An operator may have tried to rejoin first. The recovery must cancel that.
+			r := runProgram(t, nil, "cluster", "rejoin", "--accept-loss", "--config", m.config)
+			require.Zero(t, r.status, r.errOut)
 		case !running:
 			m.start()
 			m.await("/v2/app/manifests/latest")

@@ -214,7 +214,7 @@ func testContentOfThisMachine(t *testing.T, dir string, storage map[string]any) 
 func TestClusterAcceptsNoLoss(t *testing.T) {
 	dir := t.TempDir()
 	_, err := Open(t.Context(), config.Parameters{Embedded: dir, Cluster: []string{"one"}, Secret: "secret", AcceptLoss: true}, slog.New(slog.DiscardHandler))
-	require.ErrorContains(t, err, "start with an empty data directory")
+	require.ErrorContains(t, err, "would let this machine diverge")
 	files, err := os.ReadDir(dir)
 	require.NoError(t, err)
 	require.Empty(t, files)

@@ -5,6 +5,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -42,6 +45,10 @@ func Recover(ctx context.Context, n *node.Node, dir string, group uint32) (Recov
 	next := identity{Member: newID(), Cluster: newID(), Bootstrap: true, Predecessor: id.Cluster, Address: id.Address, Secret: id.Secret, Name: id.Name}
 	report, err := restartAlone(ctx, n, group, &next)
 	if err != nil {
+		return Recovery{}, err
+	}
+	// An earlier request to rejoin would make the new cluster's only member give up its data.
+	if err := os.Remove(filepath.Join(dir, rejoinFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return Recovery{}, err
 	}
 	return report, next.save(dir)
