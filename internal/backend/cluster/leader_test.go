@@ -144,6 +144,7 @@ func TestDistantLeaderHandsOver(t *testing.T) {
 		s.await(far, "a near machine leads", func(s *Status) bool {
 			return slices.ContainsFunc(s.Machines, func(m State) bool { return m.Leads && m.ID != s.Self })
 		})
+		time.Sleep(time.Second) // The distant machine learns of the new term with a delay.
 		term := s.at(far).Self().Term
 		time.Sleep(2 * time.Minute)
 		require.Equal(t, term, s.at(far).Self().Term, "the leadership stays there")
