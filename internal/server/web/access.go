@@ -127,7 +127,7 @@ func (h *Handler) readAudit(v *Access) error {
 		before = before.AddDate(0, 0, 1)
 	}
 	if err != nil || lastErr != nil {
-		return &Problem{http.StatusBadRequest, "A day is written as in 2026-12-01."}
+		return &Problem{http.StatusBadRequest, "Write dates in the form 2026-12-01."}
 	}
 	v.Rows = cmp.Or(v.Rows, shownEvents)
 	words, err := searchWords(v.Search)
@@ -172,10 +172,10 @@ func (h *Handler) createToken(r *request) (*page, error) {
 		return nil, &Problem{http.StatusBadRequest, "This form cannot be read."}
 	}
 	if h.opt.Tokens == nil || r.viewer.Name == "" {
-		return nil, &Problem{http.StatusForbidden, "Sign in to make a token."}
+		return nil, &Problem{http.StatusForbidden, "Sign in to create a token."}
 	}
 	if r.viewer.ByToken {
-		return nil, &Problem{http.StatusForbidden, "A token cannot make others: sign in with your password."}
+		return nil, &Problem{http.StatusForbidden, "A token cannot create other tokens. Sign in with your password."}
 	}
 	t := Token{Name: strings.TrimSpace(r.PostForm.Get("name")), For: r.viewer.Name, Repositories: strings.Fields(strings.ReplaceAll(r.PostForm.Get("repositories"), ",", " "))}
 	switch robot := strings.TrimPrefix(strings.TrimSpace(r.PostForm.Get("robot")), "robot:"); {
@@ -183,7 +183,7 @@ func (h *Handler) createToken(r *request) (*page, error) {
 		return nil, &Problem{http.StatusBadRequest, "You get a token of your own when you sign in with your provider."}
 	case robot == "":
 	case !r.viewer.Admin:
-		return nil, &Problem{http.StatusForbidden, "Only people who manage this registry make tokens for robots."}
+		return nil, &Problem{http.StatusForbidden, "Creating a token for a robot requires the admin permission."}
 	default:
 		t.For = "robot:" + robot
 	}
@@ -217,7 +217,7 @@ func (h *Handler) revokeToken(r *request) (*page, error) {
 		return nil, err
 	}
 	if r.viewer.ByToken {
-		return nil, &Problem{http.StatusForbidden, "A token cannot revoke others: sign in with your password."}
+		return nil, &Problem{http.StatusForbidden, "A token cannot revoke other tokens. Sign in with your password."}
 	}
 	id := r.PostForm.Get("id")
 	if !slices.ContainsFunc(now.view.(*Access).Tokens, func(t Token) bool { return t.ID == id }) {

@@ -82,7 +82,7 @@ func forbidden(r *request, what string) error {
 	case r.viewer.Name == "":
 		return &Problem{http.StatusForbidden, "Sign in to " + what + "."}
 	}
-	return &Problem{http.StatusForbidden, "You may not " + what + ": ask somebody who manages this registry."}
+	return &Problem{http.StatusForbidden, "You may not " + what + ". Ask an administrator of this registry."}
 }
 
 // denied records a refused action in the audit log.

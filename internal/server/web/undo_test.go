@@ -86,7 +86,7 @@ func TestMoveBack(t *testing.T) {
 	for body, button := range map[string]string{question: "Move back", page: "Undo"} {
 		status, body = s.press(body, button)
 		require.Equal(t, http.StatusConflict, status)
-		require.Contains(t, body, "latest has been changed since you looked at it.")
+		require.Contains(t, body, "latest has changed since you opened the page.")
 		s.requireTag("app", "latest", third.Digest)
 	}
 
