@@ -11,17 +11,17 @@ import (
 )
 
 const (
-	// maxPendingAttachments bounds the images whose signatures are still to be fetched.
-	// Those beyond it are fetched when a client asks for them.
+	// maxPendingAttachments limits the queue of images whose attachments are fetched in
+	// the background. Attachments of further images are fetched on demand.
 	maxPendingAttachments = 1000
-	// maxReferrers bounds the referrers of an image that are fetched, and
-	// maxAttachment the size of a blob of them.
+	// maxReferrers limits the referrers that are fetched for an image, and maxAttachment
+	// the size of each of their blobs in bytes.
 	maxReferrers  = 50
 	maxAttachment = 16 << 20
 )
 
-// attachments fetches the signatures, SBOMs and attestations of pulled images,
-// which can then be verified even if the mirrored registry is unavailable.
+// attachments fetches the signatures, SBOMs and attestations of pulled images, so that the
+// images can be verified during an outage.
 type attachments struct {
 	m       *Mirror
 	mu      sync.Mutex

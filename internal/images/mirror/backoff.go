@@ -9,41 +9,42 @@ import (
 // failure.
 const minPause = 10 * time.Second
 
-// allKeys is the key of backOff for all cached content.
+// allKeys is the backoff key that applies to all cached content.
 const allKeys = ""
 
-// backOff prevents requests about a cached item for an interval and, after a
-// failure, for at least minPause. If the registry is unavailable or rate-limits
-// requests, this applies to all cached content.
+// backOff suppresses requests about a cached item for an interval, which is at least
+// minPause after a failure. If upstream is unreachable or rate-limits requests, it also
+// suppresses requests about all other cached items.
 func (u *upstream) backOff(key string, interval time.Duration, failed *Error) {
 	if failed == nil {
-		u.resting.put(key, false, interval)
+		u.backoffs.put(key, false, interval)
 		return
 	}
 	u.backOffKey(key, interval)
 	if failed.isUnavailable() {
-		u.resting.put(allKeys, true, failed.rest())
+		u.backoffs.put(allKeys, true, failed.pause())
 	}
 }
 
 // backOffKey records a failure that concerns only one cached item.
 func (u *upstream) backOffKey(key string, interval time.Duration) {
-	u.resting.put(key, true, max(interval, minPause))
+	u.backoffs.put(key, true, max(interval, minPause))
 }
 
-// isBackingOff reports whether a request should be avoided now, and whether the
-// last one has failed.
-func (u *upstream) isBackingOff(key string) (rests, failed bool) {
-	if failed, rests = u.resting.get(key); rests {
-		return rests, failed
+// isBackingOff reports whether requests about a cached item are suppressed, and whether a
+// failure is the reason.
+func (u *upstream) isBackingOff(key string) (active, failed bool) {
+	if failed, active = u.backoffs.get(key); active {
+		return active, failed
 	}
-	_, rests = u.resting.get(allKeys)
-	return rests, rests
+	_, active = u.backoffs.get(allKeys)
+	return active, active
 }
 
-// noResponse returns the error for a request without a timely response.
+// noResponse returns the error for a request that timed out. Upstream counts as
+// unreachable if no other request has received a response since then either.
 func (u *upstream) noResponse(since time.Time, limit time.Duration) *Error {
 	e := u.failed(context.DeadlineExceeded)
-	e.unreachable = u.heard.Load() < since.UnixNano()
+	e.unreachable = u.lastResponse.Load() < since.UnixNano()
 	return e
 }

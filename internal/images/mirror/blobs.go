@@ -13,8 +13,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// blobsOf lists the blobs of a manifest that its registry has. The manifest is
-// unverified: the storage refuses an invalid one, but clients get it.
+// blobsOf lists the blobs of a manifest, except for foreign layers. It tolerates invalid
+// manifests, because clients get those even though the storage refuses them.
 func blobsOf(m *images.Manifest) []v1.Descriptor {
 	var parts struct {
 		Config *v1.Descriptor
@@ -44,10 +44,10 @@ func isBlobType(mediaType string) bool {
 	return strings.Contains(mediaType, ".tar") || strings.HasPrefix(mediaType, "application/vnd.buildkit.cacheconfig.")
 }
 
-// fetchBlobs stores the blobs of a manifest up to a size.
-func (m *Mirror) fetchBlobs(ctx context.Context, repository string, of *images.Manifest, most int64) error {
+// fetchBlobs stores those blobs of a manifest that have at most limit bytes.
+func (m *Mirror) fetchBlobs(ctx context.Context, repository string, of *images.Manifest, limit int64) error {
 	for _, b := range blobsOf(of) {
-		if b.Size > most {
+		if b.Size > limit {
 			continue
 		}
 		if err := m.fetchBlob(ctx, repository, b.Digest, func(int64) {}); err != nil {
@@ -57,32 +57,33 @@ func (m *Mirror) fetchBlobs(ctx context.Context, repository string, of *images.M
 	return nil
 }
 
-// fetchBlob waits until a blob is stored, and reports its progress.
-func (m *Mirror) fetchBlob(ctx context.Context, repository string, d digest.Digest, here func(int64)) error {
+// fetchBlob waits until a blob is stored, and calls cached with the number of bytes that
+// have arrived.
+func (m *Mirror) fetchBlob(ctx context.Context, repository string, d digest.Digest, cached func(int64)) error {
 	b, err := m.Blob(ctx, repository, d)
 	if err != nil {
 		return err
 	}
 	repository = m.up.name(repository)
 	if have, err := m.cache.blob(ctx, repository, d); err == nil && have.Size == b.Size {
-		here(b.Size)
+		cached(b.Size)
 		return nil
 	}
-	if _, passing := m.notKept.get(repository + "@" + string(d)); passing || m.opt.ReadOnly {
+	if _, passing := m.proxyOnly.get(repository + "@" + string(d)); passing || m.opt.ReadOnly {
 		return fmt.Errorf("%s: %w", d, ErrNotKept)
 	}
-	return m.download(repository, d, b.Size).watch(ctx, here)
+	return m.download(repository, d, b.Size).watch(ctx, cached)
 }
 
 // watch waits for the whole blob, and reports its progress.
-func (d *download) watch(ctx context.Context, here func(int64)) error {
+func (d *download) watch(ctx context.Context, cached func(int64)) error {
 	for offset := int64(0); ; {
 		part, err := d.after(ctx, offset)
 		if err != nil {
 			return err
 		}
-		here(part.Size)
-		if part.Digest != "" { // all of it
+		cached(part.Size)
+		if part.Digest != "" { // Only a complete blob has a digest.
 			return nil
 		}
 		offset = part.Size

@@ -13,46 +13,45 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// blocksAge is how long the list of blocked images is cached. Commands and other
-// registries can change it.
-const blocksAge = 3 * time.Second
+// blocksTTL is how long the list of blocked images is cached. Commands and other
+// registries can change the stored list.
+const blocksTTL = 3 * time.Second
 
-// AwaitBlocks waits until all registries on a storage refuse what was blocked before, so
-// that none of them fetches it again.
+// AwaitBlocks waits until all registries on a storage have read the current list of
+// blocked images, so that none of them fetches a blocked image again.
 func AwaitBlocks(ctx context.Context) error {
 	select {
-	case <-time.After(blocksAge + time.Second): // they read the list meanwhile
+	case <-time.After(blocksTTL + time.Second): // One second is allowed for reading the list.
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 }
 
-// blocks contains the images that operators have blocked, for all mirrors on a
-// storage.
+// blocks caches the list of blocked images for all mirrors on a storage.
 type blocks struct {
 	store *images.Store
 	log   *slog.Logger
 
 	reading sync.Mutex
-	last    atomic.Pointer[blockList] // nil: not read yet
+	last    atomic.Pointer[blockList] // nil until the first read
 }
 
-// blockList is what was read at a time.
+// blockList is a snapshot of the blocked images.
 type blockList struct {
 	at      time.Time
 	names   map[string]*images.Block // of repositories, and of tags as REPOSITORY:TAG
 	digests map[digest.Digest]*images.Block
-	// algorithms are those of digests.
+	// algorithms holds the algorithms that occur in digests.
 	algorithms map[digest.Algorithm]bool
 }
 
-// current returns the blocked images. A single request refreshes an old list
-// while others use it. A cache works without its storage, so nothing is blocked
-// until the list was read once.
+// current returns the blocked images. One request refreshes an expired list while the
+// others use the old one. The mirror must work without its storage, so nothing is blocked
+// until the list has been read once.
 func (b *blocks) current(ctx context.Context) *blockList {
 	last := b.last.Load()
-	if last != nil && (time.Since(last.at) < blocksAge || !b.reading.TryLock()) {
+	if last != nil && (time.Since(last.at) < blocksTTL || !b.reading.TryLock()) {
 		return last
 	}
 	if last == nil {
@@ -122,8 +121,8 @@ func (m *Mirror) blocked(ctx context.Context, repository, tag string, d digest.D
 	return found.Refusal()
 }
 
-// blockedManifest is blocked for a manifest: it may be blocked by its digest of another
-// algorithm than that of the request.
+// blockedManifest is like blocked, but also finds a manifest that was blocked by a digest
+// of another algorithm.
 func (m *Mirror) blockedManifest(ctx context.Context, repository, tag string, got *images.Manifest) error {
 	for a := range m.blocks.current(ctx).algorithms {
 		if a != got.Digest.Algorithm() {
@@ -135,8 +134,8 @@ func (m *Mirror) blockedManifest(ctx context.Context, repository, tag string, go
 	return m.blocked(ctx, repository, tag, got.Digest)
 }
 
-// checkBlocked returns an error if a tag refers to blocked content upstream, and
-// remembers that to avoid requests. reference may also be a digest.
+// checkBlocked returns an error if a tag points to a blocked digest upstream, and caches
+// that result to avoid further requests. reference may also be a digest.
 func (m *Mirror) checkBlocked(ctx context.Context, repository, reference string, d digest.Digest) error {
 	err := m.blocked(ctx, repository, "", d)
 	if err != nil {

@@ -29,13 +29,13 @@ func TestBlockedImages(t *testing.T) {
 		require.NoError(t, s.store.Block(t.Context(), b))
 		s.ReadBlocks()
 	}
-	refused := func(path, says string) {
+	refused := func(path, respondsWith string) {
 		t.Helper()
-		hub.asked()
+		hub.takeRequests()
 		a := s.refused("docker.io/"+path, http.StatusForbidden, "DENIED")
-		require.Contains(t, string(a.body), says)
+		require.Contains(t, string(a.body), respondsWith)
 		path = strings.TrimPrefix(path, "library/")
-		for _, request := range hub.asked() {
+		for _, request := range hub.takeRequests() {
 			require.False(t, strings.HasPrefix(request, "GET") && strings.HasSuffix(request, path), "%s: only a HEAD may find out what a tag is now", request)
 		}
 	}
@@ -102,7 +102,7 @@ func TestBlockedImages(t *testing.T) {
 
 // What another process has blocked is not fetched again once it has waited, although
 // clients go on to ask for it.
-func TestBlocksOfOthers(t *testing.T) {
+func TestBlocksFromOtherProcesses(t *testing.T) {
 	t.Parallel()
 	hub := newOrigin(t)
 	hub.image(t, "team/app:1", []byte("1"))

@@ -12,15 +12,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 )
 
-// cache is the part of the storage with the images of one registry, under that
-// registry's repository names.
+// cache is a view of the storage that contains the images of one upstream registry,
+// addressed by their repository names upstream.
 type cache struct {
 	store *images.Store
-	// origin is the registry's name if the storage holds images of several, or
-	// pushed ones as well. Then names in the storage begin with it, as in
-	// docker.io/library/alpine.
+	// origin is the prefix of the names in the storage, such as docker.io in
+	// docker.io/library/alpine. It is empty if the storage holds images of this upstream
+	// registry only.
 	origin string
-	space  *gc.Cache // nil: there is no account of it
+	space  *gc.Cache // nil if the size of the cache is not tracked
 }
 
 func (s cache) name(repository string) string {
@@ -36,7 +36,7 @@ func (s cache) isPushed(m *images.Manifest) bool { return s.origin != "" && m.Or
 
 // check fails if the storage belongs to another mirror.
 func (s cache) check(ctx context.Context) error {
-	if s.origin != "" { // each manifest has its origin
+	if s.origin != "" { // In a shared storage, each manifest records its own origin.
 		return nil
 	}
 	return s.store.CheckOrigin(ctx)
@@ -89,7 +89,7 @@ func (s cache) uploaded(ctx context.Context, repository, id string) (*images.Blo
 	return s.store.Uploaded(ctx, s.name(repository), id)
 }
 
-func (s cache) add(ctx context.Context, repository, id string, offset int64, algorithm digest.Algorithm, r io.Reader) (images.Upload, error) {
+func (s cache) appendUpload(ctx context.Context, repository, id string, offset int64, algorithm digest.Algorithm, r io.Reader) (images.Upload, error) {
 	return s.store.Append(ctx, s.name(repository), id, offset, algorithm, r)
 }
 

@@ -90,7 +90,7 @@ func (m *Mirror) addCachedPlatforms(ctx context.Context, repository string, entr
 		}
 		child, err := m.cache.manifest(ctx, repository, e.digest)
 		if errors.Is(err, images.ErrManifestUnknown) {
-			if child, err = m.formerManifest(ctx, repository, e.digest), nil; child == nil {
+			if child, err = m.legacyManifest(ctx, repository, e.digest), nil; child == nil {
 				continue
 			}
 		}
@@ -119,7 +119,7 @@ func (m *Mirror) hasBlobs(ctx context.Context, repository string, manifest *imag
 	for _, b := range blobsOf(manifest) {
 		_, err := m.cache.blob(ctx, repository, b.Digest)
 		if errors.Is(err, images.ErrBlobUnknown) {
-			if m.formerBlob(ctx, repository, b.Digest) == nil {
+			if m.legacyBlob(ctx, repository, b.Digest) == nil {
 				return false, nil
 			}
 		} else if err != nil {

@@ -39,7 +39,7 @@ func (o *origin) index(t testing.TB, name string, child digest.Digest) digest.Di
 // An image that the mirrored registry has deleted stays as long as people pull it,
 // with its platforms, its layers and its signature, although those who have it ask
 // for its tag only.
-func TestADeletedImageStays(t *testing.T) {
+func TestImageDeletedUpstreamStaysCached(t *testing.T) {
 	t.Parallel()
 	for _, follow := range []bool{false, true} {
 		t.Run(fmt.Sprint("followdeletions: ", follow), func(t *testing.T) {
@@ -61,11 +61,11 @@ func TestADeletedImageStays(t *testing.T) {
 				require.Equal(t, signature, digest.FromBytes(m.do("GET", "app/manifests/"+signature.String()).body))
 			}
 			pull()
-			o.setFault(says(404)) // the whole repository
-			m.Forget()
+			o.setFault(respondsWith(404)) // the whole repository
+			m.ClearLastList()
 			if follow {
 				m.refused("app/manifests/v1", http.StatusNotFound, "MANIFEST_UNKNOWN")
-				o.setFault(away)
+				o.setFault(dropsConnection)
 				m.refused("app/manifests/v1", http.StatusBadGateway, "UNAVAILABLE") // it does not come back
 				return
 			}
@@ -115,7 +115,7 @@ func TestTTL(t *testing.T) {
 	}
 	whole()
 	require.Equal(t, http.StatusOK, m.do("GET", "app/manifests/unused").StatusCode)
-	o.setFault(says(404))
+	o.setFault(respondsWith(404))
 	for range 5 {
 		pass(6)
 		for _, path := range []string{"v1", pinned.String()} {
@@ -131,7 +131,7 @@ func TestTTL(t *testing.T) {
 
 // However many clients ask for a tag, it is compared once in an interval: also when
 // the mirrored registry refuses, and when it is gone there.
-func TestTagsAreComparedNowAndThen(t *testing.T) {
+func TestCheckInterval(t *testing.T) {
 	t.Parallel()
 	o := newOrigin(t)
 	m := newMirror(t, o.url, func(o *mirror.Options) { o.CheckInterval = time.Hour })
@@ -158,30 +158,30 @@ func TestTagsAreComparedNowAndThen(t *testing.T) {
 	}
 	first, _ := o.image(t, "app:v1", []byte("1"))
 	require.Equal(t, map[digest.Digest]bool{first: true}, ask("v1"))
-	require.Equal(t, []string{"GET app/manifests/v1"}, o.asked())
+	require.Equal(t, []string{"GET app/manifests/v1"}, o.takeRequests())
 	second, _ := o.image(t, "app:v1", []byte("2"))
 	ask("v1")
-	require.Empty(t, o.asked())
-	m.Wake()
+	require.Empty(t, o.takeRequests())
+	m.ClearBackoffs()
 	require.Equal(t, map[digest.Digest]bool{second: true}, ask("v1"))
-	require.Equal(t, []string{"HEAD app/manifests/v1", "GET app/manifests/v1"}, o.asked())
-	for _, f := range []fault{says(403), says(404), says(500), says(429)} {
+	require.Equal(t, []string{"HEAD app/manifests/v1", "GET app/manifests/v1"}, o.takeRequests())
+	for _, f := range []fault{respondsWith(403), respondsWith(404), respondsWith(500), respondsWith(429)} {
 		o.setFault(f)
-		m.Wake()
+		m.ClearBackoffs()
 		require.Equal(t, map[digest.Digest]bool{second: true}, ask("v1"))
-		require.LessOrEqual(t, len(o.asked()), 2)
+		require.LessOrEqual(t, len(o.takeRequests()), 2)
 	}
 }
 
 // A registry that takes longer than clients of a known tag wait is still heard.
-func TestASlowComparison(t *testing.T) {
+func TestSlowComparison(t *testing.T) {
 	t.Parallel()
 	o := newOrigin(t)
 	m := newMirror(t, o.url)
 	first, _ := o.image(t, "app:v1", []byte("1"))
 	require.Equal(t, first.String(), m.do("GET", "app/manifests/v1").Header.Get("Docker-Content-Digest"))
 	second, _ := o.image(t, "app:v1", []byte("2"))
-	m.Impatient(time.Millisecond)
+	m.SetKnownTagTimeout(time.Millisecond)
 	answer := make(chan struct{})
 	o.setFault(func(http.ResponseWriter, *http.Request) bool { <-answer; return false })
 	require.Equal(t, first.String(), m.do("GET", "app/manifests/v1").Header.Get("Docker-Content-Digest"))

@@ -1,23 +1,23 @@
-// Package mirror makes a registry a pull-through cache of others. It extends the
-// Store of package images: missing content is fetched from the mirrored registry
-// while the client reads it, and stored for the next time.
+// Package mirror turns a registry into a pull-through cache of upstream registries. It
+// extends images.Store: missing content is fetched from upstream while the client reads
+// it, and stored for later pulls.
 //
-// A cached tag is regularly compared with the mirrored registry, and keeps its
-// value if that is unavailable or no longer has the tag. Cached content is served
-// without the mirrored registry. A blob is fetched once for all waiting clients,
-// verified before its last bytes are sent, and resumed after a broken connection.
+// A cached tag is periodically compared with upstream, and keeps its value if upstream is
+// unavailable or has deleted the tag (tags.go). When a tag moves upstream, the stored tag
+// follows only after the new image is cached (update.go). Content that is requested by
+// digest is served from the cache without contacting upstream.
 //
-// A missing blob becomes an upload of this registry (download.go), which clients
-// read while it grows (reader.go), so nobody waits for a slow client. Its last
-// part is held back until the digest was verified. A blob with wrong content is
-// only passed on for an hour, since each pull would otherwise leave a copy. A
-// range far ahead of the download is fetched separately for its client, and so is
-// everything while the storage fails.
+// A missing blob is downloaded once for all clients, into an upload of this registry
+// (download.go). Clients read the upload while it grows (reader.go), so a slow client
+// delays nobody, and a broken download can be resumed. The last part is withheld until the
+// digest is verified. After a digest mismatch, the blob is only proxied for an hour,
+// because each pull would otherwise leave garbage. Ranges far ahead of the download are
+// proxied too, as is everything while the storage fails.
 //
-// Images can be fetched in advance (pull.go, prefetch.go), and blocked
-// (blocks.go). A storage that was the cache of a single registry keeps its images
-// when it becomes that of several (former.go).
+// Images can be fetched in advance (pull.go, prefetch.go) and blocked (blocks.go). Images
+// that were cached for a single registry are reused after a switch to a cache of several
+// registries (legacy.go).
 //
-// The package pushes nothing, and deletes nothing unless Options.FollowDeletions
-// is set: retention rules remove images that are no longer pulled.
+// The package never writes to upstream, and deletes tags only if Options.FollowDeletions
+// is set. Package gc evicts images that are no longer pulled.
 package mirror

@@ -15,52 +15,54 @@ import (
 )
 
 const (
-	// smallBlob is the size up to which a blob is stored in one part, unless its
-	// first download breaks.
+	// smallBlob is the size in bytes up to which a blob is stored in one part, unless its
+	// first request fails.
 	smallBlob = 1 << 20
-	// partSize and the times bound a part, before which no client sees it. Parts
-	// grow with the time that a download takes, since each costs a record.
-	partSize     = 32 << 20
-	partTime     = 200 * time.Millisecond
-	partTimeMost = 5 * time.Second
-	// retryTimeout is how long a download is tried that brings nothing, and resumeTime
-	// how long one that had begun: the mirrored registry may be starting anew.
-	retryTimeout = time.Second
-	resumeTime   = 30 * time.Second
-	// minRetryPause and maxRetryPause are between two requests that bring nothing.
+	// A part ends after partSize bytes or after a time between minPartTime and
+	// maxPartTime. Clients see data only when its part ends. The time grows with the
+	// duration of the download, because each part costs a record.
+	partSize    = 32 << 20
+	minPartTime = 200 * time.Millisecond
+	maxPartTime = 5 * time.Second
+	// retryTimeout is how long a download is retried before it has received any data.
+	// resumeTimeout applies afterwards, and is long enough for upstream to restart.
+	retryTimeout  = time.Second
+	resumeTimeout = 30 * time.Second
+	// minRetryPause and maxRetryPause limit the exponential backoff between requests that
+	// make no progress.
 	minRetryPause = 200 * time.Millisecond
 	maxRetryPause = 3 * time.Second
-	// wrongBlobTime and storageErrorTime are how long a blob is only passed on that had the
-	// wrong bytes, or that the storage did not take. What was stored of it is
-	// garbage, and should not become more with each pull.
-	wrongBlobTime    = time.Hour
-	storageErrorTime = time.Minute
-	// begunTime is how long a download that broke off is continued.
-	begunTime = 24 * time.Hour
+	// mismatchTTL and storageErrorTTL are how long a blob is only proxied after a digest
+	// mismatch or a storage error. Otherwise, each pull would leave another partial copy
+	// as garbage.
+	mismatchTTL     = time.Hour
+	storageErrorTTL = time.Minute
+	// resumableTTL is how long an interrupted download can be resumed.
+	resumableTTL = 24 * time.Hour
 )
 
-// download fetches a blob as an upload of this registry, which can be read while
-// it grows: clients wait neither for each other nor for the end, a slow one
-// delays nobody, and a broken connection loses nothing.
+// download fetches a blob into an upload of this registry, which clients read while it
+// grows. Clients therefore wait neither for each other nor for the end of the download,
+// and a broken connection loses no data.
 type download struct {
 	m          *Mirror
 	repository string
 	digest     digest.Digest
-	size       int64 // negative: unknown
+	size       int64 // in bytes; negative if unknown
 
 	mu      sync.Mutex
-	news    chan struct{} // closed when a field below changes
-	part    *images.Blob  // the part so far, or nil; its end is missing until verified
-	blob    *images.Blob  // the whole blob
-	err     error         // why there is no blob
+	changed chan struct{} // closed when a field below changes
+	part    *images.Blob  // the data so far, or nil; excludes the last part
+	blob    *images.Blob  // the complete, verified blob
+	err     error         // why the download failed
 	ended   bool
 	first   int64     // bytes of the first part
-	firstAt time.Time // when it came
+	firstAt time.Time // when the first part was stored
 }
 
 // download returns the download of a blob, and starts it if necessary.
 func (m *Mirror) download(repository string, d digest.Digest, size int64) *download {
-	n := &download{m: m, repository: repository, digest: d, size: size, news: make(chan struct{})}
+	n := &download{m: m, repository: repository, digest: d, size: size, changed: make(chan struct{})}
 	key := n.key()
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -91,36 +93,36 @@ func (d *download) publish(change func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	change()
-	close(d.news)
-	d.news = make(chan struct{})
+	close(d.changed)
+	d.changed = make(chan struct{})
 }
 
 // run fetches the blob with as many requests as necessary.
 func (d *download) run(ctx context.Context) (*images.Blob, error) {
 	waiting, cancel := context.WithTimeout(ctx, newTagTimeout)
 	defer cancel()
-	if d.m.fetching.Acquire(waiting, 1) != nil {
+	if d.m.downloadSlots.Acquire(waiting, 1) != nil {
 		return nil, d.m.up.busy(ctx)
 	}
-	defer d.m.fetching.Release(1)
+	defer d.m.downloadSlots.Release(1)
 	if b, err := d.m.cache.blob(ctx, d.repository, d.digest); err == nil {
-		return b, nil // it was stored meanwhile
+		return b, nil // Another download has just stored it.
 	}
 	u := d.begin(ctx)
-	b, err := d.m.cache.whenSpace(ctx, d.repository, d.digest, d.size, func() (*images.Blob, error) { return u.requests(ctx) })
+	b, err := d.m.cache.withReservation(ctx, d.repository, d.digest, d.size, func() (*images.Blob, error) { return u.requests(ctx) })
 	var failed *Error
 	switch {
 	case err == nil, ctx.Err() != nil:
-	case errors.Is(err, errNotFound), errors.As(err, &failed) && !errors.Is(err, errWrong):
+	case errors.Is(err, errNotFound), errors.As(err, &failed) && !errors.Is(err, errDigestMismatch):
 		if u.have > 0 {
-			d.m.brokenUploads.put(d.key(), u.id, begunTime)
+			d.m.resumable.put(d.key(), u.id, resumableTTL)
 		}
 	default:
-		last := storageErrorTime
+		last := storageErrorTTL
 		if failed != nil {
-			last = d.m.wrongTime
+			last = d.m.mismatchTTL
 		}
-		d.m.notKept.put(d.key(), struct{}{}, last)
+		d.m.proxyOnly.put(d.key(), struct{}{}, last)
 		if cancelled := d.m.cache.cancel(ctx, d.repository, u.id); cancelled != nil {
 			d.m.opt.Logger.Debug("an incomplete blob stays until its upload expires", "digest", d.digest, "error", cancelled)
 		}
@@ -128,21 +130,21 @@ func (d *download) run(ctx context.Context) (*images.Blob, error) {
 	return b, err
 }
 
-// upload is the part of a download that stores it.
+// upload is the state of the goroutine that stores a download.
 type upload struct {
 	*download
-	id      string
-	have    int64
-	begun   time.Time
-	careful bool // after a broken request: store any amount
+	id           string
+	have         int64
+	started      time.Time
+	storePartial bool // store even a small blob in parts, since a request has failed
 }
 
 // begin resumes the upload of a broken download, or starts a new one.
 func (d *download) begin(ctx context.Context) *upload {
-	u := &upload{download: d, begun: time.Now()}
-	if id, ok := d.m.brokenUploads.get(d.key()); ok {
+	u := &upload{download: d, started: time.Now()}
+	if id, ok := d.m.resumable.get(d.key()); ok {
 		if part, err := d.m.cache.uploaded(ctx, d.repository, id); err == nil {
-			u.id, u.careful = id, true
+			u.id, u.storePartial = id, true
 			u.grown(part)
 			return u
 		}
@@ -151,8 +153,8 @@ func (d *download) begin(ctx context.Context) *upload {
 	return u
 }
 
-// grown publishes the stored part to clients, except for the last one, which
-// follows after verification.
+// grown publishes the stored data to clients. The last part is published only after
+// verification.
 func (u *upload) grown(part *images.Blob) {
 	u.have = part.Size
 	if u.size < 0 || u.have < u.size {
@@ -164,20 +166,20 @@ func (u *upload) grown(part *images.Blob) {
 	}
 }
 
-// requests sends requests until the blob is complete, or further ones seem
-// useless.
+// requests sends requests until the blob is complete, an error is permanent, or the
+// retries time out.
 func (u *upload) requests(ctx context.Context) (*images.Blob, error) {
 	pause, since := minRetryPause, time.Time{}
 	for {
 		before := u.have
 		b, err := u.request(ctx)
 		var failed *Error
-		if err == nil || !errors.As(err, &failed) || !failed.isTransient() || errors.Is(err, errWrong) || ctx.Err() != nil {
+		if err == nil || !errors.As(err, &failed) || !failed.isTransient() || errors.Is(err, errDigestMismatch) || ctx.Err() != nil {
 			return b, err
 		}
 		limit := retryTimeout
 		if u.have > 0 {
-			limit = u.m.resumeTime
+			limit = u.m.resumeTimeout
 		}
 		if u.have > before || since.IsZero() {
 			pause, since = minRetryPause, time.Now()
@@ -186,7 +188,7 @@ func (u *upload) requests(ctx context.Context) (*images.Blob, error) {
 		if left <= 0 {
 			return nil, err
 		}
-		u.careful = true
+		u.storePartial = true
 		if sleep.For(ctx, min(pause, left)) != nil {
 			return nil, ctx.Err()
 		}
@@ -202,8 +204,8 @@ func (u *upload) request(ctx context.Context) (*images.Blob, error) {
 			return nil, err
 		}
 		defer body.Close()
-		expected := &expected{from: body, m: u.m, left: u.size - u.have}
-		if !u.careful && u.size >= 0 && u.size <= smallBlob {
+		expected := &exactReader{from: body, m: u.m, left: u.size - u.have}
+		if !u.storePartial && u.size >= 0 && u.size <= smallBlob {
 			return u.finish(ctx, expected)
 		}
 		if err := u.store(ctx, expected); err != nil {
@@ -217,7 +219,7 @@ func (u *upload) request(ctx context.Context) (*images.Blob, error) {
 func (u *upload) finish(ctx context.Context, rest io.Reader) (*images.Blob, error) {
 	b, err := u.m.cache.finish(ctx, u.repository, u.id, u.have, rest, u.digest)
 	if errors.Is(err, images.ErrDigestMismatch) {
-		return nil, &Error{Upstream: u.m.up.url.Host, sent: "a blob that does not match its digest", Err: fmt.Errorf("%w: %w", errWrong, err)}
+		return nil, &Error{Upstream: u.m.up.url.Host, sent: "a blob that does not match its digest", Err: fmt.Errorf("%w: %w", errDigestMismatch, err)}
 	}
 	return b, err
 }
@@ -225,8 +227,8 @@ func (u *upload) finish(ctx context.Context, rest io.Reader) (*images.Blob, erro
 // store stores the data of a reader in parts.
 func (u *upload) store(ctx context.Context, r io.Reader) error {
 	for {
-		p := &part{r: r, left: partSize, until: time.Now().Add(min(max(time.Since(u.begun)/16, partTime), partTimeMost))}
-		now, err := u.m.cache.add(ctx, u.repository, u.id, u.have, u.digest.Algorithm(), p)
+		p := &part{r: r, left: partSize, until: time.Now().Add(min(max(time.Since(u.started)/16, minPartTime), maxPartTime))}
+		now, err := u.m.cache.appendUpload(ctx, u.repository, u.id, u.have, u.digest.Algorithm(), p)
 		if now.Size > u.have {
 			stored, err := u.m.cache.uploaded(ctx, u.repository, u.id)
 			if err != nil {
@@ -240,34 +242,34 @@ func (u *upload) store(ctx context.Context, r io.Reader) error {
 	}
 }
 
-// part is a reader that ends after a number of bytes, or some time.
+// part is a reader that ends after a number of bytes or at a deadline.
 type part struct {
-	r     io.Reader
-	left  int64
-	until time.Time
-	some  bool
-	full  bool // more data may follow
+	r        io.Reader
+	left     int64
+	until    time.Time
+	nonEmpty bool
+	full     bool // more data may follow
 }
 
 func (p *part) Read(b []byte) (int, error) {
-	if p.full = p.left == 0 || p.some && !time.Now().Before(p.until); p.full {
+	if p.full = p.left == 0 || p.nonEmpty && !time.Now().Before(p.until); p.full {
 		return 0, io.EOF
 	}
 	n, err := p.r.Read(b[:min(int64(len(b)), p.left)])
 	p.left -= int64(n)
-	p.some = p.some || n > 0
+	p.nonEmpty = p.nonEmpty || n > 0
 	return n, err
 }
 
-// expected reads exactly the rest of a blob, and counts the bytes. It returns an
-// error if the rest is incomplete.
-type expected struct {
+// exactReader reads exactly the rest of a blob and counts the bytes. It fails if the
+// response ends early.
+type exactReader struct {
 	from io.Reader
 	m    *Mirror
-	left int64 // negative: unknown
+	left int64 // negative if unknown
 }
 
-func (e *expected) Read(p []byte) (int, error) {
+func (e *exactReader) Read(p []byte) (int, error) {
 	if e.left == 0 {
 		return 0, io.EOF
 	}
@@ -275,7 +277,7 @@ func (e *expected) Read(p []byte) (int, error) {
 		p = p[:min(int64(len(p)), e.left)]
 	}
 	n, err := e.from.Read(p)
-	e.m.numbers.received.Add(uint64(n))
+	e.m.counters.received.Add(uint64(n))
 	if e.left > 0 {
 		if e.left -= int64(n); e.left > 0 && errors.Is(err, io.EOF) {
 			err = e.m.up.failed(io.ErrUnexpectedEOF)
@@ -289,11 +291,13 @@ func (d *download) after(ctx context.Context, offset int64) (*images.Blob, error
 	return d.await(ctx, offset, func(int64) bool { return false })
 }
 
-// errFar means that a client should not wait for the download.
-var errFar = errors.New("the download has a long way to go there")
+// errTooFarAhead means that a client should read from upstream instead of waiting for the
+// download.
+var errTooFarAhead = errors.New("the range is too far ahead of the download")
 
-// soon is after for a client, which may need the whole blob. It fails with errFar.
-func (d *download) soon(ctx context.Context, offset int64, whole bool) (*images.Blob, error) {
+// afterIfNear is like after, but returns errTooFarAhead if the wait would be long. whole
+// says that the client needs the entire blob, and therefore accepts a longer wait.
+func (d *download) afterIfNear(ctx context.Context, offset int64, whole bool) (*images.Blob, error) {
 	return d.await(ctx, offset, func(have int64) bool {
 		ahead, since := offset-have, have-d.first
 		if ahead <= maxWaitAhead || !whole {
@@ -303,11 +307,12 @@ func (d *download) soon(ctx context.Context, offset int64, whole bool) (*images.
 	})
 }
 
-// await is after until isFar, which is called with the bytes that are available.
+// await is like after, but returns errTooFarAhead as soon as isFar returns true for the
+// number of available bytes.
 func (d *download) await(ctx context.Context, offset int64, isFar func(have int64) bool) (*images.Blob, error) {
 	for {
 		d.mu.Lock()
-		part, news, have := d.part, d.news, int64(0)
+		part, changed, have := d.part, d.changed, int64(0)
 		if part != nil {
 			have = part.Size
 		}
@@ -319,12 +324,12 @@ func (d *download) await(ctx context.Context, offset int64, isFar func(have int6
 		case have > offset:
 			return part, nil
 		case far:
-			return nil, errFar
+			return nil, errTooFarAhead
 		case ended:
 			return nil, err
 		}
 		select {
-		case <-news:
+		case <-changed:
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}

@@ -17,47 +17,46 @@ import (
 	"oras.land/oras-go/v2/registry/remote/errcode"
 )
 
-// errNotFound is the mirrored registry's 404.
+// errNotFound stands for status 404 from upstream.
 var errNotFound = errors.New("not found")
 
-// errNoRegistry is a 404 without a registry's error format. Proxies respond like
-// this if the registry behind them is down.
-var errNoRegistry = fmt.Errorf("%w, but the response is not from a registry", errNotFound)
+// errProxyNotFound is a 404 whose body is not in a registry's error format. Reverse
+// proxies send it when the registry behind them is down.
+var errProxyNotFound = fmt.Errorf("%w, but the response is not from a registry", errNotFound)
 
-// errDeleted is the 404 for a tag that the mirrored registry had.
+// errDeleted is the 404 for a cached tag that upstream has deleted.
 var errDeleted = errors.New("it no longer has the tag")
 
-// errBackingOff means that a request was not sent, since others have just failed.
-var errBackingOff = errors.New("it has just refused or missed other requests")
+// errBackingOff means that a request was not sent because earlier requests have just
+// failed.
+var errBackingOff = errors.New("it is not contacted because recent requests have failed")
 
-// errElsewhere means that the mirrored registry has redirected a request, and that the
-// error is not its own.
-var errElsewhere = errors.New("it redirects to another server, which fails")
+// errRedirectTarget marks the failure of a server to which upstream redirected a request.
+var errRedirectTarget = errors.New("it redirects to another server, which fails")
 
-// errWrong means that content does not match its digest. A retry would not help.
-var errWrong = errors.New("the content does not match its digest")
+// errDigestMismatch means that content does not match its digest. A retry would not help.
+var errDigestMismatch = errors.New("the content does not match its digest")
 
-// Error means that the mirrored registry is unreachable, or that its response is
-// unusable. It is not used for a 404.
+// Error means that upstream is unreachable, or that its response is unusable. Content that
+// does not exist is reported with other errors.
 type Error struct {
-	Upstream   string // its host
-	Status     int    // of its response; 0: no valid response
-	RetryAfter string // header of its response; "" for none
+	Upstream   string // host of the upstream registry
+	Status     int    // HTTP status; 0 if there was no valid response
+	RetryAfter string // Retry-After header of the response, if any
 	Err        error
 
-	// sent says what is wrong with a response of status 200, after "the upstream
-	// registry sent"; "": nothing, or there was none.
+	// sent describes an unusable response with status 200. It completes the sentence "the
+	// upstream registry sent ...", and is empty for other failures.
 	sent        string
-	unreachable bool // no request would get a response
+	unreachable bool // no request gets a response
 }
 
 func (e *Error) Error() string { return e.Upstream + ": " + e.Err.Error() }
 
 func (e *Error) Unwrap() error { return e.Err }
 
-// Failure returns the response for a client of the mirror, with the reason of the
-// mirrored registry if it gave one. Its 401 becomes a 403, because it refused the
-// password of the mirror, not of the client.
+// Failure returns the response for a client of the mirror. A 401 from upstream becomes a
+// 403, because it concerns the mirror's credentials and not the client's.
 func (e *Error) Failure() (status int, message, retryAfter string) {
 	mirrored := "the upstream registry " + e.Upstream
 	switch {
@@ -91,8 +90,8 @@ func (e *Error) fault() string {
 	return "cannot be reached"
 }
 
-// described describes unexpected content.
-func described(content []byte, instead string) string {
+// describeContent describes content that upstream sent instead of the expected kind.
+func describeContent(content []byte, instead string) string {
 	if text := bytes.TrimSpace(content); len(text) > 0 && text[0] == '<' { // such as a login or maintenance page
 		return "a web page instead of " + instead
 	}
@@ -101,14 +100,14 @@ func described(content []byte, instead string) string {
 
 // isLimit reports whether the registry itself limits the number of requests.
 func (e *Error) isLimit() bool {
-	return e.Status == http.StatusTooManyRequests && !errors.Is(e.Err, errElsewhere)
+	return e.Status == http.StatusTooManyRequests && !errors.Is(e.Err, errRedirectTarget)
 }
 
 // isUnavailable reports whether requests for other content would also fail.
 func (e *Error) isUnavailable() bool { return e.unreachable || e.isLimit() }
 
-// rest returns how long to wait before the next request.
-func (e *Error) rest() time.Duration {
+// pause returns how long to wait before the next request.
+func (e *Error) pause() time.Duration {
 	rest, _ := parseRetryAfter(e.RetryAfter)
 	return max(rest, minPause)
 }
@@ -127,8 +126,8 @@ func (e *Error) timeout() bool {
 	return errors.Is(e.Err, context.DeadlineExceeded) || errors.As(e.Err, &timeout) && timeout.Timeout()
 }
 
-// failed converts an error of the HTTP client. The original one may contain the
-// address of a blob, with a signature that gives access to it.
+// failed converts an error of the HTTP client. It removes the URL, which may be signed and
+// grant access to a blob.
 func (u *upstream) failed(err error) *Error {
 	e := &Error{Upstream: u.url.Host, Err: err}
 	var named *url.Error
@@ -150,20 +149,20 @@ func (u *upstream) failed(err error) *Error {
 
 // refused returns the error for an unexpected response.
 func (u *upstream) refused(resp *http.Response) error {
-	said, known := errorMessage(resp)
+	detail, known := errorMessage(resp)
 	if resp.StatusCode == http.StatusNotFound {
 		if known || resp.Request.Method == http.MethodHead {
 			return errNotFound
 		}
-		return errNoRegistry
+		return errProxyNotFound
 	}
 	text := http.StatusText(resp.StatusCode)
-	if said != "" {
-		text += ": " + said
+	if detail != "" {
+		text += ": " + detail
 	}
 	err := fmt.Errorf("status %d %s", resp.StatusCode, strings.TrimSpace(text))
-	if u.isElsewhere(resp.Request) {
-		err = fmt.Errorf("%w: %w", errElsewhere, err)
+	if u.isRedirected(resp.Request) {
+		err = fmt.Errorf("%w: %w", errRedirectTarget, err)
 	}
 	return &Error{Upstream: u.url.Host, Status: resp.StatusCode, RetryAfter: resp.Header.Get("Retry-After"), Err: err}
 }

@@ -5,52 +5,52 @@ import (
 	"time"
 )
 
-// maxExpiring limits the entries of an expiringMap, each a few hundred bytes.
-// Tools that look for new images request thousands of tags per minute.
+// maxExpiring limits the entries of an expiringMap, each of which takes a few hundred
+// bytes. Update checkers can request thousands of tags per minute.
 const maxExpiring = 10_000
 
 // expiringMap is a map whose entries expire. The zero value is ready to use.
 type expiringMap[T any] struct {
-	mu sync.Mutex
-	of map[string]expiringEntry[T]
+	mu      sync.Mutex
+	entries map[string]expiringEntry[T]
 }
 
 type expiringEntry[T any] struct {
-	what  T
+	value T
 	until time.Time
 }
 
-func (n *expiringMap[T]) put(key string, what T, last time.Duration) {
-	if last <= 0 {
+func (n *expiringMap[T]) put(key string, value T, ttl time.Duration) {
+	if ttl <= 0 {
 		return
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if len(n.of) >= maxExpiring {
-		for key, e := range n.of {
-			if len(n.of) >= maxExpiring || time.Now().After(e.until) {
-				delete(n.of, key)
+	if len(n.entries) >= maxExpiring {
+		for key, e := range n.entries {
+			if len(n.entries) >= maxExpiring || time.Now().After(e.until) {
+				delete(n.entries, key)
 			}
 		}
 	}
-	if n.of == nil {
-		n.of = make(map[string]expiringEntry[T])
+	if n.entries == nil {
+		n.entries = make(map[string]expiringEntry[T])
 	}
-	n.of[key] = expiringEntry[T]{what, time.Now().Add(last)}
+	n.entries[key] = expiringEntry[T]{value, time.Now().Add(ttl)}
 }
 
-func (n *expiringMap[T]) get(key string) (what T, ok bool) {
+func (n *expiringMap[T]) get(key string) (value T, ok bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	e, ok := n.of[key]
+	e, ok := n.entries[key]
 	if !ok || time.Now().After(e.until) {
-		return what, false
+		return value, false
 	}
-	return e.what, true
+	return e.value, true
 }
 
 func (n *expiringMap[T]) remove(key string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	delete(n.of, key)
+	delete(n.entries, key)
 }

@@ -11,31 +11,31 @@ import (
 	"golang.org/x/sync/semaphore"
 )
 
-// Hurry makes a mirror give up soon on a registry that is silent.
-func (m *Mirror) Hurry(limit time.Duration) {
-	m.knownTagTimeout, m.up.stall, m.resumeTime, m.wrongTime = limit, limit, 2*limit, time.Nanosecond
+// ShortenTimeouts makes a mirror time out quickly on a silent upstream.
+func (m *Mirror) ShortenTimeouts(limit time.Duration) {
+	m.knownTagTimeout, m.up.stall, m.resumeTimeout, m.mismatchTTL = limit, limit, 2*limit, time.Nanosecond
 	m.up.transport().ResponseHeaderTimeout = limit
 }
 
-// Patient undoes a part of Hurry.
-func (m *Mirror) Patient() { m.wrongTime = wrongBlobTime }
+// RestoreMismatchTTL undoes the effect of ShortenTimeouts on mismatchTTL.
+func (m *Mirror) RestoreMismatchTTL() { m.mismatchTTL = mismatchTTL }
 
 // Wait makes clients that read a blob in parts wait for a slow download.
 func (m *Mirror) Wait(limit time.Duration) { m.partWait = limit }
 
-// Wake makes a mirror ask a registry that was away.
-func (m *Mirror) Wake() {
-	m.up.resting.clear()
+// ClearBackoffs lets a mirror contact upstream again immediately.
+func (m *Mirror) ClearBackoffs() {
+	m.up.backoffs.clear()
 	m.up.limits.mu.Lock()
 	defer m.up.limits.mu.Unlock()
 	m.up.limits.until = [requestKinds]time.Time{}
 }
 
-// Forget makes a mirror read lists anew.
-func (m *Mirror) Forget() {
-	m.recent.mu.Lock()
-	defer m.recent.mu.Unlock()
-	m.recent.key = ""
+// ClearLastList discards the cached list.
+func (m *Mirror) ClearLastList() {
+	m.lastList.mu.Lock()
+	defer m.lastList.mu.Unlock()
+	m.lastList.key = ""
 }
 
 // DialTo makes a mirror reach a server at address under every name.
@@ -52,8 +52,8 @@ func (u *upstream) transport() *http.Transport {
 	return u.http.Transport.(*retryAfterTransport).Transport
 }
 
-// Impatient makes a mirror wait no longer for what a known tag is now.
-func (m *Mirror) Impatient(limit time.Duration) { m.knownTagTimeout = limit }
+// SetKnownTagTimeout overrides knownTagTimeout.
+func (m *Mirror) SetKnownTagTimeout(limit time.Duration) { m.knownTagTimeout = limit }
 
 // Resolve gives the mirrored registry an address.
 func (m *Mirror) Resolve(address string) {
@@ -81,7 +81,7 @@ func (m *Mirror) Ping(limit time.Duration) {
 	h.SendPingTimeout, h.PingTimeout = limit, limit
 }
 
-// Mirrors returns those of each registry.
+// Mirrors returns the mirror of each upstream registry.
 func (r *Registries) Mirrors() []*Mirror {
 	list := make([]*Mirror, len(r.mirrors))
 	for i, m := range r.mirrors {
@@ -94,16 +94,16 @@ func (r *Registries) Mirrors() []*Mirror {
 func (m *Mirror) Disconnect() { m.up.http.CloseIdleConnections() }
 
 // LimitDownloads sets how many blobs are fetched at the same time.
-func (m *Mirror) LimitDownloads(n int64) { m.fetching = semaphore.NewWeighted(n) }
+func (m *Mirror) LimitDownloads(n int64) { m.downloadSlots = semaphore.NewWeighted(n) }
 
 // ParseLimit reads a header of Docker Hub.
 var ParseLimit = parseLimit
 
-// ReadBlocks has the list of blocked images read again.
+// ReadBlocks discards the cached list of blocked images.
 func (m *Mirror) ReadBlocks() { m.blocks.last.Store(nil) }
 
 func (n *expiringMap[T]) clear() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	clear(n.of)
+	clear(n.entries)
 }

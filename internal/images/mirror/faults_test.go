@@ -17,8 +17,8 @@ import (
 
 type fault = func(w http.ResponseWriter, r *http.Request) (done bool)
 
-// says answers with a status, an error as registries write it, and headers.
-func says(status int, headers ...string) fault {
+// respondsWith sends a status and headers, with an error in a registry's format.
+func respondsWith(status int, headers ...string) fault {
 	return func(w http.ResponseWriter, _ *http.Request) bool {
 		for i := 0; i < len(headers); i += 2 {
 			w.Header().Set(headers[i], headers[i+1])
@@ -83,55 +83,55 @@ func TestFaults(t *testing.T) {
 		known string
 		// tag and blob are the status for what is not here yet; 0: the connection
 		// breaks.
-		tag, blob  int
-		retryAfter string
-		says       string // of the tag
+		tag, blob    int
+		retryAfter   string
+		respondsWith string // of the tag
 	}{
 		{name: "none", fault: simple(nil), known: moved, tag: 200, blob: 200},
-		{name: "HEAD 400", fault: simple(on("HEAD", says(400))), known: moved, tag: 200, blob: 200},
-		{name: "HEAD 401", fault: simple(on("HEAD", says(401))), known: moved, tag: 200, blob: 200},
-		{name: "HEAD 403", fault: simple(on("HEAD", says(403))), known: moved, tag: 200, blob: 200},
-		{name: "HEAD 404", fault: simple(on("HEAD", says(404))), known: moved, tag: 200, blob: 200},
-		{name: "HEAD 405", fault: simple(on("HEAD", says(405))), known: moved, tag: 200, blob: 200},
-		{name: "HEAD 429", fault: simple(on("HEAD", says(429))), known: same, tag: 200, blob: 429},
-		{name: "HEAD 500", fault: simple(on("HEAD", says(500))), known: moved, tag: 200, blob: 200},
-		{name: "HEAD 501", fault: simple(on("HEAD", says(501))), known: moved, tag: 200, blob: 200},
-		{name: "HEAD 503", fault: simple(on("HEAD", says(503))), known: moved, tag: 200, blob: 200},
+		{name: "HEAD 400", fault: simple(on("HEAD", respondsWith(400))), known: moved, tag: 200, blob: 200},
+		{name: "HEAD 401", fault: simple(on("HEAD", respondsWith(401))), known: moved, tag: 200, blob: 200},
+		{name: "HEAD 403", fault: simple(on("HEAD", respondsWith(403))), known: moved, tag: 200, blob: 200},
+		{name: "HEAD 404", fault: simple(on("HEAD", respondsWith(404))), known: moved, tag: 200, blob: 200},
+		{name: "HEAD 405", fault: simple(on("HEAD", respondsWith(405))), known: moved, tag: 200, blob: 200},
+		{name: "HEAD 429", fault: simple(on("HEAD", respondsWith(429))), known: same, tag: 200, blob: 429},
+		{name: "HEAD 500", fault: simple(on("HEAD", respondsWith(500))), known: moved, tag: 200, blob: 200},
+		{name: "HEAD 501", fault: simple(on("HEAD", respondsWith(501))), known: moved, tag: 200, blob: 200},
+		{name: "HEAD 503", fault: simple(on("HEAD", respondsWith(503))), known: moved, tag: 200, blob: 200},
 		{name: "HEAD without headers", fault: simple(on("HEAD", func(http.ResponseWriter, *http.Request) bool { return true })), known: moved, tag: 200, blob: 200},
 		{name: "HEAD with another digest", fault: func(o *origin) fault { return on("HEAD", changed(o, otherDigest)) }, known: moved, tag: 200, blob: 200},
-		{name: "the tag is gone", fault: simple(on("/manifests/here", says(404))), known: same, tag: 200, blob: 200},
-		{name: "400", fault: simple(says(400)), known: same, tag: 502, blob: 502},
-		{name: "401", fault: simple(says(401)), known: same, tag: 403, blob: 403},
-		{name: "403", fault: simple(says(403)), known: same, tag: 403, blob: 403},
-		{name: "404", fault: simple(says(404)), known: same, tag: 404, blob: 404},
+		{name: "the tag is gone", fault: simple(on("/manifests/here", respondsWith(404))), known: same, tag: 200, blob: 200},
+		{name: "400", fault: simple(respondsWith(400)), known: same, tag: 502, blob: 502},
+		{name: "401", fault: simple(respondsWith(401)), known: same, tag: 403, blob: 403},
+		{name: "403", fault: simple(respondsWith(403)), known: same, tag: 403, blob: 403},
+		{name: "404", fault: simple(respondsWith(404)), known: same, tag: 404, blob: 404},
 		{name: "404 of a proxy", fault: simple(func(w http.ResponseWriter, r *http.Request) bool { http.NotFound(w, r); return true }), known: same, tag: 404, blob: 404},
-		{name: "429", fault: simple(says(429)), known: same, tag: 429, blob: 429},
-		{name: "429 with a time", fault: simple(says(429, "Retry-After", "17")), known: same, tag: 429, blob: 429, retryAfter: "17"},
-		{name: "500", fault: simple(says(500)), says: "returned status 500", known: same, tag: 502, blob: 502},
-		{name: "502", fault: simple(says(502)), says: "returned status 502", known: same, tag: 502, blob: 502},
-		{name: "503", fault: simple(says(503)), known: same, tag: 503, blob: 503},
-		{name: "503 with a time", fault: simple(says(503, "Retry-After", "17")), known: same, tag: 503, blob: 503, retryAfter: "17"},
-		{name: "504", fault: simple(says(504)), says: "returned status 504", known: same, tag: 502, blob: 502},
-		{name: "away", fault: simple(away), says: "closed the connection before its response was complete", known: same, tag: 502, blob: 502},
-		{name: "silent", fault: simple(func(_ http.ResponseWriter, r *http.Request) bool { <-r.Context().Done(); return true }), says: "does not respond", known: same, tag: 504, blob: 504},
+		{name: "429", fault: simple(respondsWith(429)), known: same, tag: 429, blob: 429},
+		{name: "429 with a time", fault: simple(respondsWith(429, "Retry-After", "17")), known: same, tag: 429, blob: 429, retryAfter: "17"},
+		{name: "500", fault: simple(respondsWith(500)), respondsWith: "returned status 500", known: same, tag: 502, blob: 502},
+		{name: "502", fault: simple(respondsWith(502)), respondsWith: "returned status 502", known: same, tag: 502, blob: 502},
+		{name: "503", fault: simple(respondsWith(503)), known: same, tag: 503, blob: 503},
+		{name: "503 with a time", fault: simple(respondsWith(503, "Retry-After", "17")), known: same, tag: 503, blob: 503, retryAfter: "17"},
+		{name: "504", fault: simple(respondsWith(504)), respondsWith: "returned status 504", known: same, tag: 502, blob: 502},
+		{name: "away", fault: simple(dropsConnection), respondsWith: "closed the connection before its response was complete", known: same, tag: 502, blob: 502},
+		{name: "silent", fault: simple(func(_ http.ResponseWriter, r *http.Request) bool { <-r.Context().Done(); return true }), respondsWith: "does not respond", known: same, tag: 504, blob: 504},
 		{name: "slow", fault: simple(func(http.ResponseWriter, *http.Request) bool { time.Sleep(20 * time.Millisecond); return false }), known: moved, tag: 200, blob: 200},
 		{name: "cut", fault: simple(on("GET", func(w http.ResponseWriter, _ *http.Request) bool {
 			w.Header().Set("Content-Length", "1000")
 			_, _ = io.WriteString(w, "{")
 			panic(http.ErrAbortHandler)
-		})), says: "closed the connection before its response was complete", known: same, tag: 502, blob: 0},
-		{name: "wrong bytes", fault: func(o *origin) fault { return on("GET", changed(o, flip)) }, says: "sent a manifest that does not match its digest", known: same, tag: 502, blob: 0},
+		})), respondsWith: "closed the connection before its response was complete", known: same, tag: 502, blob: 0},
+		{name: "wrong bytes", fault: func(o *origin) fault { return on("GET", changed(o, flip)) }, respondsWith: "sent a manifest that does not match its digest", known: same, tag: 502, blob: 0},
 		{name: "a page", fault: simple(on("GET", func(w http.ResponseWriter, _ *http.Request) bool {
 			_, _ = io.WriteString(w, "<html>log in")
 			return true
-		})), says: "sent a web page instead of a manifest", known: same, tag: 502, blob: 0},
+		})), respondsWith: "sent a web page instead of a manifest", known: same, tag: 502, blob: 0},
 		{name: "other JSON", fault: simple(on("/manifests/", on("GET", func(w http.ResponseWriter, _ *http.Request) bool {
 			w.Header().Set("Content-Type", "application/json")
 			_, _ = io.WriteString(w, `{"status":"maintenance"}`)
 			return true
-		}))), says: "sent something other than a manifest", known: same, tag: 502, blob: 200},
+		}))), respondsWith: "sent something other than a manifest", known: same, tag: 502, blob: 200},
 		{name: "GET with another digest", fault: func(o *origin) fault { return on("/manifests/", on("GET", changed(o, otherDigest))) },
-			says: "sent a manifest that does not match its digest", known: same, tag: 502, blob: 200},
+			respondsWith: "sent a manifest that does not match its digest", known: same, tag: 502, blob: 200},
 	} {
 		for section, cacheOf := range map[string]func(testing.TB, *origin) *cache{"proxy": asProxy, "mirror": asMirror} {
 			t.Run(section+"/"+c.name, func(t *testing.T) {
@@ -142,7 +142,7 @@ func TestFaults(t *testing.T) {
 				if c.name == "silent" || c.name == "cut" { // the mirror waits for more
 					limit = time.Second
 				}
-				m.Hurry(limit)
+				m.ShortenTimeouts(limit)
 				upstream := "r" + digest.FromString(section + c.name).Encoded()[:8]
 				repository := m.prefix + upstream
 				here, old := o.image(t, upstream+":here", []byte("1"))
@@ -157,10 +157,10 @@ func TestFaults(t *testing.T) {
 				require.Equal(t, here, digest.FromBytes(m.do("GET", repository+"/manifests/"+here.String()).body))
 				m.gets(repository+"/blobs/"+old.Digest.String(), []byte("1"))
 
-				m.Wake() // or it would not be asked after a Retry-After
+				m.ClearBackoffs() // or it would not be asked after a Retry-After
 				a := m.do("GET", repository+"/manifests/new")
 				require.Equal(t, c.tag, a.StatusCode, string(a.body))
-				require.Contains(t, string(a.body), c.says)
+				require.Contains(t, string(a.body), c.respondsWith)
 				require.Equal(t, c.retryAfter, a.Header.Get("Retry-After"))
 				if c.name == "a page" {
 					list := m.do("GET", m.prefix+"other/tags/list")
@@ -177,7 +177,7 @@ func TestFaults(t *testing.T) {
 					require.False(t, a.err == nil && a.StatusCode == http.StatusOK, string(a.body))
 				}
 				o.setFault(nil)
-				m.Wake()
+				m.ClearBackoffs()
 				require.Equal(t, there, digest.FromBytes(m.do("GET", repository+"/manifests/here").body), "all is well when the registry is")
 				m.gets(repository+"/blobs/"+l.Digest.String(), []byte("layer"))
 			})
@@ -188,7 +188,7 @@ func TestFaults(t *testing.T) {
 // cache is a registry that mirrors an origin by one of the two sections of the
 // configuration, with the first part of its names.
 type cache struct {
-	*copied
+	*testMirror
 	prefix string
 }
 
@@ -196,11 +196,11 @@ func asProxy(t testing.TB, o *origin) *cache { return &cache{newMirror(t, o.url)
 
 func asMirror(t testing.TB, o *origin) *cache {
 	s := newSeveral(t, named("quay.io", o, func(r *mirror.Registry) { r.CheckInterval = 0 }))
-	return &cache{s.copied, "quay.io/"}
+	return &cache{s.testMirror, "quay.io/"}
 }
 
 // A registry that is down is said to be.
-func TestRegistryThatIsDown(t *testing.T) {
+func TestUpstreamOutage(t *testing.T) {
 	t.Parallel()
 	down := httptest.NewServer(http.NotFoundHandler())
 	m := newMirror(t, down.URL)

@@ -9,10 +9,10 @@ import (
 	"net/netip"
 )
 
-// guard opens connections. A registry on the Internet refers to further
-// addresses, of its token server and of the storage with its blobs. These must
-// not give access to the private network of this registry.
-type guard struct {
+// dialGuard prevents server-side request forgery. Upstream directs the mirror to other
+// hosts, such as its token server and its object store. A public upstream must not be able
+// to direct it into the private network.
+type dialGuard struct {
 	up   *upstream
 	dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
@@ -20,7 +20,7 @@ type guard struct {
 // errPrivate is returned if a public registry refers to a private address.
 var errPrivate = errors.New("a public registry refers to a private address")
 
-func (g *guard) connect(ctx context.Context, network, address string) (net.Conn, error) {
+func (g *dialGuard) connect(ctx context.Context, network, address string) (net.Conn, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
 		return nil, err
@@ -29,7 +29,7 @@ func (g *guard) connect(ctx context.Context, network, address string) (net.Conn,
 		return g.dial(ctx, network, address)
 	}
 	if proxy, err := http.ProxyFromEnvironment(&http.Request{URL: g.up.url}); err != nil || proxy != nil {
-		return g.dial(ctx, network, address) // the proxy connects
+		return g.dial(ctx, network, address) // The address is that of the HTTP proxy.
 	}
 	addresses, err := g.addresses(ctx, host)
 	if err != nil {
@@ -58,7 +58,7 @@ func (g *guard) connect(ctx context.Context, network, address string) (net.Conn,
 	return nil, errors.Join(errs...)
 }
 
-func (g *guard) addresses(ctx context.Context, host string) ([]netip.Addr, error) {
+func (g *dialGuard) addresses(ctx context.Context, host string) ([]netip.Addr, error) {
 	if a, err := netip.ParseAddr(host); err == nil {
 		return []netip.Addr{a.Unmap()}, nil
 	}
@@ -72,21 +72,21 @@ func (g *guard) addresses(ctx context.Context, host string) ([]netip.Addr, error
 	return list, err
 }
 
-// carrier is the shared address space of providers (RFC 6598).
-var carrier = netip.MustParsePrefix("100.64.0.0/10")
+// sharedAddressSpace is used for carrier-grade NAT (RFC 6598).
+var sharedAddressSpace = netip.MustParsePrefix("100.64.0.0/10")
 
-// translated are addresses of IPv4 hosts on networks without IPv4 (RFC 6052). The
-// last four bytes are the IPv4 address.
-var translated = netip.MustParsePrefix("64:ff9b::/96")
+// nat64 is the prefix of IPv4 hosts on IPv6-only networks (RFC 6052). The last four bytes
+// are the IPv4 address.
+var nat64 = netip.MustParsePrefix("64:ff9b::/96")
 
 // isPublic reports whether all addresses are public.
 func isPublic(list []netip.Addr) bool {
 	for _, a := range list {
-		if translated.Contains(a) {
+		if nat64.Contains(a) {
 			b := a.As16()
 			a = netip.AddrFrom4([4]byte(b[12:]))
 		}
-		if a.IsLoopback() || a.IsPrivate() || a.IsLinkLocalUnicast() || a.IsUnspecified() || a.IsMulticast() || carrier.Contains(a) {
+		if a.IsLoopback() || a.IsPrivate() || a.IsLinkLocalUnicast() || a.IsUnspecified() || a.IsMulticast() || sharedAddressSpace.Contains(a) {
 			return false
 		}
 	}

@@ -8,14 +8,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// A storage that was the cache of a single registry has images under names
-// without the registry: library/alpine, not docker.io/library/alpine. They get
-// the full name on the first request, so that nothing is downloaded again. Images
-// that were later pushed to such names are not affected.
+// A legacy cache is a storage that used to cache a single registry, and therefore has
+// names without the registry: library/alpine instead of docker.io/library/alpine. Its
+// images are linked to the full name on their first request, so that nothing is downloaded
+// again. Images that were later pushed to the short names are not used.
 
-// former returns the storage's images from the time when it was a cache of only
-// this registry; false if it never was.
-func (m *Mirror) former(ctx context.Context) (f images.Former, ok bool) {
+// legacyCache reports whether the storage used to be a cache of this upstream registry
+// alone, and until when.
+func (m *Mirror) legacyCache(ctx context.Context) (f images.Former, ok bool) {
 	if m.cache.origin == "" {
 		return f, false
 	}
@@ -23,10 +23,10 @@ func (m *Mirror) former(ctx context.Context) (f images.Former, ok bool) {
 	return f, err == nil && f.Origin == Origin(m.opt.URL)
 }
 
-// formerManifest adds a manifest of that cache to a repository; nil if there is
-// none.
-func (m *Mirror) formerManifest(ctx context.Context, repository string, d digest.Digest, tags ...string) *images.Manifest {
-	f, ok := m.former(ctx)
+// legacyManifest copies a manifest from the legacy cache, and returns nil if it is not
+// there.
+func (m *Mirror) legacyManifest(ctx context.Context, repository string, d digest.Digest, tags ...string) *images.Manifest {
+	f, ok := m.legacyCache(ctx)
 	if !ok {
 		return nil
 	}
@@ -34,24 +34,25 @@ func (m *Mirror) formerManifest(ctx context.Context, repository string, d digest
 	if err != nil || !have.Pushed.Before(f.Until) {
 		return nil
 	}
-	return m.keep(ctx, repository, have, nil, tags...)
+	return m.storeManifest(ctx, repository, have, nil, tags...)
 }
 
-// formerTag does the same for what a tag points to.
-func (m *Mirror) formerTag(ctx context.Context, repository, tag string) *images.Manifest {
-	f, ok := m.former(ctx)
+// legacyTag copies a tag and its manifest from the legacy cache, and returns nil if the
+// tag is not there.
+func (m *Mirror) legacyTag(ctx context.Context, repository, tag string) *images.Manifest {
+	f, ok := m.legacyCache(ctx)
 	if !ok {
 		return nil
 	}
 	t, err := m.Tag(ctx, repository, tag)
-	if err != nil || !t.Set.Before(f.Until) || m.mayServe(ctx, repository, images.ErrManifestUnknown) != nil {
+	if err != nil || !t.Set.Before(f.Until) || m.checkPublic(ctx, repository, images.ErrManifestUnknown) != nil {
 		return nil
 	}
-	have, err := m.once(ctx, newTagTimeout, "former "+repository+":"+tag, func(ctx context.Context) (any, error) {
+	have, err := m.coalesce(ctx, newTagTimeout, "former "+repository+":"+tag, func(ctx context.Context) (any, error) {
 		if have, err := m.cache.tagged(ctx, repository, tag); err == nil {
 			return have, nil
 		}
-		return m.formerManifest(ctx, repository, t.Digest, tag), nil
+		return m.legacyManifest(ctx, repository, t.Digest, tag), nil
 	})
 	if err != nil {
 		return nil
@@ -63,9 +64,9 @@ func (m *Mirror) formerTag(ctx context.Context, repository, tag string) *images.
 	return found
 }
 
-// formerBlob does the same for a blob.
-func (m *Mirror) formerBlob(ctx context.Context, repository string, d digest.Digest) *images.Blob {
-	f, ok := m.former(ctx)
+// legacyBlob links a blob from the legacy cache, and returns nil if it is not there.
+func (m *Mirror) legacyBlob(ctx context.Context, repository string, d digest.Digest) *images.Blob {
+	f, ok := m.legacyCache(ctx)
 	if !ok {
 		return nil
 	}

@@ -16,7 +16,7 @@ import (
 // What a registry has kept as a cache of one other is there when it mirrors several:
 // nothing is downloaded again, not even while that one is away. What was pushed under the
 // old names since is none of it.
-func TestFromOneRegistryToSeveral(t *testing.T) {
+func TestLegacyCacheIsReused(t *testing.T) {
 	t.Parallel()
 	hub := newOrigin(t)
 	image, layer := hub.image(t, "library/alpine:3", []byte("alpine"))
@@ -53,8 +53,8 @@ func TestFromOneRegistryToSeveral(t *testing.T) {
 	require.NoError(t, err)
 	t.Cleanup(registries.Close)
 	s := serveRegistries(t, now, registries)
-	hub.asked()
-	hub.setFault(away)
+	hub.takeRequests()
+	hub.setFault(dropsConnection)
 	s.gets("docker.io/library/alpine/blobs/"+string(layer.Digest), []byte("alpine"))
 	for path, want := range map[string]digest.Digest{"all": index, string(image): image, string(index): index} {
 		a := s.do("GET", "docker.io/library/alpine/manifests/"+path)
@@ -70,10 +70,10 @@ func TestFromOneRegistryToSeveral(t *testing.T) {
 	}
 	s.refused("quay.io/library/alpine/manifests/"+string(image), http.StatusNotFound, "MANIFEST_UNKNOWN")
 	hub.setFault(nil)
-	hub.asked()
+	hub.takeRequests()
 	require.Equal(t, http.StatusOK, s.do("GET", "docker.io/library/alpine/manifests/3").StatusCode)
 	s.gets("docker.io/library/alpine/blobs/"+string(layer.Digest), []byte("alpine"))
-	for _, request := range hub.asked() {
+	for _, request := range hub.takeRequests() {
 		require.NotContains(t, request, "blobs/")
 	}
 }

@@ -11,82 +11,81 @@ import (
 )
 
 const (
-	// exhaustedPause is how long a registry is not asked when it has said that no pulls
-	// are left. It does not say when the window began, so it is asked again before its
-	// end: by then, some may be left.
+	// exhaustedPause is the pause after upstream reports that no pulls are left. Upstream
+	// does not say when its window started, so the mirror tries again before the whole
+	// window has passed.
 	exhaustedPause = 5 * time.Minute
-	// restLimit bounds how long a Retry-After counts.
-	restLimit = time.Hour
-	// maxConnections and maxDownloads bound what one registry can take of this one's
-	// connections and of the memory for uploads: a download that is stuck holds 64 KiB.
+	// maxRetryAfter caps the Retry-After header.
+	maxRetryAfter = time.Hour
+	// maxConnections and maxDownloads limit the connections and the memory that one
+	// upstream registry can occupy. A stalled download holds 64 KiB.
 	maxConnections = 600
 	maxDownloads   = 500
 )
 
 // Limit is the rate limit of a registry for pulls.
 type Limit struct {
-	Registry         string // its name, or its host if this is a cache of it alone
+	Registry         string // Options.Name, or the host of upstream if that is empty
 	Total, Remaining int64
 }
 
-// request is a kind of request with its own rate limit.
-type request int
+// requestKind is a class of requests that has its own rate limit.
+type requestKind int
 
 const (
-	// beginning is a request for a tag or a list, which starts a pull.
-	beginning request = iota
-	// continuing is a request for a manifest by digest. Docker Hub counts it as
-	// part of the request for the index, so it is sent even without remaining
-	// pulls.
-	continuing
-	// content is a request for a blob of a pull that was already counted.
-	content
+	// tagRequest is a request for a tag or a list, which starts a pull.
+	tagRequest requestKind = iota
+	// digestRequest is a request for a manifest by digest. Docker Hub counts it as part of
+	// the request for the index, so it is sent even if no pulls are left.
+	digestRequest
+	// blobRequest is a request for a blob, whose pull has already been counted.
+	blobRequest
 	requestKinds
 )
 
-func kindOf(path string) request {
+func kindOf(path string) requestKind {
 	switch {
 	case strings.Contains(path, "/blobs/"):
-		return content
+		return blobRequest
 	case strings.Contains(path, ":"):
-		return continuing
+		return digestRequest
 	}
-	return beginning
+	return tagRequest
 }
 
 // limits tracks the rate limits of a registry. The zero value is ready to use.
 type limits struct {
-	mu       sync.Mutex
-	until    [requestKinds]time.Time // no requests before
-	said     Limit
-	saidTill time.Time // when the window has passed in which said was true
+	mu            sync.Mutex
+	until         [requestKinds]time.Time // no request of a kind is sent before this time
+	reported      Limit
+	reportedUntil time.Time // when reported becomes outdated
 }
 
 // wait returns how long to wait before a request of this kind.
-func (l *limits) wait(kind request) time.Duration {
+func (l *limits) wait(kind requestKind) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return time.Until(l.until[kind])
 }
 
 // refused records the Retry-After of a refused request.
-func (l *limits) refused(kind request, retryAfter string) {
-	rest, ok := parseRetryAfter(retryAfter)
+func (l *limits) refused(kind requestKind, retryAfter string) {
+	pause, ok := parseRetryAfter(retryAfter)
 	if !ok {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	until := time.Now().Add(rest)
+	until := time.Now().Add(pause)
 	l.until[kind] = until
-	if kind != content {
-		l.until[beginning], l.until[continuing] = until, until
+	if kind != blobRequest {
+		l.until[tagRequest], l.until[digestRequest] = until, until
 	}
 }
 
-// note reads Docker Hub's headers with the remaining pulls. If there are none, it
-// returns how long to wait.
-func (l *limits) note(h http.Header) (rest time.Duration) {
+// observe reads Docker Hub's rate limit headers. If no pulls are left, it returns how long
+// to pause.
+func (l *limits) observe(h http.Header) (pause time.Duration) {
 	remaining, window, ok := parseLimit(h.Get("Ratelimit-Remaining"))
 	if !ok {
 		return 0
@@ -97,30 +96,30 @@ func (l *limits) note(h http.Header) (rest time.Duration) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.said, l.saidTill = Limit{Total: total, Remaining: remaining}, time.Now().Add(window)
+	l.reported, l.reportedUntil = Limit{Total: total, Remaining: remaining}, time.Now().Add(window)
 	if remaining > 0 {
 		return 0
 	}
-	rest = min(window, exhaustedPause)
-	l.until[beginning] = time.Now().Add(rest)
-	return rest
+	pause = min(window, exhaustedPause)
+	l.until[tagRequest] = time.Now().Add(pause)
+	return pause
 }
 
 // last returns the last known limit, unless it is outdated.
-func (l *limits) last() (said Limit, ok bool) {
+func (l *limits) last() (reported Limit, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.said, time.Now().Before(l.saidTill)
+	return l.reported, time.Now().Before(l.reportedUntil)
 }
 
-// maxWindow bounds what a registry can say, and keeps the arithmetic from overflowing.
+// maxWindow caps the window that upstream reports, to prevent overflows.
 const maxWindow = 30 * 24 * time.Hour
 
 // parseLimit parses "100;w=21600", which is 100 in six hours.
 func parseLimit(s string) (n int64, window time.Duration, ok bool) {
-	number, rest, _ := strings.Cut(s, ";")
+	number, pause, _ := strings.Cut(s, ";")
 	n, err := strconv.ParseInt(strings.TrimSpace(number), 10, 64)
-	for parameter := range strings.SplitSeq(rest, ";") {
+	for parameter := range strings.SplitSeq(pause, ";") {
 		if w, is := strings.CutPrefix(strings.TrimSpace(parameter), "w="); is {
 			if seconds, err := strconv.ParseInt(w, 10, 64); err == nil && seconds > 0 {
 				window = time.Duration(min(seconds, int64(maxWindow/time.Second))) * time.Second
@@ -133,10 +132,10 @@ func parseLimit(s string) (n int64, window time.Duration, ok bool) {
 // parseRetryAfter parses a Retry-After header: seconds, or a date.
 func parseRetryAfter(s string) (time.Duration, bool) {
 	if seconds, err := strconv.ParseInt(s, 10, 64); err == nil && seconds >= 0 {
-		return time.Duration(min(seconds, int64(restLimit/time.Second))) * time.Second, true
+		return time.Duration(min(seconds, int64(maxRetryAfter/time.Second))) * time.Second, true
 	}
 	at, err := http.ParseTime(s)
-	return min(time.Until(at), restLimit), err == nil
+	return min(time.Until(at), maxRetryAfter), err == nil
 }
 
 // limited returns the error for a request that is not sent because of a rate
@@ -149,7 +148,7 @@ func (u *upstream) limited(wait time.Duration) *Error {
 	}
 }
 
-// busy returns the error for a download that waited too long for others.
+// busy returns the error for a download that timed out waiting for a download slot.
 func (u *upstream) busy(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err

@@ -29,7 +29,7 @@ func left(n int, window time.Duration) fault {
 
 // When no pulls are left, the last one is completed, the cache answers, and the registry
 // is left alone.
-func TestNoPullsAreLeft(t *testing.T) {
+func TestExhaustedRateLimit(t *testing.T) {
 	t.Parallel()
 	hub := newOrigin(t)
 	image, layer := hub.image(t, "team/app:1", []byte("the last pull"))
@@ -41,17 +41,17 @@ func TestNoPullsAreLeft(t *testing.T) {
 	hub.setFault(left(0, 6*time.Hour))
 	require.Equal(t, http.StatusOK, m.do("GET", "team/app/manifests/1").StatusCode)
 	require.Equal(t, []mirror.Limit{{Registry: strings.TrimPrefix(hub.url, "http://"), Total: 100, Remaining: 0}}, m.Stats().Limits)
-	hub.asked()
+	hub.takeRequests()
 	require.Equal(t, http.StatusOK, m.do("GET", "team/app/manifests/1").StatusCode)
 	a := m.refused("team/app/manifests/2", http.StatusTooManyRequests, "TOOMANYREQUESTS")
 	seconds, err := strconv.Atoi(a.Header.Get("Retry-After"))
 	require.NoError(t, err)
 	require.Positive(t, seconds)
-	require.Empty(t, hub.asked())
+	require.Empty(t, hub.takeRequests())
 	child, _ := hub.image(t, "team/app", []byte("a part of an index"))
 	require.Equal(t, http.StatusOK, m.do("GET", "team/app/manifests/"+string(child)).StatusCode, "it was counted with its index")
 
-	m.Wake()
+	m.ClearBackoffs()
 	hub.setFault(left(7, 6*time.Hour))
 	require.Equal(t, http.StatusOK, m.do("GET", "team/app/manifests/2").StatusCode)
 	require.Equal(t, int64(7), m.Stats().Limits[0].Remaining)
@@ -72,15 +72,15 @@ func TestRetryAfter(t *testing.T) {
 		hub.image(t, "team/app:1", []byte("1"))
 		m := newMirror(t, hub.url)
 		require.Equal(t, http.StatusOK, m.do("GET", "team/app/manifests/1").StatusCode)
-		hub.setFault(says(http.StatusTooManyRequests, "Retry-After", after))
+		hub.setFault(respondsWith(http.StatusTooManyRequests, "Retry-After", after))
 		m.refused("team/app/manifests/2", http.StatusTooManyRequests, "TOOMANYREQUESTS")
-		hub.asked()
+		hub.takeRequests()
 		require.Equal(t, http.StatusOK, m.do("GET", "team/app/manifests/1").StatusCode)
 		for _, path := range []string{"team/app/manifests/2", "team/app/manifests/3", "team/other/tags/list"} {
 			a := m.refused(path, http.StatusTooManyRequests, "TOOMANYREQUESTS")
 			require.NotEmpty(t, a.Header.Get("Retry-After"))
 		}
-		require.Empty(t, hub.asked())
+		require.Empty(t, hub.takeRequests())
 	}
 }
 
@@ -96,7 +96,7 @@ func TestParseLimit(t *testing.T) {
 
 // Downloads from a registry that has stopped in the middle of everything leave
 // connections and memory to the others, and to pushes.
-func TestADeadRegistryDelaysNoOther(t *testing.T) {
+func TestUpstreamsAreIndependent(t *testing.T) {
 	t.Parallel()
 	const most, wanted = 8, 40
 	dead, alive := newOrigin(t), newOrigin(t)

@@ -23,12 +23,11 @@ import (
 )
 
 const (
-	// maxList bounds a list in bytes, and maxPages its pages.
+	// maxList limits the size of a list in bytes, and maxPages the number of its pages.
 	maxList  = 8 << 20
 	maxPages = 1000
-	// listLifetime is how long a list counts as new: a client asks for its pages one
-	// after the other.
-	listLifetime = 10 * time.Second
+	// listTTL is how long a list is cached, so that a client can page through it.
+	listTTL = 10 * time.Second
 )
 
 // cachedList is the last requested list. Registries differ in the order and the
@@ -40,20 +39,20 @@ type cachedList struct {
 	list any
 }
 
-// listed returns a list from the cache, or from read.
-func listed[T any](ctx context.Context, m *Mirror, limit time.Duration, key string, read func(context.Context) ([]T, error)) ([]T, error) {
-	r := &m.recent
+// fetchList returns the cached list for key, or calls read and caches its result.
+func fetchList[T any](ctx context.Context, m *Mirror, limit time.Duration, key string, read func(context.Context) ([]T, error)) ([]T, error) {
+	r := &m.lastList
 	r.mu.Lock()
-	if r.key == key && time.Since(r.at) < listLifetime {
+	if r.key == key && time.Since(r.at) < listTTL {
 		defer r.mu.Unlock()
 		return r.list.([]T), nil
 	}
 	r.mu.Unlock()
-	list, err := m.once(ctx, limit, key, func(ctx context.Context) (any, error) {
-		if err := m.reading.Acquire(ctx, 1); err != nil {
+	list, err := m.coalesce(ctx, limit, key, func(ctx context.Context) (any, error) {
+		if err := m.readSlots.Acquire(ctx, 1); err != nil {
 			return nil, m.up.failed(err)
 		}
-		defer m.reading.Release(1)
+		defer m.readSlots.Release(1)
 		return read(ctx)
 	})
 	if err != nil {
@@ -65,16 +64,16 @@ func listed[T any](ctx context.Context, m *Mirror, limit time.Duration, key stri
 	return list.([]T), nil
 }
 
-// incompleteList is the error with the cached part of a list.
+// incompleteList accompanies a tag list that contains only the cached tags.
 type incompleteList struct{ reason *Error }
 
 func (e *incompleteList) Error() string { return e.reason.Error() }
 
-// Warning says what clients did not get.
+// Warning returns the text for the response's Warning header.
 func (e *incompleteList) Warning() string {
 	_, why, _ := e.reason.Failure()
 	if errors.Is(e.reason, errBackingOff) {
-		why = "the upstream registry " + e.reason.Upstream + " was not asked again yet"
+		why = "the upstream registry " + e.reason.Upstream + " has failed recently and was not contacted again"
 	}
 	return why + ": the list has only the tags that were pulled here"
 }
@@ -88,23 +87,23 @@ func (m *Mirror) cachedTags(ctx context.Context, repository, after string, n int
 	return page, more, err == nil
 }
 
-// Tags lists the tags of the mirrored registry, not only the cached ones, since
-// clients look for the newest. If it is unavailable, the list has the cached ones, and
-// the error has a Warning.
+// Tags lists the tags that upstream has, because clients use the list to find new
+// versions. If upstream is unavailable, it returns the cached tags together with an error
+// that has a Warning method.
 func (m *Mirror) Tags(ctx context.Context, repository, after string, n int) (page []string, more bool, err error) {
 	repository = m.up.name(repository)
-	if err := errors.Join(m.blocked(ctx, repository, "", ""), m.unknown(ctx, repository, images.ErrNameUnknown)); err != nil {
+	if err := errors.Join(m.blocked(ctx, repository, "", ""), m.checkNamespace(ctx, repository, images.ErrNameUnknown)); err != nil {
 		return nil, false, err
 	}
 	key, limit := "tags of "+repository, newTagTimeout
 	if _, _, ok := m.cachedTags(ctx, repository, "", 1); ok {
 		limit = m.knownTagTimeout
 	}
-	all, err := listed(ctx, m, limit, key, func(ctx context.Context) ([]string, error) {
+	all, err := fetchList(ctx, m, limit, key, func(ctx context.Context) ([]string, error) {
 		if _, failed := m.up.isBackingOff(key); failed && limit != newTagTimeout {
 			return nil, m.up.failed(errBackingOff)
 		}
-		if err := m.mayServe(ctx, repository, images.ErrNameUnknown); err != nil {
+		if err := m.checkPublic(ctx, repository, images.ErrNameUnknown); err != nil {
 			return nil, err
 		}
 		var all []string
@@ -129,69 +128,68 @@ func (m *Mirror) Tags(ctx context.Context, repository, after string, n int) (pag
 	}
 	switch {
 	case hidden, errors.Is(err, errNotFound):
-		if !errors.Is(err, errNoRegistry) && !m.opt.FollowDeletions {
+		if !errors.Is(err, errProxyNotFound) && !m.opt.FollowDeletions {
 			if page, more, err := m.cache.tags(ctx, repository, after, n); err == nil {
-				return page, more, nil // the repository was deleted upstream, so there are no newer ones
+				return page, more, nil // Upstream has deleted the repository, so the cached list is complete.
 			}
 		}
 		if hidden {
 			return nil, false, err
 		}
-		return nil, false, fmt.Errorf("%s: %w in the mirrored registry", repository, images.ErrNameUnknown)
+		return nil, false, fmt.Errorf("%s: %w in the upstream registry", repository, images.ErrNameUnknown)
 	case err != nil:
 		return nil, false, err
 	}
-	page, more = cut(all, after, n, func(tag string) string { return tag })
+	page, more = pageAfter(all, after, n, func(tag string) string { return tag })
 	return page, more, nil
 }
 
-// Referrers lists the referrers in the mirrored registry and those in the cache,
-// so that an image can still be verified after its signature was deleted
-// upstream. If the registry is unavailable and the cache has none, it returns an
-// error instead of an empty list.
+// Referrers merges the referrers upstream with the cached ones, so that an image can still
+// be verified after upstream has deleted its signature. If upstream is unavailable and
+// none are cached, it returns an error instead of an empty list.
 func (m *Mirror) Referrers(ctx context.Context, repository string, d digest.Digest, artifactType string, after digest.Digest, n int) (page []v1.Descriptor, more bool, err error) {
 	repository = m.up.name(repository)
-	if err := errors.Join(m.blocked(ctx, repository, "", ""), m.unknown(ctx, repository, images.ErrNameUnknown)); err != nil {
+	if err := errors.Join(m.blocked(ctx, repository, "", ""), m.checkNamespace(ctx, repository, images.ErrNameUnknown)); err != nil {
 		return nil, false, err
 	}
 	key, limit := "referrers of "+repository+"@"+string(d), newTagTimeout
-	here, moreHere, err := m.cache.referrers(ctx, repository, d, artifactType, after, n)
-	some := err == nil && len(here) > 0
-	if some {
-		if rests, _ := m.up.isBackingOff(key); rests {
-			return here, moreHere, nil
+	cached, moreCached, err := m.cache.referrers(ctx, repository, d, artifactType, after, n)
+	nonEmpty := err == nil && len(cached) > 0
+	if nonEmpty {
+		if active, _ := m.up.isBackingOff(key); active {
+			return cached, moreCached, nil
 		}
 		limit = m.knownTagTimeout
 	}
-	all, err := listed(ctx, m, limit, key, func(ctx context.Context) ([]v1.Descriptor, error) {
-		if err := m.mayServe(ctx, repository, images.ErrNameUnknown); err != nil {
+	all, err := fetchList(ctx, m, limit, key, func(ctx context.Context) ([]v1.Descriptor, error) {
+		if err := m.checkPublic(ctx, repository, images.ErrNameUnknown); err != nil {
 			return nil, err
 		}
 		return m.up.referrers(ctx, repository, d)
 	})
 	var failed *Error
 	switch {
-	case some && errors.Is(err, images.ErrNameUnknown):
-		return here, moreHere, nil
-	case some && errors.As(err, &failed):
+	case nonEmpty && errors.Is(err, images.ErrNameUnknown):
+		return cached, moreCached, nil
+	case nonEmpty && errors.As(err, &failed):
 		m.up.backOff(key, m.opt.CheckInterval, failed)
-		return here, moreHere, nil
+		return cached, moreCached, nil
 	case err != nil:
 		return nil, false, err
 	}
 	if artifactType != "" {
 		all = slices.DeleteFunc(slices.Clone(all), func(r v1.Descriptor) bool { return r.ArtifactType != artifactType })
 	}
-	page, more = cut(all, string(after), n, func(r v1.Descriptor) string { return string(r.Digest) })
-	if some && !m.opt.FollowDeletions {
-		page, more = ordered(append(slices.Clone(page), here...)), more || moreHere
+	page, more = pageAfter(all, string(after), n, func(r v1.Descriptor) string { return string(r.Digest) })
+	if nonEmpty && !m.opt.FollowDeletions {
+		page, more = sortUnique(append(slices.Clone(page), cached...)), more || moreCached
 		page, more = page[:min(n, len(page))], more || len(page) > n
 	}
 	return page, more, nil
 }
 
-// ordered sorts referrers by digest, without duplicates.
-func ordered(all []v1.Descriptor) []v1.Descriptor {
+// sortUnique sorts referrers by digest and removes duplicates.
+func sortUnique(all []v1.Descriptor) []v1.Descriptor {
 	slices.SortStableFunc(all, func(a, b v1.Descriptor) int { return cmp.Compare(a.Digest, b.Digest) })
 	return slices.CompactFunc(all, func(a, b v1.Descriptor) bool { return a.Digest == b.Digest })
 }
@@ -208,21 +206,21 @@ func referrersTag(d digest.Digest) string {
 	}, algorithm[:min(32, len(algorithm))]+"-"+encoded[:min(64, len(encoded))])
 }
 
-// errNoIndex means that something was sent in place of a list of referrers.
+// errNoIndex means that the response to a request for referrers is not an index.
 var errNoIndex = errors.New("it is not an image index")
 
-// noReferrers reports whether a registry lacks the referrers API. Some send a web page
+// lacksReferrersAPI reports whether a registry lacks the referrers API. Some send a web page
 // instead of an error, or redirect to one.
-func noReferrers(err error) bool {
+func lacksReferrersAPI(err error) bool {
 	var refused *Error
-	return errors.Is(err, errNotFound) || errors.Is(err, errNoIndex) || errors.Is(err, errElsewhere) ||
+	return errors.Is(err, errNotFound) || errors.Is(err, errNoIndex) || errors.Is(err, errRedirectTarget) ||
 		errors.As(err, &refused) && slices.Contains([]int{
 			http.StatusBadRequest, http.StatusMethodNotAllowed, http.StatusNotAcceptable, http.StatusNotImplemented,
 		}, refused.Status)
 }
 
-// cut returns the n elements of an ordered list that follow a name.
-func cut[T any](all []T, after string, n int, name func(T) string) (page []T, more bool) {
+// pageAfter returns up to n elements of a sorted list whose names follow after.
+func pageAfter[T any](all []T, after string, n int, name func(T) string) (page []T, more bool) {
 	from, found := slices.BinarySearchFunc(all, after, func(e T, after string) int { return strings.Compare(name(e), after) })
 	if found {
 		from++
@@ -247,29 +245,29 @@ func (u *upstream) referrers(ctx context.Context, repository string, d digest.Di
 		}
 		return add(content)
 	})
-	down := errors.Is(err, errNoRegistry) // if the answer about the tag is the same
-	if len(all) == 0 && noReferrers(err) {
+	down := errors.Is(err, errProxyNotFound) // Upstream is down if the fallback request fails in the same way.
+	if len(all) == 0 && lacksReferrersAPI(err) {
 		err = u.pages(ctx, repository, "manifests/"+referrersTag(d), func(_ http.Header, content []byte) error {
-			if d.Algorithm().FromBytes(content) == d { // GitLab takes the tag for the digest, and sends the image itself
+			if d.Algorithm().FromBytes(content) == d { // GitLab treats the tag as a digest, and sends the image itself.
 				return nil
 			}
 			return add(content)
 		})
 	}
 	switch {
-	case down && errors.Is(err, errNoRegistry):
+	case down && errors.Is(err, errProxyNotFound):
 		err = &Error{Upstream: u.url.Host, Status: http.StatusNotFound, Err: err}
 	case errors.Is(err, errNotFound):
 		err = nil
 	}
 	all = slices.DeleteFunc(all, func(r v1.Descriptor) bool { return r.Digest.Validate() != nil })
-	return ordered(all), err
+	return sortUnique(all), err
 }
 
 // nextPage finds the address of the next page in a Link (RFC 8288).
 var nextPage = regexp.MustCompile(`<([^>]+)>\s*;[^,]*rel="?next"?`)
 
-// pages reads a list with all pages that follow.
+// pages calls add for each page of a list.
 func (u *upstream) pages(ctx context.Context, repository, path string, add func(h http.Header, content []byte) error) error {
 	name := u.name(repository)
 	target, left := u.url.JoinPath("v2", name, path), int64(maxList)
@@ -288,7 +286,7 @@ func (u *upstream) pages(ctx context.Context, repository, path string, add func(
 		}
 		if err := add(resp.Header, content); err != nil {
 			e := u.failed(fmt.Errorf("%s of %s: %w", path, repository, err))
-			e.sent = described(content, "a list")
+			e.sent = describeContent(content, "a list")
 			return e
 		}
 		next := nextPage.FindStringSubmatch(strings.Join(resp.Header.Values("Link"), ", "))
@@ -299,8 +297,8 @@ func (u *upstream) pages(ctx context.Context, repository, path string, add func(
 		if err != nil {
 			return u.failed(err)
 		}
-		// The rest of the address is the registry's own: behind a proxy it may
-		// know another one.
+		// Use only the link's query. Behind a proxy, upstream may not know its public
+		// address.
 		at := *target
 		at.RawQuery = link.RawQuery
 		if at == *target {

@@ -14,8 +14,8 @@ import (
 // mark an identity token.
 const identityToken = "<token>"
 
-// authorized returns an authenticated client. It drops tokens when the password
-// changes. refused requests another password than the last one.
+// authorized returns an authenticating client. It discards cached tokens when the
+// credentials change. refused is passed to Options.Credentials.
 func (u *upstream) authorized(ctx context.Context, refused bool) (*auth.Client, error) {
 	login := auth.EmptyCredential
 	if u.credentials != nil {
@@ -47,13 +47,13 @@ func (u *upstream) authorized(ctx context.Context, refused bool) (*auth.Client, 
 	return u.client, nil
 }
 
-// refusedNetworks are those in which no server of tokens is asked: a registry could
-// have requests sent to what listens only on this machine. One that is on this
-// machine itself may have its server of tokens there, too, under any name.
+// refusedNetworks returns the networks in which token servers are not contacted, because
+// upstream could otherwise send requests to local services. Loopback is allowed if
+// upstream itself is on loopback.
 func (u *upstream) refusedNetworks(ctx context.Context) ([]netip.Prefix, error) {
 	refused := auth.DefaultBlockedRealmPrefixes()
 	if proxy, err := http.ProxyFromEnvironment(&http.Request{URL: u.url}); err != nil || proxy != nil {
-		return refused, nil // only the proxy may know the name
+		return refused, nil // Perhaps only the HTTP proxy can resolve the name.
 	}
 	sent := time.Now().UnixNano()
 	addresses, err := u.lookup(ctx, "ip", u.url.Hostname())

@@ -30,16 +30,16 @@ func withTokens(t *testing.T, o *origin, give http.HandlerFunc) {
 		if r.Header.Get("Authorization") == "Bearer good" {
 			return false
 		}
-		return says(http.StatusUnauthorized, "WWW-Authenticate", fmt.Sprintf(`Bearer realm="http://localhost:%s/token",service="s"`, address.Port()))(w, r)
+		return respondsWith(http.StatusUnauthorized, "WWW-Authenticate", fmt.Sprintf(`Bearer realm="http://localhost:%s/token",service="s"`, address.Port()))(w, r)
 	})
 }
 
-func TestServersOfTokens(t *testing.T) {
+func TestTokenServers(t *testing.T) {
 	o := newOrigin(t)
 	o.image(t, "app:v1", []byte("x"))
 	t.Run("refuses, with a time", func(t *testing.T) {
 		for _, status := range []int{http.StatusTooManyRequests, http.StatusServiceUnavailable} {
-			withTokens(t, o, func(w http.ResponseWriter, r *http.Request) { says(status, "Retry-After", "17")(w, r) })
+			withTokens(t, o, func(w http.ResponseWriter, r *http.Request) { respondsWith(status, "Retry-After", "17")(w, r) })
 			m := newMirror(t, o.url)
 			for _, path := range []string{"app/manifests/v1", "app/tags/list"} {
 				a := m.do("GET", path)
@@ -58,7 +58,7 @@ func TestServersOfTokens(t *testing.T) {
 				_, _ = io.WriteString(w, `{"access_token":"good"}`)
 				return
 			}
-			says(http.StatusUnauthorized)(w, r)
+			respondsWith(http.StatusUnauthorized)(w, r)
 		})
 		m := newMirror(t, o.url, func(o *mirror.Options) {
 			o.Credentials = func(context.Context, bool) (string, string, error) { return "<token>", "identity", nil }
@@ -93,7 +93,7 @@ func (d *deaf) Write(p []byte) (int, error) {
 
 // A connection of HTTP/2 that is dead is replaced, and does not swallow one request
 // after the other.
-func TestADeadConnection(t *testing.T) {
+func TestDeadHTTP2Connection(t *testing.T) {
 	t.Parallel()
 	o := newOrigin(t)
 	s := httptest.NewUnstartedServer(o.registry)
@@ -109,7 +109,7 @@ func TestADeadConnection(t *testing.T) {
 	m.Ping(50 * time.Millisecond) // a busy machine may miss it
 	gets := func(want digest.Digest) func() bool {
 		return func() bool {
-			m.Wake()
+			m.ClearBackoffs()
 			return m.do("GET", "app/manifests/v1").Header.Get("Docker-Content-Digest") == want.String()
 		}
 	}

@@ -87,11 +87,11 @@ func (o *origin) setFault(f func(w http.ResponseWriter, r *http.Request) bool) {
 	o.fault = f
 }
 
-// away breaks every connection.
-func away(http.ResponseWriter, *http.Request) bool { panic(http.ErrAbortHandler) }
+// dropsConnection closes every connection without a response.
+func dropsConnection(http.ResponseWriter, *http.Request) bool { panic(http.ErrAbortHandler) }
 
-// asked returns the requests since the last call.
-func (o *origin) asked() []string {
+// takeRequests returns the requests since the last call.
+func (o *origin) takeRequests() []string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	list := o.requests
@@ -125,8 +125,8 @@ func (o *origin) image(t testing.TB, name string, layer []byte, change ...func(*
 	return pushed.Digest, l
 }
 
-// copied is a registry that mirrors an origin.
-type copied struct {
+// testMirror is a registry that mirrors an origin.
+type testMirror struct {
 	*mirror.Mirror
 	t      testing.TB
 	url    string
@@ -134,11 +134,11 @@ type copied struct {
 	client *http.Client
 }
 
-func newMirror(t testing.TB, address string, change ...func(*mirror.Options)) *copied {
+func newMirror(t testing.TB, address string, change ...func(*mirror.Options)) *testMirror {
 	return newMirrorIn(t, address, images.Options{}, change...)
 }
 
-func newMirrorIn(t testing.TB, address string, in images.Options, change ...func(*mirror.Options)) *copied {
+func newMirrorIn(t testing.TB, address string, in images.Options, change ...func(*mirror.Options)) *testMirror {
 	opt := mirror.Options{URL: address}
 	for _, f := range change {
 		f(&opt)
@@ -151,7 +151,7 @@ func newMirrorIn(t testing.TB, address string, in images.Options, change ...func
 		server.Close()
 		m.Close()
 	})
-	return &copied{Mirror: m, t: t, url: server.URL, groups: groups, client: server.Client()}
+	return &testMirror{Mirror: m, t: t, url: server.URL, groups: groups, client: server.Client()}
 }
 
 // answer is a response, with the error that its body ended with.
@@ -161,7 +161,7 @@ type answer struct {
 	err  error
 }
 
-func (c *copied) do(method, path string, headers ...string) answer {
+func (c *testMirror) do(method, path string, headers ...string) answer {
 	r, err := http.NewRequestWithContext(c.t.Context(), method, c.url+"/v2/"+path, http.NoBody)
 	require.NoError(c.t, err)
 	for i := 0; i < len(headers); i += 2 {
@@ -177,7 +177,7 @@ func (c *copied) do(method, path string, headers ...string) answer {
 }
 
 // gets expects a whole body.
-func (c *copied) gets(path string, want []byte, headers ...string) {
+func (c *testMirror) gets(path string, want []byte, headers ...string) {
 	c.t.Helper()
 	a := c.do("GET", path, headers...)
 	require.NoError(c.t, a.err)
@@ -186,7 +186,7 @@ func (c *copied) gets(path string, want []byte, headers ...string) {
 }
 
 // refused expects an error of the specification.
-func (c *copied) refused(path string, status int, code string) answer {
+func (c *testMirror) refused(path string, status int, code string) answer {
 	c.t.Helper()
 	a := c.do("GET", path)
 	require.NoError(c.t, a.err)

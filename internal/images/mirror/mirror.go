@@ -23,73 +23,73 @@ import (
 
 // Options configure a Mirror. URL is required.
 type Options struct {
-	// Name is the first part of names in the storage, as docker.io, if that has
-	// images of several registries; "": it has those of this one alone.
+	// Name is the first component of repository names in the storage, such as docker.io.
+	// It is empty if the storage holds images of this upstream registry only.
 	Name string
-	// Private reports whether a repository may be served although the mirrored
-	// registry refuses it to clients without a login; nil: all may.
+	// Private reports whether a repository may be served even though upstream refuses it
+	// to anonymous clients. If it is nil, all repositories may be served.
 	Private func(repository string) bool
 	// Dial replaces the dialer, and Lookup the resolver, in tests.
 	Dial   func(ctx context.Context, network, address string) (net.Conn, error)
 	Lookup func(ctx context.Context, network, host string) ([]netip.Addr, error)
-	URL    string // of the mirrored registry, such as https://registry-1.docker.io
-	// Aliases are further names that clients have for it, as hosts with or without
-	// a port: those of a registry that it mirrors itself.
+	URL    string // of the upstream registry, such as https://registry-1.docker.io
+	// Aliases are other hosts, with optional ports, that clients may name for upstream.
+	// They are needed if upstream is itself a mirror.
 	Aliases []string
-	// Credentials returns the user and the password for it; nil: there are none. It
-	// is called for each request; refused reports that the last ones did not do.
+	// Credentials returns the user and password for upstream, and is called for each
+	// request. refused is true if upstream rejected the previous credentials. If it is
+	// nil, requests are anonymous.
 	Credentials func(ctx context.Context, refused bool) (user, password string, err error)
-	// CheckInterval is how long a tag that is here is served before it is compared
-	// with the mirrored registry again, for all clients; 0: each request compares it.
+	// CheckInterval is how long a cached tag is served before it is compared with upstream
+	// again. If it is 0, every request compares the tag.
 	CheckInterval time.Duration
-	// FollowDeletions deletes a tag when the mirrored registry no longer has it.
-	// Otherwise the tag stays as long as people pull it.
+	// FollowDeletions deletes a tag when upstream no longer has it. Otherwise the tag
+	// stays until it is evicted.
 	FollowDeletions bool
-	// MaxManifest bounds a manifest in bytes; default 4 MiB.
+	// MaxManifest is the maximum size of a manifest in bytes. The default is 4 MiB.
 	MaxManifest int64
-	// ReadOnly disables storing: missing content is only passed on.
+	// ReadOnly disables storing, so that missing content is only proxied.
 	ReadOnly bool
-	// Space bounds what is kept; nil: there is no bound.
+	// Space limits the size of the cache. If it is nil, there is no limit.
 	Space *gc.Cache
-	// Logger is for the operator; default: none.
+	// Logger receives messages for the operator. If it is nil, they are discarded.
 	Logger *slog.Logger
 }
 
 const (
-	// newTagTimeout bounds how long the mirrored registry may take to say what a tag
-	// is, and knownTagTimeout how long if the tag is here as it was.
+	// newTagTimeout limits how long a client waits for upstream if nothing is cached, and
+	// knownTagTimeout if a cached value can be served instead.
 	newTagTimeout   = 60 * time.Second
 	knownTagTimeout = 5 * time.Second
-	// maxConcurrentReads bounds the manifests and lists that are read at the same time, and
-	// so the memory that they take.
+	// maxConcurrentReads limits the manifests and lists that are read concurrently, and
+	// thereby their memory.
 	maxConcurrentReads = 32
 )
 
-// Mirror is a Store with the content of another registry. It is safe for
-// concurrent use.
+// Mirror is a Store that caches one upstream registry. It is safe for concurrent use.
 type Mirror struct {
 	*images.Store
 	opt       Options
 	cache     cache
 	up        *upstream
-	anonymous *upstream // the same without a login; nil: see Options.Private
-	numbers   numbers
+	anonymous *upstream // up without credentials; nil unless Options.Private applies
+	counters  counters
 
-	reading                                *semaphore.Weighted
-	fetching                               *semaphore.Weighted // downloads
-	flights                                singleflight.Group  // requests for manifests and lists
-	recent                                 cachedList
-	brokenUploads                          expiringMap[string]        // uploads of blobs whose download broke off
-	notKept                                expiringMap[struct{}]      // blobs that are not kept
-	blockedTags                            expiringMap[digest.Digest] // what tags point to upstream that is blocked
-	loggedDeletions                        expiringMap[struct{}]      // tags whose deletion upstream was logged
-	public                                 expiringMap[struct{}]      // repositories that need no login
-	attachments                            attachments
-	blocks                                 *blocks
-	knownTagTimeout, resumeTime, wrongTime time.Duration // the constants, but for tests
-	partWait                               time.Duration // maxPartWait, but for tests
+	readSlots                                   *semaphore.Weighted
+	downloadSlots                               *semaphore.Weighted
+	flights                                     singleflight.Group // coalesces requests for manifests and lists
+	lastList                                    cachedList
+	resumable                                   expiringMap[string]        // upload IDs of interrupted downloads
+	proxyOnly                                   expiringMap[struct{}]      // blobs that recently could not be stored
+	blockedTags                                 expiringMap[digest.Digest] // tags that point to blocked digests upstream
+	loggedDeletions                             expiringMap[struct{}]      // tags whose deletion upstream was logged
+	public                                      expiringMap[struct{}]      // repositories that upstream serves anonymously
+	attachments                                 attachments
+	blocks                                      *blocks
+	knownTagTimeout, resumeTimeout, mismatchTTL time.Duration // tests override these constants
+	partWait                                    time.Duration // maxPartWait, unless a test overrides it
 
-	ctx  context.Context // of what outlives a request
+	ctx  context.Context // of background work; canceled by Close
 	stop context.CancelFunc
 
 	mu        sync.Mutex
@@ -111,7 +111,7 @@ func New(store *images.Store, opt Options) (*Mirror, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &Mirror{Store: store, blocks: &blocks{store: store, log: opt.Logger}, cache: cache{store, opt.Name, opt.Space}, opt: opt, up: up, knownTagTimeout: knownTagTimeout, resumeTime: resumeTime, wrongTime: wrongBlobTime, partWait: maxPartWait, reading: semaphore.NewWeighted(maxConcurrentReads), fetching: semaphore.NewWeighted(maxDownloads), downloads: make(map[string]*download), updates: make(map[string]*update)}
+	m := &Mirror{Store: store, blocks: &blocks{store: store, log: opt.Logger}, cache: cache{store, opt.Name, opt.Space}, opt: opt, up: up, knownTagTimeout: knownTagTimeout, resumeTimeout: resumeTimeout, mismatchTTL: mismatchTTL, partWait: maxPartWait, readSlots: semaphore.NewWeighted(maxConcurrentReads), downloadSlots: semaphore.NewWeighted(maxDownloads), downloads: make(map[string]*download), updates: make(map[string]*update)}
 	if opt.Private != nil && opt.Credentials != nil {
 		opt.Credentials = nil
 		if m.anonymous, err = newUpstream(opt); err != nil {
@@ -123,7 +123,8 @@ func New(store *images.Store, opt Options) (*Mirror, error) {
 	return m, nil
 }
 
-// Close stops downloads, and waits for them. They stay as unfinished uploads.
+// Close cancels background work and waits for it. Interrupted downloads remain as
+// unfinished uploads.
 func (m *Mirror) Close() {
 	m.mu.Lock()
 	m.closed = true
@@ -136,7 +137,7 @@ func (m *Mirror) Close() {
 	}
 }
 
-// background runs f until it ends or the Mirror is closed. It returns false if
+// background runs f in a goroutine, with a context that Close cancels. It returns false if
 // the Mirror is already closed.
 func (m *Mirror) background(f func(context.Context)) bool {
 	m.mu.Lock()
@@ -152,7 +153,7 @@ func (m *Mirror) Pulled(repository string, d digest.Digest) {
 	m.cache.pulled(m.up.name(repository), d)
 }
 
-// Manifest returns a manifest from the cache or the mirrored registry.
+// Manifest returns a manifest from the cache or from upstream.
 func (m *Mirror) Manifest(ctx context.Context, repository string, d digest.Digest) (*images.Manifest, error) {
 	repository = m.up.name(repository)
 	if err := m.blocked(ctx, repository, "", d); err != nil {
@@ -163,88 +164,88 @@ func (m *Mirror) Manifest(ctx context.Context, repository string, d digest.Diges
 		if err := m.blockedManifest(ctx, repository, "", have); err != nil {
 			return nil, err
 		}
-		m.numbers.hits.Add(1)
+		m.counters.hits.Add(1)
 		return have, nil
 	}
 	m.logStorageError(err, images.ErrManifestUnknown)
-	if err := m.unknown(ctx, repository+"@"+string(d), images.ErrManifestUnknown); err != nil {
+	if err := m.checkNamespace(ctx, repository+"@"+string(d), images.ErrManifestUnknown); err != nil {
 		return nil, err
 	}
-	if err := m.mayServe(ctx, repository, images.ErrManifestUnknown); err != nil {
+	if err := m.checkPublic(ctx, repository, images.ErrManifestUnknown); err != nil {
 		return nil, err
 	}
-	if have := m.formerManifest(ctx, repository, d); have != nil {
-		m.numbers.hits.Add(1)
+	if have := m.legacyManifest(ctx, repository, d); have != nil {
+		m.counters.hits.Add(1)
 		return have, nil
 	}
-	now, err := m.once(ctx, newTagTimeout, repository+"@"+string(d), func(ctx context.Context) (any, error) { return m.fetch(ctx, repository, d.String()) })
+	now, err := m.coalesce(ctx, newTagTimeout, repository+"@"+string(d), func(ctx context.Context) (any, error) { return m.fetch(ctx, repository, d.String()) })
 	switch {
 	case err == nil:
 		return now.(*images.Manifest), nil
 	case errors.Is(err, errNotFound):
-		return nil, fmt.Errorf("%s@%s: %w in the mirrored registry", repository, d, images.ErrManifestUnknown)
+		return nil, fmt.Errorf("%s@%s: %w in the upstream registry", repository, d, images.ErrManifestUnknown)
 	}
 	return nil, err
 }
 
-// fetch reads a manifest from the mirrored registry, and stores it under the given new tags.
+// fetch reads a manifest from upstream, stores it, and creates the given tags.
 func (m *Mirror) fetch(ctx context.Context, repository, reference string, tags ...string) (*images.Manifest, error) {
-	if err := m.reading.Acquire(ctx, 1); err != nil {
+	if err := m.readSlots.Acquire(ctx, 1); err != nil {
 		return nil, m.up.failed(err)
 	}
-	defer m.reading.Release(1)
+	defer m.readSlots.Release(1)
 	got, err := m.up.manifest(ctx, repository, reference, m.opt.MaxManifest)
 	if err != nil {
 		return nil, err
 	}
-	m.numbers.misses.Add(1)
-	m.numbers.received.Add(uint64(got.Size))
+	m.counters.misses.Add(1)
+	m.counters.received.Add(uint64(got.Size))
 	if err := m.checkBlocked(ctx, repository, reference, got.Digest); err != nil {
 		return nil, err
 	}
 	if err := m.blockedManifest(ctx, repository, "", got); err != nil {
 		return nil, err
 	}
-	return m.keep(ctx, repository, got, nil, tags...), nil
+	return m.storeManifest(ctx, repository, got, nil, tags...), nil
 }
 
-// keep stores a manifest, and sets tags that pointed to have (nil: to nothing).
-// Clients get the manifest even if that fails.
-func (m *Mirror) keep(ctx context.Context, repository string, got, have *images.Manifest, tags ...string) *images.Manifest {
+// storeManifest stores got, and moves tags to it from have, which is nil for new tags. It
+// returns the manifest even if storing fails, so that clients still get it.
+func (m *Mirror) storeManifest(ctx context.Context, repository string, got, have *images.Manifest, tags ...string) *images.Manifest {
 	if m.opt.ReadOnly || m.cache.check(ctx) != nil {
 		return got
 	}
 	put := images.PutManifest{Content: got.Content, Digest: got.Digest, Tags: tags}
-	if m.cache.origin != "" && len(tags) > 0 { // there may be a concurrent push
+	if m.cache.origin != "" && len(tags) > 0 { // A concurrent push must not be overwritten.
 		if have == nil {
 			put.IfNoneMatch = []digest.Digest{"*"}
 		} else {
 			put.IfMatch = []digest.Digest{have.Digest, got.Digest}
 		}
 	}
-	if slices.Contains(manifestTypes, got.MediaType) { // else the manifest says it: some registries send application/json
+	if slices.Contains(manifestTypes, got.MediaType) { // Some registries send application/json; then the manifest's own field counts.
 		put.MediaType = got.MediaType
 	}
 	kept, err := m.cache.putManifest(ctx, repository, put)
 	if err != nil {
-		m.opt.Logger.Log(ctx, levelOf(err), "cannot store a manifest; only passing it on", "repository", repository, "digest", got.Digest, "tags", tags, "error", err)
+		m.opt.Logger.Log(ctx, levelOf(err), "cannot store a manifest; proxying it instead", "repository", repository, "digest", got.Digest, "tags", tags, "error", err)
 		return got
 	}
 	return kept
 }
 
-// logStorageError logs that the storage cannot be read. The mirrored registry has
-// everything.
+// logStorageError logs a failed read of the storage, unless err is the expected "not
+// found". Callers continue with upstream.
 func (m *Mirror) logStorageError(err, expected error) {
 	if !errors.Is(err, expected) && !errors.Is(err, context.Canceled) {
-		m.opt.Logger.Warn("cannot read the storage; using the mirrored registry", "error", err)
+		m.opt.Logger.Warn("cannot read the storage; using the upstream registry", "error", err)
 	}
 }
 
-// once lets all who want the same at a time have one answer. The request ends
-// neither with the first of them, nor when they give up on it after limit.
-func (m *Mirror) once(ctx context.Context, limit time.Duration, key string, f func(context.Context) (any, error)) (any, error) {
-	began := time.Now()
+// coalesce runs f once for all concurrent callers with the same key (singleflight). Each
+// caller waits for at most limit. f keeps running when its callers stop waiting.
+func (m *Mirror) coalesce(ctx context.Context, limit time.Duration, key string, f func(context.Context) (any, error)) (any, error) {
+	started := time.Now()
 	answer := m.flights.DoChan(key, func() (any, error) {
 		m.mu.Lock()
 		if m.closed {
@@ -264,7 +265,7 @@ func (m *Mirror) once(ctx context.Context, limit time.Duration, key string, f fu
 	case a := <-answer:
 		return a.Val, a.Err
 	case <-late.C:
-		return nil, m.up.noResponse(began, limit)
+		return nil, m.up.noResponse(started, limit)
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
@@ -278,18 +279,18 @@ func (m *Mirror) Blob(ctx context.Context, repository string, d digest.Digest) (
 	}
 	have, err := m.cache.blob(ctx, repository, d)
 	if err == nil {
-		m.numbers.hits.Add(1)
+		m.counters.hits.Add(1)
 		return have, nil
 	}
 	m.logStorageError(err, images.ErrBlobUnknown)
-	if err := m.unknown(ctx, repository+"@"+string(d), images.ErrBlobUnknown); err != nil {
+	if err := m.checkNamespace(ctx, repository+"@"+string(d), images.ErrBlobUnknown); err != nil {
 		return nil, err
 	}
-	if err := m.mayServe(ctx, repository, images.ErrBlobUnknown); err != nil {
+	if err := m.checkPublic(ctx, repository, images.ErrBlobUnknown); err != nil {
 		return nil, err
 	}
-	if have := m.formerBlob(ctx, repository, d); have != nil {
-		m.numbers.hits.Add(1)
+	if have := m.legacyBlob(ctx, repository, d); have != nil {
+		m.counters.hits.Add(1)
 		return have, nil
 	}
 	asking, cancel := context.WithTimeout(ctx, newTagTimeout)
@@ -297,22 +298,23 @@ func (m *Mirror) Blob(ctx context.Context, repository string, d digest.Digest) (
 	size, err := m.up.size(asking, repository, d)
 	switch {
 	case errors.Is(err, errNotFound):
-		return nil, fmt.Errorf("%s: %w %s in the mirrored registry", d, images.ErrBlobUnknown, repository)
+		return nil, fmt.Errorf("%s: %w %s in the upstream registry", d, images.ErrBlobUnknown, repository)
 	case err != nil:
 		return nil, err
 	case m.opt.ReadOnly && size >= 0:
-		return m.passedOn(repository, d, size), nil
+		return m.proxiedBlob(repository, d, size), nil
 	}
-	// Another repository may have it here: that this one has it, too, was just said.
+	// Upstream has just confirmed that this repository has the blob, so a cached copy in
+	// another repository may be shared.
 	if have := m.mounted(ctx, repository, d); have != nil {
-		m.numbers.hits.Add(1)
+		m.counters.hits.Add(1)
 		return have, nil
 	}
-	m.numbers.misses.Add(1)
-	if _, ok := m.notKept.get(repository + "@" + string(d)); ok && size >= 0 {
-		return m.passedOn(repository, d, size), nil
+	m.counters.misses.Add(1)
+	if _, ok := m.proxyOnly.get(repository + "@" + string(d)); ok && size >= 0 {
+		return m.proxiedBlob(repository, d, size), nil
 	}
-	if size <= 0 { // unknown, or nothing to read
+	if size <= 0 { // The size is unknown, or the blob is empty.
 		return m.download(repository, d, size).whole(ctx)
 	}
 	return images.NewBlob(d, size, func(ctx context.Context, offset, length int64) images.BlobReader {
@@ -323,9 +325,9 @@ func (m *Mirror) Blob(ctx context.Context, repository string, d digest.Digest) (
 	}), nil
 }
 
-// mounted gives a repository a blob that another one of the same registry has here;
-// nil: none has it. A storage with images of another origin is no source: the
-// mirrored registry could open any blob by claiming to have it.
+// mounted links a blob from another cached repository of the same upstream, and returns
+// nil if there is none. Blobs of other origins are excluded, because upstream could expose
+// any of them by claiming to have it.
 func (m *Mirror) mounted(ctx context.Context, repository string, d digest.Digest) *images.Blob {
 	if m.cache.check(ctx) != nil {
 		return nil
@@ -340,21 +342,21 @@ func (m *Mirror) mounted(ctx context.Context, repository string, d digest.Digest
 // Stats are counters since the start of the mirror.
 type Stats struct {
 	Hits   uint64 // manifests and blobs from the cache
-	Misses uint64 // fetched
-	Stale  uint64 // cached tags served because the mirrored registry was unavailable
-	Bytes  uint64 // received from it
+	Misses uint64 // manifests and blobs from upstream
+	Stale  uint64 // cached tags served because upstream failed
+	Bytes  uint64 // received from upstream
 	Limits []Limit
 }
 
-type numbers struct{ hits, misses, stale, received atomic.Uint64 }
+type counters struct{ hits, misses, stale, received atomic.Uint64 }
 
 // Stats returns the counters of the mirror.
 func (m *Mirror) Stats() Stats {
-	n := &m.numbers
+	n := &m.counters
 	s := Stats{Hits: n.hits.Load(), Misses: n.misses.Load(), Stale: n.stale.Load(), Bytes: n.received.Load()}
-	if said, ok := m.up.limits.last(); ok {
-		said.Registry = cmp.Or(m.opt.Name, m.up.url.Host)
-		s.Limits = []Limit{said}
+	if reported, ok := m.up.limits.last(); ok {
+		reported.Registry = cmp.Or(m.opt.Name, m.up.url.Host)
+		s.Limits = []Limit{reported}
 	}
 	return s
 }

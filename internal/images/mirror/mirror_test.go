@@ -46,30 +46,30 @@ func TestPullOnce(t *testing.T) {
 	}
 	pull()
 	blob := "team/app/blobs/" + l.Digest.String()
-	require.Equal(t, []string{"GET team/app/manifests/v1", "HEAD " + blob, "GET " + blob}, o.asked())
+	require.Equal(t, []string{"GET team/app/manifests/v1", "HEAD " + blob, "GET " + blob}, o.takeRequests())
 	pull()
-	require.Equal(t, []string{"HEAD team/app/manifests/v1"}, o.asked())
-	o.setFault(away)
+	require.Equal(t, []string{"HEAD team/app/manifests/v1"}, o.takeRequests())
+	o.setFault(dropsConnection)
 	pull()
 	pull()
-	require.LessOrEqual(t, len(o.asked()), 2, "a registry that is away is not asked again and again")
+	require.LessOrEqual(t, len(o.takeRequests()), 2, "a registry that is away is not asked again and again")
 	require.Positive(t, m.Stats().Stale)
 	m.refused("team/app/manifests/v2", http.StatusBadGateway, "UNAVAILABLE")
 	m.refused("team/app/blobs/"+digest.FromString("other").String(), http.StatusBadGateway, "UNAVAILABLE")
 	m.refused("other/tags/list", http.StatusBadGateway, "UNAVAILABLE")
 }
 
-func TestATagMoves(t *testing.T) {
+func TestTagMoves(t *testing.T) {
 	o := newOrigin(t)
 	m := newMirror(t, o.url)
 	for i := range 3 {
 		d, _ := o.image(t, "app:latest", random(100, uint64(i)))
 		require.Equal(t, d.String(), m.do("HEAD", "app/manifests/latest").Header.Get("Docker-Content-Digest"))
-		o.setFault(away)
+		o.setFault(dropsConnection)
 		require.Equal(t, d.String(), m.do("GET", "app/manifests/latest").Header.Get("Docker-Content-Digest"))
 		o.setFault(nil)
 		time.Sleep(time.Millisecond)
-		m.Wake()
+		m.ClearBackoffs()
 	}
 }
 
@@ -96,7 +96,7 @@ func TestABrokenTag(t *testing.T) {
 }
 
 // A proxy whose registry is gone answers 404 as well. That is no word of a registry.
-func TestA404OfAProxy(t *testing.T) {
+func TestProxy404IsNotDeletion(t *testing.T) {
 	o := newOrigin(t)
 	d, l := o.image(t, "app:v1", []byte("x"))
 	m := newMirror(t, o.url)
@@ -108,7 +108,7 @@ func TestA404OfAProxy(t *testing.T) {
 	})
 	for range 2 {
 		require.Equal(t, d.String(), m.do("GET", "app/manifests/v1").Header.Get("Docker-Content-Digest"))
-		m.Wake()
+		m.ClearBackoffs()
 	}
 	m.refused("app/referrers/"+d.String(), http.StatusBadGateway, "UNAVAILABLE")
 	m.refused("app/manifests/v2", http.StatusNotFound, "MANIFEST_UNKNOWN")
@@ -133,7 +133,7 @@ func TestWithoutHEAD(t *testing.T) {
 }
 
 // Clients are told the reason of the mirrored registry.
-func TestReasons(t *testing.T) {
+func TestUpstreamErrorMessages(t *testing.T) {
 	o := newOrigin(t)
 	m := newMirror(t, o.url)
 	for _, c := range []struct {
@@ -159,13 +159,13 @@ func TestReasons(t *testing.T) {
 			return true
 		})
 		for _, path := range []string{"app/manifests/latest", "app/manifests/" + digest.FromString("x").String(), "app/blobs/" + digest.FromString("x").String(), "app/tags/list"} {
-			m.Wake()
+			m.ClearBackoffs()
 			a := m.refused(path, c.want, c.code)
 			require.Equal(t, c.header, a.Header.Get("Retry-After"), "%d %s", c.status, path)
 		}
 	}
 	o.setFault(nil)
-	m.Wake()
+	m.ClearBackoffs()
 	m.refused("app/manifests/latest", http.StatusNotFound, "MANIFEST_UNKNOWN")
 	m.refused("app/manifests/"+digest.FromString("x").String(), http.StatusNotFound, "MANIFEST_UNKNOWN")
 	m.refused("app/blobs/"+digest.FromString("x").String(), http.StatusNotFound, "BLOB_UNKNOWN")
@@ -175,7 +175,7 @@ func TestReasons(t *testing.T) {
 }
 
 // An error that comes after the size of a blob is known has nothing of the blob.
-func TestAnErrorIsNoBlob(t *testing.T) {
+func TestErrorPageIsNotStoredAsBlob(t *testing.T) {
 	t.Parallel()
 	o := newOrigin(t)
 	l := o.blob(t, "app", random(5<<20, 1))
@@ -193,13 +193,13 @@ func TestAnErrorIsNoBlob(t *testing.T) {
 
 // A registry that accepts connections and says nothing holds up nobody who wants
 // what is here.
-func TestASilentRegistry(t *testing.T) {
+func TestUpstreamTimeout(t *testing.T) {
 	t.Parallel()
 	o := newOrigin(t)
 	layer := random(100, 1)
 	d, l := o.image(t, "app:v1", layer)
 	m := newMirror(t, o.url)
-	m.Hurry(500 * time.Millisecond)
+	m.ShortenTimeouts(500 * time.Millisecond)
 	m.gets("app/blobs/"+l.Digest.String(), layer)
 	require.Equal(t, http.StatusOK, m.do("GET", "app/manifests/v1").StatusCode)
 	o.setFault(func(_ http.ResponseWriter, r *http.Request) bool {
@@ -235,7 +235,7 @@ func TestManyClientsOneDownload(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	requests := o.asked()
+	requests := o.takeRequests()
 	require.Len(t, slices.DeleteFunc(requests, func(r string) bool { return strings.HasPrefix(r, "HEAD") }), 1)
 }
 
@@ -253,7 +253,7 @@ func TestNoMoreThanNeeded(t *testing.T) {
 	var asked []string // ranges
 	blob := "app/blobs/" + l.Digest.String()
 	require.Equal(t, int64(len(layer)), m.do("HEAD", blob).ContentLength)
-	require.Equal(t, []string{"HEAD " + blob}, o.asked())
+	require.Equal(t, []string{"HEAD " + blob}, o.takeRequests())
 	m.gets(blob, layer[19<<20:], "Range", "bytes="+strconv.Itoa(19<<20)+"-")
 	o.setFault(func(_ http.ResponseWriter, r *http.Request) bool {
 		if part := r.Header.Get("Range"); part != "" { // the download may begin only now
@@ -266,9 +266,9 @@ func TestNoMoreThanNeeded(t *testing.T) {
 	m.gets(blob, layer[:10], "Range", "bytes=0-9")
 	m.gets(blob, layer)
 	require.Equal(t, []string{fmt.Sprintf("bytes=%d-%d", 18<<20, 19<<20-1)}, asked)
-	o.asked()
+	o.takeRequests()
 	m.gets("other/blobs/"+l.Digest.String(), layer)
-	require.Equal(t, []string{"HEAD other/blobs/" + l.Digest.String()}, o.asked())
+	require.Equal(t, []string{"HEAD other/blobs/" + l.Digest.String()}, o.takeRequests())
 	m.refused("third/blobs/"+l.Digest.String(), http.StatusNotFound, "BLOB_UNKNOWN")
 }
 
@@ -324,14 +324,14 @@ func TestLists(t *testing.T) {
 	require.Equal(t, referrers, list(""))
 	require.Len(t, list("?artifactType=application/vnd.test.0"), 3)
 	require.Equal(t, http.StatusOK, m.do("GET", "app/manifests/"+referrers[1].String()).StatusCode)
-	m.Forget()
-	o.setFault(away)
+	m.ClearLastList()
+	o.setFault(dropsConnection)
 	a := m.do("GET", "app/tags/list")
 	require.JSONEq(t, `{"name":"app","tags":["t7"]}`, string(a.body), "what was pulled")
 	require.Regexp(t, `^299 - "the upstream registry .* closed the connection .*: the list has only the tags that were pulled here"$`, a.Header.Get("Warning"))
 	a = m.do("GET", "app/tags/list?last=t7")
 	require.JSONEq(t, `{"name":"app","tags":[]}`, string(a.body))
-	require.Contains(t, a.Header.Get("Warning"), "was not asked again yet")
+	require.Contains(t, a.Header.Get("Warning"), "was not contacted again")
 	m.refused("other/tags/list", http.StatusBadGateway, "UNAVAILABLE")
 	require.Equal(t, referrers[1:2], list(""), "what was pulled")
 	m.refused("app/referrers/"+referrers[0].String(), http.StatusBadGateway, "UNAVAILABLE")
@@ -352,9 +352,9 @@ func TestReferrersUnderATag(t *testing.T) {
 	require.NoError(t, err)
 	m := newMirror(t, o.url)
 	for _, status := range []int{400, 404, 405, 406, 501} {
-		o.setFault(on("/referrers/", says(status)))
+		o.setFault(on("/referrers/", respondsWith(status)))
 		for _, d := range []digest.Digest{subject, long} {
-			m.Forget()
+			m.ClearLastList()
 			require.Contains(t, string(m.do("GET", "app/referrers/"+d.String()).body), signature.String(), "%d", status)
 		}
 	}

@@ -29,9 +29,8 @@ func hostName(host, scheme string) string {
 	return host
 }
 
-// LoginNames returns the names under which credential helpers may have the password
-// for the registry at an address. docker login saves that for Docker Hub under the
-// address of an older API.
+// LoginNames returns the names under which a credential helper may store the password for
+// a registry. For Docker Hub, docker login uses the address of the old v1 API.
 func LoginNames(address string) []string {
 	u, err := parse(address)
 	if err != nil {
@@ -44,7 +43,7 @@ func LoginNames(address string) []string {
 	return names
 }
 
-// namesOf returns the names of the registry at an address, as hostName writes them.
+// namesOf returns the canonical host names of a registry and its aliases.
 func namesOf(address *url.URL, aliases []string) []string {
 	names := []string{hostName(address.Host, address.Scheme)}
 	for _, a := range aliases {
@@ -53,14 +52,12 @@ func namesOf(address *url.URL, aliases []string) []string {
 	return names
 }
 
-// otherRegistry is the key of a context: the client wants an image of a registry that
-// is not mirrored here.
+// otherRegistry is a context key. It marks a request for a registry that is not mirrored.
 type otherRegistry struct{}
 
-// Namespace returns the context for a request about an image of the registry ns,
-// and reports whether that is the mirrored one. What only a name identifies is
-// unknown here if it is not, so that clients go on to ns itself; what has a digest
-// is served if it is here, and never asked for.
+// Namespace returns the context for a request about an image of the registry ns, and
+// reports whether ns is upstream. If it is not, tags are reported as unknown, so that the
+// client falls back to ns. Requests by digest are served from the cache but never fetched.
 func (m *Mirror) Namespace(ctx context.Context, ns string) (context.Context, bool) {
 	if slices.Contains(m.up.names, hostName(ns, m.up.url.Scheme)) {
 		return ctx, true
@@ -68,9 +65,9 @@ func (m *Mirror) Namespace(ctx context.Context, ns string) (context.Context, boo
 	return context.WithValue(ctx, otherRegistry{}, true), false
 }
 
-// unknown returns an error for what a client wants from another registry than the
-// mirrored one; nil: it wants that.
-func (m *Mirror) unknown(ctx context.Context, name string, err error) error {
+// checkNamespace wraps err if the request is for a registry other than upstream, and
+// otherwise returns nil.
+func (m *Mirror) checkNamespace(ctx context.Context, name string, err error) error {
 	if ctx.Value(otherRegistry{}) == nil {
 		return nil
 	}

@@ -45,7 +45,7 @@ func TestImagesOfOtherRegistries(t *testing.T) {
 		require.NoError(t, err)
 		m.DialTo(address.Host)
 		require.Equal(t, http.StatusOK, m.do("GET", tag).StatusCode)
-		o.asked()
+		o.takeRequests()
 		for _, ns := range c.other {
 			ns = "?ns=" + url.QueryEscape(ns)
 			m.refused(tag+ns, http.StatusNotFound, "MANIFEST_UNKNOWN")
@@ -56,7 +56,7 @@ func TestImagesOfOtherRegistries(t *testing.T) {
 			require.Equal(t, d, digest.FromBytes(a.body), "what has a digest is the same everywhere")
 			require.NotContains(t, a.Header, "Oci-Namespace")
 		}
-		require.Empty(t, o.asked(), "the mirrored registry has nothing to do with it")
+		require.Empty(t, o.takeRequests(), "the mirrored registry has nothing to do with it")
 		for _, ns := range c.own {
 			for _, path := range []string{tag, manifest, "library/app/tags/list"} {
 				a := m.do("GET", path+"?ns="+ns)

@@ -108,7 +108,7 @@ func TestADayWithoutUpstreams(t *testing.T) {
 			}})
 		}
 		_, r := newRegistries(t, list...)
-		m := &copied{t: t, url: "http://cache.example", client: &http.Client{Transport: within{api.New(r, api.Options{Secret: []byte("a secret of the test that is long")})}}}
+		m := &testMirror{t: t, url: "http://cache.example", client: &http.Client{Transport: within{api.New(r, api.Options{Secret: []byte("a secret of the test that is long")})}}}
 
 		type pulled struct {
 			path string
@@ -157,7 +157,7 @@ func TestADayWithoutUpstreams(t *testing.T) {
 			}
 		}
 		origins["ghcr.io"].setFault(note("ghcr.io", func(_ http.ResponseWriter, r *http.Request) bool { <-r.Context().Done(); return true }))
-		origins["quay.io"].setFault(note("quay.io", says(http.StatusServiceUnavailable)))
+		origins["quay.io"].setFault(note("quay.io", respondsWith(http.StatusServiceUnavailable)))
 		for _, m := range r.Mirrors() {
 			m.Disconnect()
 		}

@@ -12,15 +12,15 @@ import (
 )
 
 const (
-	// prefetchInterval is how often images that are fetched in advance are compared with
-	// their registry, unless Options.CheckInterval is longer. After a failure it is asked
-	// again after prefetchRetry, and twice that after the next one.
+	// prefetchInterval is how often prefetched images are compared with upstream, unless
+	// Options.CheckInterval is longer. Failures are retried with exponential backoff,
+	// starting at prefetchRetry.
 	prefetchInterval = 5 * time.Minute
 	prefetchRetry    = time.Minute
 )
 
-// Prefetch fetches images now, and whenever their tags move, until Close. It returns
-// immediately. Each registry has its turn of its own, so that none waits for another.
+// Prefetch fetches images in the background, and again whenever their tags move, until
+// Close. Each upstream registry has its own goroutine, so a slow one delays no other.
 func (r *Registries) Prefetch(list []Pull) error {
 	of := make(map[*mirrored][]Pull)
 	for _, p := range list {
@@ -38,12 +38,12 @@ func (r *Registries) Prefetch(list []Pull) error {
 }
 
 func (m *Mirror) prefetch(ctx context.Context, list []Pull) {
-	reasons := make(map[string]string) // of the last failures
+	reasons := make(map[string]string) // the last error of each image, to log it only once
 	retry := prefetchRetry
 	for {
 		pause, failed := max(prefetchInterval, m.opt.CheckInterval), false
-		// The registries of a cluster begin with different images: those that one has
-		// fetched are there for the others.
+		// The random order lets the members of a cluster start with different images, so
+		// that they share the work.
 		for _, i := range rand.Perm(len(list)) {
 			p := &list[i]
 			done, err := m.pull(ctx, p.Repository, *p)
@@ -63,7 +63,7 @@ func (m *Mirror) prefetch(ctx context.Context, list []Pull) {
 			delete(reasons, name)
 			p.last = done.Digest
 			for _, d := range slices.Concat([]digest.Digest{done.Digest}, done.Manifests) {
-				m.cache.pulled(p.Repository, d) // otherwise a retention rule may remove it, and it is fetched again
+				m.cache.pulled(p.Repository, d) // This prevents an eviction followed by a new download.
 			}
 		}
 		if !failed {

@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	// maxConcurrentBlobs bounds the blobs that one Pull fetches at the same time.
+	// maxConcurrentBlobs limits the blobs that one Pull fetches concurrently.
 	maxConcurrentBlobs = 4
-	// maxNesting bounds how deep indexes are in other ones.
+	// maxNesting limits the depth of nested indexes.
 	maxNesting = 3
 )
 
@@ -27,7 +27,7 @@ const (
 // docker.io/library/alpine:3.
 type Image struct {
 	Repository string
-	Tag        string // "" with a Digest
+	Tag        string // may be empty if Digest is set
 	Digest     digest.Digest
 }
 
@@ -63,7 +63,7 @@ func ParsePlatforms(list []string) ([]v1.Platform, error) {
 			return nil, fmt.Errorf("%q is not a platform; expected one such as linux/amd64 or linux/arm/v7", text)
 		}
 		p := v1.Platform{OS: strings.ToLower(parts[0]), Architecture: strings.ToLower(parts[1])}
-		if of, ok := machines[p.Architecture]; ok {
+		if of, ok := architectureAliases[p.Architecture]; ok {
 			p.Architecture, p.Variant = of.Architecture, of.Variant
 		}
 		if len(parts) == 3 {
@@ -74,13 +74,14 @@ func ParsePlatforms(list []string) ([]v1.Platform, error) {
 	return platforms, nil
 }
 
-// machines maps the names that uname and distributions have for architectures.
-var machines = map[string]v1.Platform{
+// architectureAliases maps the names that uname and Linux distributions use to OCI
+// platforms.
+var architectureAliases = map[string]v1.Platform{
 	"x86_64": {Architecture: "amd64"}, "x86-64": {Architecture: "amd64"}, "i386": {Architecture: "386"}, "i686": {Architecture: "386"},
 	"aarch64": {Architecture: "arm64"}, "armhf": {Architecture: "arm", Variant: "v7"}, "armv7l": {Architecture: "arm", Variant: "v7"}, "armel": {Architecture: "arm", Variant: "v6"},
 }
 
-// Cache is what tools need of a Mirror or of Registries.
+// Cache is the interface that commands use. Mirror and Registries implement it.
 type Cache interface {
 	Mirrored(repository string) (string, error)
 	Pull(ctx context.Context, p Pull) (Pulled, error)
@@ -91,24 +92,24 @@ var _, _ Cache = (*Mirror)(nil), (*Registries)(nil)
 
 // Pull is an image to fetch in advance.
 type Pull struct {
-	Image                   // without a tag and a digest, it has the tag latest
-	Platforms []v1.Platform // of an index; none: all
-	// Progress, if not nil, is called with the bytes of blobs that are here, and those
-	// that the image has.
-	Progress func(here, all int64)
+	Image                   // the default tag is latest
+	Platforms []v1.Platform // selects entries of an index; empty selects all
+	// Progress, if not nil, is called with the cached and the total bytes of the image's
+	// blobs.
+	Progress func(cached, all int64)
 
-	last digest.Digest // whose signatures were fetched
+	last digest.Digest // the image whose attachments have already been fetched
 }
 
 // Pulled is the result of Pull.
 type Pulled struct {
 	Digest    digest.Digest   // of the image or the index
-	Manifests []digest.Digest // with those of its platforms
+	Manifests []digest.Digest // Digest, followed by the manifests of the selected platforms
 	Size      int64           // of all blobs, in bytes
 }
 
 // ErrNotKept means that content was fetched, but cannot be stored.
-var ErrNotKept = errors.New("it cannot be stored: mirror.space is used up, or the log says why")
+var ErrNotKept = errors.New("it cannot be stored: mirror.space is used up, or the storage has failed (see the log)")
 
 // Mirrored returns the name that a repository has in the storage, or an error if it is not
 // mirrored.
@@ -119,7 +120,7 @@ func (m *Mirror) Mirrored(repository string) (string, error) {
 	return m.up.name(repository), nil
 }
 
-// Pull fetches an image with its signatures. Whatever is here already is not fetched again.
+// Pull fetches an image and its attachments, skipping content that is already cached.
 func (m *Mirror) Pull(ctx context.Context, p Pull) (Pulled, error) {
 	name, err := m.Mirrored(p.Repository)
 	if err != nil {
@@ -141,7 +142,7 @@ func (r *Registries) Mirrored(repository string) (string, error) {
 	return m.cache.name(m.up.name(name)), nil
 }
 
-// Pull fetches an image with its signatures. Whatever is here already is not fetched again.
+// Pull fetches an image and its attachments, skipping content that is already cached.
 func (r *Registries) Pull(ctx context.Context, p Pull) (Pulled, error) {
 	if _, err := r.Mirrored(p.Repository); err != nil {
 		return Pulled{}, err
@@ -150,7 +151,7 @@ func (r *Registries) Pull(ctx context.Context, p Pull) (Pulled, error) {
 	return m.pull(ctx, m.up.name(name), p)
 }
 
-// pull is Pull for a repository by the name that the upstream registry has for it.
+// pull implements Pull. repository is the name upstream.
 func (m *Mirror) pull(ctx context.Context, repository string, p Pull) (done Pulled, err error) {
 	newest, err := m.newest(ctx, repository, p.Image)
 	if err != nil {
@@ -189,8 +190,8 @@ func (m *Mirror) checkStored(ctx context.Context, repository string, list []*ima
 	return nil
 }
 
-// newest returns the manifest of an image. Unlike Tagged, it fails if the registry does not
-// say what a tag is now.
+// newest resolves an image. Unlike Tagged, it does not fall back to the cached tag if
+// upstream fails.
 func (m *Mirror) newest(ctx context.Context, repository string, i Image) (resolved, error) {
 	if i.Digest != "" {
 		manifest, err := m.Manifest(ctx, repository, i.Digest)
@@ -204,18 +205,18 @@ func (m *Mirror) newest(ctx context.Context, repository string, i Image) (resolv
 	if err := m.blocked(ctx, repository, tag, ""); err != nil {
 		return resolved{}, err
 	}
-	result, err := m.once(ctx, newTagTimeout, "newest "+key, func(ctx context.Context) (any, error) {
+	result, err := m.coalesce(ctx, newTagTimeout, "newest "+key, func(ctx context.Context) (any, error) {
 		// Unlike lastComparison, this ignores a pause that applies to all tags.
 		m.mu.Lock()
-		failed, checked := m.up.resting.get(key)
+		failed, checked := m.up.backoffs.get(key)
 		isCurrent := checked && !failed && m.updates[key] == nil
 		m.mu.Unlock()
 		have, err := m.cache.tagged(ctx, repository, tag)
 		if err != nil {
-			have = m.formerTag(ctx, repository, tag)
+			have = m.legacyTag(ctx, repository, tag)
 		}
 		if have != nil && m.cache.isPushed(have) {
-			return nil, errors.New("it was pushed to this registry, and stays as it is")
+			return nil, errors.New("it was pushed to this registry, so it is not replaced by the upstream image")
 		}
 		if isCurrent && have != nil {
 			return resolved{manifest: have}, nil
@@ -232,21 +233,22 @@ func (m *Mirror) newest(ctx context.Context, repository string, i Image) (resolv
 	return now, m.blockedManifest(ctx, repository, tag, now.manifest)
 }
 
-// withChildren returns a manifest and, of an index, those for some platforms.
+// withChildren returns a manifest and, if it is an index, its children for the given
+// platforms.
 func (m *Mirror) withChildren(ctx context.Context, repository string, top *images.Manifest, platforms []v1.Platform, depth int) ([]*images.Manifest, error) {
 	list := []*images.Manifest{top}
 	var index v1.Index
 	if depth == 0 || json.Unmarshal(top.Content, &index) != nil {
 		return list, nil
 	}
-	children, err := chosen(index.Manifests, platforms)
+	children, err := selectPlatforms(index.Manifests, platforms)
 	if err != nil {
 		return nil, err
 	}
 	for _, d := range children {
 		child, err := m.Manifest(ctx, repository, d.Digest)
 		if errors.Is(err, images.ErrDenied) {
-			continue // it is blocked, and the others are not
+			continue // Blocking one platform does not block the others.
 		}
 		if err != nil {
 			return nil, err
@@ -260,13 +262,13 @@ func (m *Mirror) withChildren(ctx context.Context, repository string, top *image
 	return list, nil
 }
 
-// attestedBy is the annotation with which BuildKit names the image that an attestation in
-// the same index is about.
+// attestedBy is the annotation in which BuildKit links an attestation to an image in the
+// same index.
 const attestedBy = "vnd.docker.reference.digest"
 
-// chosen returns the parts of an index for some platforms, with their attestations. Each of
-// the platforms must be there.
-func chosen(all []v1.Descriptor, platforms []v1.Platform) (list []v1.Descriptor, err error) {
+// selectPlatforms returns the entries of an index for the given platforms, with their
+// attestations. It fails if one of the platforms is missing.
+func selectPlatforms(all []v1.Descriptor, platforms []v1.Platform) (list []v1.Descriptor, err error) {
 	if len(platforms) == 0 || len(all) == 0 {
 		return all, nil
 	}
@@ -305,8 +307,8 @@ func platformName(p *v1.Platform) string {
 	return name
 }
 
-// isFor reports whether an image is for a platform. One without a variant stands for all of
-// them, and v8 is the only one of arm64 that is often left out.
+// isFor reports whether an image's platform matches a wanted one. A wanted platform
+// without a variant matches all variants. arm64 images without a variant are v8.
 func isFor(has, want *v1.Platform) bool {
 	variant := has.Variant
 	if variant == "" && has.Architecture == "arm64" {
@@ -315,8 +317,9 @@ func isFor(has, want *v1.Platform) bool {
 	return has.OS == want.OS && has.Architecture == want.Architecture && (want.Variant == "" || want.Variant == variant)
 }
 
-// pullBlobs waits until all blobs of some manifests are here, and returns their size.
-func (m *Mirror) pullBlobs(ctx context.Context, repository string, of []*images.Manifest, progress func(here, all int64)) (size int64, err error) {
+// pullBlobs waits until all blobs of the manifests are cached, and returns their total
+// size in bytes.
+func (m *Mirror) pullBlobs(ctx context.Context, repository string, of []*images.Manifest, progress func(cached, all int64)) (size int64, err error) {
 	blobs := make(map[digest.Digest]int64)
 	for _, one := range of {
 		for _, b := range blobsOf(one) {
@@ -327,12 +330,12 @@ func (m *Mirror) pullBlobs(ctx context.Context, repository string, of []*images.
 		size += n
 	}
 	var mu sync.Mutex
-	var here int64
+	var cached int64
 	add := func(n int64) {
 		mu.Lock()
 		defer mu.Unlock()
-		if here += n; progress != nil {
-			progress(here, size)
+		if cached += n; progress != nil {
+			progress(cached, size)
 		}
 	}
 	add(0)

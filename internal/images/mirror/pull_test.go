@@ -113,13 +113,13 @@ func TestPull(t *testing.T) {
 	require.NoError(t, err)
 	expect("attestation linux/amd64", "attestation linux/arm64", "attestation linux/arm/v7", "signature")
 
-	hub.asked()
+	hub.takeRequests()
 	_, err = pull("docker.io/library/app:1")
 	require.NoError(t, err)
-	for _, request := range hub.asked() {
+	for _, request := range hub.takeRequests() {
 		require.False(t, strings.HasPrefix(request, "GET") && (strings.Contains(request, "/blobs/") || strings.Contains(request, "/manifests/sha256:")), request)
 	}
-	hub.setFault(away)
+	hub.setFault(dropsConnection)
 	require.Equal(t, http.StatusOK, s.do("GET", "docker.io/library/app/manifests/1").StatusCode)
 	require.Contains(t, string(s.do("GET", "docker.io/library/app/referrers/"+string(digests[""])).body), string(digests["signature"]))
 	_, err = pull("docker.io/library/app:1")
@@ -127,7 +127,7 @@ func TestPull(t *testing.T) {
 	_, err = pull("docker.io/library/app@" + string(digests["linux/amd64"]))
 	require.Error(t, err, "nor what its signatures are")
 	hub.setFault(nil)
-	s.Wake()
+	s.ClearBackoffs()
 	_, err = pull("docker.io/library/app:none")
 	require.ErrorIs(t, err, images.ErrManifestUnknown)
 	_, err = pull("ghcr.io/library/app:1")
@@ -161,7 +161,7 @@ func TestPrefetch(t *testing.T) {
 			}})
 		}
 		store, r := newRegistries(t, list...)
-		s := &several{copied: &copied{t: t}, store: store}
+		s := &several{testMirror: &testMirror{t: t}, store: store}
 		origins[1].setFault(func(_ http.ResponseWriter, r *http.Request) bool { <-r.Context().Done(); return true })
 		before := origins[0].platforms(t, "library/app:latest", "linux/amd64", "linux/arm64")
 		platforms, err := mirror.ParsePlatforms([]string{"linux/amd64"})
@@ -186,9 +186,9 @@ func TestPrefetch(t *testing.T) {
 			require.True(t, s.has("docker.io/library/app", now["linux/amd64"]))
 			require.True(t, s.has("docker.io/library/app", now["signature"]))
 		}
-		origins[0].asked()
+		origins[0].takeRequests()
 		time.Sleep(time.Hour)
-		require.Less(t, len(origins[0].asked()), 150)
+		require.Less(t, len(origins[0].takeRequests()), 150)
 	})
 }
 

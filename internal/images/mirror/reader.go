@@ -12,13 +12,12 @@ import (
 )
 
 const (
-	// maxWaitAhead is how far ahead of the download any client waits for its bytes.
-	// Further ones are requested separately for clients that read a file of an archive
-	// in place, which start at its end.
+	// maxWaitAhead is how many bytes ahead of the download a client waits. Ranges further
+	// ahead are proxied, because lazy-pulling clients start at the end of an archive.
 	maxWaitAhead = 8 << 20
-	// maxPiece is the most that such a client reads at once. Those that want more need
-	// the whole blob, in parts that they read at the same time: they wait unless it takes
-	// maxPartWait, so that it is not fetched twice.
+	// maxPiece is the largest range that a lazy-pulling client reads. A client with a
+	// larger range is downloading the whole blob in parallel. It waits for up to
+	// maxPartWait, so that the blob is not fetched twice.
 	maxPiece    = 4 << 20
 	maxPartWait = 20 * time.Second
 )
@@ -29,20 +28,20 @@ type reader struct {
 	from   *download
 	offset int64
 	left   int64
-	now    images.BlobReader // reads until it ends; nil: see next
+	now    images.BlobReader // the current part; nil if next must be called
 }
 
-// next opens what can be read now.
+// next waits for data at the current offset, and opens it.
 func (r *reader) next() error {
 	d := r.from
-	b, err := d.soon(r.ctx, r.offset, r.left > maxPiece || images.HasParts(r.ctx))
+	b, err := d.afterIfNear(r.ctx, r.offset, r.left > maxPiece || images.HasParts(r.ctx))
 	var failed *Error
 	switch {
 	case err == nil:
 		r.now = b.Reader(r.ctx, r.offset, min(r.left, b.Size-r.offset))
 	case r.ctx.Err() != nil, errors.As(err, &failed), d.m.ctx.Err() != nil:
 		return err
-	default: // errFar, or the storage: a client need not know
+	default: // errTooFarAhead or a storage error, neither of which concerns the client
 		r.now = r.direct()
 	}
 	return nil
@@ -102,8 +101,8 @@ func (r *reader) Close() error {
 	return err
 }
 
-// passedOn returns a blob that is not stored.
-func (m *Mirror) passedOn(repository string, d digest.Digest, size int64) *images.Blob {
+// proxiedBlob returns a blob that is not stored.
+func (m *Mirror) proxiedBlob(repository string, d digest.Digest, size int64) *images.Blob {
 	return images.NewBlob(d, size, func(ctx context.Context, offset, length int64) images.BlobReader {
 		if length < 0 {
 			length = size - offset
@@ -112,9 +111,9 @@ func (m *Mirror) passedOn(repository string, d digest.Digest, size int64) *image
 	})
 }
 
-// direct reads from the mirrored registry without storing anything.
+// direct reads from upstream without storing anything.
 func (m *Mirror) direct(ctx context.Context, repository string, d digest.Digest, size, offset, length int64) images.BlobReader {
-	p := &passing{m: m, left: length}
+	p := &proxyReader{m: m, left: length}
 	if length == size {
 		p.verifier = d.Verifier()
 	}
@@ -126,17 +125,16 @@ func (m *Mirror) direct(ctx context.Context, repository string, d digest.Digest,
 	return p
 }
 
-// passing passes on data of the mirrored registry. It sends no request before it
-// is read.
-type passing struct {
+// proxyReader streams a blob from upstream. It sends its request on the first Read.
+type proxyReader struct {
 	open     func() (io.ReadCloser, error)
 	m        *Mirror
 	left     int64
-	verifier digest.Verifier // nil: it is not the whole blob
+	verifier digest.Verifier // nil for a range of the blob
 	from     io.ReadCloser
 }
 
-func (p *passing) Read(b []byte) (int, error) {
+func (p *proxyReader) Read(b []byte) (int, error) {
 	if p.left == 0 {
 		return 0, io.EOF
 	}
@@ -148,22 +146,22 @@ func (p *passing) Read(b []byte) (int, error) {
 		p.from = from
 	}
 	n, err := p.from.Read(b[:min(int64(len(b)), p.left)])
-	p.m.numbers.received.Add(uint64(n))
+	p.m.counters.received.Add(uint64(n))
 	if p.left -= int64(n); p.left > 0 && errors.Is(err, io.EOF) {
 		err = io.ErrUnexpectedEOF
 	}
 	if p.verifier != nil {
 		_, _ = p.verifier.Write(b[:n])
-		if p.left == 0 && !p.verifier.Verified() { // nobody gets the end, and takes it for the blob
-			return 0, p.m.up.failed(errWrong)
+		if p.left == 0 && !p.verifier.Verified() { // Withholding the last bytes keeps clients from accepting the blob.
+			return 0, p.m.up.failed(errDigestMismatch)
 		}
 	}
 	return n, err
 }
 
-func (p *passing) WriteTo(w io.Writer) (int64, error) { return io.Copy(w, struct{ io.Reader }{p}) }
+func (p *proxyReader) WriteTo(w io.Writer) (int64, error) { return io.Copy(w, struct{ io.Reader }{p}) }
 
-func (p *passing) Close() error {
+func (p *proxyReader) Close() error {
 	if p.from == nil {
 		return nil
 	}

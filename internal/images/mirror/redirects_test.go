@@ -36,15 +36,15 @@ func TestReferrersOnAWebSite(t *testing.T) {
 	image, signature := signed(t, hub)
 	hub.image(t, "team/app:2", []byte("another one"))
 	for name, site := range map[string]fault{
-		"429": says(http.StatusTooManyRequests, "Retry-After", "3600"),
+		"429": respondsWith(http.StatusTooManyRequests, "Retry-After", "3600"),
 		"no pulls": func(w http.ResponseWriter, r *http.Request) bool {
 			left(0, 3600e9)(w, r)
-			return says(http.StatusForbidden)(w, r)
+			return respondsWith(http.StatusForbidden)(w, r)
 		},
-		"401":    says(http.StatusUnauthorized),
-		"404":    says(http.StatusNotFound),
-		"503":    says(http.StatusServiceUnavailable, "Retry-After", "3600"),
-		"away":   away,
+		"401":    respondsWith(http.StatusUnauthorized),
+		"404":    respondsWith(http.StatusNotFound),
+		"503":    respondsWith(http.StatusServiceUnavailable, "Retry-After", "3600"),
+		"away":   dropsConnection,
 		"a page": func(w http.ResponseWriter, _ *http.Request) bool { _, _ = io.WriteString(w, "<html>"); return true },
 		"some JSON": func(w http.ResponseWriter, _ *http.Request) bool {
 			_, _ = io.WriteString(w, `{"manifests":[]}`)
@@ -91,7 +91,7 @@ func TestARegistryThatRedirectsToOthers(t *testing.T) {
 	signature, _ := region.image(t, "team/app", []byte("a signature"), func(m *v1.Manifest) {
 		m.Subject = &v1.Descriptor{MediaType: v1.MediaTypeImageManifest, Digest: image, Size: 1}
 	})
-	region.setFault(on("/busy/", says(http.StatusTooManyRequests, "Retry-After", "3600")))
+	region.setFault(on("/busy/", respondsWith(http.StatusTooManyRequests, "Retry-After", "3600")))
 	front := newOrigin(t)
 	front.setFault(func(w http.ResponseWriter, r *http.Request) bool {
 		http.Redirect(w, r, region.url+r.URL.Path, http.StatusTemporaryRedirect)
@@ -122,7 +122,7 @@ func TestAPageInsteadOfReferrers(t *testing.T) {
 		_, _ = io.WriteString(w, "<html>down for maintenance")
 		return true
 	})
-	m.Forget()
+	m.ClearLastList()
 	m.refused("team/app/referrers/"+string(unsigned), http.StatusBadGateway, "UNAVAILABLE")
 }
 
@@ -138,7 +138,7 @@ func TestATagThatIsTakenForADigest(t *testing.T) {
 	require.NoError(t, err)
 	hub.setFault(func(w http.ResponseWriter, r *http.Request) bool {
 		r.URL.Path = strings.Replace(r.URL.Path, "/sha256-", "/sha256:", 1)
-		return on("/referrers/", says(http.StatusNotFound))(w, r)
+		return on("/referrers/", respondsWith(http.StatusNotFound))(w, r)
 	})
 	a := newMirror(t, hub.url).do("GET", "team/app/referrers/"+string(index.Digest))
 	require.Equal(t, http.StatusOK, a.StatusCode)
@@ -146,7 +146,7 @@ func TestATagThatIsTakenForADigest(t *testing.T) {
 }
 
 // A page to log in does not make a repository public.
-func TestALoginPageIsNoPublicRepository(t *testing.T) {
+func TestLoginPageDoesNotMakeRepositoryPublic(t *testing.T) {
 	hub := newOrigin(t)
 	hub.image(t, "secret/app:1", []byte("a secret"))
 	hub.setFault(func(w http.ResponseWriter, r *http.Request) bool {
@@ -158,7 +158,7 @@ func TestALoginPageIsNoPublicRepository(t *testing.T) {
 			return true
 		}
 		w.Header().Set("WWW-Authenticate", "Basic realm=test")
-		return says(http.StatusUnauthorized)(w, r)
+		return respondsWith(http.StatusUnauthorized)(w, r)
 	})
 	s := newSeveral(t, named("docker.io", hub, func(r *mirror.Registry) {
 		r.Credentials = func(context.Context, bool) (string, string, error) { return "user", "password", nil }

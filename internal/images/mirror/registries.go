@@ -15,16 +15,16 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// Registry is one of several that are mirrored.
+// Registry configures one of several upstream registries.
 type Registry struct {
-	Options // with a Name
-	// Has reports whether a repository is mirrored; nil: all are.
+	Options // Name is required
+	// Has reports whether a repository is mirrored. If it is nil, all repositories are.
 	Has func(repository string) bool
 }
 
-// Registries is a Store that has the images of other registries beside those that
-// were pushed. Their names begin with that of the registry, as in
-// docker.io/library/alpine. What was pushed under such a name before stays as it is.
+// Registries is a Store that caches several upstream registries in addition to storing
+// pushed images. Mirrored names begin with their registry, as in docker.io/library/alpine.
+// Images that were pushed under such a name earlier are never replaced.
 type Registries struct {
 	*images.Store
 	mirrors []*mirrored
@@ -36,15 +36,15 @@ type mirrored struct {
 	listed func(repository string) bool
 }
 
-// has reports whether a repository is mirrored. Lists may omit the library/ of Docker's
-// official images, as people do.
+// has reports whether a repository is mirrored. The configuration may omit library/ for
+// Docker Hub's official images.
 func (m *mirrored) has(repository string) bool {
 	name := m.up.name(repository)
 	return m.listed(name) || m.up.isHub && m.listed(strings.TrimPrefix(name, "library/"))
 }
 
-// NewRegistries makes a Store of several registries. own are the names that clients
-// have for this registry.
+// NewRegistries returns a Store that caches the listed registries. own lists the host
+// names of this registry.
 func NewRegistries(store *images.Store, list []Registry, own ...string) (*Registries, error) {
 	r := &Registries{Store: store}
 	shared := &blocks{store: store, log: slog.New(slog.DiscardHandler)}
@@ -66,14 +66,14 @@ func NewRegistries(store *images.Store, list []Registry, own ...string) (*Regist
 	return r, nil
 }
 
-// Close ends downloads, and waits for them.
+// Close cancels background work and waits for it.
 func (r *Registries) Close() {
 	for _, m := range r.mirrors {
 		m.Close()
 	}
 }
 
-// requestedRegistry is the key of a context: the registry that a client wants an image of.
+// requestedRegistry is the context key for the upstream registry that a client named.
 type requestedRegistry struct{}
 
 // Namespace returns the context for a request about an image of the registry ns, and
@@ -91,7 +91,7 @@ func (r *Registries) Namespace(ctx context.Context, ns string) (context.Context,
 	return context.WithValue(ctx, otherRegistry{}, ns), false
 }
 
-// FullName returns the name in this registry of a repository that a client names.
+// FullName returns the name under which a requested repository is stored.
 func (r *Registries) FullName(ctx context.Context, repository string) string {
 	if m, name := r.find(ctx, repository); m != nil {
 		return m.opt.Name + "/" + m.up.name(name)
@@ -99,8 +99,8 @@ func (r *Registries) FullName(ctx context.Context, repository string) string {
 	return repository
 }
 
-// find returns the registry that a repository belongs to, and its name there; nil
-// for one whose images are pushed.
+// find returns the mirror of a repository and the repository's name upstream. The mirror
+// is nil for repositories that hold pushed images.
 func (r *Registries) find(ctx context.Context, repository string) (*mirrored, string) {
 	m, _ := ctx.Value(requestedRegistry{}).(*mirrored)
 	if m != nil {
@@ -119,9 +119,9 @@ func (r *Registries) find(ctx context.Context, repository string) (*mirrored, st
 	return nil, repository
 }
 
-// source returns where to look for a repository: at a mirror, under the name there;
-// or, for a nil mirror, in the storage. unknown is the error for what nothing is
-// known of.
+// source returns the mirror that serves a repository and the name upstream, or nil and the
+// name in the storage. If the client named a registry that is not mirrored, the error
+// wraps unknown.
 func (r *Registries) source(ctx context.Context, repository string, unknown error) (m *mirrored, name string, err error) {
 	if ns, ok := ctx.Value(otherRegistry{}).(string); ok {
 		return nil, "", fmt.Errorf("%s: %w here: %s is not among mirror.registries", repository, unknown, ns)
@@ -132,8 +132,8 @@ func (r *Registries) source(ctx context.Context, repository string, unknown erro
 	return m, name, nil
 }
 
-// explain says why something of a mirrored registry is unknown here: its repository is not
-// among those that are mirrored.
+// explain adds the reason to a "not found" error for a repository that is excluded from
+// its registry's mirror.
 func (r *Registries) explain(ctx context.Context, repository string, err error) error {
 	m, _ := r.find(ctx, repository)
 	if m == nil || !errors.Is(err, images.ErrManifestUnknown) && !errors.Is(err, images.ErrNameUnknown) {
@@ -142,7 +142,7 @@ func (r *Registries) explain(ctx context.Context, repository string, err error) 
 	return fmt.Errorf("%w here: it is not among repositories of %s in mirror.registries", err, m.opt.Name)
 }
 
-// Manifest returns a manifest that is here, or fetches it.
+// Manifest returns a stored manifest, or fetches it from upstream.
 func (r *Registries) Manifest(ctx context.Context, repository string, d digest.Digest) (*images.Manifest, error) {
 	m, name, err := r.source(ctx, repository, images.ErrManifestUnknown)
 	if err != nil {
@@ -154,7 +154,7 @@ func (r *Registries) Manifest(ctx context.Context, repository string, d digest.D
 	return m.Manifest(ctx, name, d)
 }
 
-// Tagged returns what a tag points to: see Mirror.Tagged.
+// Tagged returns the manifest of a tag. See Mirror.Tagged.
 func (r *Registries) Tagged(ctx context.Context, repository, tag string) (*images.Manifest, error) {
 	m, name, err := r.source(ctx, repository, images.ErrManifestUnknown)
 	if err != nil {
@@ -167,7 +167,7 @@ func (r *Registries) Tagged(ctx context.Context, repository, tag string) (*image
 	return m.Tagged(ctx, name, tag)
 }
 
-// Pulled records the day of a pull and, of a mirrored image, that it was used last.
+// Pulled records a pull for retention and, if the image is mirrored, for eviction.
 func (r *Registries) Pulled(repository string, d digest.Digest) {
 	if m, name := r.find(context.Background(), repository); m != nil {
 		m.Pulled(name, d)
@@ -176,7 +176,7 @@ func (r *Registries) Pulled(repository string, d digest.Digest) {
 	r.Store.Pulled(repository, d)
 }
 
-// Blob returns a blob that is here, or one that is fetched when it is read.
+// Blob returns a stored blob, or one that is fetched from upstream while it is read.
 func (r *Registries) Blob(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error) {
 	m, name, err := r.source(ctx, repository, images.ErrBlobUnknown)
 	if err != nil {
@@ -188,7 +188,7 @@ func (r *Registries) Blob(ctx context.Context, repository string, d digest.Diges
 	return m.Blob(ctx, name, d)
 }
 
-// Tags lists those of the registry that a repository belongs to.
+// Tags lists the tags of a repository. See Mirror.Tags.
 func (r *Registries) Tags(ctx context.Context, repository, after string, n int) ([]string, bool, error) {
 	m, name, err := r.source(ctx, repository, images.ErrNameUnknown)
 	if err != nil {
@@ -201,9 +201,9 @@ func (r *Registries) Tags(ctx context.Context, repository, after string, n int) 
 	return m.Tags(ctx, name, after, n)
 }
 
-// Referrers lists those of the registry that a repository belongs to, and those that
-// are here. A repository that is hidden has none; but a client that has named the registry
-// is told to ask there.
+// Referrers lists the referrers of a manifest. See Mirror.Referrers. A private repository
+// appears to have none, unless the client named the upstream registry: then an error makes
+// it fall back to upstream.
 func (r *Registries) Referrers(ctx context.Context, repository string, d digest.Digest, artifactType string, after digest.Digest, n int) ([]v1.Descriptor, bool, error) {
 	m, name, err := r.source(ctx, repository, images.ErrNameUnknown)
 	if err != nil {
@@ -219,9 +219,9 @@ func (r *Registries) Referrers(ctx context.Context, repository string, d digest.
 	return page, more, err
 }
 
-// refuseMirrored refuses to change what has the name of a mirrored registry, also where only
-// others of its repositories are mirrored: clients would take it for an image of that
-// registry.
+// refuseMirrored refuses writes to every name that begins with a mirrored registry, even
+// if that repository is not mirrored, because clients would mistake its images for those
+// of upstream.
 func (r *Registries) refuseMirrored(ctx context.Context, repository string) error {
 	if m, _ := r.find(ctx, repository); m != nil {
 		return &images.PolicyError{Rule: "mirror", Message: fmt.Sprintf("%s has the name of the mirrored registry %s: push under another name", repository, m.opt.Name)}
@@ -229,7 +229,7 @@ func (r *Registries) refuseMirrored(ctx context.Context, repository string) erro
 	return nil
 }
 
-// PutManifest stores a manifest under a name of this registry's own.
+// PutManifest stores a manifest, unless the repository has a mirrored name.
 func (r *Registries) PutManifest(ctx context.Context, repository string, put images.PutManifest) (*images.Manifest, error) {
 	if err := r.refuseMirrored(ctx, repository); err != nil {
 		return nil, err
@@ -237,7 +237,7 @@ func (r *Registries) PutManifest(ctx context.Context, repository string, put ima
 	return r.Store.PutManifest(ctx, repository, put)
 }
 
-// PutBlob stores a blob under a name of this registry's own.
+// PutBlob stores a blob, unless the repository has a mirrored name.
 func (r *Registries) PutBlob(ctx context.Context, repository string, from io.Reader, d digest.Digest, by string) (*images.Blob, error) {
 	if err := r.refuseMirrored(ctx, repository); err != nil {
 		return nil, err
@@ -245,7 +245,7 @@ func (r *Registries) PutBlob(ctx context.Context, repository string, from io.Rea
 	return r.Store.PutBlob(ctx, repository, from, d, by)
 }
 
-// StartUpload begins an upload under a name of this registry's own.
+// StartUpload starts an upload, unless the repository has a mirrored name.
 func (r *Registries) StartUpload(ctx context.Context, repository string) (id string, err error) {
 	if err := r.refuseMirrored(ctx, repository); err != nil {
 		return "", err
@@ -253,7 +253,7 @@ func (r *Registries) StartUpload(ctx context.Context, repository string) (id str
 	return r.Store.StartUpload(ctx, repository)
 }
 
-// Append adds to an upload under a name of this registry's own.
+// Append adds data to an upload, unless the repository has a mirrored name.
 func (r *Registries) Append(ctx context.Context, repository, id string, offset int64, algorithm digest.Algorithm, from io.Reader) (images.Upload, error) {
 	if err := r.refuseMirrored(ctx, repository); err != nil {
 		return images.Upload{}, err
@@ -261,7 +261,7 @@ func (r *Registries) Append(ctx context.Context, repository, id string, offset i
 	return r.Store.Append(ctx, repository, id, offset, algorithm, from)
 }
 
-// Finish ends an upload under a name of this registry's own.
+// Finish completes an upload, unless the repository has a mirrored name.
 func (r *Registries) Finish(ctx context.Context, repository, id string, offset int64, from io.Reader, d digest.Digest, by string) (*images.Blob, error) {
 	if err := r.refuseMirrored(ctx, repository); err != nil {
 		return nil, err
@@ -269,8 +269,8 @@ func (r *Registries) Finish(ctx context.Context, repository, id string, offset i
 	return r.Store.Finish(ctx, repository, id, offset, from, d, by)
 }
 
-// Mount gives a repository of this registry's own a blob of any other, unless it is
-// blocked there.
+// Mount links a blob from another repository. The target must not have a mirrored name,
+// and the blob must not be blocked in the source.
 func (r *Registries) Mount(ctx context.Context, repository, from string, d digest.Digest, by string) (*images.Blob, error) {
 	if err := r.refuseMirrored(ctx, repository); err != nil {
 		return nil, err
@@ -288,7 +288,7 @@ func (r *Registries) Mount(ctx context.Context, repository, from string, d diges
 	return r.Store.Mount(ctx, repository, from, d, by)
 }
 
-// Stats adds up those of all registries.
+// Stats returns the sum of the counters of all mirrors.
 func (r *Registries) Stats() (sum Stats) {
 	for _, m := range r.mirrors {
 		s := m.Stats()

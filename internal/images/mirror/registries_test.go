@@ -28,7 +28,7 @@ import (
 
 // several is a registry with pushed images that mirrors others.
 type several struct {
-	*copied
+	*testMirror
 	store      *images.Store
 	registries *mirror.Registries
 }
@@ -41,7 +41,7 @@ func newSeveral(t testing.TB, list ...mirror.Registry) *several {
 func serveRegistries(t testing.TB, s *images.Store, r *mirror.Registries) *several {
 	server := httptest.NewServer(api.New(r, api.Options{Secret: []byte("a secret of the test that is long")}))
 	t.Cleanup(server.Close)
-	return &several{&copied{Mirror: r.Mirrors()[0], t: t, url: server.URL, client: server.Client()}, s, r}
+	return &several{&testMirror{Mirror: r.Mirrors()[0], t: t, url: server.URL, client: server.Client()}, s, r}
 }
 
 func newRegistries(t testing.TB, list ...mirror.Registry) (*images.Store, *mirror.Registries) {
@@ -98,12 +98,12 @@ func TestSeveralRegistries(t *testing.T) {
 	s.refused("ghcr.io/team/app/manifests/1", http.StatusNotFound, "MANIFEST_UNKNOWN")
 	s.refused("app/manifests/1", http.StatusNotFound, "MANIFEST_UNKNOWN")
 	for _, o := range []*origin{hub, quay} {
-		o.asked()
-		o.setFault(away)
+		o.takeRequests()
+		o.setFault(dropsConnection)
 	}
 	s.gets("quay.io/team/app/blobs/"+string(ofQuay.Digest), []byte("of Quay"))
 	require.Equal(t, http.StatusOK, s.do("GET", "quay.io/team/app/manifests/1").StatusCode)
-	require.NotContains(t, quay.asked(), "HEAD team/app/manifests/1", "it was compared a moment ago")
+	require.NotContains(t, quay.takeRequests(), "HEAD team/app/manifests/1", "it was compared a moment ago")
 
 	// Content of one registry is no reason to believe another that it has it.
 	s.refused("docker.io/library/other/blobs/"+string(ofQuay.Digest), http.StatusBadGateway, "UNAVAILABLE")
@@ -137,7 +137,7 @@ func TestPushesAndMirrors(t *testing.T) {
 	a := s.do("GET", "docker.io/team/app/manifests/1")
 	require.Equal(t, string(before), a.Header.Get("Docker-Content-Digest"))
 	s.gets("docker.io/team/app/blobs/"+string(layer.Digest), []byte("pushed before there was a mirror"))
-	require.NotContains(t, hub.asked(), "GET team/app/manifests/1")
+	require.NotContains(t, hub.takeRequests(), "GET team/app/manifests/1")
 
 	require.Equal(t, http.StatusForbidden, s.do("PUT", "docker.io/team/app/manifests/1").StatusCode)
 	require.Equal(t, http.StatusForbidden, s.do("POST", "docker.io/team/app/blobs/uploads/?digest="+string(digest.FromString(""))).StatusCode)
@@ -199,7 +199,7 @@ func TestAttachments(t *testing.T) {
 		_, err := s.store.Blob(t.Context(), "docker.io/team/app", blob.Digest)
 		return err == nil
 	}, 20*time.Second, time.Millisecond)
-	hub.setFault(away)
+	hub.setFault(dropsConnection)
 	a := s.do("GET", "docker.io/team/app/referrers/"+string(image))
 	require.Equal(t, http.StatusOK, a.StatusCode)
 	require.Contains(t, string(a.body), string(signature))
@@ -229,7 +229,7 @@ func TestAttachmentsWithWrongDigests(t *testing.T) {
 	s := newSeveral(t, named("docker.io", hub))
 	require.Equal(t, http.StatusOK, s.do("GET", "docker.io/team/app/manifests/1").StatusCode)
 	next := "GET team/app/manifests/" + strings.Replace(string(image), ":", "-", 1) + ".sig"
-	require.Eventually(t, func() bool { return slices.Contains(hub.asked(), next) }, 20*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return slices.Contains(hub.takeRequests(), next) }, 20*time.Second, time.Millisecond)
 }
 
 // A public registry cannot have this one ask addresses of the network around it.

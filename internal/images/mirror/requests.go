@@ -16,16 +16,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// isInconclusive reports whether GET may succeed where HEAD has failed: registries and
-// the storages behind them refuse HEAD, or answer 404 for what they have not fetched
-// themselves yet.
+// isInconclusive reports whether GET may succeed after HEAD has failed. Some registries
+// and object stores refuse HEAD, and some caches respond to it with 404 for content that
+// they have not fetched yet.
 func isInconclusive(err error) bool {
 	var refused *Error
 	return errors.Is(err, errNotFound) || errors.As(err, &refused) && refused.Status != 0 && refused.Status != http.StatusTooManyRequests
 }
 
-// resolve returns what a tag points to; "" if the registry does not say it
-// without sending the manifest.
+// resolve returns the digest of a tag, or "" if a HEAD request does not reveal it.
 func (u *upstream) resolve(ctx context.Context, repository, tag string) (digest.Digest, error) {
 	resp, err := u.do(ctx, http.MethodHead, repository, "manifests/"+tag, nil, http.Header{"Accept": manifestTypes})
 	if isInconclusive(err) {
@@ -43,21 +42,21 @@ func (u *upstream) resolve(ctx context.Context, repository, tag string) (digest.
 }
 
 // manifest reads a manifest by its tag or its digest, and verifies it.
-func (u *upstream) manifest(ctx context.Context, repository, reference string, most int64) (*images.Manifest, error) {
+func (u *upstream) manifest(ctx context.Context, repository, reference string, limit int64) (*images.Manifest, error) {
 	resp, err := u.do(ctx, http.MethodGet, repository, "manifests/"+reference, nil, http.Header{"Accept": manifestTypes})
 	if err != nil {
 		return nil, err
 	}
 	defer resp.Body.Close()
-	content, err := io.ReadAll(io.LimitReader(resp.Body, most+1))
+	content, err := io.ReadAll(io.LimitReader(resp.Body, limit+1))
 	if err != nil {
 		return nil, u.failed(err)
 	}
 	wrong := func(sent string) (*images.Manifest, error) {
 		return nil, &Error{Upstream: u.url.Host, sent: sent, Err: fmt.Errorf("%s@%s: it sent %s", repository, reference, sent)}
 	}
-	if int64(len(content)) > most {
-		return wrong(fmt.Sprintf("a manifest larger than %d bytes", most))
+	if int64(len(content)) > limit {
+		return wrong(fmt.Sprintf("a manifest larger than %d bytes", limit))
 	}
 	d := digest.Digest(reference)
 	if d.Validate() != nil {
@@ -65,7 +64,7 @@ func (u *upstream) manifest(ctx context.Context, repository, reference string, m
 	}
 	switch {
 	case !isManifest(content) && (d == "" || d.Validate() != nil || d.Algorithm().FromBytes(content) != d):
-		return wrong(described(content, "a manifest"))
+		return wrong(describeContent(content, "a manifest"))
 	case d == "":
 		d = digest.FromBytes(content)
 	case d.Validate() != nil:
@@ -76,8 +75,8 @@ func (u *upstream) manifest(ctx context.Context, repository, reference string, m
 	return &images.Manifest{Digest: d, MediaType: resp.Header.Get("Content-Type"), Size: int64(len(content)), Content: content}, nil
 }
 
-// isManifest reports whether content has the one field that manifests of all kinds
-// and versions have.
+// isManifest reports whether content has schemaVersion, the only field that all kinds of
+// manifests share.
 func isManifest(content []byte) bool {
 	var m struct {
 		SchemaVersion int `json:"schemaVersion"`
@@ -85,7 +84,7 @@ func isManifest(content []byte) bool {
 	return json.Unmarshal(content, &m) == nil && m.SchemaVersion > 0
 }
 
-// size returns the size of a blob; -1 if the registry does not say it.
+// size returns the size of a blob in bytes, or -1 if upstream does not state it.
 func (u *upstream) size(ctx context.Context, repository string, d digest.Digest) (int64, error) {
 	resp, err := u.do(ctx, http.MethodHead, repository, "blobs/"+d.String(), nil, nil)
 	if err == nil {
@@ -96,10 +95,10 @@ func (u *upstream) size(ctx context.Context, repository string, d digest.Digest)
 	} else if !isInconclusive(err) {
 		return 0, err
 	}
-	// The first byte is enough. Without ranges, the rest is not read.
+	// Request only the first byte. If upstream ignores the range, the body is not read.
 	resp, err = u.do(ctx, http.MethodGet, repository, "blobs/"+d.String(), nil, http.Header{"Range": {"bytes=0-0"}})
 	var refused *Error
-	if errors.As(err, &refused) && refused.Status == http.StatusRequestedRangeNotSatisfiable { // it may be empty
+	if errors.As(err, &refused) && refused.Status == http.StatusRequestedRangeNotSatisfiable { // The blob may be empty.
 		return -1, nil
 	}
 	if err != nil {
@@ -116,8 +115,8 @@ func (u *upstream) size(ctx context.Context, repository string, d digest.Digest)
 	return -1, nil
 }
 
-// blob reads a blob from an offset on, to its end unless length is positive: then
-// it may end there. The reader fails when the registry stalls.
+// blob reads a blob starting at offset. If length is positive, it requests only that many
+// bytes, although upstream may send more. The reader fails if upstream stalls.
 func (u *upstream) blob(ctx context.Context, repository string, d digest.Digest, offset, length int64) (io.ReadCloser, error) {
 	header := http.Header{}
 	switch {
@@ -143,7 +142,7 @@ func (u *upstream) blob(ctx context.Context, repository string, d digest.Digest,
 		}
 		skip = 0
 	}
-	if _, err := io.CopyN(io.Discard, b, skip); err != nil { // it knows no ranges
+	if _, err := io.CopyN(io.Discard, b, skip); err != nil { // Upstream may have ignored the range.
 		_ = b.Close()
 		if errors.Is(err, io.EOF) {
 			err = u.failed(io.ErrUnexpectedEOF)
@@ -153,13 +152,13 @@ func (u *upstream) blob(ctx context.Context, repository string, d digest.Digest,
 	return b, nil
 }
 
-// body is the body of a response. Its errors are of the type *Error, but for
-// io.EOF.
+// body is a response body that detects stalls. All its errors except io.EOF have the type
+// *Error.
 type body struct {
 	ctx   context.Context
 	from  io.ReadCloser
 	stop  context.CancelCauseFunc
-	timer *time.Timer // runs while something is read
+	timer *time.Timer // runs only during Read
 	up    *upstream
 }
 

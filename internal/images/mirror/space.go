@@ -11,12 +11,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 )
 
-// part is a blob as the account of the space knows it.
+// part describes a blob for the space accounting.
 func (s cache) part(repository string, d digest.Digest, size int64) gc.Part {
 	return gc.Part{Repository: s.name(repository), Digest: d, Size: size}
 }
 
-// putManifest keeps a manifest if there is space for it.
+// putManifest stores a manifest if there is space for it.
 func (s cache) putManifest(ctx context.Context, repository string, put images.PutManifest) (*images.Manifest, error) {
 	put.Origin = s.origin
 	part := s.part(repository, put.Digest, int64(len(put.Content)))
@@ -31,9 +31,9 @@ func (s cache) putManifest(ctx context.Context, repository string, put images.Pu
 	return m, err
 }
 
-// whenSpace runs fetch, which brings a blob here, if there is space for that. A blob of
-// unknown size comes in any case: it cannot be served before.
-func (s cache) whenSpace(ctx context.Context, repository string, d digest.Digest, size int64, fetch func() (*images.Blob, error)) (*images.Blob, error) {
+// withReservation reserves space for a blob and runs fetch, which stores it. A blob of
+// unknown size is fetched even without space, because it cannot be proxied.
+func (s cache) withReservation(ctx context.Context, repository string, d digest.Digest, size int64, fetch func() (*images.Blob, error)) (*images.Blob, error) {
 	part := s.part(repository, d, size)
 	if err := s.space.Reserve(ctx, part); err != nil && size > 0 {
 		return nil, err
@@ -48,8 +48,8 @@ func (s cache) whenSpace(ctx context.Context, repository string, d digest.Digest
 	return b, nil
 }
 
-// levelOf returns how much an operator wants to know why something is not kept: a full
-// cache is none of the storage's problems.
+// levelOf returns the log level for a failure to store content. A full cache is normal,
+// and is logged only for debugging.
 func levelOf(err error) slog.Level {
 	if errors.Is(err, gc.ErrNoSpace) {
 		return slog.LevelDebug

@@ -10,9 +10,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// Tagged returns the manifest of a tag. A cached tag is regularly compared with
-// the mirrored registry, and keeps its value if that is unavailable or no longer
-// has the tag.
+// Tagged returns the manifest of a tag. A cached tag is periodically compared with
+// upstream. It keeps its value if upstream is unavailable, has deleted the tag, or cannot
+// deliver the tag's new image.
 func (m *Mirror) Tagged(ctx context.Context, repository, tag string) (*images.Manifest, error) {
 	repository = m.up.name(repository)
 	if err := m.blocked(ctx, repository, tag, ""); err != nil {
@@ -35,15 +35,15 @@ func (m *Mirror) Tagged(ctx context.Context, repository, tag string) (*images.Ma
 
 // tagged is Tagged for a tag that is not blocked itself.
 func (m *Mirror) tagged(ctx context.Context, repository, tag string) (*images.Manifest, error) {
-	if err := m.unknown(ctx, repository+":"+tag, images.ErrManifestUnknown); err != nil {
+	if err := m.checkNamespace(ctx, repository+":"+tag, images.ErrManifestUnknown); err != nil {
 		return nil, err
 	}
 	key, limit := repository+":"+tag, newTagTimeout
 	last := m.lastComparison(key)
 	have, err := m.cache.tagged(ctx, repository, tag)
 	if errors.Is(err, images.ErrManifestUnknown) {
-		if former := m.formerTag(ctx, repository, tag); former != nil {
-			have, err = former, nil
+		if legacy := m.legacyTag(ctx, repository, tag); legacy != nil {
+			have, err = legacy, nil
 		}
 	}
 	if err == nil {
@@ -58,16 +58,16 @@ func (m *Mirror) tagged(ctx context.Context, repository, tag string) (*images.Ma
 		m.logStorageError(err, images.ErrManifestUnknown)
 		have = nil
 	}
-	now, err := m.once(ctx, limit, key, func(ctx context.Context) (any, error) { return m.compare(ctx, repository, tag) })
+	now, err := m.coalesce(ctx, limit, key, func(ctx context.Context) (any, error) { return m.compare(ctx, repository, tag) })
 	var failed *Error
 	switch {
 	case err == nil:
 		return m.choose(ctx, have, now.(resolved)), nil
 	case have != nil && errors.As(err, &failed):
 		m.up.backOff(key, m.opt.CheckInterval, failed) // After a timeout, compare continues and may still succeed.
-		return m.unchanged(have, true), nil
+		return m.countCached(have, true), nil
 	case errors.Is(err, errNotFound):
-		return nil, fmt.Errorf("%s: %w in the mirrored registry", key, images.ErrManifestUnknown)
+		return nil, fmt.Errorf("%s: %w in the upstream registry", key, images.ErrManifestUnknown)
 	}
 	return nil, err
 }
@@ -78,7 +78,7 @@ func (m *Mirror) choose(ctx context.Context, have *images.Manifest, now resolved
 	if now.update == nil || have == nil || m.isServable(ctx, now.update) {
 		return now.manifest
 	}
-	return m.unchanged(have, true)
+	return m.countCached(have, true)
 }
 
 // comparison is the outcome of the last comparison of a tag with upstream.
@@ -103,16 +103,16 @@ func (m *Mirror) reuse(last comparison, have *images.Manifest) resolved {
 	if u := last.update; u != nil && !last.failed && u.from == have.Digest {
 		return resolved{u.to, u}
 	}
-	return resolved{manifest: m.unchanged(have, last.failed)}
+	return resolved{manifest: m.countCached(have, last.failed)}
 }
 
-// unchanged counts a cached manifest that was served without a comparison, or
-// after a failed one.
-func (m *Mirror) unchanged(have *images.Manifest, failed bool) *images.Manifest {
+// countCached counts a cached manifest as a hit, or as stale if upstream has failed, and
+// returns it.
+func (m *Mirror) countCached(have *images.Manifest, failed bool) *images.Manifest {
 	if failed {
-		m.numbers.stale.Add(1)
+		m.counters.stale.Add(1)
 	} else {
-		m.numbers.hits.Add(1)
+		m.counters.hits.Add(1)
 	}
 	return have
 }
@@ -134,12 +134,12 @@ func (m *Mirror) compare(ctx context.Context, repository, tag string) (resolved,
 	}
 	m.up.backOff(key, m.opt.CheckInterval, failed)
 	if !errors.Is(failed, errDeleted) {
-		m.opt.Logger.Warn("cannot compare a tag with the mirrored registry; keeping its value", "repository", repository, "tag", tag, "error", failed)
+		m.opt.Logger.Warn("cannot compare a tag with the upstream registry; serving the cached image", "repository", repository, "tag", tag, "error", failed)
 	} else if _, logged := m.loggedDeletions.get(key); !logged {
 		m.loggedDeletions.put(key, struct{}{}, 24*time.Hour)
-		m.opt.Logger.Warn("the mirrored registry no longer has a tag; keeping it as long as it is pulled", "repository", repository, "tag", tag)
+		m.opt.Logger.Warn("the upstream registry no longer has a tag; keeping it as long as it is pulled", "repository", repository, "tag", tag)
 	}
-	return resolved{manifest: m.unchanged(have, true)}, nil
+	return resolved{manifest: m.countCached(have, true)}, nil
 }
 
 // latest resolves a tag upstream, makes the stored tag follow, and schedules the next
@@ -147,7 +147,7 @@ func (m *Mirror) compare(ctx context.Context, repository, tag string) (resolved,
 func (m *Mirror) latest(ctx context.Context, repository, tag string, have *images.Manifest) (resolved, error) {
 	key := repository + ":" + tag
 	if have == nil {
-		if err := m.mayServe(ctx, repository, images.ErrManifestUnknown); err != nil {
+		if err := m.checkPublic(ctx, repository, images.ErrManifestUnknown); err != nil {
 			return resolved{}, err
 		}
 		now, err := m.fetch(ctx, repository, tag, tag)
@@ -163,7 +163,7 @@ func (m *Mirror) latest(ctx context.Context, repository, tag string, have *image
 		return m.confirm(key, have), nil
 	case err == nil:
 		return m.moveTag(ctx, repository, tag, have, now), nil
-	case errors.Is(err, errNoRegistry):
+	case errors.Is(err, errProxyNotFound):
 		return resolved{}, &Error{Upstream: m.up.url.Host, Status: http.StatusNotFound, Err: err}
 	case !errors.Is(err, errNotFound):
 		return resolved{}, err
@@ -173,7 +173,7 @@ func (m *Mirror) latest(ctx context.Context, repository, tag string, have *image
 		// The stored tag must be deleted too, or it would reappear during an outage.
 		m.cancelUpdate(key)
 		if err := m.cache.deleteTag(ctx, repository, tag); err != nil {
-			m.opt.Logger.Warn("cannot delete a tag that was deleted in the mirrored registry", "repository", repository, "tag", tag, "error", err)
+			m.opt.Logger.Warn("cannot delete a tag that was deleted in the upstream registry", "repository", repository, "tag", tag, "error", err)
 		}
 	}
 	return resolved{}, err
@@ -187,7 +187,7 @@ func (m *Mirror) revalidate(ctx context.Context, repository, tag string, have *i
 		return nil, err
 	}
 	if d == have.Digest {
-		m.numbers.hits.Add(1)
+		m.counters.hits.Add(1)
 		return have, nil
 	}
 	if d != "" {
@@ -195,7 +195,7 @@ func (m *Mirror) revalidate(ctx context.Context, repository, tag string, have *i
 			return nil, err
 		}
 		if known, err := m.cache.manifest(ctx, repository, d); err == nil {
-			m.numbers.hits.Add(1)
+			m.counters.hits.Add(1)
 			return known, nil
 		}
 	}

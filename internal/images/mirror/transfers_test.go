@@ -33,7 +33,7 @@ func TestFaultyTransfers(t *testing.T) {
 func transfer(t *testing.T, seed uint64) {
 	o := newOrigin(t)
 	m := newMirror(t, o.url)
-	m.Hurry(500 * time.Millisecond)
+	m.ShortenTimeouts(500 * time.Millisecond)
 	r := rand.New(rand.NewPCG(seed, 1))
 	sizes := []int{0, 1, 1000, 1 << 20, 1<<20 + 1, 3 << 20, 9 << 20}
 	content := random(sizes[r.IntN(len(sizes))], 1000+seed)
@@ -110,7 +110,7 @@ func transfer(t *testing.T, seed uint64) {
 
 // The mirrored registry starts anew in the middle of a download: clients get all of
 // the blob, and nothing is fetched twice.
-func TestARestartInTheMiddle(t *testing.T) {
+func TestUpstreamRestartDuringDownload(t *testing.T) {
 	t.Parallel()
 	o := newOrigin(t)
 	content := random(12<<20, 1)
@@ -123,7 +123,7 @@ func TestARestartInTheMiddle(t *testing.T) {
 			return false
 		}
 		if time.Now().UnixNano() < down.Load() {
-			away(w, r)
+			dropsConnection(w, r)
 		}
 		if down.Load() != 0 {
 			return false
@@ -162,8 +162,8 @@ func TestFailuresDoNotPileUp(t *testing.T) {
 			o := newOrigin(t)
 			blob := "app/blobs/" + o.blob(t, "app", content).Digest.String()
 			m := newMirror(t, o.url)
-			m.Hurry(500 * time.Millisecond)
-			m.Patient()
+			m.ShortenTimeouts(500 * time.Millisecond)
+			m.RestoreMismatchTTL()
 			o.setFault(func(w http.ResponseWriter, r *http.Request) bool {
 				if r.Method == http.MethodGet {
 					fault(w)
@@ -186,7 +186,7 @@ func TestFailuresDoNotPileUp(t *testing.T) {
 // A client that fetches a layer in parts at the same time, whether it says where they end or
 // closes the connection there, has it fetched once. One that reads a piece in place does not
 // wait.
-func TestPartsAtTheSameTime(t *testing.T) {
+func TestParallelRanges(t *testing.T) {
 	t.Parallel()
 	const part, parts = 5 << 20, 6
 	content := random(part*parts, 1)

@@ -46,7 +46,7 @@ type resolved struct {
 func (m *Mirror) moveTag(ctx context.Context, repository, tag string, have, next *images.Manifest) resolved {
 	key := repository + ":" + tag
 	if platforms, err := m.cachedPlatforms(ctx, repository, have); err == nil && len(platforms) == 0 {
-		return m.confirm(key, m.keep(ctx, repository, next, have, tag))
+		return m.confirm(key, m.storeManifest(ctx, repository, next, have, tag))
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -121,7 +121,7 @@ func (m *Mirror) runUpdate(ctx context.Context, repository, tag string, have, ne
 	case stored.Digest != have.Digest: // Another registry has moved the tag.
 		return nil
 	}
-	m.keep(ctx, repository, next, stored, tag)
+	m.storeManifest(ctx, repository, next, stored, tag)
 	if stored, err = m.cache.tagged(ctx, repository, tag); err != nil || stored.Digest == have.Digest {
 		return fmt.Errorf("%s: %w", next.Digest, ErrNotKept)
 	}
@@ -156,7 +156,7 @@ func (m *Mirror) endUpdate(repository, tag string, u *update) {
 		m.opt.Logger.Warn("cannot download the new image of a tag; serving the previous image", "repository", repository, "tag", tag, "digest", u.to.Digest, "error", failed)
 	case u.err != nil:
 		// The new image can only be proxied, so each request must find out whether upstream works.
-		m.up.resting.remove(key)
+		m.up.backoffs.remove(key)
 	}
 }
 
@@ -168,7 +168,7 @@ func (m *Mirror) isServable(ctx context.Context, u *update) bool {
 	ctx, cancel := context.WithTimeout(ctx, m.knownTagTimeout)
 	defer cancel()
 	for windows := 0; windows < 2; {
-		before := m.numbers.received.Load()
+		before := m.counters.received.Load()
 		select {
 		case <-u.done:
 			var failed *Error
@@ -177,7 +177,7 @@ func (m *Mirror) isServable(ctx context.Context, u *update) bool {
 			return false
 		case <-time.After(progressWindow):
 		}
-		if windows++; m.numbers.received.Load() == before {
+		if windows++; m.counters.received.Load() == before {
 			windows = 0
 		}
 	}

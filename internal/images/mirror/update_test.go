@@ -31,7 +31,7 @@ import (
 // movingTag is a mirror of the tag app:stable, which moves upstream. It runs in a
 // synctest bubble.
 type movingTag struct {
-	*copied
+	*testMirror
 	upstream *origin
 	network  *network
 	store    *images.Store
@@ -44,7 +44,7 @@ const checkInterval = time.Minute
 
 func newMovingTag(t *testing.T, name string) *movingTag {
 	upstream, _ := newStore(t, images.Options{})
-	m := &movingTag{copied: &copied{t: t, url: "http://cache.example"}, upstream: newHandler(upstream), name: name}
+	m := &movingTag{testMirror: &testMirror{t: t, url: "http://cache.example"}, upstream: newHandler(upstream), name: name}
 	m.network = &network{connections: make(chan net.Conn), closed: make(chan struct{})}
 	server := &http.Server{Handler: m.upstream}
 	go func() { _ = server.Serve(m.network) }()
@@ -160,14 +160,14 @@ func (m *movingTag) collectGarbage() {
 func hangs(_ http.ResponseWriter, r *http.Request) bool { <-r.Context().Done(); return true }
 
 var outages = map[string]fault{
-	"closed connections":  away,
+	"closed connections":  dropsConnection,
 	"no response":         hangs,
-	"503":                 says(http.StatusServiceUnavailable),
-	"429 for layers":      on("/blobs/", says(http.StatusTooManyRequests, "Retry-After", "30")),
-	"404 for layers":      on("/blobs/", says(http.StatusNotFound)),
+	"503":                 respondsWith(http.StatusServiceUnavailable),
+	"429 for layers":      on("/blobs/", respondsWith(http.StatusTooManyRequests, "Retry-After", "30")),
+	"404 for layers":      on("/blobs/", respondsWith(http.StatusNotFound)),
 	"no layers are sent":  on("/blobs/", on("GET", hangs)),
-	"429 for the images":  on("/manifests/sha256:", says(http.StatusTooManyRequests)),
-	"403 for layer reads": on("/blobs/", on("GET", says(http.StatusForbidden))),
+	"429 for the images":  on("/manifests/sha256:", respondsWith(http.StatusTooManyRequests)),
+	"403 for layer reads": on("/blobs/", on("GET", respondsWith(http.StatusForbidden))),
 }
 
 // Once a platform of a tag was pulled, it can be pulled after any sequence of events.
@@ -244,9 +244,9 @@ func TestUpdateFetchesCachedPlatformsOnly(t *testing.T) {
 			m.version++
 			m.pushIndex("amd64", "arm64")
 			time.Sleep(2 * checkInterval)
-			m.upstream.asked()
+			m.upstream.takeRequests()
 			m.do("HEAD", "app/manifests/stable")
-			return strings.Count(strings.Join(m.upstream.asked(), "\n"), "GET app/blobs/")
+			return strings.Count(strings.Join(m.upstream.takeRequests(), "\n"), "GET app/blobs/")
 		}
 		require.Zero(t, blobRequests())
 		require.Zero(t, blobRequests(), "an image that nobody has pulled is not downloaded")
@@ -283,7 +283,7 @@ func TestSlowUpdate(t *testing.T) {
 			require.Equal(t, next, digest.FromBytes(m.do("GET", "app/manifests/stable").body))
 			time.Sleep(checkInterval / 2)
 		}
-		m.upstream.setFault(away)
+		m.upstream.setFault(dropsConnection)
 		m.restart()
 		m.mustPull("amd64", old)
 	})
@@ -304,7 +304,7 @@ func TestUpdateWithoutSpace(t *testing.T) {
 		time.Sleep(2 * checkInterval)
 		m.mustPull("amd64", next)
 		m.mustPull("amd64", next)
-		m.upstream.setFault(away)
+		m.upstream.setFault(dropsConnection)
 		m.mustPull("amd64", old)
 	})
 }

@@ -20,15 +20,15 @@ import (
 )
 
 const (
-	// dialTimeout and headerTimeout bound how long the mirrored registry may take
-	// to accept a connection, and to begin a response.
+	// dialTimeout limits connecting to upstream, and headerTimeout the wait for a
+	// response's header.
 	dialTimeout   = 10 * time.Second
 	headerTimeout = 30 * time.Second
-	// stallTimeout bounds how long it may send nothing in the middle of one.
+	// stallTimeout limits a pause within a response's body.
 	stallTimeout = 30 * time.Second
-	// pingAfter is how long a connection of HTTP/2 may be silent before it is probed,
-	// and pingTimeout how long the answer may take. Otherwise a dead connection would
-	// get all requests until the system gives it up, which takes a quarter of an hour.
+	// pingAfter is how long an HTTP/2 connection may be idle before it is pinged, and
+	// pingTimeout limits the wait for the reply. Without pings, a dead connection would
+	// receive all requests until TCP times out after about 15 minutes.
 	pingAfter   = 10 * time.Second
 	pingTimeout = 10 * time.Second
 )
@@ -41,26 +41,26 @@ var manifestTypes = []string{
 	"application/vnd.oci.artifact.manifest.v1+json",
 }
 
-// upstream is the mirrored registry.
+// upstream is a client of the upstream registry.
 type upstream struct {
-	url         *url.URL
-	names       []string // of it, as hostName writes them
-	isHub       bool     // Docker Hub, or something that stands for it
-	http        *http.Client
-	credentials func(ctx context.Context, refused bool) (user, password string, err error)
-	lookup      func(ctx context.Context, network, host string) ([]netip.Addr, error)
-	stall       time.Duration
-	heard       atomic.Int64        // Unix time in ns of the last response
-	resting     expiringMap[bool]   // tags and lists that it is not asked about: see backOff
-	retryAfter  expiringMap[string] // the last Retry-After of addresses: see patient
-	limits      limits
+	url          *url.URL
+	names        []string // canonical host names; the first is that of url
+	isHub        bool     // Docker Hub, or a mirror of it
+	http         *http.Client
+	credentials  func(ctx context.Context, refused bool) (user, password string, err error)
+	lookup       func(ctx context.Context, network, host string) ([]netip.Addr, error)
+	stall        time.Duration
+	lastResponse atomic.Int64        // Unix time in ns of the last response
+	backoffs     expiringMap[bool]   // whether the last request failed, by key; see backOff
+	retryAfter   expiringMap[string] // the last Retry-After by URL; see retryAfterTransport
+	limits       limits
 
 	mu     sync.Mutex
 	login  auth.Credential // of client
-	client *auth.Client    // knows tokens
+	client *auth.Client    // caches bearer tokens
 }
 
-// Origin names the registry at an address, however that is written.
+// Origin returns the canonical name of the registry at an address.
 func Origin(address string) string {
 	u, err := parse(address)
 	if err != nil {
@@ -75,7 +75,7 @@ func parse(text string) (*url.URL, error) {
 		return nil, err
 	}
 	switch address.Host {
-	case "docker.io", "index.docker.io", "hub.docker.com": // https://index.docker.io/v1/ is what docker info says
+	case "docker.io", "index.docker.io", "hub.docker.com": // "docker info" prints https://index.docker.io/v1/.
 		address.Host, address.Path = dockerHub, ""
 	}
 	address.Path = strings.TrimSuffix(strings.TrimSuffix(address.Path, "/"), "/v2")
@@ -91,7 +91,7 @@ func newUpstream(opt Options) (*upstream, error) {
 	transport.ResponseHeaderTimeout = headerTimeout
 	transport.MaxIdleConnsPerHost = 16
 	transport.MaxConnsPerHost = maxConnections
-	transport.DisableCompression = true // the length is that of the content
+	transport.DisableCompression = true // Content-Length must be the size of the content.
 	transport.HTTP2 = &http.HTTP2Config{SendPingTimeout: pingAfter, PingTimeout: pingTimeout}
 	u := &upstream{url: address, names: namesOf(address, opt.Aliases), credentials: opt.Credentials, lookup: net.DefaultResolver.LookupNetIP, stall: stallTimeout}
 	u.isHub = u.names[0] == dockerHub || hostName(opt.Name, "https") == dockerHub
@@ -102,15 +102,15 @@ func newUpstream(opt Options) (*upstream, error) {
 	if opt.Dial != nil {
 		dial = opt.Dial
 	}
-	transport.DialContext = (&guard{up: u, dial: dial}).connect
+	transport.DialContext = (&dialGuard{up: u, dial: dial}).connect
 	u.http = &http.Client{Transport: &retryAfterTransport{transport, u}}
 	return u, nil
 }
 
 func (u *upstream) close() { u.http.CloseIdleConnections() }
 
-// name returns the name of a repository in the mirrored registry and the storage:
-// Docker's official images have a prefix that people omit.
+// name returns the canonical name of a repository. It adds library/ to Docker Hub's
+// official images.
 func (u *upstream) name(repository string) string {
 	if u.isHub && !strings.Contains(repository, "/") {
 		return "library/" + repository
@@ -156,7 +156,7 @@ func (u *upstream) sendNow(ctx context.Context, method, name string, target *url
 	}
 	resp, err := u.try(client, req)
 	var refused *Error
-	if errors.As(err, &refused) && refused.denied() && !errors.Is(err, errElsewhere) && u.credentials != nil { // it may have expired
+	if errors.As(err, &refused) && refused.denied() && !errors.Is(err, errRedirectTarget) && u.credentials != nil { // The password may have expired.
 		if other, err := u.authorized(ctx, true); err == nil && other != client {
 			return u.try(other, req.Clone(ctx))
 		}
@@ -170,9 +170,9 @@ func (u *upstream) try(client *auth.Client, req *http.Request) (*http.Response, 
 	if err != nil {
 		return nil, u.broken(req.Context(), err, sent)
 	}
-	u.heard.Store(time.Now().UnixNano())
-	if !u.isElsewhere(resp.Request) {
-		u.resting.put(allKeys, false, u.limits.note(resp.Header))
+	u.lastResponse.Store(time.Now().UnixNano())
+	if !u.isRedirected(resp.Request) {
+		u.backoffs.put(allKeys, false, u.limits.observe(resp.Header))
 	}
 	if resp.StatusCode != http.StatusOK && resp.StatusCode != http.StatusPartialContent {
 		defer resp.Body.Close()
@@ -187,18 +187,18 @@ func (u *upstream) broken(ctx context.Context, err error, sent int64) error {
 		return err
 	}
 	e := u.failed(err)
-	e.unreachable = e.Status == 0 && u.heard.Load() < sent
+	e.unreachable = e.Status == 0 && u.lastResponse.Load() < sent
 	return e
 }
 
-// isElsewhere reports whether a redirect has led a request out of the registry: to its
-// storage, another registry, or a web page. Nothing there speaks for the registry itself.
-func (u *upstream) isElsewhere(r *http.Request) bool {
+// isRedirected reports whether a redirect has led a request out of upstream's API, such as
+// to an object store or a web page. The response then says nothing about upstream itself.
+func (u *upstream) isRedirected(r *http.Request) bool {
 	return r.Response != nil && (hostName(r.URL.Host, r.URL.Scheme) != u.names[0] || !strings.HasPrefix(r.URL.Path, u.url.JoinPath("v2/").Path))
 }
 
-// retryAfterTransport records Retry-After headers, which the errors of package
-// auth lack, and who has failed to answer after a redirect.
+// retryAfterTransport records Retry-After headers, which the errors of package auth omit,
+// and marks failures that occur after a redirect.
 type retryAfterTransport struct {
 	*http.Transport
 	up *upstream
@@ -207,16 +207,16 @@ type retryAfterTransport struct {
 func (p *retryAfterTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	resp, err := p.Transport.RoundTrip(r)
 	switch {
-	case err != nil && p.up.isElsewhere(r):
-		return nil, fmt.Errorf("%w: %w", errElsewhere, err)
+	case err != nil && p.up.isRedirected(r):
+		return nil, fmt.Errorf("%w: %w", errRedirectTarget, err)
 	case err != nil:
 		return nil, err
 	case resp.StatusCode >= http.StatusBadRequest:
 		if after := resp.Header.Get("Retry-After"); after != "" {
 			p.up.retryAfter.put(r.URL.Host+r.URL.Path, after, headerTimeout)
 		}
-	case resp.StatusCode >= http.StatusMultipleChoices: // the registry is there, whatever it refers to
-		p.up.heard.Store(time.Now().UnixNano())
+	case resp.StatusCode >= http.StatusMultipleChoices: // A redirect shows that upstream is reachable.
+		p.up.lastResponse.Store(time.Now().UnixNano())
 	}
 	return resp, nil
 }
@@ -232,6 +232,6 @@ func errorMessage(resp *http.Response) (message string, known bool) {
 	if json.Unmarshal(text, &body) != nil || len(body.Errors) == 0 {
 		return "", false
 	}
-	said := strings.Join(strings.Fields(body.Errors[0].Message), " ")
-	return said[:min(len(said), 200)], true
+	detail := strings.Join(strings.Fields(body.Errors[0].Message), " ")
+	return detail[:min(len(detail), 200)], true
 }
