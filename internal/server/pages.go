@@ -203,7 +203,7 @@ func (s *sessions) Login(w http.ResponseWriter, r *http.Request, name, password 
 		s.log.Error("cannot check a login", "error", err)
 		return errors.New("The password cannot be checked now. Try again in a moment.") //nolint:staticcheck,revive // people read it
 	}
-	s.setCookie(w, r, session, int(access.SessionLife.Seconds()))
+	s.setCookie(w, r, session, int(access.SessionLifetime.Seconds()))
 	return nil
 }
 

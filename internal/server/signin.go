@@ -59,7 +59,7 @@ func newSignIn(c *config.Config, parts hostParts, a *access.Authorizer, stored *
 		Session: func(w http.ResponseWriter, r *http.Request, who access.Identity) error {
 			session, err := a.Session(r.Context(), who)
 			if err == nil {
-				(&sessions{config: c, host: parts.url}).setCookie(w, r, session, int(access.SessionLife.Seconds()))
+				(&sessions{config: c, host: parts.url}).setCookie(w, r, session, int(access.SessionLifetime.Seconds()))
 			}
 			return err
 		},

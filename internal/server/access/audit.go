@@ -15,7 +15,7 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-// The actions of a Record in addition to those of package policy.
+// These actions can appear in a Record, in addition to those of package policy.
 const (
 	ActionUndelete    = "undelete"
 	ActionPurge       = "purge"
@@ -26,33 +26,33 @@ const (
 	ActionTokenRevoke = "token revoke"
 )
 
-// Record is a line of the audit log: who did something, or was denied it. No
-// field may hold a secret; even the user name that a client sends may be one,
-// typed into the wrong field.
+// Record is a line of the audit log, which describes an action or its denial. No field may
+// hold a secret. An unverified user name counts as one, because it may be a password typed
+// into the wrong field.
 type Record struct {
 	Time       time.Time     `json:"time"` // default: now
 	Action     string        `json:"action"`
 	Denied     bool          `json:"denied,omitempty"`
-	User       string        `json:"user,omitempty"`   // missing: not logged in
-	Client     string        `json:"client,omitempty"` // address; missing: a command on the server
+	User       string        `json:"user,omitempty"`   // omitted for anonymous clients
+	Client     string        `json:"client,omitempty"` // IP address; omitted for commands on the server
 	Repository string        `json:"repository,omitempty"`
 	Tags       []string      `json:"tags,omitempty"`
 	Digest     digest.Digest `json:"digest,omitempty"`
-	Credential string        `json:"credential,omitempty"` // its id
-	For        string        `json:"for,omitempty"`        // whose token was made or revoked
+	Credential string        `json:"credential,omitempty"` // ID of the password or token
+	For        string        `json:"for,omitempty"`        // owner of a created or revoked token
 	Rule       string        `json:"rule,omitempty"`       // of policy.access
 	Reason     string        `json:"reason,omitempty"`     // of a denial or failure
-	Request    string        `json:"request,omitempty"`    // its id in the access log
+	Request    string        `json:"request,omitempty"`    // request ID in the access log
 }
 
 // Audit writes the audit log. A nil *Audit writes nothing.
 type Audit struct {
 	path string
-	out  io.Writer // instead of path, unless nil
+	out  io.Writer // replaces path if it is not nil
 	log  *slog.Logger
 
 	mu         sync.Mutex
-	lastLogged time.Time // failure
+	lastLogged time.Time // when a write error was last logged
 }
 
 // OpenAudit returns the log at path, standard output for "stdout", and nil for
@@ -78,7 +78,7 @@ func OpenAudit(path string, log *slog.Logger) (*Audit, error) {
 // AuditTo returns a log that is written to out.
 func AuditTo(out io.Writer, log *slog.Logger) *Audit { return &Audit{out: out, log: log} }
 
-// Write adds a record. A failure is logged, once a minute.
+// Write appends a record. Write errors are logged at most once a minute.
 func (a *Audit) Write(r Record) {
 	if a == nil {
 		return

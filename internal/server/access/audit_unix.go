@@ -8,11 +8,12 @@ import (
 	"syscall"
 )
 
-// openLog opens a log to append to it. One that a command creates as root belongs to
-// the owner of the directory, whose registry could not write to it otherwise.
+// openLog opens a log for appending. If a command running as root creates the file, it
+// gives it to the owner of the directory, so that the registry can write to it too.
 func openLog(path string) (*os.File, error) {
 	if os.Geteuid() == 0 {
-		// O_EXCL follows no link: the owner of the directory may be hostile.
+		// O_EXCL does not follow symbolic links, which the directory's owner could have
+		// planted.
 		if f, err := os.OpenFile(path, logFlags|os.O_EXCL, 0o640); err == nil {
 			shareWithOwner(f, filepath.Dir(path))
 			return f, nil
@@ -21,8 +22,8 @@ func openLog(path string) (*os.File, error) {
 	return os.OpenFile(path, logFlags, 0o640)
 }
 
-// shareWithOwner lets those write to a file who may create files in its directory.
-// What fails is reported by the registry, which cannot write then.
+// shareWithOwner makes a file writable for the users who can create files in its
+// directory. It ignores errors, because the registry logs its own failure to write.
 func shareWithOwner(f *os.File, dir string) {
 	info, err := os.Stat(dir)
 	if err != nil {

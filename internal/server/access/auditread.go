@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// maxAuditRead bounds how much of the log Backward reads.
+	// maxAuditRead limits how many bytes of the log Backward reads.
 	maxAuditRead   = 8 << 20
 	auditReadBlock = 256 << 10
 )
@@ -44,7 +44,7 @@ func (a *Audit) Backward(before time.Time, each func(Record) bool) error {
 	}
 	end := info.Size()
 	if !before.IsZero() {
-		end = endOfTime(f, end, before)
+		end = offsetOfTime(f, end, before)
 	}
 	var rest []byte // the end of a line that begins in the next block
 	for stop := max(end-maxAuditRead, 0); end > stop; {
@@ -73,9 +73,10 @@ func (a *Audit) Backward(before time.Time, each func(Record) bool) error {
 	return nil
 }
 
-// endOfTime returns where records begin that are all later than a time. Those of several
-// processes may be mixed up, but hardly by a whole block.
-func endOfTime(f io.ReaderAt, size int64, before time.Time) int64 {
+// offsetOfTime finds by binary search an offset after which all records are later than
+// before. It adds a block as a margin, because several processes write slightly out of
+// order.
+func offsetOfTime(f io.ReaderAt, size int64, before time.Time) int64 {
 	low, high := int64(0), size
 	for high-low > auditReadBlock {
 		middle := low + (high-low)/2
@@ -91,7 +92,7 @@ func endOfTime(f io.ReaderAt, size int64, before time.Time) int64 {
 // timeAt returns the time of the first whole line after an offset.
 func timeAt(f io.ReaderAt, offset int64) (at time.Time, known bool) {
 	block := make([]byte, auditReadBlock/4)
-	n, _ := f.ReadAt(block, offset) // what cannot be read has no line
+	n, _ := f.ReadAt(block, offset) // A read error yields no line.
 	for i, line := range bytes.Split(block[:n], []byte("\n")) {
 		var r struct{ Time time.Time }
 		if i > 0 && json.Unmarshal(line, &r) == nil {

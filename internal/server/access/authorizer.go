@@ -21,10 +21,10 @@ import (
 
 // Options configure an Authorizer.
 type Options struct {
-	// Rules say who may do what. Without them, every user may do everything, and
-	// clients send their password with each request.
+	// Rules are the access rules. If they are nil, every user has full access, and clients
+	// send their password with each request.
 	Rules *policy.Access
-	// Sources check passwords, in this order: Passwords are the last.
+	// Sources are tried in order to verify a password. Passwords must be last.
 	Sources []Source
 	// External checks the tokens of another token server. If nil, the Authorizer
 	// issues tokens itself.
@@ -37,13 +37,13 @@ type Options struct {
 	Host *url.URL
 	// Prefix is a path before /v2/.
 	Prefix string
-	// Realm is shown by clients that ask for a password when there are no rules.
+	// Realm is the realm of Basic authentication, which is used when there are no rules.
 	Realm string
 	// Client returns the address of a client, and ID the request's ID in the
 	// access log.
 	Client, ID func(r *http.Request) string
-	// Forwarded returns the address for which the client says that it forwards the
-	// request, as a proxy does, or "". It may be made up. Default: "".
+	// Forwarded returns the unverified client address from a forwarding header, or "". It
+	// may be nil.
 	Forwarded func(r *http.Request) string
 	// Authenticated is called with the user of a request as soon as the credentials are
 	// accepted, even if the request is then denied. It may be nil.
@@ -90,8 +90,8 @@ func (a *Authorizer) SetRules(rules *policy.Access) error {
 	return nil
 }
 
-// IssuesTokens reports whether ServeHTTP is needed: not without rules, when
-// clients send their password with each request, nor with another token server.
+// IssuesTokens reports whether ServeHTTP must be routed. That is the case if there are
+// rules and no external token server.
 func (a *Authorizer) IssuesTokens() bool {
 	return a != nil && a.opt.Rules != nil && a.opt.External == nil
 }
@@ -114,7 +114,7 @@ func (a *Authorizer) May(id Identity, repository string, action policy.Action) (
 type authentication struct {
 	Identity
 	header bool    // credentials were sent
-	token  bool    // they were a token
+	token  bool    // the credentials were a bearer token from ServeHTTP
 	scopes []Scope // of the token
 }
 
@@ -170,7 +170,7 @@ func (a *Authorizer) authenticate(r *http.Request) (s authentication, err error)
 	return s, errScheme
 }
 
-// login checks a password, or remembers that it was checked.
+// login verifies a password. Successful logins are cached.
 func (a *Authorizer) login(r *http.Request, user, password string) (Identity, error) {
 	from := origin{address: a.opt.Client(r)}
 	if a.opt.Forwarded != nil {
@@ -189,8 +189,9 @@ func (a *Authorizer) login(r *http.Request, user, password string) (Identity, er
 		a.logins.put(at, login{id, time.Now()})
 		a.audit(r, Record{Action: ActionLogin, User: id.Name, Credential: id.Credential})
 	case errors.Is(err, ErrRefused):
-		// What anybody can make up must not fill the disk.
-		seen := from.allowances("refused", perClient)
+		// Rate-limit records for unknown users, so that anonymous clients cannot fill the
+		// disk.
+		seen := from.buckets("refused", perClient)
 		if id.Name != "" || a.refused.wait(seen) == 0 {
 			a.refused.add(seen)
 			a.audit(r, Record{Action: ActionLogin, User: id.Name, Denied: true, Reason: err.Error()})
@@ -215,7 +216,7 @@ func (a *Authorizer) askSources(ctx context.Context, user, password string) (Ide
 
 func expired(id Identity) bool { return !id.Expires.IsZero() && !time.Now().Before(id.Expires) }
 
-// check reports whether an identity is still valid.
+// check returns an error if an identity is no longer valid.
 func (a *Authorizer) check(ctx context.Context, id Identity) error {
 	if id.Name == "" {
 		return nil
@@ -264,7 +265,7 @@ func (a *Authorizer) Authorize(r *http.Request, access []api.Access) (api.Grant,
 	return grant, nil
 }
 
-// authorizeExternally has the other token server check a request.
+// authorizeExternally verifies a token from the external token server.
 func (a *Authorizer) authorizeExternally(r *http.Request, access []api.Access) (s authentication, err error) {
 	s.header = true
 	if a.opt.Rules == nil { // otherwise, a token for a local team/app would give access to that of a mirrored registry
@@ -297,7 +298,7 @@ func isForRepository(access []api.Access) bool {
 	return len(access) > 0 && access[0].Type == "repository"
 }
 
-// permits is May for an access that a request needs.
+// permits applies May to one access that a request needs.
 func (a *Authorizer) permits(id Identity, want api.Access) (rule string, ok bool) {
 	if want.Type == "repository" {
 		return a.May(id, cmp.Or(want.FullName, want.Name), policy.Action(want.Action))
@@ -340,8 +341,7 @@ func (a *Authorizer) deny(r *http.Request, s authentication, access []api.Access
 }
 
 var (
-	// errScheme refuses a client that has not logged in, or not with a supported
-	// scheme.
+	// errScheme refuses a request without credentials, or with an unsupported scheme.
 	errScheme = errors.New("authentication is required: log in with an account that may do this")
 	errScope  = errors.New("the token was requested for something else")
 	// errAnonymous refuses an anonymous token. Without a reason in the response,
@@ -387,8 +387,8 @@ func (a *Authorizer) challenge(r *http.Request, access []api.Access, reason stri
 	return c
 }
 
-// host returns the address to which clients send their passwords. Without a
-// configured one, it is http only if the client has addressed this very machine.
+// host returns the URL to which clients send their passwords. If none is configured, the
+// scheme is http only for a client that connected directly to this machine.
 func (a *Authorizer) host(r *http.Request) *url.URL {
 	if h := a.opt.Host; h != nil {
 		if strings.Trim(h.Path, "/") != "" {
@@ -410,7 +410,7 @@ func (a *Authorizer) host(r *http.Request) *url.URL {
 	return u.JoinPath(a.opt.Prefix)
 }
 
-// isLoopback reports whether a Host with a port is that of the client's own machine.
+// isLoopback reports whether host:port names a loopback address.
 func isLoopback(host string) bool {
 	name, _, err := net.SplitHostPort(host)
 	return err == nil && (name == "localhost" || net.ParseIP(name).IsLoopback())

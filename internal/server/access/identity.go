@@ -14,24 +14,22 @@ import (
 // Identity is an authenticated client; the zero value is an anonymous one.
 type Identity struct {
 	policy.User
-	// Limits restrict what the rules permit; nil: they do not.
+	// Limits restrict what the rules permit. nil means no restriction.
 	Limits *Limits
 	// Credential identifies the password or token of the login, for its Source
 	// and the audit log, without revealing it. It is "" if there is nothing to
 	// revoke.
 	Credential string
-	// Expires is when the identity expires, even if its credential is still
-	// valid; zero: never.
+	// Expires is when the identity expires, even if its credential is still valid. The
+	// zero value means never.
 	Expires time.Time
 }
 
-// PersonPrefix is that of the Identity.Credential of somebody who has signed in
-// with an issuer.
+// PersonPrefix starts the Identity.Credential of a user who has signed in with an issuer.
 const PersonPrefix = "person:"
 
-// PersonOf returns the Identity.Credential of somebody who has signed in with an
-// issuer. Issuer and subject never change hands; a name may be given to somebody
-// else.
+// PersonOf returns the Identity.Credential of a user who has signed in with an issuer. It
+// is derived from the issuer and subject, which unlike user names are never reassigned.
 func PersonOf(issuer, subject string) string {
 	sum := sha256.Sum256([]byte(issuer + "\x00" + subject))
 	return PersonPrefix + hex.EncodeToString(sum[:16])

@@ -16,12 +16,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 )
 
-// Passwords is the Source for an htpasswd file, which it reads again after each
-// change. It comes after those for tokens: only passwords can be guessed.
+// Passwords is the Source for an htpasswd file, which it reloads after each change. It
+// must be the last Source, so that tokens are not throttled as wrong passwords.
 type Passwords struct {
-	file  string
-	log   *slog.Logger
-	guard *guard
+	file     string
+	log      *slog.Logger
+	throttle *throttle
 
 	mu    sync.Mutex
 	of    fileVersion
@@ -45,7 +45,7 @@ func NewPasswords(file string, log *slog.Logger) (*Passwords, error) {
 	case len(users) == 0:
 		log.Warn("auth.htpasswd.path: " + file + " has no users yet, so nobody can log in; add one with htpasswd -B")
 	}
-	p := &Passwords{file: file, log: log, guard: newGuard(log)}
+	p := &Passwords{file: file, log: log, throttle: newThrottle(log)}
 	_, err = p.current()
 	return p, err
 }
@@ -58,8 +58,8 @@ func (p *Passwords) current() (credentials.Passwords, error) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	// The version is from before reading: if the file changes meanwhile, the next
-	// request reads it again.
+	// The version was taken before reading, so a concurrent change makes the next request
+	// read the file again.
 	if version := (fileVersion{info.ModTime(), info.Size()}); p.users == nil || version != p.of {
 		users, ignored, err := credentials.ReadPasswords(p.file)
 		if err != nil {
@@ -80,7 +80,7 @@ func (p *Passwords) Login(ctx context.Context, user, password string) (Identity,
 		return Identity{}, err
 	}
 	hash, known := users[user]
-	err = p.guard.check(ctx, user, password, hash)
+	err = p.throttle.check(ctx, user, password, hash)
 	switch {
 	case err == nil:
 		return Identity{User: policy.User{Name: user}, Credential: credentialOf(user, hash)}, nil
@@ -94,8 +94,8 @@ func (p *Passwords) Login(ctx context.Context, user, password string) (Identity,
 
 const passwordPrefix = "password:"
 
-// credentialOf returns an ID that changes with the password. The salt in the hash
-// makes guessing the hash from it impossible.
+// credentialOf returns an ID that changes with the password. The ID does not help to guess
+// the password, because it depends on the secret salt.
 func credentialOf(user string, hash []byte) string {
 	s := sha256.Sum256([]byte(user + ":" + string(hash)))
 	return passwordPrefix + hex.EncodeToString(s[:8])
@@ -115,11 +115,13 @@ func (p *Passwords) Credential(user string) (string, error) {
 	return credentialOf(user, hash), nil
 }
 
-// settled is how long a file must be unchanged to be complete for sure.
-const settled = time.Second
+// settleTime is how long a file must be unchanged before it is assumed to be completely
+// written.
+const settleTime = time.Second
 
-// Removed reports whether a user that existed at some time was removed since. A
-// file that is older than the user, or that has no users at all, is a mistake.
+// Removed reports whether a user who existed at the time since has been removed. A file
+// that is older than that, or that has no users, is assumed to be wrong and removes
+// nobody.
 func (p *Passwords) Removed(user string, since time.Time) bool {
 	users, err := p.current()
 	if err != nil || len(users) == 0 || users[user] != nil {
@@ -127,7 +129,7 @@ func (p *Passwords) Removed(user string, since time.Time) bool {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.of.written.After(since) && time.Since(p.of.written) >= settled
+	return p.of.written.After(since) && time.Since(p.of.written) >= settleTime
 }
 
 // Check implements Source.

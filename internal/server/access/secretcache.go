@@ -28,7 +28,7 @@ func newSecretCache[V any]() *secretCache[V] {
 	return m
 }
 
-// sum returns the key for some texts.
+// sum returns the cache key for a list of strings.
 func (m *secretCache[V]) sum(texts ...string) sum {
 	h := hmac.New(sha256.New, m.secret[:])
 	for _, t := range texts {
@@ -45,7 +45,7 @@ func (m *secretCache[V]) get(at sum) (V, bool) {
 	return v, ok
 }
 
-// put clears a full cache: everything in it can be checked again.
+// put clears a full cache, which is safe because every entry can be verified again.
 func (m *secretCache[V]) put(at sum, v V) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -12,12 +12,12 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 )
 
-// SessionLife is how long a session of the web pages lasts.
-const SessionLife = 12 * time.Hour
+// SessionLifetime is how long a session of the web pages lasts.
+const SessionLifetime = 12 * time.Hour
 
-// pages is the audience of sessions. The API does not accept them, so that a page
-// of another site cannot use them there.
-var pages = jwt.Audience{"pages"}
+// sessionAudience is the JWT audience of sessions. The API does not accept it, which
+// prevents cross-site request forgery there.
+var sessionAudience = jwt.Audience{"pages"}
 
 // Session is a session of the web pages.
 type Session struct {
@@ -26,8 +26,7 @@ type Session struct {
 	Expires time.Time
 }
 
-// SignOuts remembers the sessions that their users have ended. All registries of a
-// cluster share it.
+// SignOuts stores the sessions that were signed out. All registries on a storage share it.
 type SignOuts interface {
 	SignOut(ctx context.Context, s Session) error
 	SignedOut(ctx context.Context, s Session) (bool, error)
@@ -51,14 +50,14 @@ func (a *Authorizer) SignIn(r *http.Request, user, password string) (id Identity
 // Session returns a session for a user who was authenticated elsewhere.
 func (a *Authorizer) Session(ctx context.Context, id Identity) (string, error) {
 	now := time.Now()
-	session, _, err := a.tokens.sign(ctx, pages, id, nil, now, now.Add(SessionLife))
+	session, _, err := a.tokens.sign(ctx, sessionAudience, id, nil, now, now.Add(SessionLifetime))
 	return session, err
 }
 
-// SignedIn returns the identity of a session, unless the session was ended, or its
-// credential or its user is no longer valid.
+// SignedIn returns the identity of a session, unless the session was signed out, or its
+// credential or user is no longer valid.
 func (a *Authorizer) SignedIn(ctx context.Context, session string) (Identity, error) {
-	c, err := a.tokens.verify(ctx, pages, session, time.Now())
+	c, err := a.tokens.verify(ctx, sessionAudience, session, time.Now())
 	if err != nil {
 		return Identity{}, err
 	}
@@ -66,8 +65,8 @@ func (a *Authorizer) SignedIn(ctx context.Context, session string) (Identity, er
 	if err := a.check(ctx, id); err != nil {
 		return Identity{}, err
 	}
-	ended, err := a.opt.SignOuts.SignedOut(ctx, sessionOf(session, &c))
-	if err == nil && ended {
+	signedOut, err := a.opt.SignOuts.SignedOut(ctx, sessionOf(session, &c))
+	if err == nil && signedOut {
 		err = fmt.Errorf("%w: the session was ended", ErrRefused)
 	}
 	if err != nil {
@@ -76,9 +75,10 @@ func (a *Authorizer) SignedIn(ctx context.Context, session string) (Identity, er
 	return id, nil
 }
 
-// SignOut ends a session on all registries. One that is not valid needs no end.
+// SignOut invalidates a session on all registries. It does nothing if the session is
+// already invalid.
 func (a *Authorizer) SignOut(ctx context.Context, session string) error {
-	c, err := a.tokens.verify(ctx, pages, session, time.Now())
+	c, err := a.tokens.verify(ctx, sessionAudience, session, time.Now())
 	if errors.Is(err, errToken) {
 		return nil
 	}

@@ -16,11 +16,11 @@ import (
 	"golang.org/x/crypto/bcrypt"
 )
 
-// limit says how many wrong passwords are free, and how long it then takes until
-// one more is.
+// limit configures a leaky bucket: burst wrong passwords are allowed at once, and one more
+// after each interval.
 type limit struct {
-	free  float64
-	every time.Duration
+	burst    float64
+	interval time.Duration
 }
 
 var (
@@ -29,20 +29,20 @@ var (
 )
 
 const (
-	// perProxy multiplies the limits for an address that says it forwards requests,
-	// since it can make up any number of clients.
-	perProxy = 10
-	// refusalTime is longer than a check of a password, so that the time of a refusal
-	// does not tell which users exist.
-	refusalTime = time.Second
+	// proxyFactor multiplies the limits for an untrusted address that claims to forward
+	// requests. It can invent any number of clients, so it needs a limit of its own.
+	proxyFactor = 10
+	// refusalDelay is longer than a bcrypt comparison, so that response times do not
+	// reveal which users exist.
+	refusalDelay = time.Second
 	// maxCheckWait limits how long a password waits to be checked.
 	maxCheckWait = 30 * time.Second
-	// adviceInterval is how often the log mentions http.trustedproxies.
-	adviceInterval = time.Hour
+	// proxyWarningInterval is how often the log mentions http.trustedproxies.
+	proxyWarningInterval = time.Hour
 )
 
-// guard checks passwords, and limits how many of them can be guessed. Many people may
-// share an address, so nobody's wrong passwords count against
+// throttle verifies passwords and rate-limits wrong ones. Many people may share an
+// address, so wrong passwords never block
 //
 //   - a password that was right before,
 //   - the same user at another client, even if both use a proxy that is not in
@@ -51,44 +51,44 @@ const (
 //     against those that do.
 //
 // A refusal does not tell whether the user exists.
-type guard struct {
-	log     *slog.Logger
-	right   *secretCache[struct{}]
-	users   attempts
-	others  attempts      // with made-up names; its perClient is for all names together
-	checks  chan struct{} // has room for as many checks as may run at once
-	advised atomic.Int64  // when http.trustedproxies was mentioned, in Unix seconds
+type throttle struct {
+	log              *slog.Logger
+	accepted         *secretCache[struct{}]
+	users            attempts
+	unknownUsers     attempts      // for unknown names; its perClient bucket counts all names
+	checks           chan struct{} // semaphore for bcrypt comparisons
+	lastProxyWarning atomic.Int64  // in Unix seconds
 }
 
-// attempts remembers wrong passwords.
+// attempts tracks wrong passwords.
 type attempts struct {
 	counts counters
-	wrong  *secretCache[struct{}] // counted once: programs retry an old password for days
+	wrong  *secretCache[struct{}] // each counts once, because programs retry an old password for days
 }
 
-func newGuard(log *slog.Logger) *guard {
-	return &guard{
-		log: log, right: newSecretCache[struct{}](),
-		users: attempts{wrong: newSecretCache[struct{}]()}, others: attempts{wrong: newSecretCache[struct{}]()},
-		checks: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)), // the other processors are for pulls and pushes
+func newThrottle(log *slog.Logger) *throttle {
+	return &throttle{
+		log: log, accepted: newSecretCache[struct{}](),
+		users: attempts{wrong: newSecretCache[struct{}]()}, unknownUsers: attempts{wrong: newSecretCache[struct{}]()},
+		checks: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)), // leaves CPU for pulls and pushes
 	}
 }
 
-// attempt is a password that somebody has sent.
+// attempt is a password that a client has sent.
 type attempt struct {
 	user, password string
-	hash           []byte // of the right password; nil if there is no such user
-	sum            sum    // of all that
+	hash           []byte // of the user's password; nil if the user does not exist
+	sum            sum    // HMAC of the other fields
 }
 
-// check returns nil for the right password. Otherwise, the error wraps ErrRefused if
-// the password is wrong, and is a throttledError if the client must wait.
-func (g *guard) check(ctx context.Context, user, password string, hash []byte) error {
-	a := attempt{user, password, hash, g.right.sum(user, password, string(hash))}
-	if err, known := g.remembers(a); known {
+// check returns nil for the correct password. Otherwise, the error wraps ErrRefused if the
+// password is wrong, and is a throttledError if the client must wait.
+func (g *throttle) check(ctx context.Context, user, password string, hash []byte) error {
+	a := attempt{user, password, hash, g.accepted.sum(user, password, string(hash))}
+	if err, known := g.cachedResult(a); known {
 		return err
 	}
-	answer := time.After(refusalTime)
+	answer := time.After(refusalDelay)
 	select {
 	case g.checks <- struct{}{}:
 	case <-time.After(maxCheckWait):
@@ -97,13 +97,13 @@ func (g *guard) check(ctx context.Context, user, password string, hash []byte) e
 		return context.Cause(ctx)
 	}
 	from := originOf(ctx)
-	err := g.guess(from, a)
+	err := g.verify(from, a)
 	<-g.checks
 	if err == nil {
 		return nil
 	}
 	if errors.As(err, new(throttledError)) {
-		g.advise(from)
+		g.warnOfProxy(from)
 	}
 	select {
 	case <-answer:
@@ -112,58 +112,58 @@ func (g *guard) check(ctx context.Context, user, password string, hash []byte) e
 	return err
 }
 
-func (g *guard) attemptsOf(a attempt) *attempts {
+func (g *throttle) attemptsOf(a attempt) *attempts {
 	if a.hash == nil {
-		return &g.others
+		return &g.unknownUsers
 	}
 	return &g.users
 }
 
-// remembers returns the result for a password that was checked before.
-func (g *guard) remembers(a attempt) (err error, known bool) {
-	if _, right := g.right.get(a.sum); right {
+// cachedResult returns the result for a password that was verified before.
+func (g *throttle) cachedResult(a attempt) (err error, known bool) {
+	if _, right := g.accepted.get(a.sum); right {
 		return nil, true
 	}
 	_, wrong := g.attemptsOf(a).wrong.get(a.sum)
 	return ErrRefused, wrong
 }
 
-// guess checks a password unless there were too many wrong ones.
-func (g *guard) guess(from origin, a attempt) error {
-	if err, known := g.remembers(a); known { // it was sent several times at once
+// verify compares a password with its hash, unless the client is throttled.
+func (g *throttle) verify(from origin, a attempt) error {
+	if err, known := g.cachedResult(a); known { // A concurrent request has verified it.
 		return err
 	}
-	own, all, of := from.allowances("user "+a.user, perUser), from.allowances("all", perClient), g.attemptsOf(a)
+	own, all, of := from.buckets("user "+a.user, perUser), from.buckets("all", perClient), g.attemptsOf(a)
 	if wait := of.counts.wait(own); wait > 0 {
 		return throttledError{wait}
 	}
-	wait := g.others.counts.wait(all)
+	wait := g.unknownUsers.counts.wait(all)
 	wrong := a.hash == nil
 	if !wrong && g.users.counts.wait(all) == 0 {
 		if bcrypt.CompareHashAndPassword(a.hash, []byte(a.password)) == nil {
-			g.right.put(a.sum, struct{}{})
+			g.accepted.put(a.sum, struct{}{})
 			return nil
 		}
 		wrong = true
 		g.users.counts.add(all)
 	}
 	of.counts.add(own)
-	g.others.counts.add(all)
+	g.unknownUsers.counts.add(all)
 	switch {
 	case wrong && wait == 0:
 		of.wrong.put(a.sum, struct{}{})
 		return ErrRefused
-	case wrong && a.hash != nil: // for the audit log
+	case wrong && a.hash != nil: // ErrRefused causes an audit record.
 		return fmt.Errorf("%w; %w", ErrRefused, throttledError{wait})
 	}
 	return throttledError{wait}
 }
 
-// advise tells the operator, now and then, that an address with many wrong passwords
-// may be a proxy.
-func (g *guard) advise(from origin) {
-	last, now := g.advised.Load(), time.Now().Unix()
-	if from.forwarded == "" || now-last < int64(adviceInterval/time.Second) || !g.advised.CompareAndSwap(last, now) {
+// warnOfProxy logs, at most once per proxyWarningInterval, that a throttled address may be
+// a proxy that is missing from http.trustedproxies.
+func (g *throttle) warnOfProxy(from origin) {
+	last, now := g.lastProxyWarning.Load(), time.Now().Unix()
+	if from.forwarded == "" || now-last < int64(proxyWarningInterval/time.Second) || !g.lastProxyWarning.CompareAndSwap(last, now) {
 		return
 	}
 	g.log.Warn("too many wrong passwords from " + from.address + ", which says that it forwards requests; if it is your proxy, add it to http.trustedproxies, so that the log names its clients")
@@ -177,7 +177,7 @@ func (t throttledError) Error() string { return "too many wrong passwords: try a
 // origin is where a login comes from.
 type origin struct {
 	address   string
-	forwarded string // the client for which the address says it asks; "" if it does not
+	forwarded string // unverified client address from a forwarding header, or ""
 }
 
 type originKey struct{}
@@ -191,31 +191,31 @@ func originOf(ctx context.Context) origin {
 	return from
 }
 
-// allowances are those that a wrong password uses up. All of them are needed for one
-// more.
-func (o origin) allowances(what string, l limit) []allowance {
-	list := []allowance{{allowanceKeyOf(network(o.address), network(o.forwarded), what), l}}
+// buckets returns the buckets that a wrong password from this origin fills. A client is
+// throttled if any of them is full.
+func (o origin) buckets(purpose string, l limit) []bucket {
+	list := []bucket{{bucketKeyOf(network(o.address), network(o.forwarded), purpose), l}}
 	if o.forwarded != "" {
-		list = append(list, allowance{allowanceKeyOf(network(o.address), "*", what), limit{l.free * perProxy, l.every / perProxy}})
+		list = append(list, bucket{bucketKeyOf(network(o.address), "*", purpose), limit{l.burst * proxyFactor, l.interval / proxyFactor}})
 	}
 	return list
 }
 
-// allowance limits the wrong passwords for one purpose.
-type allowance struct {
-	key allowanceKey
+// bucket identifies a leaky bucket and its limit.
+type bucket struct {
+	key bucketKey
 	limit
 }
 
-type allowanceKey [16]byte
+type bucketKey [16]byte
 
-func allowanceKeyOf(texts ...string) allowanceKey {
+func bucketKeyOf(texts ...string) bucketKey {
 	s := sha256.Sum256([]byte(strings.Join(texts, "\x00")))
-	return allowanceKey(s[:])
+	return bucketKey(s[:])
 }
 
-// network returns what one customer of a provider has: an IPv4 address, or a /64
-// of IPv6.
+// network returns the addresses that one subscriber controls: an IPv4 address, or an IPv6
+// /64.
 func network(address string) string {
 	a, err := netip.ParseAddr(address)
 	if err != nil || a.Unmap().Is4() {
@@ -228,47 +228,46 @@ func network(address string) string {
 // maxCounters limits each of the two maps of counters.
 const maxCounters = 20000
 
-// counters count wrong passwords. The zero value is ready for use.
+// counters holds the levels of the buckets. The zero value is ready for use.
 type counters struct {
 	mu sync.Mutex
 	// When recent is full, it replaces older, whose unused entries are dropped.
-	recent, older map[allowanceKey]counter
+	recent, older map[bucketKey]counter
 }
 
-// counter is the number of wrong passwords that are not forgiven yet.
+// counter is the level of a bucket.
 type counter struct {
 	wrong float64
-	at    time.Time // of the last one
+	at    time.Time // time of the last wrong password
 }
 
-// now returns the number for an allowance. c.mu must be held.
-func (c *counters) now(a allowance) float64 {
+// level returns the current level of a bucket. c.mu must be held.
+func (c *counters) level(a bucket) float64 {
 	found, ok := c.recent[a.key]
 	if !ok {
 		found = c.older[a.key]
 	}
-	return max(0, found.wrong-float64(time.Since(found.at))/float64(a.every))
+	return max(0, found.wrong-float64(time.Since(found.at))/float64(a.interval))
 }
 
-// wait returns how long it takes until all of the allowances permit another wrong
-// password.
-func (c *counters) wait(list []allowance) (wait time.Duration) {
+// wait returns how long it takes until all buckets have room for another wrong password.
+func (c *counters) wait(list []bucket) (wait time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, a := range list {
-		wait = max(wait, time.Duration((c.now(a)-a.free+1)*float64(a.every)))
+		wait = max(wait, time.Duration((c.level(a)-a.burst+1)*float64(a.interval)))
 	}
 	return wait
 }
 
 // add counts a wrong password.
-func (c *counters) add(list []allowance) {
+func (c *counters) add(list []bucket) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, a := range list {
-		wrong := min(c.now(a)+1, a.free)
+		wrong := min(c.level(a)+1, a.burst)
 		if c.recent == nil || len(c.recent) >= maxCounters {
-			c.recent, c.older = make(map[allowanceKey]counter), c.recent
+			c.recent, c.older = make(map[bucketKey]counter), c.recent
 		}
 		c.recent[a.key] = counter{wrong, time.Now()}
 	}

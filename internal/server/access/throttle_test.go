@@ -47,7 +47,7 @@ func (f *fixture) try(t testing.TB, login, address string, forwarded ...string) 
 
 // guess sends wrong passwords for a user until the client has to wait, and returns
 // their number.
-func (f *fixture) guess(t testing.TB, user, address string, forwarded ...string) int {
+func (f *fixture) verify(t testing.TB, user, address string, forwarded ...string) int {
 	t.Helper()
 	for n := range 1000 {
 		switch status := f.try(t, fmt.Sprint(user, ":", n), address, forwarded...); status {
@@ -70,15 +70,15 @@ func TestGuesses(t *testing.T) {
 			require.Equal(t, http.StatusUnauthorized, f.try(t, "alice:old", "192.0.2.1"))
 		}
 		require.Equal(t, http.StatusOK, f.try(t, "alice:ecila", "192.0.2.1"))
-		require.Less(t, f.guess(t, "alice", "192.0.2.1"), 2*int(perUser.free))
+		require.Less(t, f.verify(t, "alice", "192.0.2.1"), 2*int(perUser.burst))
 		require.Equal(t, http.StatusOK, f.try(t, "alice:ecila", "192.0.2.1"), "it was right before")
 
-		f.guess(t, "bob", "192.0.2.1")
+		f.verify(t, "bob", "192.0.2.1")
 		require.Equal(t, http.StatusTooManyRequests, f.try(t, "bob:bob", "192.0.2.1"), "otherwise guesses would go on")
-		time.Sleep(perUser.every)
+		time.Sleep(perUser.interval)
 		require.Equal(t, http.StatusOK, f.try(t, "bob:bob", "192.0.2.1"))
 		f.passwords.write(t, "alice:"+hashed(t, "x")+"\nbob:"+hashed(t, "new")+"\n")
-		f.guess(t, "bob", "192.0.2.1")
+		f.verify(t, "bob", "192.0.2.1")
 		require.Equal(t, http.StatusOK, f.try(t, "bob:new", "192.0.2.2"), "nobody is locked out elsewhere")
 		require.Equal(t, http.StatusOK, f.try(t, "bob:new", "192.0.2.1"))
 		require.Equal(t, http.StatusUnauthorized, f.try(t, "alice:ecila", "192.0.2.2"), "it is no longer right")
@@ -95,8 +95,8 @@ func TestGuessesThroughProxy(t *testing.T) {
 		require.NoError(t, err)
 		f.opt.Sources = []Source{passwords}
 		const proxy = "127.0.0.1"
-		f.guess(t, "bob", proxy, "203.0.113.66")
-		f.guess(t, "alice", proxy, "203.0.113.66")
+		f.verify(t, "bob", proxy, "203.0.113.66")
+		f.verify(t, "alice", proxy, "203.0.113.66")
 		require.Equal(t, 1, strings.Count(log.String(), "http.trustedproxies"), "%s", log.String())
 		require.Contains(t, log.String(), proxy)
 		require.Equal(t, http.StatusOK, f.try(t, "bob:bob", proxy, "198.51.100.2"))
@@ -112,7 +112,7 @@ func TestGuessesThroughProxy(t *testing.T) {
 			})
 		}
 		requests.Wait()
-		require.LessOrEqual(t, int(checked.Load()), perProxy*int(perUser.free)+cap(passwords.guard.checks))
+		require.LessOrEqual(t, int(checked.Load()), proxyFactor*int(perUser.burst)+cap(passwords.throttle.checks))
 	})
 }
 
@@ -130,7 +130,7 @@ func TestMadeUpNames(t *testing.T) {
 			})
 		}
 		clients.Wait()
-		require.EqualValues(t, 500-perClient.free, waits.Load())
+		require.EqualValues(t, 500-perClient.burst, waits.Load())
 		require.Equal(t, http.StatusOK, f.try(t, "bob:bob", "192.0.2.1"))
 	})
 }
@@ -187,10 +187,10 @@ func TestTokensAreNoGuesses(t *testing.T) {
 		}
 		text, err := os.ReadFile(f.audit)
 		require.NoError(t, err)
-		require.Equal(t, int(perClient.free), strings.Count(string(text), "\n"), "made-up tokens do not fill the disk")
+		require.Equal(t, int(perClient.burst), strings.Count(string(text), "\n"), "made-up tokens do not fill the disk")
 		require.Equal(t, http.StatusOK, f.try(t, "bob:bob", "192.0.2.1"))
-		f.guess(t, "robot", "192.0.2.1")
-		f.guess(t, "alice", "192.0.2.1")
+		f.verify(t, "robot", "192.0.2.1")
+		f.verify(t, "alice", "192.0.2.1")
 		require.Equal(t, http.StatusOK, f.try(t, "robot:token", "192.0.2.1"))
 		require.Equal(t, http.StatusOK, f.try(t, "alice:token", "192.0.2.1"))
 	})
@@ -212,7 +212,7 @@ func TestLoginsAtOnce(t *testing.T) {
 		}
 		clients.Wait()
 		passwords := f.opt.Sources[0].(*Passwords)
-		require.LessOrEqual(t, int(checked.Load()), int(perUser.free)+cap(passwords.guard.checks))
+		require.LessOrEqual(t, int(checked.Load()), int(perUser.burst)+cap(passwords.throttle.checks))
 	})
 }
 
@@ -221,10 +221,10 @@ func TestRefusalsDoNotTellUsers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		random := rand.New(rand.NewPCG(1, 2))
 		log := slog.New(slog.DiscardHandler)
-		real, madeUp := newGuard(log), newGuard(log)
+		real, madeUp := newThrottle(log), newThrottle(log)
 		hash := []byte(hashed(t, "right"))
-		ask := func(g *guard, from origin, user, password string, hash []byte) string {
-			err := g.guess(from, attempt{user, password, hash, g.right.sum(user, password)})
+		ask := func(g *throttle, from origin, user, password string, hash []byte) string {
+			err := g.verify(from, attempt{user, password, hash, g.accepted.sum(user, password)})
 			var wait throttledError
 			if errors.As(err, &wait) {
 				return wait.wait.String()
@@ -255,7 +255,7 @@ func TestRefusalsDoNotTellUsers(t *testing.T) {
 func TestCountersAreBounded(t *testing.T) {
 	var c counters
 	for i := range 5 * maxCounters {
-		c.add(origin{address: fmt.Sprint(i)}.allowances("all", perClient))
+		c.add(origin{address: fmt.Sprint(i)}.buckets("all", perClient))
 	}
 	require.LessOrEqual(t, len(c.recent)+len(c.older), 2*maxCounters)
 }

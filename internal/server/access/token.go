@@ -19,9 +19,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
-// tokenLifetime is that of a token, unless its identity expires earlier. It is
-// long because a client with a slow link may start its last layer late. Rules and
-// credentials are checked at each request anyway.
+// tokenLifetime is how long a bearer token is valid, unless its identity expires earlier.
+// It is long because a client on a slow link may start its last layer late. Rules and
+// credentials are still checked on each request.
 const tokenLifetime = 15 * time.Minute
 
 // Scope is a resource with the requested actions.
@@ -34,8 +34,8 @@ type Scope struct {
 // maxScopes limits the scopes of a token, which must fit into a header.
 const maxScopes = 50
 
-// parseScopes parses the scopes of Docker's token authentication, several in one
-// text or one in each: "repository:team/app:pull,push repository:base:pull".
+// parseScopes parses the scopes of Docker's token authentication. Each string may hold
+// several, as in "repository:team/app:pull,push repository:base:pull".
 func parseScopes(texts []string) (scopes []Scope, err error) {
 	for _, s := range strings.Fields(strings.Join(texts, " ")) {
 		kind, rest, ok := strings.Cut(s, ":")
@@ -94,8 +94,7 @@ func (t *tokens) signingKey(ctx context.Context) ([]byte, error) {
 	return key, nil
 }
 
-// issuerName distinguishes these tokens from others that the same key may sign
-// one day.
+// issuerName distinguishes these tokens from any others that are signed with the same key.
 const issuerName = "elliptics-registry"
 
 // issue returns a token for the API and its expiry.

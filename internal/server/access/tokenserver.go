@@ -15,8 +15,8 @@ import (
 // Proxies that forward /v2/ also forward this path.
 const TokenPath = "/v2/token"
 
-// minTokenLifetime is that of Docker's specification: clients use a token for so long,
-// whatever expires_in says.
+// minTokenLifetime comes from Docker's specification: clients use a token for this long
+// even if expires_in is shorter.
 const minTokenLifetime = time.Minute
 
 // maxForm limits the body of a token request.

@@ -18,8 +18,8 @@ type Cache interface {
 }
 
 const (
-	// savedLifetime is how long cached keys are used, so that a revoked key is
-	// not trusted forever.
+	// savedLifetime limits how long cached keys are used, so that a revoked key is not
+	// trusted forever.
 	savedLifetime = 7 * 24 * time.Hour
 	// saveInterval is how often unchanged keys are saved.
 	saveInterval = 24 * time.Hour

@@ -15,17 +15,17 @@ import (
 type Issuer struct {
 	// Name prefixes its users and groups; see policy.CheckIssuer.
 	Name string
-	// URL is the issuer in its tokens, and where its configuration is discovered.
+	// URL is the iss claim of its tokens, and the base URL for discovery.
 	URL string
-	// JWKS is the file or the address with the issuer's JSON Web Key Set; "" to
-	// discover it. It cannot be combined with SignIn, which needs the configuration.
+	// JWKS is the file or URL of the issuer's JSON Web Key Set. If it is empty, the keys
+	// are discovered. It cannot be combined with SignIn, which needs discovery.
 	JWKS string
 	// Audience is the required audience of tokens. For browser sign-in, it is the
 	// registry's client ID.
 	Audience string
-	// Claims are required in a token, each with one of the values.
+	// Claims lists the claims that a token must have, with their accepted values.
 	Claims map[string][]string
-	// CAs verify the issuer's certificate; nil: those of the system.
+	// CAs verify the issuer's certificate. If it is nil, the system's roots are used.
 	CAs *x509.CertPool
 	// User is the claim with the user name, by default "sub", and Groups the one
 	// with the groups, by default none.
@@ -55,7 +55,7 @@ func (i *Issuer) identity(c claims) (id access.Identity, err error) {
 	if len(user) != 1 || !isName(user[0]) {
 		return refused("claim %s is %q, which is not a valid user name", claim, user)
 	}
-	// With some issuers, anybody can claim any address until it is verified.
+	// Some issuers let users enter any email address, so it counts only if it is verified.
 	if verified := c.texts("email_verified"); claim == "email" && !slices.Equal(verified, []string{"true"}) {
 		return refused("claim email is not verified; choose another claim for the user if the issuer does not do that")
 	}

@@ -43,10 +43,10 @@ type provider struct {
 	cache    func() Cache
 
 	mu        sync.Mutex
-	known     *metadata     // nil: not yet
+	known     *metadata     // nil until the first success
 	err       error         // of the last attempt
 	requested time.Time     // when the last attempt began
-	done      chan struct{} // closed when the running attempt ends; nil: none
+	done      chan struct{} // closed when the running attempt ends; nil if none is running
 }
 
 // metadata is the configuration and the keys of an issuer.
@@ -122,8 +122,8 @@ func (p *provider) refresh(now time.Time) {
 	p.done = nil
 }
 
-// unavailableError means that an issuer cannot authenticate anybody now. Its
-// Failure method is for package api.
+// unavailableError means that an issuer is currently unusable. Package api calls its
+// Failure method.
 type unavailableError struct {
 	issuer string
 	reason string // may quote a web page
@@ -131,7 +131,7 @@ type unavailableError struct {
 
 func (e *unavailableError) Error() string { return "issuer " + e.issuer + ": " + clip(e.reason) }
 
-// Failure returns what clients are told.
+// Failure returns the response for clients.
 func (e *unavailableError) Failure() (status int, message, retryAfter string) {
 	return http.StatusServiceUnavailable, "the issuer of this login is unavailable: try again later", "10"
 }

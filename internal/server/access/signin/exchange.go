@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// exchangedLifetime is that of a token in exchange for a job's own.
+	// exchangedLifetime is the lifetime of a token that is exchanged for a CI job's token.
 	exchangedLifetime = time.Hour
 	// maxJobToken limits a job's token, in bytes.
 	maxJobToken = 32 << 10

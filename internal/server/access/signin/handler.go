@@ -24,7 +24,7 @@ type Options struct {
 	// Identify authenticates a request with a password; see access.Authorizer.
 	// The error is a *api.Refusal if it is the client's fault.
 	Identify func(r *http.Request) (access.Identity, error)
-	// Session signs a user in to the web pages; default: it does not.
+	// Session signs a user in to the web pages. It may be nil.
 	Session func(w http.ResponseWriter, r *http.Request, who access.Identity) error
 	// OnToken is called for each new token.
 	OnToken func(r *http.Request, t tokens.Token)
@@ -86,8 +86,7 @@ func (h *Handler) issuers() (list []link) {
 	return list
 }
 
-// The parameters of a sign-in for the web pages: that it is one, and the path of the
-// page to return to.
+// These query parameters mark a sign-in for the web pages, and name the page to return to.
 const (
 	forPages = "pages"
 	nextPage = "next"
@@ -96,7 +95,8 @@ const (
 // maxNext bounds the path of the page to return to in bytes: it is kept in a cookie.
 const maxNext = 1000
 
-// page returns the address of a web page; of the first one unless path is one.
+// page returns the URL of the web page at path, or of the start page if path is not a
+// page.
 func (h *Handler) page(path string) string {
 	first := h.opt.Host.JoinPath("ui/")
 	to, err := url.Parse(path)
@@ -113,8 +113,8 @@ func PagesLink(issuer string) string { return Path + "/with/" + issuer + "?" + f
 
 // start redirects the browser to an issuer.
 func (h *Handler) start(w http.ResponseWriter, r *http.Request) {
-	// Many issuers do not ask a user who has signed in before. Another site must
-	// not start that on the user's behalf.
+	// Many issuers do not prompt a user who is already signed in, so another site must not
+	// be able to start a sign-in.
 	if from := r.Header.Get("Sec-Fetch-Site"); from != "" && from != "none" && from != "same-origin" {
 		h.choose(w, r)
 		return
@@ -161,7 +161,7 @@ func (h *Handler) callback(w http.ResponseWriter, r *http.Request) {
 		h.fail(w, r, err)
 		return
 	}
-	id.Expires = time.Time{} // that of the issuer's token, which has served its purpose
+	id.Expires = time.Time{} // The expiry of the ID token does not limit the sign-in.
 	if err := h.opt.Session(w, r, id); err != nil {
 		h.fail(w, r, err)
 		return

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// expiredRetention is how long an expired token stays in the list, for those
-	// who wonder why it no longer works.
+	// expiredRetention is how long an expired token stays in the list, so that its owner
+	// can see why it stopped working.
 	expiredRetention = 7 * 24 * time.Hour
 	// cleanupInterval is how often a registry removes expired tokens.
 	cleanupInterval = time.Hour
@@ -19,8 +19,8 @@ const (
 	cleanupTimeout = 10 * time.Minute
 )
 
-// forgotten reports whether a token expired too long ago to be listed.
-func (t *Token) forgotten(now time.Time) bool {
+// pastRetention reports whether a token expired too long ago to be listed.
+func (t *Token) pastRetention(now time.Time) bool {
 	return !t.Expires.IsZero() && now.Sub(t.Expires) >= expiredRetention
 }
 
@@ -30,8 +30,8 @@ type cleanup struct {
 	last time.Time
 }
 
-// scheduleCleanup removes expired tokens in the background. Only the creation of
-// tokens calls it: without new tokens, few expire.
+// scheduleCleanup removes expired tokens in the background. Calling it only when a token
+// is created suffices, because few tokens expire unless new ones are created.
 func (s *Store) scheduleCleanup() {
 	t, now := &s.cleanup, s.opt.Now()
 	t.mu.Lock()
@@ -59,10 +59,10 @@ func (s *Store) removeExpired(ctx context.Context) error {
 	}
 	now := s.opt.Now()
 	for e := range list.All() {
-		s.revokeOfRemoved(ctx, e.Name, string(e.Note), e.Timestamp.Time())
+		s.revokeIfOwnerRemoved(ctx, e.Name, string(e.Note), e.Timestamp.Time())
 		end := time.Unix(int64(e.Size), 0)
 		if e.Size > 0 && now.Sub(end) < expiredRetention || now.Sub(e.Timestamp.Time()) < cleanupInterval {
-			continue // most of them
+			continue
 		}
 		t, err := s.read(ctx, e.Name)
 		switch {
@@ -71,7 +71,7 @@ func (s *Store) removeExpired(ctx context.Context) error {
 		case err != nil:
 		case t == nil: // a revocation, or its creation, was interrupted
 			err = s.records.Append(ctx, tokensList, format.Drop(e.Name, s.records.Now()))
-		case t.forgotten(now):
+		case t.pastRetention(now):
 			_, err = s.remove(ctx, e.Name)
 		}
 		if err != nil {

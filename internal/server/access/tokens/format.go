@@ -11,8 +11,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Names of records and of the list. No repository's name has a colon, and none of
-// package images begins with these words.
+// These names cannot collide with those of package images, which uses other prefixes, or
+// with repository names, which have no colon.
 const (
 	tokenPrefix   = "token:"
 	signInPrefix  = "signin:"
@@ -21,8 +21,8 @@ const (
 	usesList      = "token-uses:"
 )
 
-// version is that of stored tokens. Earlier programs ignore unknown fields, so a
-// field that restricts what a token may do needs a new version, which they refuse.
+// version is the format version of stored tokens. Older programs ignore unknown fields, so
+// a new field that restricts a token needs a new version, which they refuse.
 const version = 1
 
 // storedToken is the content of a token's record, in JSON.
@@ -30,7 +30,7 @@ type storedToken struct {
 	Version         int             `json:"version"`
 	Hash            string          `json:"hash"` // SHA-256 of the secret
 	For             string          `json:"for"`
-	OwnerCredential string          `json:"owner_credential,omitempty"` // earlier programs ignore it: a token then ends with the name
+	OwnerCredential string          `json:"owner_credential,omitempty"` // older programs ignore it, and check only that the user exists
 	Groups          []string        `json:"groups,omitempty"`
 	SignIn          bool            `json:"signin,omitempty"` // expires with its owner's sign-in
 	Repositories    []string        `json:"repositories,omitempty"`
@@ -55,14 +55,14 @@ type storedSignIn struct {
 	// Person is the access.PersonOf. Earlier programs store it neither here nor in
 	// tokens.
 	Person string `json:"person,omitempty"`
-	// Earlier says that tokens without an owner's credential are this person's.
+	// Earlier is true if tokens without an owner's credential belong to this person.
 	Earlier bool `json:"earlier,omitempty"`
 }
 
 // errUnreadable is returned for a record with unexpected content.
 var errUnreadable = errors.New("a stored token cannot be used")
 
-// alive reports whether a record exists and is no tombstone.
+// alive reports whether a record exists and is not a tombstone.
 func alive(rec *format.Record) bool { return rec != nil && rec.State == format.StateFile }
 
 // known is a stored token.

@@ -24,7 +24,7 @@ const (
 	maxCached = 10_000
 )
 
-// robotPrefix is that of robots' names. A robot exists as long as it has a token.
+// robotPrefix starts the name of every robot. A robot exists as long as it has a token.
 const robotPrefix = "robot:"
 
 var robotName = regexp.MustCompile(`^robot:[A-Za-z0-9][A-Za-z0-9._/-]{0,99}$`)
@@ -32,8 +32,7 @@ var robotName = regexp.MustCompile(`^robot:[A-Za-z0-9][A-Za-z0-9._/-]{0,99}$`)
 // IsRobot reports whether a name is a valid robot name, such as robot:shop-ci.
 func IsRobot(name string) bool { return robotName.MatchString(name) }
 
-// CredentialPrefix is that of access.Identity.Credential for a login with a
-// token.
+// CredentialPrefix starts the access.Identity.Credential of a login with a token.
 const CredentialPrefix = "token:"
 
 // Credential returns the name of the token in access.Identity and the audit log.
@@ -84,20 +83,20 @@ func (s *Store) identity(ctx context.Context, id, hash string) (access.Identity,
 	case hash != "" && subtle.ConstantTimeCompare([]byte(t.hash), []byte(hash)) == 0:
 		return refused("has another secret")
 	}
-	why, err := s.whyEnded(ctx, &t.Token)
+	why, err := s.whyInvalid(ctx, &t.Token)
 	if err != nil {
 		return access.Identity{}, err
 	}
 	if why != "" {
-		s.revokeOfRemoved(ctx, id, t.For.Name, t.Created)
+		s.revokeIfOwnerRemoved(ctx, id, t.For.Name, t.Created)
 		return refused(why)
 	}
 	s.recordUse(c, s.opt.Now())
 	return access.Identity{User: t.For, Limits: t.Limits, Credential: t.Credential(), Expires: t.Expires}, nil
 }
 
-// whyEnded returns why a stored token no longer works; "" if it does.
-func (s *Store) whyEnded(ctx context.Context, t *Token) (string, error) {
+// whyInvalid returns why a stored token no longer works, or "" if it works.
+func (s *Store) whyInvalid(ctx context.Context, t *Token) (string, error) {
 	if !t.Expires.IsZero() && !s.opt.Now().Before(t.Expires) {
 		return "of " + t.For.Name + " has expired", nil
 	}
@@ -111,9 +110,9 @@ func (s *Store) whyEnded(ctx context.Context, t *Token) (string, error) {
 	return "", err
 }
 
-// revokeOfRemoved revokes a token whose owner was removed, for it must not belong to
-// the next user with this name.
-func (s *Store) revokeOfRemoved(ctx context.Context, id, user string, created time.Time) {
+// revokeIfOwnerRemoved revokes a token whose owner was removed, so that a later user with
+// the same name does not inherit it.
+func (s *Store) revokeIfOwnerRemoved(ctx context.Context, id, user string, created time.Time) {
 	if s.opt.ReadOnly || !s.opt.Removed(user, created) {
 		return
 	}
@@ -163,7 +162,7 @@ func (s *Store) read(ctx context.Context, id string) (*known, error) {
 type cachedToken struct {
 	token     *known // nil: no such token
 	at        time.Time
-	usedToday atomic.Bool // its use
+	usedToday atomic.Bool // today's use has been recorded
 }
 
 // readCached returns a token that is at most cacheLifetime old.

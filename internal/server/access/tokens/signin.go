@@ -10,10 +10,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// SignedIn records that a person, an access.PersonOf, has just signed in with an
-// issuer, and the groups. These are then the groups of all the person's tokens with
-// SignIn, which last for another SignInLifetime. Those of somebody else who had the
-// name before have ended.
+// SignedIn records that a person (see access.PersonOf) has just signed in with an issuer.
+// All of the person's tokens with SignIn get the given groups, and stay valid for another
+// SignInLifetime. Tokens of a previous owner of this user name are no longer valid.
 func (s *Store) SignedIn(ctx context.Context, who access.Identity) error {
 	ctx, cancel := s.records.Detach(ctx)
 	defer cancel()

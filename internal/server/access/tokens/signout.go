@@ -11,18 +11,17 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// storedSignOuts is the content of the record with a user's ended sessions, in
-// JSON.
+// storedSignOuts is the JSON record of a user's signed-out sessions.
 type storedSignOuts struct {
 	Version int `json:"version"`
-	// Sessions are the ended sessions by ID, with their expiry.
+	// Sessions maps the IDs of signed-out sessions to their expiry.
 	Sessions map[string]time.Time `json:"sessions"`
-	// Until ends all sessions that expire by then; zero: none.
+	// Until, if it is not zero, invalidates all sessions that expire by that time.
 	Until time.Time `json:"until,omitzero"`
 }
 
-// maxSignOuts limits the ended sessions in a record. Beyond it, the oldest end
-// together with all that are older.
+// maxSignOuts limits the sessions in a record. Beyond it, the oldest entries are replaced
+// by Until, which also invalidates all older sessions.
 const maxSignOuts = 100
 
 // SignOut implements access.SignOuts.

@@ -25,15 +25,15 @@ import (
 // Token describes a token, without its secret.
 type Token struct {
 	ID string
-	// Name is what its owner calls it, such as "laptop"; "" for none.
+	// Name is an optional label, such as "laptop".
 	Name string
 	// For is its owner: a robot, a local user, or an issuer's user with the
 	// groups that the issuer has named.
 	For policy.User
-	// OwnerCredential is the access.Identity.Credential of the owner, with which the token
-	// ends: that of a password that has changed, or of a person whose name was given
-	// to somebody else. It is "" for robots, and for tokens of earlier versions, which
-	// end when the name does.
+	// OwnerCredential is the owner's access.Identity.Credential. The token becomes invalid
+	// when that changes, because the password was changed or the name was reassigned. It
+	// is empty for robots and for tokens of older versions, which are valid as long as the
+	// name exists.
 	OwnerCredential string
 	// SignIn makes the token expire SignInLifetime after its owner's last
 	// sign-in, and gives it the groups of that sign-in.
@@ -43,8 +43,8 @@ type Token struct {
 	By      string    // creator; "" if unknown
 	Expires time.Time // zero: never, or with the sign-in
 	Used    time.Time // the day of its last use, in UTC; zero: never
-	// Ended says that it no longer works: it has expired, or its owner was removed or has
-	// a new password. Only List sets it.
+	// Ended is true if the token has expired, or if its owner was removed or has a new
+	// password. Only List sets it.
 	Ended bool
 }
 
@@ -63,9 +63,9 @@ type Options struct {
 	// Check reports whether a user other than a robot still exists; see
 	// access.Source. Default: every user does.
 	Check func(ctx context.Context, id access.Identity) error
-	// Removed reports whether a user that existed at some time was removed since.
-	// The tokens from before are then revoked, so that nobody inherits them with the
-	// name. Default: unknown.
+	// Removed reports whether a user who existed at the given time has been removed.
+	// Tokens from before are then revoked, so that nobody inherits them with the name. It
+	// may be nil.
 	Removed func(user string, since time.Time) bool
 	// ReadOnly disables the background writes: the day of the last use, and the
 	// removal of expired tokens.
@@ -218,10 +218,10 @@ func (s *Store) List(ctx context.Context) ([]Token, error) {
 				unreadable[i] = err
 				return nil
 			}
-			if err != nil || t == nil || t.forgotten(s.opt.Now()) {
+			if err != nil || t == nil || t.pastRetention(s.opt.Now()) {
 				return err
 			}
-			if why, err := s.whyEnded(gctx, &t.Token); err == nil { // its owner's issuer may be away
+			if why, err := s.whyInvalid(gctx, &t.Token); err == nil { // The owner's issuer may be unreachable.
 				t.Ended = why != ""
 			}
 			found[i] = t

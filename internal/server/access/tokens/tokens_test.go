@@ -437,7 +437,7 @@ func TestNextPersonWithTheName(t *testing.T) {
 func TestSignOut(t *testing.T) {
 	list, now := registries(t, replicatest.NewMem(1, 2, 3), 2, Options{})
 	session := func(i int) access.Session {
-		return access.Session{User: "alice", ID: fmt.Sprint(i), Expires: began.Add(access.SessionLife + time.Duration(i)*time.Second)}
+		return access.Session{User: "alice", ID: fmt.Sprint(i), Expires: began.Add(access.SessionLifetime + time.Duration(i)*time.Second)}
 	}
 	ended := func(s access.Session) bool {
 		a, err := list[0].SignedOut(t.Context(), s)
@@ -465,9 +465,9 @@ func TestSignOut(t *testing.T) {
 	o, err := parseSignOuts("alice", rec)
 	require.NoError(t, err)
 	require.Len(t, o.Sessions, maxSignOuts)
-	now.advance(access.SessionLife + time.Hour)
+	now.advance(access.SessionLifetime + time.Hour)
 	last := session(0)
-	last.Expires = now.now().Add(access.SessionLife)
+	last.Expires = now.now().Add(access.SessionLifetime)
 	require.NoError(t, list[0].SignOut(t.Context(), last))
 	rec, err = list[0].records.Read(t.Context(), "signout:alice")
 	require.NoError(t, err)
