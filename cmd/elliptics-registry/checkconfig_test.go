@@ -182,7 +182,7 @@ func TestCheckConfigOfCluster(t *testing.T) {
 		`["reg1:abc"]`:              `"reg1:abc"`,
 		`["reg1:99999"]`:            `"reg1:99999"`,
 		`["reg1:0"]`:                `"reg1:0"`,
-		`["a<b>"]`:                  `"a<b>" is not a host name`,
+		`["a<b>"]`:                  `"a<b>"`,
 		`[reg1, reg2, "REG2:5010"]`: `"REG2:5010" is listed twice`,
 	} {
 		_, err := check(machines)

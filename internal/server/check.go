@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"net/netip"
-	"regexp"
 	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
@@ -40,12 +38,9 @@ func Check(s *config.Settings) error {
 	return checkTraces()
 }
 
-// validHostName matches the names that a resolver can look up.
-var validHostName = regexp.MustCompile(`^[\w-]+(\.[\w-]+)*\.?$`)
-
-// checkMachines returns an error for an entry that can never be reached, or that repeats
-// another entry. Either makes the cluster smaller than its operator believes. They do not
-// prevent a start, because an existing cluster needs only one usable entry.
+// checkMachines returns an error for an entry with port 0, or one that repeats another
+// entry. Either makes the cluster smaller than its operator believes. Unlike the errors of
+// cluster.Check, these do not prevent a start.
 func checkMachines(machines []string) error {
 	seen := make(map[string]bool)
 	for _, machine := range machines {
@@ -53,9 +48,6 @@ func checkMachines(machines []string) error {
 		host, port, err := net.SplitHostPort(machine)
 		if err != nil {
 			host, port = strings.Trim(machine, "[]"), cluster.DefaultPort
-		}
-		if _, err := netip.ParseAddr(host); err != nil && !validHostName.MatchString(host) {
-			return fmt.Errorf("%q is not a host name or an IP address; separate machines with commas, as in reg1,reg2,reg3", machine)
 		}
 		if strings.TrimLeft(port, "0") == "" {
 			return fmt.Errorf("%q has no usable port; omit it to use port %s", machine, cluster.DefaultPort)
