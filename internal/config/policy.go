@@ -200,10 +200,10 @@ func (k *rulesChecker) rule(section string, i int, name string, repositories []s
 	switch {
 	case name == "":
 		k.missing(k.at+"name", "; it appears in error messages and the log")
-	case k.names[name]:
-		k.bad(k.at+"name", name, "a name that no other rule has")
+	case k.names[section+"."+name]:
+		k.bad(k.at+"name", name, "a name that no other rule in policy."+section+" has")
 	}
-	k.names[name] = true
+	k.names[section+"."+name] = true
 	for j, pattern := range repositories {
 		if right := k.fullPattern(pattern); right != pattern {
 			k.item = k.lineOf(k.at+"repositories", j, len(repositories))

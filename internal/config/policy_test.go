@@ -105,34 +105,34 @@ func TestBadPolicies(t *testing.T) {
 		"{immutible: []}":                    "policy.immutible: unknown key; did you mean immutable?",
 		"[]":                                 "policy: bad value; expected the keys access, groups, immutable, quotas, repository, retention",
 		"{immutable: [{name: a, tag: [x]}]}": "policy.immutable[0].tag: unknown key; did you mean tags?",
-		"{immutable: [{repositories: [a], tags: [b]}]}":                                                   "policy.immutable[0].name: missing; it appears in error messages and the log",
-		"{immutable: [{name: a, tags: [b]}]}":                                                             "policy.immutable[0].repositories: missing; give patterns",
-		"{immutable: [{name: a, repositories: [a]}]}":                                                     "policy.immutable[0].tags: missing; give patterns, such as [\"v*\", latest]",
-		"{quotas: [{name: a, repositories: ['[']}]}":                                                      `policy.quotas[0].repositories: bad value "[": check its brackets`,
-		"{quotas: [{name: a, bytes: 1GiB}]}":                                                              "policy.quotas[0].repositories: missing; give repositories for a quota of each, or prefix",
-		"{quotas: [{name: a, prefix: x, repositories: [y], tags: 1}]}":                                    "policy.quotas[0].prefix: bad value \"x\"; expected either prefix or repositories",
-		"{quotas: [{name: a, prefix: x}]}":                                                                "policy.quotas[0].bytes: missing; give it, or tags, or both",
-		"{quotas: [{name: a, prefix: x, bytes: 1XB}]}":                                                    `policy.quotas[0].bytes: bad value "1XB"; expected bytes, such as 500GiB`,
-		"{quotas: [{name: a, prefix: 'x/*', tags: 1}]}":                                                   `policy.quotas[0].prefix: bad value "x/*"; expected the first part of repository names`,
-		"{quotas: [{name: a, prefix: x, tags: many}]}":                                                    `policy.quotas[0].tags: bad value "many"; expected a number`,
-		"{retention: [{name: a, repositories: [a]}]}":                                                     "policy.retention[0].newest: missing; say what is kept",
-		"{retention: [{name: a, repositories: [a], newest: 1}]}":                                          "policy.retention[0].tags: missing; give patterns",
-		"{retention: [{name: a, repositories: [a], tags: [x], untagged: 1d}]}":                            "policy.retention[0].newest: missing; the rule names tags",
-		"{retention: [{name: a, repositories: [a], tags: [b], pulled: 1h}]}":                              `policy.retention[0].pulled: bad value "1h"; expected a time of at least 2 days, such as 30d or 720h`,
-		"{retention: [{name: a, repositories: [a], tags: [b], pushed: 30}]}":                              `policy.retention[0].pushed: bad value "30"; expected a duration with its unit, such as 30d`,
-		"{quotas: [{name: a, prefix: x, tags: 1}], immutable: [{name: a, repositories: [a], tags: [b]}]}": `policy.quotas[0].name: bad value "a"; expected a name that no other rule has`,
-		"{access: [{repositories: [a], pull: [b]}]}":                                                      "policy.access[0].name: missing",
-		"{access: [{name: a, pull: [b]}]}":                                                                "policy.access[0].repositories: missing; give patterns",
-		"{access: [{name: a, repositories: [b]}]}":                                                        "policy.access[0].pull: missing; say who may do something",
-		"{access: [{name: a, repositories: [b], admin: [c]}]}":                                            "policy.access[0].repositories: bad value",
-		"{access: [{name: a, repositories: [b], pull: ['alice, bob']}]}":                                  "policy.access[0].pull: bad value \"alice, bob\": it is one name; write several as a list",
-		"{access: [{name: a, admin: [anonymous]}]}":                                                       `policy.access[0].admin: bad value "anonymous"; expected users who log in`,
-		"{access: [{name: a, repositories: ['x-{user}'], pull: [b]}]}":                                    "policy.access[0].repositories: bad value \"x-{user}\": {user} must be a whole component",
-		"{access: [{name: a, repositories: [b], pull: ['group:led']}], groups: {leads: [c]}}":             `policy.access[0].pull: group "led" is not in policy.groups; did you mean leads?`,
-		"{access: [], groups: {a: ['group:b'], b: [c]}}":                                                  `policy.groups.a: group "b" cannot be a member`,
-		"{access: [], groups: [a]}":                                                                       "policy.groups: bad value; expected names with a list each, such as leads: [alice, bob]",
-		"{access: [], groups: {'a:b': [c]}}":                                                              "policy.groups.a:b: the name of a local group",
-		"{access: [], groups: {a: ['*:b']}}":                                                              `policy.groups.a: bad value "*:b": *: wildcards are only allowed`,
+		"{immutable: [{repositories: [a], tags: [b]}]}":                                       "policy.immutable[0].name: missing; it appears in error messages and the log",
+		"{immutable: [{name: a, tags: [b]}]}":                                                 "policy.immutable[0].repositories: missing; give patterns",
+		"{immutable: [{name: a, repositories: [a]}]}":                                         "policy.immutable[0].tags: missing; give patterns, such as [\"v*\", latest]",
+		"{quotas: [{name: a, repositories: ['[']}]}":                                          `policy.quotas[0].repositories: bad value "[": check its brackets`,
+		"{quotas: [{name: a, bytes: 1GiB}]}":                                                  "policy.quotas[0].repositories: missing; give repositories for a quota of each, or prefix",
+		"{quotas: [{name: a, prefix: x, repositories: [y], tags: 1}]}":                        "policy.quotas[0].prefix: bad value \"x\"; expected either prefix or repositories",
+		"{quotas: [{name: a, prefix: x}]}":                                                    "policy.quotas[0].bytes: missing; give it, or tags, or both",
+		"{quotas: [{name: a, prefix: x, bytes: 1XB}]}":                                        `policy.quotas[0].bytes: bad value "1XB"; expected bytes, such as 500GiB`,
+		"{quotas: [{name: a, prefix: 'x/*', tags: 1}]}":                                       `policy.quotas[0].prefix: bad value "x/*"; expected the first part of repository names`,
+		"{quotas: [{name: a, prefix: x, tags: many}]}":                                        `policy.quotas[0].tags: bad value "many"; expected a number`,
+		"{retention: [{name: a, repositories: [a]}]}":                                         "policy.retention[0].newest: missing; say what is kept",
+		"{retention: [{name: a, repositories: [a], newest: 1}]}":                              "policy.retention[0].tags: missing; give patterns",
+		"{retention: [{name: a, repositories: [a], tags: [x], untagged: 1d}]}":                "policy.retention[0].newest: missing; the rule names tags",
+		"{retention: [{name: a, repositories: [a], tags: [b], pulled: 1h}]}":                  `policy.retention[0].pulled: bad value "1h"; expected a time of at least 2 days, such as 30d or 720h`,
+		"{retention: [{name: a, repositories: [a], tags: [b], pushed: 30}]}":                  `policy.retention[0].pushed: bad value "30"; expected a duration with its unit, such as 30d`,
+		"{quotas: [{name: a, prefix: x, tags: 1}, {name: a, prefix: y, tags: 1}]}":            `policy.quotas[1].name: bad value "a"; expected a name that no other rule in policy.quotas has`,
+		"{access: [{repositories: [a], pull: [b]}]}":                                          "policy.access[0].name: missing",
+		"{access: [{name: a, pull: [b]}]}":                                                    "policy.access[0].repositories: missing; give patterns",
+		"{access: [{name: a, repositories: [b]}]}":                                            "policy.access[0].pull: missing; say who may do something",
+		"{access: [{name: a, repositories: [b], admin: [c]}]}":                                "policy.access[0].repositories: bad value",
+		"{access: [{name: a, repositories: [b], pull: ['alice, bob']}]}":                      "policy.access[0].pull: bad value \"alice, bob\": it is one name; write several as a list",
+		"{access: [{name: a, admin: [anonymous]}]}":                                           `policy.access[0].admin: bad value "anonymous"; expected users who log in`,
+		"{access: [{name: a, repositories: ['x-{user}'], pull: [b]}]}":                        "policy.access[0].repositories: bad value \"x-{user}\": {user} must be a whole component",
+		"{access: [{name: a, repositories: [b], pull: ['group:led']}], groups: {leads: [c]}}": `policy.access[0].pull: group "led" is not in policy.groups; did you mean leads?`,
+		"{access: [], groups: {a: ['group:b'], b: [c]}}":                                      `policy.groups.a: group "b" cannot be a member`,
+		"{access: [], groups: [a]}":                                                           "policy.groups: bad value; expected names with a list each, such as leads: [alice, bob]",
+		"{access: [], groups: {'a:b': [c]}}":                                                  "policy.groups.a:b: the name of a local group",
+		"{access: [], groups: {a: ['*:b']}}":                                                  `policy.groups.a: bad value "*:b": *: wildcards are only allowed`,
 	} {
 		_, err := config.Load(file(t, embedded+"policy: "+text+"\n"))
 		if err == nil || !strings.Contains(err.Error(), want) {
@@ -141,4 +141,9 @@ func TestBadPolicies(t *testing.T) {
 	}
 	_, err := config.Load(file(t, embedded+"proxy: {remoteurl: https://registry.example.org}\npolicy: {quotas: [{name: a, prefix: x, tags: 1}]}\n"))
 	require.ErrorContains(t, err, "policy: a pull-through cache has no policies")
+}
+
+func TestRuleNamesAreUniqueWithinTheirSection(t *testing.T) {
+	_, err := config.Load(file(t, embedded+"policy: {quotas: [{name: a, prefix: x, tags: 1}], immutable: [{name: a, repositories: [a], tags: [b]}]}\n"))
+	require.NoError(t, err)
 }
