@@ -42,8 +42,8 @@ func (s *Store) removeContent(ctx context.Context, extents []format.Extent) erro
 
 // EmptyTrashNow removes deleted content without waiting for the grace period, which makes
 // running reads of it fail. It skips content of records whose names begin with except.
-// The trash logs stay unchanged, which is harmless because removing a chunk is
-// idempotent.
+// The trash logs are append-only, so it adds an entry that marks the content as removed.
+// EmptyTrash removes the chunks again later, which is idempotent.
 func (s *Store) EmptyTrashNow(ctx context.Context, except string) (Reaped, error) {
 	ctx = replica.Reclaim(ctx)
 	var total Reaped
@@ -54,6 +54,7 @@ func (s *Store) EmptyTrashNow(ctx context.Context, except string) (Reaped, error
 	if err != nil {
 		return total, err
 	}
+	marked := make(map[format.Extent]bool) // each group's log has the same entries
 	for h, err := range s.TrashHours(ctx, len(s.groups.IDs), cursor, s.trashHour()) {
 		if err != nil {
 			return total, err
@@ -69,7 +70,16 @@ func (s *Store) EmptyTrashNow(ctx context.Context, except string) (Reaped, error
 					return
 				}
 				e.Unneeded, e.Tombstone = true, ""
+				kept := total.Kept
 				err = s.reapContent(ctx, e, &total)
+				if err != nil || e.Removed || total.Kept > kept || !slices.ContainsFunc(e.Content.Extents, func(x format.Extent) bool { return !marked[x] }) {
+					return
+				}
+				for _, x := range e.Content.Extents {
+					marked[x] = true
+				}
+				e.Removed = true
+				err = s.AddTrash(ctx, e)
 			})
 		}
 		if err != nil {

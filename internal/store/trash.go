@@ -64,7 +64,7 @@ type Reaped struct {
 	Chunks     int
 	Tombstones int
 	Kept       int // contents that a record still needs
-	Waiting    int // entries of the hours that are not due yet
+	Waiting    int // contents whose grace period has not ended
 }
 
 // EmptyTrash removes what was thrown away before the grace period. It is safe
@@ -117,32 +117,44 @@ func (s *Store) ReadTrash(ctx context.Context, h int64, want int) ([]replica.Ans
 	}, nil)
 }
 
-// waitingTrash counts the entries of the hours from one on, and the bytes of their
-// contents, as a majority of the groups knows them.
+// waitingTrash counts the contents in the trash logs from an hour on, and their bytes,
+// according to a majority of the groups. Content that is listed several times counts once, and
+// content that was removed early does not count.
 func (s *Store) waitingTrash(ctx context.Context, from int64) (n int, bytes int64, err error) {
+	type listed struct {
+		content format.ContentID
+		size    uint64
+		removed bool
+	}
+	extents := make(map[format.ContentID]listed)
 	for h, err := range s.TrashHours(ctx, s.groups.Need, from, s.trashHour()) {
 		if err != nil {
-			return n, bytes, err
+			return 0, 0, err
 		}
 		logs, err := s.ReadTrash(ctx, h, s.groups.Need)
 		if err != nil {
-			return n, bytes, err
+			return 0, 0, err
 		}
-		most, size := 0, int64(0)
 		for _, l := range logs {
-			entries, all := 0, int64(0)
 			format.EachTrash(l.Value, func(e format.TrashEntry) {
-				if e.Sent == 0 && !e.Removed {
-					entries++
-					all += int64(e.Content.Size())
+				if e.Sent != 0 {
+					return
+				}
+				for _, x := range e.Content.Extents {
+					old := extents[x.ID]
+					extents[x.ID] = listed{e.Content.ID, max(old.size, x.Size), old.removed || e.Removed}
 				}
 			})
-			most, size = max(most, entries), max(size, all)
 		}
-		n += most
-		bytes += size
 	}
-	return n, bytes, nil
+	contents := make(map[format.ContentID]bool)
+	for _, x := range extents {
+		if !x.removed {
+			contents[x.content] = true
+			bytes += int64(x.size)
+		}
+	}
+	return len(contents), bytes, nil
 }
 
 // emptyHour needs every group: an absent one would bring back what it did not
