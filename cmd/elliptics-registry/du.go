@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -31,6 +32,8 @@ type spaceReport struct {
 	// Mirrored are the images of other registries; absent if there are none, or
 	// if du is limited to some repositories.
 	Mirrored *mirroredSpace `json:"mirrored,omitempty"`
+	// Quotas are those of the listed repositories, the fullest first.
+	Quotas []gc.QuotaUsage `json:"quotas,omitempty"`
 }
 
 type mirroredSpace struct {
@@ -53,7 +56,8 @@ how much no other repository shares, which is what removing the repository would
 Layers of deleted images, and of images whose push is not finished, have a row of their own
 until they are removed; quotas count them as well. Without an argument, the space that
 deleted data still takes is shown with the time when it will be free, and so are unfinished
-uploads.` + cli.ExitHelp,
+uploads. The usage of each quota that applies comes last. TAGS does not count the tags of
+signatures and other attachments (sha256-...).` + cli.ExitHelp,
 		Args: cobra.MaximumNArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			within := ""
@@ -85,6 +89,9 @@ func measure(cmd *cobra.Command, store *images.Store, within string, unique bool
 	collector := gc.New(store, gc.Options{})
 	list, total, err := collector.Space(cmd.Context(), within, unique)
 	done := spaceReport{Repositories: list, Total: total}
+	if err == nil {
+		done.Quotas, err = collector.Quotas(cmd.Context(), within)
+	}
 	if err == nil && within == "" {
 		show.Update(cli.Stage{Name: "adding up deleted data"})
 		done.Garbage = new(gc.Garbage)
@@ -156,7 +163,28 @@ func printSpace(w io.Writer, r *spaceReport, unique bool) error {
 		fmt.Fprintf(w, "the space of deleted images and unfinished pushes will be free by %s\n", r.FreeBy.Format(time.RFC3339))
 	}
 	printUnfinished(w, r.Unfinished)
+	printQuotas(w, r.Quotas)
 	return nil
+}
+
+// maxPrintedQuotas limits the text output, since one rule can give every repository a quota.
+const maxPrintedQuotas = 20
+
+func printQuotas(w io.Writer, list []gc.QuotaUsage) {
+	for i, q := range list {
+		if i == maxPrintedQuotas {
+			fmt.Fprintf(w, "%d more quotas are less full; --json lists all\n", len(list)-i)
+			return
+		}
+		var limits []string
+		if q.MaxBytes > 0 {
+			limits = append(limits, cli.Size(q.Bytes)+" of "+cli.Size(q.MaxBytes))
+		}
+		if q.MaxTags > 0 {
+			limits = append(limits, fmt.Sprintf("%d of %d tags", q.Tags, q.MaxTags))
+		}
+		fmt.Fprintf(w, "quota %q for %s: %s (%d%%)\n", q.Rule, q.Scope, strings.Join(limits, ", "), q.Percent())
+	}
 }
 
 // maxUnfinished limits the listed uploads.

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -88,9 +87,8 @@ func listImages(ctx context.Context, store *images.Store, within, tag string) (*
 	list := &imageList{}
 	if within != "" {
 		list.Repository, list.Tags = within, []listedTag{}
-		sizes := &imageSizes{store: store, repository: within, found: make(map[digest.Digest]map[digest.Digest]int64)}
 		add := func(t images.Tag) error {
-			row, err := sizes.listed(ctx, t)
+			row, err := describeTag(ctx, store, within, t)
 			if err == nil {
 				list.Tags = append(list.Tags, row)
 			}
@@ -155,70 +153,19 @@ func (l *imageList) rows() (rows [][]string) {
 	return rows
 }
 
-// imageSizes computes the sizes of images, and reads each manifest once.
-type imageSizes struct {
-	store      *images.Store
-	repository string
-	found      map[digest.Digest]map[digest.Digest]int64 // sizes of a manifest and its parts
-}
-
-func (s *imageSizes) listed(ctx context.Context, t images.Tag) (listedTag, error) {
+// describeTag returns the row of a tag.
+func describeTag(ctx context.Context, store *images.Store, repository string, t images.Tag) (listedTag, error) {
 	row := listedTag{Name: t.Name, Digest: t.Digest, Set: t.Set.UTC(), By: t.By}
-	m, err := s.store.Manifest(ctx, s.repository, t.Digest)
+	m, err := store.Manifest(ctx, repository, t.Digest)
 	if errors.Is(err, images.ErrManifestUnknown) {
 		return row, nil // fsck reports the details
 	}
+	if err == nil {
+		row.MediaType = m.MediaType
+		row.Size, err = store.ImageSize(ctx, repository, t.Digest)
+	}
 	if err != nil {
-		return row, fmt.Errorf("%s:%s: %w", s.repository, t.Name, err)
+		return row, fmt.Errorf("%s:%s: %w", repository, t.Name, err)
 	}
-	row.MediaType = m.MediaType
-	parts, err := s.parts(ctx, m)
-	for _, n := range parts {
-		row.Size += n
-	}
-	return row, err
-}
-
-// parts returns the sizes of a manifest and everything that it refers to,
-// directly or not.
-func (s *imageSizes) parts(ctx context.Context, m *images.Manifest) (map[digest.Digest]int64, error) {
-	if known := s.found[m.Digest]; known != nil {
-		return known, nil
-	}
-	type part struct {
-		Digest digest.Digest `json:"digest"`
-		Size   int64         `json:"size"`
-	}
-	var names struct {
-		Config            *part
-		Layers, Manifests []part
-	}
-	if err := json.Unmarshal(m.Content, &names); err != nil {
-		return nil, fmt.Errorf("manifest %s: %w", m.Digest, err)
-	}
-	parts := map[digest.Digest]int64{m.Digest: m.Size}
-	s.found[m.Digest] = parts // before its children, in case of a loop
-	if names.Config != nil {
-		parts[names.Config.Digest] = names.Config.Size
-	}
-	for _, l := range names.Layers {
-		parts[l.Digest] = l.Size
-	}
-	for _, child := range names.Manifests {
-		below, err := s.store.Manifest(ctx, s.repository, child.Digest)
-		if errors.Is(err, images.ErrManifestUnknown) {
-			continue // an index can be incomplete
-		}
-		if err != nil {
-			return nil, err
-		}
-		more, err := s.parts(ctx, below)
-		if err != nil {
-			return nil, err
-		}
-		for d, n := range more {
-			parts[d] = n
-		}
-	}
-	return parts, nil
+	return row, nil
 }

@@ -17,6 +17,9 @@ import (
 // each reference that never existed. Docker images have at most 127 layers.
 const announceBatch = 128
 
+// maxAbsent limits db.Manifest.Absent, which is stored in the manifest's record.
+const maxAbsent = 256
+
 // announceAll announces the manifest to everything that it refers to, and then
 // reads all of that, and the manifest with its tags. It works in batches, so that a
 // manifest with many references is refused at the first one that is missing.
@@ -150,7 +153,11 @@ func (p *put) check(ctx context.Context, references []db.Reference, keep bool) (
 	missing := &MissingError{}
 	for i, r := range references {
 		switch {
-		case found[i] || r.Optional:
+		case found[i]:
+		case r.Optional:
+			if keep && r.Child && p.Imported && p.Origin == "" && len(p.absent) < maxAbsent && !slices.Contains(p.absent, r.Digest) {
+				p.absent = append(p.absent, r.Digest)
+			}
 		case r.RefusedURL:
 			return nil, nil, fmt.Errorf("%w: layer %s is not here, and its URLs are not allowed by validation.manifests.urls.allow", db.ErrManifestInvalid, r.Digest)
 		default:

@@ -35,7 +35,8 @@ func TestQuotaOfARepository(t *testing.T) {
 		var rule *db.PolicyError
 		require.ErrorAs(t, err, &rule)
 		require.ErrorIs(t, err, db.ErrDenied)
-		require.EqualError(t, err, `rule "small": repository team/a holds 6000 bytes, this would make it 12000, and 10000 are allowed`)
+		require.EqualError(t, err, `rule "small": quota exceeded for team/a: 5.9 KiB of 9.8 KiB are used, and this push needs 5.9 KiB more; `+
+			`delete images, then choose "Free space" on the web page Space (/ui/space), since deleted images count until they are garbage collected`)
 		_, err = s.Mount(t.Context(), "team/a", "team/b", digest.FromBytes(imagestest.Random(6000, 2)), "")
 		require.ErrorAs(t, err, &rule, "a mount counts as a push")
 		_, err = s.Blob(t.Context(), "team/a", digest.FromBytes(imagestest.Random(6000, 2)))
@@ -53,7 +54,7 @@ func TestQuotaOfAPrefix(t *testing.T) {
 	imagestest.PutImage(t, s, "team/b", 1) // the same blobs
 	imagestest.PutImage(t, s, "teams", 2, "v1", "v2", "v3", "v4")
 	_, err := s.PutManifest(t.Context(), "team/b", images.PutManifest{Content: m.Content, Tags: []string{"v1", "v2"}})
-	require.EqualError(t, err, `rule "team": the repositories below team hold 2 tags, this would make it 4, and 3 are allowed`)
+	require.EqualError(t, err, `rule "team": quota exceeded for team/: 2 of 3 tags are used, and this push needs 2 more; delete tags`)
 	_, _, err = s.Tags(t.Context(), "team/b", "", 10)
 	require.NoError(t, err)
 	_, err = s.Tag(t.Context(), "team/b", "v1")
@@ -80,7 +81,7 @@ func TestQuotaCountsWhatIsThere(t *testing.T) {
 	imagestest.PutImage(t, a.Store, "team/b", 2, "v1")
 	rules := imagestest.Quota(policy.Quota{Name: "team", Prefix: "team", Bytes: 5000, Tags: 3})
 	a.DB().SetRules(rules)
-	require.ErrorContains(t, push(t, a.Store, "team/c", imagestest.Random(2500, 3)), "5000 are allowed")
+	require.ErrorContains(t, push(t, a.Store, "team/c", imagestest.Random(2500, 3)), "of 4.9 KiB are used")
 	require.NoError(t, push(t, a.Store, "team/c", imagestest.Random(500, 3)))
 	a.DB().SetRules(nil)
 	require.NoError(t, a.DeleteManifest(t.Context(), "team/a", old.Digest, ""))

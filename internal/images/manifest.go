@@ -121,15 +121,13 @@ func (s *Store) restoration(ctx context.Context, repository string, d digest.Dig
 	if err != nil {
 		return nil, fmt.Errorf("%s@%s violates the present rules for manifests: %w", repository, d, err)
 	}
-	if m.Origin != "" {
-		doc.MakeReferencesOptional()
-	}
+	m.AllowMissing(doc)
 	if !db.Alive(rec) && m.Pushed.Equal(rec.Mtime.Time()) { // the time of the deletion
 		m.Pushed = db.DeletedVersion(rec).Time()
 	}
 	return &put{
 		PutManifest: PutManifest{Content: m.Content, MediaType: m.MediaType, Digest: d, By: m.By, Origin: m.Origin},
-		store:       s, repository: repository, doc: doc, key: rec.Name,
+		store:       s, repository: repository, doc: doc, key: rec.Name, absent: m.Absent,
 		restore: &restoration{by: by, pushed: m.Pushed},
 	}, nil
 }

@@ -58,6 +58,7 @@ type put struct {
 	set       map[string]bool // tags that were set by this or an earlier attempt
 	restore   *restoration    // nil for a push
 	adoptedAt time.Time       // when an adopted manifest was pushed; otherwise zero
+	absent    []digest.Digest // see db.Manifest.Absent
 
 	written bool // something may have been written
 	quota   putQuota
@@ -466,7 +467,7 @@ func (p *put) withoutTags() *put {
 	request := p.PutManifest
 	request.Tags, request.IfMatch, request.IfNoneMatch = nil, nil, nil
 	return &put{
-		PutManifest: request, store: p.store, repository: p.repository, doc: p.doc, key: p.key, client: p.client,
+		PutManifest: request, store: p.store, repository: p.repository, doc: p.doc, key: p.key, client: p.client, absent: p.absent,
 		restore: &restoration{by: p.By, pushed: p.store.opt.Now()},
 	}
 }
@@ -491,6 +492,7 @@ func (p *put) takesOver(old *format.Record) bool {
 func (p *put) attribute() ([]byte, error) {
 	a := db.ManifestAttr{
 		MediaType: p.doc.MediaType, ArtifactType: p.doc.ArtifactType, Subject: p.doc.Subject, Annotations: p.doc.Annotations, By: p.By, Origin: p.Origin,
+		Absent: p.absent,
 	}
 	if p.restore != nil {
 		a.Pushed = &p.restore.pushed

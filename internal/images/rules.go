@@ -126,9 +126,7 @@ func (p *put) applyDecision(ctx context.Context, tag string, d digest.Digest) er
 	if err != nil {
 		return nil //nolint:nilerr // the present rules do not allow it
 	}
-	if m.Origin != "" {
-		doc.MakeReferencesOptional()
-	}
+	m.AllowMissing(doc)
 	other := &put{
 		PutManifest: PutManifest{Content: m.Content, MediaType: m.MediaType, Digest: d, Tags: []string{tag}, Origin: m.Origin},
 		store:       s, repository: p.repository, doc: doc, key: db.ManifestKey(p.repository, d), client: p.client,

@@ -63,5 +63,10 @@ func (s *Store) DB() *db.DB { return s.db }
 // knows.
 func (s *Store) SetRules(rules *policy.Rules) { s.db.SetRules(rules) }
 
+// Immutable reports whether a rule makes a tag immutable.
+func (s *Store) Immutable(repository, tag string) bool {
+	return s.db.Rules().ImmutableTag(repository, tag) != nil
+}
+
 // Check reports whether a majority of the groups answers.
 func (s *Store) Check(ctx context.Context) error { return s.records.Check(ctx) }

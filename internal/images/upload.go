@@ -411,7 +411,7 @@ func (s *Store) rehash(ctx context.Context, d digest.Digest, content format.Cont
 
 // Finish adds an optional last part and completes the upload as a blob. It may be
 // repeated with the same digest. After ErrDigestMismatch, the upload is
-// unchanged.
+// unchanged. If a quota refuses the blob, the upload is canceled.
 func (s *Store) Finish(ctx context.Context, repository, id string, offset int64, r io.Reader, d digest.Digest, by string) (*Blob, error) {
 	if err := CheckRepository(repository); err != nil {
 		return nil, err
@@ -447,6 +447,12 @@ func (s *Store) Finish(ctx context.Context, repository, id string, offset int64,
 		r = &renewingReader{Reader: r, store: s, ctx: ctx, upload: &rec}
 	}
 	b, err := s.receive(ctx, repository, d, by, r, w, old)
+	if errors.Is(err, db.ErrDenied) && old != nil {
+		// Clients start a new upload for each attempt, and no quota counts the abandoned ones.
+		if err := s.CancelUpload(ctx, repository, id); err != nil {
+			s.opt.Logger.Warn("cannot discard an upload that a quota refused; it stays until it expires", "upload", id, "error", err)
+		}
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -2,11 +2,11 @@ package images
 
 import (
 	"context"
-	"encoding/json"
 
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
 // RepositoryCount returns the number of repositories.
@@ -15,73 +15,130 @@ func (s *Store) RepositoryCount(ctx context.Context) (int, error) {
 	return list.Len(), err
 }
 
-// Usage is the size of a repository.
+// Usage is the size of a repository. Deleted images do not count.
 type Usage struct {
-	Tags, Manifests int
-	Bytes           int64 // manifests and their blobs, each counted once
-	Partial         bool  // it has more manifests than were read
+	Tags      int // see CountTags
+	Manifests int
+	Bytes     int64 // manifests and their blobs, each counted once
+	Partial   bool  // Bytes is too low, since the repository has more manifests than were read
+}
+
+// Part is a manifest or blob of a repository.
+type Part struct {
+	Digest digest.Digest
+	Size   int64 // in bytes
+	// Orphaned is set if the manifest that this part was found in belongs only to deleted
+	// images. Another manifest may still use the same blob.
+	Orphaned bool
 }
 
 // Usage measures a repository by reading up to most manifests.
-func (s *Store) Usage(ctx context.Context, repository string, most int) (u Usage, err error) {
-	tags, err := s.records.List(ctx, db.TagsList(repository))
+func (s *Store) Usage(ctx context.Context, repository string, most int) (Usage, error) {
+	sizes := make(partSizes)
+	u, err := s.EachPart(ctx, repository, most, sizes.add)
+	u.Bytes = sizes.total()
+	return u, err
+}
+
+// partSizes counts each part of live images once.
+type partSizes map[digest.Digest]int64
+
+func (sizes partSizes) add(p Part) error {
+	if !p.Orphaned {
+		sizes[p.Digest] = p.Size
+	}
+	return nil
+}
+
+func (sizes partSizes) total() (bytes int64) {
+	for _, size := range sizes {
+		bytes += size
+	}
+	return bytes
+}
+
+// EachPart calls f for up to most manifests of a repository and for their blobs, which may
+// repeat. The result lacks Bytes, which the caller adds up.
+func (s *Store) EachPart(ctx context.Context, repository string, most int, f func(Part) error) (u Usage, err error) {
+	manifests, tags, err := s.db.Lists(ctx, repository)
 	if err != nil {
 		return u, err
 	}
-	manifests, err := s.records.List(ctx, db.ManifestsList(repository))
+	orphans, err := s.findOrphans(ctx, repository, manifests, tags, most)
 	if err != nil {
 		return u, err
 	}
-	u.Tags, u.Manifests = tags.Len(), manifests.Len()
-	page, more := manifests.Page("", most, nil)
-	u.Partial = more
-	seen := make(map[digest.Digest]bool)
-	for _, e := range page {
+	u = Usage{Tags: CountTags(tags), Manifests: max(manifests.Len()-len(orphans), 0), Partial: manifests.Len() > most}
+	for e := range manifests.All() {
 		d, err := db.UnpackDigest(e.Name)
 		if err != nil {
 			continue // from a later version of the format
 		}
-		rec, err := s.records.Read(ctx, db.ManifestKey(repository, d))
-		if err != nil {
+		if most--; most < 0 {
+			break
+		}
+		if _, err := s.eachPartOf(ctx, repository, d, manifests, func(p Part) error {
+			p.Orphaned = orphans[d]
+			return f(p)
+		}); err != nil {
 			return u, err
-		}
-		if !db.Alive(rec) {
-			continue
-		}
-		u.Bytes += rec.Size()
-		content, err := s.db.Content(ctx, rec)
-		if err != nil {
-			return u, err
-		}
-		for blob, size := range blobSizes(content) {
-			if !seen[blob] {
-				seen[blob] = true
-				u.Bytes += size
-			}
 		}
 	}
 	return u, nil
 }
 
-// blobSizes returns the config and layers of a manifest. Invalid manifests have
-// none.
-func blobSizes(content []byte) map[digest.Digest]int64 {
-	type descriptor struct {
-		Digest digest.Digest `json:"digest"`
-		Size   int64         `json:"size"`
+// eachPartOf calls f for a manifest, if it exists, and for the blobs that it refers to and
+// the repository has. It returns the children that are manifests.
+func (s *Store) eachPartOf(ctx context.Context, repository string, d digest.Digest, manifests *store.List, f func(Part) error) (children []digest.Digest, err error) {
+	rec, err := s.records.Read(ctx, db.ManifestKey(repository, d))
+	if err != nil || !db.Alive(rec) {
+		return nil, err
 	}
-	var m struct {
-		Config descriptor   `json:"config"`
-		Layers []descriptor `json:"layers"`
+	doc, err := s.db.Document(ctx, d, rec)
+	if err != nil {
+		return nil, err
 	}
-	if json.Unmarshal(content, &m) != nil {
-		return nil
+	if err := f(Part{Digest: d, Size: rec.Size()}); err != nil {
+		return nil, err
 	}
-	sizes := make(map[digest.Digest]int64, len(m.Layers)+1)
-	for _, d := range append(m.Layers, m.Config) {
-		if d.Digest != "" && d.Size > 0 {
-			sizes[d.Digest] = d.Size
+	for _, r := range doc.References {
+		if r.Child && manifests.Has(db.PackDigest(r.Digest)) {
+			children = append(children, r.Digest)
+			continue
+		}
+		if r.Child || r.Optional { // it may be missing
+			link, err := s.records.Read(ctx, db.MemberKey(repository, r.Digest))
+			if err != nil {
+				return nil, err
+			}
+			if !db.Alive(link) && !db.Revivable(link) {
+				continue
+			}
+		}
+		if err := f(Part{Digest: r.Digest, Size: r.Size}); err != nil {
+			return nil, err
 		}
 	}
-	return sizes
+	return children, nil
+}
+
+// ImageSize returns the bytes of a manifest and of everything below it that the repository
+// has, each part counted once. It is 0 if the manifest does not exist.
+func (s *Store) ImageSize(ctx context.Context, repository string, d digest.Digest) (int64, error) {
+	manifests, err := s.records.List(ctx, db.ManifestsList(repository))
+	if err != nil {
+		return 0, err
+	}
+	sizes := make(partSizes)
+	for queue := []digest.Digest{d}; len(queue) > 0; queue = queue[1:] {
+		if _, counted := sizes[queue[0]]; counted {
+			continue
+		}
+		children, err := s.eachPartOf(ctx, repository, queue[0], manifests, sizes.add)
+		if err != nil {
+			return 0, err
+		}
+		queue = append(queue, children...)
+	}
+	return sizes.total(), nil
 }

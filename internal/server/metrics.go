@@ -10,6 +10,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/metrics"
 )
@@ -149,7 +150,11 @@ func (n *registryMetrics) readUsage(ctx context.Context) error {
 		}
 		n.metrics.Used(name, u)
 	}
-	return nil
+	quotas, err := gc.New(n.store, gc.Options{}).Quotas(ctx, "")
+	if err == nil {
+		n.metrics.SetQuotas(quotas)
+	}
+	return err
 }
 
 // close stops the background reads.

@@ -2,16 +2,18 @@ package fsck
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"path"
 	"time"
 
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/driverfs"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -133,12 +135,6 @@ const emptyDirTimeout = time.Second
 // maxManifest is the maximum size of a manifest, as in Distribution.
 const maxManifest = 4 << 20
 
-type descriptor struct {
-	Digest string   `json:"digest"`
-	Size   int64    `json:"size"`
-	URLs   []string `json:"urls"`
-}
-
 func (r *run) checkDistributionManifest(ctx context.Context, repository string, dgst distpath.Digest, link string) error {
 	name := repository + "@" + dgst.String()
 	report := func(f check.Finding) error {
@@ -162,19 +158,14 @@ func (r *run) checkDistributionManifest(ctx context.Context, repository string, 
 	if err != nil && !isMissing(err) {
 		return err
 	}
-	var m struct {
-		Config    *descriptor  `json:"config"`
-		Layers    []descriptor `json:"layers"`
-		Blobs     []descriptor `json:"blobs"`
-		Manifests []descriptor `json:"manifests"`
+	m, err := db.ParseDocument(b, "application/json") // Distribution does not store the media type
+	if errors.Is(err, db.ErrSchema1) {
+		return nil // Distribution 2 may have stored it, and its layers have no descriptors to check
 	}
-	if err := json.Unmarshal(b, &m); err != nil {
+	if err != nil {
 		return report(check.Finding{Problem: "unreadable manifest", Path: name, Detail: err.Error(), Remedy: "push the image again, or delete the manifest"})
 	}
-	if m.Config != nil {
-		m.Layers = append(m.Layers, *m.Config)
-	}
-	for _, d := range append(m.Layers, m.Blobs...) {
+	for _, d := range m.Blobs() {
 		f, err := r.checkDistributionLayer(ctx, repository, name, d)
 		if err != nil {
 			return err
@@ -186,7 +177,7 @@ func (r *run) checkDistributionManifest(ctx context.Context, repository string, 
 		}
 	}
 	for _, d := range m.Manifests {
-		child, ok := distpath.ParseDigest(d.Digest)
+		child, ok := distpath.ParseDigest(string(d.Digest))
 		if platforms := r.opt.Images.Validation.Platforms; !ok || platforms == "none" || platforms == "list" { // may be missing
 			continue
 		}
@@ -195,7 +186,7 @@ func (r *run) checkDistributionManifest(ctx context.Context, repository string, 
 			return err
 		}
 		if !there {
-			err = report(check.Finding{Problem: "missing manifest", Path: name, Detail: "it refers to " + d.Digest, Remedy: "push the image again, for all platforms"})
+			err = report(check.Finding{Problem: "missing manifest", Path: name, Detail: "it refers to " + string(d.Digest), Remedy: "push the image again, for all platforms"})
 			if err != nil {
 				return err
 			}
@@ -205,8 +196,8 @@ func (r *run) checkDistributionManifest(ctx context.Context, repository string, 
 }
 
 // checkDistributionLayer checks a layer of a manifest, and restores its link.
-func (r *run) checkDistributionLayer(ctx context.Context, repository, name string, d descriptor) (*check.Finding, error) {
-	dgst, ok := distpath.ParseDigest(d.Digest)
+func (r *run) checkDistributionLayer(ctx context.Context, repository, name string, d v1.Descriptor) (*check.Finding, error) {
+	dgst, ok := distpath.ParseDigest(string(d.Digest))
 	if !ok || len(d.URLs) > 0 { // stored elsewhere
 		return nil, nil
 	}
@@ -215,7 +206,7 @@ func (r *run) checkDistributionLayer(ctx context.Context, repository, name strin
 		return nil, err
 	}
 	if !there {
-		return &check.Finding{Problem: "missing layer", Path: name, Detail: "it refers to " + d.Digest, Remedy: "push the image again"}, nil
+		return &check.Finding{Problem: "missing layer", Path: name, Detail: "it refers to " + string(d.Digest), Remedy: "push the image again"}, nil
 	}
 	if size != d.Size {
 		return &check.Finding{Problem: "layer of another size", Path: name, Detail: fmt.Sprintf("%s has %d bytes instead of %d", d.Digest, size, d.Size), Remedy: "run fsck --digests, then push the image again"}, nil
@@ -224,7 +215,7 @@ func (r *run) checkDistributionLayer(ctx context.Context, repository, name strin
 	if _, there, err = r.exists(ctx, link); err != nil || there {
 		return nil, err
 	}
-	f := check.Finding{Problem: "missing layer link", Path: name, Detail: "the layer " + d.Digest + " exists", Remedy: check.RemedyRepair}
+	f := check.Finding{Problem: "missing layer link", Path: name, Detail: "the layer " + string(d.Digest) + " exists", Remedy: check.RemedyRepair}
 	if !r.opt.DryRun {
 		if err := r.files.Put(ctx, link, []byte(d.Digest)); err != nil {
 			f.Error = err.Error()

@@ -95,6 +95,14 @@ type Scope struct {
 	Quotas []*Quota // all of them apply
 }
 
+// String returns the name of the repository, or the prefix with a trailing slash.
+func (s *Scope) String() string {
+	if s.Prefix {
+		return s.Name + "/"
+	}
+	return s.Name
+}
+
 // Has reports whether a repository belongs to the scope.
 func (s *Scope) Has(repository string) bool {
 	return repository == s.Name || s.Prefix && strings.HasPrefix(repository, s.Name+"/")

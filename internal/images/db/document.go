@@ -34,6 +34,9 @@ func IsManifestType(mediaType string) bool {
 	return IsIndex(mediaType) || mediaType == v1.MediaTypeImageManifest || mediaType == mediaTypeDockerManifest || mediaType == mediaTypeArtifact
 }
 
+// ErrSchema1 refuses Docker's first manifest format. It wraps ErrManifestInvalid.
+var ErrSchema1 = fmt.Errorf("%w: schema 1 is not supported: push the image with a current client", ErrManifestInvalid)
+
 // maxReferences is the maximum number of references in a manifest. Each costs an
 // entry in a list.
 const maxReferences = 20_000
@@ -60,10 +63,11 @@ type Document struct {
 	Annotations  map[string]string
 	References   []Reference // each digest once
 	// Config, Layers, and Manifests are the descriptors in their original order. Layers
-	// includes the blobs of an artifact manifest. Config is nil in an index.
+	// includes the blobs of an artifact manifest, which has no Config. Config is nil in an index.
 	Config    *v1.Descriptor
 	Layers    []v1.Descriptor
 	Manifests []v1.Descriptor
+	ignored   []v1.Descriptor // "blobs" beside a config: the registry keeps them, but clients ignore them
 	index     bool
 }
 
@@ -101,6 +105,36 @@ func (db *DB) ParseManifest(content []byte, contentType string) (*Document, erro
 // Parse parses a manifest. strict is for pushes: imported manifests may come from
 // registries that accepted more.
 func (db *DB) Parse(content []byte, contentType string, strict bool) (*Document, error) {
+	return parse(content, contentType, strict, &db.opt.Validation)
+}
+
+// ParseDocument is DB.ParseManifest with the default Validation, for callers that only need
+// the descriptors.
+func ParseDocument(content []byte, contentType string) (*Document, error) {
+	return parse(content, contentType, false, &Validation{})
+}
+
+// Document returns the parsed content of the manifest, or an empty document if it is invalid.
+func (m *Manifest) Document() *Document {
+	doc, err := ParseDocument(m.Content, m.MediaType)
+	if err != nil {
+		return &Document{}
+	}
+	return doc
+}
+
+// IsIndex reports whether the document is an index.
+func (d *Document) IsIndex() bool { return d.index }
+
+// Blobs returns the layers and the config.
+func (d *Document) Blobs() []v1.Descriptor {
+	if d.Config == nil {
+		return slices.Clone(d.Layers)
+	}
+	return append(slices.Concat(d.Layers, d.ignored), *d.Config)
+}
+
+func parse(content []byte, contentType string, strict bool, validation *Validation) (*Document, error) {
 	invalid := func(format string, args ...any) (*Document, error) {
 		return nil, fmt.Errorf("%w: %s", ErrManifestInvalid, fmt.Sprintf(format, args...))
 	}
@@ -123,7 +157,7 @@ func (db *DB) Parse(content []byte, contentType string, strict bool) (*Document,
 	}
 	switch {
 	case p.SchemaVersion != nil && *p.SchemaVersion == 1 || len(p.FSLayers) > 0:
-		return invalid("schema 1 is not supported: push the image with a current client")
+		return nil, ErrSchema1
 	case strict && p.MediaType != mediaTypeArtifact && contentType != mediaTypeArtifact && (p.SchemaVersion == nil || *p.SchemaVersion != 2):
 		return invalid("schemaVersion must be 2")
 	case p.SchemaVersion == nil && p.MediaType == "" && contentType == "":
@@ -171,7 +205,7 @@ func (db *DB) Parse(content []byte, contentType string, strict bool) (*Document,
 		if err := checkDescriptor(x); err != nil {
 			return fmt.Errorf("%w: %s: %w", ErrManifestInvalid, field, err)
 		}
-		r := Reference{Digest: x.Digest, Size: x.Size, MediaType: x.MediaType, Child: child, Optional: db.opt.Validation.optional(x, child)}
+		r := Reference{Digest: x.Digest, Size: x.Size, MediaType: x.MediaType, Child: child, Optional: validation.optional(x, child)}
 		r.RefusedURL = !child && !r.Optional && len(x.URLs) > 0
 		if at, ok := seen[x.Digest]; ok {
 			d.References[at].Optional = d.References[at].Optional && r.Optional
@@ -183,7 +217,7 @@ func (db *DB) Parse(content []byte, contentType string, strict bool) (*Document,
 	}
 	d.Layers, d.Manifests = slices.Concat(p.Layers, p.Blobs), p.Manifests
 	if p.Config != nil && !d.index {
-		d.Config = p.Config
+		d.Config, d.Layers, d.ignored = p.Config, p.Layers, p.Blobs
 		if err := add("config", p.Config, false); err != nil {
 			return nil, err
 		}

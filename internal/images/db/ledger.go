@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -100,10 +99,7 @@ func ParseItem(name string) (i QuotaItem, claim string, ok bool) {
 
 // LedgerList returns the ledger of a scope.
 func LedgerList(s *policy.Scope) string {
-	if s.Prefix {
-		return "ledger:" + s.Name + "/"
-	}
-	return "ledger:" + s.Name
+	return "ledger:" + s.String()
 }
 
 // ClaimID returns the ID of the claim that an entry belongs to, or "".
@@ -265,20 +261,7 @@ func (c *Claim) checkQuota(ctx context.Context, scope *policy.Scope) (*refusal, 
 	others := before
 	before = Count(list, func(_, _ string) bool { return false })
 	alone := exceeded(Count(list, func(_, id string) bool { return id == c.id })) != nil
-	what, of := "repository "+scope.Name, ""
-	if scope.Prefix {
-		what = "the repositories below " + scope.Name
-	}
-	switch {
-	case quota.Bytes > 0 && all.Bytes > quota.Bytes:
-		of = fmt.Sprintf("hold %d bytes, this would make it %d, and %d are allowed", others.Bytes, all.Bytes, quota.Bytes)
-	default:
-		of = fmt.Sprintf("hold %d tags, this would make it %d, and %d are allowed", others.Tags, all.Tags, quota.Tags)
-	}
-	if !scope.Prefix {
-		of = "holds" + of[len("hold"):]
-	}
-	return &refusal{PolicyError{Rule: quota.Name, Message: fmt.Sprintf("rule %q: %s %s", quota.Name, what, of)}, alone}, nil
+	return &refusal{quotaError(scope, quota, others, all), alone}, nil
 }
 
 // Withdraw removes the claim from the ledgers.

@@ -3,7 +3,7 @@ package db
 import (
 	"context"
 	"errors"
-	"strings"
+	"slices"
 	"sync"
 	"time"
 
@@ -43,35 +43,31 @@ func (db *DB) OpenLedger(ctx context.Context, scope *policy.Scope) error {
 // fillLedger adds the contents of all repositories of a scope, except those for
 // which done returns true.
 func (db *DB) fillLedger(ctx context.Context, scope *policy.Scope, done func(repository string) bool) error {
-	repositories, err := db.records.List(ctx, CatalogList)
+	repositories, err := db.repositoriesOf(ctx, scope)
 	if err != nil {
 		return err
 	}
-	each := func(repository string) error {
-		if !repositories.Has(repository) || done(repository) {
-			return nil
-		}
-		return db.addToLedger(ctx, scope, repository)
-	}
-	if err := each(scope.Name); err != nil {
-		return err
-	}
-	for after := scope.Name + "/"; scope.Prefix; {
-		page, more := repositories.Page(after, 1000, nil)
-		for _, e := range page {
-			if more = more && strings.HasPrefix(e.Name, scope.Name+"/"); !strings.HasPrefix(e.Name, scope.Name+"/") {
-				break
-			}
-			if err := each(e.Name); err != nil {
-				return err
-			}
-			after = e.Name
-		}
-		if !more {
-			break
+	for _, repository := range slices.DeleteFunc(repositories, done) {
+		if err := db.addToLedger(ctx, scope, repository); err != nil {
+			return err
 		}
 	}
 	return db.records.Append(ctx, LedgerList(scope), format.ListEntry{Type: format.ListFence, Timestamp: db.records.Now()})
+}
+
+// repositoriesOf lists the repositories of a scope.
+func (db *DB) repositoriesOf(ctx context.Context, scope *policy.Scope) (names []string, err error) {
+	catalog, err := db.records.List(ctx, CatalogList)
+	if catalog.Has(scope.Name) {
+		names = append(names, scope.Name)
+	}
+	if scope.Prefix {
+		below, _ := catalog.Page(scope.Name+"/", catalog.Len(), func(e format.ListEntry) bool { return scope.Has(e.Name) })
+		for _, e := range below {
+			names = append(names, e.Name)
+		}
+	}
+	return names, err
 }
 
 // MaxAppendEntries is the maximum number of entries appended to a list at a time.
@@ -80,8 +76,7 @@ const MaxAppendEntries = 500
 // addToLedger adds the contents of a repository to a ledger.
 func (db *DB) addToLedger(ctx context.Context, scope *policy.Scope, repository string) error {
 	var entries []format.ListEntry
-	add := func(t QuotaItem, ts format.Timestamp) error {
-		t.Repository = repository
+	err := db.eachQuotaItem(ctx, repository, func(t QuotaItem, ts format.Timestamp) error {
 		e := format.Add(t.Entry(), ts)
 		e.Size = uint64(t.Size)
 		if entries = append(entries, e); len(entries) < MaxAppendEntries {
@@ -91,6 +86,21 @@ func (db *DB) addToLedger(ctx context.Context, scope *policy.Scope, repository s
 		err := db.records.Append(ctx, LedgerList(scope), entries...)
 		entries = entries[:0]
 		return err
+	})
+	if err != nil {
+		return err
+	}
+	entries = append(entries, format.Add(string(LedgerRepositoryPrefix)+repository, db.records.Now()))
+	newestFirst(entries)
+	return db.records.Append(ctx, LedgerList(scope), entries...)
+}
+
+// eachQuotaItem calls f for the tags, manifests, and referenced blobs of a repository, with
+// the timestamps of their records. Blobs may repeat.
+func (db *DB) eachQuotaItem(ctx context.Context, repository string, f func(QuotaItem, format.Timestamp) error) error {
+	add := func(t QuotaItem, ts format.Timestamp) error {
+		t.Repository = repository
+		return f(t, ts)
 	}
 	tags, err := db.records.List(ctx, TagsList(repository))
 	if err != nil {
@@ -101,7 +111,7 @@ func (db *DB) addToLedger(ctx context.Context, scope *policy.Scope, repository s
 			return err
 		}
 	}
-	err = db.EachManifest(ctx, repository, func(d digest.Digest, rec *format.Record, doc *Document) error {
+	return db.EachManifest(ctx, repository, func(d digest.Digest, rec *format.Record, doc *Document) error {
 		if err := add(QuotaItem{Kind: ItemManifest, Digest: d, Size: rec.Size()}, rec.Timestamp); err != nil {
 			return err
 		}
@@ -118,12 +128,6 @@ func (db *DB) addToLedger(ctx context.Context, scope *policy.Scope, repository s
 		}
 		return nil
 	})
-	if err != nil {
-		return err
-	}
-	entries = append(entries, format.Add(string(LedgerRepositoryPrefix)+repository, db.records.Now()))
-	newestFirst(entries)
-	return db.records.Append(ctx, LedgerList(scope), entries...)
 }
 
 // reconcileInterval is the minimum time between two reconciliations of a ledger,

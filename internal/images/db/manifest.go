@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/go-json-experiment/json"
@@ -57,10 +58,22 @@ func (db *DB) Document(ctx context.Context, d digest.Digest, rec *format.Record)
 	if errors.Is(err, ErrManifestInvalid) {
 		return &Document{}, nil
 	}
-	if err == nil && m.Origin != "" {
-		doc.MakeReferencesOptional()
+	if err == nil {
+		m.AllowMissing(doc)
 	}
 	return doc, err
+}
+
+// AllowMissing marks those references of a stored manifest as optional that the registry was
+// never given.
+func (m *Manifest) AllowMissing(doc *Document) {
+	if m.Origin != "" {
+		doc.MakeReferencesOptional()
+	}
+	for i := range doc.References {
+		r := &doc.References[i]
+		r.Optional = r.Optional || slices.Contains(m.Absent, r.Digest)
+	}
 }
 
 // Manifest is a manifest or an index as it was pushed.
@@ -75,6 +88,9 @@ type Manifest struct {
 	Pushed       time.Time
 	By           string // the user who pushed it, "" if unknown
 	Origin       string // upstream registry; "" if pushed
+	// Absent lists the children that an index lacked when it was imported, as when "docker
+	// save" has written only one platform.
+	Absent []digest.Digest
 }
 
 // ManifestAttr is stored in the record of a manifest, next to its content.
@@ -85,8 +101,9 @@ type ManifestAttr struct {
 	Annotations  map[string]string `json:"n,omitempty"`
 	By           string            `json:"b,omitempty"`
 	// Pushed is set if the manifest was restored or imported later.
-	Pushed *time.Time `json:"p,omitempty"`
-	Origin string     `json:"o,omitempty"`
+	Pushed *time.Time      `json:"p,omitempty"`
+	Origin string          `json:"o,omitempty"`
+	Absent []digest.Digest `json:"x,omitempty"`
 }
 
 // DescribeManifest returns a manifest without its content.
@@ -101,7 +118,7 @@ func DescribeManifest(d digest.Digest, rec *format.Record) (*Manifest, error) {
 	}
 	return &Manifest{
 		Digest: d, MediaType: a.MediaType, ArtifactType: a.ArtifactType, Subject: a.Subject, Annotations: a.Annotations,
-		Size: rec.Size(), Pushed: pushed, By: a.By, Origin: a.Origin,
+		Size: rec.Size(), Pushed: pushed, By: a.By, Origin: a.Origin, Absent: a.Absent,
 	}, nil
 }
 

@@ -40,8 +40,18 @@ func (db *DB) ManifestUses(ctx context.Context, repository string, d digest.Dige
 	return u, err
 }
 
+// ManifestUsesExcept is ManifestUses without some manifests.
+func (db *DB) ManifestUsesExcept(ctx context.Context, repository string, d digest.Digest, except map[digest.Digest]bool) (Uses, error) {
+	u, _, err := db.usersExcept(ctx, repository, d, except)
+	return u, err
+}
+
 // Users returns the results of ManifestUses and TagsEverSet, but reads the list once.
 func (db *DB) Users(ctx context.Context, repository string, d digest.Digest) (u Uses, tags []string, err error) {
+	return db.usersExcept(ctx, repository, d, nil)
+}
+
+func (db *DB) usersExcept(ctx context.Context, repository string, d digest.Digest, except map[digest.Digest]bool) (u Uses, tags []string, err error) {
 	list, err := db.records.List(ctx, UsersList(repository, d))
 	if err != nil {
 		return u, nil, err
@@ -55,7 +65,7 @@ func (db *DB) Users(ctx context.Context, repository string, d digest.Digest) (u 
 			tags = append(tags, tag)
 			continue
 		}
-		if u.Current != "" {
+		if u.Current != "" || except[user] {
 			continue
 		}
 		rec, err := db.records.Read(ctx, ManifestKey(repository, user))

@@ -3,12 +3,14 @@ package gc
 import (
 	"cmp"
 	"context"
+	"errors"
 	"sync"
 
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
@@ -17,9 +19,8 @@ import (
 // Garbage is the size of unreferenced data that has not been removed yet.
 // Replicas count once.
 type Garbage struct {
-	// Blobs and Bytes count blobs that no manifest refers to, except those pushed
-	// within the last hour, and deleted manifests that can be restored. They are
-	// removed after the grace period.
+	// Blobs and Bytes count the parts of deleted images, and blobs that have waited for
+	// a manifest for more than an hour. They are removed after the grace period.
 	Blobs int   `json:"blobs"`
 	Bytes int64 `json:"bytes"`
 	// Trash is content that was removed but is kept for readers.
@@ -39,53 +40,109 @@ func (c *Collector) garbage(ctx context.Context, most int, all bool) (Garbage, e
 	if err := c.eachPendingCheck(ctx, func(db.Check) error { pending++; return nil }); err != nil {
 		return Garbage{}, err
 	}
-	w := &garbageSum{collection: &collection{Collector: c, now: c.opt.Now()}, parts: pending/most + 1}
-	for part := range w.parts {
-		if err := w.run(ctx, part); err != nil {
+	w := &garbageSum{collection: &collection{Collector: c, now: c.opt.Now()}, parts: pending/most + 1, orphans: make(map[string]map[digest.Digest]bool)}
+	measured := 1
+	if all {
+		measured = w.parts
+	}
+	for part := range measured {
+		if err := w.addDeletedManifests(ctx, part); err != nil {
 			return Garbage{}, err
-		}
-		if !all {
-			w.found.Blobs *= w.parts
-			w.found.Bytes *= int64(w.parts)
-			break
 		}
 	}
 	var err error
+	for repository := range w.orphans {
+		if w.orphans[repository], err = c.images.Orphans(ctx, repository); err != nil {
+			return Garbage{}, err
+		}
+	}
+	for part := range measured {
+		if err := w.addOrphansAndBlobs(ctx, part); err != nil {
+			return Garbage{}, err
+		}
+	}
+	w.found.Blobs *= w.parts / measured
+	w.found.Bytes *= int64(w.parts / measured)
 	w.found.Trash, err = c.records.Trash(ctx)
 	return w.found, err
 }
 
-// garbageSum adds up garbage, one part of the blobs after the other to bound its
-// memory.
+// garbageSum adds up garbage. To bound its memory, it partitions the digests by their hash and
+// handles one part at a time.
 type garbageSum struct {
 	*collection
 	parts int
 
 	mu    sync.Mutex
 	found Garbage
+	// orphans holds the result of images.Store.Orphans for each repository with a deleted
+	// manifest. It is complete before blobs are examined.
+	orphans map[string]map[digest.Digest]bool
 }
 
-func (w *garbageSum) run(ctx context.Context, part int) error {
+// firstInPart returns a function that reports whether a name belongs to a part and is new.
+func (w *garbageSum) firstInPart(part int) func(name string) bool {
 	known := make(map[blobID]bool)
-	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(32)
-	err := w.eachPendingCheck(gctx, func(check db.Check) error {
-		if check.Digest == "" {
-			return nil
-		}
-		name := string(check.Digest)
-		if check.Kind == db.CheckManifest {
-			name = db.ManifestKey(check.Repository, check.Digest)
-		}
+	return func(name string) bool {
 		id, in := blobIDOf(name, w.parts)
-		if in == part && !known[id] {
-			known[id] = true
-			g.Go(func() error { return w.add(gctx, check) })
+		if in != part || known[id] {
+			return false
 		}
-		return gctx.Err()
+		known[id] = true
+		return true
+	}
+}
+
+func (w *garbageSum) addDeletedManifests(ctx context.Context, part int) error {
+	first := w.firstInPart(part)
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(maxConcurrentReads)
+	err := w.eachPendingCheck(ctx, func(check db.Check) error {
+		if check.Kind == db.CheckManifest && first(db.ManifestKey(check.Repository, check.Digest)) {
+			g.Go(func() error { return w.addManifest(ctx, check.Repository, check.Digest) })
+		}
+		return ctx.Err()
 	})
 	return cmp.Or(g.Wait(), err)
 }
+
+func (w *garbageSum) addOrphansAndBlobs(ctx context.Context, part int) error {
+	first := w.firstInPart(part)
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(maxConcurrentReads)
+	examine := func(d digest.Digest) {
+		if first(string(d)) {
+			g.Go(func() error { return w.addBlob(ctx, d) })
+		}
+	}
+	for repository, orphans := range w.orphans {
+		for d := range orphans {
+			m, err := w.images.Manifest(ctx, repository, d)
+			if errors.Is(err, images.ErrManifestUnknown) {
+				continue
+			}
+			if err != nil {
+				return cmp.Or(g.Wait(), err)
+			}
+			if first(db.ManifestKey(repository, d)) {
+				w.count(0, m.Size)
+			}
+			for _, b := range m.Document().Blobs() {
+				examine(b.Digest)
+			}
+		}
+	}
+	err := w.eachPendingCheck(ctx, func(check db.Check) error {
+		if check.Kind != db.CheckManifest && check.Digest != "" {
+			examine(check.Digest)
+		}
+		return ctx.Err()
+	})
+	return cmp.Or(g.Wait(), err)
+}
+
+// maxConcurrentReads limits how many records a measurement reads at the same time.
+const maxConcurrentReads = 32
 
 // maxConcurrentLists bounds memory: while a large registry is imported, a list has a
 // hundred thousand checks.
@@ -132,20 +189,25 @@ func (c *Collector) eachPendingCheck(ctx context.Context, f func(db.Check) error
 	return g.Wait()
 }
 
-// add counts the subject of a check.
-func (w *garbageSum) add(ctx context.Context, check db.Check) error {
-	if check.Kind == db.CheckManifest {
-		rec, err := w.records.Read(ctx, db.ManifestKey(check.Repository, check.Digest))
-		if err == nil && db.Restorable(rec) {
-			w.count(0, rec.Size())
-		}
+// addManifest counts a manifest if it is deleted and still has its content.
+func (w *garbageSum) addManifest(ctx context.Context, repository string, d digest.Digest) error {
+	rec, err := w.records.Read(ctx, db.ManifestKey(repository, d))
+	if err == nil && db.Restorable(rec) {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.found.Bytes += rec.Size()
+		w.orphans[repository] = nil
+	}
+	return err
+}
+
+// addBlob counts a blob if no image needs it.
+func (w *garbageSum) addBlob(ctx context.Context, d digest.Digest) error {
+	rec, err := w.records.Read(ctx, db.BlobKey(d))
+	if err != nil || !db.Alive(rec) && !db.Revivable(rec) {
 		return err
 	}
-	rec, err := w.records.Read(ctx, db.BlobKey(check.Digest))
-	if err != nil || !db.Alive(rec) && !db.Revivable(rec) || rec.Mtime.Time().Add(timescale.Hour).After(w.now) {
-		return err
-	}
-	if needed, err := w.needed(ctx, check.Digest); err != nil || needed {
+	if needed, err := w.needed(ctx, d); err != nil || needed {
 		return err
 	}
 	w.count(1, rec.Size())
@@ -177,11 +239,25 @@ func (w *garbageSum) needed(ctx context.Context, d digest.Digest) (bool, error) 
 		if rec == nil || rec.State == format.StateTombstone {
 			continue
 		}
-		if u, err := w.ManifestUses(ctx, e.Name, d); err != nil || u.Current+u.Pending != "" {
+		if u, err := w.ManifestUsesExcept(ctx, e.Name, d, w.orphans[e.Name]); err != nil || u.Current+u.Pending != "" {
 			return true, err
+		}
+		if e.Timestamp.Time().Add(timescale.Hour).After(w.now) {
+			if referenced, err := w.referencedSince(ctx, e.Name, d, e.Timestamp); err != nil || !referenced {
+				return true, err // its manifest may still arrive
+			}
 		}
 	}
 	return false, nil
+}
+
+// referencedSince reports whether a manifest of a repository has referred to a blob after ts.
+func (w *garbageSum) referencedSince(ctx context.Context, repository string, d digest.Digest, ts format.Timestamp) (bool, error) {
+	users, err := w.records.List(ctx, db.UsersList(repository, d))
+	for newest := range users.ByAge() {
+		return newest.Timestamp > ts, err
+	}
+	return false, err
 }
 
 const (

@@ -18,7 +18,7 @@ import (
 // have to push the layer again.
 func (r *collection) collectNow(ctx context.Context) error {
 	r.immediate = true
-	p := &purge{collection: r, request: Purge{By: collectorActor, DryRun: r.dryRun}}
+	p := &purge{collection: r, request: Purge{By: collectorActor, DryRun: r.dryRun}, gentle: r.only != nil}
 	// Deleting an index exposes its children, and deleting those their
 	// attachments.
 	for before := -1; before != r.Manifests+r.Erased; {
@@ -50,7 +50,7 @@ func (r *collection) collectNow(ctx context.Context) error {
 		_, err = p.removeBlob(ctx, check.Digest)
 		return r.countPurged(p, check, err)
 	})
-	if err != nil {
+	if err != nil || r.only != nil { // quotas count neither unlinked blobs nor uploads
 		return err
 	}
 	err = r.eachCheck(ctx, db.CheckBlob, func(check db.Check) error {
@@ -75,7 +75,7 @@ func (r *collection) eachCheck(ctx context.Context, kind db.CheckKind, f func(db
 	return r.eachPendingCheck(ctx, func(check db.Check) error {
 		check.Content = format.ContentID{}
 		key := check.Encode()
-		if check.Kind != kind || r.seen[key] {
+		if check.Kind != kind || r.seen[key] || r.only != nil && !r.only[check.Repository] {
 			return nil
 		}
 		r.remember(key)

@@ -362,7 +362,7 @@ func (p *purge) removeContent(ctx context.Context, d digest.Digest) error {
 
 // mayReturn reports whether an undelete may give a blob back to a repository.
 func (p *purge) mayReturn(member *format.Record) bool {
-	return p.evicts && member.Attrs[db.AttrPurged] == nil && p.withinGrace(member.Mtime)
+	return (p.evicts || p.only != nil) && member.Attrs[db.AttrPurged] == nil && p.RestorableUntil(member).After(p.now)
 }
 
 // userName returns a user of a blob for messages.

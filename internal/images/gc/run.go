@@ -74,10 +74,12 @@ type collection struct {
 	immediate bool
 	// sparesExpired exempts images that retention rules deleted from immediate.
 	sparesExpired bool
-	rate          *rate.Limiter // nil: none
-	report        func(Decision)
-	seen          map[string]bool // checks that were executed in this run
-	now           time.Time
+	// only limits an immediate run to some repositories; nil selects all.
+	only   map[string]bool
+	rate   *rate.Limiter // nil: none
+	report func(Decision)
+	seen   map[string]bool // checks that were executed in this run
+	now    time.Time
 
 	progress  func(done, all int) // nil: none
 	done, all int                 // entries in the lists of checks

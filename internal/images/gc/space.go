@@ -6,14 +6,12 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"strings"
+	"math"
 
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
-	"github.com/elliptics-registry/elliptics-registry/internal/store"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 // Space is the size of a repository, or the total of several, according to their
@@ -28,8 +26,8 @@ type Space struct {
 	// Unique is the part of Bytes that no other repository shares; -1 if not
 	// requested.
 	Unique int64 `json:"unique"`
-	// Unused is the part of Bytes in blobs that no manifest refers to, yet or any
-	// more. Only set in a total.
+	// Unused is the part of Bytes that belongs only to deleted images and unfinished
+	// pushes. It is set only in a total.
 	Unused int64 `json:"unused,omitempty"`
 }
 
@@ -83,15 +81,16 @@ func blobIDOf(name string, parts int) (id blobID, part int) {
 
 // holder describes which repositories have a blob.
 type holder struct {
-	set     int32 // in the tree
-	last    int32 // the last one, as a number of spaceMeter.reads
-	counted bool  // in total
-	size    int64
+	set      int32 // in the tree
+	last     int32 // the last one, as a number of spaceMeter.reads
+	counted  bool  // in total
+	orphaned bool  // a deleted image of a requested repository has it
+	size     int64
 }
 
 // requested reports whether the caller asked for a repository.
 func (m *spaceMeter) requested(repository string) bool {
-	return m.within == "" || repository == m.within || strings.HasPrefix(repository, m.within+"/")
+	return isWithin(repository, m.within)
 }
 
 // run returns false if a part has too many blobs.
@@ -117,8 +116,13 @@ func (m *spaceMeter) run(ctx context.Context) (fits bool, err error) {
 				return false, err
 			}
 		}
-		for _, h := range m.blobs {
+		for id, h := range m.blobs {
 			m.tree.sets[h.set].bytes += h.size
+			if h.orphaned && !h.counted {
+				m.blobs[id] = holder{set: nobody, counted: true, size: h.size}
+				m.total.Bytes += h.size
+				m.total.Unused += h.size
+			}
 		}
 		if fits, err := m.addUnused(ctx, part); err != nil || !fits {
 			return false, err
@@ -137,53 +141,34 @@ func (m *spaceMeter) run(ctx context.Context) (fits bool, err error) {
 
 // addRepository adds a repository, which has index of in list, or -1.
 func (m *spaceMeter) addRepository(ctx context.Context, repository string, of int32, part int) (fits bool, err error) {
-	manifests, tags, err := m.Lists(ctx, repository)
-	if err != nil {
-		return false, err
-	}
 	if part == 0 && of >= 0 {
-		sp := Space{Repository: repository, Tags: tags.Len(), Manifests: manifests.Len(), Unique: -1}
-		if m.unique {
-			sp.Unique = 0
-		}
-		m.list = append(m.list, sp)
-		m.total.Tags += sp.Tags
-		m.total.Manifests += sp.Manifests
+		m.list = append(m.list, Space{Repository: repository, Unique: -1})
 	}
 	m.reads++
 	m.tree.next = make(map[int32]int32)
-	turn := m.reads
-	fits = true
-	err = m.EachManifest(ctx, repository, func(d digest.Digest, rec *format.Record, doc *db.Document) error {
-		m.add(d, rec.Size(), of, turn, part)
-		for _, r := range doc.References {
-			if r.Child && isManifest(manifests, r.Digest) {
-				continue
-			}
-			if r.Optional { // it may be missing
-				if there, err := m.has(ctx, repository, r.Digest); err != nil {
-					return err
-				} else if !there {
-					continue
-				}
-			}
-			m.add(r.Digest, r.Size, of, turn, part)
-		}
-		fits = fits && len(m.blobs) <= m.maxBlobs
-		if !fits {
+	u, err := m.images.EachPart(ctx, repository, math.MaxInt, func(p images.Part) error {
+		if m.add(p, of, m.reads, part); len(m.blobs) > m.maxBlobs {
 			return errTooManyBlobs
 		}
 		return nil
 	})
-	if !fits {
+	if errors.Is(err, errTooManyBlobs) {
 		return false, nil
+	}
+	if part == 0 && of >= 0 {
+		sp := &m.list[of]
+		if sp.Tags, sp.Manifests = u.Tags, u.Manifests; m.unique {
+			sp.Unique = 0
+		}
+		m.total.Tags += u.Tags
+		m.total.Manifests += u.Manifests
 	}
 	return true, err
 }
 
-// has reports whether a repository has a blob.
-func (m *spaceMeter) has(ctx context.Context, repository string, d digest.Digest) (bool, error) {
-	rec, err := m.records.Read(ctx, db.MemberKey(repository, d))
+// hasLink reports whether a repository has a blob.
+func (c *Collector) hasLink(ctx context.Context, repository string, d digest.Digest) (bool, error) {
+	rec, err := c.records.Read(ctx, db.MemberKey(repository, d))
 	return db.Alive(rec) || db.Revivable(rec), err
 }
 
@@ -196,7 +181,7 @@ func (m *spaceMeter) addUnused(ctx context.Context, part int) (fits bool, err er
 		if check.Kind != db.CheckMember || in != part || !m.requested(check.Repository) || m.blobs[id].counted {
 			return nil
 		}
-		if there, err := m.has(ctx, check.Repository, check.Digest); err != nil || !there {
+		if there, err := m.hasLink(ctx, check.Repository, check.Digest); err != nil || !there {
 			return err
 		}
 		rec, err := m.records.Read(ctx, db.BlobKey(check.Digest))
@@ -219,27 +204,27 @@ func (m *spaceMeter) addUnused(ctx context.Context, part int) (fits bool, err er
 
 var errTooManyBlobs = errors.New("too many blobs")
 
-func isManifest(list *store.List, d digest.Digest) bool { return list.Has(db.PackDigest(d)) }
-
 // add counts a blob or manifest once for its repository and once in total.
-func (m *spaceMeter) add(d digest.Digest, size int64, of, turn int32, part int) {
-	id, in := blobIDOf(string(d), m.parts)
+func (m *spaceMeter) add(p images.Part, of, read int32, part int) {
+	id, in := blobIDOf(string(p.Digest), m.parts)
 	if in != part {
 		return
 	}
 	h, known := m.blobs[id]
-	if known && h.last == turn {
-		return
-	}
 	if !known {
-		h.size = size
+		h.size = p.Size
 	}
-	h.set, h.last = m.tree.with(h.set, of), turn
-	if of >= 0 {
-		m.list[of].Bytes += size
-		if !h.counted {
-			h.counted = true
-			m.total.Bytes += size
+	switch {
+	case p.Orphaned:
+		h.orphaned = h.orphaned || of >= 0
+	case h.last != read:
+		h.set, h.last = m.tree.with(h.set, of), read
+		if of >= 0 {
+			m.list[of].Bytes += p.Size
+			if !h.counted {
+				h.counted = true
+				m.total.Bytes += p.Size
+			}
 		}
 	}
 	m.blobs[id] = h

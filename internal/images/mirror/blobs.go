@@ -2,7 +2,6 @@ package mirror
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -16,26 +15,14 @@ import (
 // blobsOf lists the blobs of a manifest, except for foreign layers. It tolerates invalid
 // manifests, because clients get those even though the storage refuses them.
 func blobsOf(m *images.Manifest) []v1.Descriptor {
-	var parts struct {
-		Config *v1.Descriptor
-		Layers []v1.Descriptor
-		Blobs  []v1.Descriptor
-		// The index of a BuildKit cache lists blobs instead of manifests.
-		Manifests []v1.Descriptor
-	}
-	if json.Unmarshal(m.Content, &parts) != nil {
-		return nil
-	}
-	list := append(parts.Layers, parts.Blobs...)
-	for _, d := range parts.Manifests {
+	doc := m.Document()
+	list := doc.Blobs()
+	for _, d := range doc.Manifests { // the index of a BuildKit cache lists blobs instead of manifests
 		if isBlobType(d.MediaType) {
 			list = append(list, d)
 		}
 	}
-	if parts.Config != nil {
-		list = append(list, *parts.Config)
-	}
-	return slices.DeleteFunc(list, func(d v1.Descriptor) bool { return len(d.URLs) > 0 || d.Digest.Validate() != nil })
+	return slices.DeleteFunc(list, func(d v1.Descriptor) bool { return len(d.URLs) > 0 })
 }
 
 // isBlobType reports whether an entry of an index is a layer or the configuration of a

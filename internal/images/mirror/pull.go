@@ -2,7 +2,6 @@ package mirror
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -237,8 +236,8 @@ func (m *Mirror) newest(ctx context.Context, repository string, i Image) (resolv
 // platforms.
 func (m *Mirror) withChildren(ctx context.Context, repository string, top *images.Manifest, platforms []v1.Platform, depth int) ([]*images.Manifest, error) {
 	list := []*images.Manifest{top}
-	var index v1.Index
-	if depth == 0 || json.Unmarshal(top.Content, &index) != nil {
+	index := top.Document()
+	if depth == 0 || !index.IsIndex() {
 		return list, nil
 	}
 	children, err := selectPlatforms(index.Manifests, platforms)

@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 )
 
 // maxKnown bounds the repositories that are counted, whether they are exported
@@ -24,6 +25,7 @@ type repositories struct {
 	known         map[string]*use
 	pulls, pushes uint64 // of all
 	total         int    // repositories in the catalog; negative if unknown
+	quotas        []gc.QuotaUsage
 }
 
 type use struct {
@@ -116,6 +118,7 @@ func (r *repositories) Collect(ch chan<- prometheus.Metric) {
 	defer r.mu.Unlock()
 	ch <- count(pullsDesc, r.pulls)
 	ch <- count(pushesDesc, r.pushes)
+	collectQuotas(ch, r.quotas)
 	if r.total >= 0 {
 		ch <- gauge(reposDesc, float64(r.total))
 	}

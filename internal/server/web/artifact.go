@@ -12,6 +12,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
 // The kinds of things in a registry, as pages name them.
@@ -51,14 +52,13 @@ func kindOf(artifactType string) string {
 
 // manifest has the fields of images, artifacts, and indexes that the pages show.
 type manifest struct {
-	Config      *v1.Descriptor    `json:"config"`
-	Layers      []v1.Descriptor   `json:"layers"`
-	Blobs       []v1.Descriptor   `json:"blobs"` // the layers of a withdrawn draft of OCI 1.1
-	Manifests   []v1.Descriptor   `json:"manifests"`
-	Annotations map[string]string `json:"annotations"`
+	Config      *v1.Descriptor
+	Layers      []v1.Descriptor
+	Manifests   []v1.Descriptor
+	Annotations map[string]string
 
 	isIndex bool
-	problem error // why some or all of the fields are missing
+	problem error // why the fields are missing
 }
 
 // readManifest reads and decodes a manifest.
@@ -72,19 +72,21 @@ func (h *Handler) readManifest(ctx context.Context, repository string, d digest.
 }
 
 func parse(m *images.Manifest) *manifest {
-	parsed := new(manifest)
-	parsed.problem = decodeJSON(m.Content, parsed, maxManifestEntries)
-	// Clients go by the media type and ignore the other fields, so the pages must too.
-	parsed.isIndex = m.MediaType == v1.MediaTypeImageIndex || m.MediaType == "application/vnd.docker.distribution.manifest.list.v2+json"
-	if parsed.isIndex {
-		parsed.Config, parsed.Layers = nil, nil
-	} else {
-		parsed.Manifests = nil
-		if parsed.Config == nil {
-			parsed.Layers = append(parsed.Layers, parsed.Blobs...)
-		}
+	parsed := &manifest{isIndex: db.IsIndex(m.MediaType)}
+	if parsed.problem = decodeJSON(m.Content, new(struct{}), maxManifestEntries); parsed.problem != nil { // only checks the limit
+		return parsed
 	}
-	parsed.Blobs = nil
+	doc, err := db.ParseDocument(m.Content, m.MediaType)
+	if err != nil {
+		parsed.problem = contentError("one of its fields has an invalid value")
+		return parsed
+	}
+	// Clients go by the media type and ignore the other fields, so the pages must too.
+	if parsed.Annotations = doc.Annotations; parsed.isIndex {
+		parsed.Manifests = doc.Manifests
+	} else {
+		parsed.Config, parsed.Layers = doc.Config, doc.Layers
+	}
 	return parsed
 }
 

@@ -27,6 +27,7 @@ type catalog struct {
 type line struct {
 	images.Overview
 	bytes   int64 // -1: not added up yet
+	partial bool  // bytes is a lower bound
 	changed bool  // it must be read again
 }
 
@@ -111,14 +112,14 @@ func (c *catalog) read(ctx context.Context, name string, size bool) error {
 	}
 	now := &line{Overview: o, bytes: -1}
 	if old, ok := c.line(name); ok && old.Tags == o.Tags && old.Manifests == o.Manifests && old.Pushed.Equal(o.Pushed) {
-		now.bytes = old.bytes
+		now.bytes, now.partial = old.bytes, old.partial
 	}
 	if size && now.bytes < 0 {
 		usage, err := c.images.Usage(ctx, name, maxSized)
 		if err != nil {
 			return err
 		}
-		now.bytes = usage.Bytes
+		now.bytes, now.partial = usage.Bytes, usage.Partial
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

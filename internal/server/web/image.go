@@ -54,6 +54,7 @@ type Image struct {
 	// SignsSubject reports whether Signatures are for Subject instead of Digest.
 	SignsSubject bool `json:"-"`
 
+	Immutable  bool `json:"immutable,omitempty"` // a rule protects the tag
 	MayDelete  bool `json:"may_delete"`
 	MayRestore bool `json:"may_restore"`
 }
@@ -129,9 +130,10 @@ func (h *Handler) image(r *request) (*page, error) {
 		return nil, err
 	}
 	m, repository := t.manifest, t.repository
+	immutable := t.tag != "" && h.opt.Images.Immutable(repository, t.tag)
 	v := &Image{
 		Repository: repository, Tag: t.tag, Digest: t.digest, MediaType: m.MediaType, Pushed: m.Pushed, By: m.By, Subject: m.Subject,
-		Platforms: t.platforms, Notices: t.notices, MayDelete: r.viewer.mayDelete(repository), MayRestore: r.viewer.mayRestore(repository),
+		Platforms: t.platforms, Notices: t.notices, MayDelete: r.viewer.mayDelete(repository) && !immutable, Immutable: immutable, MayRestore: r.viewer.mayRestore(repository),
 	}
 	a, err := h.artifact(r.Context(), repository, t.digest)
 	if err != nil {

@@ -58,11 +58,13 @@ type Namespace struct {
 
 // Repository is a line in a list.
 type Repository struct {
-	Name   string    `json:"name"`
-	Tags   int       `json:"tags"`
-	Newest string    `json:"newest,omitempty"` // the tag that was set last
-	Bytes  *int64    `json:"bytes"`            // null: not added up yet
-	Pushed time.Time `json:"pushed"`
+	Name   string `json:"name"`
+	Tags   int    `json:"tags"`
+	Newest string `json:"newest,omitempty"` // the tag that was set last
+	Bytes  *int64 `json:"bytes"`            // null: not added up yet
+	// Partial means that Bytes is a lower bound, because the repository has too many manifests to read.
+	Partial bool      `json:"partial,omitempty"`
+	Pushed  time.Time `json:"pushed"`
 	// Pulled is the day of the last pull.
 	Pulled *time.Time `json:"pulled,omitempty"`
 	Share  int64      `json:"-"` // of the largest on the page, in percent
@@ -105,7 +107,7 @@ func (h *Handler) repositories(r *request) (*page, error) {
 		l := lines[i]
 		one := Repository{Name: name, Tags: l.Tags, Newest: l.Newest, Pushed: l.Pushed}
 		if l.bytes >= 0 {
-			one.Bytes = &l.bytes
+			one.Bytes, one.Partial = &l.bytes, l.partial
 			largest = max(largest, l.bytes)
 		}
 		if !l.Pulled.IsZero() {

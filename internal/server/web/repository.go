@@ -19,7 +19,8 @@ import (
 type RepositoryPage struct {
 	Name    string    `json:"name"`
 	Tags    int       `json:"tags"`
-	Bytes   *int64    `json:"bytes"` // null: not added up yet
+	Bytes   *int64    `json:"bytes"`             // null: not added up yet
+	Partial bool      `json:"partial,omitempty"` // see Repository
 	Pushed  time.Time `json:"pushed"`
 	Search  string    `json:"search,omitempty"`
 	Sort    string    `json:"sort"` // "pushed", the newest first, or "version", the highest first
@@ -41,8 +42,9 @@ type TagLine struct {
 	Kind      string        `json:"kind"` // see artifact
 	Platforms []string      `json:"platforms,omitempty"`
 	Bytes     int64         `json:"bytes"`
-	Signed    bool          `json:"signed,omitempty"`   // a signature is attached, whosever it is
-	Verified  bool          `json:"verified,omitempty"` // one is of a signer that this registry trusts
+	Signed    bool          `json:"signed,omitempty"`    // a signature is attached, whosever it is
+	Verified  bool          `json:"verified,omitempty"`  // one is of a signer that this registry trusts
+	Immutable bool          `json:"immutable,omitempty"` // a rule forbids changing or deleting the tag
 	Set       time.Time     `json:"set"`
 	By        string        `json:"by,omitempty"` // who set the tag
 	Also      []string      `json:"-"`            // other tags on the page for the same image
@@ -102,7 +104,7 @@ func (h *Handler) repository(r *request) (*page, error) {
 		return nil, err
 	}
 	if v.Pushed = lines[0].Pushed; lines[0].bytes >= 0 {
-		v.Bytes = &lines[0].bytes
+		v.Bytes, v.Partial = &lines[0].bytes, lines[0].partial
 	}
 	if len(v.Images) > 0 {
 		newest := &v.Images[0]
@@ -155,6 +157,7 @@ func (h *Handler) tagLines(ctx context.Context, repository string, tags []images
 			}
 			lines[i] = TagLine{
 				Tag: tag.Name, Digest: tag.Digest, Kind: a.kind, Platforms: a.platforms, Bytes: a.bytes, Signed: isSigned, Verified: verified, Set: tag.Set, By: tag.By,
+				Immutable: h.opt.Images.Immutable(repository, tag.Name),
 			}
 			return nil
 		})

@@ -18,6 +18,10 @@ type SpacePage struct {
 	// Total counts what several repositories share once. Only those who may
 	// manage the registry see it.
 	Total *SpaceTotal `json:"total,omitempty"`
+	// Quotas are those of the repositories that the viewer may push to, the fullest first.
+	Quotas     []Quota `json:"quotas,omitempty"`
+	MoreQuotas int     `json:"more_quotas,omitempty"`
+	Refreshing bool    `json:"-"` // newer numbers are being calculated
 	// Namespaces are the first parts of names, the largest first. What their repositories
 	// share counts once.
 	Namespaces   []SpaceLine `json:"namespaces"`
@@ -49,6 +53,7 @@ type SpaceLine struct {
 	// Unique is what none of the others has that the viewer may pull; -1 if that is
 	// unknown.
 	Unique int64 `json:"unique"`
+	Hidden bool  `json:"-"` // an administrator sees its size, but may not pull from it
 	Share  int64 `json:"-"` // of the largest, in percent
 }
 
@@ -89,11 +94,27 @@ func (h *Handler) readSpace(ctx context.Context) (r spaceReport, err error) {
 }
 
 func (h *Handler) spacePage(r *request) (*page, error) {
+	if r.query("refresh") != "" {
+		h.space.refresh()
+		h.quotas.refresh()
+		if !wantsJSON(r.Header.Get("Accept")) { // so that reloading the page does not start over
+			return &page{redirect: "space"}, nil
+		}
+	}
+	quotas := h.quotas.get(r.Context(), r.patience(listPatience))
+	if quotas.Err != nil && quotas.At.IsZero() {
+		return nil, quotas.Err
+	}
 	now := h.space.get(r.Context(), r.patience(listPatience))
 	if now.Err != nil && now.At.IsZero() {
 		return nil, now.Err
 	}
 	v := &SpacePage{Read: now.At, Namespaces: []SpaceLine{}, Repositories: []SpaceLine{}}
+	v.Refreshing = now.Old || quotas.Old || quotas.At.IsZero()
+	v.Quotas = visibleQuotas(quotas.Value, r.viewer)
+	if len(v.Quotas) > shownSpace {
+		v.Quotas, v.MoreQuotas = v.Quotas[:shownSpace], len(v.Quotas)-shownSpace
+	}
 	if shares := now.Value.shares; shares != nil {
 		v.Namespaces, v.Repositories = spaceLines(shares, r.viewer)
 		if r.viewer.Admin {
@@ -116,16 +137,27 @@ func (h *Handler) spacePage(r *request) (*page, error) {
 	return &page{Title: "Space", Section: "space", template: "space.html", view: v}, nil
 }
 
-// spaceLines adds up what a viewer may pull, as if there was nothing else.
+// refresh makes the next get read the value again. Any viewer can ask for this, so it has no
+// effect while a reading runs, or until as much time has passed as the last one took.
+func (s *snapshot[T]) refresh() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.reading == nil && s.now().Sub(s.at) >= 2*s.took {
+		s.changes++
+	}
+}
+
+// spaceLines adds up the repositories that a viewer may pull, as if there were no others.
+// Administrators see all of them, including those that nobody has access to any more.
 func spaceLines(shares *gc.Shares, viewer *Viewer) (namespaces, repositories []SpaceLine) {
 	namespaces, repositories = []SpaceLine{}, []SpaceLine{}
 	folderOf, repositoryOf := make([]int, len(shares.List)), make([]int, len(shares.List))
 	for i, s := range shares.List {
-		if folderOf[i], repositoryOf[i] = -1, -1; !viewer.mayPull(s.Repository) {
+		if folderOf[i], repositoryOf[i] = -1, -1; !viewer.Admin && !viewer.mayPull(s.Repository) {
 			continue
 		}
 		repositoryOf[i] = len(repositories)
-		repositories = append(repositories, SpaceLine{Name: s.Repository, Bytes: s.Bytes, Unique: -1})
+		repositories = append(repositories, SpaceLine{Name: s.Repository, Bytes: s.Bytes, Unique: -1, Hidden: !viewer.mayPull(s.Repository)})
 		folder, _, ok := strings.Cut(s.Repository, "/")
 		if ok {
 			folder += "/"

@@ -14,7 +14,7 @@ func TestDocumentsStay(t *testing.T) {
 	for path, view := range map[string]any{
 		"/ui/": Repositories{}, "/ui/repository": RepositoryPage{}, "/ui/image": Image{}, "/ui/deleted": Deleted{}, "/ui/space": SpacePage{},
 		"/ui/cluster": Cluster{}, "/ui/access": Access{}, "/ui/delete": Deletion{}, "/ui/login": Login{}, "/ui/undelete": Move{}, "/ui/packages": Packages{}, "/ui/compare": Comparison{},
-		"an error": Problem{}, "something deleted": Gone{},
+		"/ui/free": FreePlan{}, "POST /ui/free": Freed{}, "an error": Problem{}, "something deleted": Gone{},
 	} {
 		for _, f := range stabletest.Fields(reflect.TypeOf(view)) {
 			lines = append(lines, path+": "+f)

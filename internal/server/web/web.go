@@ -33,6 +33,7 @@ type Images interface {
 	Usage(ctx context.Context, repository string, most int) (images.Usage, error)
 	TagList(ctx context.Context, repository string) ([]images.TagEntry, error)
 	Tag(ctx context.Context, repository, tag string) (images.Tag, error)
+	Immutable(repository, tag string) bool
 	History(ctx context.Context, repository, tag string) ([]images.TagVersion, error)
 	Manifest(ctx context.Context, repository string, d digest.Digest) (*images.Manifest, error)
 	Blob(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error)
@@ -48,6 +49,8 @@ type Images interface {
 type Collector interface {
 	Deleted(ctx context.Context, most int) ([]gc.DeletedImage, error)
 	Shares(ctx context.Context) (*gc.Shares, error)
+	Quotas(ctx context.Context, within string) ([]gc.QuotaUsage, error)
+	FreeQuota(ctx context.Context, repositories []string) (gc.Result, error)
 	// Pending returns when the first and the last check of what was deleted is due.
 	Pending(ctx context.Context, found func(gc.Decision)) (checks int, first, last time.Time, err error)
 	// FreeBy returns when the space of what was deleted is free, if its last check is
@@ -91,7 +94,7 @@ type Options struct {
 
 // Change is something that somebody has deleted or restored.
 type Change struct {
-	Action     string // "delete" or "undelete"
+	Action     string // "delete", "undelete", or "purge"
 	User       string
 	Repository string
 	Tag        string        // "" for none
@@ -115,6 +118,8 @@ type Handler struct {
 	readers   readers
 	deleted   *snapshot[[]gc.DeletedImage]
 	space     *snapshot[spaceReport]
+	quotas    *snapshot[[]gc.QuotaUsage]
+	freeing   chan struct{} // holds an entry while a quota is being freed
 }
 
 // New returns a Handler. Close ends what it does in the background.
@@ -135,6 +140,7 @@ func New(opt Options) *Handler {
 	h.catalog = newCatalog(opt.Images, opt.Now)
 	h.deleted = newSnapshot(opt.Now, deletedAge, h.readDeleted)
 	h.space = newSnapshot(opt.Now, spaceAge, h.readSpace)
+	h.quotas, h.freeing = newSnapshot(opt.Now, quotaAge, h.readQuotas), make(chan struct{}, 1)
 
 	h.page("GET /ui/{$}", h.repositories)
 	h.page("GET /ui/repository/{name...}", limited(h.readers.imagePages, h.repository))
@@ -144,6 +150,8 @@ func New(opt Options) *Handler {
 	h.page("GET /ui/file/{reference...}", h.file)
 	h.page("GET /ui/deleted", h.deletedImages)
 	h.page("GET /ui/space", h.spacePage)
+	h.page("GET /ui/free", h.confirmFree)
+	h.page("POST /ui/free", h.free)
 	h.page("GET /ui/cluster", h.cluster)
 	h.page("GET /ui/delete", h.confirmDelete)
 	h.page("POST /ui/delete", h.deleteImages)
@@ -168,6 +176,7 @@ func (h *Handler) Close() {
 	h.catalog.close()
 	h.deleted.close()
 	h.space.close()
+	h.quotas.close()
 }
 
 // Changed says that something was pushed to, pulled or deleted from a repository,

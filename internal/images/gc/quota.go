@@ -1,0 +1,140 @@
+package gc
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// QuotaUsage is the usage of a quota by one repository or prefix. It includes the layers of
+// deleted images until they are garbage collected.
+type QuotaUsage struct {
+	Rule     string `json:"rule"`
+	Scope    string `json:"scope"` // a repository, or a prefix with a trailing slash
+	Bytes    int64  `json:"bytes"`
+	MaxBytes int64  `json:"max_bytes,omitempty"` // 0 means no limit
+	Tags     int64  `json:"tags"`                // including attached tags
+	MaxTags  int64  `json:"max_tags,omitempty"`  // 0 means no limit
+	// Repositories lists the repositories of the scope by name, including those that have
+	// only deleted images.
+	Repositories []string `json:"-"`
+}
+
+// Percent returns how much of the tighter limit is used.
+func (u QuotaUsage) Percent() int64 {
+	percent := func(used, limit int64) int64 {
+		if limit == 0 {
+			return 0
+		}
+		return int64(100 * float64(used) / float64(limit))
+	}
+	return max(percent(u.Bytes, u.MaxBytes), percent(u.Tags, u.MaxTags))
+}
+
+// Quotas returns the usage of all quotas that apply to the repositories named within or below
+// it, the fullest first. An empty name selects all repositories.
+func (c *Collector) Quotas(ctx context.Context, within string) ([]QuotaUsage, error) {
+	rules := c.Rules()
+	if rules == nil || len(rules.Quotas) == 0 {
+		return nil, nil
+	}
+	repositories, err := c.repositoriesWithBlobs(ctx)
+	if err != nil {
+		return nil, err
+	}
+	scopes, members := make(map[string]policy.Scope), make(map[string][]string)
+	for _, repository := range repositories {
+		for _, scope := range rules.Scopes(repository) {
+			members[scope.String()] = append(members[scope.String()], repository)
+			if isWithin(repository, within) {
+				scopes[scope.String()] = scope
+			}
+		}
+	}
+	for _, q := range rules.Quotas { // a prefix has a quota even if it is empty
+		if q.Prefix == "" || !isWithin(q.Prefix, within) {
+			continue
+		}
+		for _, scope := range rules.Scopes(q.Prefix) {
+			if scope.Prefix {
+				scopes[scope.String()] = scope
+			}
+		}
+	}
+	var list []QuotaUsage
+	for name, scope := range scopes {
+		used, err := c.QuotaUsed(ctx, &scope)
+		if err != nil {
+			return nil, fmt.Errorf("quota of %s: %w", name, err)
+		}
+		for _, q := range scope.Quotas {
+			list = append(list, QuotaUsage{Rule: q.Name, Scope: name, Bytes: used.Bytes, MaxBytes: q.Bytes, Tags: used.Tags, MaxTags: q.Tags, Repositories: members[name]})
+		}
+	}
+	slices.SortFunc(list, func(a, b QuotaUsage) int {
+		return cmp.Or(cmp.Compare(b.Percent(), a.Percent()), strings.Compare(a.Scope, b.Scope), strings.Compare(a.Rule, b.Rule))
+	})
+	return list, nil
+}
+
+// isWithin reports whether a repository has the name within or is below it. Everything is
+// within "".
+func isWithin(repository, within string) bool {
+	return within == "" || repository == within || strings.HasPrefix(repository, within+"/")
+}
+
+// repositoriesWithBlobs lists the catalog, and the repositories that have left it but whose
+// blobs still await garbage collection.
+func (c *Collector) repositoriesWithBlobs(ctx context.Context) ([]string, error) {
+	catalog, err := c.records.List(ctx, db.CatalogList)
+	if err != nil {
+		return nil, err
+	}
+	names := make(map[string]bool, catalog.Len())
+	for e := range catalog.All() {
+		names[e.Name] = true
+	}
+	err = c.eachPendingCheck(ctx, func(check db.Check) error {
+		if check.Kind != db.CheckMember || names[check.Repository] {
+			return nil
+		}
+		linked, err := c.hasLink(ctx, check.Repository, check.Digest)
+		if linked {
+			names[check.Repository] = true
+		}
+		return err
+	})
+	return slices.Sorted(maps.Keys(names)), err
+}
+
+// FreeQuota permanently removes the deleted images of some repositories, including those that
+// retention rules deleted, so that their layers no longer count towards quotas. Deleted images
+// of other repositories remain restorable. Content that no other repository needs goes to the
+// trash. FreeQuota fails with *db.PolicyError unless each repository has a quota of bytes. It
+// needs every group, and can be repeated after an interruption.
+func (c *Collector) FreeQuota(ctx context.Context, repositories []string) (Result, error) {
+	r := &collection{Collector: c, seen: make(map[string]bool), now: c.opt.Now(), only: make(map[string]bool)}
+	for _, repository := range repositories {
+		if !slices.ContainsFunc(c.Rules().Scopes(repository), limitsBytes) {
+			return r.Result, &db.PolicyError{Message: repository + " has no quota of bytes; its deleted images are removed automatically"}
+		}
+		r.only[repository] = true
+	}
+	ctx = replica.Reclaim(ctx)
+	if err := c.records.Settle(ctx); err != nil {
+		return r.Result, fmt.Errorf("free quota: %w", err)
+	}
+	err := r.collectNow(ctx)
+	return r.Result, err
+}
+
+func limitsBytes(scope policy.Scope) bool {
+	return slices.ContainsFunc(scope.Quotas, func(q *policy.Quota) bool { return q.Bytes > 0 })
+}

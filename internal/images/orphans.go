@@ -1,0 +1,178 @@
+package images
+
+import (
+	"context"
+	"math"
+	"slices"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// Orphans returns the manifests of a repository that belong only to deleted images: the
+// children of a deleted index, and the attachments of a deleted image. They exist until the
+// image can no longer be restored, but sizes count them as deleted.
+func (s *Store) Orphans(ctx context.Context, repository string) (map[digest.Digest]bool, error) {
+	manifests, tags, err := s.db.Lists(ctx, repository)
+	if err != nil {
+		return nil, err
+	}
+	return s.findOrphans(ctx, repository, manifests, tags, math.MaxInt)
+}
+
+// findOrphans searches breadth first from up to most deleted manifests. A manifest with
+// several parents is examined again whenever one of them turns out to be an orphan.
+func (s *Store) findOrphans(ctx context.Context, repository string, manifests, tags *store.List, most int) (map[digest.Digest]bool, error) {
+	queue, erased, err := s.recentlyDeleted(ctx, repository, manifests, most)
+	if err != nil {
+		return nil, err
+	}
+	formerChildren, err := s.childrenOfErased(ctx, repository, manifests, erased, most)
+	if err != nil {
+		return nil, err
+	}
+	orphans := make(map[digest.Digest]bool)
+	for ; len(queue) > 0; queue = queue[1:] {
+		dependents, err := s.dependents(ctx, repository, queue[0], tags)
+		if err != nil {
+			return nil, err
+		}
+		for _, d := range append(dependents, formerChildren[queue[0]]...) {
+			if orphans[d] || !manifests.Has(db.PackDigest(d)) {
+				continue
+			}
+			needed, err := s.neededBeyond(ctx, repository, d, orphans)
+			if err != nil {
+				return nil, err
+			}
+			if !needed {
+				orphans[d] = true
+				queue = append(queue, d)
+			}
+		}
+	}
+	return orphans, nil
+}
+
+// recentlyDeleted lists the deleted manifests whose orphans may still exist. Garbage
+// collection deletes the last of them up to two grace periods after it has erased the
+// manifest's content. erased is the part of recent that has no content.
+func (s *Store) recentlyDeleted(ctx context.Context, repository string, manifests *store.List, most int) (recent, erased []digest.Digest, err error) {
+	var dropped []digest.Digest
+	for e := range manifests.ByAge() {
+		if !e.Dropped() || len(dropped) == most {
+			continue
+		}
+		if d, err := db.UnpackDigest(e.Name); err == nil {
+			dropped = append(dropped, d)
+		}
+	}
+	for batch := range slices.Chunk(dropped, announceBatch) {
+		keys := make([]string, len(batch))
+		for i, d := range batch {
+			keys[i] = db.ManifestKey(repository, d)
+		}
+		records, err := s.records.ReadAll(ctx, keys...)
+		if err != nil {
+			return nil, nil, err
+		}
+		for i, rec := range records {
+			switch {
+			case db.Restorable(rec):
+				recent = append(recent, batch[i])
+			case rec != nil && rec.State == format.StateTombstone && s.opt.Now().Sub(rec.Mtime.Time()) < 3*s.opt.Grace:
+				recent, erased = append(recent, batch[i]), append(erased, batch[i])
+			}
+		}
+	}
+	return recent, erased, nil
+}
+
+// childrenOfErased finds the children of manifests whose content is erased, by reading the
+// back-references of up to most manifests.
+func (s *Store) childrenOfErased(ctx context.Context, repository string, manifests *store.List, erased []digest.Digest, most int) (map[digest.Digest][]digest.Digest, error) {
+	if len(erased) == 0 {
+		return nil, nil
+	}
+	children := make(map[digest.Digest][]digest.Digest, len(erased))
+	for _, d := range erased {
+		children[d] = nil
+	}
+	page, _ := manifests.Names("", min(most, manifests.Len()))
+	for _, name := range page {
+		d, err := db.UnpackDigest(name)
+		if err != nil {
+			continue // from a later version of the format
+		}
+		users, err := s.records.List(ctx, db.UsersList(repository, d))
+		if err != nil {
+			return nil, err
+		}
+		for e := range users.All() {
+			parent, _, _ := db.ParseUser(e.Name) // "" unless it is a manifest
+			if list, ok := children[parent]; ok {
+				children[parent] = append(list, d)
+			}
+		}
+	}
+	return children, nil
+}
+
+// dependents lists the children and the attachments of a manifest that is deleted or orphaned.
+func (s *Store) dependents(ctx context.Context, repository string, d digest.Digest, tags *store.List) (list []digest.Digest, err error) {
+	rec, err := s.records.Read(ctx, db.ManifestKey(repository, d))
+	if err != nil || rec == nil {
+		return nil, err
+	}
+	if db.Alive(rec) || db.Restorable(rec) {
+		doc, err := s.db.Document(ctx, d, rec)
+		if err != nil && !IsLost(err) {
+			return nil, err
+		}
+		if err == nil {
+			for _, child := range doc.Manifests {
+				list = append(list, child.Digest)
+			}
+		}
+	}
+	if db.WasMirrored(rec) { // it can be mirrored again, so its attachments may stay
+		return list, nil
+	}
+	referrers, err := s.records.List(ctx, db.ReferrersList(repository, d))
+	if err != nil {
+		return nil, err
+	}
+	for e := range referrers.All() {
+		if referrer, err := db.UnpackDigest(e.Name); err == nil {
+			list = append(list, referrer)
+		}
+	}
+	for _, name := range AttachedTags(d) {
+		if _, everSet := tags.Get(name); !everSet {
+			continue
+		}
+		t, err := s.db.ReadTag(ctx, repository, name)
+		if err != nil {
+			return nil, err
+		}
+		for _, state := range append(t.History, t.TagChange) {
+			if state.Digest != "" {
+				list = append(list, state.Digest)
+			}
+		}
+	}
+	return list, nil
+}
+
+// neededBeyond reports whether a tag or an index keeps a manifest, not counting orphans and
+// their attached tags.
+func (s *Store) neededBeyond(ctx context.Context, repository string, d digest.Digest, orphans map[digest.Digest]bool) (bool, error) {
+	if u, err := s.db.ManifestUsesExcept(ctx, repository, d, orphans); err != nil || u.Current != "" {
+		return true, err
+	}
+	tags, err := s.db.CurrentTags(ctx, repository, d)
+	return slices.ContainsFunc(tags, func(tag string) bool { return !s.GoesWithImage(repository, tag, d) && !orphans[AttachedTo(tag)] }), err
+}

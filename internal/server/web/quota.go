@@ -1,0 +1,158 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+)
+
+// Quota is the usage of a quota.
+type Quota struct {
+	gc.QuotaUsage
+	// MayFree reports whether the viewer may permanently remove deleted images to make room.
+	MayFree bool `json:"may_free"`
+}
+
+// FreePlan lists the repositories of a quota in which the viewer can free space.
+type FreePlan struct {
+	Scope        string           `json:"scope"`
+	Repositories []FreeRepository `json:"repositories"`   // those with the most deletions first
+	More         int              `json:"more,omitempty"` // repositories that are not listed
+}
+
+// FreeRepository is a row of a FreePlan.
+type FreeRepository struct {
+	Name    string `json:"name"`
+	Deleted int    `json:"deleted"` // deletions that could no longer be undone
+}
+
+// Freed is the result of freeing space.
+type Freed struct {
+	Manifests int     `json:"manifests"`
+	Blobs     int     `json:"blobs"`
+	Quotas    []Quota `json:"quotas"` // of the selected repositories, afterwards
+}
+
+const (
+	quotaAge = time.Minute
+	// actionPurge is the audit log's name for a permanent removal.
+	actionPurge = "purge"
+)
+
+func (h *Handler) readQuotas(ctx context.Context) ([]gc.QuotaUsage, error) {
+	return h.opt.Collector.Quotas(ctx, "")
+}
+
+// mayFree reports whether the viewer may end the restore period in a repository. This takes
+// the same permissions as restoring.
+func (v *Viewer) mayFree(repository string) bool {
+	return v.mayPull(repository) && v.mayRestore(repository)
+}
+
+// visibleQuotas returns the quotas that can refuse a push by the viewer. The refusal would
+// reveal the same numbers.
+func visibleQuotas(all []gc.QuotaUsage, viewer *Viewer) (list []Quota) {
+	mayPush := func(repository string) bool { return viewer.May(Push, repository) }
+	for _, q := range all {
+		if viewer.Admin || mayPush(strings.TrimSuffix(q.Scope, "/")) || slices.ContainsFunc(q.Repositories, mayPush) {
+			list = append(list, Quota{q, q.MaxBytes > 0 && slices.ContainsFunc(q.Repositories, viewer.mayFree)})
+		}
+	}
+	return list
+}
+
+// confirmFree shows which deletions would become permanent. It bypasses the cached lists,
+// because the viewer relies on it for a step that cannot be undone.
+func (h *Handler) confirmFree(r *request) (*page, error) {
+	v := &FreePlan{Scope: r.query("scope")}
+	unknown := notFound("There is no such quota, or you may not free space in it.")
+	within := strings.TrimSuffix(v.Scope, "/")
+	known := visibleQuotas(h.quotas.get(r.Context(), pageTimeout).Value, r.viewer)
+	if !slices.ContainsFunc(known, func(q Quota) bool { return q.Scope == v.Scope && q.MayFree }) {
+		return nil, unknown
+	}
+	quotas, err := h.opt.Collector.Quotas(r.Context(), within)
+	if err != nil {
+		return nil, err
+	}
+	at := slices.IndexFunc(quotas, func(q gc.QuotaUsage) bool { return q.Scope == v.Scope })
+	if at < 0 {
+		return nil, unknown
+	}
+	deleted, err := h.opt.Collector.Deleted(r.Context(), math.MaxInt)
+	if err != nil {
+		return nil, err
+	}
+	deletions := make(map[string]int)
+	for _, d := range deleted {
+		deletions[d.Repository]++
+	}
+	for _, name := range quotas[at].Repositories {
+		if r.viewer.mayFree(name) {
+			v.Repositories = append(v.Repositories, FreeRepository{name, deletions[name]})
+		}
+	}
+	slices.SortStableFunc(v.Repositories, func(a, b FreeRepository) int { return cmp.Compare(b.Deleted, a.Deleted) })
+	if len(v.Repositories) > maxSelected {
+		v.Repositories, v.More = v.Repositories[:maxSelected], len(v.Repositories)-maxSelected
+	}
+	return &page{Title: "Free space in " + v.Scope, Section: "space", template: "free.html", view: v}, nil
+}
+
+// free permanently removes the deleted images of the selected repositories.
+func (h *Handler) free(r *request) (*page, error) {
+	if err := r.ParseForm(); err != nil {
+		return nil, &Problem{http.StatusBadRequest, "This form cannot be read."}
+	}
+	repositories := r.PostForm["repository"]
+	if len(repositories) == 0 || len(repositories) > maxSelected {
+		return nil, &Problem{http.StatusBadRequest, "Select between 1 and " + strconv.Itoa(maxSelected) + " repositories."}
+	}
+	for _, name := range repositories {
+		if images.CheckRepository(name) != nil || !r.viewer.mayPull(name) {
+			return nil, notFound("There is no repository of this name, or you may not see it.")
+		}
+		if !r.viewer.mayFree(name) {
+			err := forbidden(r, "free space in "+name)
+			h.opt.Done(r.Request, Change{Action: actionPurge, User: r.viewer.Name, Repository: name, Denied: err.Error()})
+			return nil, err
+		}
+	}
+	select {
+	case h.freeing <- struct{}{}:
+		defer func() { <-h.freeing }()
+	case <-r.Context().Done():
+		return nil, &Problem{http.StatusServiceUnavailable, "Another request is freeing space. Try again in a moment."}
+	}
+	done, err := h.opt.Collector.FreeQuota(r.Context(), repositories)
+	v := &Freed{Manifests: done.Erased, Blobs: done.Memberships}
+	if err == nil || v.Manifests+v.Blobs > 0 { // an interrupted request may have removed something
+		for _, name := range repositories {
+			h.opt.Done(r.Request, Change{Action: actionPurge, User: r.viewer.Name, Repository: name})
+			h.Changed(name)
+		}
+		h.deleted.changed()
+		h.space.changed()
+		h.quotas.changed()
+	}
+	if err != nil && r.Context().Err() != nil {
+		return nil, &Problem{http.StatusServiceUnavailable, "There was too much to remove in one request. Repeat it to continue."}
+	}
+	if err != nil {
+		return nil, err
+	}
+	v.Quotas = slices.DeleteFunc(visibleQuotas(h.quotas.get(r.Context(), pageTimeout).Value, r.viewer), func(q Quota) bool {
+		return !slices.ContainsFunc(repositories, func(name string) bool {
+			return name == strings.TrimSuffix(q.Scope, "/") || strings.HasSuffix(q.Scope, "/") && strings.HasPrefix(name, q.Scope)
+		})
+	})
+	return &page{Title: "Free space", Section: "space", template: "freed.html", view: v}, nil
+}

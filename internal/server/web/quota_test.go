@@ -1,0 +1,91 @@
+package web
+
+import (
+	"bytes"
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+)
+
+func TestTeamFreesItsQuota(t *testing.T) {
+	var audit []Change
+	s := newSite(t, func(o *Options) { o.Done = func(_ *http.Request, c Change) { audit = append(audit, c) } })
+	s.images.SetRules(&policy.Rules{Quotas: []policy.Quota{{Name: "a", Prefix: "team", Bytes: 10_000}, {Name: "b", Prefix: "other", Bytes: 10_000}}})
+	for _, repository := range []string{"team/app", "other/app"} {
+		s.image(repository, "ci", amd64, []string{"RUN"}, [][]byte{bytes.Repeat([]byte("x"), 5000)}, "1")
+		_, err := s.images.RemoveImage(t.Context(), images.RemoveImage{Repository: repository, Tag: "1"})
+		require.NoError(t, err)
+	}
+	s.people.viewer = Viewer{Name: "bob", May: func(action, repository string) bool { return action == Pull || strings.HasPrefix(repository, "team") }}
+
+	var space SpacePage
+	s.view("/ui/space", &space)
+	require.Len(t, space.Quotas, 1, "bob cannot push to other/")
+	require.Greater(t, space.Quotas[0].Bytes, int64(5000))
+	_, body := s.get("/ui/space")
+	require.Contains(t, body, "/ui/free?scope=team%2f")
+	var plan FreePlan
+	s.view("/ui/free?scope=team/", &plan)
+	require.Equal(t, []FreeRepository{{"team/app", 1}}, plan.Repositories)
+	_, body = s.get("/ui/free?scope=team/")
+	require.Contains(t, body, "Remove permanently")
+
+	status, _ := s.get("/ui/free?scope=other/")
+	require.Equal(t, http.StatusNotFound, status)
+	status, _, _ = s.post("/ui/free", url.Values{"repository": {"team/app", "other/app"}})
+	require.Equal(t, http.StatusForbidden, status)
+	status, _, body = s.post("/ui/free", url.Values{"repository": {"team/app"}})
+	require.Equal(t, http.StatusOK, status, body)
+	require.Contains(t, body, "Removed 1 manifest and 2 blobs")
+	require.Len(t, audit, 2)
+	require.Equal(t, Change{Action: "purge", User: "bob", Repository: "team/app"}, audit[1])
+
+	space = SpacePage{}
+	s.view("/ui/space", &space)
+	require.Zero(t, space.Quotas[0].Bytes)
+	_, err := s.images.Undelete(t.Context(), images.Undelete{Repository: "other/app", Tag: "1"})
+	require.NoError(t, err)
+}
+
+func TestImmutableTagsOfferNoDeletion(t *testing.T) {
+	s := newSite(t)
+	s.images.SetRules(&policy.Rules{Immutable: []policy.Immutable{{Name: "a", Repositories: policy.Patterns{"app"}, Tags: policy.Patterns{"v*"}}}})
+	s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("layer")}, "v1", "latest")
+	_, body := s.get("/ui/repository/app")
+	require.Equal(t, 1, strings.Count(body, ">immutable<"))
+	require.Contains(t, body, "Select latest")
+	require.NotContains(t, body, "Select v1")
+	for tag, immutable := range map[string]bool{"v1": true, "latest": false} {
+		var v Image
+		s.view("/ui/image/app:"+tag, &v)
+		require.Equal(t, immutable, v.Immutable)
+		require.Equal(t, !immutable, v.MayDelete)
+	}
+}
+
+func TestListShowsPullAtOnce(t *testing.T) {
+	s := newSite(t)
+	s.images.Pulled("app", s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("layer")}, "1").Digest)
+	var v Repositories
+	s.view("/ui/", &v)
+	require.NotNil(t, v.Repositories[0].Pulled)
+}
+
+func TestAdministratorRefreshesSpaceOfEverything(t *testing.T) {
+	s := newSite(t)
+	s.people.viewer = Viewer{Name: "root", Admin: true, May: func(string, string) bool { return false }}
+	var v SpacePage
+	s.view("/ui/space", &v)
+	s.image("home/leaver/app", "leaver", amd64, []string{"RUN"}, [][]byte{[]byte("layer")}, "1")
+	s.handler.space.took = 0 // otherwise a refresh right after the last reading is ignored
+	s.view("/ui/space?refresh=1", &v)
+	require.Len(t, v.Repositories, 1)
+	_, body := s.get("/ui/space")
+	require.Contains(t, body, "no access")
+}
