@@ -194,7 +194,7 @@ func (c *Cluster) start(ctx context.Context) error {
 	id := c.identity()
 	cfg := replicated.Config{
 		ID: uint64(id.Member), Bootstrap: id.Bootstrap, Peers: replicated.Transport{Network: c.network}, Logger: c.log,
-		OnlyMember: func() bool { return IsOnlyMember(c.cfg.Dir) }, Rejoin: c.rejoinAfterRollback,
+		OnlyMember: func() bool { return IsOnlyMember(c.cfg.Dir) }, Members: c.memberIDs, Rejoin: c.rejoinAfterRollback,
 		Excluded: c.isExcluded, Reachable: c.isReachable,
 	}
 	if id.Bootstrap {

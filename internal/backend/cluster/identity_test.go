@@ -129,3 +129,16 @@ func TestDamagedMembershipIsRepaired(t *testing.T) {
 		})
 	}
 }
+
+// The replay of the log stops at a damaged record, in a configuration that does not have today's members yet.
+func TestRecordIsRepairedDuringReplay(t *testing.T) {
+	simulate(t, 3, func(t *testing.T, s *site) {
+		s.form(s.names...)
+		for _, name := range s.names {
+			s.stop(name)
+			require.True(t, s.flip(name, `"formed":true`))
+			s.restart(name, s.names...)
+			s.requireComplete(s.names...)
+		}
+	})
+}

@@ -94,6 +94,14 @@ func (c *Cluster) membership() membership {
 	return c.members
 }
 
+// memberIDs implements replicated.Config.Members.
+func (c *Cluster) memberIDs() (ids []uint64) {
+	for _, m := range c.membership().Members {
+		ids = append(ids, uint64(m.ID))
+	}
+	return ids
+}
+
 // followMembership applies changes of the membership record. While that is unreadable, discovery provides the
 // addresses that its repair needs.
 func (c *Cluster) followMembership() {

@@ -54,7 +54,6 @@ var plantedBugs = []struct {
 		{"advice.go", "s.recoveryStep(); needed {", "s.recoveryStep(); needed && false {"},
 	}},
 	{"a damaged membership is not repaired", "bytes flip", []edit{
-		{"replicated/metadata.go", "if s.noteRead(id, err) {", "if false {"},
 		{"discovery.go", "if c.needsDiscovery() {", "if false {"},
 	}},
 }

@@ -177,7 +177,11 @@ func (s *Store) repair(ctx context.Context, id wire.ID) error {
 		r, index, err := s.peers.Record(ctx, m, id)
 		return version{r, index}, err
 	}
-	for a := range hedged(ctx, s.others(), hedgeAfter, ask) {
+	sources, err := s.repairSources()
+	if err != nil {
+		return maybeElsewhere(err)
+	}
+	for a := range hedged(ctx, sources, hedgeAfter, ask) {
 		r, index, err := a.value.record, a.value.index, a.err
 		switch {
 		case err != nil:
@@ -201,6 +205,19 @@ func (s *Store) repair(ctx context.Context, id wire.ID) error {
 		return maybeElsewhere(failed)
 	}
 	return wire.ErrChecksum
+}
+
+// repairSources returns the members that can have a copy of a record. The applied configuration does not say that:
+// a member that stops while it replays its log has the configuration of that old entry.
+func (s *Store) repairSources() ([]uint64, error) {
+	if s.members == nil {
+		return s.others(), nil
+	}
+	members := s.members()
+	if members == nil && (s.onlyMember == nil || !s.onlyMember()) {
+		return nil, errors.New("the members of the cluster are not known yet")
+	}
+	return slices.DeleteFunc(members, func(m uint64) bool { return m == s.id() }), nil
 }
 
 // repairLater repairs a record that has made a snapshot fail, in the background. Raft retries the

@@ -45,6 +45,9 @@ type Config struct {
 	// OnlyMember reports whether the cluster has no other member. It must not depend on the log, which
 	// may be damaged. If it is nil, other members are assumed to exist.
 	OnlyMember func() bool
+	// Members returns the IDs of all members according to the newest known membership, or nil if that is not
+	// known yet. If Members itself is nil, the applied configuration is used.
+	Members func() []uint64
 	// Excluded reports whether this member is leaving the cluster, or is refused by it. It then serves no
 	// stale reads. It may be nil.
 	Excluded func() bool
@@ -75,6 +78,7 @@ type Store struct {
 
 	// See Config.
 	onlyMember, excluded func() bool
+	members              func() []uint64
 	reachable            func(id uint64) bool
 
 	// The health of the disk.
@@ -108,7 +112,7 @@ func New(n *node.Node, group uint32, opts local.Options) (*Store, error) {
 func (s *Store) Start(cfg Config) error {
 	s.memberID.Store(cfg.ID)
 	s.peers, s.log, s.rejoin = cfg.Peers, cfg.Logger, cfg.Rejoin
-	s.onlyMember, s.excluded, s.reachable = cfg.OnlyMember, cfg.Excluded, cfg.Reachable
+	s.onlyMember, s.members, s.excluded, s.reachable = cfg.OnlyMember, cfg.Members, cfg.Excluded, cfg.Reachable
 	s.failFastAfter = cmp.Or(cfg.FailFastAfter, defaultFailFastAfter)
 	s.config = consensus.Config{ID: cfg.ID, Voters: cfg.Voters, LogCapacity: cfg.LogCapacity, Records: records{s.records, s.ctx, cfg.Bootstrap, s.repairLater}}
 	if err := s.runOrSalvage(); err != nil {
