@@ -3,6 +3,7 @@ package backend
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
@@ -38,6 +39,9 @@ func Reason(err error) string {
 		return ""
 	}
 	details := fmt.Sprintf(" (%d of %d groups answered, %d needed)", q.OK, len(q.Groups), q.Need)
+	if i := slices.IndexFunc(q.Errs, func(err error) bool { return errors.Is(err, replica.ErrBackfilling) }); i >= 0 {
+		return fmt.Sprintf("group %d has a new or wiped disk that is not backfilled yet, and too few other groups are reachable and in sync%s", q.Groups[i], details)
+	}
 	if replicated.IsClusterError(err) { // The users of a cluster know machines, not groups.
 		details = seeClusterStatus
 	}
