@@ -90,13 +90,12 @@ func parse(m *images.Manifest) *manifest {
 	return parsed
 }
 
-// isPlatform reports whether an entry of an index is an image for a platform, and
-// not an attestation that BuildKit has put beside one.
+// isPlatform reports whether an index entry is an image, and not a BuildKit attestation.
 func isPlatform(d *v1.Descriptor) bool {
 	return d.Annotations["vnd.docker.reference.type"] == "" && (d.Platform == nil || d.Platform.OS != "unknown")
 }
 
-// platformName returns a name as in linux/arm64; "" for none.
+// platformName returns a name such as "linux/arm64", or "".
 func platformName(p *v1.Platform) string {
 	if p == nil || p.OS == "" {
 		return ""
@@ -111,7 +110,7 @@ func platformName(p *v1.Platform) string {
 	return name
 }
 
-// maxPlatform bounds the names of platforms in bytes: they are remembered.
+// maxPlatform bounds a platform name in bytes, because the names are cached.
 const maxPlatform = 100
 
 // size adds up the blobs that a manifest names, each once.

@@ -17,21 +17,21 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// Image shows one image or artifact, by tag or by digest.
+// Image is the page of one image or artifact.
 type Image struct {
 	Repository string        `json:"repository"`
 	Tag        string        `json:"tag,omitempty"`
 	Digest     digest.Digest `json:"digest"` // of the image, or of the index that the tag points to
 	MediaType  string        `json:"media_type"`
 	Kind       string        `json:"kind"` // see artifact
-	// ArtifactType is the type of what is no image, as it was pushed.
+	// ArtifactType is the type as it was pushed, or "" for an image.
 	ArtifactType string        `json:"artifact_type,omitempty"`
-	Subject      digest.Digest `json:"subject,omitempty"` // what it is attached to
+	Subject      digest.Digest `json:"subject,omitempty"` // the manifest that it is attached to
 	Pushed       time.Time     `json:"pushed"`
 	By           string        `json:"by,omitempty"`
-	Command      string        `json:"command"` // to get it: the first of Commands
+	Command      string        `json:"command"` // the first of Commands
 	Commands     []PullCommand `json:"commands"`
-	// Platform is what the image that is shown runs on, as in "linux/arm64"; "" if
+	// Platform is that of the image that is shown, such as "linux/arm64", or "" if
 	// unknown.
 	Platform string `json:"platform,omitempty"`
 	// Platforms are the images of an index. The page shows the selected one.
@@ -59,15 +59,15 @@ type Image struct {
 	MayRestore bool `json:"may_restore"`
 }
 
-// Reference names the image in addresses of pages.
+// Reference returns the image's name for use in links.
 func (v *Image) Reference() string {
 	return (&target{repository: v.Repository, tag: v.Tag, digest: v.Digest}).reference()
 }
 
-// Selected is the platform that is shown; "" if there is no choice.
+// Selected returns the selected platform of an index, or "".
 func (v *Image) Selected() string { return selectedName(v.Platforms) }
 
-// HasPackages says that there is an SBOM.
+// HasPackages reports whether the image has an SBOM.
 func (v *Image) HasPackages() bool {
 	isSBOM := func(d Document) bool { return d.Kind == kindSBOM }
 	return v.Kind == kindSBOM || slices.ContainsFunc(v.Attached, func(a Attached) bool { return slices.ContainsFunc(a.Documents, isSBOM) })
@@ -86,31 +86,31 @@ type Layer struct {
 	Digest    digest.Digest `json:"digest"`
 	MediaType string        `json:"media_type,omitempty"`
 	Bytes     int64         `json:"bytes"`
-	Command   string        `json:"command,omitempty"` // that made it, or the name of a file
-	// Images are how many others of this repository have the layer.
-	// Repositories are the others that have it and that the viewer may pull.
+	Command   string        `json:"command,omitempty"` // the build command, or the file name
+	// Images counts the other images in this repository that have the layer.
+	// Repositories are the other repositories that have it and that the viewer may pull.
 	Images       int      `json:"images"`
 	Repositories []string `json:"repositories,omitempty"`
 	Share        int64    `json:"-"` // of the image, in percent
-	IsFile       bool     `json:"-"` // the page can send it
+	IsFile       bool     `json:"-"` // it can be downloaded
 }
 
 // Field is a name with a value.
 type Field struct {
 	Name  string `json:"name"`
 	Value string `json:"value"`
-	Link  string `json:"-"` // the value, if it is the address of a page
+	Link  string `json:"-"` // the value, if it is a web URL
 }
 
-// TagVersion is what a tag pointed to.
+// TagVersion is an entry in the history of a tag.
 type TagVersion struct {
 	Digest     digest.Digest `json:"digest,omitempty"` // "": the tag was deleted
 	Set        time.Time     `json:"set"`
 	By         string        `json:"by,omitempty"`
-	Until      *time.Time    `json:"until,omitempty"` // how long it can be restored, if it was deleted
+	Until      *time.Time    `json:"until,omitempty"` // the end of the restore period, if it was deleted
 	Current    bool          `json:"current,omitempty"`
 	Restorable bool          `json:"restorable,omitempty"`
-	There      bool          `json:"-"` // it can be compared
+	There      bool          `json:"-"` // the image exists and differs from the current one
 }
 
 // maxSharing bounds the repositories that are listed for a layer.
@@ -228,8 +228,8 @@ func (h *Handler) contents(ctx context.Context, viewer *Viewer, v *Image, t *tar
 	return g.Wait()
 }
 
-// layersOf lists the layers of an image, each with what made it, or the files of an
-// artifact.
+// layersOf lists the layers of an image with their build commands, or the files of an
+// artifact with their names.
 func layersOf(m *manifest, config *v1.Image) []Layer {
 	commands := commands(config.History, len(m.Layers))
 	list := make([]Layer, len(m.Layers))
@@ -257,7 +257,7 @@ func (h *Handler) readConfig(ctx context.Context, repository string, m *manifest
 	return config, h.decodeBlob(ctx, repository, m.Config.Digest, config)
 }
 
-// maxFile bounds a file that the page sends. For larger ones there is a client.
+// maxFile bounds a download in bytes. Larger files need a registry client.
 const maxFile = 64 << 20
 
 // file sends a file of an artifact, such as an SBOM.
@@ -277,8 +277,8 @@ func (h *Handler) file(r *request) (*page, error) {
 	return &page{file: blob}, err
 }
 
-// commands returns for each layer the command that made it. Steps that changed
-// only the configuration have no layer.
+// commands returns the build command of each layer. Steps that changed only the
+// configuration have no layer.
 func commands(history []v1.History, layers int) []string {
 	list := make([]string, layers)
 	i := 0
@@ -287,16 +287,16 @@ func commands(history []v1.History, layers int) []string {
 			continue
 		}
 		if i == layers {
-			return make([]string, layers) // it is not the history of these layers
+			return make([]string, layers) // The history does not match the layers.
 		}
-		list[i] = tidyCommand(step.CreatedBy)
+		list[i] = dockerfileCommand(step.CreatedBy)
 		i++
 	}
 	return list
 }
 
-// tidyCommand returns a step as the Dockerfile had it, about.
-func tidyCommand(s string) string {
+// dockerfileCommand approximates the Dockerfile line of a history entry.
+func dockerfileCommand(s string) string {
 	s = strings.TrimSuffix(strings.TrimSpace(s), " # buildkit")
 	if rest, ok := strings.CutPrefix(s, "/bin/sh -c #(nop) "); ok {
 		return strings.TrimSpace(rest)
@@ -310,7 +310,7 @@ func tidyCommand(s string) string {
 	return s
 }
 
-// fields lists what a container of an image does by default.
+// fields lists the default settings of the image's containers.
 func fields(config *v1.Image) (list []Field) {
 	add := func(name string, values ...string) {
 		if value := strings.Join(values, " "); value != "" {
@@ -337,13 +337,13 @@ func fields(config *v1.Image) (list []Field) {
 		name, value, _ := strings.Cut(e, "=")
 		list = append(list, Field{Name: "$" + name, Value: value})
 	}
-	if config.Created != nil && config.Created.Year() >= 2013 { // the first year of images; others mean that it is not known
+	if config.Created != nil && config.Created.Year() >= 2013 { // Reproducible builds use a placeholder date.
 		add("Built", config.Created.UTC().Format("2 January 2006, 15:04 UTC"))
 	}
 	return list
 }
 
-// quoted puts arguments that have a space into quotation marks.
+// quoted quotes the arguments that are empty or contain white space.
 func quoted(args []string) []string {
 	list := slices.Clone(args)
 	for i, a := range list {
@@ -369,8 +369,8 @@ func annotate(maps ...map[string]string) (list []Field) {
 	return list
 }
 
-// pageLink returns the value of an annotation that is by definition the address of a
-// page, if it is one; otherwise "".
+// pageLink returns the value of an annotation if the specification defines it as a URL
+// and it is a web URL. Otherwise it returns "".
 func pageLink(name, value string) string {
 	switch name {
 	case v1.AnnotationSource, v1.AnnotationURL, v1.AnnotationDocumentation:
@@ -381,14 +381,13 @@ func pageLink(name, value string) string {
 	return ""
 }
 
-// isWebURL reports whether a text is the address of a page that a browser can open without
-// harm.
+// isWebURL reports whether text is an HTTP or HTTPS URL, which is safe to link to.
 func isWebURL(text string) bool {
 	u, err := url.Parse(text)
 	return err == nil && (u.Scheme == "https" || u.Scheme == "http") && u.Host != ""
 }
 
-// history lists what a tag pointed to.
+// history lists the versions of a tag, newest first.
 func (h *Handler) history(ctx context.Context, repository, tag string, mayRestore bool) ([]TagVersion, error) {
 	versions, err := h.opt.Images.History(ctx, repository, tag)
 	if err != nil {
@@ -406,7 +405,7 @@ func (h *Handler) history(ctx context.Context, repository, tag string, mayRestor
 	return list, nil
 }
 
-// imagePath is the page of an image.
+// imagePath returns the path of an image's page, relative to /ui/.
 func imagePath(repository, tag string, d digest.Digest) string {
 	if tag != "" {
 		return link("image/", repository, ":"+tag)

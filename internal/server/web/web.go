@@ -26,7 +26,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 )
 
-// Images is what the pages need of an images.Store.
+// Images is the part of images.Store that the pages use.
 type Images interface {
 	Repositories(ctx context.Context, after string, n int) (page []string, more bool, err error)
 	Overview(ctx context.Context, repository string) (images.Overview, error)
@@ -45,23 +45,21 @@ type Images interface {
 	SharedSecret(ctx context.Context) ([]byte, error)
 }
 
-// Collector is what the pages need of a gc.Collector.
+// Collector is the part of gc.Collector that the pages use.
 type Collector interface {
 	Deleted(ctx context.Context, most int) ([]gc.DeletedImage, error)
 	Shares(ctx context.Context) (*gc.Shares, error)
 	Quotas(ctx context.Context, within string) ([]gc.QuotaUsage, error)
 	FreeQuota(ctx context.Context, repositories []string) (gc.Result, error)
-	// Pending returns when the first and the last check of what was deleted is due.
+	// Pending returns when the first and the last review of deleted objects are due.
 	Pending(ctx context.Context, found func(gc.Decision)) (checks int, first, last time.Time, err error)
-	// FreeBy returns when the space of what was deleted is free, if its last check is
-	// due at a time.
+	// FreeBy returns when the space of deleted objects is free, given their last review.
 	FreeBy(due time.Time) time.Time
-	// ApplyRetention is called for what the retention rules remove next.
+	// ApplyRetention is called as a dry run, to preview the retention rules.
 	ApplyRetention(ctx context.Context, dry bool, found func(gc.Expired)) error
 }
 
-// Options are what the pages need to know. Images, Collector and Sessions must be
-// set.
+// Options configure a Handler. Images, Collector, and Sessions are required.
 type Options struct {
 	Images    Images
 	Collector Collector
@@ -69,22 +67,22 @@ type Options struct {
 	// PublicPath returns the path before /ui/ in the browser's URL, such as "/registry",
 	// without a trailing slash. If it is nil, there is no such path.
 	PublicPath func(*http.Request) string
-	// Host is the registry's name in commands, as in "registry.example.com";
-	// default: the one that the browser uses.
+	// Host is the registry's name in commands, such as "registry.example.com". The
+	// default is the Host header of the request.
 	Host    string
 	Version string
-	// Cluster describes replicas and nodes; nil: there is no such page.
+	// Cluster returns the state of the storage. If it is nil, there is no page Cluster.
 	Cluster func(ctx context.Context) Cluster
-	// Cache says how full the cache of other registries is; nil: there is none.
+	// Cache returns the usage of the mirror cache. It is nil without a mirror.
 	Cache func() gc.CacheStats
-	// Trust verifies signatures; nil: none is verified.
+	// Trust verifies signatures. If it is nil, no signature is verified.
 	Trust *signature.Store
-	// Tokens manages tokens; nil: there are no users.
+	// Tokens is nil if the registry has no authentication.
 	Tokens Tokens
 	// SharedStorage is true if other machines may serve the same registry. Each has its
 	// own audit log.
 	SharedStorage bool
-	// Done is told of each change, and of each that was denied; nil: nobody is.
+	// Done is called for each change and each denied change. It may be nil.
 	Done func(r *http.Request, done Change)
 	// Logger gets failures; nil discards them.
 	Logger *slog.Logger
@@ -92,14 +90,14 @@ type Options struct {
 	Now func() time.Time
 }
 
-// Change is something that somebody has deleted or restored.
+// Change is a deletion or a restore, for the audit log.
 type Change struct {
 	Action     string // "delete", "undelete", or "purge"
 	User       string
 	Repository string
 	Tag        string        // "" for none
-	Digest     digest.Digest // "" for a whole repository, or a tag whatever it was
-	Denied     string        // why nothing has changed; "" if it has
+	Digest     digest.Digest // "" for a whole repository, or for a tag regardless of its digest
+	Denied     string        // the reason for the denial, or ""
 }
 
 // pageTimeout bounds the work for one page.
@@ -122,7 +120,7 @@ type Handler struct {
 	freeing   chan struct{} // holds an entry while a quota is being freed
 }
 
-// New returns a Handler. Close ends what it does in the background.
+// New returns a Handler. The caller must call Close.
 func New(opt Options) *Handler {
 	if opt.Logger == nil {
 		opt.Logger = slog.New(slog.DiscardHandler)
@@ -166,12 +164,12 @@ func New(opt Options) *Handler {
 	h.mux.HandleFunc("GET /ui/assets/{file}", h.asset)
 	h.page("/ui/", func(*request) (*page, error) { return nil, notFound("There is no such page.") })
 
-	// Other sites can neither change anything nor sign anybody in or out.
+	// Protect changes, sign-in, and sign-out from cross-site request forgery.
 	h.guarded = http.NewCrossOriginProtection().Handler(h.mux)
 	return h
 }
 
-// Close ends what is read in the background.
+// Close stops the background refreshes.
 func (h *Handler) Close() {
 	h.catalog.close()
 	h.deleted.close()
@@ -179,11 +177,10 @@ func (h *Handler) Close() {
 	h.quotas.close()
 }
 
-// Changed says that something was pushed to, pulled or deleted from a repository,
-// so that its line is read again.
+// Changed invalidates the cached row of a repository after a push, pull, or deletion.
 func (h *Handler) Changed(repository string) { h.catalog.changed(repository) }
 
-// ServeHTTP answers paths below /ui/, without the prefix.
+// ServeHTTP serves the paths below /ui/. The caller strips any path prefix.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	header := w.Header()
 	header.Set("Content-Security-Policy", "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'")
@@ -202,19 +199,19 @@ type request struct {
 
 func (r *request) query(name string) string { return r.URL.Query().Get(name) }
 
-// patience is how long the page waits for what is not known yet. People can reload
-// it; programs would take nothing for an answer.
-func (r *request) patience(people time.Duration) time.Duration {
+// patience returns how long a page waits for a slow value. A browser can reload, but a
+// script would mistake an empty result for the answer, so it waits as long as possible.
+func (r *request) patience(browser time.Duration) time.Duration {
 	if wantsJSON(r.Header.Get("Accept")) {
 		return pageTimeout
 	}
-	return people
+	return browser
 }
 
 // page is a view model with the template that shows it.
 type page struct {
 	Title    string
-	Section  string       // the entry of the menu that is marked
+	Section  string       // the highlighted menu entry
 	template string       // "": the browser is sent to redirect
 	view     any          // encoded for clients that want JSON
 	status   int          // default: 200
@@ -222,7 +219,7 @@ type page struct {
 	redirect string       // below /ui/
 }
 
-// Problem is an error that the person at the browser is told.
+// Problem is an error whose message is shown to the viewer.
 type Problem struct {
 	Status  int    `json:"-"`
 	Message string `json:"error"`
@@ -241,7 +238,7 @@ func (h *Handler) page(pattern string, serve func(*request) (*page, error)) {
 		q := &request{Request: r.WithContext(ctx), w: w, viewer: h.opt.Sessions.Viewer(r)}
 		var p *page
 		var err error
-		if q.viewer.Refused != "" && wantsJSON(r.Header.Get("Accept")) { // a program would take what anybody sees for everything
+		if q.viewer.Refused != "" && wantsJSON(r.Header.Get("Accept")) { // A script would mistake the anonymous view for its own.
 			err = &Problem{http.StatusUnauthorized, q.viewer.Refused}
 		} else {
 			p, err = serve(q)
@@ -262,7 +259,7 @@ func (h *Handler) page(pattern string, serve func(*request) (*page, error)) {
 	})
 }
 
-// download sends a file. Its length tells a browser if it breaks off.
+// download sends a file. Content-Length lets the browser detect a truncated download.
 func (h *Handler) download(w http.ResponseWriter, r *http.Request, file *images.Blob) {
 	ctx, cancel := context.WithTimeout(r.Context(), downloadTimeout)
 	defer cancel()
@@ -270,16 +267,16 @@ func (h *Handler) download(w http.ResponseWriter, r *http.Request, file *images.
 	_ = control.SetWriteDeadline(time.Now().Add(downloadTimeout)) // tests have no connection
 	defer func() { _ = control.SetWriteDeadline(time.Time{}) }()
 	w.Header().Set("Content-Type", "application/octet-stream")
-	w.Header().Set("Content-Disposition", "attachment") // the link has its name
+	w.Header().Set("Content-Disposition", "attachment") // The link provides the file name.
 	w.Header().Set("Content-Length", strconv.FormatInt(file.Size, 10))
 	content := file.Reader(ctx, 0, -1)
 	if _, err := io.Copy(w, content); err != nil {
-		h.opt.Logger.Warn("a download broke off", "path", r.URL.Path, "error", err)
+		h.opt.Logger.Warn("download interrupted", "path", r.URL.Path, "error", err)
 	}
 	_ = content.Close()
 }
 
-// explain returns what the person is told about an error.
+// explain converts an error into a message for the viewer, and logs unexpected errors.
 func (h *Handler) explain(r *http.Request, err error) *Problem {
 	var known *Problem
 	var policy *images.PolicyError
@@ -289,7 +286,7 @@ func (h *Handler) explain(r *http.Request, err error) *Problem {
 		return known
 	case errors.Is(err, images.ErrNameUnknown), errors.Is(err, images.ErrTagUnknown), errors.Is(err, images.ErrManifestUnknown),
 		errors.Is(err, images.ErrNameInvalid), errors.Is(err, images.ErrTagInvalid), errors.Is(err, images.ErrDigestInvalid):
-		return &Problem{http.StatusNotFound, "There is nothing of this name, or you may not see it."}
+		return &Problem{http.StatusNotFound, "This name does not exist, or you do not have permission to see it."}
 	case errors.As(err, &policy), errors.As(err, &used):
 		return &Problem{http.StatusConflict, err.Error()}
 	case errors.Is(err, images.ErrTooLate), errors.Is(err, images.ErrNotDeleted), errors.Is(err, images.ErrPrecondition):
@@ -298,7 +295,7 @@ func (h *Handler) explain(r *http.Request, err error) *Problem {
 		return &Problem{http.StatusServiceUnavailable, "The request was canceled."}
 	}
 	h.opt.Logger.Error("cannot render a page", "path", r.URL.Path, "error", err)
-	return &Problem{http.StatusServiceUnavailable, "The storage does not answer, or not completely. Try again in a moment; the registry's log has the reason."}
+	return &Problem{http.StatusServiceUnavailable, "The storage is unavailable or failed. Try again in a moment; the registry's log has the reason."}
 }
 
 // send writes a page as HTML or JSON.
@@ -322,7 +319,7 @@ func (h *Handler) send(r *request, p *page) {
 			h.opt.Logger.Error("a page could not be rendered", "path", r.URL.Path, "error", err)
 			status = http.StatusInternalServerError
 			body.Reset()
-			body.WriteString("This page has an error. The registry's log has the reason.")
+			body.WriteString("This page could not be rendered. The registry's log has the reason.")
 		}
 	}
 	r.w.WriteHeader(status)
@@ -333,7 +330,7 @@ func wantsJSON(accept string) bool {
 	return strings.Contains(accept, "application/json") && !strings.Contains(accept, "text/html")
 }
 
-// frame is what templates get: the page, and what surrounds it.
+// frame is the data of a template: the page, its header, and its footer.
 type frame struct {
 	*page
 	View      any
@@ -344,9 +341,9 @@ type frame struct {
 	Path      string // of this page, to return to after signing in
 	SignIn    bool   // signing in may show more
 	Condition string // of the cluster: ok, degraded or unavailable
-	Summary   string // as "3 of 3 replicas" for those who may see them
-	Note      note   // what the last change did
-	Assets    string // changes with them
+	Summary   string // such as "3 of 3 replicas" for administrators
+	Note      note   // about the last change
+	Assets    string // see assetsVersion
 }
 
 func (h *Handler) frame(r *request, p *page) *frame {
@@ -386,12 +383,13 @@ func (h *Handler) host(r *http.Request) string {
 //go:embed templates assets
 var files embed.FS
 
-// Commands show no pages, so templates are parsed when the first one is asked for.
+// templates are parsed on first use, because most commands serve no pages.
 var templates = sync.OnceValue(func() *template.Template {
 	return template.Must(template.New("").Funcs(functions).ParseFS(files, "templates/*.html"))
 })
 
-// assetsVersion is in the addresses of assets, so that browsers may keep them.
+// assetsVersion is a hash in the URLs of the assets, so that browsers can cache them
+// forever.
 var assetsVersion = sync.OnceValue(func() string {
 	all := digest.SHA256.Digester()
 	entries, err := files.ReadDir("assets")

@@ -302,7 +302,7 @@ func TestStorageAway(t *testing.T) {
 	s := newSite(t, func(o *Options) { o.Images = away{o.Images} })
 	status, body := s.get("/ui/")
 	require.Equal(t, http.StatusServiceUnavailable, status)
-	require.Contains(t, body, "The storage does not answer")
+	require.Contains(t, body, "The storage is unavailable")
 	require.NotContains(t, body, "10.0.0.1", "addresses are for the log")
 	require.Contains(t, s.log.String(), "10.0.0.1")
 }
