@@ -6,33 +6,34 @@ import (
 	"fmt"
 )
 
-// Change is a change of one record, under a condition or not.
+// Change is a write to one record, optionally with a condition.
 type Change struct {
 	Key       Key
-	Remove    bool // Data is ignored
-	Append    bool // add Data to the end
+	Remove    bool // remove the record; Data is ignored
+	Append    bool // append Data to the record instead of replacing it
 	Timestamp uint64
 	Flags     uint64
 	Data      []byte
 
 	// IfNotNewer refuses the change if the record has a newer timestamp.
 	IfNotNewer bool
-	// IfSum refuses the change if there is a record with another SHA-512. So zeros only create one.
+	// IfSum refuses the change if the record exists and its data has a different SHA-512. A sum of zeros therefore
+	// allows only the creation of a record.
 	IfSum *[64]byte
 }
 
-// Outcome says what became of a change.
+// Outcome is the result of applying a Change.
 type Outcome uint8
 
 // Outcomes of a change.
 const (
+	// Done means that the change was made.
 	Done Outcome = iota
 	// Refused means that the condition did not hold.
 	Refused
-	// Missing means that there was nothing to remove.
+	// Missing means that the record to remove did not exist.
 	Missing
-	// Replayed means that the record was changed by this entry or a later one before. What the condition
-	// would have decided is not known any more.
+	// Replayed means that the record already reflected this entry or a later one, so the original outcome is unknown.
 	Replayed
 )
 
@@ -48,22 +49,23 @@ const (
 // that every version accepts in a message. A record can grow larger through appends.
 const MaxEntrySize = 62 << 20
 
-// changeSize is the length of a change without its data and its sum.
+// changeSize is the length of an encoded change without its data and its sum: the key, the flag bits, the timestamp,
+// the flags, and the length of the data.
 const changeSize = 64 + 1 + 8 + 8 + 4
 
 var (
-	errTwice     = errors.New("an entry can change a record only once")
-	errReserved  = errors.New("the record belongs to the log of a member")
-	errMalformed = errors.New("the entry is damaged")
+	errDuplicateKey = errors.New("an entry can change a record only once")
+	errReserved     = errors.New("the key is reserved for the Raft log")
+	errMalformed    = errors.New("malformed Raft data")
 )
 
-// encode makes an entry of changes of different records. The id distinguishes it from others.
+// encode returns the data of an entry: the proposal's ID, followed by its changes. Each must have a different key.
 func encode(id uint64, changes []Change) ([]byte, error) {
 	size := 8
 	keys := make(map[Key]bool, len(changes))
 	for _, c := range changes {
 		if keys[c.Key] {
-			return nil, errTwice // a crash between the two could not be told from one after both
+			return nil, errDuplicateKey // The record would ignore the second change as a replay.
 		}
 		if IsReserved(&c.Key) {
 			return nil, errReserved
@@ -96,7 +98,7 @@ func bitIf(set bool, bit byte) byte {
 	return 0
 }
 
-// decode returns the changes of an entry, whose data is part of b.
+// decode parses the data of an entry. The data of the changes aliases b.
 func decode(b []byte) (id uint64, changes []Change, err error) {
 	if len(b) < 8 {
 		return 0, nil, errMalformed

@@ -21,7 +21,7 @@ func TestEntry(t *testing.T) {
 	require.Equal(t, changes, got)
 
 	_, err = encode(1, []Change{{Key: Key{1}}, {Key: Key{1}, Append: true}})
-	require.ErrorIs(t, err, errTwice)
+	require.ErrorIs(t, err, errDuplicateKey)
 }
 
 func FuzzDecode(f *testing.F) {
@@ -36,7 +36,7 @@ func FuzzDecode(f *testing.F) {
 		}
 		again, err := encode(id, changes)
 		if err != nil {
-			require.ErrorIs(t, err, errTwice)
+			require.ErrorIs(t, err, errDuplicateKey)
 			return
 		}
 		_, same, err := decode(again)

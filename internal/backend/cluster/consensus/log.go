@@ -13,39 +13,40 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// log is the log of a member, in its records; it implements raft.Storage.
+// log stores a member's Raft log in reserved records, and implements raft.Storage.
 //
-// An entry is in a place that follows from its index. It replaces the one that was there, so that
-// nothing has to be removed. Each entry has the term of the one before. Raft makes one entry for an
-// index and a term, with the same log before it on every member. So a chain of entries whose terms
-// fit is a log, and what is left of a longer one that was replaced does not fit.
+// The log is a ring buffer: an entry overwrites the slot given by its index modulo the capacity, so neither
+// compaction nor truncation deletes anything. Each slot also holds the term of the preceding entry. By the Log
+// Matching property (thesis, section 3.5), a chain of entries whose terms link up is a valid log, and the leftovers
+// of a truncated tail do not link up with their replacements.
 type log struct {
-	records Records
-	places  uint64
-	state   state
-	applied position    // what is really applied
-	first   uint64      // index of the oldest entry
-	terms   []uint64    // from the entry before the first
-	change  uint64      // no membership change in the log has a higher index
-	recent  []*pb.Entry // the last ones
-	size    int         // of their data, in bytes
-	failure error       // of Entries, which raft cannot handle
+	records    Records
+	capacity   uint64
+	state      state
+	applied    position    // the last applied entry; at or after the checkpoint
+	first      uint64      // index of the oldest entry
+	terms      []uint64    // terms of the entries from first-1 on
+	lastChange uint64      // no membership change in the log has a higher index
+	recent     []*pb.Entry // cache of the newest entries
+	recentSize int         // bytes of data in recent
+	failure    error       // the error of Entries, on which Raft panics
 
 	history      history // epochs up to the last entry
 	horizon      horizon
 	historyStamp uint64 // checkpoint index with which the history was last stored
 }
 
-// state is what a member knows besides its entries.
+// state is the persistent state of a member apart from its entries.
 type state struct {
-	hard    *pb.HardState
-	applied position // at least
+	hard *pb.HardState
+	// applied is the checkpoint. Entries up to it are never replayed, so their slots can be reused.
+	applied position
 }
 
-// position is an entry up to which everything is applied.
+// position identifies an applied entry.
 type position struct {
 	index, term uint64
-	members     *pb.ConfState // then
+	members     *pb.ConfState // the configuration after the entry
 }
 
 func (p position) metadata() *pb.SnapshotMetadata {
@@ -56,10 +57,10 @@ func positionOf(m *pb.SnapshotMetadata) position {
 	return position{m.GetIndex(), m.GetTerm(), pb.EnsureConfState(m.GetConfState())}
 }
 
-// maxRecent bounds the data of entries in memory, in bytes.
+// maxRecent bounds the data in the cache of entries, in bytes.
 const maxRecent = 4 << 20
 
-// reserved begins the keys of the log and the state. Their records are not copied to others.
+// reserved provides the common prefix of the keys of the log and the state.
 var reserved = sha512.Sum512([]byte("consensus"))
 
 const reservedSize = len(Key{}) - 8
@@ -70,7 +71,7 @@ func reservedKey(n uint64) Key {
 	return k
 }
 
-// IsReserved reports whether a record belongs to the member alone.
+// IsReserved reports whether a key belongs to a member's log or state. Such records are not replicated.
 func IsReserved(k *Key) bool { return string(k[:reservedSize]) == string(reserved[:reservedSize]) }
 
 // The reserved keys that are not slots of the log.
@@ -83,9 +84,10 @@ var (
 // bootstrapIndex is the index at which the log of a new group starts. No entry has this index.
 const bootstrapIndex = 1
 
-// openLog reads the log. A new one begins with these members, or, without any, before the beginning.
-func openLog(records Records, places uint64, voters []uint64) (*log, error) {
-	l := &log{records: records, places: places}
+// openLog reads a member's log, or creates it. A new log starts at bootstrapIndex with the given voters. Without
+// voters, it starts at index 0 and waits for a snapshot.
+func openLog(records Records, capacity uint64, voters []uint64) (*log, error) {
+	l := &log{records: records, capacity: capacity}
 	r, err := records.Get(stateKey)
 	if err != nil {
 		return nil, err
@@ -102,56 +104,53 @@ func openLog(records Records, places uint64, voters []uint64) (*log, error) {
 	if err := l.state.decode(r.Data); err != nil {
 		return nil, err
 	}
-	return l, l.find()
+	return l, l.scan()
 }
 
-// reset leaves no entries.
+// reset makes the log in memory empty, and start after the checkpoint.
 func (l *log) reset() {
 	l.applied = l.state.applied
 	l.first, l.terms = l.applied.index+1, []uint64{l.applied.term}
-	l.recent, l.size, l.change = nil, 0, 0
+	l.recent, l.recentSize, l.lastChange = nil, 0, 0
 }
 
-// find finds the entries that fit to the last one that is known to be applied.
-func (l *log) find() error {
+// scan rebuilds the in-memory state from the slots that link up with the checkpoint.
+func (l *log) scan() error {
 	l.reset()
 	hasHistory := l.loadHistory()
 	for {
-		e, before, err := l.load(l.last() + 1)
+		e, previousTerm, err := l.load(l.last() + 1)
 		if err != nil {
 			return err
 		}
-		if e == nil || before != l.terms[len(l.terms)-1] {
+		if e == nil || previousTerm != l.terms[len(l.terms)-1] {
 			break
 		}
 		l.add(e)
 	}
-	// Those before it are for members that are behind.
 	l.state.hard.Commit = new(l.committed())
-	var older []uint64
+
+	// Entries before the checkpoint only spare lagging members a snapshot, so an unreadable one is not an error.
+	var olderTerms []uint64
 	var olderEpochs history
 	for term := l.applied.term; l.first > 1; l.first-- {
-		e, before, err := l.load(l.first - 1)
-		if err != nil || e == nil || e.GetTerm() != term { // members that need older entries get a copy instead
+		e, previousTerm, err := l.load(l.first - 1)
+		if err != nil || e == nil || e.GetTerm() != term {
 			break
 		}
-		if started, ok := epochStartedBy(e, before); ok && !hasHistory {
+		if started, ok := epochStartedBy(e, previousTerm); ok && !hasHistory {
 			olderEpochs = append(olderEpochs, started)
 		}
-		older = append(older, before)
-		term = before
+		olderTerms, term = append(olderTerms, previousTerm), previousTerm
 	}
-	terms := make([]uint64, 0, len(older)+len(l.terms))
-	for i := range older {
-		terms = append(terms, older[len(older)-1-i])
-	}
-	l.terms = append(terms, l.terms...)
+	slices.Reverse(olderTerms)
 	slices.Reverse(olderEpochs)
-	l.history = append(olderEpochs, l.history...)
+	l.terms, l.history = slices.Concat(olderTerms, l.terms), slices.Concat(olderEpochs, l.history)
 	l.history = l.history[max(0, len(l.history)-maxEpochs):]
 	return nil
 }
 
+// last returns the index of the last entry.
 func (l *log) last() uint64 { return l.first + uint64(len(l.terms)) - 2 }
 
 // committed returns the stored commit index.
@@ -159,9 +158,10 @@ func (l *log) committed() uint64 {
 	return min(max(l.state.hard.GetCommit(), l.state.applied.index), l.last())
 }
 
-// load reads the entry with an index, and the term of the one before; nil if another one is there.
-func (l *log) load(index uint64) (e *pb.Entry, before uint64, err error) {
-	r, err := l.records.Get(reservedKey(index % l.places))
+// load reads the entry with an index, and the term of the preceding entry. The entry is nil if its slot is empty or
+// holds another index.
+func (l *log) load(index uint64) (e *pb.Entry, previousTerm uint64, err error) {
+	r, err := l.records.Get(reservedKey(index % l.capacity))
 	if err != nil || len(r.Data) < 8 || r.Index != index {
 		return nil, 0, err
 	}
@@ -175,28 +175,28 @@ func (l *log) append(entries []*pb.Entry, commit uint64) (synced Sync, err error
 	for _, e := range entries {
 		i := e.GetIndex()
 		if i <= l.state.applied.index || i > l.last()+1 {
-			return nil, fmt.Errorf("entry %d does not follow %d, or was applied", i, l.last())
+			return nil, fmt.Errorf("cannot append entry %d to a log with its checkpoint at %d and its end at %d", i, l.state.applied.index, l.last())
 		}
-		l.cut(i)
+		l.truncate(i)
 		// Single-server membership changes are safe only if a member is at most one configuration behind its log
 		// (thesis, section 4.1). So the log must not continue past a committed change without recording the commit.
-		if l.change > l.state.hard.GetCommit() {
+		if l.lastChange > l.state.hard.GetCommit() {
 			if err := l.storeCommit(min(commit, i-1)); err != nil {
 				return nil, err
 			}
 		}
-		if i >= l.places && i-l.places >= l.first {
-			if i-l.places > l.state.applied.index {
+		if i >= l.capacity && i-l.capacity >= l.first {
+			if i-l.capacity > l.state.applied.index {
 				return nil, errFull
 			}
-			drop := i - l.places + 1 - l.first
+			drop := i - l.capacity + 1 - l.first
 			l.first, l.terms = l.first+drop, l.terms[drop:]
 		}
 		b := binary.LittleEndian.AppendUint64(nil, l.terms[len(l.terms)-1])
 		if b, err = (proto.MarshalOptions{}).MarshalAppend(b, e); err != nil {
 			return nil, err
 		}
-		if synced, err = l.records.Put(reservedKey(i%l.places), Record{Index: i, Data: b}); err != nil {
+		if synced, err = l.records.Put(reservedKey(i%l.capacity), Record{Index: i, Data: b}); err != nil {
 			return nil, err
 		}
 		l.add(e)
@@ -204,40 +204,40 @@ func (l *log) append(entries []*pb.Entry, commit uint64) (synced Sync, err error
 	return synced, nil
 }
 
-var errFull = errors.New("the log is full of entries that are not applied")
+var errFull = errors.New("the log is full of unapplied entries")
 
-// add adds an entry in memory.
+// add appends an entry to the log in memory.
 func (l *log) add(e *pb.Entry) {
 	if e.GetType() != pb.EntryNormal {
-		l.change = e.GetIndex()
+		l.lastChange = e.GetIndex()
 	}
 	if started, ok := epochStartedBy(e, l.terms[len(l.terms)-1]); ok {
 		l.history = l.history.add(started)
 	}
 	l.terms = append(l.terms, e.GetTerm())
-	l.recent, l.size = append(l.recent, e), l.size+len(e.GetData())
-	for l.size > maxRecent && len(l.recent) > 1 {
-		l.size -= len(l.recent[0].GetData())
+	l.recent, l.recentSize = append(l.recent, e), l.recentSize+len(e.GetData())
+	for l.recentSize > maxRecent && len(l.recent) > 1 {
+		l.recentSize -= len(l.recent[0].GetData())
 		l.recent = l.recent[1:]
 	}
 }
 
-// cut forgets the entries from an index on.
-func (l *log) cut(from uint64) {
+// truncate drops the entries from an index on. Their slots are not touched.
+func (l *log) truncate(from uint64) {
 	if from > l.last() {
 		return
 	}
-	l.change, l.history = min(l.change, from-1), l.history.upTo(from-1)
+	l.lastChange, l.history = min(l.lastChange, from-1), l.history.upTo(from-1)
 	for l.last() >= from {
 		l.terms = l.terms[:len(l.terms)-1]
 		if n := len(l.recent); n > 0 {
-			l.size -= len(l.recent[n-1].GetData())
-			l.recent = l.recent[: n-1 : n-1] // raft may still use the others
+			l.recentSize -= len(l.recent[n-1].GetData())
+			l.recent = l.recent[: n-1 : n-1] // Raft may still hold the dropped elements.
 		}
 	}
 }
 
-// save writes the state.
+// save writes the state, and returns its sync.
 func (l *log) save() (Sync, error) {
 	b, err := l.prepareState()
 	if err != nil {
@@ -246,7 +246,8 @@ func (l *log) save() (Sync, error) {
 	return l.records.Put(stateKey, Record{Index: 1, Data: b})
 }
 
-// checkpoint writes what is applied, so that places can be used again. No entry is synced without it.
+// checkpoint moves the checkpoint to the last applied entry, which frees slots. An entry that reuses one is written
+// later, so it cannot be durable without the checkpoint.
 func (l *log) checkpoint() error {
 	l.state.applied = l.applied
 	return l.saveLazily()
@@ -305,7 +306,7 @@ func (l *log) Term(i uint64) (uint64, error) {
 	return l.terms[i+1-l.first], nil
 }
 
-// Entries implements raft.Storage. It returns fewer than wanted where older entries end.
+// Entries implements raft.Storage.
 func (l *log) Entries(lo, hi, maxSize uint64) (entries []*pb.Entry, err error) {
 	switch {
 	case lo < l.first:
@@ -320,7 +321,7 @@ func (l *log) Entries(lo, hi, maxSize uint64) (entries []*pb.Entry, err error) {
 		if i >= oldest {
 			e = l.recent[i-oldest]
 		} else if e, _, err = l.load(i); err == nil && e == nil {
-			err = fmt.Errorf("entry %d is missing", i)
+			err = fmt.Errorf("log entry %d is missing", i)
 		}
 		if err != nil {
 			l.failure = err
@@ -334,7 +335,7 @@ func (l *log) Entries(lo, hi, maxSize uint64) (entries []*pb.Entry, err error) {
 	return entries, nil
 }
 
-// Snapshot implements raft.Storage. It has no data: records are copied separately.
+// Snapshot implements raft.Storage. Raft only uses the result to ask for a transfer; see startPass.
 func (l *log) Snapshot() (*pb.Snapshot, error) {
 	return &pb.Snapshot{Metadata: l.applied.metadata()}, nil
 }

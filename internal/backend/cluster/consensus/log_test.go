@@ -15,9 +15,9 @@ func entries(from, term uint64, n int) (list []*pb.Entry) {
 	return list
 }
 
-// After a crash, a log ends where a newer leader has replaced the rest, although its remains are
-// still there, with a term that is not older.
-func TestLogForgetsWhatWasReplaced(t *testing.T) {
+// After a restart, the log ends at the entry that replaced its tail, although the later slots still hold entries with
+// a higher term.
+func TestLogIgnoresTruncatedTail(t *testing.T) {
 	d := newDisk()
 	open := func() *log {
 		l, err := openLog(d, 8, []uint64{1, 2, 3})
@@ -38,9 +38,8 @@ func TestLogForgetsWhatWasReplaced(t *testing.T) {
 	require.Equal(t, uint64(3), term)
 }
 
-// LogCapacity are used again once their entries are applied. The others stay, also those that are older
-// than what was applied.
-func TestLogUsesPlacesAgain(t *testing.T) {
+// A slot is reused only when its entry is before the checkpoint. Older entries stay readable until then.
+func TestLogReusesSlots(t *testing.T) {
 	d := newDisk()
 	l, err := openLog(d, 8, []uint64{1})
 	require.NoError(t, err)

@@ -5,7 +5,8 @@ import (
 	"fmt"
 )
 
-// RecordError is the error of a record that an entry changes. RepairRecord may help.
+// RecordError means that an entry could not be applied because a record is unreadable or unwritable. RepairRecord can
+// fix a damaged record.
 type RecordError struct {
 	Key Key
 	Err error
@@ -13,12 +14,12 @@ type RecordError struct {
 
 func (e *RecordError) Error() string { return fmt.Sprintf("record %x: %v", e.Key[:6], e.Err) }
 
-// Unwrap returns the error of Records.
+// Unwrap returns the error from Records.
 func (e *RecordError) Unwrap() error { return e.Err }
 
-// apply makes the changes of the entry with an index, in order. Every member decides their
-// conditions in the same way. An error means that this member cannot go on: it must neither skip
-// the entry nor call it refused.
+// apply makes the changes of the entry with an index, in order. Conditions are evaluated deterministically, so every
+// member gets the same outcomes. After an error the member must stop, because skipping or refusing the entry would
+// make it diverge.
 func apply(records Records, index uint64, changes []Change) ([]Outcome, error) {
 	outcomes := make([]Outcome, len(changes))
 	for i := range changes {
@@ -31,7 +32,7 @@ func apply(records Records, index uint64, changes []Change) ([]Outcome, error) {
 		if err != nil {
 			return nil, &RecordError{c.Key, err}
 		}
-		// What a member may get from others later is removed where it is missing, too.
+		// Removing a missing record leaves a tombstone too, so that a chunk with that key is not fetched later.
 		if outcomes[i] = c.decide(index, &old); outcomes[i] != Done && outcomes[i] != Missing {
 			continue
 		}
@@ -46,7 +47,7 @@ func apply(records Records, index uint64, changes []Change) ([]Outcome, error) {
 	return outcomes, nil
 }
 
-// decide returns what becomes of a change of old.
+// decide returns the outcome of applying the change, as part of the entry with an index, to the record old.
 func (c *Change) decide(index uint64, old *Record) Outcome {
 	missing := old.Index == 0 || old.Removed
 	switch {

@@ -16,15 +16,16 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Config says who a member is.
+// Config configures a member.
 type Config struct {
-	ID      uint64 // of the member, never used by another one; not 0
+	// ID identifies the member. It must not be 0, and must never have been used by another member.
+	ID      uint64
 	Records Records
-	// Voters are the first members of a new group. A member that joins a group has none. They are
-	// ignored once Records belongs to a group.
+	// Voters is the initial configuration of a new group. It is empty for a member that joins an existing group,
+	// and ignored once Records holds a log.
 	Voters []uint64
-	// LogCapacity is the length of the log in entries; it never changes. A member that is further behind
-	// gets a copy of the records. Default 8192.
+	// LogCapacity is the number of entries that the log holds; the default is 8192. It must never change. A member
+	// that is further behind gets a snapshot.
 	LogCapacity uint64
 }
 
@@ -67,30 +68,30 @@ type Work struct {
 	Reads []uint64
 }
 
-// Write is a change of the log that has to be synced.
+// Write is a write to the log that must be durable before the member sends its responses.
 type Write struct {
-	Sync      Sync // nil: nothing has to be
+	Sync      Sync // nil if the write only has to wait for the preceding ones
 	responses []*pb.Message
 }
 
-// Result is what became of a proposal.
+// Result is the result of an applied proposal.
 type Result struct {
 	ID       uint64
-	Outcomes []Outcome // of its changes
+	Outcomes []Outcome // one for each change
 }
 
 const (
-	electionTicks  = 10
-	maxMessage     = 1 << 20  // bytes of entries, unless a single one is larger
-	maxUncommitted = 16 << 20 // bytes
-	maxInflight    = 256      // messages
-	defaultPlaces  = 8192
+	electionTicks      = 10
+	maxMessage         = 1 << 20  // bytes of entries in a message, unless a single entry is larger
+	maxUncommitted     = 16 << 20 // bytes of entries
+	maxInflight        = 256      // unacknowledged messages per follower
+	defaultLogCapacity = 8192     // entries
 )
 
 // Open opens a member. The following calls of Advance replay the entries whose effects a crash may have undone. A
 // member that has diverged is opened in the stopped state, so that Advance returns ErrDiverged.
 func Open(cfg Config) (*Member, error) {
-	l, err := openLog(cfg.Records, cmp.Or(cfg.LogCapacity, defaultPlaces), cfg.Voters)
+	l, err := openLog(cfg.Records, cmp.Or(cfg.LogCapacity, defaultLogCapacity), cfg.Voters)
 	if err != nil {
 		return nil, err
 	}
@@ -115,7 +116,7 @@ func Open(cfg Config) (*Member, error) {
 		return nil, err
 	}
 	if slices.Equal(l.applied.members.GetVoters(), []uint64{cfg.ID}) {
-		m.do(m.raft.Campaign) // nobody else could win
+		m.do(m.raft.Campaign) // The only voter need not wait for an election timeout.
 	}
 	return m, nil
 }
@@ -126,7 +127,7 @@ func randomID() uint64 {
 	return binary.LittleEndian.Uint64(b[:])
 }
 
-// Tick tells the member that a tenth of a second has passed, or whatever the group calls a tick.
+// Tick advances the member's logical clock. A Runner calls it every 100 ms.
 func (m *Member) Tick() {
 	m.do(func() error {
 		m.ticks++
@@ -134,7 +135,7 @@ func (m *Member) Tick() {
 			m.leaderContact = m.ticks
 		}
 		m.raft.Tick()
-		return m.tick()
+		return m.retryPeriodically()
 	})
 }
 
@@ -161,7 +162,7 @@ func (m *Member) step(msg *pb.Message) error {
 			return nil // The sender repeats the proposal after it has caught up, unless it finds it in the log.
 		}
 		for _, e := range msg.GetEntries() {
-			if err := m.take(msg.GetTerm(), e.GetData()); err != nil {
+			if err := m.accept(msg.GetTerm(), e.GetData()); err != nil {
 				return err
 			}
 		}
@@ -172,7 +173,7 @@ func (m *Member) step(msg *pb.Message) error {
 		}
 	case pb.MsgApp:
 		// Entries must not overwrite the slots of entries after the checkpoint. The leader resends the excess.
-		limit := m.log.state.applied.index + m.log.places
+		limit := m.log.state.applied.index + m.log.capacity
 		if last := msg.GetIndex() + uint64(len(msg.GetEntries())); last > limit && msg.GetIndex() <= limit {
 			msg = proto.CloneOf(msg)
 			msg.Entries = msg.GetEntries()[:limit-msg.GetIndex()]
@@ -191,10 +192,10 @@ func (m *Member) step(msg *pb.Message) error {
 		}
 		return nil
 	}
-	return ignore(m.raft.Step(msg))
+	return ignoreBenign(m.raft.Step(msg))
 }
 
-// Written tells the member that a write is on stable storage.
+// Written tells the member that a write is durable.
 func (m *Member) Written(w Write) {
 	m.syncing--
 	m.do(func() error { return m.respond(w.responses) })
@@ -203,9 +204,10 @@ func (m *Member) Written(w Write) {
 // IsLeader reports whether the member believes that it is the leader.
 func (m *Member) IsLeader() bool { return m.raft.BasicStatus().RaftState == raft.StateLeader }
 
-// copied returns the index up to which nobody has to wait for copies. The others are as good as votes only if
-// this member has the only one: then they have to keep up, as long as they answer.
-func (m *Member) copied() uint64 {
+// learnerIndex returns the highest index that may be acknowledged to clients as far as learners are concerned. A
+// single voter commits entries alone, so it waits for every responsive learner in order to have a second copy. With
+// more voters, learners delay nothing.
+func (m *Member) learnerIndex() uint64 {
 	index := uint64(math.MaxUint64)
 	if c := m.log.applied.members; len(c.GetVoters()) != 1 || len(c.GetLearners()) == 0 || !m.IsLeader() {
 		return index
@@ -218,17 +220,16 @@ func (m *Member) copied() uint64 {
 	return index
 }
 
-// Advance does what can be done without waiting, and returns what is left to others. After an error
-// the member has stopped: its storage needs a repair. It takes part in nothing any more, so that the
-// others elect a leader without it.
+// Advance does everything that needs no waiting, and returns the work that is left to the caller. An error means that
+// the member has stopped. It then ignores all input, so the rest of the group elects a leader without it.
 func (m *Member) Advance() (Work, error) {
 	m.do(func() error {
-		for m.ask(); m.raft.HasReady(); m.ask() {
+		for m.requestReadIndex(); m.raft.HasReady(); m.requestReadIndex() {
 			if err := m.handle(m.raft.Ready()); err != nil {
 				return err
 			}
 		}
-		m.requests.changing = false // the log knows it now
+		m.requests.changing = false // From here on, log.lastChange covers the change.
 		m.requests.expire(m.ticks, m.log.last())
 		m.advanceTransfers()
 		return m.checkOwnLeadership()
@@ -239,14 +240,15 @@ func (m *Member) Advance() (Work, error) {
 		return Work{}, m.failed
 	}
 	m.attachSummaries(w.Send)
-	w.Reads = m.requests.upToDate(m.log.applied.index)
+	w.Reads = m.requests.finishReads(m.log.applied.index)
 	return w, nil
 }
 
+// handle processes one Ready.
 func (m *Member) handle(rd raft.Ready) error {
 	m.identifyEpoch(rd.Entries)
 	for _, r := range rd.ReadStates {
-		m.requests.answered(r)
+		m.requests.setReadIndex(r)
 	}
 	for _, msg := range rd.Messages {
 		var err error
@@ -265,7 +267,7 @@ func (m *Member) handle(rd raft.Ready) error {
 		}
 	}
 	if rd.SoftState != nil && rd.Lead != raft.None {
-		return m.repeat()
+		return m.retry()
 	}
 	return nil
 }
@@ -295,7 +297,7 @@ func (m *Member) write(msg *pb.Message) (err error) {
 		if err := m.log.restore(msg.GetSnapshot()); err != nil {
 			return err
 		}
-		for _, p := range m.requests.proposals { // one may be among the entries that are skipped
+		for _, p := range m.requests.proposals { // The snapshot may include any of them.
 			m.work.Lost = append(m.work.Lost, p.id)
 		}
 		m.requests.proposals = nil
@@ -314,7 +316,7 @@ func (m *Member) write(msg *pb.Message) (err error) {
 	if err := m.log.storeCommit(msg.GetCommit()); err != nil {
 		return err
 	}
-	if w.Sync == nil && m.syncing == 0 { // nothing to sync, as when only the commit index has changed
+	if w.Sync == nil && m.syncing == 0 { // For example, only the commit index has changed.
 		return m.respond(w.responses)
 	}
 	m.syncing++
@@ -322,7 +324,7 @@ func (m *Member) write(msg *pb.Message) (err error) {
 	return nil
 }
 
-// apply applies committed entries.
+// apply applies committed entries, and takes a checkpoint after every eighth of the log.
 func (m *Member) apply(msg *pb.Message) error {
 	at := &m.log.applied
 	again := false
@@ -342,17 +344,17 @@ func (m *Member) apply(msg *pb.Message) error {
 			return err
 		}
 		again = again || e.GetType() != pb.EntryNormal // Proposals have waited for the membership change.
-		// What was proposed in an earlier term and is not applied can be proposed again.
+		// A proposal of an earlier term that has not been applied by now never will be, so it can be repeated.
 		again = again || at.term != e.GetTerm()
 		at.index, at.term = e.GetIndex(), e.GetTerm()
 	}
-	if at.index-m.log.state.applied.index >= m.log.places/8 {
+	if at.index-m.log.state.applied.index >= m.log.capacity/8 {
 		if err := m.log.checkpoint(); err != nil {
 			return err
 		}
 	}
 	if again {
-		if err := m.repeat(); err != nil {
+		if err := m.retry(); err != nil {
 			return err
 		}
 	}
@@ -375,7 +377,7 @@ func (m *Member) applyChanges(e *pb.Entry) error {
 	for i := range changes {
 		m.noteChanged(changes[i].Key)
 	}
-	if m.requests.applied(id) {
+	if m.requests.finishProposal(id) {
 		m.work.Results = append(m.work.Results, Result{id, outcomes})
 	}
 	return nil
@@ -396,25 +398,26 @@ func (m *Member) applyMembership(e *pb.Entry, change confChange) error {
 	return nil
 }
 
+// respond delivers the responses of a finished write or apply, to Raft or to other members.
 func (m *Member) respond(responses []*pb.Message) error {
 	for _, r := range responses {
 		if r.GetTo() != m.id {
 			m.work.Send = append(m.work.Send, r)
-		} else if err := ignore(m.raft.Step(r)); err != nil {
+		} else if err := ignoreBenign(m.raft.Step(r)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// do calls f unless the member has stopped. It stops after an error.
+// do calls f unless the member has stopped. An error from f stops the member.
 func (m *Member) do(f func() error) {
 	if m.failed == nil {
 		m.failed = m.guard(f)
 	}
 }
 
-// guard returns the error for which raft has panicked: it does so when its storage fails.
+// guard calls f, and converts the panics with which Raft reports a storage failure or a broken invariant into errors.
 func (m *Member) guard(f func() error) (err error) {
 	defer func() {
 		r := recover()
@@ -438,7 +441,7 @@ type raftPanic string
 
 func (p raftPanic) Error() string { return "raft: " + string(p) }
 
-// logger turns the panics of raft into errors, and drops the rest.
+// logger turns Raft's fatal messages into panics that guard recovers, and discards all other messages.
 type logger struct{}
 
 func (logger) Debug(...any)              {}

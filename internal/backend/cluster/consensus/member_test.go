@@ -7,7 +7,7 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// drive advances a lonely member, whose disk syncs, until done.
+// drive ticks and advances a single member, syncing its disk, until done returns true.
 func drive(t *testing.T, m *Member, d *disk, done func(Work) bool) {
 	t.Helper()
 	for range 100 {
@@ -22,12 +22,11 @@ func drive(t *testing.T, m *Member, d *disk, done func(Work) bool) {
 			m.Written(w)
 		}
 	}
-	t.Fatal("nothing happens")
+	t.Fatal("the member makes no progress")
 }
 
-// After a crash, an acknowledged entry may have to be applied again. A single member must not
-// answer reads before that.
-func TestReadAfterRestartAlone(t *testing.T) {
+// After a crash, an acknowledged entry may have to be replayed. A single voter must not serve reads before that.
+func TestSingleVoterReadAfterRestart(t *testing.T) {
 	d := newDisk()
 	m, err := Open(Config{ID: 1, Records: d, Voters: []uint64{1}})
 	require.NoError(t, err)
@@ -43,8 +42,8 @@ func TestReadAfterRestartAlone(t *testing.T) {
 	require.Equal(t, "x", string(d.now[keys[0]].Data))
 }
 
-// Nothing from outside changes the log of a member, and a copy replaces no later version.
-func TestReplace(t *testing.T) {
+// Neither proposals nor repairs can write reserved keys, and a repair never replaces a later version.
+func TestRepairRecord(t *testing.T) {
 	d := newDisk()
 	m, err := Open(Config{ID: 1, Records: d, Voters: []uint64{1}})
 	require.NoError(t, err)
@@ -60,7 +59,7 @@ func TestReplace(t *testing.T) {
 	require.Equal(t, "good", string(d.now[keys[0]].Data))
 }
 
-// A member that has lost entries which the leader counts on says what to do.
+// A member stops when the leader commits an entry that the member has acknowledged and no longer has.
 func TestLostEntries(t *testing.T) {
 	m, err := Open(Config{ID: 1, Records: newDisk(), Voters: []uint64{1, 2, 3}})
 	require.NoError(t, err)

@@ -113,5 +113,5 @@ func (m *Member) changeMembership(change pb.ConfChangeI) error {
 // isChangePending reports whether Raft would drop a membership change that the leader proposed now.
 func (m *Member) isChangePending() bool {
 	applied := m.log.applied
-	return m.requests.changing || m.log.change > applied.index || len(applied.members.GetVotersOutgoing()) > 0 || !m.knowsCommitted()
+	return m.requests.changing || m.log.lastChange > applied.index || len(applied.members.GetVotersOutgoing()) > 0 || !m.knowsCommitted()
 }

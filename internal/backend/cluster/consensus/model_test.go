@@ -18,7 +18,7 @@ const steps = 20000
 
 var keys = []Key{{1}, {2}, {3, 1}, {250}}
 
-// kind is what a client asks for.
+// kind is the type of a client's request.
 type kind int
 
 const (
@@ -35,7 +35,7 @@ type input struct {
 	key       Key
 	timestamp uint64
 	data      string
-	old       string // of swaps: the expected value; "" for none
+	old       string // the value that a swap expects; "" means no record
 }
 
 type output struct {
@@ -78,7 +78,7 @@ type value struct {
 	data      string
 }
 
-// do is the specification: what a request does to a record.
+// do is the sequential specification of a record.
 func (v value) do(in input) (value, Outcome) {
 	next := value{true, in.timestamp, in.data}
 	switch {
@@ -112,33 +112,35 @@ var model = porcupine.Model{
 	},
 }
 
-// run returns what is wrong after some steps.
+// run simulates a group under ordinary faults, and returns the violation, or "".
 func run(t *testing.T, seed uint64, plant string) (*world, string) {
 	w := newWorld(t, seed, plant, false)
 	for range steps {
-		if w.step(); w.wrong != "" {
+		if w.step(); w.violation != "" {
 			break
 		}
 	}
 	if !w.settle() {
-		return w, "the members never agree"
+		return w, "the members do not converge"
 	}
 	return w, w.check()
 }
 
-// Clients see one register for each key, whatever messages, disks and members do.
-func TestMembers(t *testing.T) {
-	copies, crashes, answers, unasked, incremental := 0, 0, 0, 0, 0
+// Each key is a linearizable register despite crashes, partitions, failing disks, and membership changes.
+func TestSimulation(t *testing.T) {
+	total := map[string]int{}
 	for seed := range *seeds {
-		w, wrong := run(t, seed, "")
-		require.Empty(t, wrong, "seed %d", seed)
-		incremental += w.incremental
-		copies, crashes, answers, unasked = copies+w.copies, crashes+w.crashes, answers+w.answers, unasked+w.unasked
+		w, violation := run(t, seed, "")
+		require.Empty(t, violation, "seed %d", seed)
+		for name, n := range map[string]int{
+			"answers": w.answers, "session reads": w.sessionReads, "crashes": w.crashes, "voter changes": w.voterChanges,
+			"snapshots": w.snapshots, "incremental parts": w.incremental,
+		} {
+			total[name] += n
+		}
 	}
-	t.Logf("%d answers, %d reads in sessions, %d crashes, %d copies", answers, unasked, crashes, copies)
-	require.Positive(t, incremental)
-	require.Positive(t, copies)
-	require.Positive(t, crashes)
-	require.Positive(t, answers)
-	require.Positive(t, unasked)
+	t.Log(total)
+	for name, n := range total {
+		require.Positive(t, n, name)
+	}
 }

@@ -2,40 +2,38 @@ package consensus
 
 import "context"
 
-// Key names a record.
+// Key identifies a record.
 type Key [64]byte
 
-// Record is a value, and what is known of it.
+// Record is a value with its metadata.
 type Record struct {
-	Index     uint64 // of the entry that changed it last; 0: there never was one
-	Removed   bool   // what remains of a removed record
-	Timestamp uint64 // of whoever wrote it
-	Flags     uint64 // of whoever wrote it
+	Index     uint64 // index of the last entry that changed the record; 0 if the record does not exist
+	Removed   bool   // whether the record is a tombstone
+	Timestamp uint64 // chosen by the writer
+	Flags     uint64 // chosen by the writer
 	Data      []byte
 }
 
-// Records is the storage of a member. Each change is atomic. A crash undoes changes that were not
-// synced, but never one without all later ones.
+// Records is the storage of a member. Each write is atomic. A crash can undo writes that were not synced, but it
+// undoes a write only together with all later ones.
 type Records interface {
-	// Get returns the newest state of a record, which need not be synced; the zero Record if there
-	// is none.
+	// Get returns the newest state of a record, synced or not. It returns the zero Record if there is none.
 	Get(Key) (Record, error)
-	// Info is Get without the data.
+	// Info is like Get, but may omit the data.
 	Info(Key) (Record, error)
-	// Put replaces a record. It does not wait for the disk, and keeps no data.
+	// Put replaces a record and starts a sync, without waiting for it. It must not retain the data.
 	Put(Key, Record) (Sync, error)
-	// Apply is Put for changes that the log contains. Nothing waits for them, and they need no sync
-	// of their own. With more, the data is appended.
+	// Apply is like Put, but starts no sync. If more is set, it appends the data to the existing data.
 	Apply(key Key, r Record, more bool) error
-	// Erase leaves nothing of a record. Nothing waits for it, either.
+	// Erase deletes a record without leaving a tombstone. It starts no sync.
 	Erase(Key) error
-	// Scan calls f for the records from a key on, in the order of their keys, until it returns false.
-	// It may leave out those that are reserved.
+	// Scan calls f for each record from a key on, in the order of the keys, until f returns false. It may skip
+	// reserved records. The callback may retain the data.
 	Scan(from Key, f func(Key, Record) bool) error
 }
 
-// Sync is the end of some changes: Wait returns nil when they and all earlier ones are on stable
-// storage.
+// Sync tracks the durability of a write.
 type Sync interface {
+	// Wait returns nil when the write and all earlier ones are on stable storage.
 	Wait(context.Context) error
 }

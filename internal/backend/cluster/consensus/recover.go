@@ -74,7 +74,7 @@ type recovery struct {
 }
 
 func planRecovery(cfg Config, isDamage func(error) bool) (*recovery, error) {
-	r := &recovery{log: &log{records: cfg.Records, places: cmp.Or(cfg.LogCapacity, defaultPlaces)}, isDamage: isDamage}
+	r := &recovery{log: &log{records: cfg.Records, capacity: cmp.Or(cfg.LogCapacity, defaultLogCapacity)}, isDamage: isDamage}
 	err := cfg.Records.Scan(Key{}, func(k Key, rec Record) bool {
 		if !IsReserved(&k) {
 			r.highest, r.Newest = max(r.highest, rec.Index), max(r.Newest, rec.Timestamp)
@@ -123,7 +123,7 @@ func (r *recovery) readCheckpoint() (position, error) {
 // readLog finds the readable entries after the checkpoint, and returns the last index of the log.
 func (r *recovery) readLog(checkpoint position) (last uint64, err error) {
 	var stored []uint64
-	for slot := range r.log.places {
+	for slot := range r.log.capacity {
 		info, err := r.log.records.Info(reservedKey(slot))
 		if err != nil && !r.isDamage(err) {
 			return 0, err

@@ -9,51 +9,54 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// Messages get lost, and leaders too. A member therefore repeats what it has asked the leader for,
-// and nevertheless makes no change twice.
+// A member retries its proposals and reads, because messages and leaders get lost. Each proposal must nevertheless
+// be applied at most once (compare client sessions; thesis, section 6.3).
 //
-// A proposal names the term in which it is made, and only the leader of that term takes it, once.
-// After a member has applied an entry of a later term, what it has not applied of the earlier one
-// will never be: then it makes the proposal in the new term.
+// A proposal names a term, and only the leader of that term accepts it, once. When a member has applied an entry of
+// a later term without seeing its proposal, the proposal can never be committed, and the member repeats it in the
+// new term.
+//
+// Reads use ReadIndex (thesis, section 6.4). All waiting reads share one request, which is called a round.
 
-// proposal is an entry that is not applied yet.
+// proposal is an entry that this member has proposed and not yet applied.
 type proposal struct {
 	id   uint64
 	data []byte
-	term uint64 // in which it was made; 0: not yet
+	term uint64 // the term in which it was proposed; 0 before the first attempt
 }
 
-// read is a question whether the records are up to date.
+// read is a linearizable read that is waiting.
 type read struct {
 	id    uint64
-	round uint64 // with which it is asked; 0: not yet
-	index uint64 // from which on they are; 0: not known yet
+	round uint64 // the round that covers it; 0 if none has been sent
+	index uint64 // the read index; 0 until the leader has responded
 }
 
 const (
-	// repeatTicks is how long a member waits for the leader before it asks again.
-	repeatTicks = 10
-	// takenTicks is how long a leader knows at least which proposals it has taken.
-	takenTicks = 600
+	// retryTicks is the interval at which a member repeats unanswered requests.
+	retryTicks = 10
+	// rememberTicks is the minimum time for which a leader remembers the ID of an accepted proposal.
+	rememberTicks = 600
 )
 
-// requests are what a member wants from the leader, and what a leader has taken.
+// requests holds a member's waiting proposals and reads, and a leader's memory of accepted proposals.
 type requests struct {
 	proposals []*proposal
 	reads     []*read
-	round     uint64 // of the last question
-	asked     bool   // it is not answered yet
-	changing  bool   // the members are about to change
+	round     uint64 // the last round that was sent
+	inFlight  bool   // whether that round is unanswered
+	changing  bool   // whether a membership change has been proposed and is not yet in the log
 
-	term       uint64              // in which these proposals were taken
-	taken, old map[uint64]struct{} // lately, and before
-	rotated    int                 // the tick at which taken last became old
-	oldEnd     uint64              // no proposal in old has a higher log index
-	forgotten  uint64              // no expired proposal has a higher log index
+	// The IDs of accepted proposals are kept in two generations.
+	term          uint64 // the term in which they were accepted
+	accepted, old map[uint64]struct{}
+	rotated       int    // the tick at which accepted last became old
+	oldEnd        uint64 // no proposal in old has a higher log index
+	forgotten     uint64 // no expired proposal has a higher log index
 }
 
-// Propose makes changes of different records, in one step unless a member crashes. The id must be
-// unique; a Result or Work.Lost will have it. After an error, nothing will happen.
+// Propose proposes changes to different records as one entry. The ID must be unique; it appears later in Work.Results
+// or Work.Lost. After an error, none of the changes is made.
 func (m *Member) Propose(id uint64, changes ...Change) error {
 	b, err := encode(id, changes)
 	if err != nil {
@@ -64,33 +67,34 @@ func (m *Member) Propose(id uint64, changes ...Change) error {
 	}
 	p := &proposal{id: id, data: b}
 	m.requests.proposals = append(m.requests.proposals, p)
-	m.do(func() error { return m.send(p) })
+	m.do(func() error { return m.forward(p) })
 	return nil
 }
 
-// ReadIndex asks when the records contain all that was acknowledged before. Work.Reads has the answer.
+// ReadIndex starts a linearizable read. The ID appears in Work.Reads when the local records include every change that
+// was acknowledged before the call.
 func (m *Member) ReadIndex(id uint64) { m.requests.reads = append(m.requests.reads, &read{id: id}) }
 
-// Cancel ends the wait for a proposal or a read. What was proposed may still happen.
+// Cancel stops tracking a proposal or a read. A proposal may still be applied.
 func (m *Member) Cancel(id uint64) {
 	r := &m.requests
 	r.proposals = slices.DeleteFunc(r.proposals, func(p *proposal) bool { return p.id == id })
 	r.reads = slices.DeleteFunc(r.reads, func(r *read) bool { return r.id == id })
 }
 
-// send sends a proposal to the leader, if that can do no harm.
-func (m *Member) send(p *proposal) error {
+// forward sends a proposal to the leader, unless that could make it apply twice.
+func (m *Member) forward(p *proposal) error {
 	s := m.raft.BasicStatus()
 	if p.term == 0 || p.term < m.log.applied.term {
 		p.term = s.GetTerm()
 	}
 	switch {
 	case p.term != s.GetTerm() || s.Lead == raft.None:
-		return nil // later
+		return nil // retry sends it later.
 	case s.Lead == m.id && !m.requests.remembers(p.term, m.log.applied.index):
-		return nil // later
+		return nil // retry sends it later.
 	case s.Lead == m.id:
-		return m.take(p.term, p.data)
+		return m.accept(p.term, p.data)
 	}
 	m.work.Send = append(m.work.Send, &pb.Message{
 		Type: pb.MsgProp.Enum(), From: new(m.id), To: new(s.Lead), Term: new(p.term), Index: new(m.log.applied.index),
@@ -99,43 +103,44 @@ func (m *Member) send(p *proposal) error {
 	return nil
 }
 
-// take appends a proposal to the log, unless it was made for another leader or has been taken.
-func (m *Member) take(term uint64, data []byte) error {
+// accept appends a proposal to the leader's log. It drops duplicates, proposals for another term, and proposals that
+// must wait; their senders retry.
+func (m *Member) accept(term uint64, data []byte) error {
 	s, r := m.raft.BasicStatus(), &m.requests
-	if s.RaftState != raft.StateLeader || s.GetTerm() != term || m.log.last()-m.log.applied.index > m.log.places/2 {
+	if s.RaftState != raft.StateLeader || s.GetTerm() != term || m.log.last()-m.log.applied.index > m.log.capacity/2 {
 		return nil
 	}
-	// Nothing follows a change of the members until that is applied. Otherwise, one that does not know
-	// yet of its vote could have more entries than a leader that loses its last ones in a crash: then
-	// neither could lead.
-	if r.changing || m.log.change > m.log.applied.index || m.log.applied.term != term {
+	// No proposal follows a membership change until the change is applied. Otherwise a promoted member that does not
+	// yet know of its promotion could have a longer log than a leader that lost its last entries in a crash, and
+	// neither could be elected.
+	if r.changing || m.log.lastChange > m.log.applied.index || m.log.applied.term != term {
 		return nil
 	}
 	if r.term != term {
-		r.term, r.taken, r.old = term, map[uint64]struct{}{}, nil
+		r.term, r.accepted, r.old = term, map[uint64]struct{}{}, nil
 		r.oldEnd, r.forgotten = 0, 0
 	}
 	id, _, err := decode(data)
 	if err != nil || len(data) > MaxEntrySize {
 		return nil // The entry would stop every member that cannot apply or receive it.
 	}
-	_, now := r.taken[id]
+	_, now := r.accepted[id]
 	if _, before := r.old[id]; now || before {
 		return nil
 	}
 	if err = m.raft.Propose(data); err == nil {
-		r.taken[id] = struct{}{}
+		r.accepted[id] = struct{}{}
 	}
-	return ignore(err)
+	return ignoreBenign(err)
 }
 
 // expire bounds the leader's memory of accepted proposals. Last is the index of the last entry in the log.
 func (r *requests) expire(tick int, last uint64) {
-	if tick-r.rotated < takenTicks {
+	if tick-r.rotated < rememberTicks {
 		return
 	}
 	r.rotated = tick
-	r.taken, r.old = map[uint64]struct{}{}, r.taken
+	r.accepted, r.old = map[uint64]struct{}{}, r.accepted
 	r.oldEnd, r.forgotten = last, r.oldEnd
 }
 
@@ -145,42 +150,42 @@ func (r *requests) remembers(term, applied uint64) bool {
 	return r.term != term || applied >= r.forgotten
 }
 
-// tick repeats what may have got lost, now and then.
-func (m *Member) tick() error {
-	if m.ticks%repeatTicks != 0 {
+// retryPeriodically calls retry once every retryTicks.
+func (m *Member) retryPeriodically() error {
+	if m.ticks%retryTicks != 0 {
 		return nil
 	}
-	return m.repeat()
+	return m.retry()
 }
 
-// repeat asks the leader again for everything. A new one is asked at once.
-func (m *Member) repeat() error {
+// retry repeats all unanswered proposals and reads.
+func (m *Member) retry() error {
 	r := &m.requests
-	r.asked = false
+	r.inFlight = false
 	for _, read := range r.reads {
 		if read.index == 0 {
 			read.round = 0
 		}
 	}
 	for _, p := range r.proposals {
-		if err := m.send(p); err != nil {
+		if err := m.forward(p); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// ask asks for all reads together, one question at a time.
-func (m *Member) ask() {
+// requestReadIndex starts a round for all reads that have none. Only one round is in flight at a time.
+func (m *Member) requestReadIndex() {
 	r := &m.requests
-	if r.asked || !slices.ContainsFunc(r.reads, func(r *read) bool { return r.round == 0 }) {
+	if r.inFlight || !slices.ContainsFunc(r.reads, func(r *read) bool { return r.round == 0 }) {
 		return
 	}
 	if !m.knowsCommitted() {
 		return
 	}
 	r.round++
-	r.asked = true
+	r.inFlight = true
 	for _, read := range r.reads {
 		if read.round == 0 {
 			read.round = r.round
@@ -189,14 +194,14 @@ func (m *Member) ask() {
 	m.raft.ReadIndex(binary.LittleEndian.AppendUint64(nil, r.round))
 }
 
-// knowsCommitted returns false at a new leader, which does not know yet what is committed. As the only
-// voter, raft would answer nevertheless.
+// knowsCommitted returns false on a leader that has not yet applied an entry of its own term, and whose commit index
+// may therefore be too low. Raft skips this check for a single voter.
 func (m *Member) knowsCommitted() bool {
 	return !m.IsLeader() || m.log.applied.term == m.raft.BasicStatus().GetTerm()
 }
 
-// answered notes the answer to a question.
-func (r *requests) answered(s raft.ReadState) {
+// setReadIndex gives the result of a round to the reads that it covers.
+func (r *requests) setReadIndex(s raft.ReadState) {
 	if len(s.RequestCtx) != 8 {
 		return
 	}
@@ -205,7 +210,7 @@ func (r *requests) answered(s raft.ReadState) {
 		return // The request was sent before this member restarted.
 	}
 	if round == r.round {
-		r.asked = false
+		r.inFlight = false
 	}
 	for _, read := range r.reads {
 		if read.round != 0 && read.round <= round && read.index == 0 {
@@ -214,15 +219,15 @@ func (r *requests) answered(s raft.ReadState) {
 	}
 }
 
-// applied ends the wait for a proposal.
-func (r *requests) applied(id uint64) bool {
+// finishProposal stops tracking an applied proposal, and reports whether it was this member's.
+func (r *requests) finishProposal(id uint64) bool {
 	n := len(r.proposals)
 	r.proposals = slices.DeleteFunc(r.proposals, func(p *proposal) bool { return p.id == id })
 	return len(r.proposals) < n
 }
 
-// upToDate returns the reads that can be answered once this index is applied.
-func (r *requests) upToDate(index uint64) (ids []uint64) {
+// finishReads removes and returns the reads that can be served at an applied index.
+func (r *requests) finishReads(index uint64) (ids []uint64) {
 	r.reads = slices.DeleteFunc(r.reads, func(read *read) bool {
 		done := read.index != 0 && read.index <= index
 		if done {
@@ -233,8 +238,8 @@ func (r *requests) upToDate(index uint64) (ids []uint64) {
 	return ids
 }
 
-// ignore drops errors that mean that a message has come too late, or makes no sense.
-func ignore(err error) error {
+// ignoreBenign drops the errors with which Raft rejects a late or misdirected message.
+func ignoreBenign(err error) error {
 	if errors.Is(err, raft.ErrProposalDropped) || errors.Is(err, raft.ErrStepPeerNotFound) || errors.Is(err, raft.ErrStepLocalMsg) {
 		return nil
 	}

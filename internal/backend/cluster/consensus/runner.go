@@ -13,47 +13,47 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// Network reaches the other members.
+// Network connects a Runner with the other members.
 type Network interface {
-	// Send sends a message, or loses it. It does not wait.
+	// Send sends a message without blocking. The message may be lost.
 	Send(*pb.Message)
-	// SendSnapshotPart has another member call Runner.InstallSnapshotPart.
+	// SendSnapshotPart makes another member call Runner.InstallSnapshotPart, and returns the result.
 	SendSnapshotPart(ctx context.Context, to uint64, p SnapshotPart) error
 }
 
-// Runner runs a member. It is safe for concurrent use, as its Records must be.
+// Runner drives a member with goroutines and a clock. It is safe for concurrent use, and its Records must be too.
 type Runner struct {
-	member   *Member
-	network  Network
-	events   chan func(*Member)
-	writes   chan Write // to sync
-	written  chan Write // synced
-	life     context.Context
-	end      context.CancelCauseFunc
-	all      sync.WaitGroup
-	status   atomic.Pointer[Status]
-	watchdog watchdog
-	// confirmed is when the latest successful call began: all that was acknowledged before is applied.
+	member     *Member
+	network    Network
+	events     chan func(*Member) // run by the member's goroutine
+	writes     chan Write         // waiting for their sync
+	written    chan Write         // synced
+	installing chan struct{}      // semaphore that admits one incoming snapshot part at a time
+	ctx        context.Context    // canceled when the member stops
+	cancel     context.CancelCauseFunc
+	goroutines sync.WaitGroup
+	status     atomic.Pointer[Status]
+	watchdog   watchdog
+	// confirmed is the start time of the latest successful call. Every change that was acknowledged before that
+	// time has been applied locally.
 	confirmed atomic.Pointer[time.Time]
-	// waiting are the calls that wait for a proposal or a read, by its id. Only the goroutine of the
-	// member uses it.
-	waiting map[uint64]chan<- answer
-	// installing admits one incoming snapshot part at a time.
-	installing chan struct{}
-	held       []held // in the order of their indexes
+
+	// Only the member's goroutine uses these fields.
+	waiting map[uint64]chan<- answer // by the ID of the proposal or read
+	held    []held                   // in the order of their indexes
 }
 
-// held is an answer that waits for the copies of the records up to an index.
+// held is the answer to a proposal that waits for learners to store the log up to an index; see learnerIndex.
 type held struct {
 	index uint64
 	id    uint64
 	answer
 }
 
-// Status returns what the member knows; it waits for nothing.
+// Status returns the member's latest view of its group. It does not block.
 func (r *Runner) Status() *Status { return r.status.Load() }
 
-// answer ends a call.
+// answer is the result of a proposal or a read.
 type answer struct {
 	outcomes []Outcome
 	err      error
@@ -61,22 +61,23 @@ type answer struct {
 
 // Errors of a Runner.
 var (
-	// ErrUnknownOutcome means that the changes were made, or will be, or not.
-	ErrUnknownOutcome = errors.New("the result is unknown: the change may have been applied")
-	// ErrStopped means that the member runs no more.
+	// ErrUnknownOutcome means that the changes may or may not have been applied.
+	ErrUnknownOutcome = errors.New("the outcome is unknown: the change may have been applied")
+	// ErrStopped means that the member has been closed or has failed.
 	ErrStopped = errors.New("the member has stopped")
 )
 
 const (
 	tick = 100 * time.Millisecond
-	// maxEvents bounds what waits for the member, and maxWrites what waits for its disk.
+	// maxEvents bounds the queue of the member's goroutine, and maxWrites the queue of its disk.
 	maxEvents = 4096
 	maxWrites = 256
 	// markTimeout bounds the wait for the sync of the divergence mark.
 	markTimeout = 10 * time.Second
 )
 
-// Run opens a member and runs it until Close, or until its storage fails.
+// Run opens a member and runs it until Close is called or the member fails. For a member that has diverged, it returns
+// a runner that has already stopped with ErrDiverged.
 func Run(cfg Config, network Network) (*Runner, error) {
 	m, err := Open(cfg)
 	if err != nil {
@@ -87,45 +88,46 @@ func Run(cfg Config, network Network) (*Runner, error) {
 		waiting: map[uint64]chan<- answer{}, installing: make(chan struct{}, 1),
 	}
 	r.status.Store(m.status())
-	r.life, r.end = context.WithCancelCause(context.Background())
+	r.ctx, r.cancel = context.WithCancelCause(context.Background())
 	if m.failed != nil {
 		r.stop(m.failed)
 		return r, nil
 	}
-	r.all.Go(r.run)
-	r.all.Go(r.sync)
-	r.all.Go(func() { r.watchdog.run(r.life.Done()) })
+	r.goroutines.Go(r.run)
+	r.goroutines.Go(r.sync)
+	r.goroutines.Go(func() { r.watchdog.run(r.ctx.Done()) })
 	return r, nil
 }
 
 // stop ends the runner because its member has failed.
-func (r *Runner) stop(cause error) { r.end(fmt.Errorf("%w: %w", ErrStopped, cause)) }
+func (r *Runner) stop(cause error) { r.cancel(fmt.Errorf("%w: %w", ErrStopped, cause)) }
 
 // Diverged stops the member with ErrDiverged, also after later restarts. It is for callers that have found the
 // member's records to differ from the majority's. It returns an error if the member has stopped for another reason.
 func (r *Runner) Diverged(reason string) error {
-	_ = r.post(r.life, func(m *Member) { m.do(func() error { return m.diverge(reason) }) }) // Err reports a failure.
-	r.all.Wait()
+	_ = r.post(r.ctx, func(m *Member) { m.do(func() error { return m.diverge(reason) }) }) // Err reports a failure.
+	r.goroutines.Wait()
 	if err := r.Err(); !errors.Is(err, ErrDiverged) {
 		return err
 	}
 	return nil
 }
 
-// Close stops the member.
+// Close stops the member, and waits for its goroutines.
 func (r *Runner) Close() {
-	r.end(ErrStopped)
-	r.all.Wait()
+	r.cancel(ErrStopped)
+	r.goroutines.Wait()
 }
 
-// Done is closed when the member has stopped.
-func (r *Runner) Done() <-chan struct{} { return r.life.Done() }
+// Done returns a channel that is closed when the member has stopped.
+func (r *Runner) Done() <-chan struct{} { return r.ctx.Done() }
 
-// Err returns why the member has stopped; nil while it runs.
-func (r *Runner) Err() error { return context.Cause(r.life) }
+// Err returns nil while the member runs, and then an error that wraps ErrStopped and the cause.
+func (r *Runner) Err() error { return context.Cause(r.ctx) }
 
-// Change makes changes of different records, and returns what became of each. After ErrUnknownOutcome, or the
-// end of ctx, they may have been made, or still will be.
+// Change commits changes to different records as one entry, and returns the outcome of each. After ErrTooLarge nothing
+// has changed. After ErrUnknownOutcome, ErrStopped, or the end of ctx, the changes may have been applied or may still
+// be.
 func (r *Runner) Change(ctx context.Context, changes ...Change) ([]Outcome, error) {
 	a := r.call(ctx, func(m *Member, id uint64) error { return m.Propose(id, changes...) })
 	for _, o := range a.outcomes {
@@ -136,22 +138,22 @@ func (r *Runner) Change(ctx context.Context, changes ...Change) ([]Outcome, erro
 	return a.outcomes, a.err
 }
 
-// ReadBarrier returns when the records contain all that was acknowledged before the call, anywhere.
+// ReadBarrier waits until the local records include every change that any member acknowledged before the call.
 func (r *Runner) ReadBarrier(ctx context.Context) error {
 	return r.call(ctx, func(m *Member, id uint64) error { m.ReadIndex(id); return nil }).err
 }
 
-// ReadBarrierAsOf returns when the records contain everything acknowledged before t, and reads are
-// monotonic. It skips the round trip if a Change or ReadBarrier that started after t has succeeded.
-// This is not a lease: the clock only orders events within this process.
+// ReadBarrierAsOf waits until the local records include every change that was acknowledged before t, and reads are
+// monotonic. It skips the round trip if a Change or ReadBarrier that started after t has succeeded. This is not a
+// lease: the clock only orders events within this process.
 func (r *Runner) ReadBarrierAsOf(ctx context.Context, t time.Time) error {
-	if c := r.confirmed.Load(); c != nil && c.After(t) && r.member.inOrder(r.Status().Applied) && r.life.Err() == nil {
+	if c := r.confirmed.Load(); c != nil && c.After(t) && r.member.inOrder(r.Status().Applied) && r.ctx.Err() == nil {
 		return nil
 	}
 	return r.ReadBarrier(ctx)
 }
 
-// confirm notes that a call has succeeded.
+// confirm records the start time of a successful call.
 func (r *Runner) confirm(began time.Time) {
 	for {
 		old := r.confirmed.Load()
@@ -161,8 +163,8 @@ func (r *Runner) confirm(began time.Time) {
 	}
 }
 
-// Do calls f with the member, between two events, and returns its error. After another error, f may still
-// be running.
+// Do calls f in the member's goroutine, and returns its error. If the member stops meanwhile, Do returns while f may
+// still be running.
 func (r *Runner) Do(ctx context.Context, f func(*Member) error) error {
 	done := make(chan error, 1)
 	if err := r.post(ctx, func(m *Member) { done <- f(m) }); err != nil {
@@ -171,12 +173,12 @@ func (r *Runner) Do(ctx context.Context, f func(*Member) error) error {
 	select {
 	case err := <-done:
 		return err
-	case <-r.life.Done():
+	case <-r.ctx.Done():
 		return r.Err()
 	}
 }
 
-// Receive passes a message of another member on, or loses it.
+// Receive queues a message from another member. It drops the message if the queue is full.
 func (r *Runner) Receive(msg *pb.Message) {
 	if t := msg.GetType(); (t == pb.MsgApp || t == pb.MsgHeartbeat) && !slices.Contains(r.Status().Conflicts, msg.GetFrom()) {
 		r.watchdog.leaderless.Store(0)
@@ -187,7 +189,7 @@ func (r *Runner) Receive(msg *pb.Message) {
 	}
 }
 
-// InstallSnapshotPart stores a piece of the records of another member.
+// InstallSnapshotPart stores a part of the leader's snapshot. An error does not stop the member.
 func (r *Runner) InstallSnapshotPart(ctx context.Context, p SnapshotPart) error {
 	select {
 	case r.installing <- struct{}{}:
@@ -211,13 +213,13 @@ func (r *Runner) InstallSnapshotPart(ctx context.Context, p SnapshotPart) error 
 	})
 }
 
-// RepairRecord is Member.RepairRecord for a member that has stopped.
+// RepairRecord calls Member.RepairRecord after the member has stopped. It blocks until then.
 func (r *Runner) RepairRecord(k Key, rec Record, index uint64) error {
-	r.all.Wait()
+	r.goroutines.Wait()
 	return r.member.RepairRecord(k, rec, index)
 }
 
-// call has the member ask for something, and waits for the answer.
+// call starts a proposal or a read with a new ID, and waits for its answer.
 func (r *Runner) call(ctx context.Context, ask func(m *Member, id uint64) error) answer {
 	id, done, began := rand.Uint64(), make(chan answer, 1), time.Now()
 	err := r.post(ctx, func(m *Member) {
@@ -235,10 +237,10 @@ func (r *Runner) call(ctx context.Context, ask func(m *Member, id uint64) error)
 			r.confirm(began)
 		}
 		return a
-	case <-r.life.Done():
+	case <-r.ctx.Done():
 		return answer{err: r.Err()}
 	case <-ctx.Done():
-		_ = r.post(r.life, func(m *Member) {
+		_ = r.post(r.ctx, func(m *Member) {
 			delete(r.waiting, id)
 			m.Cancel(id)
 		})
@@ -253,25 +255,25 @@ func (r *Runner) answer(id uint64, a answer) {
 	}
 }
 
-// post has the goroutine of the member call f.
+// post queues f for the member's goroutine.
 func (r *Runner) post(ctx context.Context, f func(*Member)) error {
 	select {
 	case r.events <- f:
 		return nil
-	case <-r.life.Done():
+	case <-r.ctx.Done():
 		return r.Err()
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 }
 
-// run is the goroutine of the member.
+// run is the member's goroutine.
 func (r *Runner) run() {
 	ticks := time.NewTicker(tick)
 	defer ticks.Stop()
 	for {
 		select {
-		case <-r.life.Done():
+		case <-r.ctx.Done():
 			return
 		case <-ticks.C:
 			r.member.Tick()
@@ -280,7 +282,7 @@ func (r *Runner) run() {
 		case f := <-r.events:
 			f(r.member)
 		}
-		for range len(r.events) { // together they need fewer messages and syncs
+		for range len(r.events) { // A batch needs fewer messages and syncs.
 			(<-r.events)(r.member)
 			r.watchdog.busy.Store(0)
 		}
@@ -298,7 +300,7 @@ func (r *Runner) run() {
 			if status.IsLeader {
 				r.watchdog.leaderless.Store(0)
 			}
-			r.status.Store(status) // before anybody hears that it is up to date
+			r.status.Store(status) // Callers must see the new status when they get their answers.
 			more = r.handle(work)
 		}
 		r.release()
@@ -316,22 +318,22 @@ func (r *Runner) syncDivergenceMark() {
 	}
 }
 
-// handle does what the member asks for. It returns true if the member has more to do.
+// handle performs the member's work. It returns true if the member must be advanced again.
 func (r *Runner) handle(work Work) (more bool) {
 	for _, msg := range work.Send {
 		r.network.Send(msg)
 	}
 	for _, task := range work.Snapshots {
-		r.all.Go(func() { r.sendPart(task) })
+		r.goroutines.Go(func() { r.sendPart(task) })
 	}
 	for i := 0; i < len(work.Writes); {
 		select {
 		case r.writes <- work.Writes[i]:
 			i++
-		case w := <-r.written: // or both would wait for each other
+		case w := <-r.written: // Otherwise this goroutine and sync could deadlock.
 			r.member.Written(w)
 			more = true
-		case <-r.life.Done():
+		case <-r.ctx.Done():
 			return false
 		}
 	}
@@ -347,26 +349,26 @@ func (r *Runner) handle(work Work) (more bool) {
 	return more
 }
 
-// release gives the answers that wait for no copy any more.
+// release delivers the held answers whose entries the learners have stored.
 func (r *Runner) release() {
 	if len(r.held) == 0 {
 		return
 	}
-	copied, n := r.member.copied(), 0
-	for ; n < len(r.held) && r.held[n].index <= copied; n++ {
+	limit, n := r.member.learnerIndex(), 0
+	for ; n < len(r.held) && r.held[n].index <= limit; n++ {
 		r.answer(r.held[n].id, r.held[n].answer)
 	}
 	r.held = r.held[n:]
 }
 
-// sync waits for the disk.
+// sync is the goroutine that waits for the disk.
 func (r *Runner) sync() {
 	for {
 		select {
 		case w := <-r.writes:
 			if w.Sync != nil {
 				r.watchdog.syncing.Store(1)
-				err := w.Sync.Wait(r.life)
+				err := w.Sync.Wait(r.ctx)
 				r.watchdog.syncing.Store(0)
 				if err != nil {
 					r.stop(err)
@@ -375,10 +377,10 @@ func (r *Runner) sync() {
 			}
 			select {
 			case r.written <- w:
-			case <-r.life.Done():
+			case <-r.ctx.Done():
 				return
 			}
-		case <-r.life.Done():
+		case <-r.ctx.Done():
 			return
 		}
 	}
@@ -389,13 +391,13 @@ func (r *Runner) sendPart(task *SnapshotTask) {
 	var part SnapshotPart
 	err := task.Read(partSize)
 	if err == nil {
-		err = r.Do(r.life, func(m *Member) (err error) {
+		err = r.Do(r.ctx, func(m *Member) (err error) {
 			part, err = m.SealSnapshotPart(task)
 			return err
 		})
 	}
 	if err == nil {
-		err = r.network.SendSnapshotPart(r.life, task.To, part)
+		err = r.network.SendSnapshotPart(r.ctx, task.To, part)
 	}
-	_ = r.post(r.life, func(m *Member) { m.ReportSnapshot(task, err) }) // It fails only after the member has stopped.
+	_ = r.post(r.ctx, func(m *Member) { m.ReportSnapshot(task, err) }) // It fails only after the member has stopped.
 }

@@ -16,7 +16,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// memory is a disk for several goroutines, which syncs at once.
+// memory is a disk that is safe for concurrent use and syncs immediately.
 type memory struct {
 	mu sync.Mutex
 	*disk
@@ -74,10 +74,10 @@ func (n *network) SendSnapshotPart(ctx context.Context, to uint64, p SnapshotPar
 	if r := n.runner(to); r != nil {
 		return r.InstallSnapshotPart(ctx, p)
 	}
-	return errors.New("is away")
+	return errors.New("unreachable")
 }
 
-// While the leader ends and another member joins, each change is made once.
+// Each change is applied exactly once while the leader stops and another member joins.
 func TestRunner(t *testing.T) {
 	n := &network{runners: map[uint64]*Runner{}}
 	records := map[uint64]*memory{}
@@ -85,7 +85,7 @@ func TestRunner(t *testing.T) {
 		if records[id] == nil {
 			records[id] = &memory{disk: newDisk()}
 		}
-		r, err := Run(Config{ID: id, Records: records[id], Voters: voters, LogCapacity: places}, n)
+		r, err := Run(Config{ID: id, Records: records[id], Voters: voters, LogCapacity: testCapacity}, n)
 		require.NoError(t, err)
 		n.set(id, r)
 	}
@@ -123,7 +123,7 @@ func TestRunner(t *testing.T) {
 		return leader
 	}
 	want := ""
-	for i := range 2 * places {
+	for i := range 2 * testCapacity {
 		add(uint64(i%3+1), fmt.Sprint(i, ";"))
 		want += fmt.Sprint(i, ";")
 	}
@@ -155,8 +155,8 @@ func TestRunner(t *testing.T) {
 	require.ErrorIs(t, err, context.Canceled)
 }
 
-// A successful call covers reads as of an earlier time. Later reads, and reads during a copy, need a majority.
-func TestUpToDateAsOf(t *testing.T) {
+// A successful call covers reads as of an earlier time. Later reads, and reads during a snapshot, need a quorum.
+func TestReadBarrierAsOf(t *testing.T) {
 	n := &network{runners: map[uint64]*Runner{}}
 	for id := range uint64(2) {
 		r, err := Run(Config{ID: id + 1, Records: &memory{disk: newDisk()}, Voters: []uint64{1, 2}}, n)
@@ -181,10 +181,10 @@ func TestUpToDateAsOf(t *testing.T) {
 	require.True(t, asks(before))
 }
 
-// Leaders, followers, and members without a vote all notice when they are cut off, and when that ends.
+// Leaders, followers, and learners all notice when they are partitioned, and when the partition heals.
 func TestLeaderless(t *testing.T) {
 	for cut := range uint64(4) {
-		synctest.Test(t, func(t *testing.T) { // time is simulated
+		synctest.Test(t, func(t *testing.T) {
 			n := &network{runners: map[uint64]*Runner{}}
 			var all []*Runner
 			for id, voters := range [][]uint64{{1, 2, 3}, {1, 2, 3}, {1, 2, 3}, nil} {
@@ -204,7 +204,7 @@ func TestLeaderless(t *testing.T) {
 			}
 			requireLeader()
 
-			n.set(cut+1, nil) // it hears nothing
+			n.set(cut+1, nil) // The member receives no messages.
 			time.Sleep(time.Minute)
 			require.Greater(t, all[cut].Leaderless(), 50*time.Second)
 			n.set(cut+1, all[cut])

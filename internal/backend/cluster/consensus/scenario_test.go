@@ -152,7 +152,7 @@ func TestTwoMembershipChangesInOneMessage(t *testing.T) {
 	g.run()
 	require.NoError(t, leader.Propose(77, Change{Key: keys[0], Data: []byte("acknowledged")}))
 	g.run()
-	require.True(t, g.results[77], "three of five have it")
+	require.True(t, g.results[77], "three of five voters have the entry")
 	index := leader.log.applied.index
 
 	g.tick(60, 1, 2, 3, 4, 5)
@@ -183,7 +183,7 @@ func TestReplacedMembershipChangeDoesNotBlockProposals(t *testing.T) {
 	g.run()
 	g.tick(60, 1, 2, 3)
 	for id := range uint64(5) {
-		old.Cancel(id + 1) // the clients have got 503
+		old.Cancel(id + 1) // The clients have given up.
 	}
 	g.connect([]uint64{1, 2, 3})
 	g.tick(30, 1, 2, 3)
@@ -194,7 +194,7 @@ func TestReplacedMembershipChangeDoesNotBlockProposals(t *testing.T) {
 
 	require.NoError(t, g.members[2].Propose(77, Change{Key: keys[1], Data: []byte("x")}))
 	g.tick(3000, 1, 2, 3)
-	require.True(t, g.results[77], "no change in five minutes; the leader waits for entry %d, and its log ends at %d", old.log.change, old.log.last())
+	require.True(t, g.results[77], "no change in five minutes; the leader waits for entry %d, and its log ends at %d", old.log.lastChange, old.log.last())
 }
 
 // A ReadIndex response that was addressed to the previous run of a member must not release a read. Rounds start at
@@ -218,7 +218,7 @@ func TestReadIndexResponseFromBeforeRestart(t *testing.T) {
 		g.run()
 		require.True(t, g.results[77])
 
-		g.start(2) // as after the repair of a record: the connections stay
+		g.start(2) // The connections survive, as after the repair of a record.
 		m := g.members[2]
 		m.ReadIndex(2)
 		var reads []uint64
@@ -242,14 +242,14 @@ func TestProposalOfSuspendedMemberIsAppliedOnce(t *testing.T) {
 	g.pass = func(m *pb.Message) bool { return m.GetTo() != 2 }
 	require.NoError(t, g.members[2].Propose(77, Change{Key: keys[0], Append: true, Data: []byte("x")}))
 	g.run()
-	g.tick(2*takenTicks, 1, 3)
-	g.members[2].do(g.members[2].repeat) // its next tenth tick
+	g.tick(2*rememberTicks, 1, 3)
+	g.members[2].do(g.members[2].retry) // The member resumes.
 	g.run()
 	require.Equal(t, "x", string(g.disks[1].now[keys[0]].Data))
 
 	// A new proposal of the same member is accepted once the member has caught up.
 	g.connect(nil)
 	require.NoError(t, g.members[2].Propose(78, Change{Key: keys[0], Append: true, Data: []byte("y")}))
-	g.tick(3*repeatTicks, 1, 2, 3)
+	g.tick(3*retryTicks, 1, 2, 3)
 	require.Equal(t, "xy", string(g.disks[1].now[keys[0]].Data))
 }

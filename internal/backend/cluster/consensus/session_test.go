@@ -9,23 +9,23 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// session is a client that has got an answer, and goes on reading there without asking the leader, as with
-// Runner.ReadBarrierAsOf. Each read must find the state after some entry: not before what was applied anywhere
-// when it asked, nor before what it has read since.
+// session is a client that keeps reading a member's records after one successful request, as Runner.ReadBarrierAsOf
+// allows. Each read must see the state after some entry. That entry must be no older than anything that was applied
+// when the request began, or than the session's previous read.
 type session struct {
 	member *Member
-	at     uint64 // the earliest index that explains its reads
+	at     uint64 // the lowest index that is consistent with its reads
 }
 
 func (s *session) begin(r *request) { *s = session{r.member, r.known} }
 
-// replay extends the states by the entries that a member is the first to have applied.
+// replay extends the expected states by the entries that a member is the first to apply.
 func (w *world) replay(m *Member) {
-	for index := uint64(len(w.states)); index <= m.log.applied.index && w.wrong == ""; index++ {
-		// The place of an entry may have been used again already.
+	for index := uint64(len(w.states)); index <= m.log.applied.index && w.violation == ""; index++ {
+		// The entry's slot may have been reused, but the cache still has it.
 		i := slices.IndexFunc(m.log.recent, func(e *pb.Entry) bool { return e.GetIndex() == index })
 		if i < 0 {
-			w.wrong = fmt.Sprintf("entry %d was skipped by all members", index)
+			w.violation = fmt.Sprintf("entry %d was skipped by all members", index)
 			return
 		}
 		state := maps.Clone(w.states[index-1])
@@ -44,12 +44,12 @@ func (w *world) readInSession(s *server, k Key) {
 	if s.member == nil || s.member != c.member || !s.member.inOrder(s.member.log.applied.index) && w.plant != "session during a copy" {
 		return
 	}
-	w.unasked++
+	w.sessionReads++
 	got := w.read(s, k)
 	for ; c.at < uint64(len(w.states)); c.at++ {
 		if v := w.states[c.at][k]; v.found == got.found && v.data == got.data {
 			return
 		}
 	}
-	w.wrong = fmt.Sprintf("a session at member %d reads %v, which is older than what it knows", s.id, got)
+	w.violation = fmt.Sprintf("a session at member %d reads %v, which is stale", s.id, got)
 }

@@ -27,8 +27,8 @@ func TestSimulationFindsPlantedBugs(t *testing.T) {
 	find := func(name, plant string, simulate func(*testing.T, uint64, string) (*world, string)) {
 		t.Run(name, func(t *testing.T) {
 			for seed := range uint64(300) {
-				if _, wrong := simulate(t, seed, plant); wrong != "" {
-					t.Logf("seed %d: %s", seed, wrong)
+				if _, violation := simulate(t, seed, plant); violation != "" {
+					t.Logf("seed %d: %s", seed, violation)
 					return
 				}
 			}
@@ -73,7 +73,7 @@ func (w *world) plantInMember(s *server) {
 	m := s.member
 	switch w.plant {
 	case "leader accepts duplicates":
-		m.requests.taken = map[uint64]struct{}{}
+		m.requests.accepted = map[uint64]struct{}{}
 	case "leader forgets proposals":
 		m.requests.forgotten = 0
 	case "proposals ignore the term":
@@ -81,8 +81,8 @@ func (w *world) plantInMember(s *server) {
 			p.term = 0
 		}
 	case "replaced membership change stays pending":
-		s.lastChange = max(s.lastChange, m.log.change)
-		m.log.change = s.lastChange
+		s.lastChange = max(s.lastChange, m.log.lastChange)
+		m.log.lastChange = s.lastChange
 	case "changed keys are not tracked":
 		for _, t := range m.transfers {
 			clear(t.changed)

@@ -18,15 +18,15 @@ import (
 func (w *world) rollBack(s *server) {
 	switch n := w.rng.IntN(5000); {
 	case n < 10:
-		s.backup = maps.Clone(s.disk.now)
+		s.image = maps.Clone(s.disk.now)
 	case n < 11:
 		for _, s := range w.servers {
-			restore := s.backup != nil && w.rng.IntN(2) == 0
+			restore := s.image != nil && w.rng.IntN(2) == 0
 			if s.member != nil && (restore || w.rng.IntN(4) > 0) {
 				w.crash(s)
 			}
 			if restore {
-				s.disk.now, s.disk.stable, s.stopped = maps.Clone(s.backup), maps.Clone(s.backup), nil
+				s.disk.now, s.disk.stable, s.stopped = maps.Clone(s.image), maps.Clone(s.image), nil
 			}
 		}
 	}
@@ -52,8 +52,8 @@ func (w *world) checkReaders() string {
 	for range 50 {
 		w.round()
 	}
-	if w.wrong != "" {
-		return w.wrong
+	if w.violation != "" {
+		return w.violation
 	}
 	readers := map[uint64]*server{} // by leader
 	for _, s := range w.servers {
@@ -83,7 +83,7 @@ const finalRead = 1
 // runWithRollbacks simulates a group whose disks are rolled back, and returns the violation, or "".
 func runWithRollbacks(t *testing.T, seed uint64, plant string) (*world, string) {
 	w := newWorld(t, seed, plant, true)
-	for i := 0; i < steps && w.wrong == ""; i++ {
+	for i := 0; i < steps && w.violation == ""; i++ {
 		w.step()
 	}
 	return w, w.checkReaders()
@@ -92,8 +92,8 @@ func runWithRollbacks(t *testing.T, seed uint64, plant string) (*world, string) 
 func TestSimulationWithRollbacks(t *testing.T) {
 	diverged, lost, readers := 0, 0, 0
 	for seed := range *seeds {
-		w, wrong := runWithRollbacks(t, seed, "")
-		require.Empty(t, wrong, "seed %d", seed)
+		w, violation := runWithRollbacks(t, seed, "")
+		require.Empty(t, violation, "seed %d", seed)
 		diverged, lost, readers = diverged+w.diverged, lost+w.lostEntries, readers+w.readers
 	}
 	t.Logf("%d members served reads, %d diverged, %d had lost entries", readers, diverged, lost)

@@ -17,14 +17,14 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// disk holds records in memory. A crash undoes some of the last changes that are not synced.
+// disk is an in-memory Records. A crash undoes a suffix of the writes that are not synced.
 type disk struct {
 	now, stable map[Key]Record
-	changes     []change           // not synced
-	done        int                // changes that are synced, ever
-	lies        bool               // it says that changes are synced which are not
+	changes     []change           // writes that are not synced
+	done        int                // number of writes that have been synced or lost
+	lies        bool               // whether it reports writes as synced before they are
 	corrupt     func(Key, *Record) // if not nil, it alters records before they are stored
-	broken      bool               // it fails
+	broken      bool               // whether reads and writes fail
 }
 
 var errBroken = errors.New("the disk is broken")
@@ -87,7 +87,7 @@ func (d *disk) Scan(from Key, f func(Key, Record) bool) error {
 	return nil
 }
 
-// sync makes the first n changes stable.
+// sync makes the first n unsynced writes durable.
 func (d *disk) sync(n int) {
 	for _, c := range d.changes[:n] {
 		if d.stable[c.key] = c.Record; c.erased {
@@ -97,106 +97,103 @@ func (d *disk) sync(n int) {
 	d.changes, d.done = slices.Clone(d.changes[n:]), d.done+n
 }
 
-// crash keeps n of the changes that are not synced.
+// crash keeps the first n unsynced writes, and loses the rest.
 func (d *disk) crash(n int) {
 	d.sync(n)
-	d.done += len(d.changes) // what waits for them is gone
+	d.done += len(d.changes)
 	d.now, d.changes = maps.Clone(d.stable), nil
 }
 
-// synced is the end of the first changes of a disk.
+// synced is the Sync for the first upTo writes of a disk.
 type synced struct {
 	disk *disk
 	upTo int
 }
 
-func (s synced) Wait(context.Context) error { panic("the simulation asks") }
+func (s synced) Wait(context.Context) error { panic("the simulation must poll isDone") }
 
 func (s synced) isDone() bool { return s.disk.lies || s.upTo <= s.disk.done }
 
 func isSynced(s Sync) bool { return s == nil || s.(synced).isDone() }
 
-// server is a member with what surrounds it.
+// server is a simulated machine.
 type server struct {
-	id         uint64
-	disk       *disk
-	founders   []uint64 // nil: it has joined later
-	member     *Member  // nil: it is down
-	writes     []Write
-	session    session
-	backup     map[Key]Record // of the disk, from the crash before
-	away       bool           // others cannot reach it
-	lastChange uint64         // for a planted bug
-	legacy     bool           // whether the server neither sends nor understands summaries and contexts, like older versions
-	stopped    error          // why the member has stopped after a rollback
-	served     bool           // whether the member has answered finalRead
+	id          uint64
+	disk        *disk
+	bootstrap   []uint64 // the initial voters; nil if the server joined later
+	member      *Member  // nil while the server is down
+	writes      []Write
+	session     session
+	image       map[Key]Record // an earlier state of the disk
+	partitioned bool
+	legacy      bool   // whether its messages lose their summaries and histories, as with older versions
+	stopped     error  // why the member has stopped after a rollback
+	served      bool   // whether the member has answered finalRead
+	lastChange  uint64 // for a planted bug
 }
 
 // flight is a snapshot part on its way to another server.
 type flight struct {
-	task   *SnapshotTask
-	from   *Member
-	read   bool
-	sealed bool
-	part   SnapshotPart
+	task         *SnapshotTask
+	from         *Member
+	read, sealed bool
+	part         SnapshotPart
 }
 
-// request is one of a client, which waits for it.
+// request is a client's pending request.
 type request struct {
 	id     uint64
 	member *Member
 	began  int64
 	input  input
-	known  uint64 // index of the last entry that any member had applied when it began
+	known  uint64 // the highest index that any member had applied when the request began
 }
 
-// world is a group of servers with clients, in one goroutine.
+// world simulates servers, clients, and the network in one goroutine.
 type world struct {
-	t        *testing.T
-	rng      *rand.Rand
-	plant    string
+	t               *testing.T
+	rng             *rand.Rand
+	plant           string // name of the planted bug, if any
+	rollbacks       bool   // whether disks are restored from earlier images
+	fixedMembership bool
+	faulty          bool // false after heal
+
+	now      int64
 	servers  []*server
 	messages []*pb.Message
 	flights  []*flight
+	late     []*flight // parts whose delivery has timed out
 	clients  []*request
-	states   []map[Key]value  // after the entry with each index
-	inputs   map[uint64]input // by the ids of requests
-	unasked  int              // reads in sessions
-	history  []porcupine.Operation
-	now      int64
-	copies   int // complete ones
-	crashes  int
-	answers  int
-	voted    int       // members that got a vote
-	members  []*server // in the end
-	wrong    string    // a member has stopped
 
-	late        []*flight // parts whose delivery has timed out
-	incremental int       // number of incremental parts delivered
-	faulty      bool      // false after heal
+	states    []map[Key]value  // the expected records after each index
+	inputs    map[uint64]input // by request ID
+	history   []porcupine.Operation
+	members   []*server // the final configuration
+	violation string    // the first violation found
 
-	rollbacks                      bool // whether disks are restored from earlier images
-	fixedMembership                bool
-	diverged, lostEntries, readers int // numbers of members
+	// These counters show that a run has exercised the code under test.
+	answers, sessionReads, crashes, snapshots, incremental, voterChanges int
+	diverged, lostEntries, readers                                       int
 }
 
-const places = 16 // short, so that members fall behind it
+// testCapacity is small, so that members often need snapshots.
+const testCapacity = 16
 
 func newWorld(t *testing.T, seed uint64, plant string, rollbacks bool) *world {
 	cryptotest.SetGlobalRandom(t, seed) // raft's election timeouts
 	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 1)), plant: plant, faulty: true, clients: make([]*request, 4), states: []map[Key]value{{}, {}}}
 	w.rollbacks, w.fixedMembership = rollbacks, rollbacks && seed%2 == 0
 	w.inputs = map[uint64]input{}
-	founders := [][]uint64{{1}, {1, 2, 3}, {1, 2, 3, 4, 5}}[w.rng.IntN(3)]
-	for range founders {
-		w.add(founders)
+	bootstrap := [][]uint64{{1}, {1, 2, 3}, {1, 2, 3, 4, 5}}[w.rng.IntN(3)]
+	for range bootstrap {
+		w.add(bootstrap)
 	}
 	return w
 }
 
-// add starts another server.
-func (w *world) add(founders []uint64) *server {
-	s := &server{id: uint64(len(w.servers) + 1), disk: newDisk(), founders: founders}
+// add starts a new server.
+func (w *world) add(bootstrap []uint64) *server {
+	s := &server{id: uint64(len(w.servers) + 1), disk: newDisk(), bootstrap: bootstrap}
 	s.legacy = !w.rollbacks && w.rng.IntN(5) == 0
 	w.plantInDisk(s.disk)
 	w.servers = append(w.servers, s)
@@ -204,7 +201,7 @@ func (w *world) add(founders []uint64) *server {
 	return s
 }
 
-// operate changes the members of the group.
+// operate makes a random membership change or leadership transfer if the server is the leader.
 func (w *world) operate(s *server) {
 	if s.member == nil || !s.member.IsLeader() || w.fixedMembership {
 		return
@@ -219,7 +216,7 @@ func (w *world) operate(s *server) {
 			all = all[:1+w.rng.IntN(len(all))]
 		}
 		if s.member.SetVoters(all) == nil {
-			w.voted++
+			w.voterChanges++
 		}
 	case len(voters) < 3 || len(voters) < 5 && w.rng.IntN(2) == 0:
 		if len(w.servers) < 9 {
@@ -234,7 +231,7 @@ func (w *world) operate(s *server) {
 }
 
 func (w *world) start(s *server) {
-	m, err := Open(Config{ID: s.id, Records: s.disk, Voters: s.founders, LogCapacity: places})
+	m, err := Open(Config{ID: s.id, Records: s.disk, Voters: s.bootstrap, LogCapacity: testCapacity})
 	require.NoError(w.t, err)
 	s.member = m
 	w.plantAtStart(s)
@@ -246,14 +243,15 @@ func (w *world) crash(s *server) {
 	s.disk.broken = false
 	s.member, s.writes = nil, nil
 	if w.plant == "restored backup" {
-		old := s.backup
-		if s.backup = maps.Clone(s.disk.now); old != nil {
+		old := s.image
+		if s.image = maps.Clone(s.disk.now); old != nil {
 			s.disk.now, s.disk.stable = maps.Clone(old), old
 		}
 	}
 }
 
-// failed ends a server whose disk is broken. The next start repairs it.
+// failed handles the error of a member, and reports whether there was one. A broken disk crashes the server, and works
+// again afterwards.
 func (w *world) failed(s *server, err error) bool {
 	if errors.Is(err, errBroken) {
 		w.crash(s)
@@ -267,12 +265,12 @@ func (w *world) failed(s *server, err error) bool {
 		s.disk.sync(len(s.disk.changes))
 		w.crash(s)
 	} else if err != nil {
-		w.wrong = err.Error()
+		w.violation = err.Error()
 	}
 	return err != nil
 }
 
-// advance does what a member asks for.
+// advance advances a member and performs its work.
 func (w *world) advance(s *server) {
 	if s.member == nil {
 		return
@@ -291,7 +289,7 @@ func (w *world) advance(s *server) {
 		w.flights = append(w.flights, &flight{task: task, from: s.member})
 	}
 	if len(w.messages) > 20000 {
-		w.wrong, w.messages = "the members send messages without end", nil
+		w.violation, w.messages = "the members send messages without end", nil
 	}
 	s.writes = append(s.writes, work.Writes...)
 	for _, r := range work.Results {
@@ -335,7 +333,7 @@ func (w *world) answer(client int, o output) {
 	w.history = append(w.history, porcupine.Operation{ClientId: client, Input: c.input, Output: o, Call: c.began, Return: w.now})
 }
 
-// abandon ends a request of which nobody knows what becomes.
+// abandon ends a request whose outcome is unknown.
 func (w *world) abandon(client int) {
 	c := w.clients[client]
 	w.clients[client] = nil
@@ -367,26 +365,26 @@ func (w *world) request(client int) {
 	w.advance(s)
 }
 
-// deliver delivers a message, or loses it.
+// deliver delivers, duplicates, or drops a message.
 func (w *world) deliver(n int) {
 	msg := w.messages[n]
 	w.messages = slices.Delete(w.messages, n, n+1)
 	from, to := w.servers[msg.GetFrom()-1], w.servers[msg.GetTo()-1]
-	if from.away || to.away || to.member == nil {
+	if from.partitioned || to.partitioned || to.member == nil {
 		return
 	}
 	if w.rng.IntN(20) == 0 {
-		w.messages = append(w.messages, msg) // once more, later
+		w.messages = append(w.messages, msg) // The duplicate arrives later.
 	}
 	if msg.GetType() == pb.MsgSnap {
-		w.copies++
+		w.snapshots++
 	}
 	to.member.Receive(w.plantInMessage(msg, from, to))
 	w.advance(to)
 }
 
-// copy moves a snapshot part one stage further: it is read, sealed, and then delivered or lost.
-func (w *world) copy(n int) {
+// advanceFlight moves a snapshot part one stage further: it is read, sealed, and then delivered or lost.
+func (w *world) advanceFlight(n int) {
 	f := w.flights[n]
 	from, to := w.servers[f.from.id-1], w.servers[f.task.To-1]
 	alive := from.member == f.from
@@ -402,7 +400,7 @@ func (w *world) copy(n int) {
 			f.sealed = true
 			return
 		}
-	case to.member == nil || from.away || to.away || w.faulty && w.rng.IntN(50) == 0:
+	case to.member == nil || from.partitioned || to.partitioned || w.faulty && w.rng.IntN(50) == 0:
 		err = errors.New("timeout")
 		w.late = append(w.late, f)
 	default:
@@ -440,6 +438,7 @@ func (w *world) written(s *server) {
 	}
 }
 
+// step performs one random event.
 func (w *world) step() {
 	w.now++
 	s := w.servers[w.rng.IntN(len(w.servers))]
@@ -457,7 +456,7 @@ func (w *world) step() {
 		}
 	case n < 6500:
 		if len(w.messages) > 0 {
-			// Mostly in order, as connections deliver them.
+			// Older messages are more likely to be delivered first.
 			w.deliver(min(w.rng.IntN(len(w.messages)), w.rng.IntN(len(w.messages)), w.rng.IntN(len(w.messages))))
 		}
 	case n < 8500:
@@ -477,11 +476,11 @@ func (w *world) step() {
 		}
 	case n < 9930:
 		if len(w.flights) > 0 {
-			w.copy(w.rng.IntN(len(w.flights)))
+			w.advanceFlight(w.rng.IntN(len(w.flights)))
 		}
 	case n < 9935:
 		if s.member != nil { // Minutes pass between two messages.
-			s.member.requests.expire(s.member.requests.rotated+takenTicks, s.member.log.last())
+			s.member.requests.expire(s.member.requests.rotated+rememberTicks, s.member.log.last())
 		}
 	case n < 9952:
 		if s.member != nil {
@@ -500,9 +499,9 @@ func (w *world) step() {
 			w.start(s)
 		}
 	case n < 9990:
-		s.away = true
+		s.partitioned = true
 	default:
-		s.away = false
+		s.partitioned = false
 	}
 }
 
@@ -510,7 +509,7 @@ func (w *world) step() {
 func (w *world) heal() {
 	w.faulty = false
 	for _, s := range w.servers {
-		s.away, s.disk.broken = false, false
+		s.partitioned, s.disk.broken = false, false
 	}
 }
 
@@ -529,11 +528,11 @@ func (w *world) round() {
 		s.disk.sync(len(s.disk.changes))
 		w.written(s)
 	}
-	for n := len(w.messages); n > 0 && w.wrong == ""; n-- {
+	for n := len(w.messages); n > 0 && w.violation == ""; n-- {
 		w.deliver(0)
 	}
 	for n := len(w.flights) - 1; n >= 0; n-- {
-		w.copy(n)
+		w.advanceFlight(n)
 	}
 }
 
@@ -541,7 +540,7 @@ func (w *world) round() {
 func (w *world) settle() bool {
 	w.heal()
 	for range 2000 {
-		if w.round(); w.wrong != "" || w.agree() && w.answered() {
+		if w.round(); w.violation != "" || w.agree() && w.answered() {
 			return true
 		}
 	}
@@ -557,7 +556,7 @@ func (w *world) answered() bool {
 		if slices.ContainsFunc(w.members, func(s *server) bool { return s.member == c.member }) {
 			return false
 		}
-		w.abandon(i) // that member has ended, or left the group
+		w.abandon(i) // Its member has crashed or left the group.
 	}
 	return true
 }
@@ -585,10 +584,11 @@ func (w *world) agree() bool {
 	return true
 }
 
-// check returns what is wrong with the history and the records; nothing if all is well.
+// check verifies that the members have the same records and that the history is linearizable. It returns the
+// violation, or "".
 func (w *world) check() string {
-	if w.wrong != "" {
-		return w.wrong
+	if w.violation != "" {
+		return w.violation
 	}
 	for _, s := range w.members {
 		for k, r := range s.disk.now {
@@ -602,7 +602,7 @@ func (w *world) check() string {
 		}
 	}
 	if !porcupine.CheckOperations(model, w.history) {
-		return "no order explains what the clients saw"
+		return "the history is not linearizable"
 	}
 	return ""
 }

@@ -18,7 +18,7 @@ func numbered(i int) (k Key) {
 	return k
 }
 
-// hooked is a network that calls before for each piece.
+// hooked is a network that calls before for each snapshot part.
 type hooked struct {
 	*network
 	before func(SnapshotPart)
@@ -35,7 +35,7 @@ func (m *memory) Erase(k Key) error {
 	return m.disk.Erase(k)
 }
 
-// filled returns records from before the log, as the first machine of a cluster has them.
+// filled returns a disk with n records that predate the log, like those of a bootstrap member.
 func filled(n int) *memory {
 	m := &memory{disk: newDisk()}
 	for i := range n {
@@ -44,7 +44,7 @@ func filled(n int) *memory {
 	return m
 }
 
-// slowSync is a disk whose syncs take a while.
+// slowSync is a disk whose syncs take a configurable time.
 type slowSync struct {
 	*memory
 	takes  *atomic.Int64
@@ -91,7 +91,7 @@ func TestSingleVoterWaitsForResponsiveLearner(t *testing.T) {
 			}
 			time.Sleep(140 * time.Millisecond)
 		}
-		require.Zero(t, early, "of 100 changes were acknowledged before the copy had them, which answered each heartbeat")
+		require.Zero(t, early, "of 100 changes were acknowledged before the responsive learner had stored them")
 	})
 }
 
@@ -126,7 +126,7 @@ func TestSnapshotPartFromDeposedLeader(t *testing.T) {
 		require.NoError(t, runners[1].ReadBarrier(t.Context()))
 		old = runners[1].Status().Leader
 		require.NoError(t, runners[old].Do(t.Context(), func(m *Member) error { return m.AddLearner(4) }))
-		time.Sleep(20 * time.Second) // another one leads, and makes the copy
+		time.Sleep(20 * time.Second) // A new leader sends the snapshot.
 		require.NoError(t, runners[4].ReadBarrier(t.Context()))
 
 		removed := numbered(299)
@@ -136,7 +136,7 @@ func TestSnapshotPartFromDeposedLeader(t *testing.T) {
 			_, err := runners[4].Change(t.Context(), Change{Key: numbered(0), Data: []byte("y")})
 			require.NoError(t, err)
 		}
-		require.NoError(t, runners[4].Do(t.Context(), func(m *Member) error { return m.EraseTombstones([]Key{removed}) })) // after 1 to 7 hours
+		require.NoError(t, runners[4].Do(t.Context(), func(m *Member) error { return m.EraseTombstones([]Key{removed}) }))
 
 		n.set(old, runners[old])
 		wakeUp()
