@@ -157,7 +157,7 @@ func TestRefusedStarts(t *testing.T) {
 func TestClusterFlags(t *testing.T) {
 	t.Setenv("REGISTRY_STORAGE_ELLIPTICS_CLUSTERLISTEN", "127.0.0.1:0")
 	r := runCommand(t, "serve", "--data", t.TempDir(), "--listen", "127.0.0.1:0", "--cluster", "one", "--secret", "none")
-	require.Contains(t, r.message(t), "there is no file none with the secret of the cluster")
+	require.Contains(t, r.message(t), "the cluster secret file none does not exist")
 }
 
 // A signal during a long start is a normal stop.

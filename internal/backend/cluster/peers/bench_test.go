@@ -14,7 +14,7 @@ import (
 // BenchmarkCall measures calls that send a body, with TLS and without.
 func BenchmarkCall(b *testing.B) {
 	discardBody := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { _, _ = io.Copy(io.Discard, r.Body) })
-	keys := keysOf(b, NewSecret())
+	keys := secretsOf(b, NewSecret())
 	address := serve(b, &Server{Secrets: keys, Self: greet(2), Handler: discardBody})
 	client := newClient(b, keys, 1)
 
@@ -54,12 +54,12 @@ func BenchmarkCall(b *testing.B) {
 	}
 }
 
-// BenchmarkSend measures messages: one after the other, each answered, and many at a time.
+// BenchmarkSend measures the delivery of messages, one at a time and in batches.
 func BenchmarkSend(b *testing.B) {
 	secret := NewSecret()
 	received := make(chan struct{}, maxQueue)
 	address := listen(b, secret, 2, func(*pb.Message) { received <- struct{}{} })
-	n := NewNetwork(newClient(b, keysOf(b, secret), 1))
+	n := NewNetwork(newClient(b, secretsOf(b, secret), 1))
 	defer n.Close()
 	n.SetAddress(2, address)
 	msg := &pb.Message{To: new(uint64(2)), From: new(uint64(1)), Term: new(uint64(3)), Entries: []*pb.Entry{{Index: new(uint64(4)), Data: make([]byte, 100)}}}

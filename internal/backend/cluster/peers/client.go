@@ -15,55 +15,61 @@ import (
 )
 
 const (
-	connectTimeout = 5 * time.Second  // for TLS, and twice that for a name and TCP, as the first name server may be away
-	clientIdle     = 30 * time.Second // less than silence and idleTimeout, so that no request meets the end of a connection
-	maxPerMember   = 32               // connections; more calls wait
-	writeBuffer    = 64 << 10         // bytes: messages that are sent together, with their framing
-	maxReason      = 500              // bytes
+	// connectTimeout bounds the TLS handshake. Resolving and connecting get twice as long, because the first name
+	// server may be unreachable.
+	connectTimeout = 5 * time.Second
+	// clientIdle is shorter than stallTimeout and idleTimeout, so that the server never closes a connection that the
+	// client is about to reuse.
+	clientIdle   = 30 * time.Second
+	maxPerMember = 32       // connections; further calls wait
+	writeBuffer  = 64 << 10 // bytes of messages that are sent together
+	maxReason    = 500      // bytes of an error response
 )
 
-var errEnded = errors.New("has ended the connection")
+var errClosed = errors.New("the peer closed the connection")
 
-// Client makes requests to other members.
+// Client sends requests to other members.
 type Client struct {
 	// Dial opens the connections below TLS; nil means TCP. It must be set before the first call, and before the
 	// client is passed to NewNetwork.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 
-	keys *Secrets
-	self func() Greeting
+	secrets *Secrets
+	self    func() Greeting
 
-	mu   sync.Mutex
-	ring *ring // of http
-	http *http.Transport
+	mu    sync.Mutex
+	creds *tlsCredentials // the credentials that http uses
+	http  *http.Transport
 }
 
-// NewClient returns a client. Self returns what this process says of itself.
-func NewClient(keys *Secrets, self func() Greeting) *Client { return &Client{keys: keys, self: self} }
+// NewClient returns a client. It calls self for the greeting of each request.
+func NewClient(secrets *Secrets, self func() Greeting) *Client {
+	return &Client{secrets: secrets, self: self}
+}
 
-// ResponseError is the error of a peer that has answered.
+// ResponseError is a response whose status is not 2xx.
 type ResponseError struct {
 	Address string
-	Status  int // of HTTP
+	Status  int // HTTP status code
 	Reason  string
 }
 
 func (r *ResponseError) Error() string { return r.Address + ": " + r.Reason }
 
-// SizedBody is a body whose length is known in advance.
+// SizedBody is a request body whose length is known in advance.
 type SizedBody struct {
 	io.Reader
 	Size int64 // bytes
 }
 
-// Call makes a request to an address: POST with a body, GET with nil. The path may have a query. The body
-// of the response must be closed. Errors name the address, and are a *ResponseError if the status is not 2xx.
-// A peer may be silent for up to a minute; ctx bounds the whole call, with the body of the response.
+// Call sends a request to an address: a POST if there is a body, and otherwise a GET. The path may include a query.
+// The caller must close the body of the response. Errors name the address, and are a *ResponseError if the status is
+// not 2xx. The call fails if the peer stalls for a minute; ctx bounds the whole call, including the response body.
 func (c *Client) Call(ctx context.Context, address, path string, body io.Reader) (*http.Response, error) {
 	return c.call(ctx, 0, address, path, body)
 }
 
-// call is Call for the member with an ID, unless that is 0.
+// call is like Call, but only the member with the given ID accepts the request. The ID 0 means any member.
 func (c *Client) call(ctx context.Context, to uint64, address, path string, body io.Reader) (*http.Response, error) {
 	method := http.MethodPost
 	if body == nil {
@@ -71,7 +77,7 @@ func (c *Client) call(ctx context.Context, to uint64, address, path string, body
 	}
 	r, err := http.NewRequestWithContext(ctx, method, "https://"+address+path, body)
 	if err != nil {
-		return nil, fmt.Errorf("%q is no address of a member: %w", address, err)
+		return nil, fmt.Errorf("%q is not a valid member address: %w", address, err)
 	}
 	if sized, ok := body.(SizedBody); ok {
 		r.ContentLength = sized.Size
@@ -81,11 +87,11 @@ func (c *Client) call(ctx context.Context, to uint64, address, path string, body
 		r.Header.Set(toHeader, strconv.FormatUint(to, 16))
 	}
 	if body != nil && body != http.NoBody {
-		r.Header.Set("Expect", "100-continue") // so that a refusal comes first
+		r.Header.Set("Expect", "100-continue") // A refusal then arrives before the body is sent.
 	}
 	resp, err := c.transport().RoundTrip(r)
 	if errors.Is(err, io.EOF) {
-		err = errEnded
+		err = errClosed
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", address, err)
@@ -98,23 +104,23 @@ func (c *Client) call(ctx context.Context, to uint64, address, path string, body
 	if err != nil || len(reason) == 0 {
 		reason = []byte(resp.Status)
 	}
-	return nil, &ResponseError{Address: address, Status: resp.StatusCode, Reason: line(string(reason))}
+	return nil, &ResponseError{Address: address, Status: resp.StatusCode, Reason: sanitize(string(reason))}
 }
 
-// line makes a line of text that changes nothing in a terminal.
-func line(s string) string {
+// sanitize reduces text from a peer to one line without control characters.
+func sanitize(s string) string {
 	return strings.Join(strings.FieldsFunc(s, func(r rune) bool { return r == unicode.ReplacementChar || !unicode.IsPrint(r) || r == ' ' }), " ")
 }
 
-// transport returns the connections that the current secrets have made.
+// transport returns the connection pool for the current credentials.
 func (c *Client) transport() *http.Transport {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if ring := c.keys.ring.Load(); ring != c.ring {
+	if creds := c.secrets.creds.Load(); creds != c.creds {
 		c.closeIdle()
-		c.ring, c.http = ring, &http.Transport{
+		c.creds, c.http = creds, &http.Transport{
 			DialTLSContext: func(ctx context.Context, network, address string) (net.Conn, error) {
-				return c.dialTLS(ctx, ring.config, network, address)
+				return c.dialTLS(ctx, creds.config, network, address)
 			},
 			WriteBufferSize:        writeBuffer,
 			ExpectContinueTimeout:  time.Second,
@@ -128,7 +134,7 @@ func (c *Client) transport() *http.Transport {
 	return c.http
 }
 
-// Close closes connections that are not in use.
+// Close closes idle connections.
 func (c *Client) Close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -5,15 +5,14 @@ import (
 	"time"
 )
 
-// conn is a connection that breaks when the peer takes nothing for a while, and with reads, also when it
-// sends nothing.
+// conn is a connection whose writes fail after stallTimeout. If reads is set, its reads do too.
 type conn struct {
 	net.Conn
 	reads bool
 }
 
 func (c conn) Write(b []byte) (int, error) {
-	if err := c.SetWriteDeadline(time.Now().Add(silence)); err != nil {
+	if err := c.SetWriteDeadline(time.Now().Add(stallTimeout)); err != nil {
 		return 0, err
 	}
 	return c.Conn.Write(b)
@@ -21,14 +20,14 @@ func (c conn) Write(b []byte) (int, error) {
 
 func (c conn) Read(b []byte) (int, error) {
 	if c.reads {
-		if err := c.SetReadDeadline(time.Now().Add(silence)); err != nil {
+		if err := c.SetReadDeadline(time.Now().Add(stallTimeout)); err != nil {
 			return 0, err
 		}
 	}
 	return c.Conn.Read(b)
 }
 
-// listener accepts such connections. Their server knows for how long to read.
+// listener accepts connections with a write timeout. The HTTP server sets their read deadlines.
 type listener struct{ net.Listener }
 
 func (l listener) Accept() (net.Conn, error) {

@@ -9,13 +9,13 @@ import (
 	"sync"
 )
 
-// crypto/tls makes a system call for each record of 16 KiB, and these calls cost more than the
-// encryption. A client therefore gathers the records of each write, and sends them together.
+// crypto/tls makes one system call for each 16 KiB record, and these calls cost more than the encryption. A client
+// therefore gathers the records of each write, and sends them together.
 
-// gatherSize is the number of bytes per system call, small enough for the CPU cache.
+// gatherSize is the number of bytes per system call. It is small enough for the CPU cache.
 const gatherSize = 128 << 10
 
-// gatherBuffer has room for the overhead of TLS.
+// gatherBuffer has room for gatherSize bytes and their TLS overhead.
 type gatherBuffer [gatherSize + 1<<10]byte
 
 var gatherBuffers = sync.Pool{New: func() any { return new(gatherBuffer) }}
@@ -46,7 +46,7 @@ func (c *Client) dialTLS(ctx context.Context, config *tls.Config, network, addre
 
 var errHandshake = errors.New("TLS handshake timeout")
 
-// clientConn is a TLS connection that writes with few system calls. One goroutine at a time writes.
+// clientConn is a TLS connection that gathers its records. Only one goroutine may write at a time.
 type clientConn struct {
 	net.Conn
 	records *gatherer
@@ -66,25 +66,26 @@ func (c *clientConn) Write(b []byte) (written int, err error) {
 	return written, nil
 }
 
-// ReadFrom is how net/http sends a body of known length. It would use pieces of 32 KiB.
+// ReadFrom copies in blocks of gatherSize. net/http calls it for a body of known length, and would otherwise use 32
+// KiB.
 func (c *clientConn) ReadFrom(r io.Reader) (int64, error) {
 	buffer := gatherBuffers.Get().(*gatherBuffer)
 	defer gatherBuffers.Put(buffer)
 	return io.CopyBuffer(struct{ io.Writer }{c}, r, buffer[:gatherSize])
 }
 
-// Close ends a write that waits. It sends no alert, which would wait behind that write: HTTP knows where its
-// messages end.
+// Close closes the connection and interrupts a blocked write. It sends no TLS alert, which would queue behind that
+// write; HTTP detects truncated messages by itself.
 func (c *clientConn) Close() error { return c.records.Close() }
 
-// gatherer is the connection below TLS, which may also write while it reads.
+// gatherer is the connection below TLS. It needs a lock because TLS can write while it reads.
 type gatherer struct {
 	net.Conn
 	mu   sync.Mutex
-	held []byte // nil: writes are not held
+	held []byte // nil unless writes are being gathered
 }
 
-// hold appends writes to buffer until flush.
+// hold appends all writes to buffer until flush is called.
 func (g *gatherer) hold(buffer []byte) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -15,9 +15,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Bodies of any length arrive whole, on a connection that is used again.
+// Bodies of any length arrive intact over a reused connection.
 func TestSizedBodies(t *testing.T) {
-	keys := keysOf(t, NewSecret())
+	keys := secretsOf(t, NewSecret())
 	address := serve(t, &Server{Secrets: keys, Self: greet(2), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		b, err := io.ReadAll(r.Body)
 		assert.NoError(t, err)
@@ -49,9 +49,9 @@ func (c *countedWrites) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// connected returns both ends of a connection without buffers, and counts the writes of the client.
+// connected returns both ends of an unbuffered TLS connection, and a counter of the client's writes.
 func connected(t *testing.T) (client, server net.Conn, writes *int) {
-	config := keysOf(t, NewSecret()).ring.Load().config
+	config := secretsOf(t, NewSecret()).creds.Load().config
 	near, far := net.Pipe()
 	counted := &countedWrites{Conn: near}
 	records := &gatherer{Conn: counted}
@@ -78,8 +78,8 @@ func TestRecordsAreGathered(t *testing.T) {
 	require.EqualValues(t, 4*gatherSize, <-received)
 }
 
-// A call to a member that takes nothing can be cancelled.
-func TestCloseEndsAWrite(t *testing.T) {
+// A call to a member that has stopped reading can be canceled.
+func TestCloseInterruptsWrite(t *testing.T) {
 	client, server, writes := connected(t)
 	ended := make(chan error)
 	go func() {

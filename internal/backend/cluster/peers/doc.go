@@ -1,10 +1,11 @@
-// Package peers connects the members of a cluster with each other, and with nobody else.
+// Package peers is the transport between the members of a cluster: HTTP/1.1 over mutual TLS 1.3.
 //
-// All members know a secret, which is in a file. Connections are in TLS 1.3, and either side proves
-// that it knows the secret. Names and dates of certificates mean nothing: members are recognized by
-// their IDs, and small machines start in 1970.
+// All members share a secret, from which each derives the same certificate authority (with HKDF) and signs a
+// certificate for itself. A valid certificate therefore proves knowledge of the secret. Names and dates in
+// certificates are ignored, because members are identified by their IDs, and small machines can boot with their clock
+// in 1970.
 //
-// A [Client] makes requests to a [Server] in HTTP/1.1, each on a connection of its own, so large
-// content delays nothing else. A [Network] carries the messages of package consensus, and knows the
-// addresses of the members. [Handle] receives them.
+// A [Client] sends requests to a [Server]. Concurrent requests use separate connections, so a large chunk delays
+// nothing else. A [Network] knows the members' addresses and sends the Raft messages and snapshot parts of package
+// consensus; [Handle] receives them.
 package peers

@@ -6,14 +6,13 @@ import (
 	"net/http"
 )
 
-// Greeting is what a process says of itself with each request and each response. Later versions may
-// say more.
+// Greeting identifies the sending process in every request and response. Later versions may add fields.
 type Greeting struct {
-	Format  uint64 // newest version of what members send each other that the process knows
-	Cluster uint64 // 0: none yet
-	Member  uint64 // 0: none yet
-	Start   uint64 // how often the member has been started
-	Process uint64 // random; other processes with the same data have another one
+	Format  uint64 // the newest protocol version that the process understands
+	Cluster uint64 // the cluster's ID, or 0 before the process has joined one
+	Member  uint64 // the member's ID, or 0 if it has none
+	Start   uint64 // the number of times that the member has been started
+	Process uint64 // random, so it differs between processes that run on copies of one data directory
 }
 
 const (
@@ -24,12 +23,12 @@ const (
 // GreetingOf returns the greeting in the header of a request or a response.
 func GreetingOf(h http.Header) (g Greeting, err error) {
 	if json.Unmarshal([]byte(h.Get(greetingHeader)), &g) != nil {
-		return Greeting{}, fmt.Errorf("the header %s is missing or damaged", greetingHeader)
+		return Greeting{}, fmt.Errorf("the header %s is missing or malformed", greetingHeader)
 	}
 	return g, nil
 }
 
 func (g Greeting) add(h http.Header) {
-	b, _ := json.Marshal(g) // numbers always work
+	b, _ := json.Marshal(g) // Marshaling integers cannot fail.
 	h.Set(greetingHeader, string(b))
 }

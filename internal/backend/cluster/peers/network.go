@@ -20,30 +20,30 @@ import (
 )
 
 const (
-	messagesPath = "/consensus/messages"
-	piecePath    = "/consensus/piece"
+	messagesPath     = "/consensus/messages"
+	snapshotPartPath = "/consensus/piece"
 	// contextParameter carries SnapshotPart.Context in the query, where older versions ignore it.
 	contextParameter = "context"
 
-	maxQueue      = 4096     // messages for a member
-	maxQueueBytes = 32 << 20 // of them, unless a single one is larger
+	maxQueue      = 4096     // messages queued for one member
+	maxQueueBytes = 32 << 20 // bytes queued for one member, unless a single message is larger
 	maxMessage    = 64 << 20 // bytes
 
-	// A connection with messages says something each second, and breaks when the peer does not confirm it.
-	// TCP alone would take minutes to notice, and to go on after the network was interrupted.
-	confirmEvery = time.Second
-	lostAfter    = 5 * time.Second
+	// A message stream sends a keepalive every second, and is closed if the peer does not acknowledge anything for
+	// five seconds. TCP alone would take minutes to notice a partition, or its end.
+	keepaliveInterval = time.Second
+	streamTimeout     = 5 * time.Second
 
-	minPause = 50 * time.Millisecond // before the next attempt to connect
-	maxPause = time.Second
+	minBackoff = 50 * time.Millisecond // bounds of the exponential backoff between connection attempts
+	maxBackoff = time.Second
 )
 
-var errNoMember = errors.New("the address of the member is not known")
+var errNoAddress = errors.New("the member's address is unknown")
 
-// Network carries messages and pieces to the other members; it is a consensus.Network.
+// Network sends Raft messages and snapshot parts to other members. It implements consensus.Network.
 type Network struct {
 	calls   *Client
-	streams *Client // with connections of their own
+	streams *Client // for message streams, so that they never wait for a free connection
 
 	mu      sync.Mutex
 	members map[uint64]*member
@@ -53,24 +53,24 @@ type Network struct {
 
 var _ consensus.Network = (*Network)(nil)
 
-// NewNetwork returns a network without members, which makes its calls with c.
+// NewNetwork returns a network that knows no members yet, and makes its calls with c.
 func NewNetwork(c *Client) *Network {
-	streams := NewClient(c.keys, c.self)
+	streams := NewClient(c.secrets, c.self)
 	streams.Dial = c.Dial
 	return &Network{calls: c, streams: streams, members: map[uint64]*member{}}
 }
 
-// member is another member at an address.
+// member is the outgoing message stream to another member.
 type member struct {
 	id      uint64
 	address string
-	end     context.CancelFunc
-	queue   chan []byte // messages with their lengths
+	cancel  context.CancelFunc
+	queue   chan []byte // length-prefixed messages
 	queued  atomic.Int64
-	failure atomic.Pointer[error] // nil: connected, or the first attempt goes on
+	failure atomic.Pointer[error] // nil while connected, and during the first attempt
 }
 
-// SetAddress says where a member is now. Without an address, it is nowhere.
+// SetAddress sets or changes the address of a member. An empty address removes the member.
 func (n *Network) SetAddress(id uint64, address string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -79,23 +79,23 @@ func (n *Network) SetAddress(id uint64, address string) {
 		return
 	}
 	if old != nil {
-		old.end()
+		old.cancel()
 		delete(n.members, id)
 	}
 	if address != "" {
 		ctx, end := context.WithCancel(context.Background())
-		m := &member{id: id, address: address, end: end, queue: make(chan []byte, maxQueue)}
+		m := &member{id: id, address: address, cancel: end, queue: make(chan []byte, maxQueue)}
 		n.members[id] = m
 		n.all.Go(func() { n.connect(ctx, m) })
 	}
 }
 
-// Close ends all connections with messages. Calls go on.
+// Close closes all message streams. It does not interrupt calls.
 func (n *Network) Close() {
 	n.mu.Lock()
 	n.closed = true
 	for _, m := range n.members {
-		m.end()
+		m.cancel()
 	}
 	n.mu.Unlock()
 	n.all.Wait()
@@ -108,11 +108,11 @@ func (n *Network) member(id uint64) *member {
 	return n.members[id]
 }
 
-// Err returns why messages do not reach a member; nil if they do, or if nobody knows yet.
+// Err returns why messages do not reach a member. It returns nil if they do, and during the first connection attempt.
 func (n *Network) Err(id uint64) error {
 	m := n.member(id)
 	if m == nil {
-		return errNoMember
+		return errNoAddress
 	}
 	if err := m.failure.Load(); err != nil {
 		return *err
@@ -120,29 +120,29 @@ func (n *Network) Err(id uint64) error {
 	return nil
 }
 
-// Call is Client.Call to a member. Nobody else will answer.
+// Call is like Client.Call for the member with an ID. A different member at the same address refuses the request.
 func (n *Network) Call(ctx context.Context, id uint64, path string, body io.Reader) (*http.Response, error) {
 	m := n.member(id)
 	if m == nil {
-		return nil, errNoMember
+		return nil, errNoAddress
 	}
 	return n.calls.call(ctx, id, m.address, path, body)
 }
 
 // SendSnapshotPart implements consensus.Network.
 func (n *Network) SendSnapshotPart(ctx context.Context, to uint64, p consensus.SnapshotPart) error {
-	b, err := encodePiece(p)
+	b, err := encodePart(p)
 	if err != nil {
 		return err
 	}
-	resp, err := n.Call(ctx, to, piecePath+"?"+contextParameter+"="+hex.EncodeToString(p.Context), bytes.NewReader(b))
+	resp, err := n.Call(ctx, to, snapshotPartPath+"?"+contextParameter+"="+hex.EncodeToString(p.Context), bytes.NewReader(b))
 	if err != nil {
 		return err
 	}
 	return resp.Body.Close()
 }
 
-// Send implements consensus.Network. A message gets lost if its member cannot be reached, or is too slow.
+// Send implements consensus.Network. It drops the message if the recipient is unreachable or its queue is full.
 func (n *Network) Send(msg *pb.Message) {
 	m := n.member(msg.GetTo())
 	if m == nil || m.failure.Load() != nil {
@@ -164,44 +164,44 @@ func (n *Network) Send(msg *pb.Message) {
 	}
 }
 
-// connect sends messages to a member, and connects again and again.
+// connect keeps a message stream to a member open until ctx ends.
 func (n *Network) connect(ctx context.Context, m *member) {
-	for pause := minPause; ; pause = min(2*pause, maxPause) {
+	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
 		began := time.Now()
 		err := m.stream(ctx, n.streams)
 		if m.failure.Swap(&err) == nil {
-			n.calls.Close() // connections that may be dead, too
+			n.calls.Close() // The idle connections are probably dead too.
 		}
 		for len(m.queue) > 0 {
 			m.queued.Add(-int64(len(<-m.queue)))
 		}
-		if time.Since(began) > maxPause {
-			pause = minPause
+		if time.Since(began) > maxBackoff {
+			backoff = minBackoff
 		}
 		select {
-		case <-time.After(pause):
+		case <-time.After(backoff):
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// stream sends messages until something fails.
+// stream sends messages in the body of one request, until the request fails.
 func (m *member) stream(ctx context.Context, c *Client) error {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
-	lost := time.AfterFunc(3*connectTimeout, func() { end(fmt.Errorf("%s: does not answer", m.address)) })
+	lost := time.AfterFunc(3*connectTimeout, func() { end(fmt.Errorf("%s: no response", m.address)) })
 	defer lost.Stop()
-	ticks := time.NewTicker(confirmEvery)
+	ticks := time.NewTicker(keepaliveInterval)
 	defer ticks.Stop()
-	resp, err := c.call(ctx, m.id, m.address, messagesPath, &outbox{member: m, ctx: ctx, replaced: c.keys.ring.Load().replaced, ticks: ticks.C, rest: make([]byte, 4)})
+	resp, err := c.call(ctx, m.id, m.address, messagesPath, &outbox{member: m, ctx: ctx, replaced: c.secrets.creds.Load().replaced, ticks: ticks.C, rest: make([]byte, 4)})
 	if err == nil {
 		defer resp.Body.Close()
 		m.failure.Store(nil)
 		for b := make([]byte, 16); err == nil; _, err = resp.Body.Read(b) {
-			lost.Reset(lostAfter)
+			lost.Reset(streamTimeout)
 		}
-		err = fmt.Errorf("%s: %w", m.address, errEnded)
+		err = fmt.Errorf("%s: %w", m.address, errClosed)
 	}
 	if cause := context.Cause(ctx); cause != nil {
 		return cause
@@ -209,13 +209,13 @@ func (m *member) stream(ctx context.Context, c *Client) error {
 	return err
 }
 
-// outbox is the body of a request with messages, which does not end by itself.
+// outbox is the endless request body of a message stream.
 type outbox struct {
 	*member
 	ctx      context.Context
 	replaced <-chan struct{}
 	ticks    <-chan time.Time
-	rest     []byte // of what has begun
+	rest     []byte // the unsent part of the current message
 }
 
 func (o *outbox) Read(b []byte) (n int, err error) {
@@ -224,9 +224,9 @@ func (o *outbox) Read(b []byte) (n int, err error) {
 		case o.rest = <-o.queue:
 			o.queued.Add(-int64(len(o.rest)))
 		case <-o.ticks:
-			o.rest = make([]byte, 4) // an empty message
+			o.rest = make([]byte, 4) // An empty message is a keepalive.
 		case <-o.replaced:
-			return 0, io.EOF // to prove the new secrets
+			return 0, io.EOF // Reconnect with the new credentials.
 		case <-o.ctx.Done():
 			return 0, context.Cause(o.ctx)
 		}
@@ -238,7 +238,7 @@ func (o *outbox) Read(b []byte) (n int, err error) {
 			return n, nil
 		}
 		select {
-		case o.rest = <-o.queue: // together they need fewer packets
+		case o.rest = <-o.queue: // A batch needs fewer packets.
 			o.queued.Add(-int64(len(o.rest)))
 		default:
 			return n, nil

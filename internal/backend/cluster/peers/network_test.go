@@ -22,7 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 )
 
-// memory holds the records of a member.
+// memory is an in-memory consensus.Records.
 type memory struct {
 	mu      sync.Mutex
 	records map[consensus.Key]consensus.Record
@@ -70,7 +70,7 @@ func (m *memory) Scan(from consensus.Key, f func(consensus.Key, consensus.Record
 	return nil
 }
 
-// peer is a member on loopback.
+// peer is a member that listens on loopback.
 type peer struct {
 	id      uint64
 	keys    *Secrets
@@ -81,7 +81,7 @@ type peer struct {
 	runner  *consensus.Runner
 }
 
-// newPeer starts a member that has its secret in a file of its own.
+// newPeer starts a member with its own secret file.
 func newPeer(t testing.TB, id uint64, secret string, voters ...uint64) *peer {
 	t.Helper()
 	p := &peer{id: id, file: secretFile(t, secret), records: &memory{records: map[consensus.Key]consensus.Record{}}}
@@ -109,7 +109,7 @@ func introduce(peers ...*peer) {
 	}
 }
 
-// Three members agree, and a fourth one gets a copy of what is not in the log any more.
+// Three members replicate changes, and a fourth catches up through a snapshot.
 func TestConsensus(t *testing.T) {
 	secret := NewSecret()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -145,16 +145,16 @@ func TestConsensus(t *testing.T) {
 	}
 }
 
-// A member that hangs, one that nobody can reach, and one with another secret cost the others nothing.
-func TestMembersThatFail(t *testing.T) {
+// Members that hang, are unreachable, or have a different secret do not delay messages to a healthy member.
+func TestFailedMembersDelayNobody(t *testing.T) {
 	t.Parallel()
 	secret := NewSecret()
 	received := make(chan uint64, 10000)
 	good := listen(t, secret, 2, func(m *pb.Message) { received <- m.GetIndex() })
-	stranger := listen(t, NewSecret(), 3, func(*pb.Message) { t.Error("a stranger gets a message") })
+	outsider := listen(t, NewSecret(), 3, func(*pb.Message) { t.Error("a member with a different secret received a message") })
 	release := make(chan struct{})
 	hangs := listen(t, secret, 4, func(*pb.Message) { <-release })
-	t.Cleanup(func() { close(release) }) // before its server ends
+	t.Cleanup(func() { close(release) }) // This runs before the server is closed.
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer silent.Close()
@@ -162,10 +162,10 @@ func TestMembersThatFail(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, gone.Close())
 
-	n := NewNetwork(newClient(t, keysOf(t, secret), 1))
+	n := NewNetwork(newClient(t, secretsOf(t, secret), 1))
 	defer n.Close()
-	for i, address := range []string{good, stranger, hangs, silent.Addr().String(), gone.Addr().String(), good} {
-		n.SetAddress(uint64(i+2), address) // the last one is another member
+	for i, address := range []string{good, outsider, hangs, silent.Addr().String(), gone.Addr().String(), good} {
+		n.SetAddress(uint64(i+2), address) // The last address belongs to member 2.
 	}
 	large := make([]byte, 1<<20)
 	for i := range uint64(50) {
@@ -174,14 +174,14 @@ func TestMembersThatFail(t *testing.T) {
 		}
 		require.Equal(t, i, <-received)
 	}
-	for to, reason := range map[uint64]string{3: "another secret", 4: "does not answer", 5: "timeout", 6: "refused", 7: "is another member", 8: "is not known"} {
+	for to, reason := range map[uint64]string{3: "different cluster secret", 4: "no response", 5: "timeout", 6: "refused", 7: "a different member", 8: "address is unknown"} {
 		require.EventuallyWithT(t, func(c *assert.CollectT) {
 			n.Send(&pb.Message{To: new(to)})
 			assert.ErrorContains(c, n.Err(to), reason)
 		}, time.Minute, 10*time.Millisecond, "member %d", to)
 	}
 	require.NoError(t, n.Err(2))
-	require.ErrorIs(t, n.SendSnapshotPart(t.Context(), 8, consensus.SnapshotPart{Last: true}), errNoMember)
+	require.ErrorIs(t, n.SendSnapshotPart(t.Context(), 8, consensus.SnapshotPart{Last: true}), errNoAddress)
 }
 
 // receiver passes messages to a function.
@@ -196,11 +196,11 @@ func (receiver) InstallSnapshotPart(context.Context, consensus.SnapshotPart) err
 func listen(t testing.TB, secret string, id uint64, f func(*pb.Message)) (address string) {
 	mux := http.NewServeMux()
 	Handle(mux, receiver(f))
-	return serve(t, &Server{Secrets: keysOf(t, secret), Self: greet(id), Handler: mux})
+	return serve(t, &Server{Secrets: secretsOf(t, secret), Self: greet(id), Handler: mux})
 }
 
-// The secret of three members is replaced, one after the other, while they agree.
-func TestReplaceSecret(t *testing.T) {
+// The secret is rotated one member at a time while the members keep committing changes.
+func TestRotateSecret(t *testing.T) {
 	old, next := NewSecret(), NewSecret()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -237,7 +237,7 @@ func TestReplaceSecret(t *testing.T) {
 	}
 }
 
-// Who knows only a secret that was removed loses connections that are in use.
+// A peer that knows only a removed secret loses its active connections.
 func TestRemovedSecret(t *testing.T) {
 	old, next := NewSecret(), NewSecret()
 	file := secretFile(t, old)
@@ -247,7 +247,7 @@ func TestRemovedSecret(t *testing.T) {
 		_ = http.NewResponseController(w).Flush()
 		<-r.Context().Done()
 	})})
-	removed := newClient(t, keysOf(t, old), 1)
+	removed := newClient(t, secretsOf(t, old), 1)
 	resp, err := removed.Call(t.Context(), address, "/", nil)
 	require.NoError(t, err)
 	defer resp.Body.Close()
@@ -256,5 +256,5 @@ func TestRemovedSecret(t *testing.T) {
 	_, err = io.ReadAll(resp.Body)
 	require.Error(t, err)
 	_, err = removed.Call(t.Context(), address, "/", nil)
-	require.ErrorContains(t, err, "has another secret")
+	require.ErrorContains(t, err, "different cluster secret")
 }

@@ -33,7 +33,7 @@ func secretFile(t testing.TB, secrets ...string) string {
 	return file
 }
 
-func keysOf(t testing.TB, secrets ...string) *Secrets {
+func secretsOf(t testing.TB, secrets ...string) *Secrets {
 	t.Helper()
 	keys, err := ReadSecrets(secretFile(t, secrets...))
 	require.NoError(t, err)
@@ -69,7 +69,7 @@ func newClient(t testing.TB, keys *Secrets, member uint64) *Client {
 	return c
 }
 
-// echo answers with the body, and its greeting.
+// echo responds with the caller's member ID, the request URI, and the request body.
 func echo(w http.ResponseWriter, r *http.Request) {
 	_ = http.NewResponseController(w).EnableFullDuplex()
 	g, err := GreetingOf(r.Header)
@@ -90,7 +90,7 @@ func read(t testing.TB, resp *http.Response) string {
 }
 
 func TestCall(t *testing.T) {
-	keys := keysOf(t, NewSecret())
+	keys := secretsOf(t, NewSecret())
 	server := &Server{Secrets: keys, Self: greet(2), Handler: http.HandlerFunc(echo), Admit: func(g Greeting) error {
 		if g != greet(1)() {
 			return errors.New("belongs to\nanother cluster\x1b[31m")
@@ -114,7 +114,7 @@ func TestCall(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "1 /: "+content, read(t, resp))
 
-	// The reason comes before the body is sent.
+	// A refusal arrives before the body is sent.
 	body := &counted{Reader: bytes.NewReader(make([]byte, 64<<20))}
 	_, err = newClient(t, keys, 3).Call(ctx, address, "/", body)
 	require.EqualError(t, err, address+": belongs to another cluster [31m")
@@ -124,7 +124,7 @@ func TestCall(t *testing.T) {
 	require.Zero(t, body.n)
 
 	_, err = one.call(ctx, 5, address, "/", nil)
-	require.EqualError(t, err, address+": is another member")
+	require.EqualError(t, err, address+": a different member is running at this address")
 }
 
 type counted struct {

@@ -12,28 +12,28 @@ import (
 )
 
 const (
-	// maxPiece bounds a snapshot part, in bytes. Parts normally have about 1 MiB, but a record is never split, and a
+	// maxPart bounds a snapshot part, in bytes. Parts normally have about 1 MiB, but a record is never split, and a
 	// list can grow to any size through appends.
-	maxPiece = math.MaxInt32
-	// pieceHeader is the length of a piece without records: From, To, Last, Index, and the sum.
-	pieceHeader = 64 + 64 + 1 + 8 + 4
+	maxPart = math.MaxInt32
+	// partHeader is the length of an encoded part without records: From, To, Last, Index, and the checksum.
+	partHeader = 64 + 64 + 1 + 8 + 4
 	// recordHeader is the length of a record without its data: key, Removed, Index, Timestamp, Flags, and
 	// the length of the data.
 	recordHeader = 64 + 1 + 8 + 8 + 8 + 4
 )
 
 var (
-	errPiece   = errors.New("the piece is damaged")
-	castagnoli = crc32.MakeTable(crc32.Castagnoli)
+	errMalformedPart = errors.New("malformed snapshot part")
+	castagnoli       = crc32.MakeTable(crc32.Castagnoli)
 )
 
-func encodePiece(p consensus.SnapshotPart) ([]byte, error) {
-	size := int64(pieceHeader)
+func encodePart(p consensus.SnapshotPart) ([]byte, error) {
+	size := int64(partHeader)
 	for _, r := range p.Records {
 		size += recordHeader + int64(len(r.Data))
 	}
-	if size > maxPiece {
-		return nil, fmt.Errorf("a piece has %d bytes, more than %d", size, maxPiece)
+	if size > maxPart {
+		return nil, fmt.Errorf("a snapshot part has %d bytes, and the limit is %d", size, maxPart)
 	}
 	b := append(make([]byte, 0, size), p.From[:]...)
 	b = append(b, p.To[:]...)
@@ -58,20 +58,20 @@ func bit(set bool) byte {
 	return 0
 }
 
-// decodePiece returns a piece whose data is part of b. Its keys are in order, and in its range: what a
-// piece does not have is removed.
-func decodePiece(b []byte) (p consensus.SnapshotPart, err error) {
+// decodePart parses a snapshot part, whose data then aliases b. It verifies that the keys are sorted and within the
+// range, because the recipient removes the records in the range that the part does not list.
+func decodePart(b []byte) (p consensus.SnapshotPart, err error) {
 	end := len(b) - 4
-	if len(b) < pieceHeader || crc32.Checksum(b[:end], castagnoli) != binary.LittleEndian.Uint32(b[end:]) || b[128] > 1 {
-		return p, errPiece
+	if len(b) < partHeader || crc32.Checksum(b[:end], castagnoli) != binary.LittleEndian.Uint32(b[end:]) || b[128] > 1 {
+		return p, errMalformedPart
 	}
 	p = consensus.SnapshotPart{From: consensus.Key(b[:64]), To: consensus.Key(b[64:128]), Last: b[128] == 1, Index: binary.LittleEndian.Uint64(b[129:])}
 	if p.Last != (p.To == consensus.Key{}) || !p.Last && bytes.Compare(p.From[:], p.To[:]) >= 0 {
-		return consensus.SnapshotPart{}, errPiece
+		return consensus.SnapshotPart{}, errMalformedPart
 	}
 	for b = b[137:end]; len(b) > 0; {
 		if len(b) < recordHeader || b[64] > 1 {
-			return consensus.SnapshotPart{}, errPiece
+			return consensus.SnapshotPart{}, errMalformedPart
 		}
 		key, size := consensus.Key(b[:64]), int64(binary.LittleEndian.Uint32(b[89:]))
 		r := consensus.Record{
@@ -82,7 +82,7 @@ func decodePiece(b []byte) (p consensus.SnapshotPart, err error) {
 		n := len(p.Keys)
 		if int64(len(b)) < size || n == 0 && bytes.Compare(key[:], p.From[:]) < 0 || n > 0 && bytes.Compare(key[:], p.Keys[n-1][:]) <= 0 ||
 			!p.Last && bytes.Compare(key[:], p.To[:]) >= 0 {
-			return consensus.SnapshotPart{}, errPiece
+			return consensus.SnapshotPart{}, errMalformedPart
 		}
 		r.Data, b = b[:size:size], b[size:]
 		p.Keys, p.Records = append(p.Keys, key), append(p.Records, r)

@@ -17,7 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 )
 
-func pieces(t *rapid.T) consensus.SnapshotPart {
+func snapshotParts(t *rapid.T) consensus.SnapshotPart {
 	keys := rapid.Map(rapid.SliceOfN(rapid.Byte(), 64, 64), func(b []byte) consensus.Key { return consensus.Key(b) })
 	sorted := rapid.SliceOfNDistinct(keys, 2, 20, rapid.ID[consensus.Key]).Draw(t, "keys")
 	slices.SortFunc(sorted, func(a, b consensus.Key) int { return bytes.Compare(a[:], b[:]) })
@@ -35,20 +35,20 @@ func pieces(t *rapid.T) consensus.SnapshotPart {
 	return p
 }
 
-// A piece arrives as it was, and one that was damaged does not.
-func TestPiece(t *testing.T) {
+// A snapshot part survives encoding, and damage or truncation is detected.
+func TestSnapshotPart(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		p := pieces(t)
-		b, err := encodePiece(p)
+		p := snapshotParts(t)
+		b, err := encodePart(p)
 		require.NoError(t, err)
-		got, err := decodePiece(b)
+		got, err := decodePart(b)
 		require.NoError(t, err)
 		require.Equal(t, p, got)
 
 		b[rapid.IntRange(0, len(b)-1).Draw(t, "damage")] ^= 1 << rapid.IntRange(0, 7).Draw(t, "bit")
-		_, err = decodePiece(b)
+		_, err = decodePart(b)
 		require.Error(t, err)
-		_, err = decodePiece(b[:rapid.IntRange(0, len(b)-1).Draw(t, "length")])
+		_, err = decodePart(b[:rapid.IntRange(0, len(b)-1).Draw(t, "length")])
 		require.Error(t, err)
 	})
 }
@@ -57,7 +57,7 @@ func TestPiece(t *testing.T) {
 func TestRecordLargerThanAMessage(t *testing.T) {
 	secret := NewSecret()
 	to := newPeer(t, 2, secret)
-	n := NewNetwork(newClient(t, keysOf(t, secret), 1))
+	n := NewNetwork(newClient(t, secretsOf(t, secret), 1))
 	defer n.Close()
 	n.SetAddress(2, to.address)
 	key, record := consensus.Key{1}, consensus.Record{Index: 5, Data: make([]byte, maxMessage+1)}
@@ -67,19 +67,19 @@ func TestRecordLargerThanAMessage(t *testing.T) {
 	require.Equal(t, len(record.Data), len(got.Data))
 }
 
-// What is taken for a piece has each key once, in order and in its range: others would remove records.
-func FuzzPiece(f *testing.F) {
+// A part that decodes has sorted, distinct keys within its range. Any other part could remove the wrong records.
+func FuzzSnapshotPart(f *testing.F) {
 	for _, p := range []consensus.SnapshotPart{
 		{Last: true},
 		{To: consensus.Key{9}, Index: 3, Keys: []consensus.Key{{1}, {2}}, Records: []consensus.Record{{Index: 1, Data: []byte("data")}, {Removed: true}}},
 	} {
-		b, err := encodePiece(p)
+		b, err := encodePart(p)
 		require.NoError(f, err)
 		f.Add(b[:len(b)-4])
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
-		p, err := decodePiece(b)
+		p, err := decodePart(b)
 		if err != nil {
 			return
 		}
@@ -90,7 +90,7 @@ func FuzzPiece(f *testing.F) {
 			require.True(t, p.Last || bytes.Compare(k[:], p.To[:]) < 0)
 			last = k
 		}
-		again, err := encodePiece(p)
+		again, err := encodePart(p)
 		require.NoError(t, err)
 		require.Equal(t, b, again)
 	})

@@ -16,18 +16,18 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 )
 
-// maxBuffer bounds the memory that a connection keeps for messages, in bytes. A larger one is for a single message.
+// maxBuffer bounds the buffer that a stream keeps between messages, in bytes. A larger buffer is used only once.
 const maxBuffer = 2 << 20
 
-// Receiver takes what other members send, as a consensus.Runner does.
+// Receiver handles Raft traffic from other members. A consensus.Runner is a Receiver.
 type Receiver interface {
-	// Receive takes a message. It does not wait.
+	// Receive handles a message without blocking.
 	Receive(*pb.Message)
-	// InstallSnapshotPart stores a piece.
+	// InstallSnapshotPart stores a part of a snapshot.
 	InstallSnapshotPart(context.Context, consensus.SnapshotPart) error
 }
 
-// Handle adds what a Network calls to the handlers of a Server.
+// Handle registers the endpoints that a Network calls.
 func Handle(mux *http.ServeMux, to Receiver) {
 	mux.HandleFunc("POST "+messagesPath, func(w http.ResponseWriter, r *http.Request) {
 		control := http.NewResponseController(w)
@@ -35,21 +35,21 @@ func Handle(mux *http.ServeMux, to Receiver) {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 			return
 		}
-		messages := bufio.NewReaderSize(&confirmed{Reader: r.Body, confirm: func() error {
+		messages := bufio.NewReaderSize(&acknowledger{Reader: r.Body, confirm: func() error {
 			if _, err := w.Write([]byte{0}); err != nil {
 				return err
 			}
 			return control.Flush()
 		}}, 64<<10)
 		if err := readMessages(messages, to.Receive); err != nil {
-			panic(http.ErrAbortHandler) // the sender connects again
+			panic(http.ErrAbortHandler) // The sender reconnects.
 		}
 	})
-	mux.HandleFunc("POST "+piecePath, func(w http.ResponseWriter, r *http.Request) {
-		b, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxPiece))
+	mux.HandleFunc("POST "+snapshotPartPath, func(w http.ResponseWriter, r *http.Request) {
+		b, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxPart))
 		var p consensus.SnapshotPart
 		if err == nil {
-			p, err = decodePiece(b)
+			p, err = decodePart(b)
 		}
 		if err == nil {
 			p.Context, err = hex.DecodeString(r.URL.Query().Get(contextParameter))
@@ -64,22 +64,22 @@ func Handle(mux *http.ServeMux, to Receiver) {
 	})
 }
 
-// confirmed tells a sender now and then that something arrives.
-type confirmed struct {
+// acknowledger is a reader that periodically tells the sender that its data is arriving.
+type acknowledger struct {
 	io.Reader
 	confirm func() error
 	last    time.Time
 }
 
-func (c *confirmed) Read(b []byte) (int, error) {
+func (c *acknowledger) Read(b []byte) (int, error) {
 	n, err := c.Reader.Read(b)
-	if now := time.Now(); err == nil && now.Sub(c.last) > confirmEvery/2 {
+	if now := time.Now(); err == nil && now.Sub(c.last) > keepaliveInterval/2 {
 		c.last, err = now, c.confirm()
 	}
 	return n, err
 }
 
-// readMessages calls receive for each message, until the end.
+// readMessages calls receive for each length-prefixed message until the stream ends.
 func readMessages(r io.Reader, receive func(*pb.Message)) error {
 	var b []byte
 	for {
@@ -91,10 +91,10 @@ func readMessages(r io.Reader, receive func(*pb.Message)) error {
 		}
 		size := binary.LittleEndian.Uint32(length[:])
 		if size == 0 {
-			continue // it only says that the sender is there
+			continue // keepalive
 		}
 		if size > maxMessage {
-			return fmt.Errorf("a message has %d bytes, more than %d", size, maxMessage)
+			return fmt.Errorf("a message has %d bytes, and the limit is %d", size, maxMessage)
 		}
 		if int(size) > cap(b) || cap(b) > maxBuffer {
 			b = make([]byte, size)

@@ -13,24 +13,24 @@ import (
 	"time"
 )
 
-// ErrWrongSecret is the error for a peer that knows none of the secrets.
-var ErrWrongSecret = errors.New("has another secret: all machines of a cluster need the same file")
+// ErrWrongSecret means that a peer knows none of the cluster secrets.
+var ErrWrongSecret = errors.New("the peer has a different cluster secret; copy the same secret file to all machines")
 
-// ring is what a process proves with, and accepts, until its secrets change.
-type ring struct {
+// tlsCredentials holds this process's certificate and the certificate authorities derived from the cluster secrets.
+type tlsCredentials struct {
 	authorities []*x509.Certificate
-	config      *tls.Config // for both sides
-	replaced    chan struct{}
+	config      *tls.Config   // for both clients and servers
+	replaced    chan struct{} // closed when the secrets change
 }
 
-// newRing derives a certificate authority from each secret, and has each sign a certificate for a new
-// key of this process.
-func newRing(secrets []string) (*ring, error) {
+// newCredentials derives a certificate authority from each secret, and signs a new key of this process with each of
+// them.
+func newCredentials(secrets []string) (*tlsCredentials, error) {
 	public, private, err := ed25519.GenerateKey(nil)
 	if err != nil {
 		return nil, err
 	}
-	r := &ring{replaced: make(chan struct{})}
+	r := &tlsCredentials{replaced: make(chan struct{})}
 	proof := tls.Certificate{PrivateKey: private}
 	for _, s := range secrets {
 		seed, err := hkdf.Key(sha256.New, []byte(s), nil, "elliptics-registry: certificate authority of a cluster", ed25519.SeedSize)
@@ -39,7 +39,7 @@ func newRing(secrets []string) (*ring, error) {
 		}
 		key := ed25519.NewKeyFromSeed(seed)
 		authority := &x509.Certificate{Version: 3, PublicKeyAlgorithm: x509.Ed25519, PublicKey: key.Public(), BasicConstraintsValid: true, IsCA: true}
-		// Nobody looks at the dates, but they must be there.
+		// The dates are required, but never checked.
 		leaf := &x509.Certificate{NotBefore: time.Unix(0, 0), NotAfter: time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)}
 		der, err := x509.CreateCertificate(rand.Reader, leaf, authority, public, key)
 		if err != nil {
@@ -52,27 +52,27 @@ func newRing(secrets []string) (*ring, error) {
 		MinVersion:         tls.VersionTLS13,
 		Certificates:       []tls.Certificate{proof},
 		ClientAuth:         tls.RequireAnyClientCert,
-		InsecureSkipVerify: true, // of names and dates; verify does the rest
+		InsecureSkipVerify: true, // Names and dates are ignored; VerifyConnection checks the signature.
 		VerifyConnection:   r.verify,
-		// A ticket could outlive a secret.
+		// A session ticket could outlive a secret.
 		SessionTicketsDisabled:      true,
 		DynamicRecordSizingDisabled: true,
 	}
 	return r, nil
 }
 
-// equals reports whether two rings are made of the same secrets.
-func (r *ring) equals(other *ring) bool {
+// equals reports whether two credentials were derived from the same secrets.
+func (r *tlsCredentials) equals(other *tlsCredentials) bool {
 	return slices.EqualFunc(r.authorities, other.authorities, func(a, b *x509.Certificate) bool {
 		return a.PublicKey.(ed25519.PublicKey).Equal(b.PublicKey)
 	})
 }
 
-// verify returns nil if one of the authorities has signed the key of the peer.
-func (r *ring) verify(state tls.ConnectionState) error {
+// verify returns nil if one of the authorities has signed the peer's key.
+func (r *tlsCredentials) verify(state tls.ConnectionState) error {
 	certs := state.PeerCertificates
 	for _, c := range certs[:min(len(certs), maxSecrets)] {
-		// TLS has proved the key of the first certificate only. Others may be copied.
+		// TLS proves possession of the first certificate's key only. The other certificates could have been copied.
 		if !bytes.Equal(c.RawSubjectPublicKeyInfo, certs[0].RawSubjectPublicKeyInfo) {
 			continue
 		}

@@ -15,38 +15,38 @@ import (
 )
 
 const (
-	// silence is how long a request waits for a peer that sends or takes nothing.
-	silence = time.Minute
-	// headerTimeout is for a handshake, and again for the header of a request.
+	// stallTimeout is how long a request waits for a peer that neither sends nor receives.
+	stallTimeout = time.Minute
+	// headerTimeout bounds the TLS handshake, and separately the header of a request.
 	headerTimeout = 5 * time.Second
 	idleTimeout   = 2 * time.Minute
-	// maxStrangers bounds connections that have not proved anything. Another one ends the oldest, which
-	// is hardly a member: those are quick.
-	maxStrangers   = 256
-	maxConnections = 1024
-	maxHeader      = 16 << 10 // bytes
+	// maxUnauthenticated bounds the connections that have not made a request yet. A new one evicts the oldest, which
+	// is unlikely to be a member, because members authenticate quickly.
+	maxUnauthenticated = 256
+	maxConnections     = 1024
+	maxHeader          = 16 << 10 // bytes
 )
 
-// Server answers the requests of other members.
+// Server serves the requests of other members.
 type Server struct {
 	Secrets *Secrets
-	// Self returns what this process says of itself.
+	// Self returns the greeting for each response.
 	Self func() Greeting
-	// Admit decides who may make requests. The peer sees its error. It is called for each request, and
-	// each second while one is received.
+	// Admit authorizes a peer, which sees the text of a returned error. It is called for each request, and once a
+	// second while a request body is being read.
 	Admit   func(Greeting) error
 	Handler http.Handler
-	Log     *slog.Logger // gets failed handshakes, with level debug
+	Log     *slog.Logger // receives failed handshakes at the debug level
 
-	once  sync.Once
-	http  *http.Server
-	life  context.Context
-	end   context.CancelFunc
-	conns connections
+	once   sync.Once
+	http   *http.Server
+	ctx    context.Context
+	cancel context.CancelFunc
+	conns  connections
 }
 
 func (s *Server) init() {
-	s.life, s.end = context.WithCancel(context.Background())
+	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.conns.members = map[net.Conn]struct{}{}
 	s.http = &http.Server{
 		Handler:           http.HandlerFunc(s.handle),
@@ -54,21 +54,21 @@ func (s *Server) init() {
 		IdleTimeout:       idleTimeout,
 		MaxHeaderBytes:    maxHeader,
 		ConnState:         s.conns.track,
-		BaseContext:       func(net.Listener) context.Context { return s.life },
+		BaseContext:       func(net.Listener) context.Context { return s.ctx },
 		ErrorLog:          slog.NewLogLogger(s.Log.Handler(), slog.LevelDebug),
 	}
 }
 
-// Serve answers requests until Close, which makes it return nil. It closes the listener.
+// Serve serves requests until Close is called, and then returns nil. It closes the listener.
 func (s *Server) Serve(l net.Listener) error {
 	s.once.Do(s.init)
 	if !s.conns.begin() {
 		return l.Close()
 	}
 	defer s.conns.all.Done()
-	s.conns.all.Go(func() { s.conns.follow(s.life, s.Secrets) })
+	s.conns.all.Go(func() { s.conns.closeRevoked(s.ctx, s.Secrets) })
 	err := s.http.Serve(tls.NewListener(listener{l}, &tls.Config{
-		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return s.Secrets.ring.Load().config, nil },
+		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return s.Secrets.creds.Load().config, nil },
 	}))
 	if errors.Is(err, http.ErrServerClosed) {
 		return nil
@@ -76,12 +76,12 @@ func (s *Server) Serve(l net.Listener) error {
 	return err
 }
 
-// Close ends all connections, and waits for the handlers.
+// Close closes all connections, and waits for the handlers to return.
 func (s *Server) Close() {
 	s.once.Do(s.init)
 	s.conns.close()
-	s.end()
-	_ = s.http.Close() // errors of connections that end anyway
+	s.cancel()
+	_ = s.http.Close() // Errors from closing connections do not matter.
 	s.conns.all.Wait()
 }
 
@@ -90,26 +90,26 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 	self.add(w.Header())
 	peer, err := GreetingOf(r.Header)
 	if to := r.Header.Get(toHeader); err == nil && to != "" && to != strconv.FormatUint(self.Member, 16) {
-		err = errors.New("is another member")
+		err = errors.New("a different member is running at this address")
 	}
 	if err == nil {
 		err = s.Admit(peer)
 	}
 	if err != nil {
-		w.Header().Set("Connection", "close") // rather than read the rest
+		w.Header().Set("Connection", "close") // Do not drain the body.
 		http.Error(w, err.Error(), http.StatusForbidden)
 		return
 	}
 	if r.Header.Get("Expect") != "" {
-		w.WriteHeader(http.StatusContinue) // rather than when the handler reads
+		w.WriteHeader(http.StatusContinue) // net/http would wait until the handler reads.
 	}
 	body := &guarded{ReadCloser: r.Body, wait: http.NewResponseController(w).SetReadDeadline, admit: func() error { return s.Admit(peer) }}
-	r = r.WithContext(r.Context()) // since the server needs the original body
+	r = r.WithContext(r.Context()) // A copy, because net/http needs the original body.
 	r.Body = body
 	s.Handler.ServeHTTP(w, r)
 }
 
-// guarded is a body that ends when its sender is silent, or not admitted any more.
+// guarded is a request body that fails when its sender stalls or is no longer admitted.
 type guarded struct {
 	io.ReadCloser
 	wait    func(time.Time) error
@@ -119,27 +119,27 @@ type guarded struct {
 
 func (g *guarded) Read(b []byte) (n int, err error) {
 	if now := time.Now(); now.Sub(g.checked) > time.Second {
-		if err := errors.Join(g.wait(now.Add(silence)), g.admit()); err != nil {
+		if err := errors.Join(g.wait(now.Add(stallTimeout)), g.admit()); err != nil {
 			return 0, err
 		}
 		g.checked = now
 	}
 	if n, err = g.ReadCloser.Read(b); err != nil {
-		_ = g.wait(time.Time{}) // the handler may take its time
+		_ = g.wait(time.Time{}) // The handler may run for long after the body has ended.
 	}
 	return n, err
 }
 
-// connections are those of a server.
+// connections tracks the connections of a server.
 type connections struct {
-	all       sync.WaitGroup // and their listener
-	mu        sync.Mutex
-	closed    bool
-	strangers []net.Conn // the oldest first
-	members   map[net.Conn]struct{}
+	all             sync.WaitGroup // counts connections and listeners
+	mu              sync.Mutex
+	closed          bool
+	unauthenticated []net.Conn // oldest first
+	members         map[net.Conn]struct{}
 }
 
-// begin reports whether a listener may add connections. If so, it must call all.Done.
+// begin registers a listener, unless the server is closed. If it returns true, the caller must call all.Done.
 func (s *connections) begin() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -155,20 +155,20 @@ func (s *connections) close() {
 	s.closed = true
 }
 
-// track bounds the connections.
+// track enforces the connection limits. It is the ConnState hook of the HTTP server.
 func (s *connections) track(c net.Conn, state http.ConnState) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	_, known := s.members[c]
-	if i := slices.Index(s.strangers, c); i >= 0 {
-		s.strangers = slices.Delete(s.strangers, i, i+1)
+	if i := slices.Index(s.unauthenticated, c); i >= 0 {
+		s.unauthenticated = slices.Delete(s.unauthenticated, i, i+1)
 	}
 	switch {
 	case state == http.StateNew:
 		s.all.Add(1)
-		if s.strangers = append(s.strangers, c); len(s.strangers) > maxStrangers {
-			abort(s.strangers[0])
-			s.strangers = slices.Delete(s.strangers, 0, 1)
+		if s.unauthenticated = append(s.unauthenticated, c); len(s.unauthenticated) > maxUnauthenticated {
+			abort(s.unauthenticated[0])
+			s.unauthenticated = slices.Delete(s.unauthenticated, 0, 1)
 		}
 	case state == http.StateClosed || state == http.StateHijacked:
 		delete(s.members, c)
@@ -180,18 +180,18 @@ func (s *connections) track(c net.Conn, state http.ConnState) {
 	}
 }
 
-// follow ends the connections of those who know none of the secrets any more.
-func (s *connections) follow(ctx context.Context, keys *Secrets) {
-	for r := keys.ring.Load(); ; {
+// closeRevoked waits for changes of the secrets, and closes the connections of peers that know none of the new ones.
+func (s *connections) closeRevoked(ctx context.Context, secrets *Secrets) {
+	for r := secrets.creds.Load(); ; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-r.replaced:
 		}
-		r = keys.ring.Load()
+		r = secrets.creds.Load()
 		s.mu.Lock()
-		for _, c := range s.strangers {
-			abort(c) // it may have been accepted already
+		for _, c := range s.unauthenticated {
+			abort(c) // Its handshake may have used the old secrets.
 		}
 		for c := range s.members {
 			if r.verify(c.(*tls.Conn).ConnectionState()) != nil {
@@ -202,5 +202,5 @@ func (s *connections) follow(ctx context.Context, keys *Secrets) {
 	}
 }
 
-// abort ends a connection without waiting for anything.
+// abort closes a connection without sending a TLS alert, which could block.
 func abort(c net.Conn) { _ = c.(*tls.Conn).NetConn().Close() }

@@ -32,11 +32,11 @@ func sign(t *testing.T, template, parent *x509.Certificate, by ed25519.PrivateKe
 	return der, key
 }
 
-// strangers are certificates of those who do not know the secret of keys, but can connect to a member, and
-// have what it sends.
-func strangers(t *testing.T, keys *Secrets) map[string]tls.Certificate {
+// invalidCertificates returns certificates that a peer could build without the secret, including from the certificates
+// that a member presents.
+func invalidCertificates(t *testing.T, keys *Secrets) map[string]tls.Certificate {
 	t.Helper()
-	member := keys.ring.Load().config.Certificates[0]
+	member := keys.creds.Load().config.Certificates[0]
 	leaf, err := x509.ParseCertificate(member.Certificate[0])
 	require.NoError(t, err)
 	authority := func() *x509.Certificate {
@@ -44,10 +44,10 @@ func strangers(t *testing.T, keys *Secrets) map[string]tls.Certificate {
 	}
 	own, ownKey := sign(t, authority(), nil, nil)
 	child, childKey := sign(t, &x509.Certificate{}, authority(), ownKey)
-	// A member could sign this one, but it is no authority.
+	// A member could sign this one, but a member is not a certificate authority.
 	grandchild, grandchildKey := sign(t, &x509.Certificate{}, leaf, member.PrivateKey.(ed25519.PrivateKey))
 	return map[string]tls.Certificate{
-		"another secret":               keysOf(t, NewSecret()).ring.Load().config.Certificates[0],
+		"another secret":               secretsOf(t, NewSecret()).creds.Load().config.Certificates[0],
 		"an authority of its own":      {Certificate: [][]byte{own}, PrivateKey: ownKey},
 		"a chain of its own":           {Certificate: [][]byte{child, own}, PrivateKey: childKey},
 		"a leaf signed by a leaf":      {Certificate: [][]byte{grandchild, member.Certificate[0]}, PrivateKey: grandchildKey},
@@ -59,9 +59,9 @@ func strangers(t *testing.T, keys *Secrets) map[string]tls.Certificate {
 	}
 }
 
-// Who does not know the secret gets nothing from a server, and reaches no handler.
-func TestServerRefusesStrangers(t *testing.T) {
-	keys := keysOf(t, NewSecret())
+// A client without the secret gets no response and reaches no handler.
+func TestServerRefusesInvalidCertificates(t *testing.T) {
+	keys := secretsOf(t, NewSecret())
 	var requests atomic.Int64
 	address := serve(t, &Server{Secrets: keys, Self: greet(2), Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { requests.Add(1) })})
 	const request = "GET / HTTP/1.1\r\nHost: two\r\nElliptics-Member: {}\r\n\r\n"
@@ -73,27 +73,27 @@ func TestServerRefusesStrangers(t *testing.T) {
 		if c != nil {
 			conn = tls.Client(conn, c)
 		}
-		_, _ = io.WriteString(conn, request) // a server may have refused it already
+		_, _ = io.WriteString(conn, request) // The server may have closed the connection.
 		b, _ := io.ReadAll(io.LimitReader(conn, 12))
 		return string(b)
 	}
-	for name, cert := range strangers(t, keys) {
+	for name, cert := range invalidCertificates(t, keys) {
 		config := &tls.Config{InsecureSkipVerify: true, GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &cert, nil }}
 		require.Empty(t, try(config), name)
 	}
 	require.Equal(t, "HTTP/1.0 400", try(nil), "without TLS")
-	old := keys.ring.Load().config.Clone()
+	old := keys.creds.Load().config.Clone()
 	old.MinVersion, old.MaxVersion = tls.VersionTLS12, tls.VersionTLS12
 	require.Empty(t, try(old), "TLS 1.2")
 	require.Zero(t, requests.Load())
-	require.Equal(t, "HTTP/1.1 200", try(keys.ring.Load().config), "a member")
+	require.Equal(t, "HTTP/1.1 200", try(keys.creds.Load().config), "a member")
 	require.EqualValues(t, 1, requests.Load())
 }
 
-// A client says nothing to a server that does not know the secret.
-func TestClientRefusesStrangers(t *testing.T) {
-	keys := keysOf(t, NewSecret())
-	for name, cert := range strangers(t, keys) {
+// A client sends nothing to a server that does not know the secret.
+func TestClientRefusesInvalidCertificates(t *testing.T) {
+	keys := secretsOf(t, NewSecret())
+	for name, cert := range invalidCertificates(t, keys) {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		require.NoError(t, err)
 		heard := make(chan string, 1)
@@ -111,18 +111,18 @@ func TestClientRefusesStrangers(t *testing.T) {
 		require.ErrorContains(t, err, l.Addr().String()+": ", name)
 		require.Empty(t, <-heard, name)
 		if name == "another secret" {
-			require.ErrorContains(t, err, "has another secret")
+			require.ErrorContains(t, err, "different cluster secret")
 		}
 		require.NoError(t, l.Close())
 	}
 }
 
-// Clocks do not matter.
+// Authentication works however wrong the clocks are.
 func TestClocks(t *testing.T) {
 	secret := NewSecret()
 	at := func(year int) *Secrets {
-		keys := keysOf(t, secret)
-		keys.ring.Load().config.Time = func() time.Time { return time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC) }
+		keys := secretsOf(t, secret)
+		keys.creds.Load().config.Time = func() time.Time { return time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC) }
 		return keys
 	}
 	for _, years := range [][2]int{{1970, 2100}, {2100, 1970}, {1969, 10000}} {
@@ -133,12 +133,12 @@ func TestClocks(t *testing.T) {
 	}
 }
 
-// Those who connect and prove nothing have few connections, and not for long, while members are served.
-func TestStrangersCostLittle(t *testing.T) {
+// The server closes connections that never authenticate, and keeps serving members meanwhile.
+func TestUnauthenticatedConnectionsAreBounded(t *testing.T) {
 	t.Parallel()
-	keys := keysOf(t, NewSecret())
+	keys := secretsOf(t, NewSecret())
 	address := serve(t, &Server{Secrets: keys, Self: greet(2), Handler: http.HandlerFunc(echo)})
-	conns := make([]net.Conn, maxStrangers+50)
+	conns := make([]net.Conn, maxUnauthenticated+50)
 	for i := range conns {
 		c, err := net.Dial("tcp", address)
 		require.NoError(t, err)
@@ -153,7 +153,7 @@ func TestStrangersCostLittle(t *testing.T) {
 	for i, c := range conns {
 		_, err := c.Read(make([]byte, 1))
 		require.Error(t, err)
-		require.NotErrorIs(t, err, os.ErrDeadlineExceeded, "the server ends connection %d", i)
+		require.NotErrorIs(t, err, os.ErrDeadlineExceeded, "the server must close connection %d", i)
 	}
 	t.Log(time.Since(began))
 }
