@@ -38,6 +38,7 @@ var effects = map[string]func(*testing.T){
 	"cluster":                embeddedNeedsANode,
 	"clusterlisten":          embeddedNeedsANode,
 	"secret":                 embeddedNeedsANode,
+	"stalereads":             embeddedNeedsANode,
 	"waittimeout":            waitEnds,
 	"checktimeout":           checksAreMade,
 	"netthreadnum":           connectionsAreMade,
