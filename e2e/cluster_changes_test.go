@@ -267,6 +267,17 @@ func TestRunbookLargerDiskAndNewNames(t *testing.T) {
 	r.requireHealthy("new1", "new2", "new3")
 }
 
+func TestRejoinStoppedMachine(t *testing.T) {
+	r := newRunbook(t)
+	r.form()
+	r.requireHealthy(threeHosts...)
+	r.stop("reg2")
+	require.Contains(t, r.run("reg2", "elliptics-registry cluster rejoin --export saved"), "will rejoin")
+	require.FileExists(t, filepath.Join(r.host("reg2").dir, "saved", "app", "index.json"))
+	r.run("reg2", "systemctl restart elliptics-registry")
+	r.requireHealthy(threeHosts...)
+}
+
 // Two machines are restored, and go on without a push that the third one has. That push can be saved and imported.
 func TestRunbookRestore(t *testing.T) {
 	r := newRunbook(t)
