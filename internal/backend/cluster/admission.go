@@ -57,8 +57,9 @@ func (c *Cluster) admit(g peers.Greeting) error {
 }
 
 // checkAdmitted returns an error if this member must not start: it is a clone of a running member, or every
-// machine that answers refuses it. Unreachable machines are no obstacle.
-func (c *Cluster) checkAdmitted(ctx context.Context) (refusal error) {
+// machine that answers refuses it. Unreachable machines are no obstacle. It also returns the highest index that
+// one of the machines has seen this member apply, which reveals a rollback of the data directory.
+func (c *Cluster) checkAdmitted(ctx context.Context) (witnessed uint64, refusal error) {
 	own := c.identity()
 	// The probes are anonymous. An older version would lock out the original when it hears the clone's greeting.
 	answers := slices.DeleteFunc(c.probeAll(ctx, c.candidates()), func(a answer) bool {
@@ -66,17 +67,27 @@ func (c *Cluster) checkAdmitted(ctx context.Context) (refusal error) {
 	})
 	for _, a := range answers {
 		if a.hello.Member == own.Member {
-			return fmt.Errorf("%s is a clone of the data directory of %s, which is running: stop that registry to move it here, or run cluster recover to use the clone separately", c.cfg.Dir, quote(a.address))
+			return 0, fmt.Errorf("%s is a clone of the data directory of %s, which is running: stop that registry to move it here, or run cluster recover to use the clone separately", c.cfg.Dir, quote(a.address))
 		}
 	}
+	admitted := false
 	for _, a := range answers {
-		err := c.call(ctx, a.address, helloPath, nil, &hello{})
-		if err == nil {
-			return nil
-		}
-		if isForbidden(err) {
+		var h hello
+		if err := c.call(ctx, a.address, helloPath, nil, &h); err == nil {
+			admitted, witnessed = true, max(witnessed, h.Witnessed)
+		} else if isForbidden(err) {
 			refusal = err
 		}
 	}
-	return refusal
+	if admitted {
+		return witnessed, nil
+	}
+	return 0, refusal
+}
+
+// witness remembers that a member has applied the log up to an index.
+func (c *Cluster) witness(id ID, applied uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.witnessed[id] = max(c.witnessed[id], applied)
 }

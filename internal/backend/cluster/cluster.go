@@ -80,6 +80,7 @@ type Cluster struct {
 	mu        sync.Mutex
 	members   membership    // the newest known one
 	processes map[ID]uint64 // the admitted process of each member
+	witnessed map[ID]uint64 // the highest applied index that each member has reported
 	found     discovered
 	latency   map[ID]*latency
 	waiting   waiting
@@ -126,7 +127,8 @@ func newCluster(ctx context.Context, n *node.Node, cfg Config) (c *Cluster, err 
 	cfg.drainTime = cmp.Or(cfg.drainTime, drainTime)
 	c = &Cluster{
 		cfg: cfg, log: cfg.Logger, node: n, process: rand.Uint64(), started: time.Now(), ready: make(chan struct{}),
-		processes: map[ID]uint64{}, latency: map[ID]*latency{}, found: discovered{addresses: map[ID]string{}},
+		processes: map[ID]uint64{}, witnessed: map[ID]uint64{},
+		latency: map[ID]*latency{}, found: discovered{addresses: map[ID]string{}},
 	}
 	c.waiting.nextLog = c.started.Add(logWaitAfter)
 	if c.seeds, err = addresses(cfg.Names); err != nil {
@@ -188,7 +190,8 @@ func absolute(path string) string {
 
 // start gets the member into its cluster, and waits until that has formed.
 func (c *Cluster) start(ctx context.Context) error {
-	if err := c.enter(ctx); err != nil {
+	witnessed, err := c.enter(ctx)
+	if err != nil {
 		return err
 	}
 	id := c.identity()
@@ -203,6 +206,8 @@ func (c *Cluster) start(ctx context.Context) error {
 	if err := c.store.Start(cfg); err != nil {
 		return err
 	}
+	// A member that fails this check stops before it can vote, and then rejoins.
+	_ = c.store.Member().RequireEntry(ctx, witnessed)
 	renamed := make(chan struct{})
 	c.tasks.Go(func() {
 		defer close(renamed)
@@ -226,13 +231,14 @@ func (c *Cluster) start(ctx context.Context) error {
 	return nil
 }
 
-// enter returns when the identity names the cluster in which this member may start Raft.
-func (c *Cluster) enter(ctx context.Context) error {
+// enter returns when the identity names the cluster in which this member may start Raft. It returns the highest
+// log index that another member has seen this one apply.
+func (c *Cluster) enter(ctx context.Context) (witnessed uint64, err error) {
 	switch id := c.identity(); {
 	case id.Cluster == 0:
-		return c.bootstrap(ctx)
+		return 0, c.bootstrap(ctx)
 	case id.Replaces != 0, rejoinRequested(c.cfg.Dir):
-		return c.rejoin(ctx)
+		return 0, c.rejoin(ctx)
 	}
 	return c.checkAdmitted(ctx)
 }

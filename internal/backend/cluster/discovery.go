@@ -83,51 +83,64 @@ func (c *Cluster) needsDiscovery() bool {
 	return slices.ContainsFunc(c.members.Members, func(m member) bool { return m.ID != own.Member && c.network.Err(uint64(m.ID)) != nil })
 }
 
-// discover probes all candidates, and exchanges addresses and memberships with the members that answer.
+// discover probes all candidates, and exchanges addresses and memberships with the machines that answer.
 func (c *Cluster) discover(ctx context.Context) {
 	c.mu.Lock()
 	c.found.unprobed = false
 	c.mu.Unlock()
-	own, answers := c.identity(), c.probeAll(ctx, c.candidates())
-	self := announcement{Name: c.ownAddress(answers)}
+	answers := c.probeAll(ctx, c.candidates())
+	members, relatives := c.noteAnswers(answers)
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	for _, address := range members {
+		calls.Go(func() {
+			var r joinResponse
+			if err := c.call(ctx, address, membershipPath, nil, &r); err == nil && r.Cluster == c.identity().Cluster {
+				c.setMembership(r.Membership)
+			}
+		})
+	}
+	if self := (announcement{Name: c.ownAddress(answers)}); self.Name != "" {
+		for _, address := range slices.Concat(members, relatives) {
+			calls.Go(func() { _, _ = callJSON(ctx, c.prober, address, announcePath, self, &struct{}{}) }) // the next round repeats it
+		}
+	}
+}
+
+// noteAnswers updates what this member has discovered. It returns one address for each other member that has
+// answered, and the addresses of predecessors and successors.
+func (c *Cluster) noteAnswers(answers []answer) (members, relatives []string) {
+	own := c.identity()
 	var predecessors, successors []string
 	reached := map[ID][]string{}
-	var exchanges sync.WaitGroup
 	for _, a := range answers {
 		switch {
-		case a.err != nil, a.hello.Cluster == 0, a.process == c.process:
-			continue
+		case a.err != nil, a.hello.Cluster == 0, a.hello.Member == own.Member:
 		case a.hello.Cluster == own.Cluster:
 			reached[a.hello.Member] = append(reached[a.hello.Member], a.address)
-			exchanges.Go(func() {
-				var r joinResponse
-				if err := c.call(ctx, a.address, membershipPath, nil, &r); err == nil && r.Cluster == own.Cluster {
-					c.setMembership(r.Membership)
-				}
-			})
 		case a.hello.Cluster == own.Predecessor:
 			predecessors = append(predecessors, a.address)
 		case a.hello.Predecessor == own.Cluster:
 			successors = append(successors, a.address)
-		default:
-			continue
-		}
-		if self.Name != "" {
-			exchanges.Go(func() { _, _ = callJSON(ctx, c.prober, a.address, announcePath, self, &struct{}{}) }) // it is repeated
 		}
 	}
-	exchanges.Wait()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.found.predecessors, c.found.successors = predecessors, successors
 	for id, at := range reached {
-		// While a member answers at its current address, another process with its ID is a clone.
-		if id != own.Member && c.members.find(id) != nil && !slices.Contains(at, c.addressOf(id)) {
-			c.log.Info("a machine of the cluster answers at another address", "before", c.addressOf(id), "address", at[0])
-			c.found.addresses[id] = at[0]
-			c.network.SetAddress(uint64(id), at[0])
+		// While a member answers at its current address, another process with its ID is a clone. Its membership
+		// must be ignored too, because the clone of an only voter can commit its own address.
+		address := c.addressOf(id)
+		if !slices.Contains(at, address) {
+			if address = at[0]; c.members.find(id) != nil {
+				c.log.Info("a machine of the cluster answers at another address", "before", c.addressOf(id), "address", address)
+				c.found.addresses[id] = address
+				c.network.SetAddress(uint64(id), address)
+			}
 		}
+		members = append(members, address)
 	}
+	return members, slices.Concat(predecessors, successors)
 }
 
 // noteAnnouncement makes the next discovery probe an address.

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 )
 
 // A copy of a stopped member's directory continues as that member, under any name.
@@ -67,6 +69,26 @@ func TestCloneIsRefused(t *testing.T) {
 	})
 }
 
+// The clone of an only voter has a quorum by itself. The learner must keep following the original.
+func TestCloneOfTheOnlyVoterIsRefused(t *testing.T) {
+	simulate(t, 3, func(t *testing.T, s *site) {
+		names, clone := s.names[:2], s.names[2]
+		s.form(names...)
+		original := s.withRole(RoleLeader)[0]
+		s.stop(original)
+		s.dirs[clone] = s.copyDir(original)
+		s.restart(original, names...)
+		s.isolate(clone)
+		s.restart(clone, s.names...)
+		s.write(clone, 1)
+		s.net.heal()
+		s.await(clone, "it is told to switch off", func(s *Status) bool { return s.Clone })
+		time.Sleep(time.Minute)
+		s.write(original, 0)
+		s.requireComplete(names...)
+	})
+}
+
 // A member that is restored from a snapshot gives up its ID, and rejoins without fetching the chunks that it has.
 func TestRolledBackMemberRejoinsWithItsChunks(t *testing.T) {
 	simulate(t, 3, func(t *testing.T, s *site) {
@@ -83,6 +105,11 @@ func TestRolledBackMemberRejoinsWithItsChunks(t *testing.T) {
 		s.requireComplete(s.names...)
 		id := s.at(restored).Self().ID
 		s.stop(restored)
+		// A new leader does not know what the member had acknowledged. The status requests have witnessed it.
+		other := without(s.names, leader, restored)[0]
+		to := uint64(s.at(other).Self().ID)
+		require.NoError(t, s.at(leader).Store().Member().Do(t.Context(), func(m *consensus.Member) error { m.TransferLeadership(to); return nil }))
+		s.await(other, "it leads", func(s *Status) bool { return s.find(s.Self).Leads })
 		s.dirs[restored] = snapshot
 		s.restart(restored, s.names...)
 		s.await(leader, "the old ID has left", func(s *Status) bool { return s.find(id) == nil })

@@ -162,6 +162,7 @@ func (c *Cluster) swapMembership(ms membership, own ID) (old membership, newer b
 		if m == nil {
 			delete(c.processes, was.ID)
 			delete(c.latency, was.ID)
+			delete(c.witnessed, was.ID)
 			c.network.SetAddress(uint64(was.ID), "")
 		}
 	}

@@ -36,6 +36,8 @@ type hello struct {
 	Predecessor ID       `json:"predecessor,omitempty"`
 	HasImages   bool     `json:"hasImages,omitempty"` // only reported before the machine has a cluster
 	Seeds       []string `json:"names"`
+	// Witnessed is the highest applied index that the calling member has reported to the answering one.
+	Witnessed uint64 `json:"witnessed,omitempty"`
 }
 
 // joinRequest asks a cluster to add a member.
@@ -74,7 +76,15 @@ func (c *Cluster) handle(mux *http.ServeMux) {
 	c.handleCommands(mux)
 	c.handleLocalReads(mux)
 	c.handleComparison(mux)
-	mux.HandleFunc("GET "+helloPath, func(w http.ResponseWriter, _ *http.Request) { reply(w, c.hello()) })
+	mux.HandleFunc("GET "+helloPath, func(w http.ResponseWriter, r *http.Request) {
+		h := c.hello()
+		if caller, err := peers.GreetingOf(r.Header); err == nil {
+			c.mu.Lock()
+			h.Witnessed = c.witnessed[ID(caller.Member)]
+			c.mu.Unlock()
+		}
+		reply(w, h)
+	})
 	mux.HandleFunc("GET "+membershipPath, func(w http.ResponseWriter, _ *http.Request) { reply(w, c.describe()) })
 	mux.HandleFunc("GET "+statePath, func(w http.ResponseWriter, r *http.Request) {
 		began := time.Now()

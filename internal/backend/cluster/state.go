@@ -155,7 +155,7 @@ func (s *State) String() string {
 func (s *State) condition() string {
 	switch {
 	case s.Diverged:
-		return "diverged: " + s.Error
+		return "diverged: " + strings.TrimPrefix(s.Error, consensus.ErrDiverged.Error()+": ")
 	case s.Failed:
 		return "storage failed: " + s.Error
 	case s.isLost():
@@ -313,6 +313,7 @@ func (c *Cluster) stateOf(ctx context.Context, id ID) State {
 		}
 	default:
 		c.noteLatency(id, time.Since(began)-r.Took)
+		c.witness(id, r.Applied)
 	}
 	return r.State
 }

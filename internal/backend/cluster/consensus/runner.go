@@ -113,6 +113,20 @@ func (r *Runner) Diverged(reason string) error {
 	return nil
 }
 
+// RequireEntry stops the member with ErrLostEntries if its log ends before index. It is for callers that know from
+// other members that this one had applied that entry. Call it before the member receives any message.
+func (r *Runner) RequireEntry(ctx context.Context, index uint64) error {
+	return r.Do(ctx, func(m *Member) error {
+		m.do(func() error {
+			if m.log.last() < index {
+				return ErrLostEntries
+			}
+			return nil
+		})
+		return m.failed
+	})
+}
+
 // Close stops the member, and waits for its goroutines.
 func (r *Runner) Close() {
 	r.cancel(ErrStopped)
