@@ -25,7 +25,7 @@ func (f *repairFlags) rewriteFuture(cmd *cobra.Command, flags *settingsFlags) er
 	if err := backend.InUse(settings.Storage); err != nil {
 		return fmt.Errorf("all registries must be stopped: %w", err)
 	}
-	f.options.Rename = func(list string) string { return db.CurrentCheckList(list, time.Now(), settings.Storage.KeepDeleted) }
+	f.options.Rename = func(list string) string { return db.CurrentReviewList(list, time.Now(), settings.Storage.KeepDeleted) }
 	return f.run(cmd, flags, func(ctx context.Context, s *backend.Storage, opt fsck.Options) (*fsck.Report, error) {
 		if settings.Storage.Embedded == "" && !opt.Offline {
 			if err := requireStoppedRegistries(ctx, s); err != nil {

@@ -28,8 +28,8 @@ func (s *Store) AdoptBlob(ctx context.Context, repository string, d digest.Diges
 	}
 	ctx, cancel := s.db.Detach(ctx)
 	defer cancel()
-	joined, blob, err := s.db.ReadBlob(ctx, repository, d)
-	if err != nil || db.Alive(joined) && db.Alive(blob) {
+	linked, blob, err := s.db.ReadBlob(ctx, repository, d)
+	if err != nil || db.Visible(linked) && db.Visible(blob) {
 		return err
 	}
 	if err := s.db.Announce(ctx, s.records.Now(), repository, d, format.ContentID{}, ""); err != nil {
@@ -40,7 +40,7 @@ func (s *Store) AdoptBlob(ctx context.Context, repository string, d digest.Diges
 			return err
 		}
 	}
-	if joined, blob, err = s.db.ReadBlob(ctx, repository, d); err != nil {
+	if linked, blob, err = s.db.ReadBlob(ctx, repository, d); err != nil {
 		return err
 	}
 	return db.Concurrently(
@@ -55,7 +55,7 @@ func (s *Store) AdoptBlob(ctx context.Context, repository string, d digest.Diges
 			return err
 		},
 		func() error {
-			_, err := s.db.Join(ctx, repository, d, joined, "")
+			_, err := s.db.Link(ctx, repository, d, linked, "")
 			return err
 		},
 	)
@@ -97,7 +97,7 @@ func (s *Store) AdoptManifest(ctx context.Context, repository string, d digest.D
 	}
 	key := db.ManifestKey(repository, d)
 	rec, err := s.records.Read(ctx, key)
-	if err != nil || rec != nil && !db.Alive(rec) && rec.Timestamp > pushed {
+	if err != nil || rec != nil && !db.Visible(rec) && rec.Timestamp > pushed {
 		return err
 	}
 	content, err := s.db.Content(ctx, old)
@@ -147,10 +147,10 @@ func (s *Store) AdoptTag(ctx context.Context, repository, tag string, states []d
 		if err != nil || !t.Set.Before(states[0].Set) {
 			return err
 		}
-		if err := s.db.ScheduleChecks(ctx, ts, db.Check{Kind: db.CheckManifest, Repository: repository, Digest: d}); err != nil {
+		if err := s.db.ScheduleReviews(ctx, ts, db.Review{Kind: db.ReviewManifest, Repository: repository, Digest: d}); err != nil {
 			return err
 		}
-		if err := s.records.Append(ctx, db.UsersList(repository, d), format.Add(db.TagUser(tag), ts)); err != nil {
+		if err := s.records.Append(ctx, db.BackrefList(repository, d), format.Add(db.TagBackref(tag), ts)); err != nil {
 			return err
 		}
 		rec, err := s.records.Read(ctx, db.ManifestKey(repository, d))
@@ -184,7 +184,7 @@ func (s *Store) AdoptUpload(ctx context.Context, repository, id string, old *for
 		return err
 	}
 	ts := s.records.Now()
-	if err := s.db.ScheduleChecks(ctx, ts, db.Check{Kind: db.CheckUpload, Repository: repository, Name: id}); err != nil {
+	if err := s.db.ScheduleReviews(ctx, ts, db.Review{Kind: db.ReviewUpload, Repository: repository, Name: id}); err != nil {
 		return err
 	}
 	if err := s.takeOver(ctx, old, db.UploadKey(id)); err != nil {

@@ -45,23 +45,23 @@ func (p *put) known() bool { return !p.missing && p.store.catalogued.get(p.key) 
 // manifest to the users of its references, and the tags to those of the manifest.
 func (p *put) announce(ctx context.Context, ts format.Timestamp, references []db.Reference) error {
 	s := p.store
-	lists := []store.Entries{s.db.CheckEntries(ts, db.Check{Kind: db.CheckManifest, Repository: p.repository, Digest: p.Digest})}
+	lists := []store.Entries{s.db.ReviewEntries(ts, db.Review{Kind: db.ReviewManifest, Repository: p.repository, Digest: p.Digest})}
 	if !p.known() {
-		user := []format.ListEntry{format.Add(db.ManifestUser(p.Digest), ts)}
+		user := []format.ListEntry{format.Add(db.ManifestBackref(p.Digest), ts)}
 		for _, r := range references {
-			lists = append(lists, store.Entries{List: db.UsersList(p.repository, r.Digest), Entries: user})
+			lists = append(lists, store.Entries{List: db.BackrefList(p.repository, r.Digest), Entries: user})
 		}
 	}
 	if len(p.Tags) > 0 {
 		entries := make([]format.ListEntry, 0, len(p.Tags))
 		for _, name := range p.Tags {
-			e := format.Add(db.TagUser(name), ts)
+			e := format.Add(db.TagBackref(name), ts)
 			if p.restore != nil {
 				e.Note = db.TagNote(p.restore.tagPushed[name]) // see db.DB.LastPush
 			}
 			entries = append(entries, e)
 		}
-		lists = append(lists, store.Entries{List: db.UsersList(p.repository, p.Digest), Entries: entries})
+		lists = append(lists, store.Entries{List: db.BackrefList(p.repository, p.Digest), Entries: entries})
 	}
 	return s.records.AppendAll(ctx, lists...)
 }
@@ -94,7 +94,7 @@ func (p *put) refuse(ctx context.Context) error {
 // hasSeen reports whether a reference may be missing, or was there when this process looked
 // last.
 func (p *put) hasSeen(r db.Reference) bool {
-	return r.Optional || p.known() || p.store.members.get(db.MemberKey(p.repository, r.Digest)) ||
+	return r.Optional || p.known() || p.store.links.get(db.LinkKey(p.repository, r.Digest)) ||
 		p.store.catalogued.get(db.ManifestKey(p.repository, r.Digest)) != 0
 }
 
@@ -109,7 +109,7 @@ func (p *put) check(ctx context.Context, references []db.Reference, keep bool) (
 		if r.Child {
 			names = append(names, db.ManifestKey(p.repository, r.Digest))
 		} else {
-			names = append(names, db.MemberKey(p.repository, r.Digest), db.BlobKey(r.Digest))
+			names = append(names, db.LinkKey(p.repository, r.Digest), db.BlobKey(r.Digest))
 		}
 	}
 	records, err := p.store.records.ReadAll(ctx, names...)
@@ -136,10 +136,10 @@ func (p *put) check(ctx context.Context, references []db.Reference, keep bool) (
 			})
 			continue
 		}
-		member, blob := records[0], records[1]
+		link, blob := records[0], records[1]
 		records = records[2:]
 		g.Go(func() (err error) {
-			found[i], err = p.findBlob(ctx, r, member, blob, keep)
+			found[i], err = p.findBlob(ctx, r, link, blob, keep)
 			return err
 		})
 	}
@@ -179,44 +179,44 @@ func (p *put) findChild(ctx context.Context, r db.Reference, rec *format.Record,
 			return false, err
 		}
 	}
-	if db.Alive(rec) {
-		return true, cmp.Or(p.checkSize(r, rec), p.checkWhole(ctx, r, rec))
+	if db.Visible(rec) {
+		return true, cmp.Or(p.checkSize(r, rec), p.checkComplete(ctx, r, rec))
 	}
-	member, blob, err := s.db.ReadBlob(ctx, p.repository, r.Digest)
+	link, blob, err := s.db.ReadBlob(ctx, p.repository, r.Digest)
 	if err != nil {
 		return false, err
 	}
-	return p.findBlob(ctx, r, member, blob, keep)
+	return p.findBlob(ctx, r, link, blob, keep)
 }
 
 // findBlob reports whether a blob exists. If keep is set, it revives one that is marked for
 // deletion.
-func (p *put) findBlob(ctx context.Context, r db.Reference, member, blob *format.Record, keep bool) (_ bool, err error) {
+func (p *put) findBlob(ctx context.Context, r db.Reference, link, blob *format.Record, keep bool) (_ bool, err error) {
 	s := p.store
-	there := func(rec *format.Record) bool { return db.Alive(rec) || !keep && db.Revivable(rec) }
-	if keep && db.Revivable(member) {
-		if member, err = s.db.Join(ctx, p.repository, r.Digest, member, ""); err != nil {
+	there := func(rec *format.Record) bool { return db.Visible(rec) || !keep && db.Revivable(rec) }
+	if keep && db.Revivable(link) {
+		if link, err = s.db.Link(ctx, p.repository, r.Digest, link, ""); err != nil {
 			return false, err
 		}
 		if blob, err = s.records.Read(ctx, db.BlobKey(r.Digest)); err != nil {
 			return false, err
 		}
 	}
-	if keep && db.Alive(member) {
+	if keep && db.Visible(link) {
 		if blob, err = s.db.KeepBlob(ctx, blob); err != nil {
 			return false, err
 		}
 	}
-	if !there(member) || !there(blob) {
+	if !there(link) || !there(blob) {
 		return false, nil
 	}
-	p.countBlob(r.Digest, member, blob)
+	p.countBlob(r.Digest, link, blob)
 	return true, p.checkSize(r, blob)
 }
 
-// checkWhole fails with *MissingError if an index is pushed that lists a mirrored image of
+// checkComplete fails with *MissingError if an index is pushed that lists a mirrored image of
 // which something is missing here: nobody may fetch it later.
-func (p *put) checkWhole(ctx context.Context, child db.Reference, rec *format.Record) error {
+func (p *put) checkComplete(ctx context.Context, child db.Reference, rec *format.Record) error {
 	if p.Origin != "" || p.restore != nil || child.Optional || !db.WasMirrored(rec) {
 		return nil
 	}
@@ -230,7 +230,7 @@ func (p *put) checkWhole(ctx context.Context, child db.Reference, rec *format.Re
 	}
 	missing := &MissingError{}
 	for _, r := range doc.References {
-		key := db.MemberKey(p.repository, r.Digest)
+		key := db.LinkKey(p.repository, r.Digest)
 		if r.Child {
 			key = db.ManifestKey(p.repository, r.Digest)
 		}
@@ -238,7 +238,7 @@ func (p *put) checkWhole(ctx context.Context, child db.Reference, rec *format.Re
 		if err != nil {
 			return err
 		}
-		if !r.Optional && !db.Alive(rec) && !db.Revivable(rec) {
+		if !r.Optional && !db.Visible(rec) && !db.Revivable(rec) {
 			missing.Digests = append(missing.Digests, r.Digest)
 		}
 	}

@@ -104,17 +104,17 @@ func (s *Store) untagAttached(ctx context.Context, repository, tag string, d dig
 	}
 	if db.WasMirrored(rec) { // and can be mirrored again: what people attached stays
 		attached, err := s.records.Read(ctx, db.ManifestKey(repository, t.Digest))
-		if err != nil || db.Alive(attached) && !db.WasMirrored(attached) {
+		if err != nil || db.Visible(attached) && !db.WasMirrored(attached) {
 			return err
 		}
 	}
-	checks := []db.Check{{Kind: db.CheckManifest, Repository: repository, Digest: t.Digest}}
+	reviews := []db.Review{{Kind: db.ReviewManifest, Repository: repository, Digest: t.Digest}}
 	for _, c := range t.History { // each signature is added in a new manifest
 		if c.Digest != "" {
-			checks = append(checks, db.Check{Kind: db.CheckManifest, Repository: repository, Digest: c.Digest})
+			reviews = append(reviews, db.Review{Kind: db.ReviewManifest, Repository: repository, Digest: c.Digest})
 		}
 	}
-	if err := s.db.ScheduleChecks(ctx, s.records.Now(), checks...); err != nil {
+	if err := s.db.ScheduleReviews(ctx, s.records.Now(), reviews...); err != nil {
 		return err
 	}
 	change := db.TagChange{By: by, With: d, Version: db.DeletedVersion(rec).Step(0)}

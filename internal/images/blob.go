@@ -59,28 +59,28 @@ func (s *Store) Blob(ctx context.Context, repository string, d digest.Digest) (*
 	if err := CheckDigest(d); err != nil {
 		return nil, err
 	}
-	member, blob, err := s.db.ReadBlob(ctx, repository, d)
+	link, blob, err := s.db.ReadBlob(ctx, repository, d)
 	if err != nil {
 		return nil, err
 	}
-	return s.found(ctx, repository, d, member, blob)
+	return s.found(ctx, repository, d, link, blob)
 }
 
 // found is Blob for records that were read already.
-func (s *Store) found(ctx context.Context, repository string, d digest.Digest, member, blob *format.Record) (*Blob, error) {
-	there, err := s.used(member, func() (db.Uses, error) {
+func (s *Store) found(ctx context.Context, repository string, d digest.Digest, link, blob *format.Record) (*Blob, error) {
+	there, err := s.used(link, func() (db.Uses, error) {
 		u, err := s.db.ManifestUses(ctx, repository, d)
 		if err != nil || u.Current != "" {
 			return u, err
 		}
-		members, err := s.records.List(ctx, db.MembersList(d))
-		if e, ok := members.Get(repository); ok && !e.Dropped() && s.db.MayArrive(e.Timestamp) {
+		links, err := s.records.List(ctx, db.BlobBackrefList(d))
+		if e, ok := links.Get(repository); ok && !e.Dropped() && s.db.MayArrive(e.Timestamp) {
 			u.Current = repository // it was pushed again just before it was marked
 		}
 		return u, err
 	})
 	if there && err == nil {
-		there, err = s.used(blob, func() (db.Uses, error) { return s.db.MemberUses(ctx, d) })
+		there, err = s.used(blob, func() (db.Uses, error) { return s.db.LinkUses(ctx, d) })
 	}
 	if err != nil {
 		return nil, err
@@ -88,9 +88,9 @@ func (s *Store) found(ctx context.Context, repository string, d digest.Digest, m
 	if !there {
 		return nil, fmt.Errorf("%s: %w %s", d, ErrBlobUnknown, repository)
 	}
-	s.members.set(db.MemberKey(repository, d), true)
+	s.links.set(db.LinkKey(repository, d), true)
 	b := s.blob(d, blob)
-	b.Pushed = member.Mtime.Time()
+	b.Pushed = link.Mtime.Time()
 	return b, nil
 }
 
@@ -99,30 +99,30 @@ func (s *Store) found(ctx context.Context, repository string, d digest.Digest, m
 // Only a push takes the mark away, which has announced itself before.
 func (s *Store) used(rec *format.Record, find func() (db.Uses, error)) (bool, error) {
 	if !db.Revivable(rec) || rec.Mtime.Time().Add(s.opt.Grace/2).After(s.opt.Now()) {
-		return db.Alive(rec) || db.Revivable(rec), nil
+		return db.Visible(rec) || db.Revivable(rec), nil
 	}
 	u, err := find()
 	return u.Current != "", err
 }
 
 // commitBlob is the second round of a push, after Announce. It writes the blob's
-// record, unless that exists, and the membership. kept reports whether the blob's
+// record, unless that exists, and the link. kept reports whether the blob's
 // record refers to content and inline.
 func (s *Store) commitBlob(ctx context.Context, repository string, d digest.Digest, content format.Content, inline []byte, by string) (b *Blob, kept bool, err error) {
 	claim, err := s.db.Claim(ctx, repository, db.QuotaItem{Kind: db.ItemBlob, Repository: repository, Digest: d, Size: int64(content.Size()) + int64(len(inline))})
 	if err != nil {
 		return nil, false, err
 	}
-	oldMember, oldBlob, err := s.db.ReadBlob(ctx, repository, d)
+	oldLink, oldBlob, err := s.db.ReadBlob(ctx, repository, d)
 	if err != nil {
 		return nil, false, err
 	}
-	now, joined, err := s.db.StoreAndJoin(ctx, repository, d, oldBlob, oldMember, content, inline, by)
+	now, linked, err := s.db.StoreAndLink(ctx, repository, d, oldBlob, oldLink, content, inline, by)
 	if err != nil { // the claim stays, since the write may have happened
 		return nil, false, fmt.Errorf("%s: %w", d, err)
 	}
-	s.members.set(db.MemberKey(repository, d), true)
-	err = claim.Confirm(ctx, func(*db.QuotaItem) format.Timestamp { return joined.Timestamp })
+	s.links.set(db.LinkKey(repository, d), true)
+	err = claim.Confirm(ctx, func(*db.QuotaItem) format.Timestamp { return linked.Timestamp })
 	return s.blob(d, now), now.Content.Equal(&content), err
 }
 
@@ -197,11 +197,11 @@ func (s *Store) DeleteBlob(ctx context.Context, repository string, d digest.Dige
 
 // deleteBlob fails with db.ErrConflict if a push needed the blob meanwhile.
 func (s *Store) deleteBlob(ctx context.Context, repository string, d digest.Digest) error {
-	rec, err := s.records.Read(ctx, db.MemberKey(repository, d))
+	rec, err := s.records.Read(ctx, db.LinkKey(repository, d))
 	if err != nil {
 		return err
 	}
-	if !db.Alive(rec) && !db.Revivable(rec) {
+	if !db.Visible(rec) && !db.Revivable(rec) {
 		return fmt.Errorf("%s: %w %s", d, ErrBlobUnknown, repository)
 	}
 	unused := func() error {
@@ -214,10 +214,10 @@ func (s *Store) deleteBlob(ctx context.Context, repository string, d digest.Dige
 	if err := unused(); err != nil {
 		return err
 	}
-	if err := s.db.ScheduleChecks(ctx, s.records.Now(), db.Check{Kind: db.CheckMember, Repository: repository, Digest: d}); err != nil {
+	if err := s.db.ScheduleReviews(ctx, s.records.Now(), db.Review{Kind: db.ReviewLink, Repository: repository, Digest: d}); err != nil {
 		return err
 	}
-	if db.Alive(rec) {
+	if db.Visible(rec) {
 		if rec, err = s.db.SetState(ctx, rec, format.StateCondemned, db.StepCondemned); err != nil {
 			return err
 		}
@@ -228,7 +228,7 @@ func (s *Store) deleteBlob(ctx context.Context, repository string, d digest.Dige
 	if rec, err = s.db.SetState(ctx, rec, format.StateTombstone, db.StepRemoved); err != nil {
 		return err
 	}
-	if now, err := s.records.Read(ctx, rec.Name); err != nil || db.Alive(now) {
+	if now, err := s.records.Read(ctx, rec.Name); err != nil || db.Visible(now) {
 		return cmp.Or(err, db.ErrConflict)
 	}
 	return s.db.RemoveFromLedgers(ctx, db.QuotaItem{Kind: db.ItemBlob, Repository: repository, Digest: d}, rec.Timestamp)
@@ -240,7 +240,7 @@ func (s *Store) deleteBlob(ctx context.Context, repository string, d digest.Dige
 // uploaded.
 func (s *Store) Mount(ctx context.Context, repository, from string, d digest.Digest, by string) (*Blob, error) {
 	return s.mount(ctx, repository, from, d, by, func(ctx context.Context) (string, error) {
-		if s.members.get(db.MemberKey(from, d)) { // a hint: mount reads the record again
+		if s.links.get(db.LinkKey(from, d)) { // a hint: mount reads the record again
 			return from, nil
 		}
 		return s.mountable(ctx, from, d)
@@ -253,11 +253,11 @@ func (s *Store) MountAny(ctx context.Context, repository string, from func(repos
 		return s.Mount(ctx, repository, "", d, by)
 	}
 	return s.mount(ctx, repository, "", d, by, func(ctx context.Context) (string, error) {
-		members, err := s.records.List(ctx, db.MembersList(d))
+		links, err := s.records.List(ctx, db.BlobBackrefList(d))
 		if err != nil {
 			return "", err
 		}
-		for e := range members.All() {
+		for e := range links.All() {
 			if !from(e.Name) {
 				continue
 			}
@@ -290,7 +290,7 @@ func (s *Store) mount(ctx context.Context, repository, from string, d digest.Dig
 	if err := s.db.Announce(ctx, s.records.Now(), repository, d, format.ContentID{}, ""); err != nil {
 		return nil, err
 	}
-	records, err := s.records.ReadAll(ctx, db.MemberKey(source, d), db.BlobKey(d), db.MemberKey(repository, d))
+	records, err := s.records.ReadAll(ctx, db.LinkKey(source, d), db.BlobKey(d), db.LinkKey(repository, d))
 	if err != nil {
 		return nil, err
 	}
@@ -298,33 +298,33 @@ func (s *Store) mount(ctx context.Context, repository, from string, d digest.Dig
 	if err == nil {
 		b.record, err = s.db.KeepBlob(ctx, b.record)
 	}
-	if err == nil && !db.Alive(b.record) {
+	if err == nil && !db.Visible(b.record) {
 		err = fmt.Errorf("%s: %w %s", d, ErrBlobUnknown, source)
 	}
 	if err != nil {
-		s.members.set(db.MemberKey(source, d), false)
+		s.links.set(db.LinkKey(source, d), false)
 		return nil, err
 	}
 	claim, err := s.db.Claim(ctx, repository, db.QuotaItem{Kind: db.ItemBlob, Repository: repository, Digest: d, Size: b.Size})
 	if err != nil {
 		return nil, err
 	}
-	joined, err := s.db.Join(ctx, repository, d, records[2], by)
+	linked, err := s.db.Link(ctx, repository, d, records[2], by)
 	if err != nil {
 		return nil, err
 	}
-	return b, claim.Confirm(ctx, func(*db.QuotaItem) format.Timestamp { return joined.Timestamp })
+	return b, claim.Confirm(ctx, func(*db.QuotaItem) format.Timestamp { return linked.Timestamp })
 }
 
 // mountable returns from if it has the blob or, if from is empty, any repository
 // that has it; "" if there is none.
 func (s *Store) mountable(ctx context.Context, from string, d digest.Digest) (string, error) {
 	if from == "" {
-		u, err := s.db.MemberUses(ctx, d)
+		u, err := s.db.LinkUses(ctx, d)
 		return u.Current, err
 	}
-	rec, err := s.records.Read(ctx, db.MemberKey(from, d))
-	if !db.Alive(rec) && !db.Revivable(rec) {
+	rec, err := s.records.Read(ctx, db.LinkKey(from, d))
+	if !db.Visible(rec) && !db.Revivable(rec) {
 		from = ""
 	}
 	return from, err

@@ -87,23 +87,23 @@ type Sharing struct {
 // Sharing examines up to most manifests, and lists up to most repositories that maySee
 // reports true for. The others change nothing.
 func (s *Store) Sharing(ctx context.Context, repository string, d digest.Digest, most int, maySee func(repository string) bool) (sharing Sharing, err error) {
-	users, err := s.records.List(ctx, db.UsersList(repository, d))
+	backrefs, err := s.records.List(ctx, db.BackrefList(repository, d))
 	if err != nil {
 		return sharing, err
 	}
-	for e := range users.All() {
-		if _, tag, err := db.ParseUser(e.Name); err == nil && tag == "" {
+	for e := range backrefs.All() {
+		if _, tag, err := db.ParseBackref(e.Name); err == nil && tag == "" {
 			sharing.Manifests++
 		}
 		if sharing.Manifests >= most {
 			break
 		}
 	}
-	members, err := s.records.List(ctx, db.MembersList(d))
+	links, err := s.records.List(ctx, db.BlobBackrefList(d))
 	if err != nil {
 		return sharing, err
 	}
-	page, _ := members.Page("", most, func(e format.ListEntry) bool { return e.Name != repository && maySee(e.Name) })
+	page, _ := links.Page("", most, func(e format.ListEntry) bool { return e.Name != repository && maySee(e.Name) })
 	for _, e := range page {
 		sharing.Repositories = append(sharing.Repositories, e.Name)
 	}

@@ -26,7 +26,7 @@ func (s *Store) DeleteManifest(ctx context.Context, repository string, d digest.
 	return s.deleteManifestWith(ctx, repository, d, by, func(tag string) error { return s.db.CheckDeletable(repository, tag) })
 }
 
-// deleteManifestWith is DeleteManifest with another check: kept returns why a
+// deleteManifestWith is DeleteManifest with another review: kept returns why a
 // tag, if it points to the manifest, prevents the deletion.
 func (s *Store) deleteManifestWith(ctx context.Context, repository string, d digest.Digest, by string, kept func(tag string) error) error {
 	if err := CheckDigest(d); err != nil {
@@ -40,7 +40,7 @@ func (s *Store) deleteManifestWith(ctx context.Context, repository string, d dig
 		if err != nil {
 			return err
 		}
-		if !db.Alive(rec) && !db.Unreadable(rec) {
+		if !db.Visible(rec) && !db.Unreadable(rec) {
 			return fmt.Errorf("%s: %w in %s", d, ErrManifestUnknown, repository)
 		}
 		// With a timestamp in the future, its tags could be neither deleted nor
@@ -81,17 +81,17 @@ func (s *Store) DeleteUntagged(ctx context.Context, repository string, d digest.
 // timestamp that follows its own, so that every other push wins. If the deletion is refused,
 // the mark stays, and says nothing: another deletion may be about to go on from there.
 func (s *Store) DeleteUnless(ctx context.Context, repository string, d digest.Digest, rec *format.Record, by string, kept func(tag string) error) error {
-	users := func() (tags []string, err error) {
-		u, tags, err := s.db.Users(ctx, repository, d)
+	backrefs := func() (tags []string, err error) {
+		u, tags, err := s.db.Backrefs(ctx, repository, d)
 		if user := cmp.Or(u.Current, u.Pending); err == nil && user != "" {
 			err = &InUseError{Digest: d, User: user}
 		}
 		return tags, err
 	}
-	if _, err := users(); err != nil {
+	if _, err := backrefs(); err != nil {
 		return err
 	}
-	if err := s.db.ScheduleChecks(ctx, s.records.Now(), db.Check{Kind: db.CheckManifest, Repository: repository, Digest: d}); err != nil {
+	if err := s.db.ScheduleReviews(ctx, s.records.Now(), db.Review{Kind: db.ReviewManifest, Repository: repository, Digest: d}); err != nil {
 		return err
 	}
 	var err error
@@ -101,7 +101,7 @@ func (s *Store) DeleteUnless(ctx context.Context, repository string, d digest.Di
 			return err
 		}
 	}
-	names, err := users()
+	names, err := backrefs()
 	if err != nil {
 		return err
 	}
@@ -224,7 +224,7 @@ func (s *Store) FinishDeletion(ctx context.Context, repository string, d digest.
 	return s.UntagAttached(ctx, repository, d, rec, tags, by)
 }
 
-// unlist removes a deleted manifest from the lists and schedules checks of its
+// unlist removes a deleted manifest from the lists and schedules reviews of its
 // references. The entries have the timestamp of the deletion, just above that of
 // the version, so every entry of a later push is newer.
 func (s *Store) unlist(ctx context.Context, repository string, d digest.Digest, rec *format.Record, by string) error {
@@ -232,7 +232,7 @@ func (s *Store) unlist(ctx context.Context, repository string, d digest.Digest, 
 	if err := json.Unmarshal(rec.Attrs[db.AttrManifest], &a); err != nil {
 		return fmt.Errorf("record of manifest %s: %w", d, err)
 	}
-	checks, err := s.referenceChecks(ctx, repository, rec, a.MediaType)
+	reviews, err := s.referenceReviews(ctx, repository, rec, a.MediaType)
 	if err != nil {
 		return err
 	}
@@ -241,8 +241,8 @@ func (s *Store) unlist(ctx context.Context, repository string, d digest.Digest, 
 	if a.Subject != "" {
 		lists = append(lists, store.Entries{List: db.ReferrersList(repository, a.Subject), Entries: gone})
 	}
-	if len(checks) > 0 {
-		lists = append(lists, s.db.CheckEntries(s.records.Now(), checks...))
+	if len(reviews) > 0 {
+		lists = append(lists, s.db.ReviewEntries(s.records.Now(), reviews...))
 	}
 	if err := s.records.AppendAll(ctx, lists...); err != nil {
 		return err
@@ -260,8 +260,8 @@ func (s *Store) unlist(ctx context.Context, repository string, d digest.Digest, 
 	return s.db.RemoveIfEmpty(ctx, repository)
 }
 
-// referenceChecks returns checks of everything that a manifest refers to.
-func (s *Store) referenceChecks(ctx context.Context, repository string, rec *format.Record, mediaType string) (checks []db.Check, err error) {
+// referenceReviews returns reviews of everything that a manifest refers to.
+func (s *Store) referenceReviews(ctx context.Context, repository string, rec *format.Record, mediaType string) (reviews []db.Review, err error) {
 	content, err := s.db.Content(ctx, rec)
 	if replica.LostEverywhere(err) { // fsck finds its references
 		return nil, nil
@@ -278,9 +278,9 @@ func (s *Store) referenceChecks(ctx context.Context, repository string, rec *for
 	}
 	for _, r := range doc.References {
 		if r.Child {
-			checks = append(checks, db.Check{Kind: db.CheckManifest, Repository: repository, Digest: r.Digest})
+			reviews = append(reviews, db.Review{Kind: db.ReviewManifest, Repository: repository, Digest: r.Digest})
 		}
-		checks = append(checks, db.Check{Kind: db.CheckMember, Repository: repository, Digest: r.Digest})
+		reviews = append(reviews, db.Review{Kind: db.ReviewLink, Repository: repository, Digest: r.Digest})
 	}
-	return checks, nil
+	return reviews, nil
 }

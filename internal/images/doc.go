@@ -4,41 +4,44 @@
 //
 // # Records and lists
 //
-// Records: blob:, member: (a repository's membership of a blob), manifest:, tag:,
-// upload:. Lists, which are journals of names: users: (what refers to a blob or
-// manifest), manifests:, tags:, referrers:, catalog:, and review: (scheduled checks for
-// garbage). A blob is stored once, and readable in repositories with a membership.
+// The records are blob:, member:, manifest:, tag:, and upload:. A blob is stored once. A
+// member: record is a link, which makes the blob readable in one repository.
+//
+// The lists, which are journals of names, are manifests:, tags:, referrers:, catalog:,
+// users:, and review:. A users: list holds the back-references of a blob or manifest: the
+// repositories, manifests, and tags that refer to it. A review: list holds reviews, which
+// tell garbage collection when to examine an object.
 //
 // # Announce, then read
 //
-// References are announced before they exist: a push adds itself to the users of
-// everything that it needs, in a majority of the groups, and then reads what it needs. A
-// deletion does the reverse: it changes the state, and then reads the users. Both write
-// to a majority and read from one, so at least one of the two sees the other. So
-// garbage can be collected while clients push, and the cost of a deletion does not
-// depend on the size of the registry.
+// To announce a reference is to add its back-reference before the reference exists. A push
+// announces all of its references to a majority of the groups, and then reads their
+// targets. A deletion does the reverse: it changes the state of the target, and then reads
+// the back-references. Both write to a majority and read from one, so at least one of the
+// two sees the other. Garbage can therefore be collected while clients push, and the cost
+// of a deletion does not depend on the size of the registry.
 //
 // # Operations
 //
-// PUT of a blob (blob.go, upload.go): the repository joins the blob's users, and a check
-// is scheduled; then the record and the membership are written, and the client gets 201.
+// PUT of a blob (blob.go, upload.go): the link is announced, and a review
+// is scheduled; then the record and the link are written, and the client gets 201.
 // An upload remembers its digest, so that a repeated request succeeds. A mount is the
 // same without content. Of an upload in parts, the longest state wins.
 //
-// PUT of a manifest (put.go): it joins the users of its references, and its tags join its
-// own; all of these are read. What is marked for deletion is kept, and if something is missing
+// PUT of a manifest (put.go): its references and its tags are announced, and
+// then read. Records that are marked for deletion are revived, and if something is missing
 // the PUT is refused. The manifest and the names in the lists are written, and then the
 // tags. In the end the manifest is read once more. If it is deleted, or being deleted, and a
 // tag still is as the push has left it, the push brings the manifest back.
 //
-// DELETE of a manifest (delete.go): alive → deleting, which reads as alive; its users are
+// DELETE of a manifest (delete.go): alive → deleting, which reads as alive; its back-references are
 // read, and may refuse the deletion; each tag that points to it becomes a tombstone, and no
 // other is touched; deleting → deleted; then it is removed from the lists. A refused deletion
-// leaves the mark. DELETE of a blob: alive → condemned; its users are read; condemned →
+// leaves the mark. DELETE of a blob: alive → condemned; its back-references are read; condemned →
 // tombstone.
 //
-// Garbage collection (collect/run.go): when a check is due, after a grace period (24
-// hours), all groups are asked for the users and their records until one is alive. If
+// Garbage collection (gc/run.go): when a review is due, after a grace period (24
+// hours), all groups are asked for the back-references and their records until one is alive. If
 // there is none, the record is condemned, and checked again a grace period later. Then it is
 // removed, which needs all groups to have the condemned version, while a push that still
 // needs it is content with one: so one of the two fails. All groups must answer: if one was
@@ -63,7 +66,7 @@
 // of manifests, reads the list again, and removes the name from the catalog with the
 // fence's timestamp; a PUT reads the fence after it has written its own entry.
 //
-// Purge (collect/purge.go) takes the steps of a deletion in all groups without a grace
+// Purge (gc/purge.go) takes the steps of a deletion in all groups without a grace
 // period. A reference announced within 70 minutes prevents it: a request may be executed an
 // hour late.
 //

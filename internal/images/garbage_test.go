@@ -69,7 +69,7 @@ func (m *model) leftovers() string {
 		i := artifactOf(digest.Digest(d))
 		switch {
 		case rec.State == format.StateTombstone:
-		case !db.Alive(rec):
+		case !db.Visible(rec):
 			wrong = append(wrong, fmt.Sprintf("manifest %s is still there, state %d", allArtifacts[i].name, rec.State))
 		default:
 			for _, l := range allArtifacts[i].layers {

@@ -61,7 +61,7 @@ func (s *Store) History(ctx context.Context, repository, tag string) ([]TagVersi
 			if err != nil {
 				return nil, err
 			}
-			now.There = db.Alive(rec)
+			now.There = db.Visible(rec)
 			if db.Restorable(rec) {
 				now.Until = s.db.RestorableUntil(rec)
 			}

@@ -302,5 +302,5 @@ func TestRefusedUndeleteTakesNoRoom(t *testing.T) {
 	require.NoError(t, s.DeleteBlob(t.Context(), "r", digest.FromBytes(imagestest.Random(2500, 2))))
 	_, err = s.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: m.Digest})
 	require.NoError(t, err)
-	imagestest.RequireWhole(t, s, "r", m)
+	imagestest.RequireComplete(t, s, "r", m)
 }

@@ -89,7 +89,7 @@ func (s *Store) referrer(ctx context.Context, repository string, e format.ListEn
 		return nil, nil //nolint:nilerr // from a later version of the format
 	}
 	rec, err := s.records.Read(ctx, db.ManifestKey(repository, d))
-	if err != nil || !db.Alive(rec) {
+	if err != nil || !db.Visible(rec) {
 		return nil, err
 	}
 	m, err := db.DescribeManifest(d, rec)

@@ -26,7 +26,7 @@ func (s *Store) Manifest(ctx context.Context, repository string, d digest.Digest
 
 // manifest is Manifest for a record that was read already.
 func (s *Store) manifest(ctx context.Context, repository string, d digest.Digest, rec *format.Record) (*db.Manifest, error) {
-	if !db.Alive(rec) {
+	if !db.Visible(rec) {
 		return nil, fmt.Errorf("%s: %w in %s", d, ErrManifestUnknown, repository)
 	}
 	m, err := db.DescribeManifest(d, rec)
@@ -65,7 +65,7 @@ func (s *Store) Tagged(ctx context.Context, repository, tag string) (*db.Manifes
 		}
 		// A manifest that was not there yet may have been pushed before the tag was
 		// read.
-		if t.Digest == guess && db.Alive(records[1]) {
+		if t.Digest == guess && db.Visible(records[1]) {
 			return s.manifest(ctx, repository, guess, records[1])
 		}
 		s.targets.set(key, t.Digest)
@@ -122,7 +122,7 @@ func (s *Store) restoration(ctx context.Context, repository string, d digest.Dig
 		return nil, fmt.Errorf("%s@%s violates the present rules for manifests: %w", repository, d, err)
 	}
 	m.AllowMissing(doc)
-	if !db.Alive(rec) && m.Pushed.Equal(rec.Mtime.Time()) { // the time of the deletion
+	if !db.Visible(rec) && m.Pushed.Equal(rec.Mtime.Time()) { // the time of the deletion
 		m.Pushed = db.DeletedVersion(rec).Time()
 	}
 	return &put{

@@ -31,7 +31,7 @@ func (m oldUses) Read(ctx context.Context, g uint32, key string, offset, size ui
 	const days = format.Timestamp(100 * time.Hour)
 	var old []byte
 	format.EachListEntry(v.Data, func(e format.ListEntry, frame []byte) {
-		if e.Type == format.ListAdd && !strings.HasPrefix(e.Name, db.TagUserPrefix) && e.Timestamp > days {
+		if e.Type == format.ListAdd && !strings.HasPrefix(e.Name, db.TagBackrefPrefix) && e.Timestamp > days {
 			e.Timestamp -= days
 			frame = e.Append(nil)
 		}
@@ -48,7 +48,7 @@ func (m memberFirst) Write(ctx context.Context, g uint32, key string, w replica.
 		return m.hold(g, key, w)
 	}
 	err := m.Store.Write(ctx, g, key, w)
-	if rec := written("member:", key, w); err == nil && db.Alive(rec) {
+	if rec := written("member:", key, w); err == nil && db.Visible(rec) {
 		return m.release(ctx, g)
 	}
 	return err

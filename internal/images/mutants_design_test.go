@@ -19,7 +19,7 @@ type (
 
 // A push takes a blob that somebody else has announced for one that is there.
 func (m announcedIsIn) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
-	if rec := written("blob:", key, w); db.Alive(rec) && m.stored(ctx, g, key) == nil {
+	if rec := written("blob:", key, w); db.Visible(rec) && m.stored(ctx, g, key) == nil {
 		announced := 0
 		format.EachListEntry(m.copies("users:@" + strings.TrimPrefix(key, "blob:"))[g], func(e format.ListEntry, _ []byte) {
 			if e.Type == format.ListAdd {

@@ -137,7 +137,7 @@ func (m usersLate) Write(ctx context.Context, g uint32, key string, w replica.Wr
 		return m.hold(g, key, w)
 	}
 	err := m.Store.Write(ctx, g, key, w)
-	if rec := written("manifest:", key, w); err == nil && db.Alive(rec) {
+	if rec := written("manifest:", key, w); err == nil && db.Visible(rec) {
 		return m.release(ctx, g)
 	}
 	return err
@@ -147,7 +147,7 @@ func (m readFirst) Write(ctx context.Context, g uint32, key string, w replica.Wr
 	if announces(key, w) {
 		return m.hold(g, key, w)
 	}
-	if rec := written("manifest:", key, w); db.Alive(rec) {
+	if rec := written("manifest:", key, w); db.Visible(rec) {
 		if err := m.release(ctx, g); err != nil {
 			return err
 		}
@@ -156,7 +156,7 @@ func (m readFirst) Write(ctx context.Context, g uint32, key string, w replica.Wr
 }
 
 func (m tagFirst) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
-	if rec := written("manifest:", key, w); db.Alive(rec) {
+	if rec := written("manifest:", key, w); db.Visible(rec) {
 		m.mu.Lock()
 		_, held := m.held[strconv.Itoa(int(g))]
 		m.mu.Unlock()
@@ -165,7 +165,7 @@ func (m tagFirst) Write(ctx context.Context, g uint32, key string, w replica.Wri
 		}
 	}
 	err := m.Store.Write(ctx, g, key, w)
-	if rec := written("tag:", key, w); err == nil && db.Alive(rec) {
+	if rec := written("tag:", key, w); err == nil && db.Visible(rec) {
 		return m.release(ctx, g)
 	}
 	return err
@@ -174,7 +174,7 @@ func (m tagFirst) Write(ctx context.Context, g uint32, key string, w replica.Wri
 // A push does not see that the manifest was deleted while it has set the tags.
 func (m lastLookMissing) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
 	m.mu.Lock()
-	if rec := written("tag:", key, w); db.Alive(rec) {
+	if rec := written("tag:", key, w); db.Visible(rec) {
 		m.looked = true
 	} else if announces(key, w) {
 		m.looked = false
@@ -191,7 +191,7 @@ func (m lastLookMissing) Read(ctx context.Context, g uint32, key string, offset,
 	if err != nil || !looked || !strings.HasPrefix(key, "manifest:") {
 		return v, err
 	}
-	if rec, err := format.DecodeRecord(key, v.Data); err == nil && !db.Alive(rec) || rec.State == format.StateDeleting {
+	if rec, err := format.DecodeRecord(key, v.Data); err == nil && !db.Visible(rec) || rec.State == format.StateDeleting {
 		rec.State = format.StateFile
 		v.Data = rec.Encode()
 		v.Size = uint64(len(v.Data))
@@ -219,8 +219,8 @@ func (m deletedFirst) Write(ctx context.Context, g uint32, key string, w replica
 
 // A tag that is as it should be is not written once more.
 func (m noRepetition) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
-	if rec := written("tag:", key, w); db.Alive(rec) {
-		if base := m.stored(ctx, g, key); db.Alive(base) && bytes.Equal(base.Inline, rec.Inline) {
+	if rec := written("tag:", key, w); db.Visible(rec) {
+		if base := m.stored(ctx, g, key); db.Visible(base) && bytes.Equal(base.Inline, rec.Inline) {
 			return nil
 		}
 	}
@@ -228,7 +228,7 @@ func (m noRepetition) Write(ctx context.Context, g uint32, key string, w replica
 }
 
 func (m oldRevival) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
-	if rec := written("m", key, w); db.Alive(rec) { // a manifest or a membership
+	if rec := written("m", key, w); db.Visible(rec) { // a manifest or a membership
 		if base := m.stored(ctx, g, key); db.Revivable(base) {
 			rec.Timestamp = base.Timestamp + 1
 			w = instead(rec, w)
@@ -243,7 +243,7 @@ func (m linksFirst) Write(ctx context.Context, g uint32, key string, w replica.W
 		link := w
 		link.Data = nil
 		for _, e := range entries(w) {
-			if _, tag, err := db.ParseUser(e.Name); err == nil && tag != "" {
+			if _, tag, err := db.ParseBackref(e.Name); err == nil && tag != "" {
 				add := format.Add(tag, e.Timestamp)
 				link.Data = append(link.Data, add.Append(nil))
 			}

@@ -27,7 +27,7 @@ func (s *Store) CheckOrigin(ctx context.Context) error {
 			return err
 		}
 		have := ""
-		if db.Alive(rec) {
+		if db.Visible(rec) {
 			have = string(rec.Inline)
 		}
 		if have == s.opt.Origin {
@@ -72,7 +72,7 @@ func (s *Store) Former(ctx context.Context) (Former, error) {
 		return Former{}, err
 	}
 	f := Former{}
-	if db.Alive(rec) {
+	if db.Visible(rec) {
 		f = Former{Origin: string(rec.Attrs[db.AttrFormer]), Until: rec.Mtime.Time()}
 		if len(rec.Inline) > 0 { // nothing has been pushed yet
 			return Former{Origin: string(rec.Inline), Until: s.records.Now().Time()}, nil

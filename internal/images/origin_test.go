@@ -70,5 +70,5 @@ func TestPushedIndexOfMirroredImage(t *testing.T) {
 	imagestest.PutBlob(t, a.Store, "r", layer)
 	m, err := a.PutManifest(t.Context(), "r", index)
 	require.NoError(t, err)
-	imagestest.RequireWhole(t, a.Store, "r", m)
+	imagestest.RequireComplete(t, a.Store, "r", m)
 }

@@ -107,12 +107,12 @@ func (s *Store) childrenOfErased(ctx context.Context, repository string, manifes
 		if err != nil {
 			continue // from a later version of the format
 		}
-		users, err := s.records.List(ctx, db.UsersList(repository, d))
+		backrefs, err := s.records.List(ctx, db.BackrefList(repository, d))
 		if err != nil {
 			return nil, err
 		}
-		for e := range users.All() {
-			parent, _, _ := db.ParseUser(e.Name) // "" unless it is a manifest
+		for e := range backrefs.All() {
+			parent, _, _ := db.ParseBackref(e.Name) // "" unless it is a manifest
 			if list, ok := children[parent]; ok {
 				children[parent] = append(list, d)
 			}
@@ -127,7 +127,7 @@ func (s *Store) dependents(ctx context.Context, repository string, d digest.Dige
 	if err != nil || rec == nil {
 		return nil, err
 	}
-	if db.Alive(rec) || db.Restorable(rec) {
+	if db.Visible(rec) || db.Restorable(rec) {
 		doc, err := s.db.Document(ctx, d, rec)
 		if err != nil && !IsLost(err) {
 			return nil, err

@@ -60,17 +60,17 @@ func (m *model) held(repo string) (now db.Tally) {
 		size[string(l.digest)] = int64(len(l.bytes))
 	}
 	for name, rec := range m.newest("member:" + repo + "@") {
-		if db.Alive(rec) || db.Revivable(rec) {
+		if db.Visible(rec) || db.Revivable(rec) {
 			now.Bytes += size[name]
 		}
 	}
 	for _, rec := range m.newest("manifest:" + repo + "@") {
-		if db.Alive(rec) || db.Revivable(rec) {
+		if db.Visible(rec) || db.Revivable(rec) {
 			now.Bytes += rec.Size()
 		}
 	}
 	for _, rec := range m.newest("tag:" + repo + ":") {
-		if db.Alive(rec) {
+		if db.Visible(rec) {
 			now.Tags++
 		}
 	}

@@ -367,13 +367,13 @@ func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag
 		add(db.ReferrersList(p.repository, subject), e)
 	}
 	var names []format.ListEntry
-	var left []db.Check // of manifests that a tag does not point to any more
+	var left []db.Review // of manifests that a tag does not point to any more
 	for _, c := range changes {
 		if !p.awaitsDecision(c.tag) {
 			names = append(names, p.entry(c))
 		}
 		if c.tag.Digest != "" && c.tag.Digest != p.Digest {
-			left = append(left, db.Check{Kind: db.CheckManifest, Repository: p.repository, Digest: c.tag.Digest})
+			left = append(left, db.Review{Kind: db.ReviewManifest, Repository: p.repository, Digest: c.tag.Digest})
 		}
 	}
 	for _, t := range tags {
@@ -384,7 +384,7 @@ func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag
 	slices.SortStableFunc(names, func(a, b format.ListEntry) int { return cmp.Compare(b.Timestamp, a.Timestamp) })
 	add(db.TagsList(p.repository), names...)
 	if len(left) > 0 {
-		lists = append(lists, s.db.CheckEntries(s.records.Now(), left...))
+		lists = append(lists, s.db.ReviewEntries(s.records.Now(), left...))
 	}
 	if !catalogued && !p.isListed(db.CatalogList, p.repository, 0) {
 		add(db.CatalogList, format.Add(p.repository, s.records.Now()))

@@ -288,7 +288,7 @@ func TestRefusedPutLeavesNoRepository(t *testing.T) {
 				written.Wait()
 				once.Do(func() {
 					deleted = other.DeleteManifest(t.Context(), "r", m.Digest, "")
-					member, err := other.DB().Records().Read(t.Context(), db.MemberKey("r", layer.Digest))
+					member, err := other.DB().Records().Read(t.Context(), db.LinkKey("r", layer.Digest))
 					require.NoError(t, err)
 					_, err = other.DB().SetState(t.Context(), member, format.StateTombstone, db.StepRemoved) // as a purge does
 					require.NoError(t, err)
@@ -457,7 +457,7 @@ func TestLayerThatAFewHaveCondemned(t *testing.T) {
 			groups := imagestest.NewMemStore(1, 2, 3)
 			a := imagestest.NewRegistry(t, groups)
 			l := imagestest.PutBlob(t, a.Store, "r", imagestest.Random(10, 1))
-			rec, err := a.DB().Records().Read(t.Context(), db.MemberKey("r", l.Digest))
+			rec, err := a.DB().Records().Read(t.Context(), db.LinkKey("r", l.Digest))
 			require.NoError(t, err)
 			groups.Stop(2)
 			groups.Stop(3)

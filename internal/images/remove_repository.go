@@ -57,7 +57,7 @@ func (s *Store) writeRemoval(ctx context.Context, repository string, r *db.Remov
 		if err != nil {
 			return err
 		}
-		if db.Alive(old) {
+		if db.Visible(old) {
 			if now, err := db.ParseRemoval(repository, old); err == nil && now.Started.After(r.Started) {
 				return nil
 			}
@@ -102,7 +102,7 @@ func (s *Store) RemoveRepository(ctx context.Context, request RemoveRepository) 
 		// This check removes the record later, so it must be scheduled first.
 		nctx, cancel := s.db.Detach(ctx)
 		defer cancel()
-		if err := s.db.ScheduleChecks(nctx, r.startedAt, db.Check{Kind: db.CheckRemoval, Repository: r.Repository, Name: r.removal.ID()}); err != nil {
+		if err := s.db.ScheduleReviews(nctx, r.startedAt, db.Review{Kind: db.ReviewRemoval, Repository: r.Repository, Name: r.removal.ID()}); err != nil {
 			return removed, err
 		}
 		if err := s.writeRemoval(ctx, r.Repository, r.removal); err != nil {
@@ -232,7 +232,7 @@ func (r *remover) removeManifest(ctx context.Context, e format.ListEntry, indexe
 	if err != nil {
 		return err
 	}
-	if !db.Alive(rec) && !db.Revivable(rec) {
+	if !db.Visible(rec) && !db.Revivable(rec) {
 		return r.unlistMissing(ctx, e, rec)
 	}
 	m, err := db.DescribeManifest(d, rec)

@@ -67,14 +67,14 @@ func TestRemoveRepository(t *testing.T) {
 		require.ErrorIs(t, err, images.ErrNotDeleted)
 		a.Pass(imagestest.Long)
 		for _, m := range list {
-			imagestest.RequireWhole(t, a.Store, "r", m)
+			imagestest.RequireComplete(t, a.Store, "r", m)
 		}
 
 		counts(false)
 		a.Pass(2 * imagestest.Long)
 		_, err = a.Undelete(t.Context(), images.Undelete{Repository: "r"})
 		require.ErrorIs(t, err, images.ErrNotDeleted)
-		imagestest.RequireWhole(t, a.Store, "s", elsewhere)
+		imagestest.RequireComplete(t, a.Store, "s", elsewhere)
 		require.Zero(t, a.Keys("removed:"))
 		blobs := 0
 		for d := range a.Alive("blob:") {
@@ -101,7 +101,7 @@ func TestRemovalOfARepositoryWithAnImmutableTag(t *testing.T) {
 		require.Zero(t, removed)
 		require.Equal(t, before, imagestest.TagsOf(t, a.Store, "team/app"))
 	}
-	imagestest.RequireWhole(t, a.Store, "team/app", release)
+	imagestest.RequireComplete(t, a.Store, "team/app", release)
 	a.DB().SetRules(nil)
 	_, err := a.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "team/app"})
 	require.NoError(t, err)
@@ -153,7 +153,7 @@ func TestRemovalOfARepositoryIsFinished(t *testing.T) {
 		require.NoError(t, err)
 		a.Pass(imagestest.Long)
 		for _, m := range list {
-			imagestest.RequireWhole(t, a.Store, "r", m)
+			imagestest.RequireComplete(t, a.Store, "r", m)
 		}
 		require.Len(t, imagestest.TagsOf(t, a.Store, "r"), len(list))
 	}

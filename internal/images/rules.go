@@ -196,14 +196,14 @@ func (q *putQuota) record(t *db.QuotaItem, since format.Timestamp) (known bool) 
 }
 
 // countBlob adds a blob that the manifest refers to.
-func (p *put) countBlob(d digest.Digest, member, blob *format.Record) {
+func (p *put) countBlob(d digest.Digest, link, blob *format.Record) {
 	if len(p.store.db.Rules().Scopes(p.repository)) == 0 {
 		return
 	}
 	p.quota.mu.Lock()
 	defer p.quota.mu.Unlock()
 	t := db.QuotaItem{Kind: db.ItemBlob, Repository: p.repository, Digest: d, Size: blob.Size()}
-	if !p.quota.record(&t, member.Timestamp) {
+	if !p.quota.record(&t, link.Timestamp) {
 		p.quota.blobs = append(p.quota.blobs, t)
 	}
 }

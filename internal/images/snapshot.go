@@ -282,7 +282,7 @@ func (r *RepositorySnapshot) Content(ctx context.Context, d digest.Digest) (*Man
 	if err != nil {
 		return nil, err
 	}
-	if !db.Alive(rec) && !db.Restorable(rec) {
+	if !db.Visible(rec) && !db.Restorable(rec) {
 		return nil, fmt.Errorf("%s: %w in %s", d, ErrManifestUnknown, r.name)
 	}
 	m, err := db.DescribeManifest(d, rec)
@@ -303,7 +303,7 @@ func (s *Snapshot) Blob(ctx context.Context, d digest.Digest) (*Blob, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !db.Alive(rec) && !db.Revivable(rec) {
+	if !db.Visible(rec) && !db.Revivable(rec) {
 		return nil, fmt.Errorf("%s: %w", d, ErrBlobUnknown)
 	}
 	return s.blob(d, rec), nil

@@ -42,7 +42,7 @@ type Store struct {
 	former      atomic.Pointer[Former]
 	pulls       pulls
 	targets     memory[digest.Digest]    // what tags pointed to, by their keys
-	members     memory[bool]             // blobs that repositories had, by the keys of the memberships
+	links       memory[bool]             // blobs that repositories had, by the keys of the links
 	catalogued  memory[format.Timestamp] // versions of manifests that hold their repository in the catalog
 }
 

@@ -60,7 +60,7 @@ func (s *Store) DeleteTag(ctx context.Context, repository, tag, by string, only 
 		if err := s.db.CheckDeletable(repository, tag); err != nil {
 			return err
 		}
-		if err := s.db.ScheduleChecks(ctx, s.records.Now(), db.Check{Kind: db.CheckManifest, Repository: repository, Digest: t.Digest}); err != nil {
+		if err := s.db.ScheduleReviews(ctx, s.records.Now(), db.Review{Kind: db.ReviewManifest, Repository: repository, Digest: t.Digest}); err != nil {
 			return err
 		}
 		if client.Err() != nil { // as in put.attempt

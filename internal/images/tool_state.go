@@ -17,7 +17,7 @@ func (s *Store) SaveToolState(ctx context.Context, name string, content []byte) 
 // LoadToolState returns a value of SaveToolState, or nil.
 func (s *Store) LoadToolState(ctx context.Context, name string) ([]byte, error) {
 	rec, err := s.records.Read(ctx, db.ToolStateKey(name))
-	if err != nil || !db.Alive(rec) {
+	if err != nil || !db.Visible(rec) {
 		return nil, err
 	}
 	return rec.Inline, nil

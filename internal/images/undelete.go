@@ -214,9 +214,9 @@ func (u *undeletion) restoreOnce(ctx context.Context, d digest.Digest, set []*db
 		return fmt.Errorf("%s: %w: it never existed", name, ErrManifestUnknown)
 	case rec.State == format.StateTombstone:
 		return tooLateError(name, rec)
-	case db.Alive(rec) && len(set) == 0:
+	case db.Visible(rec) && len(set) == 0:
 		return nil
-	case !db.Alive(rec) && !db.Restorable(rec):
+	case !db.Visible(rec) && !db.Restorable(rec):
 		return fmt.Errorf("%s: %w: its content is lost, push it again", name, ErrManifestUnknown)
 	}
 	p, err := u.restoration(ctx, u.request.Repository, d, rec, u.request.By)
@@ -226,7 +226,7 @@ func (u *undeletion) restoreOnce(ctx context.Context, d digest.Digest, set []*db
 	if err := u.checkBlocked("", d, p.Origin != ""); err != nil {
 		return err
 	}
-	if !db.Alive(rec) {
+	if !db.Visible(rec) {
 		if until := u.db.RestorableUntil(rec); u.result.Until.IsZero() || until.Before(u.result.Until) {
 			u.result.Until = until
 		}
@@ -255,7 +255,7 @@ func (u *undeletion) restoreOnce(ctx context.Context, d digest.Digest, set []*db
 	} else if err := u.push(ctx, p, set); err != nil {
 		return err
 	}
-	if !db.Alive(rec) && !slices.Contains(u.result.Manifests, d) {
+	if !db.Visible(rec) && !slices.Contains(u.result.Manifests, d) {
 		u.result.Manifests = append(u.result.Manifests, d)
 	}
 	return nil
@@ -268,14 +268,14 @@ func (u *undeletion) push(ctx context.Context, p *put, set []*db.Tag) error {
 			return t.Name == now.Name && t.Digest == now.Digest && t.Set.Equal(now.Set)
 		})
 	}
-	users, err := u.records.List(ctx, db.UsersList(p.repository, p.Digest))
+	backrefs, err := u.records.List(ctx, db.BackrefList(p.repository, p.Digest))
 	if err != nil {
 		return err
 	}
 	p.restore.tagPushed = make(map[string]time.Time, len(set))
 	for _, t := range set {
 		p.Tags = append(p.Tags, t.Name)
-		if e, ok := users.Get(db.TagUser(t.Name)); ok {
+		if e, ok := backrefs.Get(db.TagBackref(t.Name)); ok {
 			p.restore.tagPushed[t.Name] = db.TagSet(e)
 		}
 	}
@@ -293,12 +293,12 @@ func (u *undeletion) push(ctx context.Context, p *put, set []*db.Tag) error {
 }
 
 // restoreReference restores a reference of a manifest that was deleted at the
-// time deleted: a child, or the membership of a blob that was deleted separately
+// time deleted: a child, or the link of a blob that was deleted separately
 // and still exists.
 func (u *undeletion) restoreReference(ctx context.Context, name string, r db.Reference, deleted format.Timestamp) error {
 	if r.Child {
 		rec, err := u.records.Read(ctx, db.ManifestKey(u.request.Repository, r.Digest))
-		if err != nil || db.Alive(rec) {
+		if err != nil || db.Visible(rec) {
 			return err
 		}
 		if db.Restorable(rec) {
@@ -309,7 +309,7 @@ func (u *undeletion) restoreReference(ctx context.Context, name string, r db.Ref
 	if err != nil {
 		return err
 	}
-	there := func(rec *format.Record) bool { return db.Alive(rec) || db.Revivable(rec) }
+	there := func(rec *format.Record) bool { return db.Visible(rec) || db.Revivable(rec) }
 	available := there(blob) && (there(old) || wasInRepository(r, old, deleted))
 	switch {
 	case !available && r.Optional:
@@ -328,34 +328,34 @@ func (u *undeletion) restoreReference(ctx context.Context, name string, r db.Ref
 	if blob, err = u.records.Read(ctx, db.BlobKey(r.Digest)); err == nil {
 		blob, err = u.db.KeepBlob(ctx, blob)
 	}
-	if err != nil || !db.Alive(blob) {
+	if err != nil || !db.Visible(blob) {
 		return err // the push reports missing references
 	}
 	claim, err := u.db.Claim(ctx, u.request.Repository, db.QuotaItem{Kind: db.ItemBlob, Repository: u.request.Repository, Digest: r.Digest, Size: blob.Size()})
 	if err != nil {
 		return err
 	}
-	joined, err := u.db.Join(ctx, u.request.Repository, r.Digest, old, u.request.By)
+	linked, err := u.db.Link(ctx, u.request.Repository, r.Digest, old, u.request.By)
 	if err != nil {
 		return err
 	}
-	return claim.Confirm(ctx, func(*db.QuotaItem) format.Timestamp { return joined.Timestamp })
+	return claim.Confirm(ctx, func(*db.QuotaItem) format.Timestamp { return linked.Timestamp })
 }
 
 // wasInRepository reports whether a repository had a blob when a manifest with a
-// reference to it was deleted. member is the blob's former membership. Other
+// reference to it was deleted. member is the blob's former link. Other
 // repositories may still have the blob, and an undelete must not expose it to
 // this one.
-func wasInRepository(r db.Reference, member *format.Record, deleted format.Timestamp) bool {
-	if member == nil || member.State != format.StateTombstone {
+func wasInRepository(r db.Reference, link *format.Record, deleted format.Timestamp) bool {
+	if link == nil || link.State != format.StateTombstone {
 		return false
 	}
-	if _, purged := member.Attrs[db.AttrPurged]; purged {
+	if _, purged := link.Attrs[db.AttrPurged]; purged {
 		return false
 	}
 	// The repository keeps a required blob as long as the manifest, but may have
 	// lost an optional one earlier.
-	return !r.Optional || member.Mtime >= deleted
+	return !r.Optional || link.Mtime >= deleted
 }
 
 // restoreAttached restores the referrers of a deleted manifest, and the manifests

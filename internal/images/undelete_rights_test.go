@@ -143,7 +143,7 @@ func TestUndeleteGivesWhatThereWas(t *testing.T) {
 						want := before[d] || had[r+string(m.digest)][d]
 						_, blob, err := a.DB().ReadBlob(t.Context(), r, d)
 						require.NoError(t, err)
-						if (db.Alive(blob) || db.Revivable(blob)) && after[d] != want {
+						if (db.Visible(blob) || db.Revivable(blob)) && after[d] != want {
 							t.Fatalf("seed %d:%s\nundelete %s@%s: %s is there: %t, expected %t", seed, history, r, m.digest, d, after[d], want)
 						}
 					}

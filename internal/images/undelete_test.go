@@ -38,8 +38,8 @@ func TestUndeleteBringsBackAnImage(t *testing.T) {
 		require.ElementsMatch(t, []string{"v1", "latest"}, done.Tags)
 		require.WithinDuration(t, a.Now.Add(time.Hour), done.Until, time.Minute)
 		for range 2 {
-			imagestest.RequireWhole(t, a.Store, "r", m)
-			imagestest.RequireWhole(t, a.Store, "r", other)
+			imagestest.RequireComplete(t, a.Store, "r", m)
+			imagestest.RequireComplete(t, a.Store, "r", other)
 			require.Equal(t, []string{"latest", "v1", "v2"}, imagestest.TagsOf(t, a.Store, "r"))
 			a.Pass(imagestest.Long)
 		}
@@ -84,7 +84,7 @@ func TestUndeleteBringsBackTheRepository(t *testing.T) {
 	names, _, err = s.Repositories(t.Context(), "", 10)
 	require.NoError(t, err)
 	require.Equal(t, []string{"r"}, names)
-	imagestest.RequireWhole(t, s, "r", m)
+	imagestest.RequireComplete(t, s, "r", m)
 }
 
 func TestUndeleteIsTooLateSomeDay(t *testing.T) {
@@ -120,7 +120,7 @@ func TestUndeleteBringsBackAnIndex(t *testing.T) {
 	require.Equal(t, []digest.Digest{inner.Digest, outer.Digest}, done.Manifests, "what is asked for comes last")
 	require.Equal(t, []string{"outer"}, done.Tags)
 	a.Pass(imagestest.Long)
-	imagestest.RequireWhole(t, a.Store, "r", outer)
+	imagestest.RequireComplete(t, a.Store, "r", outer)
 }
 
 // A tag that was overwritten gets what it had before; what it has now stays.
@@ -221,8 +221,8 @@ func TestUndeleteAfterARefusedPush(t *testing.T) {
 		}
 		_, err = a.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: m.Digest})
 		require.NoError(t, err)
-		imagestest.RequireWhole(t, a.Store, "r", m)
-		imagestest.RequireWhole(t, a.Store, "r", signature)
+		imagestest.RequireComplete(t, a.Store, "r", m)
+		imagestest.RequireComplete(t, a.Store, "r", signature)
 		require.Equal(t, []string{"latest", "sha256-" + m.Digest.Encoded() + ".sig", "v1"}, imagestest.TagsOf(t, a.Store, "r"))
 	}
 }
@@ -261,7 +261,7 @@ func TestUndeleteBringsBackBlobs(t *testing.T) {
 	_, err = a.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "v1"})
 	require.NoError(t, err)
 	a.Pass(imagestest.Long)
-	imagestest.RequireWhole(t, a.Store, "r", m)
+	imagestest.RequireComplete(t, a.Store, "r", m)
 }
 
 // What a large manifest says is in chunks, which must survive both ways.
@@ -279,7 +279,7 @@ func TestUndeleteOfALargeManifest(t *testing.T) {
 		_, err = a.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: m.Digest})
 		require.NoError(t, err)
 		a.Pass(imagestest.Long)
-		imagestest.RequireWhole(t, a.Store, "r", m)
+		imagestest.RequireComplete(t, a.Store, "r", m)
 		require.Equal(t, 1, a.Keys("chunk:"))
 	}
 }
@@ -306,7 +306,7 @@ func TestAttachedTagsFollowTheirImage(t *testing.T) {
 		require.Equal(t, all, imagestest.TagsOf(t, a.Store, "r"))
 		a.Pass(imagestest.Long)
 		for _, want := range []*db.Manifest{m, signature, sbom, other, others} {
-			imagestest.RequireWhole(t, a.Store, "r", want)
+			imagestest.RequireComplete(t, a.Store, "r", want)
 		}
 	}
 	require.NoError(t, a.DeleteManifest(t.Context(), "r", m.Digest, ""))
@@ -315,8 +315,8 @@ func TestAttachedTagsFollowTheirImage(t *testing.T) {
 		_, err := a.Manifest(t.Context(), "r", gone.Digest)
 		require.ErrorIs(t, err, images.ErrManifestUnknown)
 	}
-	imagestest.RequireWhole(t, a.Store, "r", other)
-	imagestest.RequireWhole(t, a.Store, "r", others)
+	imagestest.RequireComplete(t, a.Store, "r", other)
+	imagestest.RequireComplete(t, a.Store, "r", others)
 }
 
 // An index of which a part is gone for good does not come back in part.
@@ -340,7 +340,7 @@ func TestUndeleteIsWhole(t *testing.T) {
 	}
 	_, err = s.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: one.Digest})
 	require.NoError(t, err)
-	imagestest.RequireWhole(t, s, "r", one)
+	imagestest.RequireComplete(t, s, "r", one)
 }
 
 // What an image or an index names may be deleted just when it is about to come back. That can
@@ -372,7 +372,7 @@ func TestUndeleteWhileAReferenceIsDeleted(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, m.Digest, done.Manifests[len(done.Manifests)-1])
 			require.Equal(t, []string{"v1"}, done.Tags)
-			imagestest.RequireWhole(t, other, "r", m)
+			imagestest.RequireComplete(t, other, "r", m)
 		})
 	}
 }
@@ -404,7 +404,7 @@ func TestUndeleteOfAnIndexAboutItsChild(t *testing.T) {
 	require.NoError(t, err)
 	require.ElementsMatch(t, []digest.Digest{child.Digest, about.Digest}, done.Manifests)
 	require.ElementsMatch(t, []string{"v1", "about"}, done.Tags)
-	imagestest.RequireWhole(t, s, "r", about)
+	imagestest.RequireComplete(t, s, "r", about)
 }
 
 // A tag that was deleted and set again has an earlier state nevertheless.

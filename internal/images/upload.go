@@ -44,7 +44,7 @@ func uploadVersion(base *format.Record, ts format.Timestamp) format.Timestamp {
 }
 
 // minIdle is how long an upload must have been idle to be possibly removed:
-// collect.minUploadIdle on a clock that is ten minutes ahead.
+// gc.minUploadIdle on a clock that is ten minutes ahead.
 const minIdle = timescale.Hour / 15
 
 // uploadRenewalInterval is how often the record of an upload is renewed while it
@@ -274,7 +274,7 @@ func (s *Store) appendPiece(ctx context.Context, repository, id string, base *fo
 		nctx, cancel := s.db.Detach(ctx)
 		defer cancel()
 		go func() {
-			scheduled <- s.db.ScheduleChecks(nctx, ts, db.Check{Kind: db.CheckUpload, Repository: repository, Name: id})
+			scheduled <- s.db.ScheduleReviews(nctx, ts, db.Review{Kind: db.ReviewUpload, Repository: repository, Name: id})
 		}()
 	} else {
 		scheduled <- nil
@@ -510,7 +510,7 @@ func (s *Store) SharedSecret(ctx context.Context) (secret []byte, err error) {
 		if err != nil {
 			return err
 		}
-		if db.Alive(rec) {
+		if db.Visible(rec) {
 			secret = rec.Inline
 			return nil
 		}

@@ -91,7 +91,7 @@ func (s *Store) EachPart(ctx context.Context, repository string, most int, f fun
 // the repository has. It returns the children that are manifests.
 func (s *Store) eachPartOf(ctx context.Context, repository string, d digest.Digest, manifests *store.List, f func(Part) error) (children []digest.Digest, err error) {
 	rec, err := s.records.Read(ctx, db.ManifestKey(repository, d))
-	if err != nil || !db.Alive(rec) {
+	if err != nil || !db.Visible(rec) {
 		return nil, err
 	}
 	doc, err := s.db.Document(ctx, d, rec)
@@ -107,11 +107,11 @@ func (s *Store) eachPartOf(ctx context.Context, repository string, d digest.Dige
 			continue
 		}
 		if r.Child || r.Optional { // it may be missing
-			link, err := s.records.Read(ctx, db.MemberKey(repository, r.Digest))
+			link, err := s.records.Read(ctx, db.LinkKey(repository, r.Digest))
 			if err != nil {
 				return nil, err
 			}
-			if !db.Alive(link) && !db.Revivable(link) {
+			if !db.Visible(link) && !db.Revivable(link) {
 				continue
 			}
 		}

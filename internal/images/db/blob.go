@@ -9,10 +9,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// ReadBlob reads a repository's membership of a blob, and the blob's record, with
+// ReadBlob reads a repository's link of a blob, and the blob's record, with
 // one request to each group.
-func (db *DB) ReadBlob(ctx context.Context, repository string, d digest.Digest) (member, blob *format.Record, err error) {
-	both, err := db.records.ReadAll(ctx, MemberKey(repository, d), BlobKey(d))
+func (db *DB) ReadBlob(ctx context.Context, repository string, d digest.Digest) (link, blob *format.Record, err error) {
+	both, err := db.records.ReadAll(ctx, LinkKey(repository, d), BlobKey(d))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -20,14 +20,14 @@ func (db *DB) ReadBlob(ctx context.Context, repository string, d digest.Digest) 
 }
 
 // Announce must precede every write that gives a repository a blob: it adds the
-// repository to the blob's users and schedules a check of the membership. from is
+// repository to the blob's users and schedules a review of the link. from is
 // the record that the content was sent for, if that was not the blob.
 func (db *DB) Announce(ctx context.Context, ts format.Timestamp, repository string, d digest.Digest, content format.ContentID, from string) error {
 	return Concurrently(
 		func() error {
 			return db.records.AppendAll(ctx,
-				store.Entries{List: MembersList(d), Entries: []format.ListEntry{format.Add(repository, ts)}},
-				db.CheckEntries(ts, Check{Kind: CheckMember, Repository: repository, Digest: d, Content: content}),
+				store.Entries{List: BlobBackrefList(d), Entries: []format.ListEntry{format.Add(repository, ts)}},
+				db.ReviewEntries(ts, Review{Kind: ReviewLink, Repository: repository, Digest: d, Content: content}),
 			)
 		},
 		func() error {

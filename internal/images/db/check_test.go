@@ -10,9 +10,9 @@ import (
 )
 
 // Checks that wait for a long grace period are no sign of a clock that was ahead.
-func TestCurrentCheckList(t *testing.T) {
+func TestCurrentReviewList(t *testing.T) {
 	now := time.Date(2026, 6, 1, 12, 0, 0, 0, time.UTC)
-	in := func(d time.Duration) string { return db.CheckList(db.HourOf(now.Add(d)), 3) }
+	in := func(d time.Duration) string { return db.ReviewList(db.HourOf(now.Add(d)), 3) }
 	const day = 24 * time.Hour
 	for _, c := range []struct {
 		due, grace, want time.Duration
@@ -23,7 +23,7 @@ func TestCurrentCheckList(t *testing.T) {
 		{due: 40 * day, grace: 30 * day, want: 30*day + time.Hour},
 		{due: day, grace: 3 * time.Hour, want: 4 * time.Hour},
 	} {
-		require.Equal(t, in(c.want), db.CurrentCheckList(in(c.due), now, c.grace), "due in %v with a grace period of %v", c.due, c.grace)
+		require.Equal(t, in(c.want), db.CurrentReviewList(in(c.due), now, c.grace), "due in %v with a grace period of %v", c.due, c.grace)
 	}
-	require.Equal(t, "catalog:", db.CurrentCheckList("catalog:", now, 0))
+	require.Equal(t, "catalog:", db.CurrentReviewList("catalog:", now, 0))
 }

@@ -1,5 +1,5 @@
 // Package db defines what a registry stores and how its records change state.
-// Packages images, collect, and audit share it.
+// Packages images, gc, and integrity share it.
 //
 // Everything has a record in package store; keys.go lists the keys. A tag is the
 // record "tag:REPOSITORY:TAG", a manifest "manifest:REPOSITORY@DIGEST". Lists,

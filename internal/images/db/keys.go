@@ -14,16 +14,16 @@ func ToolStateKey(name string) string { return "memory:" + name }
 
 // Keys of records. Repository names contain neither ":" nor "@", and digests no
 // "/", so keys are unique.
-func BlobKey(d digest.Digest) string                 { return "blob:" + string(d) }
-func MemberKey(repo string, d digest.Digest) string  { return "member:" + repo + "@" + string(d) }
-func ManifestKey(r string, d digest.Digest) string   { return "manifest:" + r + "@" + string(d) }
-func TagKey(repo, tag string) string                 { return "tag:" + repo + ":" + tag }
-func UploadKey(id string) string                     { return "upload:" + id }
-func ManifestsList(repo string) string               { return "manifests:" + repo }
-func TagsList(repo string) string                    { return "tags:" + repo }
-func ReferrersList(r string, d digest.Digest) string { return "referrers:" + r + "@" + string(d) }
-func UsersList(repo string, d digest.Digest) string  { return "users:" + repo + "@" + string(d) }
-func MembersList(d digest.Digest) string             { return "users:@" + string(d) }
+func BlobKey(d digest.Digest) string                  { return "blob:" + string(d) }
+func LinkKey(repo string, d digest.Digest) string     { return "member:" + repo + "@" + string(d) }
+func ManifestKey(r string, d digest.Digest) string    { return "manifest:" + r + "@" + string(d) }
+func TagKey(repo, tag string) string                  { return "tag:" + repo + ":" + tag }
+func UploadKey(id string) string                      { return "upload:" + id }
+func ManifestsList(repo string) string                { return "manifests:" + repo }
+func TagsList(repo string) string                     { return "tags:" + repo }
+func ReferrersList(r string, d digest.Digest) string  { return "referrers:" + r + "@" + string(d) }
+func BackrefList(repo string, d digest.Digest) string { return "users:" + repo + "@" + string(d) }
+func BlobBackrefList(d digest.Digest) string          { return "users:@" + string(d) }
 
 // CatalogList lists the repositories. Its colon keeps it apart from the records
 // of the Python driver, such as "repositories", in the same namespace.
@@ -58,21 +58,21 @@ func UnpackDigest(s string) (digest.Digest, error) {
 	return "", fmt.Errorf("invalid digest in a list: %d bytes", len(s))
 }
 
-// A user of a blob or manifest is a manifest or tag of the same repository that
-// refers to it. Lists of users have entries with these prefixes.
+// A back-reference of a blob or manifest names a manifest or tag of the same repository that
+// refers to it. Its entry in a BackrefList begins with one of these prefixes.
 const (
-	manifestUserPrefix = "m"
-	TagUserPrefix      = "t"
+	manifestBackrefPrefix = "m"
+	TagBackrefPrefix      = "t"
 )
 
-func ManifestUser(d digest.Digest) string { return manifestUserPrefix + PackDigest(d) }
-func TagUser(tag string) string           { return TagUserPrefix + tag }
+func ManifestBackref(d digest.Digest) string { return manifestBackrefPrefix + PackDigest(d) }
+func TagBackref(tag string) string           { return TagBackrefPrefix + tag }
 
-func ParseUser(name string) (manifest digest.Digest, tag string, err error) {
-	if tag, ok := strings.CutPrefix(name, TagUserPrefix); ok {
+func ParseBackref(name string) (manifest digest.Digest, tag string, err error) {
+	if tag, ok := strings.CutPrefix(name, TagBackrefPrefix); ok {
 		return "", tag, nil
 	}
-	packed, ok := strings.CutPrefix(name, manifestUserPrefix)
+	packed, ok := strings.CutPrefix(name, manifestBackrefPrefix)
 	if !ok {
 		return "", "", fmt.Errorf("user %q: neither a manifest nor a tag", name)
 	}

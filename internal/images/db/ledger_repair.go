@@ -116,12 +116,12 @@ func (db *DB) eachQuotaItem(ctx context.Context, repository string, f func(Quota
 			return err
 		}
 		for _, r := range doc.References {
-			member, blob, err := db.ReadBlob(ctx, repository, r.Digest)
+			link, blob, err := db.ReadBlob(ctx, repository, r.Digest)
 			if err != nil {
 				return err
 			}
-			if Alive(member) && Alive(blob) {
-				if err := add(QuotaItem{Kind: ItemBlob, Digest: r.Digest, Size: blob.Size()}, member.Timestamp); err != nil {
+			if Visible(link) && Visible(blob) {
+				if err := add(QuotaItem{Kind: ItemBlob, Digest: r.Digest, Size: blob.Size()}, link.Timestamp); err != nil {
 					return err
 				}
 			}
@@ -216,7 +216,7 @@ func (db *DB) ItemExists(ctx context.Context, t *QuotaItem) (format.Timestamp, b
 	if err != nil || rec == nil {
 		return 0, false, err
 	}
-	return rec.Timestamp, Alive(rec) || Revivable(rec), nil
+	return rec.Timestamp, Visible(rec) || Revivable(rec), nil
 }
 
 // Key returns the key of the item's record.
@@ -227,5 +227,5 @@ func (i *QuotaItem) Key() string {
 	case ItemTag:
 		return TagKey(i.Repository, i.Tag)
 	}
-	return MemberKey(i.Repository, i.Digest)
+	return LinkKey(i.Repository, i.Digest)
 }

@@ -29,7 +29,7 @@ func (db *DB) EachManifest(ctx context.Context, repository string, f func(d dige
 		if err != nil {
 			return err
 		}
-		if !Alive(rec) {
+		if !Visible(rec) {
 			continue
 		}
 		doc, err := db.Document(ctx, d, rec)
@@ -129,8 +129,8 @@ func WasMirrored(rec *format.Record) bool {
 	return rec.Attrs[AttrMirrored] != nil || json.Unmarshal(rec.Attrs[AttrManifest], &a) == nil && a.Origin != ""
 }
 
-// Gone returns the tombstone of a record, which is removed for good.
-func Gone(rec *format.Record, now format.Timestamp) *format.Record {
+// Tombstone returns the tombstone of a record, which is removed for good.
+func Tombstone(rec *format.Record, now format.Timestamp) *format.Record {
 	gone := &format.Record{State: format.StateTombstone, Timestamp: rec.Timestamp.Step(StepRemoved), Mtime: now, Name: rec.Name}
 	if WasMirrored(rec) {
 		gone.Attrs = map[string][]byte{AttrMirrored: {1}}

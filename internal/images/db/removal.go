@@ -44,7 +44,7 @@ func ParseRemoval(repository string, rec *format.Record) (*Removal, error) {
 // ReadRemoval returns the last removal of a repository, or nil.
 func (db *DB) ReadRemoval(ctx context.Context, repository string) (*Removal, error) {
 	rec, err := db.records.Read(ctx, RemovalKey(repository))
-	if err != nil || !Alive(rec) {
+	if err != nil || !Visible(rec) {
 		return nil, err
 	}
 	return ParseRemoval(repository, rec)

@@ -41,16 +41,16 @@ const (
 // good. r is its record; anything still being written with ts loses to it. Clocks
 // cannot decide this: a slow one may announce something after it was deleted.
 func Superseded(r *format.Record, ts format.Timestamp) bool {
-	return r != nil && !Alive(r) && r.Timestamp > ts
+	return r != nil && !Visible(r) && r.Timestamp > ts
 }
 
-// Alive reports whether something exists. A manifest does until its deletion is complete:
+// Visible reports whether something exists. A manifest does until its deletion is complete:
 // the deletion may still be refused, or never go on.
-func Alive(r *format.Record) bool {
+func Visible(r *format.Record) bool {
 	return r != nil && (r.State == format.StateFile || r.State == format.StateDeleting)
 }
 
-// Revivable reports whether a blob or a membership is marked for deletion but still
+// Revivable reports whether a blob or a link is marked for deletion but still
 // complete.
 func Revivable(r *format.Record) bool { return r != nil && r.State == format.StateCondemned }
 
@@ -65,27 +65,27 @@ func (db *DB) NeedsRefresh(r *format.Record) bool {
 	return r.Mtime.Time().Add(db.opt.Renewal).Before(db.opt.Now())
 }
 
-// Join gives a repository a blob, whose membership was read as old after the repository was
+// Link gives a repository a blob, whose link was read as old after the repository was
 // announced. Whoever joins must read the blob after that. by is the user; "" if unknown.
-func (db *DB) Join(ctx context.Context, repository string, d digest.Digest, old *format.Record, by string) (*format.Record, error) {
-	if Alive(old) {
+func (db *DB) Link(ctx context.Context, repository string, d digest.Digest, old *format.Record, by string) (*format.Record, error) {
+	if Visible(old) {
 		return old, nil
 	}
-	joined := db.membership(repository, d, old, by)
-	return joined, db.records.Write(ctx, joined)
+	linked := db.nextLink(repository, d, old, by)
+	return linked, db.records.Write(ctx, linked)
 }
 
-// membership returns the version of a membership that follows old, which is not alive.
-func (db *DB) membership(repository string, d digest.Digest, old *format.Record, by string) *format.Record {
+// link returns the version of a link that follows old, which is not alive.
+func (db *DB) nextLink(repository string, d digest.Digest, old *format.Record, by string) *format.Record {
 	ts := db.records.Now()
-	joined := &format.Record{State: format.StateFile, Timestamp: ts, Mtime: ts, Name: MemberKey(repository, d)}
+	linked := &format.Record{State: format.StateFile, Timestamp: ts, Mtime: ts, Name: LinkKey(repository, d)}
 	switch {
 	case Revivable(old):
-		joined.Attrs = old.Attrs
+		linked.Attrs = old.Attrs
 	case by != "":
-		joined.Attrs = map[string][]byte{attrBy: []byte(by)}
+		linked.Attrs = map[string][]byte{attrBy: []byte(by)}
 	}
-	return joined
+	return linked
 }
 
 // KeepBlob returns the present record of a blob, which was read as old. It revives one that
@@ -122,8 +122,8 @@ func (db *DB) StoreBlob(ctx context.Context, d digest.Digest, old *format.Record
 	return rec, db.records.Write(ctx, rec)
 }
 
-// StoreAndJoin is StoreBlob and Join in one step. The records were read as oldBlob and oldMember.
-func (db *DB) StoreAndJoin(ctx context.Context, repository string, d digest.Digest, oldBlob, oldMember *format.Record, content format.Content, inline []byte, by string) (blob, member *format.Record, err error) {
+// StoreAndLink is StoreBlob and Link in one step. The records were read as oldBlob and oldLink.
+func (db *DB) StoreAndLink(ctx context.Context, repository string, d digest.Digest, oldBlob, oldLink *format.Record, content format.Content, inline []byte, by string) (blob, link *format.Record, err error) {
 	blob, isNew, err := db.blobVersion(ctx, d, oldBlob, content, inline)
 	if err != nil {
 		return nil, nil, err
@@ -132,16 +132,16 @@ func (db *DB) StoreAndJoin(ctx context.Context, repository string, d digest.Dige
 	if isNew {
 		changed = append(changed, blob)
 	}
-	if member = oldMember; !Alive(member) {
-		member = db.membership(repository, d, oldMember, by)
-		changed = append(changed, member)
+	if link = oldLink; !Visible(link) {
+		link = db.nextLink(repository, d, oldLink, by)
+		changed = append(changed, link)
 	}
-	return blob, member, db.records.WriteAll(ctx, changed)
+	return blob, link, db.records.WriteAll(ctx, changed)
 }
 
 // blobVersion returns the record that a pushed blob is to have, and whether it still has to be written.
 func (db *DB) blobVersion(ctx context.Context, d digest.Digest, old *format.Record, content format.Content, inline []byte) (rec *format.Record, isNew bool, err error) {
-	if old, err = db.KeepBlob(ctx, old); err != nil || Alive(old) {
+	if old, err = db.KeepBlob(ctx, old); err != nil || Visible(old) {
 		return old, false, err
 	}
 	if err := db.DiscardContent(ctx, old); err != nil {

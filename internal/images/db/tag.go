@@ -109,11 +109,11 @@ func TagSet(e format.ListEntry) time.Time {
 // it first renews the tag's back-reference to the manifest. An undelete renews the
 // back-reference too, and stores the time of the last real push in its note.
 func (db *DB) LastPush(ctx context.Context, repository, tag string, state TagChange) (time.Time, error) {
-	users, err := db.records.List(ctx, UsersList(repository, state.Digest))
+	backrefs, err := db.records.List(ctx, BackrefList(repository, state.Digest))
 	if err != nil {
 		return time.Time{}, err
 	}
-	e, ok := users.Get(TagUser(tag))
+	e, ok := backrefs.Get(TagBackref(tag))
 	if !ok || e.Dropped() {
 		return time.Time{}, nil
 	}
@@ -145,7 +145,7 @@ func ParseTag(repository, tag string, rec *format.Record) (*Tag, error) {
 		return nil, fmt.Errorf("record of tag %s:%s: %w", repository, tag, err)
 	}
 	t.TagChange, t.History, t.rule = v.TagChange, v.History, v.Rule
-	if !Alive(rec) {
+	if !Visible(rec) {
 		t.Digest = ""
 	}
 	return t, nil

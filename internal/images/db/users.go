@@ -23,9 +23,9 @@ type Uses struct {
 // be executed an hour after it was sent, and clocks differ by minutes.
 const PendingUseTimeout = 7 * timescale.Hour / 6
 
-// mayBecomeUser reports whether a user that announced itself at ts may still come
+// mayStillRefer reports whether a user that announced itself at ts may still come
 // alive. rec is its record.
-func (db *DB) mayBecomeUser(rec *format.Record, ts format.Timestamp) bool {
+func (db *DB) mayStillRefer(rec *format.Record, ts format.Timestamp) bool {
 	return Revivable(rec) || ts.Time().Add(min(PendingUseTimeout, db.opt.Grace)).After(db.opt.Now()) && !Superseded(rec, ts)
 }
 
@@ -36,28 +36,28 @@ func (db *DB) MayArrive(ts format.Timestamp) bool {
 // ManifestUses searches the manifests of a repository, newest first, for one that
 // refers to a blob or manifest.
 func (db *DB) ManifestUses(ctx context.Context, repository string, d digest.Digest) (Uses, error) {
-	u, _, err := db.Users(ctx, repository, d)
+	u, _, err := db.Backrefs(ctx, repository, d)
 	return u, err
 }
 
 // ManifestUsesExcept is ManifestUses without some manifests.
 func (db *DB) ManifestUsesExcept(ctx context.Context, repository string, d digest.Digest, except map[digest.Digest]bool) (Uses, error) {
-	u, _, err := db.usersExcept(ctx, repository, d, except)
+	u, _, err := db.backrefsExcept(ctx, repository, d, except)
 	return u, err
 }
 
-// Users returns the results of ManifestUses and TagsEverSet, but reads the list once.
-func (db *DB) Users(ctx context.Context, repository string, d digest.Digest) (u Uses, tags []string, err error) {
-	return db.usersExcept(ctx, repository, d, nil)
+// Backrefs returns the results of ManifestUses and TagsEverSet, but reads the list once.
+func (db *DB) Backrefs(ctx context.Context, repository string, d digest.Digest) (u Uses, tags []string, err error) {
+	return db.backrefsExcept(ctx, repository, d, nil)
 }
 
-func (db *DB) usersExcept(ctx context.Context, repository string, d digest.Digest, except map[digest.Digest]bool) (u Uses, tags []string, err error) {
-	list, err := db.records.List(ctx, UsersList(repository, d))
+func (db *DB) backrefsExcept(ctx context.Context, repository string, d digest.Digest, except map[digest.Digest]bool) (u Uses, tags []string, err error) {
+	list, err := db.records.List(ctx, BackrefList(repository, d))
 	if err != nil {
 		return u, nil, err
 	}
 	for e := range list.ByAge() {
-		user, tag, err := ParseUser(e.Name)
+		user, tag, err := ParseBackref(e.Name)
 		if err != nil || e.Dropped() {
 			continue
 		}
@@ -72,21 +72,21 @@ func (db *DB) usersExcept(ctx context.Context, repository string, d digest.Diges
 		if err != nil {
 			return u, nil, err
 		}
-		if Alive(rec) {
+		if Visible(rec) {
 			u.Current = string(user)
 			continue
 		}
-		if u.Pending == "" && db.mayBecomeUser(rec, e.Timestamp) {
+		if u.Pending == "" && db.mayStillRefer(rec, e.Timestamp) {
 			u.Pending = string(user)
 		}
 	}
 	return u, tags, nil
 }
 
-// MemberUses searches for a repository that has a blob.
-func (db *DB) MemberUses(ctx context.Context, d digest.Digest) (Uses, error) {
+// LinkUses searches for a repository that has a blob.
+func (db *DB) LinkUses(ctx context.Context, d digest.Digest) (Uses, error) {
 	var u Uses
-	list, err := db.records.List(ctx, MembersList(d))
+	list, err := db.records.List(ctx, BlobBackrefList(d))
 	if err != nil {
 		return u, err
 	}
@@ -94,15 +94,15 @@ func (db *DB) MemberUses(ctx context.Context, d digest.Digest) (Uses, error) {
 		if e.Dropped() {
 			continue
 		}
-		rec, err := db.records.Read(ctx, MemberKey(e.Name, d))
+		rec, err := db.records.Read(ctx, LinkKey(e.Name, d))
 		if err != nil {
 			return u, err
 		}
-		if Alive(rec) {
+		if Visible(rec) {
 			u.Current = e.Name
 			return u, nil
 		}
-		if u.Pending == "" && db.mayBecomeUser(rec, e.Timestamp) {
+		if u.Pending == "" && db.mayStillRefer(rec, e.Timestamp) {
 			u.Pending = e.Name
 		}
 	}
@@ -112,12 +112,12 @@ func (db *DB) MemberUses(ctx context.Context, d digest.Digest) (Uses, error) {
 // TagsEverSet lists the tags that were ever set to a manifest, or were about to
 // be. Timestamps made after it returns are newer than all of their announcements.
 func (db *DB) TagsEverSet(ctx context.Context, repository string, d digest.Digest) (tags []string, err error) {
-	list, err := db.records.List(ctx, UsersList(repository, d))
+	list, err := db.records.List(ctx, BackrefList(repository, d))
 	if err != nil {
 		return nil, err
 	}
 	for e := range list.ByAge() {
-		if _, tag, err := ParseUser(e.Name); err == nil && tag != "" && !e.Dropped() {
+		if _, tag, err := ParseBackref(e.Name); err == nil && tag != "" && !e.Dropped() {
 			tags = append(tags, tag)
 		}
 	}

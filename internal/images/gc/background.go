@@ -36,7 +36,7 @@ const lastRunTimeout = 30 * time.Second
 func (c *Collector) readLastRun(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, lastRunTimeout)
 	defer cancel()
-	if rec, err := c.records.Read(ctx, db.CollectorCursorKey); err == nil && db.Alive(rec) {
+	if rec, err := c.records.Read(ctx, db.CollectorCursorKey); err == nil && db.Visible(rec) {
 		c.stats.setLastRun(rec.Timestamp.Time())
 	}
 }
@@ -64,7 +64,7 @@ func (c *Collector) begin(ctx context.Context) error {
 	if err := c.records.InitTrash(ctx); err != nil {
 		return err
 	}
-	return (&collection{Collector: c, now: now}).writeCursor(ctx, checkCursor{due: hour, final: hour, orphansUntil: now})
+	return (&collection{Collector: c, now: now}).writeCursor(ctx, reviewCursor{due: hour, final: hour, orphansUntil: now})
 }
 
 // Start collects garbage, applies retention rules, and empties the trash in the
@@ -278,7 +278,7 @@ func (c *Collector) takeLease(ctx context.Context, holder string) (bool, error) 
 		return false, err
 	}
 	future := rec != nil && c.records.FromTheFuture(rec.Timestamp)
-	if !future && db.Alive(rec) && string(rec.Inline) != holder && rec.Timestamp.Time().Add(2*runInterval).After(c.opt.Now()) {
+	if !future && db.Visible(rec) && string(rec.Inline) != holder && rec.Timestamp.Time().Add(2*runInterval).After(c.opt.Now()) {
 		return false, nil
 	}
 	ts := c.records.Now()

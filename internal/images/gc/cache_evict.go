@@ -189,7 +189,7 @@ func (e *eviction) top(ctx context.Context, repository string, d digest.Digest) 
 		if err != nil {
 			return "", err
 		}
-		if !db.Alive(rec) && !db.Restorable(rec) {
+		if !db.Visible(rec) && !db.Restorable(rec) {
 			return "", nil
 		}
 		m, err := db.DescribeManifest(d, rec)
@@ -217,7 +217,7 @@ func (e *eviction) top(ctx context.Context, repository string, d digest.Digest) 
 			if err != nil {
 				return "", err
 			}
-			if db.Alive(rec) {
+			if db.Visible(rec) {
 				d = next
 				break
 			}
@@ -250,7 +250,7 @@ func (e *eviction) parts(ctx context.Context, repository string, top digest.Dige
 		if err != nil {
 			return nil, err
 		}
-		if !db.Alive(rec) && !db.Restorable(rec) {
+		if !db.Visible(rec) && !db.Restorable(rec) {
 			continue
 		}
 		m, err := db.DescribeManifest(d, rec)

@@ -94,16 +94,16 @@ func (c *Cache) isMirrored(ctx context.Context, t *db.QuotaItem) (ts format.Time
 		is, err = isMirrored(t.Digest, rec)
 		return rec.Timestamp, is, err
 	}
-	if !db.Alive(rec) && !db.Revivable(rec) {
+	if !db.Visible(rec) && !db.Revivable(rec) {
 		return rec.Timestamp, false, nil
 	}
-	users, err := c.records.List(ctx, db.UsersList(t.Repository, t.Digest))
+	backrefs, err := c.records.List(ctx, db.BackrefList(t.Repository, t.Digest))
 	if err != nil {
 		return 0, false, err
 	}
 	pushed := false
-	for e := range users.ByAge() {
-		d, tag, err := db.ParseUser(e.Name)
+	for e := range backrefs.ByAge() {
+		d, tag, err := db.ParseBackref(e.Name)
 		if err != nil || tag != "" || e.Dropped() {
 			continue
 		}
@@ -115,14 +115,14 @@ func (c *Cache) isMirrored(ctx context.Context, t *db.QuotaItem) (ts format.Time
 		if err != nil || is {
 			return rec.Timestamp, is, err
 		}
-		pushed = pushed || db.Alive(user) || db.Restorable(user)
+		pushed = pushed || db.Visible(user) || db.Restorable(user)
 	}
 	return rec.Timestamp, !pushed, nil
 }
 
 // isMirrored reports whether a manifest is there, or could be undeleted, and mirrored.
 func isMirrored(d digest.Digest, rec *format.Record) (bool, error) {
-	if !db.Alive(rec) && !db.Restorable(rec) {
+	if !db.Visible(rec) && !db.Restorable(rec) {
 		return false, nil
 	}
 	m, err := db.DescribeManifest(d, rec)
@@ -204,13 +204,13 @@ func (c *Cache) enter(ctx context.Context, list *store.List, repository string) 
 			if list.Has(t.Entry()) {
 				continue
 			}
-			member, blob, err := c.ReadBlob(ctx, repository, r.Digest)
+			link, blob, err := c.ReadBlob(ctx, repository, r.Digest)
 			if err != nil {
 				return err
 			}
-			if db.Alive(member) && db.Alive(blob) {
+			if db.Visible(link) && db.Visible(blob) {
 				t.Size = blob.Size()
-				add(t, member.Timestamp)
+				add(t, link.Timestamp)
 			}
 		}
 		return nil

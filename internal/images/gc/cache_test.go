@@ -190,7 +190,7 @@ func (w *cacheModel) bytes(node cacheNode, shared bool) (sum int64) {
 		repository, d, _ := strings.Cut(name, "@")
 		rec, err := w.DB().Records().Read(w.T.Context(), db.ManifestKey("docker.io/"+repository, digest.Digest(d)))
 		require.NoError(w.T, err)
-		if !db.Alive(rec) && !db.Restorable(rec) {
+		if !db.Visible(rec) && !db.Restorable(rec) {
 			continue
 		}
 		m, err := db.DescribeManifest(digest.Digest(d), rec)
@@ -283,7 +283,7 @@ func TestCacheModel(t *testing.T) {
 				require.LessOrEqual(t, mirrored, w.bytes(w.nodes[1], true), "nothing counts that is gone")
 				for name, m := range w.pushed {
 					repository, _, _ := strings.Cut(name, "@")
-					imagestest.RequireWhole(t, w.nodes[r.IntN(2)].Store, repository, m)
+					imagestest.RequireComplete(t, w.nodes[r.IntN(2)].Store, repository, m)
 				}
 			}
 			w.Pass(imagestest.Long)
@@ -297,7 +297,7 @@ func TestCacheModel(t *testing.T) {
 			require.Equal(t, w.bytes(w.nodes[0], true), mirrored)
 			for name, m := range w.pushed {
 				repository, _, _ := strings.Cut(name, "@")
-				imagestest.RequireWhole(t, w.nodes[0].Store, repository, m)
+				imagestest.RequireComplete(t, w.nodes[0].Store, repository, m)
 			}
 			require.Empty(t, w.Audit(false))
 		})
@@ -365,7 +365,7 @@ func TestCacheKeeps(t *testing.T) {
 	w.Advance(365 * imagestest.Day)
 	require.Equal(t, []bool{false, false, false}, there(), "the first is the deletion")
 	for _, m := range w.pushed {
-		imagestest.RequireWhole(t, node.Store, "docker.io/a", m)
+		imagestest.RequireComplete(t, node.Store, "docker.io/a", m)
 	}
 }
 
@@ -445,5 +445,5 @@ func TestCacheKeepsWhatIsNoLongerMirrored(t *testing.T) {
 	require.ErrorIs(t, err, images.ErrManifestUnknown)
 	m, err := w.nodes[0].Tagged(t.Context(), "quay.io/a", "v1")
 	require.NoError(t, err)
-	imagestest.RequireWhole(t, w.nodes[0].Store, "quay.io/a", m)
+	imagestest.RequireComplete(t, w.nodes[0].Store, "quay.io/a", m)
 }

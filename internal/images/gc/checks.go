@@ -15,24 +15,24 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// checkRemoval removes the record of a repository's removal when nothing of the
+// reviewRemoval removes the record of a repository's removal when nothing of the
 // repository can be restored any more.
-func (r *collection) checkRemoval(ctx context.Context, check db.Check) error {
-	rec, err := r.records.ReadEverywhere(ctx, db.RemovalKey(check.Repository))
+func (r *collection) reviewRemoval(ctx context.Context, review db.Review) error {
+	rec, err := r.records.ReadEverywhere(ctx, db.RemovalKey(review.Repository))
 	if err != nil {
 		return err
 	}
-	if db.Alive(rec) {
-		last, err := db.ParseRemoval(check.Repository, rec)
+	if db.Visible(rec) {
+		last, err := db.ParseRemoval(review.Repository, rec)
 		switch {
 		case err != nil:
 			return err
-		case last.ID() == check.Name && r.withinGrace(rec.Mtime):
-			return r.postpone(ctx, check)
+		case last.ID() == review.Name && r.withinGrace(rec.Mtime):
+			return r.postpone(ctx, review)
 		case r.dryRun:
 			return nil
-		case last.ID() == check.Name:
-			if err := r.records.RemoveList(ctx, db.RemovedList(check.Repository, check.Name)); err != nil {
+		case last.ID() == review.Name:
+			if err := r.records.RemoveList(ctx, db.RemovedList(review.Repository, review.Name)); err != nil {
 				return err
 			}
 			return r.remove(ctx, rec)
@@ -41,7 +41,7 @@ func (r *collection) checkRemoval(ctx context.Context, check db.Check) error {
 	if r.dryRun {
 		return nil
 	}
-	return r.records.RemoveList(ctx, db.RemovedList(check.Repository, check.Name))
+	return r.records.RemoveList(ctx, db.RemovedList(review.Repository, review.Name))
 }
 
 // usesEverywhere searches the lists of all groups for users of something, newest
@@ -67,7 +67,7 @@ func (r *collection) usesEverywhere(ctx context.Context, list string, needs func
 		pending := r.mayArrive(e.Timestamp) && !db.Superseded(rec, e.Timestamp)
 		// A recently deleted manifest can be restored, with everything that it
 		// needs.
-		if pending || rec != nil && !db.Alive(rec) && r.staysRestorable(rec) {
+		if pending || rec != nil && !db.Visible(rec) && r.staysRestorable(rec) {
 			u.Pending = e.Name
 		}
 	}
@@ -78,7 +78,7 @@ func (r *collection) usesEverywhere(ctx context.Context, list string, needs func
 // indexes of a repository.
 func (r *collection) neededByManifest(ctx context.Context, repository string) func(string) (*format.Record, bool, error) {
 	return func(user string) (*format.Record, bool, error) {
-		d, tag, err := db.ParseUser(user)
+		d, tag, err := db.ParseBackref(user)
 		if err != nil {
 			return nil, true, nil //nolint:nilerr // a user of a later version of the format: it may need it
 		}
@@ -86,75 +86,75 @@ func (r *collection) neededByManifest(ctx context.Context, repository string) fu
 			return nil, false, nil
 		}
 		rec, err := r.records.ReadEverywhere(ctx, db.ManifestKey(repository, d))
-		return rec, db.Alive(rec) || db.Revivable(rec), err
+		return rec, db.Visible(rec) || db.Revivable(rec), err
 	}
 }
 
-// checkMembership removes a repository's membership of a blob unless one of its
+// reviewLink removes a repository's link of a blob unless one of its
 // manifests needs it.
-func (r *collection) checkMembership(ctx context.Context, check db.Check) error {
-	rec, err := r.records.ReadEverywhere(ctx, db.MemberKey(check.Repository, check.Digest))
+func (r *collection) reviewLink(ctx context.Context, review db.Review) error {
+	rec, err := r.records.ReadEverywhere(ctx, db.LinkKey(review.Repository, review.Digest))
 	if err != nil {
 		return err
 	}
 	if rec == nil || rec.State == format.StateTombstone {
-		check := db.Check{Kind: db.CheckBlob, Digest: check.Digest}
-		if key := check.Encode(); !r.seen[key] {
+		review := db.Review{Kind: db.ReviewBlob, Digest: review.Digest}
+		if key := review.Encode(); !r.seen[key] {
 			r.remember(key)
-			err = r.checkBlob(ctx, check)
+			err = r.reviewBlob(ctx, review)
 		}
 		return err
 	}
-	u, err := r.usesEverywhere(ctx, db.UsersList(check.Repository, check.Digest), r.neededByManifest(ctx, check.Repository))
+	u, err := r.usesEverywhere(ctx, db.BackrefList(review.Repository, review.Digest), r.neededByManifest(ctx, review.Repository))
 	if err != nil {
 		return err
 	}
 	if u.Current != "" {
 		return nil // one that is marked is served, and the next push takes the mark away
 	}
-	pushed, err := r.pushedLately(ctx, check)
+	pushed, err := r.pushedLately(ctx, review)
 	switch {
 	case err != nil:
 		return err
 	case pushed || u.Pending != "" || r.withinGrace(rec.Mtime):
-		return r.postpone(ctx, check)
-	case db.Alive(rec):
-		return r.condemn(ctx, check, rec)
+		return r.postpone(ctx, review)
+	case db.Visible(rec):
+		return r.condemn(ctx, review, rec)
 	}
 	if same, err := r.unanimous(ctx, rec); err != nil || !same {
-		return cmp.Or(err, r.postpone(ctx, check))
+		return cmp.Or(err, r.postpone(ctx, review))
 	}
 	r.Memberships++
-	r.reportDecision(Removed, check, 0, time.Time{})
+	r.reportDecision(Removed, review, 0, time.Time{})
 	if r.dryRun {
 		return nil
 	}
 	// This may have been the blob's last repository.
-	if err := r.ScheduleChecks(ctx, r.records.Now(), db.Check{Kind: db.CheckBlob, Digest: check.Digest}); err != nil {
+	if err := r.ScheduleReviews(ctx, r.records.Now(), db.Review{Kind: db.ReviewBlob, Digest: review.Digest}); err != nil {
 		return err
 	}
 	if err := r.remove(ctx, rec); err != nil {
 		return err
 	}
-	return r.RemoveFromLedgers(ctx, db.QuotaItem{Kind: db.ItemBlob, Repository: check.Repository, Digest: check.Digest}, rec.Timestamp.Step(db.StepRemoved))
+	return r.RemoveFromLedgers(ctx, db.QuotaItem{Kind: db.ItemBlob, Repository: review.Repository, Digest: review.Digest}, rec.Timestamp.Step(db.StepRemoved))
 }
 
 // pushedLately reports whether a blob was recently pushed to a repository that
 // already had it. That only updates the blob's users.
-func (r *collection) pushedLately(ctx context.Context, check db.Check) (bool, error) {
-	members, err := r.records.ListEverywhere(ctx, db.MembersList(check.Digest))
-	e, ok := members.Get(check.Repository)
+func (r *collection) pushedLately(ctx context.Context, review db.Review) (bool, error) {
+	links, err := r.records.ListEverywhere(ctx, db.BlobBackrefList(review.Digest))
+	e, ok := links.Get(review.Repository)
 	return ok && !e.Dropped() && r.mayArrive(e.Timestamp), err
 }
 
-// checkBlob removes a blob that no repository has.
-func (r *collection) checkBlob(ctx context.Context, check db.Check) error {
-	rec, err := r.records.ReadEverywhere(ctx, db.BlobKey(check.Digest))
+// reviewBlob removes a blob that no repository has.
+func (r *collection) reviewBlob(ctx context.Context, review db.Review) error {
+	rec, err := r.records.ReadEverywhere(ctx, db.BlobKey(review.Digest))
 	if err != nil || rec == nil || rec.State == format.StateTombstone {
 		return err
 	}
-	u, err := r.usesEverywhere(ctx, db.MembersList(check.Digest), func(repository string) (*format.Record, bool, error) {
-		m, err := r.records.ReadEverywhere(ctx, db.MemberKey(repository, check.Digest))
+	u, err := r.usesEverywhere(ctx, db.BlobBackrefList(review.Digest), func(repository string) (*format.Record, bool, error) {
+		m, err := r.records.ReadEverywhere(ctx, db.LinkKey(repository, review.Digest))
 		return m, m != nil && m.State != format.StateTombstone, err // a condemned one can be revived
 	})
 	if err != nil {
@@ -164,16 +164,16 @@ func (r *collection) checkBlob(ctx context.Context, check db.Check) error {
 	case u.Current != "":
 		return nil
 	case u.Pending != "" || r.withinGrace(rec.Mtime):
-		return r.postpone(ctx, check)
+		return r.postpone(ctx, review)
 	case rec.State != format.StateCondemned:
-		return r.condemn(ctx, check, rec)
+		return r.condemn(ctx, review, rec)
 	}
 	if same, err := r.unanimous(ctx, rec); err != nil || !same {
-		return cmp.Or(err, r.postpone(ctx, check))
+		return cmp.Or(err, r.postpone(ctx, review))
 	}
 	r.Blobs++
 	r.Bytes += rec.Size()
-	r.reportDecision(Removed, check, rec.Size(), time.Time{})
+	r.reportDecision(Removed, review, rec.Size(), time.Time{})
 	if r.dryRun {
 		return nil
 	}
@@ -185,10 +185,10 @@ func (r *collection) checkBlob(ctx context.Context, check db.Check) error {
 	return r.remove(ctx, rec)
 }
 
-// checkManifest deletes an untagged manifest whose index or subject was deleted,
+// reviewManifest deletes an untagged manifest whose index or subject was deleted,
 // and erases a deleted manifest after the grace period.
-func (r *collection) checkManifest(ctx context.Context, check db.Check) error {
-	rec, err := r.records.ReadEverywhere(ctx, db.ManifestKey(check.Repository, check.Digest))
+func (r *collection) reviewManifest(ctx context.Context, review db.Review) error {
+	rec, err := r.records.ReadEverywhere(ctx, db.ManifestKey(review.Repository, review.Digest))
 	if err != nil || rec == nil {
 		return err
 	}
@@ -196,33 +196,33 @@ func (r *collection) checkManifest(ctx context.Context, check db.Check) error {
 	case format.StateTombstone:
 		return nil
 	case format.StateDeleted:
-		return r.eraseDeleted(ctx, check, rec)
+		return r.eraseDeleted(ctx, review, rec)
 	case format.StateDeleting:
-		by, interrupted, err := r.images.Interrupted(ctx, check.Repository, check.Digest, rec)
+		by, interrupted, err := r.images.Interrupted(ctx, review.Repository, review.Digest, rec)
 		if err != nil {
 			return err
 		}
 		if interrupted {
-			r.reportDecision(Removed, check, 0, time.Time{})
+			r.reportDecision(Removed, review, 0, time.Time{})
 			if r.dryRun {
 				return nil
 			}
-			return r.ignoreRefusal(r.images.DeleteVersion(ctx, check.Repository, check.Digest, rec, by))
+			return r.ignoreRefusal(r.images.DeleteVersion(ctx, review.Repository, review.Digest, rec, by))
 		}
 	}
-	needed, later, err := r.manifestNeeded(ctx, check, rec)
+	needed, later, err := r.manifestNeeded(ctx, review, rec)
 	switch {
 	case err != nil || needed:
 		return err
 	case later:
-		return r.postpone(ctx, check)
+		return r.postpone(ctx, review)
 	}
 	r.Manifests++
-	r.reportDecision(Removed, check, 0, time.Time{})
+	r.reportDecision(Removed, review, 0, time.Time{})
 	if r.dryRun {
 		return nil
 	}
-	return r.ignoreRefusal(r.images.DeleteUntagged(ctx, check.Repository, check.Digest, rec, collectorActor))
+	return r.ignoreRefusal(r.images.DeleteUntagged(ctx, review.Repository, review.Digest, rec, collectorActor))
 }
 
 // collectorActor is the user in the history of what garbage collection deletes.
@@ -242,31 +242,31 @@ func (r *collection) ignoreRefusal(err error) error {
 
 // manifestNeeded reports whether a manifest stays. later reports that this cannot
 // be decided yet.
-func (r *collection) manifestNeeded(ctx context.Context, check db.Check, rec *format.Record) (needed, later bool, err error) {
+func (r *collection) manifestNeeded(ctx context.Context, review db.Review, rec *format.Record) (needed, later bool, err error) {
 	child := false
 	var attachedTo []digest.Digest // by a tag or as a referrer
-	u, err := r.usesEverywhere(ctx, db.UsersList(check.Repository, check.Digest), func(user string) (*format.Record, bool, error) {
-		d, tag, err := db.ParseUser(user)
+	u, err := r.usesEverywhere(ctx, db.BackrefList(review.Repository, review.Digest), func(user string) (*format.Record, bool, error) {
+		d, tag, err := db.ParseBackref(user)
 		switch {
 		case err != nil:
 			return nil, true, nil //nolint:nilerr // a user of a later version of the format: it may need it
-		case r.images.GoesWithImage(check.Repository, tag, check.Digest):
+		case r.images.GoesWithImage(review.Repository, tag, review.Digest):
 			return nil, false, nil
 		case tag != "":
-			t, err := r.ReadTag(ctx, check.Repository, tag)
+			t, err := r.ReadTag(ctx, review.Repository, tag)
 			if image := images.AttachedTo(tag); image != "" && !slices.Contains(attachedTo, image) {
 				attachedTo = append(attachedTo, image)
 			}
-			return nil, err == nil && t.Digest == check.Digest, err
+			return nil, err == nil && t.Digest == review.Digest, err
 		}
 		child = true
-		index, err := r.records.ReadEverywhere(ctx, db.ManifestKey(check.Repository, d))
-		return index, db.Alive(index) || db.Revivable(index), err
+		index, err := r.records.ReadEverywhere(ctx, db.ManifestKey(review.Repository, d))
+		return index, db.Visible(index) || db.Revivable(index), err
 	})
 	if err != nil || u.Current != "" {
 		return true, false, err
 	}
-	m, err := db.DescribeManifest(check.Digest, rec)
+	m, err := db.DescribeManifest(review.Digest, rec)
 	if err != nil {
 		return true, false, err
 	}
@@ -275,7 +275,7 @@ func (r *collection) manifestNeeded(ctx context.Context, check db.Check, rec *fo
 		attachedTo = append(attachedTo, m.Subject)
 	}
 	for _, image := range attachedTo {
-		gone, late, err := r.subjectGone(ctx, check.Repository, image, m.Origin == "")
+		gone, late, err := r.subjectGone(ctx, review.Repository, image, m.Origin == "")
 		if err != nil || late {
 			return false, late, err
 		}
@@ -292,7 +292,7 @@ func (r *collection) manifestNeeded(ctx context.Context, check db.Check, rec *fo
 // that can be mirrored again.
 func (r *collection) subjectGone(ctx context.Context, repository string, subject digest.Digest, pushed bool) (gone, late bool, err error) {
 	rec, err := r.records.ReadEverywhere(ctx, db.ManifestKey(repository, subject))
-	if err != nil || rec == nil || db.Alive(rec) || db.Revivable(rec) || rec.Attrs[db.AttrRefused] != nil || pushed && db.WasMirrored(rec) {
+	if err != nil || rec == nil || db.Visible(rec) || db.Revivable(rec) || rec.Attrs[db.AttrRefused] != nil || pushed && db.WasMirrored(rec) {
 		return false, false, err
 	}
 	return true, r.staysRestorable(rec), nil
@@ -301,8 +301,8 @@ func (r *collection) subjectGone(ctx context.Context, repository string, subject
 // eraseDeleted removes the content of a manifest that was deleted a grace period
 // ago. A tag may still point to it, if the push that has set it died before it could bring
 // the manifest back.
-func (r *collection) eraseDeleted(ctx context.Context, check db.Check, rec *format.Record) error {
-	tags, err := r.CurrentTags(ctx, check.Repository, check.Digest)
+func (r *collection) eraseDeleted(ctx context.Context, review db.Review, rec *format.Record) error {
+	tags, err := r.CurrentTags(ctx, review.Repository, review.Digest)
 	if err != nil {
 		return err
 	}
@@ -310,7 +310,7 @@ func (r *collection) eraseDeleted(ctx context.Context, check db.Check, rec *form
 		if r.dryRun {
 			return nil
 		}
-		return r.images.BringBack(ctx, check.Repository, check.Digest, rec)
+		return r.images.BringBack(ctx, review.Repository, review.Digest, rec)
 	}
 	same, err := r.unanimous(ctx, rec)
 	if err != nil {
@@ -318,31 +318,31 @@ func (r *collection) eraseDeleted(ctx context.Context, check db.Check, rec *form
 	}
 	if r.staysRestorable(rec) || !same {
 		r.Postponed++
-		if r.immediate { // a check is scheduled already, and Pending reports it
+		if r.immediate { // a review is scheduled already, and Pending reports it
 			return nil
 		}
-		r.reportDecision(Kept, check, 0, r.RestorableUntil(rec))
-		return r.reschedule(ctx, check)
+		r.reportDecision(Kept, review, 0, r.RestorableUntil(rec))
+		return r.reschedule(ctx, review)
 	}
 	r.Erased++
-	r.reportDecision(Removed, check, 0, time.Time{})
+	r.reportDecision(Removed, review, 0, time.Time{})
 	if r.dryRun {
 		return nil
 	}
-	if err := r.images.FinishDeletion(ctx, check.Repository, check.Digest, rec, collectorActor); err != nil {
+	if err := r.images.FinishDeletion(ctx, review.Repository, review.Digest, rec, collectorActor); err != nil {
 		return err
 	}
-	referrers, err := r.records.List(ctx, db.ReferrersList(check.Repository, check.Digest))
+	referrers, err := r.records.List(ctx, db.ReferrersList(review.Repository, review.Digest))
 	if err != nil {
 		return err
 	}
-	var checks []db.Check
+	var reviews []db.Review
 	for e := range referrers.ByAge() {
 		if d, err := db.UnpackDigest(e.Name); err == nil && !e.Dropped() {
-			checks = append(checks, db.Check{Kind: db.CheckManifest, Repository: check.Repository, Digest: d})
+			reviews = append(reviews, db.Review{Kind: db.ReviewManifest, Repository: review.Repository, Digest: d})
 		}
 	}
-	if err := r.ScheduleChecks(ctx, r.records.Now(), checks...); err != nil {
+	if err := r.ScheduleReviews(ctx, r.records.Now(), reviews...); err != nil {
 		return err
 	}
 	if !rec.Content.Empty() {
@@ -353,25 +353,25 @@ func (r *collection) eraseDeleted(ctx context.Context, check db.Check, rec *form
 	return r.remove(ctx, rec)
 }
 
-// checkUpload removes an upload that has been idle for too long.
-func (r *collection) checkUpload(ctx context.Context, check db.Check) error {
-	rec, err := r.records.ReadEverywhere(ctx, db.UploadKey(check.Name))
+// reviewUpload removes an upload that has been idle for too long.
+func (r *collection) reviewUpload(ctx context.Context, review db.Review) error {
+	rec, err := r.records.ReadEverywhere(ctx, db.UploadKey(review.Name))
 	switch {
 	case err != nil || rec == nil:
 		return err
 	case rec.State == format.StateTombstone:
 		if r.withinGrace(rec.Mtime) {
-			return r.reschedule(ctx, check)
+			return r.reschedule(ctx, review)
 		}
 		if r.dryRun {
 			return nil
 		}
 		return r.records.Forget(ctx, rec.Name) // its ID is never reused
 	case rec.Mtime.Time().Add(r.opt.UploadExpiry).After(r.now) && (!r.immediate || !r.isIdle(rec)):
-		return r.postpone(ctx, check)
+		return r.postpone(ctx, review)
 	}
 	r.Uploads++
-	r.reportDecision(Removed, check, rec.Size(), time.Time{})
+	r.reportDecision(Removed, review, rec.Size(), time.Time{})
 	if r.dryRun {
 		return nil
 	}
@@ -380,9 +380,9 @@ func (r *collection) checkUpload(ctx context.Context, check db.Check) error {
 		abandon = r.abandonUploadNow
 	}
 	if err := abandon(ctx, rec); err != nil {
-		return fmt.Errorf("upload %s: %w", check.Name, err)
+		return fmt.Errorf("upload %s: %w", review.Name, err)
 	}
-	return r.reschedule(ctx, check)
+	return r.reschedule(ctx, review)
 }
 
 // abandonUpload ends an upload and discards its content. It fails with replica.ErrStale if

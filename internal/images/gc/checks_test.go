@@ -83,7 +83,7 @@ func TestReviewOfAllKindsOfImages(t *testing.T) {
 			m := make(a)
 			a.Pass(imagestest.Long)
 			for _, x := range append(m.kept, m.gone...) {
-				imagestest.RequireWhole(t, a.Store, "r", x)
+				imagestest.RequireComplete(t, a.Store, "r", x)
 			}
 			require.NoError(t, a.DeleteManifest(t.Context(), "r", m.gone[0].Digest, ""))
 			a.Pass(2)
@@ -91,7 +91,7 @@ func TestReviewOfAllKindsOfImages(t *testing.T) {
 			require.NoError(t, err)
 			a.Pass(imagestest.Long)
 			for _, x := range append(m.kept, m.gone...) {
-				imagestest.RequireWhole(t, a.Store, "r", x)
+				imagestest.RequireComplete(t, a.Store, "r", x)
 			}
 			for _, x := range m.gone {
 				if err := a.DeleteManifest(t.Context(), "r", x.Digest, ""); err != nil {
@@ -100,7 +100,7 @@ func TestReviewOfAllKindsOfImages(t *testing.T) {
 			}
 			a.Pass(4 * imagestest.Long)
 			for _, x := range m.kept {
-				imagestest.RequireWhole(t, a.Store, "r", x)
+				imagestest.RequireComplete(t, a.Store, "r", x)
 			}
 			for _, x := range m.gone {
 				_, err := a.Manifest(t.Context(), "r", x.Digest)

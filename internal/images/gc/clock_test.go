@@ -152,7 +152,7 @@ func rewriteUntil(ctx context.Context, t *testing.T, w *wall, groups replica.Sto
 	_, fs := w.begin(t, groups)
 	c, err := check.NewChecker(fs, check.Options{Repair: true})
 	require.NoError(t, err)
-	r := c.NewRewriter(func(list string) string { return db.CurrentCheckList(list, w.Now(), 0) })
+	r := c.NewRewriter(func(list string) string { return db.CurrentReviewList(list, w.Now(), 0) })
 	require.NoError(t, r.Load(ctx))
 	each := func(f func(ctx context.Context, s *check.Copies) ([]check.Finding, error)) error {
 		list, err := c.Slice(ctx, 0, 1)

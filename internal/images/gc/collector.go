@@ -11,7 +11,7 @@ import (
 // Options configure background garbage collection. The zero value of each field
 // selects its default.
 type Options struct {
-	// Rate is the maximum number of checks per second. Default: unlimited.
+	// Rate is the maximum number of reviews per second. Default: unlimited.
 	Rate int
 	// Window returns how long garbage may be collected from now on; 0 if not now.
 	// The next window continues the rest. Default: always.

@@ -45,10 +45,10 @@ func (c *Collector) Deleted(ctx context.Context, most int) ([]DeletedImage, erro
 	seen := make(map[string]bool)
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(maxConcurrentLists)
-	err = c.eachPendingCheck(gctx, func(check db.Check) error {
-		if key := db.ManifestKey(check.Repository, check.Digest); check.Kind == db.CheckManifest && !seen[key] {
+	err = c.eachPendingReview(gctx, func(review db.Review) error {
+		if key := db.ManifestKey(review.Repository, review.Digest); review.Kind == db.ReviewManifest && !seen[key] {
 			seen[key] = true
-			g.Go(func() error { return f.checkManifest(gctx, check.Repository, check.Digest) })
+			g.Go(func() error { return f.checkManifest(gctx, review.Repository, review.Digest) })
 		}
 		return gctx.Err()
 	})
@@ -90,7 +90,7 @@ func (f *deletedFinder) checkManifest(ctx context.Context, repository string, d 
 	if err != nil {
 		return err
 	}
-	if db.Alive(rec) {
+	if db.Visible(rec) {
 		return f.findDeletedTags(ctx, repository, d, nil)
 	}
 	if !db.Restorable(rec) {

@@ -2,6 +2,6 @@
 // that no manifest refers to, deleted images that can no longer be restored,
 // abandoned uploads, and images that retention rules expire.
 //
-// There is no mark and sweep. Whatever may leave garbage schedules a check
-// (db.ScheduleChecks), and each run executes the checks that are due.
+// There is no mark and sweep. Whatever may leave garbage schedules a review
+// (db.ScheduleReviews), and each run executes the reviews that are due.
 package gc

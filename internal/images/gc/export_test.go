@@ -24,7 +24,7 @@ func (c *Collector) FreeSpace(ctx context.Context) (uploads int, bytes int64, er
 // SetCursor says that all notes have been read at a time.
 func (c *Collector) SetCursor(ctx context.Context, now time.Time) error {
 	hour := now.Unix() / 3600
-	return (&collection{Collector: c, now: now}).writeCursor(ctx, checkCursor{due: hour, final: hour})
+	return (&collection{Collector: c, now: now}).writeCursor(ctx, reviewCursor{due: hour, final: hour})
 }
 
 // SpaceInParts is Space with so many parts of so many blobs at most.
@@ -34,30 +34,30 @@ func (c *Collector) SpaceInParts(ctx context.Context, within string, unique bool
 	return m.list, m.total, fits, err
 }
 
-// GarbageInParts is Garbage in parts of about most checks. Unless all is set, it extrapolates from the first.
+// GarbageInParts is Garbage in parts of about most reviews. Unless all is set, it extrapolates from the first.
 func (c *Collector) GarbageInParts(ctx context.Context, most int, all bool) (Garbage, error) {
 	return c.garbage(ctx, most, all)
 }
 
-// NeededAtOnce returns how many pending checks areNeeded skips, and which of these would in fact
+// NeededAtOnce returns how many pending reviews areNeeded skips, and which of these would in fact
 // change something.
-func (c *Collector) NeededAtOnce(ctx context.Context) (decided int, wrong []db.Check, err error) {
-	var checks []db.Check
-	if err := c.eachPendingCheck(ctx, func(check db.Check) error { checks = append(checks, check); return nil }); err != nil {
+func (c *Collector) NeededAtOnce(ctx context.Context) (decided int, wrong []db.Review, err error) {
+	var reviews []db.Review
+	if err := c.eachPendingReview(ctx, func(review db.Review) error { reviews = append(reviews, review); return nil }); err != nil {
 		return 0, nil, err
 	}
 	r := &collection{Collector: c, dryRun: true, seen: make(map[string]bool), now: c.opt.Now()}
-	for i, needed := range r.areNeeded(ctx, checks) {
+	for i, needed := range r.areNeeded(ctx, reviews) {
 		if !needed {
 			continue
 		}
 		decided++
 		r.Result = Result{}
-		if err := r.check(ctx, checks[i]); err != nil {
+		if err := r.review(ctx, reviews[i]); err != nil {
 			return decided, wrong, err
 		}
 		if r.Result != (Result{}) {
-			wrong = append(wrong, checks[i])
+			wrong = append(wrong, reviews[i])
 		}
 	}
 	return decided, wrong, nil

@@ -33,11 +33,11 @@ func (c *Collector) Garbage(ctx context.Context) (Garbage, error) {
 	return c.garbage(ctx, maxSpaceBlobs, true)
 }
 
-// garbage measures unreferenced data in parts of about most checks. Unless all is set, it measures
+// garbage measures unreferenced data in parts of about most reviews. Unless all is set, it measures
 // only the first part, and extrapolates.
 func (c *Collector) garbage(ctx context.Context, most int, all bool) (Garbage, error) {
 	pending := 0
-	if err := c.eachPendingCheck(ctx, func(db.Check) error { pending++; return nil }); err != nil {
+	if err := c.eachPendingReview(ctx, func(db.Review) error { pending++; return nil }); err != nil {
 		return Garbage{}, err
 	}
 	w := &garbageSum{collection: &collection{Collector: c, now: c.opt.Now()}, parts: pending/most + 1, orphans: make(map[string]map[digest.Digest]bool)}
@@ -97,9 +97,9 @@ func (w *garbageSum) addDeletedManifests(ctx context.Context, part int) error {
 	first := w.firstInPart(part)
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(maxConcurrentReads)
-	err := w.eachPendingCheck(ctx, func(check db.Check) error {
-		if check.Kind == db.CheckManifest && first(db.ManifestKey(check.Repository, check.Digest)) {
-			g.Go(func() error { return w.addManifest(ctx, check.Repository, check.Digest) })
+	err := w.eachPendingReview(ctx, func(review db.Review) error {
+		if review.Kind == db.ReviewManifest && first(db.ManifestKey(review.Repository, review.Digest)) {
+			g.Go(func() error { return w.addManifest(ctx, review.Repository, review.Digest) })
 		}
 		return ctx.Err()
 	})
@@ -132,9 +132,9 @@ func (w *garbageSum) addOrphansAndBlobs(ctx context.Context, part int) error {
 			}
 		}
 	}
-	err := w.eachPendingCheck(ctx, func(check db.Check) error {
-		if check.Kind != db.CheckManifest && check.Digest != "" {
-			examine(check.Digest)
+	err := w.eachPendingReview(ctx, func(review db.Review) error {
+		if review.Kind != db.ReviewManifest && review.Digest != "" {
+			examine(review.Digest)
 		}
 		return ctx.Err()
 	})
@@ -145,12 +145,12 @@ func (w *garbageSum) addOrphansAndBlobs(ctx context.Context, part int) error {
 const maxConcurrentReads = 32
 
 // maxConcurrentLists bounds memory: while a large registry is imported, a list has a
-// hundred thousand checks.
+// hundred thousand reviews.
 const maxConcurrentLists = 4
 
-// eachPendingCheck calls f with the checks that no run has executed yet, one at a
+// eachPendingReview calls f with the reviews that no run has executed yet, one at a
 // time and in no particular order. Duplicates are possible.
-func (c *Collector) eachPendingCheck(ctx context.Context, f func(db.Check) error) error {
+func (c *Collector) eachPendingReview(ctx context.Context, f func(db.Review) error) error {
 	cursor, err := (&collection{Collector: c, now: c.opt.Now()}).readCursor(ctx)
 	if err != nil {
 		return err
@@ -158,13 +158,13 @@ func (c *Collector) eachPendingCheck(ctx context.Context, f func(db.Check) error
 	lock := semaphore.NewWeighted(1) // f may take long
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(maxConcurrentLists)
-	for hour, err := range c.checkHours(gctx, c.records.Groups().Need, cursor.due+1, c.NextCheckHour()) {
+	for hour, err := range c.reviewHours(gctx, c.records.Groups().Need, cursor.due+1, c.NextReviewHour()) {
 		if err != nil {
 			return cmp.Or(g.Wait(), err)
 		}
-		for shard := range db.CheckShards {
+		for shard := range db.ReviewShards {
 			g.Go(func() error {
-				list, err := c.records.List(gctx, db.CheckList(hour, shard))
+				list, err := c.records.List(gctx, db.ReviewList(hour, shard))
 				if err != nil {
 					return err
 				}
@@ -176,8 +176,8 @@ func (c *Collector) eachPendingCheck(ctx context.Context, f func(db.Check) error
 					if gctx.Err() != nil {
 						return gctx.Err()
 					}
-					if check, ok := db.ParseCheck(e.Name); ok {
-						if err := f(check); err != nil {
+					if review, ok := db.ParseReview(e.Name); ok {
+						if err := f(review); err != nil {
 							return err
 						}
 					}
@@ -204,7 +204,7 @@ func (w *garbageSum) addManifest(ctx context.Context, repository string, d diges
 // addBlob counts a blob if no image needs it.
 func (w *garbageSum) addBlob(ctx context.Context, d digest.Digest) error {
 	rec, err := w.records.Read(ctx, db.BlobKey(d))
-	if err != nil || !db.Alive(rec) && !db.Revivable(rec) {
+	if err != nil || !db.Visible(rec) && !db.Revivable(rec) {
 		return err
 	}
 	if needed, err := w.needed(ctx, d); err != nil || needed {
@@ -224,15 +224,15 @@ func (w *garbageSum) count(blobs int, bytes int64) {
 // needed reports whether a manifest of any repository refers to a blob, or may be
 // about to.
 func (w *garbageSum) needed(ctx context.Context, d digest.Digest) (bool, error) {
-	members, err := w.records.List(ctx, db.MembersList(d))
+	links, err := w.records.List(ctx, db.BlobBackrefList(d))
 	if err != nil {
 		return false, err
 	}
-	for e := range members.ByAge() {
+	for e := range links.ByAge() {
 		if e.Dropped() {
 			continue
 		}
-		rec, err := w.records.Read(ctx, db.MemberKey(e.Name, d))
+		rec, err := w.records.Read(ctx, db.LinkKey(e.Name, d))
 		if err != nil {
 			return false, err
 		}
@@ -253,8 +253,8 @@ func (w *garbageSum) needed(ctx context.Context, d digest.Digest) (bool, error) 
 
 // referencedSince reports whether a manifest of a repository has referred to a blob after ts.
 func (w *garbageSum) referencedSince(ctx context.Context, repository string, d digest.Digest, ts format.Timestamp) (bool, error) {
-	users, err := w.records.List(ctx, db.UsersList(repository, d))
-	for newest := range users.ByAge() {
+	backrefs, err := w.records.List(ctx, db.BackrefList(repository, d))
+	for newest := range backrefs.ByAge() {
 		return newest.Timestamp > ts, err
 	}
 	return false, err
@@ -263,7 +263,7 @@ func (w *garbageSum) referencedSince(ctx context.Context, repository string, d d
 const (
 	// measureInterval is how often a registry measures garbage for its metrics.
 	measureInterval = 6 * timescale.Hour
-	// maxMeasured is about how many checks a measurement for the metrics reads.
+	// maxMeasured is about how many reviews a measurement for the metrics reads.
 	maxMeasured = 20_000
 )
 

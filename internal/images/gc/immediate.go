@@ -23,23 +23,23 @@ func (r *collection) collectNow(ctx context.Context) error {
 	// attachments.
 	for before := -1; before != r.Manifests+r.Erased; {
 		before = r.Manifests + r.Erased
-		if err := r.eachCheck(ctx, db.CheckManifest, func(check db.Check) error { return r.check(ctx, check) }); err != nil {
+		if err := r.eachReview(ctx, db.ReviewManifest, func(review db.Review) error { return r.review(ctx, review) }); err != nil {
 			return err
 		}
 		if r.dryRun {
 			break
 		}
 	}
-	err := r.eachCheck(ctx, db.CheckMember, func(check db.Check) error {
-		p.request.Repository = check.Repository
-		rec, err := r.records.Read(ctx, db.MemberKey(check.Repository, check.Digest))
+	err := r.eachReview(ctx, db.ReviewLink, func(review db.Review) error {
+		p.request.Repository = review.Repository
+		rec, err := r.records.Read(ctx, db.LinkKey(review.Repository, review.Digest))
 		if err != nil {
 			return err
 		}
 		if rec == nil || rec.State == format.StateTombstone {
-			return r.countPurged(p, check, p.removeContent(ctx, check.Digest))
+			return r.countPurged(p, review, p.removeContent(ctx, review.Digest))
 		}
-		awaited, err := r.awaitsManifest(ctx, check)
+		awaited, err := r.awaitsManifest(ctx, review)
 		if err != nil {
 			return err
 		}
@@ -47,58 +47,58 @@ func (r *collection) collectNow(ctx context.Context) error {
 			r.Postponed++
 			return nil
 		}
-		_, err = p.removeBlob(ctx, check.Digest)
-		return r.countPurged(p, check, err)
+		_, err = p.removeBlob(ctx, review.Digest)
+		return r.countPurged(p, review, err)
 	})
 	if err != nil || r.only != nil { // quotas count neither unlinked blobs nor uploads
 		return err
 	}
-	err = r.eachCheck(ctx, db.CheckBlob, func(check db.Check) error {
+	err = r.eachReview(ctx, db.ReviewBlob, func(review db.Review) error {
 		p.request.Repository = ""
-		return r.countPurged(p, check, p.removeContent(ctx, check.Digest))
+		return r.countPurged(p, review, p.removeContent(ctx, review.Digest))
 	})
 	if err != nil {
 		return err
 	}
-	return r.eachCheck(ctx, db.CheckUpload, func(check db.Check) error {
-		rec, err := r.records.Read(ctx, db.UploadKey(check.Name))
+	return r.eachReview(ctx, db.ReviewUpload, func(review db.Review) error {
+		rec, err := r.records.Read(ctx, db.UploadKey(review.Name))
 		if err != nil || rec == nil || rec.State != format.StateOpen || !r.isIdle(rec) {
 			return err
 		}
-		return r.check(ctx, check)
+		return r.review(ctx, review)
 	})
 }
 
-// eachCheck calls f once for each pending check of a kind.
-func (r *collection) eachCheck(ctx context.Context, kind db.CheckKind, f func(db.Check) error) error {
+// eachReview calls f once for each pending review of a kind.
+func (r *collection) eachReview(ctx context.Context, kind db.ReviewKind, f func(db.Review) error) error {
 	clear(r.seen)
-	return r.eachPendingCheck(ctx, func(check db.Check) error {
-		check.Content = format.ContentID{}
-		key := check.Encode()
-		if check.Kind != kind || r.seen[key] || r.only != nil && !r.only[check.Repository] {
+	return r.eachPendingReview(ctx, func(review db.Review) error {
+		review.Content = format.ContentID{}
+		key := review.Encode()
+		if review.Kind != kind || r.seen[key] || r.only != nil && !r.only[review.Repository] {
 			return nil
 		}
 		r.remember(key)
-		return f(check)
+		return f(review)
 	})
 }
 
 // awaitsManifest reports whether a blob was pushed recently and no manifest of
 // the repository has referred to it since.
-func (r *collection) awaitsManifest(ctx context.Context, check db.Check) (bool, error) {
-	members, err := r.records.ListEverywhere(ctx, db.MembersList(check.Digest))
+func (r *collection) awaitsManifest(ctx context.Context, review db.Review) (bool, error) {
+	links, err := r.records.ListEverywhere(ctx, db.BlobBackrefList(review.Digest))
 	if err != nil {
 		return false, err
 	}
-	pushed, ok := members.Get(check.Repository)
+	pushed, ok := links.Get(review.Repository)
 	if !ok || pushed.Dropped() || !r.mayArrive(pushed.Timestamp) {
 		return false, nil
 	}
-	users, err := r.records.ListEverywhere(ctx, db.UsersList(check.Repository, check.Digest))
+	backrefs, err := r.records.ListEverywhere(ctx, db.BackrefList(review.Repository, review.Digest))
 	if err != nil {
 		return false, err
 	}
-	for e := range users.ByAge() {
+	for e := range backrefs.ByAge() {
 		if e.Timestamp > pushed.Timestamp {
 			return false, nil
 		}
@@ -107,7 +107,7 @@ func (r *collection) awaitsManifest(ctx context.Context, check db.Check) (bool, 
 }
 
 // countPurged adds the result of a purge to that of the run.
-func (r *collection) countPurged(p *purge, check db.Check, err error) error {
+func (r *collection) countPurged(p *purge, review db.Review, err error) error {
 	if errors.Is(err, ErrPushInProgress) {
 		r.Postponed++
 		err = nil
@@ -116,7 +116,7 @@ func (r *collection) countPurged(p *purge, check db.Check, err error) error {
 	r.Blobs += len(p.result.Gone)
 	r.Bytes += p.result.Bytes
 	if len(p.result.Gone) > 0 {
-		r.reportDecision(Removed, check, p.result.Bytes, time.Time{})
+		r.reportDecision(Removed, review, p.result.Bytes, time.Time{})
 	}
 	p.result = Purged{}
 	return err

@@ -44,7 +44,7 @@ func TestReviewNow(t *testing.T) {
 		require.Equal(t, 1, got.Blobs)
 		require.EqualValues(t, 300_000, got.Bytes)
 		require.Equal(t, before/4*3, a.Keys("chunk:"), "now, and not after hours")
-		imagestest.RequireWhole(t, a.Store, "r", kept)
+		imagestest.RequireComplete(t, a.Store, "r", kept)
 		imagestest.ReadBlob(t, a.Store, "r", awaited.Digest)
 		_, err = a.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: index.Digest})
 		require.ErrorIs(t, err, images.ErrTooLate)
@@ -53,10 +53,10 @@ func TestReviewNow(t *testing.T) {
 		_, err = gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{Now: true})
 		require.NoError(t, err)
 		require.Equal(t, before/2, a.Keys("chunk:"), "no manifest has come")
-		imagestest.RequireWhole(t, a.Store, "r", kept)
-		imagestest.RequireWhole(t, a.Store, "r", put(3, "again"))
+		imagestest.RequireComplete(t, a.Store, "r", kept)
+		imagestest.RequireComplete(t, a.Store, "r", put(3, "again"))
 		a.Pass(imagestest.Long)
-		imagestest.RequireWhole(t, a.Store, "r", kept)
+		imagestest.RequireComplete(t, a.Store, "r", kept)
 	}
 }
 

@@ -175,7 +175,7 @@ func TestCachePushesMeanwhile(t *testing.T) {
 				m, err := s.Tagged(t.Context(), push.repository, push.tag)
 				require.NoError(t, err, "after %d operations", at)
 				require.Equal(t, d, m.Digest)
-				imagestest.RequireWhole(t, s, push.repository, m)
+				imagestest.RequireComplete(t, s, push.repository, m)
 			}
 		})
 	}
@@ -217,7 +217,7 @@ func TestKilledRemovals(t *testing.T) {
 				}
 				for name, m := range w.pushed {
 					repository, _, _ := strings.Cut(name, "@")
-					imagestest.RequireWhole(t, w.nodes[1].Store, repository, m)
+					imagestest.RequireComplete(t, w.nodes[1].Store, repository, m)
 				}
 				require.Empty(t, w.Audit(false), "after %d operations", at)
 			}

@@ -12,39 +12,39 @@ import (
 )
 
 // Everything that was pushed is checked once, and nearly all of it is still needed. Finding that
-// out takes a few small reads, so the reads of many checks share their requests.
+// out takes a few small reads, so the reads of many reviews share their requests.
 
 const (
-	// checksTogether is how many checks share requests.
-	checksTogether = 128
-	// maxLookedAt limits how many users of a subject are read, newest first.
-	maxLookedAt = 4
+	// reviewBatch is how many reviews share requests.
+	reviewBatch = 128
+	// maxBackrefsRead limits how many users of a subject are read, newest first.
+	maxBackrefsRead = 4
 )
 
-// subject is what a check is about, and what may refer to it.
+// subject is what a review is about, and what may refer to it.
 type subject struct {
 	record, list string
-	kind         db.CheckKind
+	kind         db.ReviewKind
 	repository   string
 	digest       digest.Digest
-	users        []string // the records that may refer to it
+	backrefs     []string // the records that may refer to it
 	tags         []string // the tags among them; "" for a manifest
 }
 
-// countChecks adds the checks of an hour to the total for the progress. It ignores errors, which
+// countReviews adds the reviews of an hour to the total for the progress. It ignores errors, which
 // runHour will report.
-func (r *collection) countChecks(ctx context.Context, hour int64) {
-	for shard := range db.CheckShards {
-		if list, err := r.records.ListEverywhere(ctx, db.CheckList(hour, shard)); err == nil {
+func (r *collection) countReviews(ctx context.Context, hour int64) {
+	for shard := range db.ReviewShards {
+		if list, err := r.records.ListEverywhere(ctx, db.ReviewList(hour, shard)); err == nil {
 			r.all += list.Len()
 		}
 	}
 }
 
-// checkAll executes checks that are due.
-func (r *collection) checkAll(ctx context.Context, due []db.Check) error {
+// reviewAll executes reviews that are due.
+func (r *collection) reviewAll(ctx context.Context, due []db.Review) error {
 	needed := r.areNeeded(ctx, due)
-	for i, check := range due {
+	for i, review := range due {
 		r.Checks++
 		if needed[i] {
 			if err := r.wait(ctx); err != nil {
@@ -52,7 +52,7 @@ func (r *collection) checkAll(ctx context.Context, due []db.Check) error {
 			}
 			continue
 		}
-		if err := r.check(ctx, check); err != nil {
+		if err := r.review(ctx, review); err != nil {
 			return err
 		}
 	}
@@ -62,22 +62,22 @@ func (r *collection) checkAll(ctx context.Context, due []db.Check) error {
 	return nil
 }
 
-// areNeeded reports which checks can be skipped because something still refers to their subject.
+// areNeeded reports which reviews can be skipped because something still refers to their subject.
 // The others have to run: areNeeded only decides when all groups have the same records, and none
 // is marked for deletion.
-func (r *collection) areNeeded(ctx context.Context, checks []db.Check) []bool {
-	needed := make([]bool, len(checks))
+func (r *collection) areNeeded(ctx context.Context, reviews []db.Review) []bool {
+	needed := make([]bool, len(reviews))
 	if r.immediate {
 		return needed
 	}
-	subjects := make([]*subject, len(checks))
+	subjects := make([]*subject, len(reviews))
 	var records, lists []string
-	for i, c := range checks {
-		s := &subject{kind: c.Kind, repository: c.Repository, digest: c.Digest, list: db.UsersList(c.Repository, c.Digest)}
+	for i, c := range reviews {
+		s := &subject{kind: c.Kind, repository: c.Repository, digest: c.Digest, list: db.BackrefList(c.Repository, c.Digest)}
 		switch c.Kind {
-		case db.CheckMember:
-			s.record = db.MemberKey(c.Repository, c.Digest)
-		case db.CheckManifest:
+		case db.ReviewLink:
+			s.record = db.LinkKey(c.Repository, c.Digest)
+		case db.ReviewManifest:
 			s.record = db.ManifestKey(c.Repository, c.Digest)
 		default:
 			continue
@@ -95,8 +95,8 @@ func (r *collection) areNeeded(ctx context.Context, checks []db.Check) []bool {
 			continue
 		}
 		if rec := found.Records[s.record]; rec != nil && rec.State == format.StateFile {
-			s.findUsers(found.Lists[s.list])
-			records = append(records, s.users...)
+			s.findBackrefs(found.Lists[s.list])
+			records = append(records, s.backrefs...)
 		}
 	}
 	if found, err = r.records.ReadSame(ctx, records, nil); err != nil {
@@ -106,10 +106,10 @@ func (r *collection) areNeeded(ctx context.Context, checks []db.Check) []bool {
 		if s == nil {
 			continue
 		}
-		for n, user := range s.users {
+		for n, user := range s.backrefs {
 			rec := found.Records[user]
 			if s.tags[n] == "" {
-				needed[i] = needed[i] || db.Alive(rec)
+				needed[i] = needed[i] || db.Visible(rec)
 			} else if t, err := db.ParseTag(s.repository, s.tags[n], rec); err == nil {
 				needed[i] = needed[i] || t.Digest == s.digest
 			}
@@ -118,23 +118,23 @@ func (r *collection) areNeeded(ctx context.Context, checks []db.Check) []bool {
 	return needed
 }
 
-// findUsers sets the newest users. Tags do not need a blob.
-func (s *subject) findUsers(list *store.List) {
+// findBackrefs sets the newest users. Tags do not need a blob.
+func (s *subject) findBackrefs(list *store.List) {
 	for e := range list.ByAge() {
-		d, tag, err := db.ParseUser(e.Name)
-		if err != nil || e.Dropped() || tag != "" && s.kind != db.CheckManifest {
+		d, tag, err := db.ParseBackref(e.Name)
+		if err != nil || e.Dropped() || tag != "" && s.kind != db.ReviewManifest {
 			continue
 		}
 		if tag == images.DigestTag(s.digest) { // it may not keep the manifest
 			continue
 		}
-		if len(s.users) == maxLookedAt {
+		if len(s.backrefs) == maxBackrefsRead {
 			return
 		}
 		key := db.ManifestKey(s.repository, d)
 		if tag != "" {
 			key = db.TagKey(s.repository, tag)
 		}
-		s.users, s.tags = append(s.users, key), append(s.tags, tag)
+		s.backrefs, s.tags = append(s.backrefs, key), append(s.tags, tag)
 	}
 }

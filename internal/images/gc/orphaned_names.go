@@ -13,8 +13,8 @@ import (
 
 // A tag is listed before its record is written and until after its record is
 // removed, so no tag is missing from the list. A process that is killed in
-// between leaves an orphaned name. Pushes and deletions schedule a check of the
-// manifest before they touch its tags, so the pending checks lead to such names
+// between leaves an orphaned name. Pushes and deletions schedule a review of the
+// manifest before they touch its tags, so the pending reviews lead to such names
 // long before they are due.
 
 // removeOrphanedNames removes names without a tag from the lists of tags, as far
@@ -22,22 +22,22 @@ import (
 func (r *collection) removeOrphanedNames(ctx context.Context, from, to time.Time) error {
 	since, until := format.Timestamp(from.UnixNano()), format.Timestamp(to.UnixNano())
 	seen := make(map[string]bool)
-	for hour := db.HourOf(from.Add(r.opt.Grace)) + 1; hour <= r.NextCheckHour(); hour++ {
-		for shard := range db.CheckShards {
-			list, err := r.records.List(ctx, db.CheckList(hour, shard))
+	for hour := db.HourOf(from.Add(r.opt.Grace)) + 1; hour <= r.NextReviewHour(); hour++ {
+		for shard := range db.ReviewShards {
+			list, err := r.records.List(ctx, db.ReviewList(hour, shard))
 			if err != nil {
 				return err
 			}
 			for e := range list.All() {
-				check, ok := db.ParseCheck(e.Name)
-				if !ok || check.Kind != db.CheckManifest || e.Timestamp < since || e.Timestamp >= until || seen[e.Name] {
+				review, ok := db.ParseReview(e.Name)
+				if !ok || review.Kind != db.ReviewManifest || e.Timestamp < since || e.Timestamp >= until || seen[e.Name] {
 					continue
 				}
 				if len(seen) >= maxSeen {
 					clear(seen)
 				}
 				seen[e.Name] = true
-				if err := r.removeOrphanedNamesOf(ctx, check, until); err != nil {
+				if err := r.removeOrphanedNamesOf(ctx, review, until); err != nil {
 					return err
 				}
 			}
@@ -48,22 +48,22 @@ func (r *collection) removeOrphanedNames(ctx context.Context, from, to time.Time
 
 // removeOrphanedNamesOf removes orphaned names among all tags that were ever
 // announced for a manifest.
-func (r *collection) removeOrphanedNamesOf(ctx context.Context, check db.Check, until format.Timestamp) error {
-	users, err := r.records.List(ctx, db.UsersList(check.Repository, check.Digest))
+func (r *collection) removeOrphanedNamesOf(ctx context.Context, review db.Review, until format.Timestamp) error {
+	backrefs, err := r.records.List(ctx, db.BackrefList(review.Repository, review.Digest))
 	if err != nil {
 		return err
 	}
-	for u := range users.All() {
-		_, tag, err := db.ParseUser(u.Name)
+	for u := range backrefs.All() {
+		_, tag, err := db.ParseBackref(u.Name)
 		if err != nil || tag == "" {
 			continue
 		}
-		tags, err := r.records.List(ctx, db.TagsList(check.Repository))
+		tags, err := r.records.List(ctx, db.TagsList(review.Repository))
 		if err != nil {
 			return err
 		}
 		if e, ok := tags.Get(tag); ok && !e.Dropped() && db.Announced(&e) < until {
-			if err := r.RemoveTagName(ctx, check.Repository, e); err != nil {
+			if err := r.RemoveTagName(ctx, review.Repository, e); err != nil {
 				return err
 			}
 		}

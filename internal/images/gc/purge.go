@@ -67,14 +67,14 @@ func (c *Collector) Purge(ctx context.Context, request Purge) (done Purged, err 
 	if found, err := p.manifest(ctx); found || err != nil {
 		return p.result, err
 	}
-	member, err := c.records.ReadEverywhere(ctx, db.MemberKey(request.Repository, request.Digest))
+	link, err := c.records.ReadEverywhere(ctx, db.LinkKey(request.Repository, request.Digest))
 	if err != nil {
 		return done, err
 	}
-	if member == nil {
+	if link == nil {
 		return done, fmt.Errorf("%s@%s: %w or blob", request.Repository, request.Digest, images.ErrManifestUnknown)
 	}
-	// A purge may have been interrupted after it removed the membership.
+	// A purge may have been interrupted after it removed the link.
 	user, err := p.blob(ctx, request.Digest)
 	if err == nil && user != "" {
 		err = &images.InUseError{Digest: request.Digest, User: user}
@@ -105,7 +105,7 @@ func (p *purge) manifest(ctx context.Context) (found bool, err error) {
 	key := db.ManifestKey(p.request.Repository, p.request.Digest)
 	err = p.Retry(ctx, "purge "+key, func(format.Timestamp) error {
 		rec, err := p.records.ReadEverywhere(ctx, key)
-		if err != nil || !db.Alive(rec) && !db.Restorable(rec) {
+		if err != nil || !db.Visible(rec) && !db.Restorable(rec) {
 			return err
 		}
 		found = true
@@ -118,7 +118,7 @@ func (p *purge) manifest(ctx context.Context) (found bool, err error) {
 	}
 	p.result.Manifest = true
 	if !p.dryRun {
-		if err := p.checkReferrers(ctx); err != nil {
+		if err := p.scheduleReferrers(ctx); err != nil {
 			return true, err
 		}
 	}
@@ -180,7 +180,7 @@ func (p *purge) eraseManifest(ctx context.Context, rec *format.Record) ([]db.Ref
 		}
 	}
 	if !p.dryRun {
-		if db.Alive(rec) || db.Revivable(rec) {
+		if db.Visible(rec) || db.Revivable(rec) {
 			if err := p.delete(ctx); err != nil && !errors.Is(err, images.ErrManifestUnknown) {
 				return nil, err
 			}
@@ -201,19 +201,19 @@ func (p *purge) eraseManifest(ctx context.Context, rec *format.Record) ([]db.Ref
 	})
 }
 
-// checkReferrers has garbage collection remove what refers to the manifest.
-func (p *purge) checkReferrers(ctx context.Context) error {
+// scheduleReferrers has garbage collection remove what refers to the manifest.
+func (p *purge) scheduleReferrers(ctx context.Context) error {
 	referrers, err := p.records.List(ctx, db.ReferrersList(p.request.Repository, p.request.Digest))
 	if err != nil {
 		return err
 	}
-	var checks []db.Check
+	var reviews []db.Review
 	for e := range referrers.ByAge() {
 		if referrer, err := db.UnpackDigest(e.Name); err == nil && !e.Dropped() {
-			checks = append(checks, db.Check{Kind: db.CheckManifest, Repository: p.request.Repository, Digest: referrer})
+			reviews = append(reviews, db.Review{Kind: db.ReviewManifest, Repository: p.request.Repository, Digest: referrer})
 		}
 	}
-	return p.ScheduleChecks(ctx, p.records.Now(), checks...)
+	return p.ScheduleReviews(ctx, p.records.Now(), reviews...)
 }
 
 // errPushed means that somebody has pushed what was mirrored.
@@ -245,7 +245,7 @@ func (p *purge) delete(ctx context.Context) error {
 	defer cancel()
 	return p.Retry(ctx, "delete manifest "+repository+"@"+string(d), func(format.Timestamp) error {
 		rec, err := p.records.Read(ctx, db.ManifestKey(repository, d))
-		if err != nil || !db.Alive(rec) {
+		if err != nil || !db.Visible(rec) {
 			return err
 		}
 		if err := p.checkEvictable(rec); err != nil {
@@ -260,13 +260,13 @@ func (p *purge) delete(ctx context.Context) error {
 func (p *purge) blob(ctx context.Context, d digest.Digest) (user string, err error) {
 	repository := p.request.Repository
 	if !p.dryRun { // garbage collection completes an interrupted purge
-		if err := p.ScheduleChecks(ctx, p.records.Now(), db.Check{Kind: db.CheckMember, Repository: repository, Digest: d}); err != nil {
+		if err := p.ScheduleReviews(ctx, p.records.Now(), db.Review{Kind: db.ReviewLink, Repository: repository, Digest: d}); err != nil {
 			return "", err
 		}
 	}
 	user, err = p.removeBlob(ctx, d)
 	if err == nil && user == "" && !p.dryRun && !p.evicts {
-		err = p.markPurged(ctx, db.MemberKey(repository, d))
+		err = p.markPurged(ctx, db.LinkKey(repository, d))
 	}
 	return user, err
 }
@@ -287,20 +287,20 @@ func (p *purge) markPurged(ctx context.Context, key string) error {
 	})
 }
 
-// removeBlob is blob without scheduling a check.
+// removeBlob is blob without scheduling a review.
 func (p *purge) removeBlob(ctx context.Context, d digest.Digest) (user string, err error) {
 	repository := p.request.Repository
-	user, err = p.condemnAndErase(ctx, db.MemberKey(repository, d), func() (db.Uses, error) {
+	user, err = p.condemnAndErase(ctx, db.LinkKey(repository, d), func() (db.Uses, error) {
 		if waits, err := p.waitsForManifest(ctx, d); err != nil || waits {
 			return db.Uses{Current: repository}, err
 		}
-		return p.currentUses(ctx, db.UsersList(repository, d), func(name string) (*format.Record, bool, error) {
-			user, tag, err := db.ParseUser(name)
+		return p.currentUses(ctx, db.BackrefList(repository, d), func(name string) (*format.Record, bool, error) {
+			user, tag, err := db.ParseBackref(name)
 			if err != nil || tag != "" || p.dryRun && p.result.Manifest && user == p.request.Digest {
 				return nil, err != nil, nil //nolint:nilerr // a user of a later version of the format may need it
 			}
 			rec, err := p.records.ReadEverywhere(ctx, db.ManifestKey(repository, user))
-			return rec, db.Alive(rec) || db.Revivable(rec) || p.spared(rec) || p.evicts && db.Restorable(rec) && !db.WasMirrored(rec), err
+			return rec, db.Visible(rec) || db.Revivable(rec) || p.spared(rec) || p.evicts && db.Restorable(rec) && !db.WasMirrored(rec), err
 		})
 	})
 	if err != nil || user != "" {
@@ -308,8 +308,8 @@ func (p *purge) removeBlob(ctx context.Context, d digest.Digest) (user string, e
 	}
 	p.result.Blobs = append(p.result.Blobs, d)
 	if !p.dryRun {
-		rec, err := p.records.ReadEverywhere(ctx, db.MemberKey(repository, d))
-		if err == nil && rec != nil && !db.Alive(rec) {
+		rec, err := p.records.ReadEverywhere(ctx, db.LinkKey(repository, d))
+		if err == nil && rec != nil && !db.Visible(rec) {
 			err = p.RemoveFromLedgers(ctx, db.QuotaItem{Kind: db.ItemBlob, Repository: repository, Digest: d}, rec.Timestamp)
 		}
 		if err != nil {
@@ -325,11 +325,11 @@ func (p *purge) waitsForManifest(ctx context.Context, d digest.Digest) (bool, er
 	if !p.evicts {
 		return false, nil
 	}
-	members, err := p.records.ListEverywhere(ctx, db.MembersList(d))
+	links, err := p.records.ListEverywhere(ctx, db.BlobBackrefList(d))
 	if err != nil {
 		return false, err
 	}
-	e, ok := members.Get(p.request.Repository)
+	e, ok := links.Get(p.request.Repository)
 	return ok && !e.Dropped() && e.Timestamp > p.mirrored(d) && p.MayArrive(e.Timestamp), nil
 }
 
@@ -340,11 +340,11 @@ func (p *purge) removeContent(ctx context.Context, d digest.Digest) error {
 		return err
 	}
 	other, err := p.condemnAndErase(ctx, db.BlobKey(d), func() (db.Uses, error) {
-		return p.currentUses(ctx, db.MembersList(d), func(name string) (*format.Record, bool, error) {
+		return p.currentUses(ctx, db.BlobBackrefList(d), func(name string) (*format.Record, bool, error) {
 			if p.dryRun && name == p.request.Repository {
 				return nil, false, nil
 			}
-			rec, err := p.records.ReadEverywhere(ctx, db.MemberKey(name, d))
+			rec, err := p.records.ReadEverywhere(ctx, db.LinkKey(name, d))
 			return rec, rec != nil && (rec.State != format.StateTombstone || p.mayReturn(rec)), err
 		})
 	})
@@ -361,13 +361,13 @@ func (p *purge) removeContent(ctx context.Context, d digest.Digest) error {
 }
 
 // mayReturn reports whether an undelete may give a blob back to a repository.
-func (p *purge) mayReturn(member *format.Record) bool {
-	return (p.evicts || p.only != nil) && member.Attrs[db.AttrPurged] == nil && p.RestorableUntil(member).After(p.now)
+func (p *purge) mayReturn(link *format.Record) bool {
+	return (p.evicts || p.only != nil) && link.Attrs[db.AttrPurged] == nil && p.RestorableUntil(link).After(p.now)
 }
 
 // userName returns a user of a blob for messages.
 func userName(user string) string {
-	if d, tag, err := db.ParseUser(user); err == nil && tag == "" {
+	if d, tag, err := db.ParseBackref(user); err == nil && tag == "" {
 		return string(d)
 	}
 	return user
@@ -445,7 +445,7 @@ func (p *purge) erase(ctx context.Context, key string, is func(rec *format.Recor
 	if rec == nil || !is(rec) {
 		return db.ErrConflict
 	}
-	gone := db.Gone(rec, p.records.Now())
+	gone := db.Tombstone(rec, p.records.Now())
 	if gone.Attrs == nil {
 		gone.Attrs = make(map[string][]byte)
 	}

@@ -45,7 +45,7 @@ func TestPurge(t *testing.T) {
 		dry, err := gc.New(a.Store, gc.Options{}).Purge(t.Context(), purge)
 		require.NoError(t, err)
 		require.Equal(t, before, a.Keys(""))
-		imagestest.RequireWhole(t, a.Store, "r", leak)
+		imagestest.RequireComplete(t, a.Store, "r", leak)
 		purge.DryRun = false
 		done, err := gc.New(a.Store, gc.Options{}).Purge(t.Context(), purge)
 		require.NoError(t, err)
@@ -71,12 +71,12 @@ func TestPurge(t *testing.T) {
 		require.NoError(t, err, "repeating it does no harm")
 		_, err = gc.New(a.Store, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "other", Digest: digest.FromString("x")})
 		require.ErrorIs(t, err, images.ErrManifestUnknown)
-		imagestest.RequireWhole(t, a.Store, "r", clean)
+		imagestest.RequireComplete(t, a.Store, "r", clean)
 		a.Pass(imagestest.Long)
-		imagestest.RequireWhole(t, a.Store, "r", clean)
+		imagestest.RequireComplete(t, a.Store, "r", clean)
 
 		// It can be pushed again.
-		imagestest.RequireWhole(t, a.Store, "r", put("again", base, secret))
+		imagestest.RequireComplete(t, a.Store, "r", put("again", base, secret))
 		a.Pass(imagestest.Long)
 		imagestest.ReadBlob(t, a.Store, "r", digest.FromBytes(secret))
 	}
@@ -100,8 +100,8 @@ func TestPurgeIsRefusedWhole(t *testing.T) {
 		require.Equal(t, gc.Purged{}, done)
 	}
 	require.Equal(t, []string{"child", "index", "latest", "v1"}, imagestest.TagsOf(t, a.Store, "team/app"))
-	imagestest.RequireWhole(t, a.Store, "team/app", index)
-	imagestest.RequireWhole(t, a.Store, "team/app", release)
+	imagestest.RequireComplete(t, a.Store, "team/app", index)
+	imagestest.RequireComplete(t, a.Store, "team/app", release)
 }
 
 func TestPurgeNeedsEveryGroup(t *testing.T) {
@@ -111,7 +111,7 @@ func TestPurgeNeedsEveryGroup(t *testing.T) {
 	a.Groups.Stop(2)
 	_, err := gc.New(a.Store, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "r", Digest: m.Digest})
 	require.Error(t, err)
-	imagestest.RequireWhole(t, a.Store, "r", m)
+	imagestest.RequireComplete(t, a.Store, "r", m)
 	a.Groups.Start(2)
 	_, err = gc.New(a.Store, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "r", Digest: m.Digest})
 	require.NoError(t, err)
@@ -126,8 +126,8 @@ func TestPurgeNeedsEveryGroup(t *testing.T) {
 func TestPurgeMindsPushesUnderWay(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1), db.Options{})
 	layer := imagestest.PutBlob(t, s, "r", []byte("layer"))
-	user := format.Add(db.ManifestUser(digest.FromString("a manifest")), s.DB().Records().Now())
-	require.NoError(t, s.DB().Records().Append(t.Context(), db.UsersList("r", layer.Digest), user))
+	user := format.Add(db.ManifestBackref(digest.FromString("a manifest")), s.DB().Records().Now())
+	require.NoError(t, s.DB().Records().Append(t.Context(), db.BackrefList("r", layer.Digest), user))
 	_, err := gc.New(s, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "r", Digest: layer.Digest})
 	require.ErrorIs(t, err, gc.ErrPushInProgress)
 	imagestest.ReadBlob(t, s, "r", layer.Digest)
@@ -180,7 +180,7 @@ func TestPurgedAfterDeletion(t *testing.T) {
 		imagestest.PutBlob(t, a.Store, "r", secret) // whoever has it may push it
 		_, err = a.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: m.Digest})
 		require.NoError(t, err)
-		imagestest.RequireWhole(t, a.Store, "r", m)
+		imagestest.RequireComplete(t, a.Store, "r", m)
 	}
 }
 
@@ -212,7 +212,7 @@ func TestPurgeOfWhatIsPushedMeanwhile(t *testing.T) {
 			}
 			require.NoError(t, records.Close())
 			if _, gone := a.Tagged(t.Context(), "r", "v2"); gone == nil {
-				imagestest.RequireWhole(t, a.Store, "r", m)
+				imagestest.RequireComplete(t, a.Store, "r", m)
 			} else if !ended && err == nil {
 				require.ErrorIs(t, gone, images.ErrManifestUnknown)
 				require.Contains(t, done.Tags, "v2", "after %d operations", at)

@@ -49,10 +49,10 @@ func (c *Collector) Quotas(ctx context.Context, within string) ([]QuotaUsage, er
 	if err != nil {
 		return nil, err
 	}
-	scopes, members := make(map[string]policy.Scope), make(map[string][]string)
+	scopes, links := make(map[string]policy.Scope), make(map[string][]string)
 	for _, repository := range repositories {
 		for _, scope := range rules.Scopes(repository) {
-			members[scope.String()] = append(members[scope.String()], repository)
+			links[scope.String()] = append(links[scope.String()], repository)
 			if isWithin(repository, within) {
 				scopes[scope.String()] = scope
 			}
@@ -75,7 +75,7 @@ func (c *Collector) Quotas(ctx context.Context, within string) ([]QuotaUsage, er
 			return nil, fmt.Errorf("quota of %s: %w", name, err)
 		}
 		for _, q := range scope.Quotas {
-			list = append(list, QuotaUsage{Rule: q.Name, Scope: name, Bytes: used.Bytes, MaxBytes: q.Bytes, Tags: used.Tags, MaxTags: q.Tags, Repositories: members[name]})
+			list = append(list, QuotaUsage{Rule: q.Name, Scope: name, Bytes: used.Bytes, MaxBytes: q.Bytes, Tags: used.Tags, MaxTags: q.Tags, Repositories: links[name]})
 		}
 	}
 	slices.SortFunc(list, func(a, b QuotaUsage) int {
@@ -101,13 +101,13 @@ func (c *Collector) repositoriesWithBlobs(ctx context.Context) ([]string, error)
 	for e := range catalog.All() {
 		names[e.Name] = true
 	}
-	err = c.eachPendingCheck(ctx, func(check db.Check) error {
-		if check.Kind != db.CheckMember || names[check.Repository] {
+	err = c.eachPendingReview(ctx, func(review db.Review) error {
+		if review.Kind != db.ReviewLink || names[review.Repository] {
 			return nil
 		}
-		linked, err := c.hasLink(ctx, check.Repository, check.Digest)
+		linked, err := c.hasLink(ctx, review.Repository, review.Digest)
 		if linked {
-			names[check.Repository] = true
+			names[review.Repository] = true
 		}
 		return err
 	})

@@ -75,7 +75,7 @@ func TestFreeQuota(t *testing.T) {
 		a.Pass(2) // empties the trash
 		_, err = a.Undelete(t.Context(), images.Undelete{Repository: "other", Tag: "1"})
 		require.NoError(t, err)
-		imagestest.RequireWhole(t, a.Store, "other", other)
+		imagestest.RequireComplete(t, a.Store, "other", other)
 		require.Empty(t, a.Audit(false))
 	}
 }

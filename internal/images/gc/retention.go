@@ -204,7 +204,7 @@ func (r *retainer) lastPull(ctx context.Context, top digest.Digest) (last time.T
 		if err != nil {
 			return last, err
 		}
-		if !db.Alive(rec) {
+		if !db.Visible(rec) {
 			continue
 		}
 		doc, err := r.Document(ctx, d, rec)
@@ -269,7 +269,7 @@ func (r *retainer) untag(ctx context.Context, e Expired) (deleted bool, err erro
 	if renewed, err := r.renewed(ctx, e.Tag); err != nil || renewed {
 		return false, err
 	}
-	if err := r.ScheduleChecks(ctx, r.records.Now(), db.Check{Kind: db.CheckManifest, Repository: r.repository, Digest: e.Digest}); err != nil {
+	if err := r.ScheduleReviews(ctx, r.records.Now(), db.Review{Kind: db.ReviewManifest, Repository: r.repository, Digest: e.Digest}); err != nil {
 		return false, err
 	}
 	if err := r.images.Untag(ctx, r.repository, t, db.TagChange{By: e.User()}, t.Record.Timestamp.Step(db.StepUntagged)); err != nil {
@@ -291,7 +291,7 @@ func (r *retainer) deleteUnlessUsed(ctx context.Context, d digest.Digest, by str
 	ctx, cancel := r.Detach(ctx)
 	defer cancel()
 	rec, err := r.records.Read(ctx, db.ManifestKey(r.repository, d))
-	if err != nil || !db.Alive(rec) {
+	if err != nil || !db.Visible(rec) {
 		return false, err
 	}
 	err = r.images.DeleteUnless(ctx, r.repository, d, rec, by, func(tag string) error {
@@ -356,14 +356,14 @@ func (r *retainer) deleteUntagged(ctx context.Context) error {
 // tagged. It is zero if a tag, an index, or a subject keeps the manifest.
 func (r *retainer) untaggedSince(ctx context.Context, d digest.Digest) (since time.Time, err error) {
 	rec, err := r.records.Read(ctx, db.ManifestKey(r.repository, d))
-	if err != nil || !db.Alive(rec) {
+	if err != nil || !db.Visible(rec) {
 		return since, err
 	}
 	m, err := db.DescribeManifest(d, rec)
 	if err != nil || m.Subject != "" {
 		return since, err
 	}
-	u, tags, err := r.Users(ctx, r.repository, d)
+	u, tags, err := r.Backrefs(ctx, r.repository, d)
 	if err != nil || u.Current != "" || u.Pending != "" {
 		return since, err
 	}

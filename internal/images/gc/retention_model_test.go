@@ -219,7 +219,7 @@ func (h *retentionHistory) collect() error {
 	for _, tag := range h.tags {
 		m, err := h.Manifest(h.T.Context(), "r", tag.image.Digest)
 		require.NoError(h.T, err)
-		imagestest.RequireWhole(h.T, h.Store, "r", m)
+		imagestest.RequireComplete(h.T, h.Store, "r", m)
 	}
 	return nil
 }

@@ -256,8 +256,8 @@ func TestCollectNowSparesExpiredImages(t *testing.T) {
 	}
 	_, err := a.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "old"})
 	require.NoError(t, err)
-	imagestest.RequireWhole(t, a.Store, "r", index)
-	imagestest.RequireWhole(t, a.Store, "r", signature)
+	imagestest.RequireComplete(t, a.Store, "r", index)
+	imagestest.RequireComplete(t, a.Store, "r", signature)
 
 	a.Advance(imagestest.Day)
 	require.Equal(t, 4, collect(true).Blobs)

@@ -168,24 +168,24 @@ func (m *spaceMeter) addRepository(ctx context.Context, repository string, of in
 
 // hasLink reports whether a repository has a blob.
 func (c *Collector) hasLink(ctx context.Context, repository string, d digest.Digest) (bool, error) {
-	rec, err := c.records.Read(ctx, db.MemberKey(repository, d))
-	return db.Alive(rec) || db.Revivable(rec), err
+	rec, err := c.records.Read(ctx, db.LinkKey(repository, d))
+	return db.Visible(rec) || db.Revivable(rec), err
 }
 
 // addUnused adds blobs that no manifest refers to. They are only listed by their
-// pending checks. It returns false if there are too many blobs.
+// pending reviews. It returns false if there are too many blobs.
 func (m *spaceMeter) addUnused(ctx context.Context, part int) (fits bool, err error) {
 	fits = true
-	err = m.eachPendingCheck(ctx, func(check db.Check) error {
-		id, in := blobIDOf(string(check.Digest), m.parts)
-		if check.Kind != db.CheckMember || in != part || !m.requested(check.Repository) || m.blobs[id].counted {
+	err = m.eachPendingReview(ctx, func(review db.Review) error {
+		id, in := blobIDOf(string(review.Digest), m.parts)
+		if review.Kind != db.ReviewLink || in != part || !m.requested(review.Repository) || m.blobs[id].counted {
 			return nil
 		}
-		if there, err := m.hasLink(ctx, check.Repository, check.Digest); err != nil || !there {
+		if there, err := m.hasLink(ctx, review.Repository, review.Digest); err != nil || !there {
 			return err
 		}
-		rec, err := m.records.Read(ctx, db.BlobKey(check.Digest))
-		if err != nil || !db.Alive(rec) && !db.Revivable(rec) {
+		rec, err := m.records.Read(ctx, db.BlobKey(review.Digest))
+		if err != nil || !db.Visible(rec) && !db.Revivable(rec) {
 			return err
 		}
 		m.blobs[id] = holder{set: nobody, counted: true, size: rec.Size()}

@@ -32,19 +32,19 @@ func (c *Collector) UnfinishedUploads(ctx context.Context) ([]UnfinishedUpload, 
 
 func (c *Collector) eachUnfinished(ctx context.Context, f func(UnfinishedUpload, *format.Record)) error {
 	r := &collection{Collector: c, seen: make(map[string]bool), now: c.opt.Now()}
-	return r.eachCheck(ctx, db.CheckUpload, func(check db.Check) error {
-		rec, err := c.records.Read(ctx, db.UploadKey(check.Name))
+	return r.eachReview(ctx, db.ReviewUpload, func(review db.Review) error {
+		rec, err := c.records.Read(ctx, db.UploadKey(review.Name))
 		if err != nil || rec == nil || rec.State != format.StateOpen {
 			return err
 		}
-		f(c.unfinished(check, rec), rec)
+		f(c.unfinished(review, rec), rec)
 		return nil
 	})
 }
 
-func (c *Collector) unfinished(check db.Check, rec *format.Record) UnfinishedUpload {
+func (c *Collector) unfinished(review db.Review, rec *format.Record) UnfinishedUpload {
 	at := rec.Mtime.Time().UTC()
-	return UnfinishedUpload{Repository: check.Repository, ID: check.Name, Bytes: rec.Size(), Changed: at, Expires: at.Add(c.opt.UploadExpiry)}
+	return UnfinishedUpload{Repository: review.Repository, ID: review.Name, Bytes: rec.Size(), Changed: at, Expires: at.Add(c.opt.UploadExpiry)}
 }
 
 const (

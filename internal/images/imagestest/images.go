@@ -143,9 +143,9 @@ func Sign(t testing.TB, s *images.Store, repository string, subject *db.Manifest
 	return PutImage(t, s, repository, seed, "sha256-"+subject.Digest.Encoded()+suffix)
 }
 
-// RequireWhole fails the test unless a manifest can be pulled with all of its
+// RequireComplete fails the test unless a manifest can be pulled with all of its
 // references, byte for byte.
-func RequireWhole(t testing.TB, s *images.Store, repository string, want *db.Manifest) {
+func RequireComplete(t testing.TB, s *images.Store, repository string, want *db.Manifest) {
 	t.Helper()
 	got, err := s.Manifest(t.Context(), repository, want.Digest)
 	require.NoError(t, err)
@@ -159,7 +159,7 @@ func RequireWhole(t testing.TB, s *images.Store, repository string, want *db.Man
 		if r.Child {
 			m, err := s.Manifest(t.Context(), repository, r.Digest)
 			require.NoError(t, err)
-			RequireWhole(t, s, repository, m)
+			RequireComplete(t, s, repository, m)
 			continue
 		}
 		require.Equal(t, r.Digest, r.Digest.Algorithm().FromBytes(ReadBlob(t, s, repository, r.Digest)))

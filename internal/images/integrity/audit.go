@@ -61,7 +61,7 @@ type audit struct {
 
 	mu         sync.Mutex
 	suspects   map[string]bool        // encoded checks that should be scheduled
-	unowned    map[digest.Digest]bool // blobs whose memberships are missing
+	unowned    map[digest.Digest]bool // blobs whose links are missing
 	laterPass  bool                   // checks that need no facts ran in an earlier pass
 	damaged    map[string]bool        // lists to rewrite
 	incomplete bool                   // something could not be read or repaired
@@ -71,8 +71,8 @@ type audit struct {
 // The kinds of places, in the order in which they are checked: references must be
 // complete before anything else is repaired.
 const (
-	placeUsers     = 'a' // users of a blob or a manifest of a repository
-	placeMembers   = 'b' // repositories that have a blob
+	placeBackrefs  = 'a' // users of a blob or a manifest of a repository
+	placeLinks     = 'b' // repositories that have a blob
 	placeManifests = 'c' // the list of manifests of a repository, and so on
 	placeTags      = 'd'
 	placeReferrers = 'e'
@@ -237,35 +237,35 @@ func (a *audit) gather(ctx context.Context, name string, rec *format.Record) err
 		}
 		return nil
 	}
-	if a.laterPass && !db.Alive(rec) {
+	if a.laterPass && !db.Visible(rec) {
 		return nil
 	}
 	switch kind {
 	case "blob":
 		d = digest.Digest(rest)
 		switch {
-		case db.Alive(rec):
-			a.facts.add(placeOf(placeMembers, "", d), blobExists)
+		case db.Visible(rec):
+			a.facts.add(placeOf(placeLinks, "", d), blobExists)
 		case db.Revivable(rec) || db.Unreadable(rec):
-			return a.suspect(ctx, db.Check{Kind: db.CheckBlob, Digest: d})
+			return a.suspect(ctx, db.Review{Kind: db.ReviewBlob, Digest: d})
 		}
 	case "member":
 		switch {
-		case db.Alive(rec):
-			a.facts.add(placeOf(placeUsers, repository, d), blobExists)
-			a.facts.add(placeOf(placeMembers, "", d), string(factListed)+repository)
+		case db.Visible(rec):
+			a.facts.add(placeOf(placeBackrefs, repository, d), blobExists)
+			a.facts.add(placeOf(placeLinks, "", d), string(factListed)+repository)
 		case db.Revivable(rec):
-			return a.suspect(ctx, db.Check{Kind: db.CheckMember, Repository: repository, Digest: d})
+			return a.suspect(ctx, db.Review{Kind: db.ReviewLink, Repository: repository, Digest: d})
 		}
 	case "manifest":
 		return a.gatherManifest(ctx, repository, d, rec)
 	case "tag":
-		if db.Alive(rec) {
+		if db.Visible(rec) {
 			return a.gatherTag(rest, rec)
 		}
 	case "upload":
 		if rec.State == format.StateOpen {
-			return a.suspect(ctx, db.Check{Kind: db.CheckUpload, Repository: string(rec.Attrs[db.AttrRepository]), Name: rest})
+			return a.suspect(ctx, db.Review{Kind: db.ReviewUpload, Repository: string(rec.Attrs[db.AttrRepository]), Name: rest})
 		}
 	}
 	return nil
@@ -273,27 +273,27 @@ func (a *audit) gather(ctx context.Context, name string, rec *format.Record) err
 
 func (a *audit) gatherManifest(ctx context.Context, repository string, d digest.Digest, rec *format.Record) error {
 	if rec.State == format.StateDeleted {
-		return a.suspect(ctx, db.Check{Kind: db.CheckManifest, Repository: repository, Digest: d})
+		return a.suspect(ctx, db.Review{Kind: db.ReviewManifest, Repository: repository, Digest: d})
 	}
 	if rec.State == format.StateDeleting {
-		if err := a.suspect(ctx, db.Check{Kind: db.CheckManifest, Repository: repository, Digest: d}); err != nil {
+		if err := a.suspect(ctx, db.Review{Kind: db.ReviewManifest, Repository: repository, Digest: d}); err != nil {
 			return err
 		}
 	}
 	if db.Unreadable(rec) {
 		a.reportUnreadable(repository, d)
 	}
-	if !db.Alive(rec) {
+	if !db.Visible(rec) {
 		return nil
 	}
 	name := string(factListed) + db.PackDigest(d)
-	a.facts.add(placeOf(placeUsers, repository, d), manifestExists)
+	a.facts.add(placeOf(placeBackrefs, repository, d), manifestExists)
 	a.facts.add(placeOf(placeManifests, repository, ""), name)
 	a.facts.addOnce(placeOf(placeCatalog, "", ""), string(factListed)+repository)
 	a.addToLedgers(repository, db.QuotaItem{Kind: db.ItemManifest, Repository: repository, Digest: d})
 	doc, err := a.Document(ctx, d, rec)
 	if replica.LostEverywhere(err) {
-		if now, err := a.records.Read(ctx, rec.Name); err != nil || a.laterPass || !db.Alive(now) && !db.Unreadable(now) {
+		if now, err := a.records.Read(ctx, rec.Name); err != nil || a.laterPass || !db.Visible(now) && !db.Unreadable(now) {
 			return err
 		}
 		a.reportUnreadable(repository, d)
@@ -303,14 +303,14 @@ func (a *audit) gatherManifest(ctx context.Context, repository string, d digest.
 		return err
 	}
 	for _, r := range doc.References {
-		a.facts.add(placeOf(placeUsers, repository, r.Digest), string(factListed)+db.ManifestUser(d))
+		a.facts.add(placeOf(placeBackrefs, repository, r.Digest), string(factListed)+db.ManifestBackref(d))
 		if !r.Child && !r.Optional {
 			a.addToLedgers(repository, db.QuotaItem{Kind: db.ItemBlob, Repository: repository, Digest: r.Digest})
 		}
 	}
 	if doc.Subject != "" {
 		a.facts.add(placeOf(placeReferrers, repository, doc.Subject), name)
-		a.facts.add(placeOf(placeUsers, repository, doc.Subject), string(factReferrer)+db.PackDigest(d))
+		a.facts.add(placeOf(placeBackrefs, repository, doc.Subject), string(factReferrer)+db.PackDigest(d))
 	}
 	return nil
 }
@@ -325,7 +325,7 @@ func (a *audit) gatherTag(name string, rec *format.Record) error {
 	if err != nil {
 		return err
 	}
-	a.facts.add(placeOf(placeUsers, repository, t.Digest), string(factListed)+db.TagUser(tag))
+	a.facts.add(placeOf(placeBackrefs, repository, t.Digest), string(factListed)+db.TagBackref(tag))
 	a.facts.add(placeOf(placeTags, repository, ""), string(factListed)+tag)
 	a.addToLedgers(repository, db.QuotaItem{Kind: db.ItemTag, Repository: repository, Tag: tag})
 	return nil

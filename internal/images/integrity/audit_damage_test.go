@@ -63,15 +63,17 @@ func TestAuditFindsDamage(t *testing.T) {
 		want   func(s *stock) []string
 		wayOut func(t *testing.T, s *stock) // nil: a repair mends all of it
 	}{
-		{name: "users of a layer", damage: func(t *testing.T, s *stock) { s.Groups.Lose(t, db.UsersList("r", s.layer.Digest)) },
+		{name: "users of a layer", damage: func(t *testing.T, s *stock) { s.Groups.Lose(t, db.BackrefList("r", s.layer.Digest)) },
 			want: func(s *stock) []string { return []string{"unrecorded use " + at(s.image.Digest)} }},
-		{name: "a user of an image", damage: func(_ *testing.T, s *stock) { s.Groups.Forget(db.UsersList("r", s.image.Digest), db.TagUser("v1")) },
+		{name: "a user of an image", damage: func(_ *testing.T, s *stock) {
+			s.Groups.Forget(db.BackrefList("r", s.image.Digest), db.TagBackref("v1"))
+		},
 			want: func(*stock) []string { return []string{"unrecorded use r:v1"} }},
-		{name: "a user of a child", damage: func(t *testing.T, s *stock) { s.Groups.Lose(t, db.UsersList("r", s.child.Digest)) },
+		{name: "a user of a child", damage: func(t *testing.T, s *stock) { s.Groups.Lose(t, db.BackrefList("r", s.child.Digest)) },
 			want: func(s *stock) []string { return []string{"unrecorded use " + at(s.index.Digest)} }},
-		{name: "repositories of a blob", damage: func(t *testing.T, s *stock) { s.Groups.Lose(t, db.MembersList(s.layer.Digest)) },
+		{name: "repositories of a blob", damage: func(t *testing.T, s *stock) { s.Groups.Lose(t, db.BlobBackrefList(s.layer.Digest)) },
 			want: func(*stock) []string { return []string{"unrecorded use r"} }},
-		{name: "a membership", damage: func(t *testing.T, s *stock) { s.Groups.Lose(t, db.MemberKey("r", s.layer.Digest)) },
+		{name: "a membership", damage: func(t *testing.T, s *stock) { s.Groups.Lose(t, db.LinkKey("r", s.layer.Digest)) },
 			want: func(s *stock) []string { return []string{"missing membership " + at(s.image.Digest)} }},
 		{name: "the list of manifests", damage: func(t *testing.T, s *stock) { s.Groups.Lose(t, db.ManifestsList("r")) },
 			want: func(s *stock) []string {
@@ -102,7 +104,7 @@ func TestAuditFindsDamage(t *testing.T) {
 		{name: "a blob without a repository", damage: func(t *testing.T, s *stock) {
 			imagestest.PutBlob(t, s.Store, "r", imagestest.Random(10, 9))
 			s.Groups.LoseAll("review:")
-			s.Groups.Lose(t, db.MemberKey("r", digest.FromBytes(imagestest.Random(10, 9))))
+			s.Groups.Lose(t, db.LinkKey("r", digest.FromBytes(imagestest.Random(10, 9))))
 			s.Pass(4)
 		}, want: func(*stock) []string {
 			d := digest.FromBytes(imagestest.Random(10, 9))
@@ -129,7 +131,7 @@ func TestAuditFindsDamage(t *testing.T) {
 			}},
 		{name: "a layer and its membership", damage: func(t *testing.T, s *stock) {
 			s.Groups.Lose(t, db.BlobKey(s.layer.Digest))
-			s.Groups.Lose(t, db.MemberKey("r", s.layer.Digest))
+			s.Groups.Lose(t, db.LinkKey("r", s.layer.Digest))
 		}, want: func(s *stock) []string {
 			return []string{"missing layer " + at(s.image.Digest)}
 		}, wayOut: func(t *testing.T, s *stock) {

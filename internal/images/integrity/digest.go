@@ -23,7 +23,7 @@ const WrongDigest = "wrong digest"
 func (auditor *Auditor) CheckDigest(ctx context.Context, name string, rec *format.Record, throttle func(ctx context.Context, n int) error) (*check.Finding, error) {
 	kind, rest, _ := strings.Cut(name, ":")
 	switch {
-	case !db.Alive(rec):
+	case !db.Visible(rec):
 		return nil, nil
 	case kind == "manifest":
 		_, rest, _ = strings.Cut(rest, "@")
@@ -49,7 +49,7 @@ func (auditor *Auditor) CheckDigest(ctx context.Context, name string, rec *forma
 		}
 		if err != nil {
 			now, rerr := auditor.records.Read(ctx, name)
-			if rerr != nil || !db.Alive(now) && (now == nil || now.State != format.StateQuarantined) {
+			if rerr != nil || !db.Visible(now) && (now == nil || now.State != format.StateQuarantined) {
 				return nil, rerr // removed meanwhile
 			}
 			return &check.Finding{Problem: "unreadable blob", Path: name, Detail: err.Error(), Remedy: "run scrub, then push the image again"}, ctx.Err()

@@ -86,7 +86,7 @@ func (a *audit) reportUncounted(ctx context.Context, list, name string) error {
 	}
 	if key != "" {
 		rec, err := a.records.Read(ctx, key)
-		if err != nil || !db.Alive(rec) {
+		if err != nil || !db.Visible(rec) {
 			return err
 		}
 		t.Size = rec.Size()

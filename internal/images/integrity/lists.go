@@ -115,7 +115,7 @@ func (a *audit) checkList(ctx context.Context, place []byte, names [][]byte) err
 // wrote anything between the two has finished.
 func (a *audit) reportUnlisted(ctx context.Context, k *listKind, name string, m listEntry) error {
 	rec, err := a.records.Read(ctx, k.key(name))
-	if err != nil || !db.Alive(rec) || !a.settled(rec.Timestamp) && !a.isDamaged(k.list) {
+	if err != nil || !db.Visible(rec) || !a.settled(rec.Timestamp) && !a.isDamaged(k.list) {
 		return err
 	}
 	a.report(check.Finding{Problem: "unlisted " + k.item, Path: k.path(name)}, func() error {

@@ -61,10 +61,10 @@ func (a *audit) checkTogether(ctx context.Context, places []place) error {
 	var lists []string
 	for _, p := range places {
 		switch kind, repository, d := parsePlace(p.name); kind {
-		case placeUsers:
-			lists = append(lists, db.UsersList(repository, d))
-		case placeMembers:
-			lists = append(lists, db.MembersList(d))
+		case placeBackrefs:
+			lists = append(lists, db.BackrefList(repository, d))
+		case placeLinks:
+			lists = append(lists, db.BlobBackrefList(d))
 		}
 	}
 	for i, start := range a.records.ReadStarts(ctx, lists...) {
@@ -100,10 +100,10 @@ func (a *audit) checkPlace(ctx context.Context, place []byte, facts [][]byte) er
 	}
 	kind, repository, d := parsePlace(place)
 	switch kind {
-	case placeUsers:
-		return a.checkUsers(ctx, repository, d, exists, names, referrers)
-	case placeMembers:
-		return a.checkMembers(ctx, d, exists != "", names)
+	case placeBackrefs:
+		return a.checkBackrefs(ctx, repository, d, exists, names, referrers)
+	case placeLinks:
+		return a.checkLinks(ctx, d, exists != "", names)
 	case placeCatalog:
 		return a.checkCatalog(ctx, place, names)
 	case placeLedger:

@@ -49,8 +49,8 @@ func TestAuditReadsEachListOnce(t *testing.T) {
 			most = max(most, n)
 		}
 		require.Equal(t, memory < 1<<20, passes > 1, passes)
-		require.NotZero(t, reads[db.UsersList("r0", base.Digest)])
-		require.NotZero(t, reads[db.MembersList(base.Digest)])
+		require.NotZero(t, reads[db.BackrefList("r0", base.Digest)])
+		require.NotZero(t, reads[db.BlobBackrefList(base.Digest)])
 		require.LessOrEqual(t, total, len(reads)+2*passes, "a list is read again only where a pass ends in it")
 		if passes == 1 {
 			require.Equal(t, 1, most, reads)
@@ -66,7 +66,7 @@ func TestAuditWithoutRoomForAFile(t *testing.T) {
 	}
 	a.Pass(imagestest.Long)
 	lost := imagestest.PutImage(t, a.Store, "r", 7)
-	require.NoError(t, a.DB().Records().RemoveList(t.Context(), db.UsersList("r", lost.Digest)))
+	require.NoError(t, a.DB().Records().RemoveList(t.Context(), db.BackrefList("r", lost.Digest)))
 	a.Pass(4)
 	t.Setenv("TMPDIR", t.TempDir())
 	for _, room := range []bool{true, false} {

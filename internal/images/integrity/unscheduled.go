@@ -18,7 +18,7 @@ import (
 const maxSuspects = 50_000
 
 // suspect adds a check that should be scheduled.
-func (a *audit) suspect(ctx context.Context, c db.Check) error {
+func (a *audit) suspect(ctx context.Context, c db.Review) error {
 	a.mu.Lock()
 	a.suspects[c.Encode()] = true
 	full := len(a.suspects) >= maxSuspects
@@ -43,18 +43,18 @@ func (a *audit) checkSuspects(ctx context.Context) error {
 		if len(suspects) == 0 {
 			return nil
 		}
-		if err := a.eachScheduledCheck(ctx, func(c db.Check) {
+		if err := a.eachScheduledReview(ctx, func(c db.Review) {
 			c.Content = format.ContentID{}
 			delete(suspects, c.Encode())
-			if c.Kind == db.CheckMember { // includes the blob
-				blob := db.Check{Kind: db.CheckBlob, Digest: c.Digest}
+			if c.Kind == db.ReviewLink { // includes the blob
+				blob := db.Review{Kind: db.ReviewBlob, Digest: c.Digest}
 				delete(suspects, blob.Encode())
 			}
 		}); err != nil {
 			return err
 		}
 		for _, name := range slices.Sorted(maps.Keys(suspects)) {
-			c, _ := db.ParseCheck(name)
+			c, _ := db.ParseReview(name)
 			would, err := a.collector.WouldCollect(ctx, c)
 			if err != nil {
 				return err
@@ -67,24 +67,24 @@ func (a *audit) checkSuspects(ctx context.Context) error {
 	for _, name := range slices.Sorted(maps.Keys(suspects)) {
 		found := garbage[name]
 		a.report(check.Finding{Problem: "forgotten garbage", Path: found.Name, Detail: "unreferenced " + found.Kind + " that garbage collection would not find"}, func() error {
-			c, _ := db.ParseCheck(name)
-			return a.ScheduleChecks(ctx, a.records.Now(), c)
+			c, _ := db.ParseReview(name)
+			return a.ScheduleReviews(ctx, a.records.Now(), c)
 		})
 	}
 	return nil
 }
 
-// eachScheduledCheck calls f for every scheduled check. Checks move to later
+// eachScheduledReview calls f for every scheduled check. Checks move to later
 // hours only, so none is missed.
-func (a *audit) eachScheduledCheck(ctx context.Context, f func(c db.Check)) error {
+func (a *audit) eachScheduledReview(ctx context.Context, f func(c db.Review)) error {
 	for hour, err := range a.collector.PendingHours(ctx) {
 		if err != nil {
 			return err
 		}
-		for shard := range db.CheckShards {
-			list := db.CheckList(hour, shard)
+		for shard := range db.ReviewShards {
+			list := db.ReviewList(hour, shard)
 			n, damaged, err := a.records.EachEntry(ctx, list, func(e format.ListEntry) {
-				if c, ok := db.ParseCheck(e.Name); ok && e.Type == format.ListAdd {
+				if c, ok := db.ParseReview(e.Name); ok && e.Type == format.ListAdd {
 					f(c)
 				}
 			})

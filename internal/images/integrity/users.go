@@ -12,15 +12,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// checkUsers checks the users of a blob or manifest of a repository. exists has
+// checkBackrefs checks the users of a blob or manifest of a repository. exists has
 // the kinds of both that exist, names the manifests and tags that refer to it,
 // and referrers the manifests whose subject it is.
-func (a *audit) checkUsers(ctx context.Context, repository string, d digest.Digest, exists string, names, referrers [][]byte) error {
+func (a *audit) checkBackrefs(ctx context.Context, repository string, d digest.Digest, exists string, names, referrers [][]byte) error {
 	blob, manifest := slices.Contains([]byte(exists), 'b'), slices.Contains([]byte(exists), 'm')
 	if len(names) > 0 || manifest {
 		wasPart := false
-		entries, err := a.readEntries(ctx, db.UsersList(repository, d), names, func(e *format.ListEntry) {
-			_, tag, err := db.ParseUser(e.Name)
+		entries, err := a.readEntries(ctx, db.BackrefList(repository, d), names, func(e *format.ListEntry) {
+			_, tag, err := db.ParseBackref(e.Name)
 			wasPart = wasPart || err == nil && (tag == "" || images.AttachedTo(tag) != "")
 		})
 		if err != nil {
@@ -34,14 +34,14 @@ func (a *audit) checkUsers(ctx context.Context, repository string, d digest.Dige
 			}
 		}
 		if manifest && len(names) == 0 && wasPart {
-			if err := a.suspect(ctx, db.Check{Kind: db.CheckManifest, Repository: repository, Digest: d}); err != nil {
+			if err := a.suspect(ctx, db.Review{Kind: db.ReviewManifest, Repository: repository, Digest: d}); err != nil {
 				return err
 			}
 		}
 	}
 	needed := false
 	for _, name := range names {
-		user, tag, err := db.ParseUser(string(name))
+		user, tag, err := db.ParseBackref(string(name))
 		if err != nil {
 			return err
 		}
@@ -57,7 +57,7 @@ func (a *audit) checkUsers(ctx context.Context, repository string, d digest.Dige
 		}
 	}
 	if blob && !needed {
-		return a.suspect(ctx, db.Check{Kind: db.CheckMember, Repository: repository, Digest: d})
+		return a.suspect(ctx, db.Review{Kind: db.ReviewLink, Repository: repository, Digest: d})
 	}
 	if manifest {
 		return nil
@@ -65,7 +65,7 @@ func (a *audit) checkUsers(ctx context.Context, repository string, d digest.Dige
 	for _, r := range referrers { // deleted with their subject
 		referrer, err := db.UnpackDigest(string(r))
 		if err == nil {
-			err = a.suspect(ctx, db.Check{Kind: db.CheckManifest, Repository: repository, Digest: referrer})
+			err = a.suspect(ctx, db.Review{Kind: db.ReviewManifest, Repository: repository, Digest: referrer})
 		}
 		if err != nil {
 			return err
@@ -78,7 +78,7 @@ func (a *audit) checkUsers(ctx context.Context, repository string, d digest.Dige
 // taken for garbage. The entry has the timestamp of the user's record, so that
 // the record's removal removes it.
 func (a *audit) reportUnrecordedUse(ctx context.Context, repository string, d digest.Digest, name string, m listEntry) error {
-	user, tag, err := db.ParseUser(name)
+	user, tag, err := db.ParseBackref(name)
 	if err != nil {
 		return err
 	}
@@ -87,7 +87,7 @@ func (a *audit) reportUnrecordedUse(ctx context.Context, repository string, d di
 		key, path = db.TagKey(repository, tag), repository+":"+tag
 	}
 	rec, err := a.records.Read(ctx, key)
-	if err != nil || !db.Alive(rec) {
+	if err != nil || !db.Visible(rec) {
 		return err
 	}
 	if tag != "" {
@@ -96,7 +96,7 @@ func (a *audit) reportUnrecordedUse(ctx context.Context, repository string, d di
 		}
 	}
 	a.report(check.Finding{Problem: "unrecorded use", Path: path, Detail: "it is missing among the users of " + string(d) + ", which garbage collection could remove"}, func() error {
-		return a.records.Append(ctx, db.UsersList(repository, d), format.Add(name, max(rec.Timestamp, m.ts+1)))
+		return a.records.Append(ctx, db.BackrefList(repository, d), format.Add(name, max(rec.Timestamp, m.ts+1)))
 	})
 	return nil
 }
@@ -106,14 +106,14 @@ func (a *audit) reportUnrecordedUse(ctx context.Context, repository string, d di
 // everything.
 func (a *audit) whileUnchanged(ctx context.Context, key string, look func(rec *format.Record) (wrong bool, err error)) (ok bool, err error) {
 	before, err := a.records.Read(ctx, key)
-	if err != nil || !db.Alive(before) {
+	if err != nil || !db.Visible(before) {
 		return false, err
 	}
 	if wrong, err := look(before); err != nil || !wrong {
 		return false, err
 	}
 	after, err := a.records.Read(ctx, key)
-	return err == nil && db.Alive(after) && after.Timestamp == before.Timestamp, err
+	return err == nil && db.Visible(after) && after.Timestamp == before.Timestamp, err
 }
 
 // reportDanglingTag reports a tag whose manifest is missing. One that is deleted, but not yet
@@ -125,7 +125,7 @@ func (a *audit) reportDanglingTag(ctx context.Context, repository, tag string, d
 			return false, err
 		}
 		rec, err := a.records.Read(ctx, db.ManifestKey(repository, d))
-		return !db.Alive(rec) && !db.Restorable(rec) && !db.Unreadable(rec), err
+		return !db.Visible(rec) && !db.Restorable(rec) && !db.Unreadable(rec), err
 	})
 	if err != nil || !wrong {
 		return err
@@ -140,20 +140,20 @@ func (a *audit) reportDanglingTag(ctx context.Context, repository, tag string, d
 // refers to it.
 func (a *audit) isManifest(ctx context.Context, repository string, d digest.Digest) (bool, error) {
 	rec, err := a.records.Read(ctx, db.ManifestKey(repository, d))
-	return db.Alive(rec) || db.Revivable(rec) || db.Unreadable(rec), err
+	return db.Visible(rec) || db.Revivable(rec) || db.Unreadable(rec), err
 }
 
 // reportMissingReference reports a manifest whose required reference is missing.
-// If the blob exists, but not in this repository, it restores the membership.
+// If the blob exists, but not in this repository, it restores the link.
 func (a *audit) reportMissingReference(ctx context.Context, repository string, user, d digest.Digest) error {
 	var r *db.Reference
-	var member, blob *format.Record
+	var link, blob *format.Record
 	wrong, err := a.whileUnchanged(ctx, db.ManifestKey(repository, user), func(rec *format.Record) (_ bool, err error) {
 		if child, err := a.isManifest(ctx, repository, d); err != nil || child {
 			return false, err
 		}
-		member, blob, err = a.ReadBlob(ctx, repository, d)
-		if err != nil || db.Alive(member) || db.Revivable(member) { // a lost blob is reported with its repositories
+		link, blob, err = a.ReadBlob(ctx, repository, d)
+		if err != nil || db.Visible(link) || db.Revivable(link) { // a lost blob is reported with its repositories
 			return false, err
 		}
 		r, err = a.reference(ctx, user, rec, d)
@@ -163,7 +163,7 @@ func (a *audit) reportMissingReference(ctx context.Context, repository string, u
 		return err
 	}
 	f := check.Finding{Problem: "missing layer", Path: repository + "@" + string(user), Detail: "it refers to " + string(d)}
-	if db.Alive(blob) || db.Revivable(blob) {
+	if db.Visible(blob) || db.Revivable(blob) {
 		a.mu.Lock()
 		if len(a.unowned) >= maxSuspects {
 			clear(a.unowned)
@@ -171,7 +171,7 @@ func (a *audit) reportMissingReference(ctx context.Context, repository string, u
 		a.unowned[d] = true
 		a.mu.Unlock()
 		f.Problem, f.Detail = "missing membership", "the layer "+string(d)+" exists, but not in this repository"
-		a.report(f, func() error { return a.restoreMembership(ctx, repository, d, member, blob) })
+		a.report(f, func() error { return a.restoreLink(ctx, repository, d, link, blob) })
 		return nil
 	}
 	if r.Child {
@@ -198,8 +198,8 @@ func (a *audit) reference(ctx context.Context, user digest.Digest, rec *format.R
 	return &doc.References[at], nil
 }
 
-// restoreMembership gives a repository a blob, like a mount.
-func (a *audit) restoreMembership(ctx context.Context, repository string, d digest.Digest, old, blob *format.Record) error {
+// restoreLink gives a repository a blob, like a mount.
+func (a *audit) restoreLink(ctx context.Context, repository string, d digest.Digest, old, blob *format.Record) error {
 	if err := a.Announce(ctx, a.records.Now(), repository, d, format.ContentID{}, ""); err != nil {
 		return err
 	}
@@ -207,19 +207,19 @@ func (a *audit) restoreMembership(ctx context.Context, repository string, d dige
 	if err != nil {
 		return err
 	}
-	if !db.Alive(blob) {
+	if !db.Visible(blob) {
 		return db.ErrConflict
 	}
-	joined, err := a.Join(ctx, repository, d, old, "")
+	linked, err := a.Link(ctx, repository, d, old, "")
 	if err != nil {
 		return err
 	}
-	return a.appendToLedgers(ctx, db.QuotaItem{Kind: db.ItemBlob, Repository: repository, Digest: d, Size: blob.Size()}, joined.Timestamp)
+	return a.appendToLedgers(ctx, db.QuotaItem{Kind: db.ItemBlob, Repository: repository, Digest: d, Size: blob.Size()}, linked.Timestamp)
 }
 
-// checkMembers checks the repositories of a blob. exists reports whether the blob
+// checkLinks checks the repositories of a blob. exists reports whether the blob
 // exists; names are the repositories that have it.
-func (a *audit) checkMembers(ctx context.Context, d digest.Digest, exists bool, names [][]byte) error {
+func (a *audit) checkLinks(ctx context.Context, d digest.Digest, exists bool, names [][]byte) error {
 	if len(names) == 0 {
 		a.mu.Lock()
 		unowned := a.unowned[d]
@@ -227,9 +227,9 @@ func (a *audit) checkMembers(ctx context.Context, d digest.Digest, exists bool, 
 		if unowned {
 			return nil
 		}
-		return a.suspect(ctx, db.Check{Kind: db.CheckBlob, Digest: d})
+		return a.suspect(ctx, db.Review{Kind: db.ReviewBlob, Digest: d})
 	}
-	entries, err := a.readEntries(ctx, db.MembersList(d), names, nil)
+	entries, err := a.readEntries(ctx, db.BlobBackrefList(d), names, nil)
 	if err != nil {
 		return err
 	}
@@ -238,22 +238,22 @@ func (a *audit) checkMembers(ctx context.Context, d digest.Digest, exists bool, 
 			continue
 		}
 		repository := string(names[i])
-		rec, err := a.records.Read(ctx, db.MemberKey(repository, d))
+		rec, err := a.records.Read(ctx, db.LinkKey(repository, d))
 		if err != nil {
 			return err
 		}
-		if !db.Alive(rec) {
+		if !db.Visible(rec) {
 			continue
 		}
 		a.report(check.Finding{Problem: "unrecorded use", Path: repository, Detail: "it is missing among the users of " + string(d) + ", which garbage collection could remove"}, func() error {
-			return a.records.Append(ctx, db.MembersList(d), format.Add(repository, max(rec.Timestamp, entries[i].ts+1)))
+			return a.records.Append(ctx, db.BlobBackrefList(d), format.Add(repository, max(rec.Timestamp, entries[i].ts+1)))
 		})
 	}
 	if exists {
 		return nil
 	}
 	blob, err := a.records.Read(ctx, db.BlobKey(d))
-	if err != nil || db.Alive(blob) || db.Revivable(blob) {
+	if err != nil || db.Visible(blob) || db.Revivable(blob) {
 		return err
 	}
 	for _, name := range names {
@@ -265,19 +265,19 @@ func (a *audit) checkMembers(ctx context.Context, d digest.Digest, exists bool, 
 }
 
 // reportLostBlob reports the manifests of a repository that need a lost blob. If
-// there are none, garbage collection removes the membership. Unless certain is
+// there are none, garbage collection removes the link. Unless certain is
 // set, the blob may also be arriving.
 func (a *audit) reportLostBlob(ctx context.Context, repository string, d digest.Digest, certain bool) error {
-	member, err := a.records.Read(ctx, db.MemberKey(repository, d))
-	if err != nil || !db.Alive(member) || !certain && !a.settled(member.Timestamp) {
+	link, err := a.records.Read(ctx, db.LinkKey(repository, d))
+	if err != nil || !db.Visible(link) || !certain && !a.settled(link.Timestamp) {
 		return err
 	}
-	list, err := a.records.List(ctx, db.UsersList(repository, d))
+	list, err := a.records.List(ctx, db.BackrefList(repository, d))
 	if err != nil {
 		return err
 	}
 	for e := range list.All() {
-		user, tag, err := db.ParseUser(e.Name)
+		user, tag, err := db.ParseBackref(e.Name)
 		if err != nil || tag != "" {
 			continue
 		}
@@ -286,7 +286,7 @@ func (a *audit) reportLostBlob(ctx context.Context, repository string, d digest.
 				return false, err
 			}
 			blob, err := a.records.Read(ctx, db.BlobKey(d))
-			return !db.Alive(blob) && !db.Revivable(blob), err
+			return !db.Visible(blob) && !db.Revivable(blob), err
 		})
 		if err != nil {
 			return err
