@@ -77,9 +77,9 @@ func TestUnknownLossOnAMachine(t *testing.T) {
 	require.NoError(t, os.RemoveAll(filepath.Join(filepath.Dir(files[0]), "index")))
 	w.begin(m)
 	err = m.await()
-	require.ErrorContains(t, err, "start with an empty data directory")
+	require.ErrorContains(t, err, "run cluster rejoin here")
 	require.NotContains(t, err.Error(), "--accept-loss")
-	require.NoError(t, os.RemoveAll(m.data))
+	must(t, nil, w.program, "cluster", "rejoin", "--export", filepath.Join(t.TempDir(), "rescued"), "--data", m.data)
 	w.start(m)
 	requireBlob(t, m.process, "app", digest, 1000)
 }

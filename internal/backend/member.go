@@ -35,6 +35,9 @@ func openForWriting(ctx context.Context, p config.Parameters, allowReadOnly bool
 	if err := cluster.Check(p.Cluster, p.Secret); err != nil { // A failed start must not create the directory.
 		return nil, err
 	}
+	if cluster.IsRejoining(p.Embedded) { // Lost records do not matter, and a backfill fetches lost chunks.
+		return openNode(ctx, p, logger, func(c *node.Config) { c.AcceptLoss = true })
+	}
 	strict := func(c *node.Config) { c.NoGaps, c.AcceptLoss = standalone != nil, false }
 	n, err := openNode(ctx, p, logger, strict)
 	switch {

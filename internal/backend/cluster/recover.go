@@ -77,6 +77,13 @@ func IsOnlyMember(dir string) bool {
 	return err == nil && id.Cluster != 0 && id.Name != "" && len(id.Others) == 0
 }
 
+// IsRejoining reports whether the member in a data directory will replace its log and records before it
+// takes part in its cluster again.
+func IsRejoining(dir string) bool {
+	id, err := loadIdentity(dir)
+	return err == nil && id.Cluster != 0 && (id.Replaces != 0 || rejoinRequested(dir))
+}
+
 // Salvage restarts the log of a cluster of one member after its data directory has lost data. Unlike
 // Recover, it keeps the IDs of the member and the cluster.
 func Salvage(ctx context.Context, n *node.Node, dir string, group uint32) error {
