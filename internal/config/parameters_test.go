@@ -339,12 +339,14 @@ func TestWindow(t *testing.T) {
 	require.Zero(t, day.Left(at(10, 0)))
 }
 
-// The table in the documentation names every key and every old name.
+// The tables in the documentation name every key and every old name.
 func TestDocumentation(t *testing.T) {
 	text, err := os.ReadFile("../../docs/configuration.md")
 	require.NoError(t, err)
+	_, tables, _ := strings.Cut(string(text), "\n## storage.elliptics\n")
+	tables, _, _ = strings.Cut(tables, "\n| flag |")
 	var keys, old []string
-	for _, row := range regexp.MustCompile("(?m)^\\| `(\\w+)` \\| (?:`(\\w+)`)? ?\\|").FindAllStringSubmatch(string(text), -1) {
+	for _, row := range regexp.MustCompile("(?m)^\\| `(\\w+)` \\|(?: `(elliptics_\\w+)` \\|)?").FindAllStringSubmatch(tables, -1) {
 		keys = append(keys, row[1])
 		if row[2] != "" {
 			require.Equal(t, row[1], config.OldNames[row[2]], "the row of %s", row[1])
