@@ -135,15 +135,7 @@ func TestExampleTLS(t *testing.T) {
 // also the client. podman takes docker's place, and passwords are passed in.
 func TestExampleTeam(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile("../examples/team/README.md")
-	require.NoError(t, err)
-	var blocks []string
-	for _, part := range strings.Split(string(text), "```console\n")[1:] {
-		block, _, _ := strings.Cut(part, "```")
-		blocks = append(blocks, regexp.MustCompile("(?m)^[#$] ").ReplaceAllString(block, ""))
-	}
-	require.Len(t, blocks, 4, "server, certificate, clients, later")
-
+	page := readManualPage(t, "examples/team/README.md")
 	h := newHost(t, "--net")
 	copyInto(t, h, distFile(t, "*_"+runtime.GOARCH+".deb"), "/package.deb")
 	copyInto(t, h, imageTar(t), "/image.tar")
@@ -156,8 +148,10 @@ echo '127.0.0.1 localhost registry.example.com' > /etc/hosts`)
 		return h.run("sh", "-ec", `
 export HOME=/root
 apt() { dpkg --no-force-confold --no-force-confdef -i /package.deb; }
-systemctl() { :; }
-htpasswd() { echo "secret of $(eval echo "\$$#")" | command htpasswd -i "$@"; }
+systemctl() { if [ "$1" = reload ]; then kill -HUP "$(cat /run/registry.pid)"; fi; }
+htpasswd() {
+	if [ "$1" = -D ]; then command htpasswd "$@"; else echo "secret of $(eval echo "\$$#")" | command htpasswd -i "$@"; fi
+}
 podman() { command podman --root /images --runroot /run/images --storage-driver vfs "$@"; }
 docker() {
 	if [ "$1" = login ]; then echo "secret of $3" | podman "$@" --password-stdin; else podman "$@"; fi
@@ -166,23 +160,52 @@ mkdir -p /etc/elliptics-registry
 cd /etc/elliptics-registry
 `+commands)
 	}
-	run(blocks[0])
-	words := append(h.as("elliptics-registry"), h.execStart("elliptics-registry.service")...)
-	_, err = launch(t, registryLine, exec.Command(words[0], words[1:]...))
-	require.NoError(t, err)
-
-	run(blocks[1])
-	run("podman import -q /image.tar my-image\n" + blocks[2])
-	require.Contains(t, run("cat /var/log/elliptics-registry/audit.log"), `"action":"push","user":"alice"`)
-	require.Regexp(t, `push +no`, run(blocks[3]))
-
-	skopeo := func(args ...string) string {
-		return h.run(append([]string{"sh", "-c", `skopeo "$@" 2>&1 && echo done || true`, "sh"}, args...)...)
+	// step runs the next block of the guide, and compares its output if the guide shows any.
+	step := func() {
+		t.Helper()
+		commands, want := splitTranscript(page.next("console"))
+		if got := run(commands); want != "" {
+			require.Equal(t, stableOutput(want), stableOutput(got), commands)
+		}
 	}
-	push := []string{"copy", "--dest-creds", "bob:secret of bob", "docker-archive:/image.tar"}
-	require.Contains(t, skopeo(append(push, "docker://registry.example.com/team/image:1")...), "done")
-	require.Contains(t, skopeo(append(push, "docker://registry.example.com/public/image:1")...), "denied")
-	require.Contains(t, skopeo("inspect", "--no-creds", "docker://registry.example.com/team/image:1"), "authentication")
+	skopeo := func(args ...string) string {
+		return h.run(append([]string{"sh", "-c", `skopeo "$@" 2>&1 && echo succeeded || true`, "sh"}, args...)...)
+	}
+	push := func(credentials, image string) string {
+		return skopeo("copy", "--dest-creds", credentials, "docker-archive:/image.tar", "docker://registry.example.com/"+image)
+	}
+
+	step() // the server
+	words := append(h.as("elliptics-registry"), h.execStart("elliptics-registry.service")...)
+	registry, err := launch(t, registryLine, exec.Command(words[0], words[1:]...))
+	require.NoError(t, err)
+	run(fmt.Sprintf("echo %d > /run/registry.pid", registry.cmd.Process.Pid))
+
+	step() // the certificate
+	run("podman import -q /image.tar my-image")
+	step() // the clients
+	require.Contains(t, run("cat /var/log/elliptics-registry/audit.log"), `"action":"push","user":"alice"`)
+	require.Contains(t, push("bob:secret of bob", "team/app:1"), "succeeded")
+	require.Contains(t, push("bob:secret of bob", "public/app:1"), "denied")
+	require.Contains(t, skopeo("inspect", "--no-creds", "docker://registry.example.com/team/app:1"), "authentication")
+
+	step() // a colleague
+	require.Eventually(t, func() bool {
+		return strings.Contains(push("carol:secret of carol", "team/app:2"), "succeeded")
+	}, startPatience, time.Second, "carol can push after the reload")
+
+	step() // a robot
+	robot := "robot:" + strings.TrimSpace(run("cat /root/ci-token"))
+	require.Contains(t, push(robot, "team/app:nightly-1"), "succeeded")
+	require.Contains(t, push(robot, "public/app:1"), "denied")
+
+	step() // someone who leaves
+	require.NotContains(t, push("bob:secret of bob", "home/bob/app:1"), "succeeded")
+
+	h.run("sh", "-ec", `printf %s "$0" | sed -i '/^policy:/r /dev/stdin' /etc/elliptics-registry/config.yml`, page.next("yaml"))
+	step() // the quota and the retention rule
+	step() // the quota's usage
+	require.Empty(t, page.blocks)
 }
 
 // A client is sent to the token server.
