@@ -83,3 +83,27 @@ func TestBrokenLinksAreFound(t *testing.T) {
 	}
 	require.Equal(t, []string{"README.md: b.md", "README.md: #bottom", "README.md: docs/a.md#comment", "docs/a.md: README.md"}, brokenLinks(t, files))
 }
+
+// The tests that docs/design.md cites as evidence exist in the packages that it names.
+func TestDesignNamesTests(t *testing.T) {
+	defined := map[string]bool{}
+	testFunction := regexp.MustCompile(`(?m)^func (Test\w+)\(`)
+	files := os.DirFS(".")
+	require.NoError(t, fs.WalkDir(files, ".", func(name string, _ fs.DirEntry, err error) error {
+		if err != nil || !strings.HasSuffix(name, "_test.go") {
+			return err
+		}
+		source, err := fs.ReadFile(files, name)
+		for _, match := range testFunction.FindAllSubmatch(source, -1) {
+			defined[path.Base(path.Dir(name))+"."+string(match[1])] = true
+		}
+		return err
+	}))
+	design, err := os.ReadFile("docs/design.md")
+	require.NoError(t, err)
+	cited := regexp.MustCompile("`(\\w+\\.Test\\w+)`").FindAllStringSubmatch(string(design), -1)
+	require.NotEmpty(t, cited)
+	for _, match := range cited {
+		require.True(t, defined[match[1]], "there is no test %s", match[1])
+	}
+}
