@@ -190,11 +190,12 @@ notifications:
   #- name: listener
   #  disabled: false
   #  url: https://listener.example.com/event
+  #  format: distribution     # or cloudevents
   #  headers: {Authorization: [Bearer secret]}
   #  timeout: 1s
   #  threshold: 5
   #  backoff: 1s
-  #  ignore: {mediatypes: [application/octet-stream], actions: [pull]}
+  #  ignore: {mediatypes: [application/octet-stream], actions: [pull], untagged: false}
   #  ignoredmediatypes: []    # an older name
 
 health:

@@ -189,6 +189,7 @@ type Endpoint struct {
 	Name              string
 	Disabled          bool
 	URL               string `is:"url"`
+	Format            string `is:"distribution|cloudevents"` // default: distribution
 	Headers           http.Header
 	Timeout           time.Duration
 	Threshold         int
@@ -197,6 +198,7 @@ type Endpoint struct {
 	Ignore            struct {
 		MediaTypes []string `is:"words"`
 		Actions    []string `is:"words"`
+		Untagged   bool     // events without a tag, which includes those for blobs
 	}
 }
 

@@ -12,8 +12,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/distribution/distribution/v3/notifications"
-
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
@@ -27,12 +25,13 @@ var flushTimeout = 5 * time.Second
 // endpoint sends events to a URL in order.
 type endpoint struct {
 	config.Endpoint
+	format eventFormat
 	log    *slog.Logger
 	client *http.Client
 	onLoss func() // called for each lost event
 
 	mu      sync.Mutex
-	waiting [][]byte // encoded envelopes
+	waiting [][]byte // encoded events
 	bytes   int
 	lost    int       // since this was last logged
 	logged  time.Time // when lost events were last logged
@@ -55,7 +54,7 @@ func newEndpoint(c config.Endpoint, log *slog.Logger, onLoss func()) *endpoint {
 		c.Backoff = time.Second
 	}
 	e := &endpoint{
-		Endpoint: c, log: log.With("endpoint", c.Name), client: &http.Client{Timeout: c.Timeout, CheckRedirect: keepEvent}, onLoss: onLoss,
+		Endpoint: c, format: formatNamed(c.Format), log: log.With("endpoint", c.Name), client: &http.Client{Timeout: c.Timeout, CheckRedirect: keepEvent}, onLoss: onLoss,
 		wake: make(chan struct{}, 1), last: make(chan struct{}), done: make(chan struct{}),
 	}
 	e.ctx, e.abort = context.WithCancel(context.Background())
@@ -65,12 +64,12 @@ func newEndpoint(c config.Endpoint, log *slog.Logger, onLoss func()) *endpoint {
 
 // queue adds an event, unless the endpoint ignores it. If the queue is full, the
 // event is lost, which is counted and logged.
-func (e *endpoint) queue(event *notifications.Event) {
+func (e *endpoint) queue(event *event) {
 	if slices.Contains(e.IgnoredMediaTypes, event.Target.MediaType) || slices.Contains(e.Ignore.MediaTypes, event.Target.MediaType) ||
-		slices.Contains(e.Ignore.Actions, event.Action) {
+		slices.Contains(e.Ignore.Actions, event.Action) || e.Ignore.Untagged && event.Target.Tag == "" {
 		return
 	}
-	body, err := envelope(event)
+	body, err := e.format.encode(event)
 	if err != nil {
 		e.log.Error("cannot encode an event", "error", err)
 		return
@@ -159,7 +158,7 @@ func (e *endpoint) send(body []byte) error {
 	for key, values := range e.Headers {
 		r.Header[http.CanonicalHeaderKey(key)] = values
 	}
-	r.Header.Set("Content-Type", notifications.EventsMediaType)
+	r.Header.Set("Content-Type", e.format.mediaType)
 	resp, err := e.client.Do(r)
 	if err != nil {
 		return err

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/distribution/distribution/v3/notifications"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
@@ -22,7 +21,7 @@ func TestLostEvents(t *testing.T) {
 	defer server.Close()
 	var lost atomic.Int64
 	e := newEndpoint(config.Endpoint{Name: "e", URL: server.URL}, slog.New(slog.DiscardHandler), func() { lost.Add(1) })
-	event := &notifications.Event{Action: "push"}
+	event := new(event)
 	event.Target.URL = strings.Repeat("x", 1<<20)
 	for range 10 {
 		e.queue(event)

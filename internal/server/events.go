@@ -1,10 +1,10 @@
 package server
 
 import (
-	"encoding/json"
 	"log/slog"
 	"net"
 	"net/http"
+	"net/url"
 	"os"
 	"time"
 
@@ -17,17 +17,17 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
-// notifier sends events to the endpoints of section notifications, in
-// Distribution's format.
+// notifier sends events to the endpoints of section notifications.
 type notifier struct {
 	endpoints []*endpoint
 	source    notifications.SourceRecord
+	public    *url.URL // http.host; nil if it is not set
 }
 
 // newNotifier returns nil if there are no endpoints. onLoss is called for each
 // lost event.
-func newNotifier(c *config.Config, log *slog.Logger, onLoss func()) *notifier {
-	n := &notifier{}
+func newNotifier(c *config.Config, public *url.URL, log *slog.Logger, onLoss func()) *notifier {
+	n := &notifier{public: public}
 	for _, e := range c.Notifications.Endpoints {
 		if !e.Disabled {
 			n.endpoints = append(n.endpoints, newEndpoint(e, log, onLoss))
@@ -53,7 +53,8 @@ func (n *notifier) notify(r *http.Request, e api.Event) {
 		tags = []string{""}
 	}
 	for _, tag := range tags {
-		out := notifications.Event{ID: uuid.NewString(), Timestamp: time.Now(), Action: e.Action, Source: n.source}
+		out := event{registry: api.PublicOrigin(r, n.public), blob: e.Blob}
+		out.ID, out.Timestamp, out.Action, out.Source = uuid.NewString(), time.Now(), e.Action, n.source
 		out.Target.MediaType, out.Target.Digest, out.Target.Size, out.Target.Length = e.MediaType, e.Digest, e.Size, e.Size
 		out.Target.Repository, out.Target.FromRepository, out.Target.Tag, out.Target.URL = e.Repository, e.From, tag, e.Location
 		out.Actor.Name = e.User
@@ -98,11 +99,4 @@ func (n *notifier) close() {
 	for _, e := range n.endpoints {
 		e.end()
 	}
-}
-
-// envelope encodes an event as Distribution's notifications.Envelope.
-func envelope(e *notifications.Event) ([]byte, error) {
-	return json.Marshal(struct {
-		Events []notifications.Event `json:"events"`
-	}{[]notifications.Event{*e}})
 }

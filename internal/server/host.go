@@ -114,7 +114,7 @@ func newHost(ctx context.Context, s *config.Settings, parts hostParts, opened *b
 	if !readOnly(s.Config) {
 		h.closers = append(h.closers, storecheck.StartBackfill(h.records))
 	}
-	if h.notifier = newNotifier(s.Config, log, func() { h.lost() }); h.notifier != nil {
+	if h.notifier = newNotifier(s.Config, parts.url, log, func() { h.lost() }); h.notifier != nil {
 		h.closers = append(h.closers, h.notifier.close)
 	}
 	h.api = api.New(served, h.apiOptions(s, parts, log))

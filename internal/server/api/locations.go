@@ -50,24 +50,31 @@ func PublicPath(r *http.Request, host *url.URL, prefix string) string {
 }
 
 // absolute returns an absolute URL for recipients without a request to resolve it
-// against. It guesses the scheme and host if necessary.
+// against.
 func (c *call) absolute(location string) string {
 	if !strings.HasPrefix(location, "/") {
 		return location
 	}
-	o := forwarded(c.r.Header)
-	switch configured := c.h.opt.Host; {
+	origin := PublicOrigin(c.r, c.h.opt.Host)
+	return origin.Scheme + "://" + origin.Host + location
+}
+
+// PublicOrigin returns the scheme and the host of the client's URL. It guesses them if
+// configured, the value of http.host, is nil.
+func PublicOrigin(r *http.Request, configured *url.URL) url.URL {
+	o := forwarded(r.Header)
+	switch {
 	case configured != nil:
 		o.scheme, o.host = configured.Scheme, configured.Host
-	case o.scheme == "" && c.r.TLS != nil:
+	case o.scheme == "" && r.TLS != nil:
 		o.scheme = "https"
 	case o.scheme == "":
 		o.scheme = "http"
 	}
 	if o.host == "" {
-		o.host = c.r.Host
+		o.host = r.Host
 	}
-	return o.scheme + "://" + o.host + location
+	return url.URL{Scheme: o.scheme, Host: o.host}
 }
 
 // hostPreserved guesses whether a proxy that sends the scheme has left the

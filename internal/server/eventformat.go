@@ -1,0 +1,85 @@
+package server
+
+import (
+	"encoding/json"
+	"net/url"
+	"time"
+
+	"github.com/distribution/distribution/v3/notifications"
+)
+
+// event is a pull or a change, with at most one tag.
+type event struct {
+	notifications.Event
+	registry url.URL // only the scheme and the host
+	blob     bool    // the target is a blob, not a manifest or a tag
+}
+
+// eventFormat encodes events as request bodies.
+type eventFormat struct {
+	mediaType string
+	encode    func(*event) ([]byte, error)
+}
+
+// formatNamed returns the format for the key "format" of an endpoint.
+func formatNamed(name string) eventFormat {
+	if name == "cloudevents" {
+		return eventFormat{"application/cloudevents+json; charset=utf-8", encodeCloudEvent}
+	}
+	return eventFormat{notifications.EventsMediaType, encodeEnvelope}
+}
+
+// encodeEnvelope encodes an event as Distribution's notifications.Envelope.
+func encodeEnvelope(e *event) ([]byte, error) {
+	return json.Marshal(struct {
+		Events []notifications.Event `json:"events"`
+	}{[]notifications.Event{e.Event}})
+}
+
+// cloudEvent is an event in the structured JSON format of CloudEvents 1.0.
+type cloudEvent struct {
+	SpecVersion     string         `json:"specversion"`
+	ID              string         `json:"id"`
+	Source          string         `json:"source"`
+	Type            string         `json:"type"`
+	Subject         string         `json:"subject"`
+	Time            time.Time      `json:"time"`
+	DataContentType string         `json:"datacontenttype"`
+	Data            cloudEventData `json:"data"`
+}
+
+// cloudEventData is the payload of a cloudEvent. Argo CD Image Updater depends on the
+// names of the first four fields.
+type cloudEventData struct {
+	Registry       string `json:"registry"`
+	Repository     string `json:"repository"`
+	Tag            string `json:"tag,omitempty"`
+	Digest         string `json:"digest,omitempty"`
+	MediaType      string `json:"media_type,omitempty"`
+	Size           int64  `json:"size,omitempty"`
+	URL            string `json:"url,omitempty"`
+	FromRepository string `json:"from_repository,omitempty"`
+	User           string `json:"user,omitempty"`
+}
+
+func encodeCloudEvent(e *event) ([]byte, error) {
+	// Argo CD Image Updater accepts only types that contain "image" or "container".
+	kind := "image"
+	if e.blob {
+		kind = "blob"
+	}
+	// The subject never has a digest, because receivers take the text after a colon for a tag.
+	target := &e.Target
+	subject := target.Repository
+	if target.Tag != "" {
+		subject += ":" + target.Tag
+	}
+	return json.Marshal(cloudEvent{
+		SpecVersion: "1.0", ID: e.ID, Source: e.registry.String(), Type: "elliptics-registry." + kind + "." + e.Action,
+		Subject: subject, Time: e.Timestamp.UTC(), DataContentType: "application/json",
+		Data: cloudEventData{
+			Registry: e.registry.Host, Repository: target.Repository, Tag: target.Tag, Digest: target.Digest.String(),
+			MediaType: target.MediaType, Size: target.Size, URL: target.URL, FromRepository: target.FromRepository, User: e.Actor.Name,
+		},
+	})
+}

@@ -1,0 +1,127 @@
+package server_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+)
+
+// manualBlocks returns a page of the manual and its code blocks in one language.
+func manualBlocks(t *testing.T, name, language string) (page string, blocks []string) {
+	t.Helper()
+	text, err := os.ReadFile("../../docs/" + name)
+	require.NoError(t, err)
+	for _, m := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(string(text), -1) {
+		blocks = append(blocks, m[1])
+	}
+	return string(text), blocks
+}
+
+type delivery struct {
+	method string
+	header http.Header
+	body   string
+}
+
+// deliveries pushes, pulls, and deletes an image on a registry with one endpoint, whose
+// host is replaced with a local receiver. It returns the received requests.
+func deliveries(t *testing.T, notifications string) (list []delivery) {
+	t.Helper()
+	var mu sync.Mutex
+	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		body, err := io.ReadAll(r.Body)
+		assert.NoError(t, err)
+		mu.Lock()
+		defer mu.Unlock()
+		list = append(list, delivery{r.Method, r.Header, string(body)})
+	}))
+	defer receiver.Close()
+	address := regexp.MustCompile(`url: https://[^/]+(\S*)`)
+	require.Len(t, address.FindAllString(notifications, -1), 1)
+	r := run(t, configFile{
+		http: "host: https://registry.example.com", elliptics: onCluster(ellipticstest.Start(t, 1)),
+		more: address.ReplaceAllString(notifications, "url: "+receiver.URL+"${1}\n      timeout: 1m") + fmt.Sprintf(accessRules, passwords(t, "alice")),
+	}.load(t))
+	pushImage(t, r.url, "alice", "shop/checkout", "1.4.2")
+	for _, method := range []string{"GET", "DELETE"} {
+		resp, body := as(t, "alice", method, r.url+"/v2/shop/checkout/manifests/1.4.2", nil, "Accept", "application/vnd.oci.image.manifest.v1+json")
+		require.Less(t, resp.StatusCode, 300, "%s", body)
+	}
+	r.end(t)() // A shutdown flushes the queue.
+	mu.Lock()
+	defer mu.Unlock()
+	return list
+}
+
+// requireSameEvent compares two events, except for the values that differ between runs.
+func requireSameEvent(t *testing.T, want, got string) {
+	t.Helper()
+	variable := regexp.MustCompile(`"(id|instanceID|time|timestamp|addr|host|useragent)": ?"[^"]+"`)
+	require.JSONEq(t, variable.ReplaceAllString(want, `"$1": ""`), variable.ReplaceAllString(got, `"$1": ""`))
+}
+
+func TestWebhookSamplesMatchRealEvents(t *testing.T) {
+	t.Parallel()
+	page, configs := manualBlocks(t, "webhooks.md", "yaml")
+	_, samples := manualBlocks(t, "webhooks.md", "json")
+	require.Len(t, configs, 2)
+	require.Len(t, samples, 2)
+
+	got := deliveries(t, configs[0])
+	require.Len(t, got, 2, "the push and the deletion of the tag")
+	requireSameEvent(t, samples[0], got[0].body)
+	require.Contains(t, page, "`"+got[0].header.Get("Content-Type")+"`")
+
+	got = deliveries(t, configs[1])
+	require.Len(t, got, 1, "only the push of the tag")
+	requireSameEvent(t, samples[1], got[0].body)
+	require.Contains(t, page, "`"+got[0].header.Get("Content-Type")+"`")
+
+	// These are the requirements of Argo CD Image Updater, which hold even if the sample changes.
+	require.Equal(t, http.MethodPost, got[0].method)
+	require.Contains(t, got[0].header.Get("Content-Type"), "application/cloudevents+json")
+	require.Equal(t, "s3cr3t", got[0].header.Get("X-Webhook-Secret"))
+	var event struct {
+		SpecVersion, Type string
+		Data              map[string]any
+	}
+	require.NoError(t, json.Unmarshal([]byte(got[0].body), &event))
+	require.Equal(t, "1.0", event.SpecVersion)
+	require.Contains(t, event.Type, "image")
+	require.Subset(t, event.Data, map[string]any{"registry": "registry.example.com", "repository": "shop/checkout", "tag": "1.4.2"})
+	require.Regexp(t, "^sha256:", event.Data["digest"])
+}
+
+func TestCloudEventTypesAndSubjects(t *testing.T) {
+	t.Parallel()
+	var got []string
+	ids := make(map[string]bool)
+	for _, d := range deliveries(t, "notifications:\n  endpoints:\n    - name: all\n      format: cloudevents\n      url: https://receiver.example.com/\n") {
+		var event struct {
+			ID, Type, Subject string
+			Time              time.Time
+		}
+		require.NoError(t, json.Unmarshal([]byte(d.body), &event))
+		require.NotZero(t, event.Time)
+		ids[event.ID] = true
+		got = append(got, strings.TrimPrefix(event.Type, "elliptics-registry.")+" "+event.Subject)
+	}
+	require.ElementsMatch(t, []string{
+		"blob.push shop/checkout", "blob.push shop/checkout",
+		"image.push shop/checkout:1.4.2", "image.pull shop/checkout:1.4.2", "image.delete shop/checkout:1.4.2",
+	}, got)
+	require.Len(t, ids, len(got))
+}
