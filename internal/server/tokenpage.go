@@ -39,9 +39,9 @@ func (p *tokenPage) List(ctx context.Context) ([]web.Token, error) {
 	return list, nil
 }
 
-func (p *tokenPage) Create(r *http.Request, t web.Token, by string) (string, error) {
+func (p *tokenPage) Create(r *http.Request, t web.Token, by string) (web.NewToken, error) {
 	if strings.Contains(t.For, ":") && !tokens.IsRobot(t.For) {
-		return "", &web.Problem{Status: http.StatusBadRequest, Message: "Names of robots can only have letters, digits, and . _ - /, such as shop-ci."}
+		return web.NewToken{}, &web.Problem{Status: http.StatusBadRequest, Message: "Names of robots can only have letters, digits, and . _ - /, such as shop-ci."}
 	}
 	made := tokens.Token{Name: t.Name, For: policy.User{Name: t.For}, By: by, Expires: t.Expires}
 	if len(t.Repositories)+len(t.Actions) > 0 {
@@ -53,17 +53,18 @@ func (p *tokenPage) Create(r *http.Request, t web.Token, by string) (string, err
 	if p.passwords != nil && !tokens.IsRobot(t.For) {
 		var err error
 		if made.OwnerCredential, err = p.passwords.Credential(t.For); err != nil && !errors.Is(err, access.ErrUnknown) {
-			return "", err
+			return web.NewToken{}, err
 		}
 	}
 	made, secret, err := p.store.Create(r.Context(), made)
 	if errors.Is(err, tokens.ErrInvalid) {
-		return "", &web.Problem{Status: http.StatusBadRequest, Message: err.Error()}
+		return web.NewToken{}, &web.Problem{Status: http.StatusBadRequest, Message: err.Error()}
 	}
-	if err == nil {
-		p.write(r, access.ActionTokenCreate, by, &made)
+	if err != nil {
+		return web.NewToken{}, err
 	}
-	return secret, err
+	p.write(r, access.ActionTokenCreate, by, &made)
+	return web.NewToken{ID: made.ID, For: made.For.Name, Secret: secret, Expires: made.Expires}, nil
 }
 
 func (p *tokenPage) Revoke(r *http.Request, id, by string) error {

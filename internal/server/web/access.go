@@ -47,6 +47,19 @@ type Token struct {
 	Ended        bool      `json:"ended,omitempty"`
 }
 
+// NewToken is the response to a JSON request that creates a token.
+type NewToken struct {
+	ID      string    `json:"id"`
+	For     string    `json:"for"`
+	Secret  string    `json:"secret"`
+	Expires time.Time `json:"expires,omitzero"`
+}
+
+// RevokedToken is the response to revoking a token.
+type RevokedToken struct {
+	ID string `json:"id"`
+}
+
 // Event is an entry of the audit log.
 type Event struct {
 	Time   time.Time `json:"time"`
@@ -62,8 +75,8 @@ type Event struct {
 // Tokens manages tokens and reads the audit log.
 type Tokens interface {
 	List(ctx context.Context) ([]Token, error)
-	// Create returns the secret of a new token. r and by are recorded in the audit log.
-	Create(r *http.Request, t Token, by string) (secret string, err error)
+	// Create stores a new token. r and by are recorded in the audit log.
+	Create(r *http.Request, t Token, by string) (NewToken, error)
 	Revoke(r *http.Request, id, by string) error
 	// Events calls each for the audit events before a time, newest first, until each
 	// returns false. It behaves like access.Audit.Backward, and returns the same errors.
@@ -168,16 +181,13 @@ func (h *Handler) readAudit(v *Access) error {
 func isLocalName(name string) bool { return !strings.Contains(name, ":") }
 
 func (h *Handler) createToken(r *request) (*page, error) {
-	if err := r.ParseForm(); err != nil {
-		return nil, &Problem{http.StatusBadRequest, "This form cannot be read."}
-	}
 	if h.opt.Tokens == nil || r.viewer.Name == "" {
 		return nil, &Problem{http.StatusForbidden, "Sign in to create a token."}
 	}
 	if r.viewer.ByToken {
 		return nil, &Problem{http.StatusForbidden, "A token cannot create other tokens. Sign in with your password."}
 	}
-	t := Token{Name: strings.TrimSpace(r.PostForm.Get("name")), For: r.viewer.Name, Repositories: strings.Fields(strings.ReplaceAll(r.PostForm.Get("repositories"), ",", " "))}
+	t := Token{Name: strings.TrimSpace(r.PostForm.Get("name")), For: r.viewer.Name, Repositories: strings.Fields(strings.ReplaceAll(strings.Join(r.PostForm["repositories"], " "), ",", " "))}
 	switch robot := strings.TrimPrefix(strings.TrimSpace(r.PostForm.Get("robot")), "robot:"); {
 	case robot == "" && !isLocalName(r.viewer.Name):
 		return nil, &Problem{http.StatusBadRequest, "You get a token of your own when you sign in with your provider."}
@@ -201,17 +211,17 @@ func (h *Handler) createToken(r *request) (*page, error) {
 		}
 		t.Expires = h.opt.Now().AddDate(0, 0, n)
 	}
-	secret, err := h.opt.Tokens.Create(r.Request, t, r.viewer.Name)
+	created, err := h.opt.Tokens.Create(r.Request, t, r.viewer.Name)
 	if err != nil {
 		return nil, err
 	}
-	return h.accessPage(r, &Access{Secret: secret, For: t.For})
+	if r.sentJSON() {
+		return &page{view: &created, status: http.StatusCreated}, nil
+	}
+	return h.accessPage(r, &Access{Secret: created.Secret, For: t.For})
 }
 
 func (h *Handler) revokeToken(r *request) (*page, error) {
-	if err := r.ParseForm(); err != nil {
-		return nil, &Problem{http.StatusBadRequest, "This form cannot be read."}
-	}
 	now, err := h.accessPage(r, &Access{})
 	if err != nil {
 		return nil, err
@@ -226,5 +236,5 @@ func (h *Handler) revokeToken(r *request) (*page, error) {
 	if err := h.opt.Tokens.Revoke(r.Request, id, r.viewer.Name); err != nil {
 		return nil, err
 	}
-	return h.redirect(r.Context(), "access", url.Values{"done": {doneRevoked}}), nil
+	return h.redirect(r.Context(), "access", url.Values{"done": {doneRevoked}}).withResult(&RevokedToken{id}), nil
 }

@@ -1,6 +1,8 @@
 package web
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"net/http"
 	"net/url"
@@ -33,6 +35,39 @@ type DeletedEntry struct {
 	Stays string `json:"stays,omitempty"`
 	// Refused is the reason why it cannot be deleted, or "".
 	Refused string `json:"refused,omitempty"`
+}
+
+// DeleteResult is the response to a deletion.
+type DeleteResult struct {
+	Repository string `json:"repository"`
+	// Tags and Digests are the selected tags and images that were deleted, and Missing are
+	// those that did not exist.
+	Tags    []string `json:"tags"`
+	Digests []string `json:"digests"`
+	Missing []string `json:"missing,omitempty"`
+	// Error is set if the deletion stopped early, or if nothing existed. Left counts the
+	// selected tags and images that were not deleted because it stopped.
+	Error string `json:"error,omitempty"`
+	Left  int    `json:"left,omitempty"`
+}
+
+// RestoreResult is the response to an undelete.
+type RestoreResult struct {
+	Repository string          `json:"repository"`
+	Tags       []string        `json:"tags"`
+	Digests    []digest.Digest `json:"digests"` // including children and referrers
+	// Skipped are the selected tags that were not restored, because they exist.
+	Skipped []string `json:"skipped,omitempty"`
+	// Previous is the image that a moved tag pointed to before.
+	Previous digest.Digest `json:"previous,omitempty"`
+}
+
+func newRestoreResult(repository string, restored ...images.Undeleted) *RestoreResult {
+	v := &RestoreResult{Repository: repository, Tags: []string{}, Digests: []digest.Digest{}}
+	for _, one := range restored {
+		v.Tags, v.Digests = append(v.Tags, one.Tags...), append(v.Digests, one.Manifests...)
+	}
+	return v
 }
 
 // maxSelected bounds the images that are deleted at a time.
@@ -68,7 +103,7 @@ func selection(r *request, form url.Values) (repository string, list []removal, 
 	}
 	switch {
 	case len(list) == 0:
-		return "", nil, &Problem{http.StatusBadRequest, "Nothing is selected. Go back, and select the tags to delete."}
+		return "", nil, &Problem{http.StatusBadRequest, "Nothing is selected. Select at least one tag or digest to delete."}
 	case len(list) > maxSelected:
 		return "", nil, &Problem{http.StatusBadRequest, "At most " + strconv.Itoa(maxSelected) + " images can be deleted at a time."}
 	}
@@ -125,28 +160,24 @@ func (h *Handler) confirmDelete(r *request) (*page, error) {
 
 // deleteImages performs a confirmed deletion.
 func (h *Handler) deleteImages(r *request) (*page, error) {
-	if err := r.ParseForm(); err != nil {
-		return nil, &Problem{http.StatusBadRequest, "This form cannot be read."}
-	}
 	repository, list, err := selection(r, r.PostForm)
 	if err != nil {
 		h.denied(r, Delete, err)
 		return nil, err
 	}
-	deleted := url.Values{"done": {doneDeleted}, "repository": {repository}}
+	v := &DeleteResult{Repository: repository, Tags: []string{}, Digests: []string{}}
+	status := http.StatusOK
 	for i, one := range list {
-		if one.keepImage {
-			err = h.opt.Images.DeleteTag(r.Context(), repository, one.Tag, one.By, one.Digest)
-		} else {
-			_, err = h.opt.Images.RemoveImage(r.Context(), one.RemoveImage)
-		}
+		err := h.remove(r.Context(), one)
 		if errors.Is(err, images.ErrTagUnknown) || errors.Is(err, images.ErrManifestUnknown) {
-			continue // It was deleted concurrently.
+			v.Missing = append(v.Missing, cmp.Or(one.Tag, string(one.Digest)))
+			continue
 		}
-		if err != nil && len(deleted["tag"])+len(deleted["digest"]) > 0 {
-			// The earlier images are deleted, so the next page must offer to restore them.
+		if err != nil && len(v.Tags)+len(v.Digests) > 0 {
+			// The earlier images are deleted, so the response must list them.
 			h.opt.Logger.Error("not all selected images could be deleted", "repository", repository, "tag", one.Tag, "error", err)
-			deleted.Set("left", strconv.Itoa(len(list)-i))
+			problem := h.explain(r.Request, err)
+			status, v.Error, v.Left = problem.Status, problem.Message, len(list)-i
 			break
 		}
 		if err != nil {
@@ -154,17 +185,40 @@ func (h *Handler) deleteImages(r *request) (*page, error) {
 		}
 		h.opt.Done(r.Request, Change{Action: Delete, User: r.viewer.Name, Repository: repository, Tag: one.Tag, Digest: one.Digest})
 		if one.Tag != "" {
-			deleted.Add("tag", one.Tag)
+			v.Tags = append(v.Tags, one.Tag)
 		} else {
-			deleted.Add("digest", string(one.Digest))
+			v.Digests = append(v.Digests, string(one.Digest))
 		}
+	}
+	if len(v.Missing) == len(list) {
+		status, v.Error = http.StatusNotFound, "None of the selected tags and images exists."
 	}
 	h.Changed(repository)
 	h.deleted.changed()
+
+	next := "deleted"
 	if tags, err := h.opt.Images.TagList(r.Context(), repository); err == nil && len(tags) > 0 {
-		return h.redirect(r.Context(), link("repository/", repository), deleted), nil
+		next = link("repository/", repository)
 	}
-	return h.redirect(r.Context(), "deleted", deleted), nil
+	note := url.Values{"done": {doneDeleted}, "repository": {repository}, "tag": v.Tags, "digest": v.Digests}
+	if v.Left > 0 {
+		note.Set("left", strconv.Itoa(v.Left))
+	}
+	p := h.redirect(r.Context(), next, note).withResult(v)
+	p.status = status
+	return p, nil
+}
+
+// remove deletes one selected tag or image.
+func (h *Handler) remove(ctx context.Context, one removal) error {
+	switch {
+	case !one.keepImage:
+		_, err := h.opt.Images.RemoveImage(ctx, one.RemoveImage)
+		return err
+	case one.Digest == "":
+		return h.opt.Images.DeleteTag(ctx, one.Repository, one.Tag, one.By)
+	}
+	return h.opt.Images.DeleteTag(ctx, one.Repository, one.Tag, one.By, one.Digest)
 }
 
 // checkRestore returns an error unless the viewer may restore images of a repository.
@@ -180,24 +234,28 @@ func checkRestore(r *request, repository string) error {
 
 // undelete restores a tag, an image, or a whole repository, or moves a tag back.
 func (h *Handler) undelete(r *request) (*page, error) {
-	if err := r.ParseForm(); err != nil {
-		return nil, &Problem{http.StatusBadRequest, "This form cannot be read."}
-	}
 	repository := r.PostForm.Get("repository")
 	if err := checkRestore(r, repository); err != nil {
 		h.denied(r, "undelete", err)
 		return nil, err
 	}
 	if r.PostForm.Get("version") != "" {
+		if r.sentJSON() && (len(r.PostForm["tag"]) != 1 || r.PostForm.Has("digest")) {
+			return nil, &Problem{http.StatusBadRequest, `The parameter "version" requires exactly one tag and no digest.`}
+		}
 		return h.move(r, repository)
+	}
+	if r.sentJSON() && r.PostForm.Has("now") {
+		return nil, &Problem{http.StatusBadRequest, `The parameter "now" requires "version".`}
 	}
 	requests, err := restoration(repository, r.PostForm)
 	if err != nil {
 		return nil, err
 	}
-	kept := false
+	defer h.deleted.changed() // also after a failure, because earlier images stay restored
+	defer h.Changed(repository)
 	var restored []images.Undeleted
-	var tags []string
+	var tags, skipped []string
 	var nothing error
 	for _, request := range requests {
 		request.By = images.Author(r.viewer.Name)
@@ -205,7 +263,7 @@ func (h *Handler) undelete(r *request) (*page, error) {
 		if errors.Is(err, images.ErrNotDeleted) {
 			nothing = err // An earlier request restored it, or it was pushed again.
 			if request.Tag != "" && !slices.Contains(tags, request.Tag) {
-				kept = true
+				skipped = append(skipped, request.Tag)
 			}
 			continue
 		}
@@ -219,13 +277,13 @@ func (h *Handler) undelete(r *request) (*page, error) {
 	if len(restored) == 0 {
 		return nil, nothing
 	}
-	h.Changed(repository)
-	h.deleted.changed()
 	target := link("repository/", repository)
 	if one := requests[0]; len(requests) == 1 && (one.Tag != "" || one.Digest != "") {
 		target = imagePath(repository, one.Tag, one.Digest)
 	}
-	return h.restored(r, target, repository, restored, kept), nil
+	result := newRestoreResult(repository, restored...)
+	result.Skipped = skipped
+	return h.restored(r, target, repository, restored, len(skipped) > 0).withResult(result), nil
 }
 
 // restoration returns the images and tags that a form restores. A form without any

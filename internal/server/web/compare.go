@@ -112,7 +112,7 @@ func (h *Handler) compare(r *request) (*page, error) {
 	}
 	if v.PackagesCompared {
 		v.Packages = differences(from.packages, to.packages)
-		if !wantsJSON(r.Header.Get("Accept")) {
+		if !r.wantsJSON() {
 			v.Packages = firstRows(v.Packages, maxRows, "package differences", &v.Notices)
 		}
 	}

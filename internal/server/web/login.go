@@ -14,6 +14,11 @@ type Login struct {
 	Error     string     `json:"error,omitempty"`
 }
 
+// Session is the response to signing in or out.
+type Session struct {
+	SignedIn bool `json:"signed_in"`
+}
+
 // next returns the page to open after signing in, relative to /ui/. It returns "" for
 // any target outside these pages, to prevent an open redirect.
 func (h *Handler) next(r *request, s string) string {
@@ -47,21 +52,21 @@ func (h *Handler) loginPage(r *request) (*page, error) {
 }
 
 func (h *Handler) login(r *request) (*page, error) {
-	if err := r.ParseForm(); err != nil {
-		return nil, &Problem{http.StatusBadRequest, "This form cannot be read."}
-	}
 	v := &Login{Next: r.PostForm.Get("next"), Name: r.PostForm.Get("name")}
 	v.Providers = h.providers(r, v.Next)
 	if err := h.opt.Sessions.Login(r.w, r.Request, v.Name, r.PostForm.Get("password")); err != nil {
+		if r.sentJSON() {
+			return nil, &Problem{http.StatusUnauthorized, err.Error()}
+		}
 		v.Error = err.Error()
 		return &page{Title: "Sign in", template: "login.html", view: v}, nil
 	}
-	return &page{redirect: h.next(r, v.Next)}, nil
+	return &page{redirect: h.next(r, v.Next), view: &Session{SignedIn: true}}, nil
 }
 
 func (h *Handler) logout(r *request) (*page, error) {
 	if err := h.opt.Sessions.Logout(r.w, r.Request); err != nil {
 		return nil, err
 	}
-	return &page{redirect: "login"}, nil
+	return &page{redirect: "login", view: &Session{}}, nil
 }

@@ -57,10 +57,12 @@ func (h *Handler) move(r *request, repository string) (*page, error) {
 	h.opt.Done(r.Request, Change{Action: "undelete", User: r.viewer.Name, Repository: repository, Tag: tag, Digest: version})
 	h.Changed(repository)
 	h.deleted.changed()
+	result := newRestoreResult(repository, got)
+	result.Previous = before.Digest
 	if before.Digest == "" {
-		return h.restored(r, imagePath(repository, tag, ""), repository, []images.Undeleted{got}, false), nil
+		return h.restored(r, imagePath(repository, tag, ""), repository, []images.Undeleted{got}, false).withResult(result), nil
 	}
 	return h.redirect(r.Context(), imagePath(repository, tag, ""), url.Values{
 		"done": {doneMoved}, "repository": {repository}, "tag": {tag}, "version": {string(before.Digest)}, "now": {string(version)},
-	}), nil
+	}).withResult(result), nil
 }

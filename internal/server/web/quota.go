@@ -109,9 +109,6 @@ func (h *Handler) confirmFree(r *request) (*page, error) {
 
 // free permanently removes the deleted images of the selected repositories.
 func (h *Handler) free(r *request) (*page, error) {
-	if err := r.ParseForm(); err != nil {
-		return nil, &Problem{http.StatusBadRequest, "This form cannot be read."}
-	}
 	repositories := r.PostForm["repository"]
 	if len(repositories) == 0 || len(repositories) > maxSelected {
 		return nil, &Problem{http.StatusBadRequest, "Select between 1 and " + strconv.Itoa(maxSelected) + " repositories."}

@@ -97,7 +97,7 @@ func (h *Handler) spacePage(r *request) (*page, error) {
 	if r.query("refresh") != "" {
 		h.space.refresh()
 		h.quotas.refresh()
-		if !wantsJSON(r.Header.Get("Accept")) { // so that reloading the page does not start over
+		if !r.wantsJSON() { // so that reloading the page does not start over
 			return &page{redirect: "space"}, nil
 		}
 	}

@@ -7,15 +7,19 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
 )
 
+// documentTypes are the types of all JSON responses.
+var documentTypes = map[string]any{
+	"/ui/": Repositories{}, "/ui/repository": RepositoryPage{}, "/ui/image": Image{}, "/ui/deleted": Deleted{}, "/ui/space": SpacePage{},
+	"/ui/cluster": Cluster{}, "/ui/access": Access{}, "/ui/delete": Deletion{}, "/ui/login": Login{}, "/ui/undelete": Move{}, "/ui/packages": Packages{}, "/ui/compare": Comparison{},
+	"/ui/free": FreePlan{}, "POST /ui/free": Freed{}, "an error": Problem{}, "something deleted": Gone{},
+	"POST /ui/delete": DeleteResult{}, "POST /ui/undelete": RestoreResult{}, "POST /ui/tokens/create": NewToken{}, "POST /ui/tokens/revoke": RevokedToken{}, "POST /ui/login": Session{},
+}
+
 // Scripts that read the JSON of pages keep working: no field goes, and none changes
 // its type.
 func TestDocumentsStay(t *testing.T) {
 	var lines []string
-	for path, view := range map[string]any{
-		"/ui/": Repositories{}, "/ui/repository": RepositoryPage{}, "/ui/image": Image{}, "/ui/deleted": Deleted{}, "/ui/space": SpacePage{},
-		"/ui/cluster": Cluster{}, "/ui/access": Access{}, "/ui/delete": Deletion{}, "/ui/login": Login{}, "/ui/undelete": Move{}, "/ui/packages": Packages{}, "/ui/compare": Comparison{},
-		"/ui/free": FreePlan{}, "POST /ui/free": Freed{}, "an error": Problem{}, "something deleted": Gone{},
-	} {
+	for path, view := range documentTypes {
 		for _, f := range stabletest.Fields(reflect.TypeOf(view)) {
 			lines = append(lines, path+": "+f)
 		}

@@ -14,7 +14,6 @@ import (
 	"path"
 	"regexp"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -111,6 +110,7 @@ type Handler struct {
 	opt       Options
 	mux       *http.ServeMux
 	guarded   http.Handler
+	routes    map[string]parameters // by pattern; a test compares them with openapi.yaml
 	catalog   *catalog
 	artifacts artifacts
 	readers   readers
@@ -134,7 +134,7 @@ func New(opt Options) *Handler {
 	if opt.PublicPath == nil {
 		opt.PublicPath = func(*http.Request) string { return "" }
 	}
-	h := &Handler{opt: opt, mux: http.NewServeMux(), readers: newReaders()}
+	h := &Handler{opt: opt, mux: http.NewServeMux(), routes: make(map[string]parameters), readers: newReaders()}
 	h.catalog = newCatalog(opt.Images, opt.Now)
 	h.deleted = newSnapshot(opt.Now, deletedAge, h.readDeleted)
 	h.space = newSnapshot(opt.Now, spaceAge, h.readSpace)
@@ -149,23 +149,26 @@ func New(opt Options) *Handler {
 	h.page("GET /ui/deleted", h.deletedImages)
 	h.page("GET /ui/space", h.spacePage)
 	h.page("GET /ui/free", h.confirmFree)
-	h.page("POST /ui/free", h.free)
+	h.action("/ui/free", parameters{"repository": listField}, h.free)
 	h.page("GET /ui/cluster", h.cluster)
 	h.page("GET /ui/delete", h.confirmDelete)
-	h.page("POST /ui/delete", h.deleteImages)
+	h.action("/ui/delete", parameters{"repository": textField, "tag": listField, "untag": listField, "digest": listField}, h.deleteImages)
 	h.page("GET /ui/undelete", h.confirmMove)
-	h.page("POST /ui/undelete", h.undelete)
+	h.action("/ui/undelete", parameters{"repository": textField, "tag": listField, "digest": listField, "version": textField, "now": textField}, h.undelete)
 	h.page("GET /ui/access", h.access)
-	h.page("POST /ui/tokens/create", h.createToken)
-	h.page("POST /ui/tokens/revoke", h.revokeToken)
+	h.action("/ui/tokens/create", parameters{"name": textField, "robot": textField, "repositories": listField, "actions": textField, "days": numberField}, h.createToken)
+	h.action("/ui/tokens/revoke", parameters{"id": textField}, h.revokeToken)
 	h.page("GET /ui/login", h.loginPage)
-	h.page("POST /ui/login", h.login)
-	h.page("POST /ui/logout", h.logout)
+	h.action("/ui/login", parameters{"name": textField, "password": textField}, h.login)
+	h.action("/ui/logout", parameters{}, h.logout)
 	h.mux.HandleFunc("GET /ui/assets/{file}", h.asset)
-	h.page("/ui/", func(*request) (*page, error) { return nil, notFound("There is no such page.") })
+	h.mux.HandleFunc("GET /ui/openapi.yaml", serveOpenAPI)
+	h.mux.Handle("/ui/", h.failure(http.StatusNotFound, "There is no such page."))
 
 	// Protect changes, sign-in, and sign-out from cross-site request forgery.
-	h.guarded = http.NewCrossOriginProtection().Handler(h.mux)
+	protection := http.NewCrossOriginProtection()
+	protection.SetDenyHandler(h.failure(http.StatusForbidden, "The request came from another site, and was refused."))
+	h.guarded = protection.Handler(h.mux)
 	return h
 }
 
@@ -202,7 +205,7 @@ func (r *request) query(name string) string { return r.URL.Query().Get(name) }
 // patience returns how long a page waits for a slow value. A browser can reload, but a
 // script would mistake an empty result for the answer, so it waits as long as possible.
 func (r *request) patience(browser time.Duration) time.Duration {
-	if wantsJSON(r.Header.Get("Accept")) {
+	if r.wantsJSON() {
 		return pageTimeout
 	}
 	return browser
@@ -213,10 +216,16 @@ type page struct {
 	Title    string
 	Section  string       // the highlighted menu entry
 	template string       // "": the browser is sent to redirect
-	view     any          // encoded for clients that want JSON
+	view     any          // encoded for clients that want JSON; with a redirect, the result of the action
 	status   int          // default: 200
 	file     *images.Blob // to download, instead of a view; nil: none
 	redirect string       // below /ui/
+}
+
+// withResult sets the document that a JSON client gets for an action that redirects.
+func (p *page) withResult(view any) *page {
+	p.view = view
+	return p
 }
 
 // Problem is an error whose message is shown to the viewer.
@@ -231,14 +240,25 @@ func notFound(message string) error { return &Problem{http.StatusNotFound, messa
 
 // page registers a handler that returns a page or an error.
 func (h *Handler) page(pattern string, serve func(*request) (*page, error)) {
-	h.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
+	h.routes[pattern] = nil
+	h.mux.Handle(pattern, h.handler(serve))
+}
+
+// failure returns a handler that responds with an error.
+func (h *Handler) failure(status int, message string) http.Handler {
+	return h.handler(func(*request) (*page, error) { return nil, &Problem{status, message} })
+}
+
+// handler authenticates a request, and sends the page or the error that serve returns.
+func (h *Handler) handler(serve func(*request) (*page, error)) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
 		defer cancel()
 		r.Body = http.MaxBytesReader(w, r.Body, 1<<20)
 		q := &request{Request: r.WithContext(ctx), w: w, viewer: h.opt.Sessions.Viewer(r)}
 		var p *page
 		var err error
-		if q.viewer.Refused != "" && wantsJSON(r.Header.Get("Accept")) { // A script would mistake the anonymous view for its own.
+		if q.viewer.Refused != "" && q.wantsJSON() { // A script would mistake the anonymous view for its own.
 			err = &Problem{http.StatusUnauthorized, q.viewer.Refused}
 		} else {
 			p, err = serve(q)
@@ -251,9 +271,14 @@ func (h *Handler) page(pattern string, serve func(*request) (*page, error)) {
 			h.download(w, r, p.file)
 			return
 		}
-		if p.template == "" {
-			http.Redirect(w, r, h.Base(r)+p.redirect, http.StatusSeeOther)
-			return
+		if p.template == "" && !q.sentJSON() {
+			if !q.wantsJSON() {
+				http.Redirect(w, r, h.Base(r)+p.redirect, http.StatusSeeOther)
+				return
+			}
+			// Existing scripts that post a form take 303 for success, so it stays their status.
+			w.Header().Set("Location", h.Base(r)+p.redirect)
+			p.status = http.StatusSeeOther
 		}
 		h.send(q, p)
 	})
@@ -304,7 +329,7 @@ func (h *Handler) send(r *request, p *page) {
 	header := r.w.Header()
 	header.Set("Vary", "Accept, Cookie")
 	var body bytes.Buffer
-	if wantsJSON(r.Header.Get("Accept")) {
+	if r.wantsJSON() {
 		header.Set("Content-Type", "application/json")
 		e := json.NewEncoder(&body)
 		e.SetIndent("", "  ")
@@ -324,10 +349,6 @@ func (h *Handler) send(r *request, p *page) {
 	}
 	r.w.WriteHeader(status)
 	_, _ = r.w.Write(body.Bytes())
-}
-
-func wantsJSON(accept string) bool {
-	return strings.Contains(accept, "application/json") && !strings.Contains(accept, "text/html")
 }
 
 // frame is the data of a template: the page, its header, and its footer.
@@ -380,7 +401,7 @@ func (h *Handler) host(r *http.Request) string {
 	return "HOST"
 }
 
-//go:embed templates assets
+//go:embed templates assets openapi.yaml
 var files embed.FS
 
 // templates are parsed on first use, because most commands serve no pages.
@@ -405,6 +426,12 @@ var assetsVersion = sync.OnceValue(func() string {
 	}
 	return all.Digest().Encoded()[:12]
 })
+
+// serveOpenAPI sends the description of the JSON API. It is public, like the assets.
+func serveOpenAPI(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Content-Type", "application/yaml")
+	http.ServeFileFS(w, r, files, "openapi.yaml")
+}
 
 func (h *Handler) asset(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Query().Get("v") == assetsVersion() {

@@ -1,0 +1,65 @@
+package server_test
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+)
+
+// The commands of docs/api.md run as printed, and print the output that the page shows.
+func TestAPIManualExample(t *testing.T) {
+	t.Parallel()
+	for _, program := range []string{"sh", "curl", "jq"} {
+		if _, err := exec.LookPath(program); err != nil {
+			t.Skipf("%s is not installed", program)
+		}
+	}
+	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1)), more: fmt.Sprintf(`
+auth: {htpasswd: {realm: test, path: %s}}
+policy:
+  access:
+    - {name: operators, admin: [alice]}
+    - {name: shop, repositories: ["shop/**"], push: [alice, "robot:cleanup"], delete: ["robot:cleanup"]}
+  quotas:
+    - {name: shop, prefix: shop, bytes: 1GiB}
+`, passwords(t, "alice"))}.load(t))
+	pushImage(t, r.url, "alice", "shop/checkout", "1.4.2")
+	pushImage(t, r.url, "alice", "shop/search", "2.0.0")
+
+	_, blocks := manualBlocks(t, "api.md", "console")
+	var script, want strings.Builder
+	continued := false
+	for line := range strings.Lines(strings.Join(blocks, "")) {
+		if command, ok := strings.CutPrefix(line, "$ "); ok || continued {
+			script.WriteString(strings.ReplaceAll(command, "https://registry.example.com", r.url))
+			continued = strings.HasSuffix(line, "\\\n")
+		} else {
+			want.WriteString(line)
+		}
+	}
+	require.NotZero(t, want.Len())
+	script.WriteString(`echo "$AUTH" > header`)
+	sh := exec.CommandContext(t.Context(), "sh", "-euc", script.String())
+	sh.Dir = t.TempDir()
+	sh.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + sh.Dir, "PASSWORD=alice"}
+	got, err := sh.CombinedOutput()
+	require.NoError(t, err, "%s", got)
+	variable := regexp.MustCompile(`"(id|secret|expires|until)": "[^"]+"|\s+`)
+	require.Equal(t, variable.ReplaceAllString(want.String(), "$1"), variable.ReplaceAllString(string(got), "$1"))
+
+	resp, _ := as(t, "alice", "GET", r.url+"/ui/image/shop/checkout:1.4.2", nil)
+	require.Equal(t, http.StatusOK, resp.StatusCode, "the image was restored")
+	header, err := os.ReadFile(sh.Dir + "/header")
+	require.NoError(t, err)
+	name, value, _ := strings.Cut(strings.TrimSpace(string(header)), ": ")
+	resp, _ = request(t, "GET", r.url+"/ui/space", nil, name, value, "Accept", "application/json")
+	require.Equal(t, http.StatusUnauthorized, resp.StatusCode, "the token was revoked")
+}

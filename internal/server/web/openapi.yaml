@@ -1,0 +1,977 @@
+openapi: 3.1.0
+info:
+  title: elliptics-registry JSON API
+  version: "1"
+  description: |
+    This API can read and do everything that the web pages can. The OCI Distribution API
+    below /v2/ has its own specification.
+
+    Send `Accept: application/json`; otherwise the response is HTML. Slashes in a path
+    parameter may be sent as they are. Later versions may add fields to responses, but do
+    not rename or remove any.
+servers:
+  - url: ..
+security:
+  - basic: []
+  - session: []
+  - {}
+
+paths:
+  /ui/:
+    get:
+      operationId: listRepositories
+      summary: List repositories
+      parameters:
+        - {name: q, in: query, schema: {type: string}, description: Words to search for in names.}
+        - {name: in, in: query, schema: {type: string}, description: "A namespace, such as shop/."}
+        - {name: sort, in: query, schema: {enum: [pushed, name, size]}, description: The order.}
+        - {name: page, in: query, schema: {type: integer}, description: "The page number, from 1."}
+        - {name: n, in: query, schema: {enum: [500]}, description: Returns 500 rows instead of 50.}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Repositories"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/repository/{name}:
+    get:
+      operationId: getRepository
+      summary: List the tags of a repository
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}, description: The repository.}
+        - {name: q, in: query, schema: {type: string}, description: Text to search for in tags.}
+        - {name: sort, in: query, schema: {enum: [pushed, version]}, description: The order.}
+        - {name: page, in: query, schema: {type: integer}, description: "The page number, from 1."}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/RepositoryPage"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/image/{reference}:
+    get:
+      operationId: getImage
+      summary: Describe an image
+      parameters:
+        - {name: reference, in: path, required: true, schema: {type: string}, description: "NAME:TAG or NAME@DIGEST."}
+        - {name: platform, in: query, schema: {type: string}, description: "The platform of an index, such as linux/arm64."}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Image"}}}
+        "404":
+          description: The image is unknown, hidden from the user, or deleted.
+          content: {application/json: {schema: {anyOf: [{$ref: "#/components/schemas/Problem"}, {$ref: "#/components/schemas/Gone"}]}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/packages/{reference}:
+    get:
+      operationId: listPackages
+      summary: List the packages of an image
+      parameters:
+        - {name: reference, in: path, required: true, schema: {type: string}, description: "NAME:TAG or NAME@DIGEST."}
+        - {name: platform, in: query, schema: {type: string}, description: "The platform of an index, such as linux/arm64."}
+        - {name: q, in: query, schema: {type: string}, description: Words to search for.}
+        - {name: sbom, in: query, schema: {type: string}, description: "The digest of an SBOM, if the image has several."}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Packages"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/compare:
+    get:
+      operationId: compareImages
+      summary: Compare two images
+      parameters:
+        - {name: from, in: query, required: true, schema: {type: string}, description: "NAME:TAG or NAME@DIGEST."}
+        - {name: to, in: query, required: true, schema: {type: string}, description: "NAME:TAG or NAME@DIGEST."}
+        - {name: repository, in: query, schema: {type: string}, description: "The repository, if from and to are only tags or digests."}
+        - {name: platform, in: query, schema: {type: string}, description: "The platform of an index, such as linux/arm64."}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Comparison"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/file/{reference}:
+    get:
+      operationId: downloadFile
+      summary: Download a file of an artifact
+      parameters:
+        - {name: reference, in: path, required: true, schema: {type: string}, description: "NAME@DIGEST, with the digest of the file."}
+      responses:
+        "200":
+          description: The file, up to 64 MiB.
+          content: {application/octet-stream: {}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/space:
+    get:
+      operationId: getSpace
+      summary: Show space and quota usage
+      parameters:
+        - {name: refresh, in: query, schema: {enum: [1]}, description: Calculates the sizes again.}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/SpacePage"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/free:
+    get:
+      operationId: previewFree
+      summary: Preview freeing space in a quota
+      parameters:
+        - {name: scope, in: query, required: true, schema: {type: string}, description: "The scope of the quota, as in /ui/space."}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/FreePlan"}}}
+        default: {$ref: "#/components/responses/Error"}
+    post:
+      operationId: freeSpace
+      summary: Permanently remove deleted images
+      description: >-
+        Removes all deleted images of the repositories, which cannot be undone. It requires the
+        permissions pull, push, and delete.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/FreeSpaceRequest"}}
+          application/x-www-form-urlencoded: {schema: {$ref: "#/components/schemas/FreeSpaceRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Freed"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/delete:
+    get:
+      operationId: previewDelete
+      summary: Preview a deletion
+      parameters:
+        - {name: repository, in: query, required: true, schema: {type: string}, description: The repository.}
+        - {name: tag, in: query, schema: {type: array, items: {type: string}}, description: Tags to delete.}
+        - {name: digest, in: query, schema: {type: array, items: {type: string}}, description: Images to delete.}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Deletion"}}}
+        default: {$ref: "#/components/responses/Error"}
+    post:
+      operationId: delete
+      summary: Delete tags and images
+      description: >-
+        Deletes up to 100 tags and images in the order tag, untag, digest, and stops at the first
+        failure. It requires the permissions pull and delete.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/DeleteRequest"}}
+          application/x-www-form-urlencoded: {schema: {$ref: "#/components/schemas/DeleteRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/DeleteResult"}}}
+        "303":
+          description: The response to a form.
+          content: {application/json: {schema: {$ref: "#/components/schemas/DeleteResult"}}}
+        "404":
+          description: The repository or all selected entries do not exist.
+          content: {application/json: {schema: {anyOf: [{$ref: "#/components/schemas/Problem"}, {$ref: "#/components/schemas/DeleteResult"}]}}}
+        "409":
+          description: A rule protects a tag, a tag has changed, or an index needs the image.
+          content: {application/json: {schema: {anyOf: [{$ref: "#/components/schemas/Problem"}, {$ref: "#/components/schemas/DeleteResult"}]}}}
+        "503":
+          description: The storage failed.
+          content: {application/json: {schema: {anyOf: [{$ref: "#/components/schemas/Problem"}, {$ref: "#/components/schemas/DeleteResult"}]}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/deleted:
+    get:
+      operationId: listDeleted
+      summary: List deleted images
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Deleted"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/undelete:
+    get:
+      operationId: previewMove
+      summary: Preview moving a tag back
+      parameters:
+        - {name: repository, in: query, required: true, schema: {type: string}, description: The repository.}
+        - {name: tag, in: query, required: true, schema: {type: string}, description: The tag.}
+        - {name: version, in: query, required: true, schema: {type: string}, description: A digest from the history of the tag.}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Move"}}}
+        default: {$ref: "#/components/responses/Error"}
+    post:
+      operationId: undelete
+      summary: Restore images, or move a tag back
+      description: >-
+        Restores up to 100 images and tags, and stops at the first failure. Without a tag or a
+        digest, it restores a deleted repository. It requires the permissions pull, push, and
+        delete.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/UndeleteRequest"}}
+          application/x-www-form-urlencoded: {schema: {$ref: "#/components/schemas/UndeleteRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/RestoreResult"}}}
+        "303":
+          description: The response to a form.
+          content: {application/json: {schema: {$ref: "#/components/schemas/RestoreResult"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/access:
+    get:
+      operationId: getAccess
+      summary: List tokens and search the audit log
+      parameters:
+        - {name: q, in: query, schema: {type: string}, description: Words that an audit event must contain.}
+        - {name: since, in: query, schema: {type: string, format: date}, description: The first day of the audit events.}
+        - {name: until, in: query, schema: {type: string, format: date}, description: The last day of the audit events.}
+        - {name: n, in: query, schema: {enum: [1000]}, description: "Returns 1,000 events instead of 100."}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Access"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/tokens/create:
+    post:
+      operationId: createToken
+      summary: Create a token
+      description: >-
+        It requires a password or a session, because a token cannot create other tokens. A robot's
+        token also requires the permission admin.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/CreateTokenRequest"}}
+          application/x-www-form-urlencoded: {schema: {$ref: "#/components/schemas/CreateTokenRequest"}}
+      responses:
+        "201":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/NewToken"}}}
+        "200":
+          description: The response to a form.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Access"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/tokens/revoke:
+    post:
+      operationId: revokeToken
+      summary: Revoke a token
+      description: >-
+        It requires a password or a session. Revoking the token of another user or of a robot also
+        requires the permission admin.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/RevokeTokenRequest"}}
+          application/x-www-form-urlencoded: {schema: {$ref: "#/components/schemas/RevokeTokenRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/RevokedToken"}}}
+        "303":
+          description: The response to a form.
+          content: {application/json: {schema: {$ref: "#/components/schemas/RevokedToken"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/cluster:
+    get:
+      operationId: getCluster
+      summary: Show the state of the storage
+      description: It requires the permission admin.
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Cluster"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/login:
+    get:
+      operationId: listProviders
+      summary: List the OpenID Connect providers
+      parameters:
+        - {name: next, in: query, schema: {type: string}, description: The page to open after signing in.}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Login"}}}
+        default: {$ref: "#/components/responses/Error"}
+    post:
+      operationId: signIn
+      summary: Start a session
+      description: >-
+        Sets the session cookie. A script that uses basic authentication needs no session.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/SignInRequest"}}
+          application/x-www-form-urlencoded: {schema: {$ref: "#/components/schemas/SignInRequest"}}
+      responses:
+        "200":
+          description: Success, or the response to a form that was refused.
+          content: {application/json: {schema: {anyOf: [{$ref: "#/components/schemas/Session"}, {$ref: "#/components/schemas/Login"}]}}}
+        "303":
+          description: The response to a form.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Session"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/logout:
+    post:
+      operationId: signOut
+      summary: End a session
+      description: >-
+        Ends the session and removes its cookie.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/SignOutRequest"}}
+          application/x-www-form-urlencoded: {schema: {$ref: "#/components/schemas/SignOutRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Session"}}}
+        "303":
+          description: The response to a form.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Session"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+components:
+  securitySchemes:
+    basic: {type: http, scheme: basic, description: A user name with a password or a token.}
+    session: {type: apiKey, in: cookie, name: elliptics-registry}
+
+  responses:
+    Error:
+      description: >-
+        400 for a bad parameter, 401 for refused credentials, 403 for a missing permission,
+        404 for an unknown or hidden name, 409 for a conflict with a rule or with the current
+        state, and 503 if the registry is busy or its storage failed.
+      content: {application/json: {schema: {$ref: "#/components/schemas/Problem"}}}
+
+  schemas:
+    Strings:
+      description: One string, or a list of strings.
+      type: [string, array]
+      minLength: 1
+      minItems: 1
+      items: {type: string, minLength: 1}
+    FreeSpaceRequest:
+      type: object
+      additionalProperties: false
+      required: [repository]
+      properties:
+        repository: {$ref: "#/components/schemas/Strings", description: Up to 100 repositories.}
+    DeleteRequest:
+      type: object
+      additionalProperties: false
+      required: [repository]
+      properties:
+        repository: {type: string, minLength: 1, description: The repository.}
+        tag: {$ref: "#/components/schemas/Strings", description: "Tags to delete with their images, unless another tag or an index needs the image. TAG@DIGEST requires the tag to have that digest."}
+        untag: {$ref: "#/components/schemas/Strings", description: "Tags to delete without their images, as TAG or TAG@DIGEST."}
+        digest: {$ref: "#/components/schemas/Strings", description: Images to delete with all their tags.}
+    UndeleteRequest:
+      type: object
+      additionalProperties: false
+      required: [repository]
+      properties:
+        repository: {type: string, minLength: 1, description: The repository.}
+        tag: {$ref: "#/components/schemas/Strings", description: Deleted tags to restore with their images.}
+        digest: {$ref: "#/components/schemas/Strings", description: Deleted images to restore with their tags.}
+        version: {type: string, minLength: 1, description: Moves one tag to this digest from its history.}
+        now: {type: string, minLength: 1, description: "With version, the digest that the tag must have now."}
+    CreateTokenRequest:
+      type: object
+      additionalProperties: false
+      properties:
+        name: {type: string, minLength: 1, description: "A label, such as laptop."}
+        robot: {type: string, minLength: 1, description: "The robot that owns the token. By default, the user owns it."}
+        repositories: {$ref: "#/components/schemas/Strings", description: "Restricts the token to these patterns, such as shop/**."}
+        actions: {enum: [pull, push], description: Restricts the token to this action.}
+        days: {type: integer, minimum: 1, maximum: 3650, description: "The lifetime. By default, the token does not expire."}
+    RevokeTokenRequest:
+      type: object
+      additionalProperties: false
+      required: [id]
+      properties:
+        id: {type: string, minLength: 1, description: The ID of the token.}
+    SignInRequest:
+      type: object
+      additionalProperties: false
+      required: [name, password]
+      properties:
+        name: {type: string, minLength: 1, description: The user.}
+        password: {type: string, minLength: 1, description: The password.}
+    SignOutRequest:
+      type: object
+      additionalProperties: false
+    Problem:
+      description: An error.
+      type: object
+      required: [error]
+      properties:
+        error: {type: string, description: A sentence for people. Its wording can change.}
+    Gone:
+      description: A deleted tag or image. Only users who may restore it get this document.
+      type: object
+      required: [error, deleted, may_restore]
+      properties:
+        error: {type: string}
+        deleted: {$ref: "#/components/schemas/DeletedImage"}
+        may_restore: {type: boolean, description: The restore period has not ended.}
+    Repositories:
+      description: A page of the repositories that the user may pull.
+      type: object
+      required: [sort, total, repositories, page, pages]
+      properties:
+        search: {type: string}
+        namespace: {type: string}
+        sort: {type: string}
+        total: {type: integer, description: The number of matching repositories on all pages.}
+        namespaces: {type: array, items: {$ref: "#/components/schemas/Namespace"}}
+        repositories: {type: array, items: {$ref: "#/components/schemas/Repository"}}
+        page: {type: integer}
+        pages: {type: integer}
+        previous: {type: string, description: The query string of the previous page.}
+        next: {type: string, description: The query string of the next page.}
+        incomplete: {type: boolean, description: "Some repositories have not been read yet, so sizes are missing and the order can be wrong."}
+    Namespace:
+      description: A common prefix of repository names.
+      type: object
+      required: [name, repositories]
+      properties:
+        name: {type: string}
+        repositories: {type: integer}
+    Repository:
+      description: A repository in a list.
+      type: object
+      required: [name, tags, bytes, pushed]
+      properties:
+        name: {type: string}
+        tags: {type: integer, description: The number of tags.}
+        newest: {type: string, description: The tag that was set last.}
+        bytes: {type: [integer, "null"], description: Null if it has not been calculated yet.}
+        partial: {type: boolean, description: The size is a lower bound.}
+        pushed: {type: string, format: date-time}
+        pulled: {type: string, format: date-time, description: The day of the last pull.}
+    RepositoryPage:
+      description: A repository with a page of its tags.
+      type: object
+      required: [name, tags, bytes, pushed, sort, matches, images, page, pages, may_delete]
+      properties:
+        name: {type: string}
+        tags: {type: integer, description: The number of tags. The tags themselves are in images.}
+        bytes: {type: [integer, "null"], description: Null if it has not been calculated yet.}
+        partial: {type: boolean, description: The size is a lower bound.}
+        pushed: {type: string, format: date-time}
+        search: {type: string}
+        sort: {type: string}
+        matches: {type: integer, description: The number of tags that match the search.}
+        images: {type: array, items: {$ref: "#/components/schemas/TagLine"}}
+        page: {type: integer}
+        pages: {type: integer}
+        previous: {type: string, description: The query string of the previous page.}
+        next: {type: string, description: The query string of the next page.}
+        may_delete: {type: boolean}
+        command: {type: string}
+        description: {type: string}
+    TagLine:
+      description: A tag in a list.
+      type: object
+      required: [tag, digest, kind, bytes, set]
+      properties:
+        tag: {type: string}
+        digest: {type: string}
+        kind: {type: string}
+        platforms: {type: array, items: {type: string}}
+        bytes: {type: integer}
+        signed: {type: boolean, description: A signature is attached. It may be invalid.}
+        verified: {type: boolean, description: A trusted key or CA verifies a signature.}
+        immutable: {type: boolean, description: A rule protects the tag.}
+        set: {type: string, format: date-time, description: When the tag was set.}
+        by: {type: string}
+    Image:
+      description: An image or an artifact. For an index, the details are those of the selected platform.
+      type: object
+      required: [repository, digest, media_type, kind, pushed, command, commands, bytes, layers, may_delete, may_restore]
+      properties:
+        repository: {type: string}
+        tag: {type: string}
+        digest: {type: string, description: "For a multi-platform image, the digest of the index."}
+        media_type: {type: string}
+        kind: {type: string}
+        artifact_type: {type: string}
+        subject: {type: string, description: The manifest that this artifact is attached to.}
+        pushed: {type: string, format: date-time}
+        by: {type: string}
+        command: {type: string, description: The first entry of commands.}
+        commands: {type: [array, "null"], items: {$ref: "#/components/schemas/PullCommand"}}
+        platform: {type: string}
+        platforms: {type: array, items: {$ref: "#/components/schemas/Platform"}}
+        bytes: {type: integer, description: The size of a pull.}
+        layers: {type: [array, "null"], items: {$ref: "#/components/schemas/Layer"}}
+        config: {type: array, items: {$ref: "#/components/schemas/Field"}}
+        annotations: {type: array, items: {$ref: "#/components/schemas/Field"}}
+        attached: {type: array, items: {$ref: "#/components/schemas/Attached"}}
+        provenance: {$ref: "#/components/schemas/Provenance"}
+        signatures: {type: array, items: {$ref: "#/components/schemas/Signature"}, description: "The verdicts for digest. For a signature or an attestation, its own verdicts for subject."}
+        platform_signatures: {type: array, items: {$ref: "#/components/schemas/Signature"}, description: The verdicts for the selected platform. They do not cover the index.}
+        history: {type: array, items: {$ref: "#/components/schemas/TagVersion"}}
+        notices: {type: array, items: {type: string}, description: Says what was cut or could not be read.}
+        immutable: {type: boolean, description: A rule protects the tag.}
+        may_delete: {type: boolean}
+        may_restore: {type: boolean}
+    PullCommand:
+      description: A shell command that downloads an image.
+      type: object
+      required: [client, by, command]
+      properties:
+        client: {type: string}
+        by: {type: string, description: Either tag or digest.}
+        command: {type: string}
+    Platform:
+      description: An image in an index.
+      type: object
+      required: [name, digest]
+      properties:
+        name: {type: string}
+        digest: {type: string}
+        missing: {type: boolean, description: The image was never pushed.}
+        selected: {type: boolean}
+    Layer:
+      description: A layer of an image, or a file of an artifact.
+      type: object
+      required: [digest, bytes, images]
+      properties:
+        digest: {type: string}
+        media_type: {type: string}
+        bytes: {type: integer}
+        command: {type: string, description: "The build command, or the file name."}
+        images: {type: integer, description: The number of other images in this repository that have the layer.}
+        repositories: {type: array, items: {type: string}, description: Other repositories that have the layer.}
+    Field:
+      description: A name with a value.
+      type: object
+      required: [name, value]
+      properties:
+        name: {type: string}
+        value: {type: string}
+    Attached:
+      description: A signature, an SBOM, or another artifact that refers to an image.
+      type: object
+      required: [digest, subject, kind, bytes]
+      properties:
+        digest: {type: string}
+        subject: {type: string}
+        kind: {type: string}
+        artifact_type: {type: string}
+        bytes: {type: integer}
+        created: {type: string, description: The unchecked value of its annotation.}
+        documents: {type: array, items: {$ref: "#/components/schemas/Document"}}
+        signatures: {type: array, items: {$ref: "#/components/schemas/Signature"}}
+    Document:
+      description: A file with an SBOM or with provenance.
+      type: object
+      required: [kind, digest, bytes]
+      properties:
+        kind: {type: string}
+        digest: {type: string}
+        bytes: {type: integer}
+        format: {type: string}
+    Signature:
+      description: The verdict on a signature.
+      type: object
+      properties:
+        identity: {type: string}
+        issuer: {type: string}
+        verified: {type: string, description: The file of the key or CA that verified it. Absent if it is not verified.}
+        problem: {type: string, description: Why it is not verified.}
+    Provenance:
+      description: The origin of an image as it was pushed. It is not verified.
+      type: object
+      properties:
+        source: {type: string}
+        commit: {type: string}
+        builder: {type: string}
+    TagVersion:
+      description: An entry in the history of a tag.
+      type: object
+      required: [set]
+      properties:
+        digest: {type: string, description: Absent if the tag was deleted.}
+        set: {type: string, format: date-time}
+        by: {type: string}
+        until: {type: string, format: date-time, description: The end of the restore period.}
+        current: {type: boolean}
+        restorable: {type: boolean}
+    Packages:
+      description: The packages in an SBOM.
+      type: object
+      required: [repository, digest, sboms, packages]
+      properties:
+        repository: {type: string}
+        tag: {type: string}
+        digest: {type: string}
+        platform: {type: string}
+        platforms: {type: array, items: {$ref: "#/components/schemas/Platform"}}
+        sboms: {type: array, items: {$ref: "#/components/schemas/Document"}}
+        selected: {type: string, description: The digest of the SBOM that is listed.}
+        format: {type: string}
+        search: {type: string}
+        packages: {type: array, items: {$ref: "#/components/schemas/Package"}}
+        problem: {type: string, description: Why the SBOM could not be read.}
+        incomplete: {type: string, description: Why only a part of the SBOM was read.}
+        notices: {type: array, items: {type: string}, description: Says what was cut or could not be read.}
+    Package:
+      description: A software package.
+      type: object
+      required: [name]
+      properties:
+        name: {type: string}
+        version: {type: string}
+        type: {type: string, description: "The type of its package URL, such as deb."}
+        license: {type: string}
+    Comparison:
+      description: The differences between two images. An empty list means no differences only if its flag, such as layers_compared, is true.
+      type: object
+      required: [from, to, new, same_layers, layers, packages, config, layers_compared, packages_compared, config_compared]
+      properties:
+        from: {$ref: "#/components/schemas/Compared"}
+        to: {$ref: "#/components/schemas/Compared"}
+        platforms: {type: array, items: {$ref: "#/components/schemas/Platform"}}
+        new: {type: integer, description: The bytes that a client with the first image must pull to get the second.}
+        same_layers: {type: integer}
+        layers: {type: array, items: {$ref: "#/components/schemas/LayerPair"}}
+        packages: {type: array, items: {$ref: "#/components/schemas/Difference"}}
+        config: {type: array, items: {$ref: "#/components/schemas/Difference"}}
+        layers_compared: {type: boolean}
+        packages_compared: {type: boolean}
+        config_compared: {type: boolean}
+        notices: {type: array, items: {type: string}, description: Says what was cut or could not be read.}
+    Compared:
+      description: One side of a comparison.
+      type: object
+      required: [repository, digest, bytes, pushed]
+      properties:
+        repository: {type: string}
+        tag: {type: string}
+        digest: {type: string}
+        platform: {type: string}
+        bytes: {type: integer}
+        pushed: {type: string, format: date-time}
+        sbom: {type: string}
+    LayerPair:
+      description: The layers of both images at one position.
+      type: object
+      properties:
+        from: {$ref: "#/components/schemas/Layer"}
+        to: {$ref: "#/components/schemas/Layer"}
+    Difference:
+      description: A name whose values differ. A value is absent if that image lacks the name.
+      type: object
+      required: [name]
+      properties:
+        name: {type: string}
+        from: {type: string}
+        to: {type: string}
+    Deleted:
+      description: The deletions that the user can undo.
+      type: object
+      required: [images]
+      properties:
+        images: {type: array, items: {$ref: "#/components/schemas/DeletedImage"}}
+        more: {type: boolean, description: Older deletions are not listed.}
+        read: {type: string, format: date-time, description: When the list was read. Absent while it is still being read.}
+        notices: {type: array, items: {type: string}, description: Says what was cut or could not be read.}
+    DeletedImage:
+      description: A deleted image or repository.
+      type: object
+      required: [repository, images]
+      properties:
+        repository: {type: string}
+        tags: {type: array, items: {type: string}}
+        digest: {type: string, description: Absent for a whole repository.}
+        images: {type: integer, description: The number of deleted manifests.}
+        deleted: {type: string, format: date-time}
+        by: {type: string}
+        until: {type: string, format: date-time, description: The end of the restore period.}
+    SpacePage:
+      description: Space and quota usage. Replicas count once.
+      type: object
+      required: [namespaces, repositories]
+      properties:
+        read: {type: string, format: date-time, description: When the sizes were calculated. Absent while the first calculation runs.}
+        total: {$ref: "#/components/schemas/SpaceTotal"}
+        quotas: {type: array, items: {$ref: "#/components/schemas/Quota"}, description: "The quotas of the repositories that the user may push to, fullest first."}
+        more_quotas: {type: integer}
+        namespaces: {type: array, items: {$ref: "#/components/schemas/SpaceLine"}}
+        repositories: {type: array, items: {$ref: "#/components/schemas/SpaceLine"}, description: "The largest repositories, largest first."}
+        expiring: {type: array, items: {$ref: "#/components/schemas/Expired"}, description: The images that retention rules delete next.}
+        more_expiring: {type: integer}
+    SpaceTotal:
+      description: The size of the whole registry. Only administrators get it.
+      type: object
+      required: [bytes, unused, free_by]
+      properties:
+        bytes: {type: integer}
+        unused: {type: integer, description: The bytes that no image uses.}
+        free_by: {type: string, format: date-time, description: When garbage collection will have freed the unused bytes.}
+        mirrored: {type: integer, description: The bytes in the pull-through cache.}
+        mirror_space: {type: integer, description: The limit of the cache in bytes.}
+    SpaceLine:
+      description: The size of a repository or a namespace.
+      type: object
+      required: [name, bytes, unique]
+      properties:
+        name: {type: string}
+        repositories: {type: integer}
+        bytes: {type: integer}
+        unique: {type: integer, description: "The bytes that it shares with no other entry that the user may pull, or -1 if that is unknown."}
+    Quota:
+      description: The usage of a quota, including deleted images that can be restored.
+      type: object
+      required: [rule, scope, bytes, tags, may_free]
+      properties:
+        rule: {type: string}
+        scope: {type: string, description: "A repository, or a prefix with a trailing slash."}
+        bytes: {type: integer}
+        max_bytes: {type: integer, description: Absent if there is no limit.}
+        tags: {type: integer}
+        max_tags: {type: integer, description: Absent if there is no limit.}
+        may_free: {type: boolean}
+    Expired:
+      description: A tag or an untagged image that a retention rule deletes.
+      type: object
+      required: [repository, digest, rule, why]
+      properties:
+        repository: {type: string}
+        tag: {type: string}
+        digest: {type: string}
+        rule: {type: string}
+        why: {type: string}
+    FreePlan:
+      description: The repositories of a quota in which the user can free space.
+      type: object
+      required: [scope, repositories]
+      properties:
+        scope: {type: string}
+        repositories: {type: [array, "null"], items: {$ref: "#/components/schemas/FreeRepository"}}
+        more: {type: integer, description: The number of repositories that are not listed.}
+    FreeRepository:
+      description: A repository with deleted images.
+      type: object
+      required: [name, deleted]
+      properties:
+        name: {type: string}
+        deleted: {type: integer, description: The number of deletions that would become permanent.}
+    Freed:
+      description: The numbers of removed manifests and blobs, and the quotas afterwards.
+      type: object
+      required: [manifests, blobs, quotas]
+      properties:
+        manifests: {type: integer}
+        blobs: {type: integer}
+        quotas: {type: [array, "null"], items: {$ref: "#/components/schemas/Quota"}}
+    Cluster:
+      description: The state of the storage.
+      type: object
+      required: [status, replicas_needed, replicas, nodes]
+      properties:
+        status: {type: string, description: "One of ok, degraded, and unavailable."}
+        reasons: {type: array, items: {type: string}}
+        replicas_needed: {type: integer, description: The number of replicas that must respond.}
+        machines: {type: array, items: {$ref: "#/components/schemas/Machine"}}
+        advice: {type: string}
+        replicas: {type: [array, "null"], items: {$ref: "#/components/schemas/Replica"}}
+        nodes: {type: array, items: {$ref: "#/components/schemas/Node"}}
+        disks: {type: array, items: {$ref: "#/components/schemas/Disk"}}
+        checks: {type: array, items: {$ref: "#/components/schemas/Check"}}
+        collected: {type: string, format: date-time, description: The time of the last garbage collection.}
+        upstream: {type: array, items: {type: string}, description: The registries that this one mirrors.}
+    Machine:
+      description: A member of a cluster.
+      type: object
+      required: [name, role, votes, up, complete, state, lag]
+      properties:
+        name: {type: string}
+        role: {type: string, description: "One of leader, voter, and learner."}
+        votes: {type: boolean}
+        up: {type: boolean}
+        complete: {type: boolean, description: It is in sync.}
+        state: {type: string}
+        lag: {type: integer, description: The number of log entries that it is behind.}
+        disk_free: {type: integer}
+        disk_size: {type: integer}
+        compared: {type: string, format: date-time, description: When it last compared its data with the other members.}
+    Replica:
+      description: A group of nodes that holds one copy of all data.
+      type: object
+      required: [group, state]
+      properties:
+        group: {type: integer}
+        state: {type: string}
+    Node:
+      description: An Elliptics node.
+      type: object
+      required: [address, up, groups]
+      properties:
+        address: {type: string}
+        up: {type: boolean}
+        groups: {type: array, items: {type: integer}}
+        error: {type: string}
+    Disk:
+      description: The disk of an embedded node, in bytes.
+      type: object
+      required: [group, used, free, size]
+      properties:
+        group: {type: integer}
+        used: {type: integer}
+        free: {type: integer}
+        size: {type: integer}
+    Check:
+      description: The last run of a command such as fsck.
+      type: object
+      required: [command, ended, repaired, left]
+      properties:
+        command: {type: string}
+        ended: {type: string, format: date-time}
+        repaired: {type: integer}
+        left: {type: integer, description: The number of problems that it could not repair.}
+    Deletion:
+      description: The effect that a deletion would have.
+      type: object
+      required: [repository, images, until]
+      properties:
+        repository: {type: string}
+        images: {type: array, items: {$ref: "#/components/schemas/DeletedEntry"}}
+        until: {type: string, format: date-time, description: The end of the restore period.}
+    DeletedEntry:
+      description: A selected tag or image.
+      type: object
+      required: [digest]
+      properties:
+        tag: {type: string}
+        digest: {type: string}
+        tags: {type: array, items: {type: string}, description: All tags that would be deleted.}
+        stays: {type: string, description: The tag or index that would keep the image.}
+        refused: {type: string, description: Why it cannot be deleted.}
+    DeleteResult:
+      description: The outcome of a deletion.
+      type: object
+      required: [repository, tags, digests]
+      properties:
+        repository: {type: string}
+        tags: {type: array, items: {type: string}, description: The selected tags that were deleted.}
+        digests: {type: array, items: {type: string}, description: The selected digests that were deleted.}
+        missing: {type: array, items: {type: string}, description: The selected tags and digests that did not exist.}
+        error: {type: string, description: "Set if the deletion stopped early, or if nothing existed."}
+        left: {type: integer, description: The number of selected entries that remain because the deletion stopped.}
+    Move:
+      description: The current image of a tag, and the earlier image that it would point to.
+      type: object
+      required: [repository, tag, now, then]
+      properties:
+        repository: {type: string}
+        tag: {type: string}
+        now: {$ref: "#/components/schemas/TagVersion"}
+        then: {$ref: "#/components/schemas/TagVersion"}
+    RestoreResult:
+      description: The outcome of an undelete.
+      type: object
+      required: [repository, tags, digests]
+      properties:
+        repository: {type: string}
+        tags: {type: array, items: {type: string}}
+        digests: {type: array, items: {type: string}, description: "The restored manifests, including platforms and attachments."}
+        skipped: {type: array, items: {type: string}, description: "The selected tags that were not restored, because they exist."}
+        previous: {type: string, description: The image that a moved tag pointed to before.}
+    Access:
+      description: The user's tokens. Administrators get all tokens and the audit log.
+      type: object
+      required: [tokens, may_create]
+      properties:
+        tokens: {type: array, items: {$ref: "#/components/schemas/Token"}}
+        audit: {type: array, items: {$ref: "#/components/schemas/Event"}, description: Newest first.}
+        search: {type: string}
+        since: {type: string}
+        until: {type: string}
+        audit_notices: {type: array, items: {type: string}, description: Says what was cut or could not be read.}
+        may_create: {type: boolean}
+        secret: {type: string, description: The secret of a token that a form has just created.}
+        for: {type: string, description: The owner of that token.}
+    Token:
+      description: A token, without its secret.
+      type: object
+      required: [id, for]
+      properties:
+        id: {type: string}
+        name: {type: string}
+        for: {type: string, description: The user or robot that owns it.}
+        repositories: {type: array, items: {type: string}, description: Absent if there is no restriction.}
+        actions: {type: array, items: {type: string}, description: Absent if there is no restriction.}
+        created: {type: string, format: date-time}
+        expires: {type: string, format: date-time}
+        used: {type: string, format: date-time, description: The day of its last use.}
+        ended: {type: boolean, description: It is no longer valid.}
+    NewToken:
+      description: A new token.
+      type: object
+      required: [id, for, secret]
+      properties:
+        id: {type: string}
+        for: {type: string}
+        secret: {type: string, description: The password. It cannot be retrieved later.}
+        expires: {type: string, format: date-time}
+    RevokedToken:
+      description: A revoked token.
+      type: object
+      required: [id]
+      properties:
+        id: {type: string}
+    Event:
+      description: An entry in the audit log.
+      type: object
+      required: [time, action]
+      properties:
+        time: {type: string, format: date-time}
+        user: {type: string}
+        client: {type: string}
+        action: {type: string}
+        denied: {type: boolean}
+        failed: {type: boolean}
+        what: {type: string, description: The image or the owner of the token.}
+        rule: {type: string}
+    Login:
+      description: The ways to sign in.
+      type: object
+      properties:
+        providers: {type: array, items: {$ref: "#/components/schemas/Provider"}}
+        error: {type: string, description: Why a form was refused.}
+    Provider:
+      description: An OpenID Connect issuer, with the URL that starts a sign-in.
+      type: object
+      required: [name, url]
+      properties:
+        name: {type: string}
+        url: {type: string}
+    Session:
+      description: The state of the session cookie.
+      type: object
+      required: [signed_in]
+      properties:
+        signed_in: {type: boolean}

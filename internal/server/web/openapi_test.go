@@ -1,0 +1,240 @@
+package web
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"os"
+	"path/filepath"
+	"reflect"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/santhosh-tekuri/jsonschema/v6"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"go.yaml.in/yaml/v3"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
+)
+
+// apiSchema is the part of a JSON Schema that describes the fields of a document.
+type apiSchema struct {
+	Ref        string `yaml:"$ref"`
+	Type       any    // a name, or a list of names
+	Items      *apiSchema
+	Properties map[string]apiSchema
+}
+
+type apiOperation struct {
+	Parameters  []struct{ Name, In string }
+	RequestBody struct {
+		Content map[string]struct{ Schema apiSchema }
+	} `yaml:"requestBody"`
+	Responses map[string]any
+}
+
+// apiClient sends requests to a site, and validates the responses against the OpenAPI
+// file that the site serves.
+type apiClient struct {
+	*site
+	file struct {
+		Paths      map[string]map[string]apiOperation
+		Components struct{ Schemas map[string]apiSchema }
+	}
+	compiler  *jsonschema.Compiler
+	succeeded map[string]bool // by operation, such as "GET /ui/space"
+}
+
+func newAPIClient(t *testing.T, change ...func(*Options)) *apiClient {
+	c := &apiClient{site: newSite(t, change...), compiler: jsonschema.NewCompiler(), succeeded: make(map[string]bool)}
+	status, text := c.get("/ui/openapi.yaml")
+	require.Equal(t, http.StatusOK, status)
+	require.NoError(t, yaml.Unmarshal([]byte(text), &c.file))
+	var document map[string]any
+	require.NoError(t, yaml.Unmarshal([]byte(text), &document))
+	// The file allows additional fields for the sake of later versions, but this version
+	// must not send any.
+	for _, schema := range document["components"].(map[string]any)["schemas"].(map[string]any) {
+		schema.(map[string]any)["additionalProperties"] = false
+	}
+	c.compiler.AssertFormat()
+	require.NoError(t, c.compiler.AddResource("file:///openapi.yaml", document))
+	return c
+}
+
+// operationName converts a pattern of http.ServeMux into the notation of OpenAPI.
+var operationName = strings.NewReplacer("{$}", "", "...}", "}").Replace
+
+// call sends a GET request, or a POST request if there is a JSON body. It requires the
+// status, and returns the validated response.
+func (c *apiClient) call(status int, target, body string, header ...string) string {
+	c.t.Helper()
+	r := httptest.NewRequest(http.MethodGet, target, strings.NewReader(body))
+	if body == "" {
+		r.Header.Set("Accept", "application/json")
+	} else {
+		r.Method = http.MethodPost
+		r.Header.Set("Content-Type", "application/json")
+	}
+	for i := 0; i < len(header); i += 2 {
+		r.Header.Set(header[i], header[i+1])
+	}
+	w := httptest.NewRecorder()
+	c.handler.ServeHTTP(w, r)
+	require.Equal(c.t, status, w.Code, "%s %.200s: %s", target, body, w.Body)
+	require.Equal(c.t, "application/json", w.Header().Get("Content-Type"))
+	require.Equal(c.t, status == http.StatusSeeOther, w.Header().Get("Location") != "")
+
+	_, pattern := c.handler.mux.Handler(r)
+	method, path, _ := strings.Cut(operationName(pattern), " ")
+	operation := "/paths/" + url.PathEscape(strings.ReplaceAll(path, "/", "~1")) + "/" + strings.ToLower(method)
+	response := "/components/responses/Error"
+	if _, listed := c.file.Paths[path][strings.ToLower(method)].Responses[strconv.Itoa(status)]; listed || status < 400 {
+		response = operation + "/responses/" + strconv.Itoa(status)
+	}
+	c.validate(response, w.Body.String())
+	if status < 300 {
+		c.succeeded[method+" "+path] = true
+		if r.Header.Get("Content-Type") == "application/json" {
+			c.validate(operation+"/requestBody", body)
+		}
+	}
+	return w.Body.String()
+}
+
+// validate checks a document against the request body or response at a JSON pointer.
+func (c *apiClient) validate(pointer, document string) {
+	c.t.Helper()
+	schema, err := c.compiler.Compile("file:///openapi.yaml#" + pointer + "/content/application~1json/schema")
+	require.NoError(c.t, err)
+	value, err := jsonschema.UnmarshalJSON(strings.NewReader(document))
+	require.NoError(c.t, err)
+	require.NoError(c.t, schema.Validate(value), document)
+}
+
+func (c *apiClient) resolve(s apiSchema) apiSchema {
+	if s.Ref != "" {
+		return c.file.Components.Schemas[strings.TrimPrefix(s.Ref, "#/components/schemas/")]
+	}
+	return s
+}
+
+// fieldsOf lists the fields of a schema in the notation of stabletest.Fields.
+func (c *apiClient) fieldsOf(s apiSchema, path string) (list []string) {
+	s = c.resolve(s)
+	if nullable, ok := s.Type.([]any); ok {
+		s.Type = nullable[0]
+	}
+	switch s.Type {
+	case "object":
+		for name, property := range s.Properties {
+			list = append(list, c.fieldsOf(property, strings.TrimPrefix(path+"."+name, "."))...)
+		}
+		return list
+	case "array":
+		return c.fieldsOf(*s.Items, path+"[]")
+	case "integer":
+		return []string{path + " number"}
+	}
+	return []string{fmt.Sprint(path, " ", s.Type)}
+}
+
+func TestOpenAPIHasEveryRouteAndParameter(t *testing.T) {
+	c := newAPIClient(t)
+	described, served := make(map[string][]string), make(map[string][]string)
+	queries := make(map[string]bool)
+	for path, operations := range c.file.Paths {
+		for method, o := range operations {
+			described[strings.ToUpper(method)+" "+path] = slices.Sorted(maps.Keys(c.resolve(o.RequestBody.Content["application/json"].Schema).Properties))
+			for _, p := range o.Parameters {
+				queries[p.Name] = queries[p.Name] || p.In == "query"
+			}
+		}
+	}
+	for pattern, accepted := range c.handler.routes {
+		served[operationName(pattern)] = slices.Sorted(maps.Keys(accepted))
+	}
+	require.Equal(t, served, described, "update openapi.yaml")
+
+	sources, err := filepath.Glob("*.go")
+	require.NoError(t, err)
+	var code bytes.Buffer
+	for _, name := range sources {
+		text, err := os.ReadFile(name)
+		require.NoError(t, err)
+		code.Write(text)
+	}
+	read := regexp.MustCompile(`\.query\("(\w+)"\)`).FindAllStringSubmatch(code.String(), -1)
+	require.NotEmpty(t, read)
+	for _, m := range read {
+		assert.True(t, queries[m[1]], "openapi.yaml lacks the query parameter %s", m[1])
+	}
+}
+
+func TestOpenAPIHasEveryField(t *testing.T) {
+	c := newAPIClient(t)
+	for _, view := range documentTypes {
+		goType := reflect.TypeOf(view)
+		assert.ElementsMatch(t, stabletest.Fields(goType), c.fieldsOf(c.file.Components.Schemas[goType.Name()], ""), "update %s in openapi.yaml", goType.Name())
+	}
+}
+
+func TestResponsesMatchOpenAPI(t *testing.T) {
+	c := newAPIClient(t, func(o *Options) {
+		o.Tokens = new(clerk)
+		o.Cluster = func(context.Context) Cluster {
+			return Cluster{Status: "ok", Needed: 1, Replicas: []Replica{{1, "up"}}, Nodes: []Node{{Address: "reg1:1025", Groups: []uint32{1}}}, Collected: time.Now()}
+		}
+	})
+	c.images.SetRules(&policy.Rules{Quotas: []policy.Quota{{Name: "a", Prefix: "team", Bytes: 1 << 20}}})
+	c.call(200, "/ui/", "") // Empty lists must have the right type, too.
+	c.call(200, "/ui/deleted", "")
+	c.fill(5)
+	first := c.image("team/app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("one")}, "1", "latest")
+	second := c.image("team/app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("two")}, "2", "latest")
+	c.image("team/empty", "ci", amd64, nil, nil, "1")
+	attachment := c.refer("team/app", first, "application/spdx+json", spdx("1.0"))
+	names, _, err := c.images.Repositories(t.Context(), "", 100)
+	require.NoError(t, err)
+	for _, name := range names {
+		var v RepositoryPage
+		require.NoError(t, json.Unmarshal([]byte(c.call(200, "/ui/repository/"+name, "")), &v))
+		image := name + ":" + v.Images[0].Tag
+		for _, path := range []string{"/ui/image/", "/ui/packages/", "/ui/compare?from=team/app:1&to="} {
+			c.call(200, path+image, "")
+		}
+	}
+	for _, path := range []string{
+		"/ui/", "/ui/space", "/ui/cluster", "/ui/access", "/ui/login", "/ui/free?scope=team/", "/ui/image/team/app@" + string(attachment.Digest),
+		"/ui/delete?repository=team/app&tag=1&tag=missing", "/ui/undelete?repository=team/app&tag=latest&version=" + string(first.Digest),
+	} {
+		c.call(200, path, "")
+	}
+	c.call(200, "/ui/undelete", fmt.Sprintf(`{"repository": "team/app", "tag": "latest", "version": %q, "now": %q}`, first.Digest, second.Digest))
+	c.call(200, "/ui/delete", `{"repository": "team/app", "tag": ["2"]}`)
+	require.Contains(t, c.call(404, "/ui/image/team/app:2", ""), `"deleted"`)
+	c.call(404, "/ui/image/team/app:missing", "")
+	require.Contains(t, c.call(200, "/ui/deleted", ""), "team/app")
+	c.call(200, "/ui/free", `{"repository": "team/app"}`)
+	c.call(201, "/ui/tokens/create", `{"name": "ci", "robot": "ci", "repositories": ["a", "b"], "actions": "pull", "days": 7}`)
+	c.call(200, "/ui/tokens/revoke", `{"id": "one"}`)
+	c.call(200, "/ui/logout", `{}`)
+	c.call(401, "/ui/login", `{"name": "alice", "password": "wrong"}`)
+	c.call(200, "/ui/login", `{"name": "alice", "password": "secret"}`)
+
+	c.succeeded["GET /ui/file/{reference}"] = true // Its response is not JSON.
+	for pattern := range c.handler.routes {
+		assert.True(t, c.succeeded[operationName(pattern)], "no response of %s was validated", pattern)
+	}
+}
