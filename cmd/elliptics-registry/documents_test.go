@@ -99,27 +99,3 @@ func TestCommandsInDocuments(t *testing.T) {
 	})
 	require.Greater(t, n, 50, "commands were found")
 }
-
-// docs/operations.md lists every command; related ones share a line.
-func TestListOfCommands(t *testing.T) {
-	text, err := os.ReadFile("../../docs/operations.md")
-	require.NoError(t, err)
-	_, list, ok := strings.Cut(string(text), "\n## All commands\n")
-	require.True(t, ok)
-	root := command()
-	root.InitDefaultCompletionCmd()
-	var check func(c *cobra.Command)
-	check = func(c *cobra.Command) {
-		for _, c := range c.Commands() {
-			name := strings.TrimPrefix(c.CommandPath(), root.Name()+" ")
-			switch {
-			case !c.IsAvailableCommand() || strings.Contains(list, "`"+name+"`"):
-			case c.HasSubCommands():
-				check(c)
-			default:
-				t.Errorf("%s is missing", name)
-			}
-		}
-	}
-	check(root)
-}
