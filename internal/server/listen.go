@@ -26,6 +26,17 @@ func protocols(c *config.Config) *http.Protocols {
 	return p
 }
 
+// applicationProtocols returns the protocols for the TLS handshake (ALPN), in order of
+// preference. HTTP/1.1 comes first because it pushes faster over long links, and with
+// less memory: each layer gets a TCP connection of its own instead of a share of one
+// flow-control window. Clients that offer only HTTP/2 still get it.
+func applicationProtocols(c *config.Config) []string {
+	if c.HTTP.HTTP2.Disabled {
+		return []string{"http/1.1"}
+	}
+	return []string{"http/1.1", "h2"}
+}
+
 // listen listens on http.addr, with TLS unless conf is nil. A socket from the
 // service manager takes precedence.
 func listen(c *config.Config, conf *tls.Config) (net.Listener, error) {
@@ -54,10 +65,7 @@ func tlsConfig(c *config.Config, log *slog.Logger, onReload func(name string, re
 	if t.Certificate == "" && acmeCache == "" {
 		return nil, nil
 	}
-	conf := &tls.Config{MinVersion: config.TLSVersions[t.MinimumTLS], NextProtos: []string{"h2", "http/1.1"}}
-	if c.HTTP.HTTP2.Disabled {
-		conf.NextProtos = []string{"http/1.1"}
-	}
+	conf := &tls.Config{MinVersion: config.TLSVersions[t.MinimumTLS], NextProtos: applicationProtocols(c)}
 	for _, name := range t.CipherSuites {
 		if id, ok := config.CipherSuite(name); ok {
 			conf.CipherSuites = append(conf.CipherSuites, id)

@@ -73,7 +73,6 @@ func TestTLSWithClientCertificates(t *testing.T) {
 	resp, err := get(pair)
 	require.NoError(t, err)
 	require.Equal(t, http.StatusOK, resp.StatusCode)
-	require.Equal(t, 2, resp.ProtoMajor)
 	_, err = get()
 	require.Error(t, err, "a client without a certificate")
 }

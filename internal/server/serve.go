@@ -186,7 +186,7 @@ func (s *Server) listen(settings *config.Settings, checks *health.Registry) erro
 		IdleTimeout:       idleTimeout,
 		ErrorLog:          slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
 	}
-	go func() { s.failed <- s.http.Serve(s.listener) }()
+	go func() { s.failed <- serveHTTP(s.http, s.listener) }()
 	if s.debug != nil {
 		guarded := s.debug.http.Handler
 		s.debug.http.Handler = s.starting.before(func() http.Handler { return guarded })
