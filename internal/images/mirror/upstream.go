@@ -103,7 +103,7 @@ func newUpstream(opt Options) (*upstream, error) {
 		dial = opt.Dial
 	}
 	transport.DialContext = (&dialGuard{up: u, dial: dial}).connect
-	u.http = &http.Client{Transport: &retryAfterTransport{transport, u}}
+	u.http = &http.Client{Transport: &retryAfterTransport{newSplitTransport(transport), u}}
 	return u, nil
 }
 
@@ -200,12 +200,12 @@ func (u *upstream) isRedirected(r *http.Request) bool {
 // retryAfterTransport records Retry-After headers, which the errors of package auth omit,
 // and marks failures that occur after a redirect.
 type retryAfterTransport struct {
-	*http.Transport
+	*splitTransport
 	up *upstream
 }
 
 func (p *retryAfterTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	resp, err := p.Transport.RoundTrip(r)
+	resp, err := p.splitTransport.RoundTrip(r)
 	switch {
 	case err != nil && p.up.isRedirected(r):
 		return nil, fmt.Errorf("%w: %w", errRedirectTarget, err)

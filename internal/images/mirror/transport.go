@@ -1,0 +1,50 @@
+package mirror
+
+import (
+	"net/http"
+	"path"
+	"sync"
+)
+
+// splitTransport downloads blobs with HTTP/1.1, and sends all other requests with
+// HTTP/2 where the server supports it.
+//
+// HTTP/2 suits small requests, which share a connection. But it limits a download to one
+// flow-control window per round trip, 4 MiB by default. A larger window is not an option,
+// because this process would buffer that much for each client that reads slowly.
+type splitTransport struct {
+	*http.Transport
+	blobs func() *http.Transport // created on first use
+}
+
+func newSplitTransport(base *http.Transport) *splitTransport {
+	return &splitTransport{base, sync.OnceValue(func() *http.Transport {
+		t := base.Clone()
+		t.Protocols = new(http.Protocols)
+		t.Protocols.SetHTTP1(true)
+		if t.TLSClientConfig != nil {
+			t.TLSClientConfig.NextProtos = nil // base has added h2
+		}
+		return t
+	})}
+}
+
+func (t *splitTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if isBlobDownload(r) {
+		return t.blobs().RoundTrip(r)
+	}
+	return t.Transport.RoundTrip(r)
+}
+
+func (t *splitTransport) CloseIdleConnections() {
+	t.Transport.CloseIdleConnections()
+	t.blobs().CloseIdleConnections()
+}
+
+// isBlobDownload reports whether r is a GET of a blob, or follows a redirect from one.
+func isBlobDownload(r *http.Request) bool {
+	for r.Response != nil {
+		r = r.Response.Request
+	}
+	return r.Method == http.MethodGet && path.Base(path.Dir(r.URL.Path)) == "blobs"
+}
