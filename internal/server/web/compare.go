@@ -174,7 +174,7 @@ func (h *Handler) readPackages(ctx context.Context, s *side) error {
 		return err
 	}
 	for _, d := range sboms[:min(len(sboms), maxAttempts)] {
-		doc, problem, err := h.readSBOM(ctx, s.target.repository, d.Digest)
+		doc, problem, err := h.readSBOM(ctx, s.repository, d.Digest)
 		if err != nil {
 			return err
 		}
