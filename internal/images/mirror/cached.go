@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/opencontainers/go-digest"
@@ -33,6 +35,13 @@ func keyOf(p *v1.Platform) platformKey {
 		name += ":" + strings.Join(version[:min(len(version), 3)], ".")
 	}
 	return platformKey(name)
+}
+
+// withoutVariant returns the key of the same system, architecture, and Windows build.
+func (k platformKey) withoutVariant() platformKey {
+	name, build, _ := strings.Cut(string(k), ":")
+	parts := strings.SplitN(name, "/", 3)
+	return platformKey(strings.Join(parts[:min(len(parts), 2)], "/") + ":" + build)
 }
 
 // indexEntry is a manifest that an index lists.
@@ -149,6 +158,24 @@ func (m *Mirror) configuredPlatform(ctx context.Context, repository string, imag
 	return keyOf(&platform)
 }
 
+// entriesFor returns the nested indexes of an index, and its entries for the given platforms.
+// If a platform has no entry, clients may choose another variant of the architecture, so
+// entriesFor returns all of these.
+func entriesFor(index *images.Manifest, platforms map[platformKey]bool) []indexEntry {
+	entries := entriesOf(index)
+	missing := maps.Clone(platforms)
+	for _, e := range entries {
+		delete(missing, e.key)
+	}
+	anyVariant := make(map[platformKey]bool, len(missing))
+	for key := range missing {
+		anyVariant[key.withoutVariant()] = true
+	}
+	return slices.DeleteFunc(entries, func(e indexEntry) bool {
+		return !e.isIndex && !platforms[e.key] && !anyVariant[e.key.withoutVariant()]
+	})
+}
+
 // manifestsFor fetches the manifests that clients on the given platforms need to pull an
 // image, and returns them together with the image's own manifest.
 func (m *Mirror) manifestsFor(ctx context.Context, repository string, image *images.Manifest, platforms map[platformKey]bool) ([]*images.Manifest, error) {
@@ -157,8 +184,8 @@ func (m *Mirror) manifestsFor(ctx context.Context, repository string, image *ima
 	for range maxNesting {
 		start := len(list)
 		for _, parent := range level {
-			for _, e := range entriesOf(parent) {
-				if visited[e.digest] || !e.isIndex && !platforms[e.key] {
+			for _, e := range entriesFor(parent, platforms) {
+				if visited[e.digest] {
 					continue
 				}
 				visited[e.digest] = true

@@ -255,6 +255,31 @@ func TestUpdateFetchesCachedPlatformsOnly(t *testing.T) {
 	})
 }
 
+// Clients fall back to another variant of their architecture, so the update must too.
+func TestUpdateFollowsChangedVariant(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := newMovingTag(t, "")
+		var current digest.Digest
+		for _, variant := range []string{"", "v7", "v6", ""} {
+			m.version++
+			image := m.pushImage("arm")
+			image.Platform.Variant = variant
+			first := current == ""
+			current = m.put(v1.Index{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageIndex, Manifests: []v1.Descriptor{image}}, "stable").Digest
+			if first {
+				m.mustPull("arm", current)
+			}
+			time.Sleep(2 * checkInterval)
+			m.do("HEAD", "app/manifests/stable")
+			synctest.Wait()
+			m.upstream.takeRequests()
+			m.mustPull("arm", current)
+			require.Empty(t, m.upstream.takeRequests(), "variant %q could not be pulled during an outage", variant)
+		}
+	})
+}
+
 // A client does not get an outdated image just because the new one takes long to download.
 // If the download then fails, or the registry restarts, the previous image is still tagged.
 func TestSlowUpdate(t *testing.T) {
