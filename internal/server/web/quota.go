@@ -93,7 +93,9 @@ func (h *Handler) confirmFree(r *request) (*page, error) {
 	}
 	deletions := make(map[string]int)
 	for _, d := range deleted {
-		deletions[d.Repository]++
+		if d.Manifests > 0 { // a tag that was deleted without its image stays restorable
+			deletions[d.Repository]++
+		}
 	}
 	for _, name := range quotas[at].Repositories {
 		if r.viewer.mayFree(name) {

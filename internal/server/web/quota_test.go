@@ -53,6 +53,18 @@ func TestTeamFreesItsQuota(t *testing.T) {
 	require.NoError(t, err)
 }
 
+// Deleting a tag through the registry API keeps its image, so freeing space does not affect it.
+func TestFreePlanOmitsDeletedTags(t *testing.T) {
+	s := newSite(t)
+	s.images.SetRules(&policy.Rules{Quotas: []policy.Quota{{Name: "a", Prefix: "team", Bytes: 10_000}}})
+	s.people.viewer = Viewer{Name: "bob", May: func(string, string) bool { return true }}
+	s.image("team/app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("layer")}, "1")
+	require.NoError(t, s.images.DeleteTag(t.Context(), "team/app", "1", ""))
+	var plan FreePlan
+	s.view("/ui/free?scope=team/", &plan)
+	require.Equal(t, []FreeRepository{{"team/app", 0}}, plan.Repositories)
+}
+
 func TestImmutableTagsOfferNoDeletion(t *testing.T) {
 	s := newSite(t)
 	s.images.SetRules(&policy.Rules{Immutable: []policy.Immutable{{Name: "a", Repositories: policy.Patterns{"app"}, Tags: policy.Patterns{"v*"}}}})
