@@ -15,7 +15,7 @@ const removedReason = "has removed this machine from its cluster"
 // A refused member reads these errors after the name of the member that refuses it.
 var (
 	errRemoved = errors.New(removedReason + "; switch it off, or run cluster rejoin to add it again")
-	errClone   = errors.New("knows another running process of this member, so this data directory is a clone; stop one of the two, or run cluster recover to use the clone separately")
+	errClone   = errors.New("knows another running process of this member, so this data directory is a clone; stop one of the two")
 )
 
 // greeting identifies this process in each request and response.
@@ -31,7 +31,7 @@ func (c *Cluster) admit(g peers.Greeting) error {
 	case own.Cluster != 0 && g.Cluster != 0 && ID(g.Cluster) == own.Predecessor:
 		return errors.New("belongs to a cluster that was recovered from this machine's cluster; run cluster rejoin to save this machine's images and join it")
 	case own.Cluster != 0 && g.Cluster != 0 && ID(g.Cluster) != own.Cluster:
-		return fmt.Errorf("belongs to the cluster %s, and this machine to %s; to join one to the other, empty the data directory whose images you do not need", own.Cluster, ID(g.Cluster))
+		return fmt.Errorf("belongs to the cluster %s, and this machine to %s; to join one to the other, export the images of one, start it with an empty data directory, and import them", own.Cluster, ID(g.Cluster))
 	case caller == 0, g.Process == c.process: // a command, a probe, or this process
 		return nil
 	case caller == own.Member:
@@ -67,7 +67,7 @@ func (c *Cluster) checkAdmitted(ctx context.Context) (witnessed uint64, refusal 
 	})
 	for _, a := range answers {
 		if a.hello.Member == own.Member {
-			return 0, fmt.Errorf("%s is a clone of the data directory of %s, which is running: stop that registry to move it here, or run cluster recover to use the clone separately", c.cfg.Dir, quote(a.address))
+			return 0, fmt.Errorf("%s is a clone of the data directory of %s, which is running: stop that registry to move it here, or run cluster recover on a separate network to use the clone by itself", c.cfg.Dir, quote(a.address))
 		}
 	}
 	admitted := false

@@ -159,7 +159,9 @@ func (s *Status) recoveryStep() (step Step, needed bool) {
 	best := slices.MaxFunc(s.Machines, func(a, b State) int {
 		return cmp.Or(compareBool(!a.Replaced, !b.Replaced), compareBool(!a.isLost(), !b.isLost()), cmp.Compare(a.Applied, b.Applied))
 	})
-	return Step{ActionRecover, best.Name, fmt.Sprintf("The quorum cannot return, because too many data directories were replaced or rolled back. Stop all machines, export the images of each one that has data, run elliptics-registry cluster recover on %s, and start them again.",
+	return Step{ActionRecover, best.Name, fmt.Sprintf("The quorum cannot return, because too many data directories were replaced or rolled back. "+
+		"Stop all machines, and export the images of each one that has data. Run elliptics-registry cluster recover on %s, unless cluster recover --dry-run shows newer changes on another machine. "+
+		"Then start the machines again, and import the images that are missing.",
 		quote(best.Name))}, true
 }
 

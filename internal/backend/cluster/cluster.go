@@ -144,6 +144,9 @@ func newCluster(ctx context.Context, n *node.Node, cfg Config) (c *Cluster, err 
 	if err != nil {
 		return nil, err
 	}
+	if id.Recovering {
+		return nil, fmt.Errorf("cluster recover was interrupted on %s; run it again", cfg.Dir)
+	}
 	c.own.Store(&id)
 	// The store takes over the group now, because joining would discard what a command wrote in the meantime.
 	if c.store, err = replicated.New(n, cfg.Group, cfg.Local); err != nil {
@@ -198,7 +201,7 @@ func (c *Cluster) start(ctx context.Context) error {
 	cfg := replicated.Config{
 		ID: uint64(id.Member), Bootstrap: id.Bootstrap, Peers: replicated.Transport{Network: c.network}, Logger: c.log,
 		OnlyMember: func() bool { return IsOnlyMember(c.cfg.Dir) }, Members: c.memberIDs, Rejoin: c.rejoinAfterRollback,
-		Excluded: c.isExcluded, Reachable: c.isReachable,
+		Recovered: func() bool { return c.identity().Predecessor != 0 }, Excluded: c.isExcluded, Reachable: c.isReachable,
 	}
 	if id.Bootstrap {
 		cfg.Voters = []uint64{cfg.ID}
@@ -237,7 +240,7 @@ func (c *Cluster) enter(ctx context.Context) (witnessed uint64, err error) {
 	switch id := c.identity(); {
 	case id.Cluster == 0:
 		return 0, c.bootstrap(ctx)
-	case id.Replaces != 0, rejoinRequested(c.cfg.Dir):
+	case id.Replaces != 0, rejoinRequested(c.cfg.Dir) && len(id.Others) > 0:
 		return 0, c.rejoin(ctx)
 	}
 	return c.checkAdmitted(ctx)

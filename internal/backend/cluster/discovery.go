@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -23,7 +24,7 @@ const (
 
 // discovered is what a member has learned outside the log.
 type discovered struct {
-	// addresses are those of members that do not answer at their address in the membership.
+	// addresses are those of members that the membership lacks, or that do not answer at their address in it.
 	addresses map[ID]string
 	// announced are the latest addresses that other machines have announced, and unprobed is set when one is new.
 	announced []string
@@ -96,7 +97,7 @@ func (c *Cluster) discover(ctx context.Context) {
 		calls.Go(func() {
 			var r joinResponse
 			if err := c.call(ctx, address, membershipPath, nil, &r); err == nil && r.Cluster == c.identity().Cluster {
-				c.setMembership(r.Membership)
+				c.noteMembershipOfPeer(r.Membership)
 			}
 		})
 	}
@@ -132,27 +133,37 @@ func (c *Cluster) noteAnswers(answers []answer) (members, relatives []string) {
 		// must be ignored too, because the clone of an only voter can commit its own address.
 		address := c.addressOf(id)
 		if !slices.Contains(at, address) {
-			if address = at[0]; c.members.find(id) != nil {
-				c.log.Info("a machine of the cluster answers at another address", "before", c.addressOf(id), "address", address)
-				c.found.addresses[id] = address
-				c.network.SetAddress(uint64(id), address)
-			}
+			c.log.Info("found a machine of the cluster at a new address", "before", address, "address", at[0])
+			address = at[0]
+			c.found.addresses[id] = address
+			c.network.SetAddress(uint64(id), address)
 		}
 		members = append(members, address)
 	}
 	return members, slices.Concat(predecessors, successors)
 }
 
-// noteAnnouncement makes the next discovery probe an address.
+// noteMembershipOfPeer takes the addresses from another member's membership. That member may have diverged, so the
+// rest is used only while this member cannot read a membership of its own.
+func (c *Cluster) noteMembershipOfPeer(ms membership) {
+	if c.membership().Version == 0 && ms.find(c.identity().Member) != nil {
+		c.setMembership(membership{Version: provisionalVersion, Formed: ms.Formed, Members: ms.Members})
+	}
+	for _, m := range ms.Members {
+		c.noteAnnouncement(m.Name)
+	}
+}
+
+// noteAnnouncement makes the next discovery probe an address that this member does not use yet.
 func (c *Cluster) noteAnnouncement(address string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	f := &c.found
+	f.unprobed = f.unprobed || c.members.named(address) == nil && !slices.Contains(slices.Collect(maps.Values(f.addresses)), address)
 	if !slices.Contains(f.announced, address) {
 		f.announced = append(f.announced, address)
 		f.announced = f.announced[max(0, len(f.announced)-maxAnnounced):]
 	}
-	f.unprobed = f.unprobed || c.members.named(address) == nil
 }
 
 // ownAddress returns the seed at which this process has answered, or "" if there is none. Among several, it

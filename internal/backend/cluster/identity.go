@@ -48,6 +48,8 @@ type identity struct {
 	Replaces ID `json:"replaces,omitempty"`
 	// Predecessor is the cluster from which this one was recovered.
 	Predecessor ID `json:"predecessor,omitempty"`
+	// Recovering means that cluster recover has begun to rewrite the directory, and has not finished.
+	Recovering bool `json:"recovering,omitempty"`
 	// Starts counts the starts of the process. Older versions refuse a peer whose count does not rise.
 	Starts uint64 `json:"starts"`
 

@@ -169,3 +169,52 @@ func TestRecordIsRepairedDuringReplay(t *testing.T) {
 		}
 	})
 }
+
+// A member that has diverged has removed another one in the history that was rolled back. The majority ignores that.
+func TestDivergedMembershipDoesNotSpread(t *testing.T) {
+	simulate(t, 3, func(t *testing.T, s *site) {
+		s.form(s.names...)
+		diverged, restored := s.names[0], s.names[1:]
+		snapshots := map[string]string{}
+		for _, name := range restored {
+			s.stop(name)
+			snapshots[name] = s.copyDir(name)
+			s.restart(name, s.names...)
+			s.requireComplete(s.names...)
+		}
+		require.NoError(t, s.at(diverged).Remove(t.Context(), restored[1]))
+		s.requireComplete(diverged, restored[0])
+		for _, name := range s.names {
+			s.stop(name)
+		}
+		for _, name := range restored {
+			s.dirs[name] = snapshots[name]
+			s.restart(name, s.names...)
+		}
+		s.write(restored[0], 0)
+		s.restart(diverged, s.names...)
+		time.Sleep(10 * time.Second)
+		require.False(t, s.at(restored[1]).Status(t.Context()).Removed)
+		s.stop(restored[0])
+		s.restart(restored[0], restored...)
+		time.Sleep(10 * time.Second)
+		s.write(restored[1], 1)
+		s.requireWritten(restored[0], 2)
+	})
+}
+
+// A request to rejoin expires when the member takes part again, because its export is outdated then.
+func TestRejoinRequestExpires(t *testing.T) {
+	simulate(t, 3, func(t *testing.T, s *site) {
+		s.form(s.names...)
+		name := s.names[0]
+		s.isolate(name)
+		time.Sleep(10 * time.Second)
+		require.NoError(t, Control{Dir: s.dirs[name]}.RequestRejoin())
+		time.Sleep(10 * time.Second)
+		require.True(t, IsRejoining(s.dirs[name]))
+		s.net.heal()
+		time.Sleep(time.Minute)
+		require.False(t, IsRejoining(s.dirs[name]))
+	})
+}

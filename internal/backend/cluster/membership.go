@@ -18,6 +18,9 @@ const (
 	membershipKey = "cluster:members"
 	// maxRemoved bounds the removed members that a membership remembers.
 	maxRemoved = 1000
+	// provisionalVersion marks a membership that was borrowed from another member. Every stored one that has more
+	// than the bootstrap member is newer.
+	provisionalVersion = 1
 	// followInterval is how often a member reads the membership record.
 	followInterval = 200 * time.Millisecond
 	// changeTimeout bounds a change of the membership.
@@ -154,12 +157,16 @@ func (c *Cluster) swapMembership(ms membership, own ID) (old membership, newer b
 		return old, false
 	}
 	c.members = ms
-	for _, was := range old.Members {
-		m := ms.find(was.ID)
-		if m == nil || m.Name != was.Name {
-			delete(c.found.addresses, was.ID)
+	for id := range c.found.addresses {
+		if was, m := old.find(id), ms.find(id); m == nil {
+			delete(c.found.addresses, id)
+			c.network.SetAddress(uint64(id), "")
+		} else if was == nil || m.Name != was.Name {
+			delete(c.found.addresses, id)
 		}
-		if m == nil {
+	}
+	for _, was := range old.Members {
+		if ms.find(was.ID) == nil {
 			delete(c.processes, was.ID)
 			delete(c.latency, was.ID)
 			delete(c.witnessed, was.ID)
@@ -200,10 +207,10 @@ func (c *Cluster) rewriteMembership(ctx context.Context, lost error) ([]byte, er
 		if !c.isOnlyVoter() || len(c.store.Member().Status().Learners) > 0 {
 			return nil, lost
 		}
-		ms = membership{Version: uint64(time.Now().UnixNano()), Formed: true, Members: []member{{ID: own.Member, Name: own.Name}}}
+		ms = membership{Formed: true, Members: []member{{ID: own.Member, Name: own.Name}}}
 	}
 	c.log.Warn("the record with the members of the cluster is damaged on every machine; rewriting it")
-	ms.Version++
+	ms.Version = max(ms.Version+1, uint64(time.Now().UnixNano())) // the lost version may be unknown here
 	b, err := json.Marshal(ms)
 	if err != nil {
 		return nil, err

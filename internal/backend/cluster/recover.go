@@ -43,6 +43,13 @@ func Recover(ctx context.Context, n *node.Node, dir string, group uint32) (Recov
 		return Recovery{}, err
 	}
 	next := identity{Member: newID(), Cluster: newID(), Bootstrap: true, Predecessor: id.Cluster, Address: id.Address, Secret: id.Secret, Name: id.Name}
+	if id.Predecessor != 0 && len(id.Others) == 0 { // no machine has joined since the last recovery
+		next.Predecessor = id.Predecessor
+	}
+	id.Recovering = true
+	if err := id.save(dir); err != nil {
+		return Recovery{}, err
+	}
 	report, err := restartAlone(ctx, n, group, &next)
 	if err != nil {
 		return Recovery{}, err

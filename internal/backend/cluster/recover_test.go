@@ -2,8 +2,12 @@ package cluster
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
 // recover runs Recover on a stopped machine.
@@ -99,5 +103,45 @@ func TestRecoverBesideAHiddenMajority(t *testing.T) {
 		s.requireComplete(s.names...)
 		s.requireWritten(old[0], 2)
 		require.Error(t, readImage(t.Context(), s.at(old[0]).Store(), 2), "the push to the old cluster was discarded")
+	})
+}
+
+// The machine that was recovered lacks an old chunk. The survivor that has it rejoins a cluster that has already
+// grown back, and must not take the chunk for garbage.
+func TestRecoveredClusterGetsChunksFromSurvivors(t *testing.T) {
+	simulate(t, 4, func(t *testing.T, s *site) {
+		old := s.names[:3]
+		recovered, survivor, lost := old[0], old[1], old[2]
+		s.form(old...)
+		s.stop(recovered)
+		longAgo := timestamp() - format.Timestamp(30*24*time.Hour)
+		require.NoError(t, s.at(survivor).Store().Write(t.Context(), 1, chunkKey(0), replica.Write{Data: [][]byte{[]byte(chunkData(0))}, Flags: format.FlagsChunk, Timestamp: longAgo}))
+		s.stop(survivor)
+		s.stop(lost)
+		s.dirs[lost] = s.newDir()
+		require.NoError(t, s.recover(recovered))
+		require.NoError(t, s.recover(recovered), "a second run keeps the predecessor")
+		s.form(recovered, lost, s.names[3])
+		require.NoError(t, writeRecord(t.Context(), s.at(recovered).Store(), 0))
+		require.NoError(t, Control{Dir: s.dirs[survivor]}.RequestRejoin())
+		s.restart(survivor, s.names...)
+		s.requireComplete(s.names...)
+		s.stop(survivor)
+		s.requireWritten(recovered, 1)
+	})
+}
+
+func TestInterruptedRecoveryDoesNotStart(t *testing.T) {
+	simulate(t, 1, func(t *testing.T, s *site) {
+		s.form(s.names...)
+		s.stop(s.names[0])
+		n, err := s.openNode(s.dirs[s.names[0]])
+		require.NoError(t, err)
+		_, err = Recover(t.Context(), n, s.dirs[s.names[0]], 2) // the node has no such group
+		require.Error(t, err)
+		require.NoError(t, n.Close())
+		require.ErrorContains(t, s.start(t.Context(), s.names[0], s.names...), "cluster recover was interrupted")
+		require.NoError(t, s.recover(s.names[0]))
+		s.form(s.names...)
 	})
 }

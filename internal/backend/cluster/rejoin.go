@@ -51,6 +51,14 @@ func rejoinRequested(dir string) bool {
 	return err == nil
 }
 
+// dropRejoinRequest withdraws a request to rejoin if this member takes part in its cluster again. The export that
+// preceded the request misses the pushes that the member accepts from now on.
+func (c *Cluster) dropRejoinRequest(s *Status) {
+	if self := s.find(s.Self); self != nil && self.participates() && os.Remove(filepath.Join(c.cfg.Dir, rejoinFile)) == nil {
+		c.log.Warn("this machine takes part in its cluster again, so it will not rejoin at its next start")
+	}
+}
+
 // rejoinAfterRollback implements replicated.Config.Rejoin. The member's history is a prefix of the cluster's,
 // so the rejoin discards nothing.
 func (c *Cluster) rejoinAfterRollback(ctx context.Context) (id uint64, err error) {
@@ -107,7 +115,7 @@ func (c *Cluster) joinAgain(ctx context.Context) (joinResponse, error) {
 			}
 			obstacle = fmt.Sprintf("%s to accept this machine again (%s)", quote(a.address), reason(err))
 		}
-		c.noteWaiting(obstacle)
+		c.noteWaiting(obstacle + "; if the cluster has lost its quorum permanently, see cluster recover --help")
 		if err := sleep.For(ctx, retryInterval); err != nil {
 			return joinResponse{}, err
 		}

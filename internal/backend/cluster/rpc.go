@@ -118,7 +118,8 @@ func (c *Cluster) whenReady(handler http.HandlerFunc) http.HandlerFunc {
 			return
 		}
 		message := errStarting.Error()
-		if awaited := c.Self().Waits; awaited != "" {
+		// A joining machine quotes the answer in its own reason for waiting, so that must not be nested.
+		if awaited := c.Self().Waits; awaited != "" && r.URL.Path != joinPath {
 			message += "; it waits for " + awaited
 		}
 		http.Error(w, message, http.StatusServiceUnavailable)

@@ -60,6 +60,9 @@ func (s *Status) evaluate(voters, outgoing []uint64) {
 		s.Removed = s.Removed || strings.HasPrefix(m.Error, removedReason)
 		s.Clone = s.Clone || m.Error == errClone.Error()
 	}
+	if self := s.find(s.Self); self != nil && self.participates() && s.hasOtherParticipant() {
+		s.Removed, s.Clone = false, false // the member that refuses this one is not part of the quorum
+	}
 	for i := range s.Machines {
 		m := &s.Machines[i]
 		m.Votes = slices.Contains(voters, uint64(m.ID))
@@ -82,6 +85,11 @@ func (s *Status) evaluate(voters, outgoing []uint64) {
 		s.MayFail = min(s.MayFail, s.tolerance(outgoing))
 	}
 	s.Next = s.nextStep()
+}
+
+// hasOtherParticipant reports whether a member other than Self has accepted the status request, and takes part.
+func (s *Status) hasOtherParticipant() bool {
+	return slices.ContainsFunc(s.Machines, func(m State) bool { return m.ID != s.Self && m.participates() })
 }
 
 // tolerance returns how many more of the voters can fail, whichever they are. Any majority of reliable voters can

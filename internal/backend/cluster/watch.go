@@ -24,6 +24,7 @@ func (c *Cluster) watch() {
 		c.watched.Store(&now)
 		c.checkClock(&now, requested)
 		c.logChanges(old, &now)
+		c.dropRejoinRequest(&now)
 		if reachabilityChanged(old, &now) {
 			c.store.Backfill()
 		}

@@ -45,11 +45,17 @@ func (s *Store) compareChunks(ctx context.Context) (result comparisonResult, err
 	if err != nil {
 		return result, err
 	}
+	// A recovered cluster began with the chunks of a single member, so its voters can lack acknowledged chunks
+	// that a rejoining learner still has.
+	recovered := s.recovered != nil && s.recovered()
+	isLearner := func(member uint64) bool { return !slices.Contains(status.Voters, member) }
+	abandoned := func(c listedChunk) bool {
+		return isAbandoned(c.holders, lists, s.id(), len(status.Voters)) && (!recovered || !slices.ContainsFunc(c.holders, isLearner))
+	}
 	var lost atomic.Uint64
 	for more := true; more; {
 		var found []listedChunk
 		found, more = mergeLists(lists)
-		abandoned := func(c listedChunk) bool { return isAbandoned(c.holders, lists, s.id(), len(status.Voters)) }
 		if err := s.reconcileChunks(ctx, found, abandoned, &lost); err != nil {
 			return result, err
 		}

@@ -48,6 +48,8 @@ type Config struct {
 	// Members returns the IDs of all members according to the newest known membership, or nil if that is not
 	// known yet. If Members itself is nil, the applied configuration is used.
 	Members func() []uint64
+	// Recovered reports whether the cluster began with cluster recover. It may be nil.
+	Recovered func() bool
 	// Excluded reports whether this member is leaving the cluster, or is refused by it. It then serves no
 	// stale reads. It may be nil.
 	Excluded func() bool
@@ -77,9 +79,9 @@ type Store struct {
 	lastComparison atomic.Pointer[Comparison]
 
 	// See Config.
-	onlyMember, excluded func() bool
-	members              func() []uint64
-	reachable            func(id uint64) bool
+	onlyMember, excluded, recovered func() bool
+	members                         func() []uint64
+	reachable                       func(id uint64) bool
 
 	// The health of the disk.
 	readErrors readErrors
@@ -112,6 +114,7 @@ func New(n *node.Node, group uint32, opts local.Options) (*Store, error) {
 func (s *Store) Start(cfg Config) error {
 	s.memberID.Store(cfg.ID)
 	s.peers, s.log, s.rejoin = cfg.Peers, cfg.Logger, cfg.Rejoin
+	s.recovered = cfg.Recovered
 	s.onlyMember, s.members, s.excluded, s.reachable = cfg.OnlyMember, cfg.Members, cfg.Excluded, cfg.Reachable
 	s.failFastAfter = cmp.Or(cfg.FailFastAfter, defaultFailFastAfter)
 	s.config = consensus.Config{ID: cfg.ID, Voters: cfg.Voters, LogCapacity: cfg.LogCapacity, Records: records{s.records, s.ctx, cfg.Bootstrap, s.repairLater}}
