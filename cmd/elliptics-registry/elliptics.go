@@ -37,8 +37,8 @@ func ellipticsCommand() *cobra.Command {
 	var f storeFlags
 	cmd := &cobra.Command{
 		Use:   "elliptics",
-		Short: "Inspect and change records of an Elliptics cluster",
-		Long: `Inspect an Elliptics cluster, and change its records. These are low-level commands:
+		Short: "Inspect and change records on Elliptics nodes",
+		Long: `Inspect Elliptics nodes, and change their records. These are low-level commands:
 changing or removing the registry's records can make images unreadable.
 
 --remote is any node of the cluster, through which the other nodes are discovered.

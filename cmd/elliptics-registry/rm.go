@@ -39,8 +39,8 @@ func rmCommand() *cobra.Command {
 		Aliases: []string{"delete", "remove", "rmi"},
 		Short:   "Remove images",
 		Long: `Remove images. REPOSITORY:TAG removes the tag, and also the image unless another tag or
-an index uses it. REPOSITORY@DIGEST removes the image and all of its tags. An image that
-cannot be removed does not keep the others; --dry-run looks at each as if it were alone.
+an index uses it. REPOSITORY@DIGEST removes the image and all of its tags. If one image
+cannot be removed, the rest still are. --dry-run evaluates each argument independently.
 
 "undelete" restores the image for a day, or as long as storage.elliptics.keepdeleted
 says. After that, layers that no other image uses are removed. Tags that a policy makes

@@ -159,7 +159,7 @@ func listenAddress(s string) (string, error) {
 
 // printWelcome prints what a new user needs to know.
 func printWelcome(w io.Writer, s *config.Settings, server *server.Server) {
-	where := "cluster of " + strings.Join(s.Storage.Nodes, " ")
+	where := "Elliptics nodes " + strings.Join(s.Storage.Nodes, " ")
 	if server.Storage().Node != nil {
 		where = s.Storage.Embedded + " (embedded node)"
 	}
