@@ -13,10 +13,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Content that another layout stores in the same groups is adopted: it gets the
-// records of this package, and its chunks stay where they are. The old record
-// must exist until the adoption has returned. Every function here may be
-// repeated, and completes an interrupted adoption.
+// This file adopts content that another storage layout keeps in the same
+// groups. The content gets the records of this package, and its chunks stay in
+// place. The old record must exist until the adoption has returned. Every
+// function is idempotent, so calling it again completes an interrupted
+// adoption.
 
 // ErrChanged means that a record was changed or removed while it was adopted.
 var ErrChanged = errors.New("changed during the conversion")
@@ -61,8 +62,8 @@ func (s *Store) AdoptBlob(ctx context.Context, repository string, d digest.Diges
 	)
 }
 
-// takeOver announces a record that will refer to the content of an old one, and
-// makes sure that the old one still refers to it.
+// takeOver registers the record called name as a future owner of old's content,
+// and then verifies that old still refers to that content.
 func (s *Store) takeOver(ctx context.Context, old *format.Record, name string) error {
 	if old.Content.Empty() {
 		return nil
@@ -89,8 +90,8 @@ func (s *Store) HasContent(ctx context.Context, d digest.Digest, upload string, 
 }
 
 // AdoptManifest adds a manifest with the content of another record to a
-// repository. Its references may be missing. A manifest that was deleted here
-// after pushed stays deleted.
+// repository. Its references may be missing. pushed is the time of the original
+// push; a manifest that was deleted here after that time stays deleted.
 func (s *Store) AdoptManifest(ctx context.Context, repository string, d digest.Digest, old *format.Record, pushed format.Timestamp) error {
 	if err := errors.Join(CheckRepository(repository), CheckDigest(d)); err != nil {
 		return err
@@ -127,9 +128,9 @@ func (s *Store) AdoptManifest(ctx context.Context, repository string, d digest.D
 	return err
 }
 
-// AdoptTag sets a tag with its history, newest first. A tag that was changed here
-// since stays unchanged. Retention rules count from now. It fails with
-// ErrManifestUnknown if the manifest is missing.
+// AdoptTag sets a tag with its history, newest first. It does not overwrite a
+// more recent change of the tag. Retention rules measure the tag's age from
+// now. It fails with ErrManifestUnknown if the manifest is missing.
 func (s *Store) AdoptTag(ctx context.Context, repository, tag string, states []db.TagChange) error {
 	if err := errors.Join(CheckRepository(repository), CheckTag(tag)); err != nil {
 		return err
@@ -173,7 +174,7 @@ func (s *Store) AdoptTag(ctx context.Context, repository, tag string, states []d
 	})
 }
 
-// AdoptUpload makes an upload of an old record, so that its client can resume it.
+// AdoptUpload converts an old record into an upload that its client can resume.
 func (s *Store) AdoptUpload(ctx context.Context, repository, id string, old *format.Record, started time.Time) error {
 	if err := CheckRepository(repository); err != nil {
 		return err

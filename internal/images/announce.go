@@ -13,16 +13,18 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// announceBatch limits what a refused manifest leaves behind: a short list for
-// each reference that never existed. Docker images have at most 127 layers.
+// announceBatch is the number of references that are announced at a time. It
+// limits the waste that a refused manifest leaves: one short back-reference
+// list for each reference that never existed. Docker images have at most 127
+// layers.
 const announceBatch = 128
 
 // maxAbsent limits db.Manifest.Absent, which is stored in the manifest's record.
 const maxAbsent = 256
 
-// announceAll announces the manifest to everything that it refers to, and then
-// reads all of that, and the manifest with its tags. It works in batches, so that a
-// manifest with many references is refused at the first one that is missing.
+// announceAll adds back-references to all references of the manifest, and then
+// reads the references, the manifest, and its tags. It works in batches, so
+// that a manifest with many references is refused at the first missing one.
 func (p *put) announceAll(ctx context.Context, ts format.Timestamp) (old *format.Record, tags []*db.Tag, err error) {
 	for rest := p.doc.References; ; {
 		now := rest[:min(len(rest), announceBatch)]
@@ -37,12 +39,13 @@ func (p *put) announceAll(ctx context.Context, ts format.Timestamp) (old *format
 	}
 }
 
-// known reports whether this process has seen the manifest: then it already is a user of
-// its references.
+// known reports whether this process has already seen the manifest, in which
+// case its back-references exist.
 func (p *put) known() bool { return !p.missing && p.store.catalogued.get(p.key) != 0 }
 
-// announce is the first round. It schedules a check of the manifest, and adds the
-// manifest to the users of its references, and the tags to those of the manifest.
+// announce is the first round of writes. It schedules a review of the manifest,
+// adds the manifest to the back-references of each reference, and adds the tags
+// to the back-references of the manifest.
 func (p *put) announce(ctx context.Context, ts format.Timestamp, references []db.Reference) error {
 	s := p.store
 	lists := []store.Entries{s.db.ReviewEntries(ts, db.Review{Kind: db.ReviewManifest, Repository: p.repository, Digest: p.Digest})}
@@ -66,9 +69,10 @@ func (p *put) announce(ctx context.Context, ts format.Timestamp, references []db
 	return s.records.AppendAll(ctx, lists...)
 }
 
-// refuse returns why the request must be refused as things are, before it announces
-// anything: what is announced keeps others from deleting what it names for a while. It reads
-// what this process has not seen in the repository, and everything if there are quotas.
+// refuse returns an error if the request is already bound to fail. It runs
+// before announce, because a back-reference blocks the deletion of its target
+// for a while. It reads only the references that this process has not seen in
+// the repository, or all references if a quota applies.
 func (p *put) refuse(ctx context.Context) error {
 	rules := p.store.db.Rules()
 	rest, quota := p.doc.References, len(rules.Scopes(p.repository)) > 0
@@ -91,15 +95,16 @@ func (p *put) refuse(ctx context.Context) error {
 	}
 }
 
-// hasSeen reports whether a reference may be missing, or was there when this process looked
-// last.
+// hasSeen reports whether a reference is optional, or existed when this process
+// last read it.
 func (p *put) hasSeen(r db.Reference) bool {
 	return r.Optional || p.known() || p.store.links.get(db.LinkKey(p.repository, r.Digest)) ||
 		p.store.catalogued.get(db.ManifestKey(p.repository, r.Digest)) != 0
 }
 
-// check reads the references, the manifest itself, and its tags. If keep is set, after they
-// were announced, it revives what is marked for deletion.
+// check reads and validates the references, the manifest, and its tags. keep is
+// set once they have been announced, and makes check revive references that are
+// marked for deletion.
 func (p *put) check(ctx context.Context, references []db.Reference, keep bool) (old *format.Record, tags []*db.Tag, err error) {
 	names := []string{p.key}
 	for _, name := range p.Tags {
@@ -170,8 +175,9 @@ func (p *put) check(ctx context.Context, references []db.Reference, keep bool) (
 	return old, tags, nil
 }
 
-// findChild reports whether a child exists. If keep is set, it brings back one that is being
-// deleted. rec is the record of the manifest; BuildKit also lists blobs as children.
+// findChild reports whether a child of an index exists. If keep is set, it
+// restores a child that is being deleted. rec is the child's manifest record.
+// The child may also be a blob, because BuildKit lists blobs in indexes.
 func (p *put) findChild(ctx context.Context, r db.Reference, rec *format.Record, keep bool) (_ bool, err error) {
 	s := p.store
 	if keep && rec != nil && rec.State == format.StateDeleting {
@@ -214,8 +220,9 @@ func (p *put) findBlob(ctx context.Context, r db.Reference, link, blob *format.R
 	return true, p.checkSize(r, blob)
 }
 
-// checkComplete fails with *MissingError if an index is pushed that lists a mirrored image of
-// which something is missing here: nobody may fetch it later.
+// checkComplete fails with *MissingError if a pushed index lists a mirrored
+// image that is only partly stored here, because the missing parts might never
+// be fetched.
 func (p *put) checkComplete(ctx context.Context, child db.Reference, rec *format.Record) error {
 	if p.Origin != "" || p.restore != nil || child.Optional || !db.WasMirrored(rec) {
 		return nil

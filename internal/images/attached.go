@@ -61,8 +61,9 @@ func AttachedTo(tag string) digest.Digest {
 	return ""
 }
 
-// GoesWithImage reports whether a tag that points to d is merely d's own DigestTag, which
-// does not keep the image when its other tags are deleted, unless it is immutable.
+// GoesWithImage reports whether a tag that points to d is d's own DigestTag and
+// is not immutable. Such a tag does not keep the image alive when its other
+// tags are deleted.
 func (s *Store) GoesWithImage(repository, tag string, d digest.Digest) bool {
 	return tag == DigestTag(d) && s.db.CheckDeletable(repository, tag) == nil
 }
@@ -92,8 +93,8 @@ func (s *Store) UntagAttached(ctx context.Context, repository string, d digest.D
 }
 
 func (s *Store) untagAttached(ctx context.Context, repository, tag string, d digest.Digest, rec *format.Record, by string) error {
-	// The tag must be read first: one that was set after the image was
-	// pushed again is newer than the image.
+	// Read the tag before the manifest. If the tag was set after the image was
+	// pushed again, the second read then sees the new version of the image.
 	t, err := s.db.ReadTag(ctx, repository, tag)
 	if err != nil || t.Digest == "" {
 		return err
@@ -102,7 +103,7 @@ func (s *Store) untagAttached(ctx context.Context, repository, tag string, d dig
 	if err != nil || now == nil || now.Timestamp != rec.Timestamp {
 		return err
 	}
-	if db.WasMirrored(rec) { // and can be mirrored again: what people attached stays
+	if db.WasMirrored(rec) { // the image can be mirrored again, so pushed attachments stay
 		attached, err := s.records.Read(ctx, db.ManifestKey(repository, t.Digest))
 		if err != nil || db.Visible(attached) && !db.WasMirrored(attached) {
 			return err

@@ -20,7 +20,7 @@ import (
 type Blob struct {
 	Digest digest.Digest
 	Size   int64     // bytes
-	Pushed time.Time // when it was pushed or mounted to the repository; approximate if that was repeated
+	Pushed time.Time // when it was pushed or mounted to the repository; approximate after repeated pushes
 
 	store  *Store
 	record *format.Record
@@ -66,7 +66,8 @@ func (s *Store) Blob(ctx context.Context, repository string, d digest.Digest) (*
 	return s.found(ctx, repository, d, link, blob)
 }
 
-// found is Blob for records that were read already.
+// found is like Blob, but takes a link and a blob record that were already
+// read.
 func (s *Store) found(ctx context.Context, repository string, d digest.Digest, link, blob *format.Record) (*Blob, error) {
 	there, err := s.used(link, func() (db.Uses, error) {
 		u, err := s.db.ManifestUses(ctx, repository, d)
@@ -75,7 +76,7 @@ func (s *Store) found(ctx context.Context, repository string, d digest.Digest, l
 		}
 		links, err := s.records.List(ctx, db.BlobBackrefList(d))
 		if e, ok := links.Get(repository); ok && !e.Dropped() && s.db.MayArrive(e.Timestamp) {
-			u.Current = repository // it was pushed again just before it was marked
+			u.Current = repository // the blob was pushed again just before its link was condemned
 		}
 		return u, err
 	})
@@ -94,9 +95,10 @@ func (s *Store) found(ctx context.Context, repository string, d digest.Digest, l
 	return b, nil
 }
 
-// used reports whether a record can be relied on. One that is marked for deletion can for half
-// a grace period, of which it stays at least one, and for as long as something refers to it.
-// Only a push takes the mark away, which has announced itself before.
+// used reports whether a link or blob record can be served. A condemned record
+// stays for at least one grace period, so it is served unconditionally for half
+// of that time, and afterwards only while something refers to it. used does not
+// clear the mark; only a push that has announced its reference may do that.
 func (s *Store) used(rec *format.Record, find func() (db.Uses, error)) (bool, error) {
 	if !db.Revivable(rec) || rec.Mtime.Time().Add(s.opt.Grace/2).After(s.opt.Now()) {
 		return db.Visible(rec) || db.Revivable(rec), nil
@@ -105,9 +107,9 @@ func (s *Store) used(rec *format.Record, find func() (db.Uses, error)) (bool, er
 	return u.Current != "", err
 }
 
-// commitBlob is the second round of a push, after Announce. It writes the blob's
-// record, unless that exists, and the link. kept reports whether the blob's
-// record refers to content and inline.
+// commitBlob is the second round of a blob push, after Announce. It writes the
+// link and, unless it exists, the blob's record. kept reports whether the
+// blob's record refers to the given content and inline data.
 func (s *Store) commitBlob(ctx context.Context, repository string, d digest.Digest, content format.Content, inline []byte, by string) (b *Blob, kept bool, err error) {
 	claim, err := s.db.Claim(ctx, repository, db.QuotaItem{Kind: db.ItemBlob, Repository: repository, Digest: d, Size: int64(content.Size()) + int64(len(inline))})
 	if err != nil {
@@ -137,8 +139,8 @@ func (s *Store) PutBlob(ctx context.Context, repository string, r io.Reader, d d
 	return s.receive(ctx, repository, d, by, r, s.records.NewWriter(ctx, db.BlobKey(d)), nil)
 }
 
-// receive stores the rest of a blob and commits it. upload is the record of the
-// upload that it completes; nil for none.
+// receive stores the remaining data of a blob and commits the blob. upload is
+// the record of the upload that it completes, or nil.
 func (s *Store) receive(ctx context.Context, repository string, d digest.Digest, by string, r io.Reader, w *store.ContentWriter, upload *format.Record) (_ *Blob, err error) {
 	kept := false
 	defer func() {
@@ -168,7 +170,7 @@ func (s *Store) receive(ctx context.Context, repository string, d digest.Digest,
 	if err != nil {
 		return nil, err
 	}
-	if sum == nil { // not computed on the way
+	if sum == nil { // the hash was not computed while the data arrived
 		if sum, err = s.rehash(ctx, d, content, inline); err != nil {
 			return nil, err
 		}
@@ -195,7 +197,8 @@ func (s *Store) DeleteBlob(ctx context.Context, repository string, d digest.Dige
 	return s.db.Retry(ctx, "delete "+string(d), func(format.Timestamp) error { return s.deleteBlob(ctx, repository, d) })
 }
 
-// deleteBlob fails with db.ErrConflict if a push needed the blob meanwhile.
+// deleteBlob is one attempt of DeleteBlob. It fails with db.ErrConflict if a
+// concurrent push has revived the link.
 func (s *Store) deleteBlob(ctx context.Context, repository string, d digest.Digest) error {
 	rec, err := s.records.Read(ctx, db.LinkKey(repository, d))
 	if err != nil {
@@ -222,7 +225,7 @@ func (s *Store) deleteBlob(ctx context.Context, repository string, d digest.Dige
 			return err
 		}
 	}
-	if err := unused(); err != nil { // announced since; the mark does no harm: see found
+	if err := unused(); err != nil { // a reference was just announced; the mark is harmless (see found)
 		return err
 	}
 	if rec, err = s.db.SetState(ctx, rec, format.StateTombstone, db.StepRemoved); err != nil {
@@ -240,14 +243,15 @@ func (s *Store) deleteBlob(ctx context.Context, repository string, d digest.Dige
 // uploaded.
 func (s *Store) Mount(ctx context.Context, repository, from string, d digest.Digest, by string) (*Blob, error) {
 	return s.mount(ctx, repository, from, d, by, func(ctx context.Context) (string, error) {
-		if s.links.get(db.LinkKey(from, d)) { // a hint: mount reads the record again
+		if s.links.get(db.LinkKey(from, d)) { // only a hint, because mount reads the link again
 			return from, nil
 		}
 		return s.mountable(ctx, from, d)
 	})
 }
 
-// MountAny is Mount from any repository for which from returns true; nil: all.
+// MountAny is like Mount, but takes the blob from any repository for which from
+// returns true. A nil from allows all repositories.
 func (s *Store) MountAny(ctx context.Context, repository string, from func(repository string) bool, d digest.Digest, by string) (*Blob, error) {
 	if from == nil {
 		return s.Mount(ctx, repository, "", d, by)
@@ -282,8 +286,8 @@ func (s *Store) mount(ctx context.Context, repository, from string, d digest.Dig
 	if err != nil {
 		return nil, err
 	}
-	// A missing blob is not announced: each push of a new layer would schedule a
-	// useless check.
+	// Do not announce a missing blob, or each push of a new layer would schedule
+	// a useless review.
 	if source == "" {
 		return nil, fmt.Errorf("%s: %w %s", d, ErrBlobUnknown, from)
 	}
@@ -316,8 +320,9 @@ func (s *Store) mount(ctx context.Context, repository, from string, d digest.Dig
 	return b, claim.Confirm(ctx, func(*db.QuotaItem) format.Timestamp { return linked.Timestamp })
 }
 
-// mountable returns from if it has the blob or, if from is empty, any repository
-// that has it; "" if there is none.
+// mountable returns from if that repository has the blob. If from is empty, it
+// returns any repository that has the blob. It returns "" if there is no
+// source.
 func (s *Store) mountable(ctx context.Context, from string, d digest.Digest) (string, error) {
 	if from == "" {
 		u, err := s.db.LinkUses(ctx, d)

@@ -17,15 +17,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Block keeps an image of another registry out of this one.
+// Block is a denylist entry that keeps an upstream image out of this registry.
 type Block struct {
 	// Image is a repository, REPOSITORY:TAG or REPOSITORY@DIGEST.
 	Image string
-	// Digest is what a tag pointed to here when it was blocked, "" if unknown. It is
-	// blocked as well.
+	// Digest is the manifest that the tag pointed to here when it was blocked, or
+	// "" if unknown. That manifest is also blocked.
 	Digest digest.Digest
-	// Parts are the images in a blocked index that was here, also those of indexes in it.
-	// They are blocked as well.
+	// Parts lists the children of a blocked index, recursively, if the index was
+	// stored here. They are also blocked.
 	Parts  []digest.Digest
 	Reason string // at most MaxReason bytes
 	By     string
@@ -35,15 +35,16 @@ type Block struct {
 const (
 	// MaxReason bounds Block.Reason in bytes.
 	MaxReason = 200
-	// maxBlocks bounds the blocks of a registry, which its servers have in memory.
+	// maxBlocks limits the number of blocks, because servers hold them in memory.
 	maxBlocks = 10_000
 	// maxBlockedParts bounds Block.Parts.
 	maxBlockedParts = 1000
 )
 
-// BlockOf returns the block that keeps a manifest or a tag out of a repository; nil if there
-// is none. tag and d may be "". mirrored says that the content is of another registry: then
-// the digests that are blocked in other repositories count, too.
+// BlockOf returns the block that keeps a manifest or tag out of a repository,
+// or nil. tag and d may be "". If mirrored is set, the content comes from an
+// upstream registry, and digests that are blocked in other repositories also
+// match.
 func BlockOf(blocks []Block, repository, tag string, d digest.Digest, mirrored bool) *Block {
 	for i := range blocks {
 		b := &blocks[i]
@@ -59,7 +60,7 @@ func BlockOf(blocks []Block, repository, tag string, d digest.Digest, mirrored b
 	return nil
 }
 
-// Refusal returns the error for a client that wants what is blocked.
+// Refusal returns the error for a client that requests the blocked image.
 func (b *Block) Refusal() *PolicyError {
 	text := b.Image + " is blocked in this registry"
 	if b.Reason != "" {
@@ -71,15 +72,16 @@ func (b *Block) Refusal() *PolicyError {
 // ErrNotBlocked means that there is no such Block.
 var ErrNotBlocked = errors.New("it is not blocked")
 
-// blockNote is what the entry of a list holds of a Block, in JSON.
+// blockNote is the JSON value of a Block's list entry.
 type blockNote struct {
 	Digest digest.Digest `json:"d,omitempty"`
 	Reason string        `json:"r,omitempty"`
 	By     string        `json:"b,omitempty"`
 }
 
-// Block stores a block for all registries on this storage, in the place of one for the
-// same image. Each follows it when it reads Blocks. It adds the Parts that are here.
+// Block stores a block for all registries on this storage, replacing any block
+// of the same image. A registry enforces it after its next call of Blocks. If
+// the image is an index that is stored here, its children are added to Parts.
 func (s *Store) Block(ctx context.Context, b Block) error {
 	if len(b.Reason) > MaxReason || !utf8.ValidString(b.Reason) {
 		return fmt.Errorf("the reason has %d bytes, at most %d are possible", len(b.Reason), MaxReason)
@@ -108,11 +110,13 @@ func (s *Store) Block(ctx context.Context, b Block) error {
 	return errors.Join(err, s.records.Append(ctx, db.BlocksList, entries...))
 }
 
-// partOf stands between a blocked index and a part of it in the list. It sorts before
-// whatever a name can have, so that the parts follow their index.
+// partOf separates a blocked index from a child's digest in an entry's name. It
+// sorts before every character of an image name, so that the children directly
+// follow their index in the list.
 const partOf = " "
 
-// addParts adds the images in an index that is about to be blocked, if it is here.
+// addParts adds the children of a blocked index to b.Parts, if the index is
+// stored here.
 func (s *Store) addParts(ctx context.Context, b *Block) error {
 	name, d, _ := strings.Cut(b.Image, "@")
 	repository, _, _ := strings.Cut(name, ":")
@@ -120,7 +124,7 @@ func (s *Store) addParts(ctx context.Context, b *Block) error {
 	for i, next := 0, top; ; i++ {
 		m, err := s.Manifest(ctx, repository, next)
 		switch {
-		case errors.Is(err, ErrManifestUnknown), errors.Is(err, ErrDigestInvalid): // or there is no digest
+		case errors.Is(err, ErrManifestUnknown), errors.Is(err, ErrDigestInvalid): // invalid if the block has no digest
 		case err != nil:
 			return err
 		default:
@@ -177,7 +181,7 @@ func (s *Store) Blocks(ctx context.Context) ([]Block, error) {
 			continue
 		}
 		var n blockNote
-		_ = json.Unmarshal(e.Note, &n) // one that cannot be read blocks as well
+		_ = json.Unmarshal(e.Note, &n) // an entry with an unreadable value still blocks the image
 		blocks = append(blocks, Block{Image: e.Name, Digest: n.Digest, Reason: n.Reason, By: n.By, Since: e.Timestamp.Time()})
 	}
 	return blocks, nil

@@ -78,14 +78,15 @@ func (s *Store) TagList(ctx context.Context, repository string) ([]TagEntry, err
 	return list, nil
 }
 
-// Sharing describes who else uses a blob.
+// Sharing describes the manifests and repositories that use a blob.
 type Sharing struct {
 	Manifests    int      // manifests of the repository that refer to it, including deleted ones that can be restored
-	Repositories []string // other repositories that have it and may be seen
+	Repositories []string // other repositories that have the blob and are visible to the caller
 }
 
-// Sharing examines up to most manifests, and lists up to most repositories that maySee
-// reports true for. The others change nothing.
+// Sharing reports how a blob is shared. most limits both the manifests counted
+// and the repositories listed. Repositories for which maySee returns false do
+// not affect the result.
 func (s *Store) Sharing(ctx context.Context, repository string, d digest.Digest, most int, maySee func(repository string) bool) (sharing Sharing, err error) {
 	backrefs, err := s.records.List(ctx, db.BackrefList(repository, d))
 	if err != nil {

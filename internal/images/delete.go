@@ -17,17 +17,19 @@ import (
 )
 
 // DeleteManifest deletes a manifest and every tag that points to it. It fails
-// with *InUseError while an index refers to it, or is about to, and with
-// ErrManifestUnknown. by is the user; "" if unknown.
+// with *InUseError while an index refers to the manifest or is about to, and
+// with ErrManifestUnknown if the manifest does not exist. by is the user's
+// name, or "" if unknown.
 //
-// An interrupted deletion has no effect, unless it had begun with the tags: then garbage
-// collection completes it.
+// An interrupted deletion has no effect unless it has already deleted a tag, in
+// which case garbage collection completes it.
 func (s *Store) DeleteManifest(ctx context.Context, repository string, d digest.Digest, by string) error {
 	return s.deleteManifestWith(ctx, repository, d, by, func(tag string) error { return s.db.CheckDeletable(repository, tag) })
 }
 
-// deleteManifestWith is DeleteManifest with another review: kept returns why a
-// tag, if it points to the manifest, prevents the deletion.
+// deleteManifestWith is DeleteManifest with a custom check. kept is called for
+// each tag that points to the manifest, and returns an error to prevent the
+// deletion.
 func (s *Store) deleteManifestWith(ctx context.Context, repository string, d digest.Digest, by string, kept func(tag string) error) error {
 	if err := CheckDigest(d); err != nil {
 		return err
@@ -43,12 +45,12 @@ func (s *Store) deleteManifestWith(ctx context.Context, repository string, d dig
 		if !db.Visible(rec) && !db.Unreadable(rec) {
 			return fmt.Errorf("%s: %w in %s", d, ErrManifestUnknown, repository)
 		}
-		// With a timestamp in the future, its tags could be neither deleted nor
-		// restored.
+		// If the manifest's timestamp is in the future, its tags could be neither
+		// deleted nor restored.
 		if err := s.records.Follow(rec.Timestamp, rec.Name); err != nil {
 			return err
 		}
-		if client.Err() != nil { // as in put.attempt
+		if client.Err() != nil { // the client has disconnected; see put.attempt
 			return context.Cause(client)
 		}
 		return s.DeleteUnless(ctx, repository, d, rec, by, kept)
@@ -73,13 +75,14 @@ func (s *Store) DeleteUntagged(ctx context.Context, repository string, d digest.
 }
 
 // DeleteUnless deletes one version of a manifest with its tags, unless kept
-// returns an error for a tag that points to it. It fails with db.ErrConflict if the manifest
-// was pushed again: its tags may be new.
+// returns an error for a tag that points to it. It fails with db.ErrConflict if
+// the manifest was pushed again, because the tags may belong to that push.
 //
-// The manifest is marked before its users are read: a push sets its tag before it reads the
-// manifest for the last time, so one of the two sees the other. A tag is deleted with the
-// timestamp that follows its own, so that every other push wins. If the deletion is refused,
-// the mark stays, and says nothing: another deletion may be about to go on from there.
+// DeleteUnless marks the manifest before it reads the back-references, and a
+// push sets its tag before it last reads the manifest, so one of the two sees
+// the other. A tag's tombstone has a timestamp just above the tag's, so that
+// every other push wins. If the deletion is refused, the mark stays and has no
+// effect. It is not cleared, because a concurrent deletion may rely on it.
 func (s *Store) DeleteUnless(ctx context.Context, repository string, d digest.Digest, rec *format.Record, by string, kept func(tag string) error) error {
 	backrefs := func() (tags []string, err error) {
 		u, tags, err := s.db.Backrefs(ctx, repository, d)
@@ -119,7 +122,7 @@ func (s *Store) DeleteUnless(ctx context.Context, repository string, d digest.Di
 			}
 		}
 	}
-	for _, t := range tags { // before any of them is deleted
+	for _, t := range tags { // check all tags before deleting any
 		if reason := kept(t.Name); reason != nil {
 			return reason
 		}
@@ -175,9 +178,9 @@ func (s *Store) readTags(ctx context.Context, repository string, names []string)
 	return tags, nil
 }
 
-// Interrupted reports whether the deletion of a manifest was interrupted after it had begun
-// to delete tags, and whose it was. Otherwise it had no effect, or was refused. rec is the
-// record of the manifest, which is being deleted.
+// Interrupted reports whether the deletion of a manifest was interrupted after
+// it had deleted a tag, and which user started it. If not, the deletion had no
+// effect or was refused. rec is the manifest's record, in StateDeleting.
 func (s *Store) Interrupted(ctx context.Context, repository string, d digest.Digest, rec *format.Record) (by string, is bool, err error) {
 	names, err := s.db.TagsEverSet(ctx, repository, d)
 	if err != nil {
@@ -195,8 +198,9 @@ func (s *Store) Interrupted(ctx context.Context, repository string, d digest.Dig
 	return "", false, nil
 }
 
-// FinishDeletion completes the deletion of a manifest after an interruption: it removes
-// the names and attached tags that are left. rec is the record of the deleted manifest.
+// FinishDeletion completes an interrupted deletion by removing the manifest's
+// remaining list entries and attached tags. rec is the record of the deleted
+// manifest.
 func (s *Store) FinishDeletion(ctx context.Context, repository string, d digest.Digest, rec *format.Record, by string) error {
 	m, err := db.DescribeManifest(d, rec)
 	if err != nil {
@@ -270,7 +274,7 @@ func (s *Store) referenceReviews(ctx context.Context, repository string, rec *fo
 		return nil, err
 	}
 	doc, err := s.db.ParseManifest(content, mediaType)
-	if errors.Is(err, db.ErrManifestInvalid) { // the rules have changed since it was pushed
+	if errors.Is(err, db.ErrManifestInvalid) { // the validation rules have changed since the push
 		return nil, nil
 	}
 	if err != nil {

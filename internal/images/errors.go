@@ -59,7 +59,7 @@ func (e *MissingError) Error() string {
 
 // InUseError means that something to be deleted is still in use.
 type InUseError struct {
-	Digest digest.Digest // what is to be deleted
+	Digest digest.Digest // the blob or manifest to be deleted
 	User   string        // the digest of a manifest or index that refers to it, or a tag
 }
 

@@ -12,8 +12,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
-// Author returns the name of a user for histories. It quotes a name in
-// parentheses, which would look like one of this program's own.
+// Author returns a user's name as tag histories store it. It quotes a name that
+// begins with a parenthesis, because such names denote internal actors such as
+// "(undelete)".
 func Author(user string) string {
 	if strings.HasPrefix(user, "(") {
 		return strconv.Quote(user)
@@ -28,8 +29,8 @@ type TagVersion struct {
 	By     string        // who set or deleted it; "" if unknown
 	With   digest.Digest // the manifest whose deletion deleted the tag
 	There  bool          // the manifest can be pulled
-	// Until is when the deleted manifest can no longer be restored, at the
-	// earliest. It is zero if the manifest exists or is gone.
+	// Until is the earliest time at which the deleted manifest stops being
+	// restorable. It is zero if the manifest exists or was permanently removed.
 	Until time.Time
 }
 

@@ -43,9 +43,9 @@ func (s *Store) Repositories(ctx context.Context, after string, n int) (page []s
 	return page, more, nil
 }
 
-// Referrers lists up to n manifests after a digest whose subject is d, optionally
-// of one artifactType. An unknown subject or repository has none. Each descriptor
-// costs a read.
+// Referrers lists up to n manifests whose subject is d, starting after the
+// digest after, and filtered by artifactType unless that is "". The list is
+// empty for an unknown subject or repository. Each descriptor costs one read.
 func (s *Store) Referrers(ctx context.Context, repository string, d digest.Digest, artifactType string, after digest.Digest, n int) (page []v1.Descriptor, more bool, err error) {
 	if err := CheckDigest(d); err != nil {
 		return nil, false, err

@@ -24,7 +24,7 @@ func (s *Store) Manifest(ctx context.Context, repository string, d digest.Digest
 	return s.manifest(ctx, repository, d, rec)
 }
 
-// manifest is Manifest for a record that was read already.
+// manifest is like Manifest, but takes a record that was already read.
 func (s *Store) manifest(ctx context.Context, repository string, d digest.Digest, rec *format.Record) (*db.Manifest, error) {
 	if !db.Visible(rec) {
 		return nil, fmt.Errorf("%s: %w in %s", d, ErrManifestUnknown, repository)
@@ -37,8 +37,9 @@ func (s *Store) manifest(ctx context.Context, repository string, d digest.Digest
 	return m, err
 }
 
-// Tagged looks up a manifest by tag. It fails with ErrManifestUnknown. It reads the
-// manifest together with the tag if the tag has not moved since the last time.
+// Tagged looks up a manifest by tag, or fails with ErrManifestUnknown. It reads
+// the tag together with its last known manifest, which saves a round trip if
+// the tag has not moved.
 func (s *Store) Tagged(ctx context.Context, repository, tag string) (*db.Manifest, error) {
 	if err := CheckTag(tag); err != nil {
 		return nil, err
@@ -63,8 +64,8 @@ func (s *Store) Tagged(ctx context.Context, repository, tag string) (*db.Manifes
 		if t.Digest == "" {
 			return nil, fmt.Errorf("%s:%s: %w", repository, tag, ErrManifestUnknown)
 		}
-		// A manifest that was not there yet may have been pushed before the tag was
-		// read.
+		// Trust the speculative read only if it found the manifest. A missing
+		// manifest may have been pushed between the two reads.
 		if t.Digest == guess && db.Visible(records[1]) {
 			return s.manifest(ctx, repository, guess, records[1])
 		}
@@ -76,8 +77,9 @@ func (s *Store) Tagged(ctx context.Context, repository, tag string) (*db.Manifes
 		if !db.Restorable(rec) {
 			return s.manifest(ctx, repository, t.Digest, rec)
 		}
-		// It was deleted, with the tag or just before that was set. In the latter case, the
-		// push is about to bring it back, or has died.
+		// The manifest was deleted, either with the tag or just before the tag was
+		// set. If a second read finds the tag unchanged, it is the latter: the push
+		// is about to restore the manifest, or has crashed.
 		if t.Record.Timestamp == last {
 			if rec, err = s.bringBack(ctx, repository, t.Digest, rec); err != nil {
 				return nil, err
@@ -88,8 +90,8 @@ func (s *Store) Tagged(ctx context.Context, repository, tag string) (*db.Manifes
 	}
 }
 
-// bringBack makes a manifest exist again that was deleted, or is being deleted, although a
-// tag or an index needs it. It returns the present record.
+// bringBack restores a manifest that is deleted or being deleted although a tag
+// or an index needs it. It returns the current record.
 func (s *Store) bringBack(ctx context.Context, repository string, d digest.Digest, rec *format.Record) (*format.Record, error) {
 	p, err := s.restoration(ctx, repository, d, rec, "")
 	if err != nil {
@@ -102,13 +104,14 @@ func (s *Store) bringBack(ctx context.Context, repository string, d digest.Diges
 	return s.records.Read(ctx, rec.Name)
 }
 
-// BringBack makes a deleted manifest exist again because a tag points to it.
+// BringBack restores a deleted manifest that a tag still points to.
 func (s *Store) BringBack(ctx context.Context, repository string, d digest.Digest, rec *format.Record) error {
 	_, err := s.bringBack(ctx, repository, d, rec)
 	return err
 }
 
-// restoration returns a push of what a deleted manifest was. by is the user who restores it.
+// restoration returns a put that writes a deleted manifest again. by is the
+// user who restores it.
 func (s *Store) restoration(ctx context.Context, repository string, d digest.Digest, rec *format.Record, by string) (*put, error) {
 	m, err := db.DescribeManifest(d, rec)
 	if err != nil {
@@ -122,7 +125,7 @@ func (s *Store) restoration(ctx context.Context, repository string, d digest.Dig
 		return nil, fmt.Errorf("%s@%s violates the present rules for manifests: %w", repository, d, err)
 	}
 	m.AllowMissing(doc)
-	if !db.Visible(rec) && m.Pushed.Equal(rec.Mtime.Time()) { // the time of the deletion
+	if !db.Visible(rec) && m.Pushed.Equal(rec.Mtime.Time()) { // Mtime is the time of the deletion, not of the push
 		m.Pushed = db.DeletedVersion(rec).Time()
 	}
 	return &put{

@@ -5,7 +5,8 @@ import (
 	"sync/atomic"
 )
 
-// memory is a cache of fixed size: a key replaces another one. The zero value is empty.
+// memory is a direct-mapped cache: a key evicts the key that hashes to the same
+// slot. The zero value is empty.
 type memory[V any] [4096]atomic.Pointer[remembered[V]]
 
 type remembered[V any] struct {
@@ -17,7 +18,7 @@ func (m *memory[V]) place(key string) *atomic.Pointer[remembered[V]] {
 	return &m[crc32.ChecksumIEEE([]byte(key))%uint32(len(m))]
 }
 
-// get returns the zero value for a key that is not remembered.
+// get returns the cached value of a key, or the zero value.
 func (m *memory[V]) get(key string) (value V) {
 	if p := m.place(key).Load(); p != nil && p.key == key {
 		return p.value

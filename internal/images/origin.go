@@ -10,13 +10,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// ErrOrigin means that a mirror was given storage whose images come from
-// elsewhere. It would delete them.
+// ErrOrigin means that a mirror was given storage that holds pushed images, or
+// images of another upstream registry. The mirror would delete them.
 var ErrOrigin = errors.New("a mirror needs a data directory, or a namespace, of its own")
 
-// CheckOrigin returns ErrOrigin unless the images come from Options.Origin. Empty
-// storage is assigned to the first mirror that uses it. Storage of a mirror that
-// now accepts pushes is no longer a mirror's.
+// CheckOrigin returns ErrOrigin unless the stored images come from
+// Options.Origin. Empty storage is assigned to the first mirror that uses it.
+// The assignment ends when a registry that accepts pushes uses the storage.
 func (s *Store) CheckOrigin(ctx context.Context) error {
 	if s.originKnown.Load() {
 		return nil
@@ -56,13 +56,14 @@ func (s *Store) CheckOrigin(ctx context.Context) error {
 	return err
 }
 
-// Former says whose cache a storage was until images could be pushed to it.
+// Former describes the legacy upstream: the registry that this storage mirrored
+// before it accepted pushes.
 type Former struct {
-	Origin string    // Options.Origin at that time; "": it was no cache
-	Until  time.Time // what is older comes from there
+	Origin string    // Options.Origin at that time; "" if the storage was never a mirror
+	Until  time.Time // older content comes from Origin
 }
 
-// Former returns whose cache the storage was before.
+// Former returns the legacy upstream of the storage.
 func (s *Store) Former(ctx context.Context) (Former, error) {
 	if f := s.former.Load(); f != nil {
 		return *f, nil

@@ -23,8 +23,9 @@ func (s *Store) Orphans(ctx context.Context, repository string) (map[digest.Dige
 	return s.findOrphans(ctx, repository, manifests, tags, math.MaxInt)
 }
 
-// findOrphans searches breadth first from up to most deleted manifests. A manifest with
-// several parents is examined again whenever one of them turns out to be an orphan.
+// findOrphans searches breadth first, starting from no more than most deleted
+// manifests. A manifest with several parents is examined again whenever a
+// parent turns out to be an orphan.
 func (s *Store) findOrphans(ctx context.Context, repository string, manifests, tags *store.List, most int) (map[digest.Digest]bool, error) {
 	queue, erased, err := s.recentlyDeleted(ctx, repository, manifests, most)
 	if err != nil {
@@ -57,9 +58,10 @@ func (s *Store) findOrphans(ctx context.Context, repository string, manifests, t
 	return orphans, nil
 }
 
-// recentlyDeleted lists the deleted manifests whose orphans may still exist. Garbage
-// collection deletes the last of them up to two grace periods after it has erased the
-// manifest's content. erased is the part of recent that has no content.
+// recentlyDeleted lists the deleted manifests whose orphans may still exist.
+// Garbage collection deletes the last orphan up to two grace periods after it
+// has erased the manifest's content. erased is the subset of recent whose
+// content was erased.
 func (s *Store) recentlyDeleted(ctx context.Context, repository string, manifests *store.List, most int) (recent, erased []digest.Digest, err error) {
 	var dropped []digest.Digest
 	for e := range manifests.ByAge() {
@@ -138,7 +140,7 @@ func (s *Store) dependents(ctx context.Context, repository string, d digest.Dige
 			}
 		}
 	}
-	if db.WasMirrored(rec) { // it can be mirrored again, so its attachments may stay
+	if db.WasMirrored(rec) { // the image can be mirrored again, so its attachments may stay
 		return list, nil
 	}
 	referrers, err := s.records.List(ctx, db.ReferrersList(repository, d))

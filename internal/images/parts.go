@@ -4,9 +4,9 @@ import "context"
 
 type inParts struct{}
 
-// WithParts returns the context for the Reader of a Blob if the client reads several parts
-// at the same time, and so needs all of the blob.
+// WithParts marks a context for Blob.Reader to show that the client reads
+// several ranges concurrently, and therefore needs the entire blob.
 func WithParts(ctx context.Context) context.Context { return context.WithValue(ctx, inParts{}, true) }
 
-// HasParts reports whether a context is one of WithParts.
+// HasParts reports whether a context was marked by WithParts.
 func HasParts(ctx context.Context) bool { return ctx.Value(inParts{}) != nil }

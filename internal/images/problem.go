@@ -6,9 +6,9 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-// Problem is something that an import, an export, or a conversion has left out, and why.
-// Without a digest it is a whole repository; without a repository it concerns the whole
-// source or registry.
+// Problem describes an item that an import, an export, or a conversion skipped,
+// and why. If Digest is empty, the item is an entire repository. If Repository
+// is empty, the problem concerns the entire source or registry.
 type Problem struct {
 	Repository string        `json:"repository"`
 	Tag        string        `json:"tag,omitempty"`
@@ -23,7 +23,7 @@ func (p Problem) String() string {
 	return Name(p.Repository, p.Tag, p.Digest) + ": " + p.Reason
 }
 
-// Compare orders problems by what they concern.
+// Compare orders problems by repository, tag, and digest.
 func (p Problem) Compare(q Problem) int {
 	return cmp.Or(cmp.Compare(p.Repository, q.Repository), cmp.Compare(p.Tag, q.Tag), cmp.Compare(p.Digest, q.Digest))
 }

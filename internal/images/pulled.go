@@ -16,7 +16,7 @@ import (
 // maxPulled limits the manifests whose pulls are held in memory.
 const maxPulled = 50_000
 
-// pulls are manifests whose last pull is not stored yet.
+// pulls buffers the manifests whose last pull has not been stored yet.
 type pulls struct {
 	mu      sync.Mutex
 	waiting map[string]map[digest.Digest]bool // by repository
@@ -68,7 +68,7 @@ func (s *Store) StorePulls(ctx context.Context) error {
 		if err := s.storePullsOf(ctx, repository, digests); err != nil {
 			errs = append(errs, err)
 			for d := range digests {
-				s.Pulled(repository, d) // again
+				s.Pulled(repository, d) // keep the pull for the next attempt
 			}
 		}
 	}

@@ -24,8 +24,9 @@ type PutManifest struct {
 	MediaType string        // from the request; "" to take it from the content
 	Digest    digest.Digest // "": SHA-256 of Content; otherwise Content must match
 	Tags      []string      // tags to set
-	// IfMatch, if not empty, lists the manifests that the (single) tag must point
-	// to; "*" matches any. Otherwise, PutManifest fails with ErrPrecondition.
+	// IfMatch, if not empty, lists manifests, one of which the request's single
+	// tag must currently point to; "*" matches any manifest. If the condition
+	// fails, PutManifest returns ErrPrecondition.
 	IfMatch []digest.Digest
 	// IfNoneMatch, if not empty, lists the manifests that the (single) tag must
 	// not point to; "*" matches any.
@@ -50,10 +51,10 @@ type put struct {
 	doc        *db.Document
 	key        string
 	client     context.Context //nolint:containedctx // of the request: it ends when the client has gone
-	// missing is set if the manifest does not exist although this process has seen
-	// it: it must join the users of its references again.
+	// missing is set if the manifest does not exist although this process has
+	// seen it. Its back-references must then be added again.
 	missing   bool
-	content   format.Content // of a manifest that is too large for its record
+	content   format.Content // the chunks of a manifest that is too large to store inline
 	inline    []byte
 	set       map[string]bool // tags that were set by this or an earlier attempt
 	restore   *restoration    // nil for a push
@@ -64,18 +65,22 @@ type put struct {
 	quota   putQuota
 }
 
-// PutManifest stores a manifest and sets tags. It fails with *MissingError if a
-// reference is missing, and leaves nothing behind then; and with
+// PutManifest stores a manifest and sets tags. If a reference is missing, it
+// stores nothing and fails with *MissingError. It can also fail with
 // ErrManifestInvalid, ErrTooLarge, ErrDigestMismatch, ErrDigestInvalid,
 // ErrTagInvalid, ErrPrecondition, or ErrDenied.
 //
-// The order makes it safe. The manifest first joins the users of its references, and the
-// tags those of the manifest; all of these are read after that. A removal does the reverse,
-// so at least one of the two sees the other. Then the manifest and its names in the lists
-// are written, and the tags last: a tag never points to nothing. In the end, the manifest is
-// read again: if its deletion has not seen the tags, it is brought back.
+// The order of the steps makes it safe against concurrent deletions:
+//
+//  1. It adds the back-references for the manifest's references and for the
+//     tags, and then reads their targets. A deletion does the reverse, so at
+//     least one of the two sees the other.
+//  2. It writes the manifest and its list entries.
+//  3. It writes the tags, which therefore never point to a missing manifest.
+//  4. It reads the manifest again, and restores it if a deletion missed the
+//     tags.
 func (s *Store) PutManifest(ctx context.Context, repository string, request PutManifest) (*db.Manifest, error) {
-	ctx = replica.AsOf(ctx, time.Now()) // the content may have come long after the beginning of its request
+	ctx = replica.AsOf(ctx, time.Now()) // the body may have arrived long after the request began
 	if err := CheckRepository(repository); err != nil {
 		return nil, err
 	}
@@ -118,7 +123,7 @@ func (p *put) run(ctx context.Context) (*db.Manifest, error) {
 	p.client = ctx
 	ctx, cancel := s.db.Detach(ctx)
 	defer cancel()
-	for _, tag := range p.Tags { // so that no state is missing in their histories
+	for _, tag := range p.Tags { // lock the tags, so that their histories miss no state
 		unlock, err := s.db.Lock(ctx, db.TagKey(repository, tag))
 		if err != nil {
 			return nil, err
@@ -152,9 +157,9 @@ func (p *put) runLocked(ctx context.Context) (*db.Manifest, error) {
 	return m, nil
 }
 
-// attempt executes the request with one timestamp. It fails with db.ErrConflict if the
-// manifest has a newer one, and with replica.ErrStale if another request has changed a tag
-// that had to stay as it was.
+// attempt executes the request with one timestamp. It fails with db.ErrConflict
+// if the stored manifest has a newer timestamp, and with replica.ErrStale if
+// another request has changed a tag that is set conditionally.
 func (p *put) attempt(ctx context.Context, ts format.Timestamp) (*format.Record, error) {
 	if err := p.refuse(ctx); err != nil {
 		return nil, err
@@ -172,8 +177,9 @@ func (p *put) attempt(ctx context.Context, ts format.Timestamp) (*format.Record,
 		return nil, err
 	}
 	p.countTags(tags, changes)
-	// A client that gave up may have pushed something newer elsewhere, while this process was
-	// suspended. What happens from here on cannot replace that: the timestamps are older.
+	// While this process was suspended, the client may have timed out and pushed
+	// something newer through another registry. After this check, the writes
+	// cannot replace such a push, because their timestamps are older.
 	if p.client.Err() != nil {
 		return nil, context.Cause(p.client)
 	}
@@ -195,8 +201,8 @@ func (p *put) conditional() bool {
 	return p.restore != nil || len(p.IfMatch)+len(p.IfNoneMatch) > 0
 }
 
-// checkTags returns the tags with these records that are to be set. It fails if one of them
-// must not be.
+// checkTags parses the records of the request's tags and returns the tags that
+// still have to be set. It fails if a tag must not be set.
 func (p *put) checkTags(records []*format.Record) ([]*db.Tag, error) {
 	tags := make([]*db.Tag, 0, len(p.Tags))
 	for i, name := range p.Tags {
@@ -227,7 +233,8 @@ func (p *put) checkTags(records []*format.Record) ([]*db.Tag, error) {
 	return tags, nil
 }
 
-// nextVersion returns the record that the manifest is to have; old if that is good.
+// nextVersion returns the record to write for the manifest, or old if no write
+// is needed.
 func (p *put) nextVersion(ctx context.Context, ts format.Timestamp, old *format.Record) (*format.Record, error) {
 	exists := old != nil && old.State == format.StateFile
 	taken := exists && p.takesOver(old)
@@ -242,9 +249,9 @@ func (p *put) nextVersion(ctx context.Context, ts format.Timestamp, old *format.
 	}
 	rec := &format.Record{State: format.StateFile, Timestamp: ts, Mtime: ts, Name: p.key}
 	if p.restore != nil {
-		rec.Mtime = old.Mtime // whoever brings this version back writes the same
+		rec.Mtime = old.Mtime // all requests that restore this version write identical records
 	}
-	if exists && !refresh { // it only follows its announcement, so that its deletion does, too
+	if exists && !refresh { // only move the timestamp up to the back-references, so that a deletion supersedes them
 		rec.Mtime = old.Mtime
 	}
 	if exists {
@@ -260,7 +267,8 @@ func (p *put) nextVersion(ctx context.Context, ts format.Timestamp, old *format.
 	return rec, err
 }
 
-// fill gives a record the content of the manifest, which replaces that of old.
+// fill stores the manifest's content in rec, and discards the content of old
+// that it replaces.
 func (p *put) fill(ctx context.Context, rec, old *format.Record) error {
 	if p.inline == nil && p.content.Empty() {
 		if len(p.Content) <= format.InlineLimit {
@@ -286,13 +294,14 @@ func (p *put) fill(ctx context.Context, rec, old *format.Record) error {
 
 // tagChange is a new version of a tag.
 type tagChange struct {
-	tag *db.Tag // as it was
+	tag *db.Tag // the state before the change
 	rec *format.Record
 }
 
-// changeTags returns the changes of tags. For a tag that already points to the manifest,
-// nothing changes but the timestamp: in a minority of several groups, something may be newer
-// that another request has left when it failed, such as half a deletion.
+// changeTags returns the tag records to write. A tag that already points to the
+// manifest only gets a new timestamp. This overrides any newer version that a
+// failed request, such as a partial deletion, has left in a minority of the
+// groups.
 func (p *put) changeTags(ts format.Timestamp, tags []*db.Tag, exists bool) ([]tagChange, error) {
 	var changes []tagChange
 	for _, t := range tags {
@@ -343,8 +352,9 @@ func (p *put) entry(c tagChange) format.ListEntry {
 	return e
 }
 
-// write is the second round. It writes the manifest, unless it exists, and the names in the
-// lists, and then makes sure that the repository stays in the catalog.
+// write is the second round of writes. It writes the manifest, unless it
+// exists, and its list entries, and then makes sure that the repository is in
+// the catalog.
 func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag, changes []tagChange) error {
 	s := p.store
 	name, artifact := db.PackDigest(p.Digest), []byte(p.doc.ArtifactType)
@@ -353,8 +363,9 @@ func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag
 	add := func(list string, entries ...format.ListEntry) {
 		lists = append(lists, store.Entries{List: list, Entries: entries})
 	}
-	// An entry has the timestamp of its version, so that only the deletion of that version
-	// removes it. Names of an existing version may be missing, since its writer may have died.
+	// An entry has the timestamp of its version, so that only the deletion of
+	// that version removes it. Even an existing version may lack its entries,
+	// because its writer may have crashed.
 	if !catalogued && !p.isListed(db.ManifestsList(p.repository), name, rec.Timestamp) {
 		e := format.Add(name, rec.Timestamp)
 		e.Size, e.Note = uint64(len(p.Content)), artifact
@@ -367,7 +378,7 @@ func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag
 		add(db.ReferrersList(p.repository, subject), e)
 	}
 	var names []format.ListEntry
-	var left []db.Review // of manifests that a tag does not point to any more
+	var left []db.Review // reviews of the manifests that the tags pointed to before
 	for _, c := range changes {
 		if !p.awaitsDecision(c.tag) {
 			names = append(names, p.entry(c))
@@ -399,12 +410,13 @@ func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag
 	if err := s.db.AddToCatalog(ctx, p.repository); err != nil || !named {
 		return err
 	}
-	// While this version lives, its name keeps the repository in the catalog.
+	// While this version exists, its list entry keeps the repository in the
+	// catalog.
 	s.catalogued.set(p.key, rec.Timestamp)
 	return nil
 }
 
-// writeTags is the third round.
+// writeTags is the third round of writes. It writes the tag records.
 func (p *put) writeTags(ctx context.Context, changes []tagChange) error {
 	var g errgroup.Group
 	for _, c := range changes {
@@ -415,7 +427,8 @@ func (p *put) writeTags(ctx context.Context, changes []tagChange) error {
 			return p.store.records.Write(ctx, c.rec)
 		})
 	}
-	// If one fails, all are tried again: that writes nothing new.
+	// If one write fails, the next attempt repeats all of them, which is
+	// idempotent.
 	if err := g.Wait(); err != nil {
 		return err
 	}
@@ -425,15 +438,16 @@ func (p *put) writeTags(ctx context.Context, changes []tagChange) error {
 	return nil
 }
 
-// keep makes sure that the manifest is there after its tags were set. If a deletion has read
-// them before, and they still are as they were left, it is brought back.
+// keep makes sure that the manifest still exists after its tags were set. It
+// restores the manifest if a concurrent deletion missed the tags, and one of
+// them still has the version that this request wrote.
 func (p *put) keep(ctx context.Context, rec *format.Record, changes []tagChange) (*format.Record, error) {
 	if len(changes) == 0 {
 		return rec, nil
 	}
 	now, err := p.store.records.Read(ctx, p.key)
 	if err != nil || now == nil || now.State == format.StateFile || now.State == format.StateQuarantined {
-		return rec, err // what is damaged was not deleted
+		return rec, err // a quarantined manifest is damaged, not deleted
 	}
 	var left []tagChange
 	for _, c := range changes {
@@ -451,7 +465,7 @@ func (p *put) keep(ctx context.Context, rec *format.Record, changes []tagChange)
 	back := p.withoutTags()
 	_, err = back.runLocked(ctx)
 	var missing *MissingError
-	if errors.As(err, &missing) { // what it refers to was deleted, too
+	if errors.As(err, &missing) { // the manifest's references were also deleted
 		for _, c := range left {
 			t := *c.tag
 			t.Digest, t.Record = p.Digest, c.rec
@@ -472,14 +486,15 @@ func (p *put) withoutTags() *put {
 	}
 }
 
-// isListed reports whether a list is known to have a name of this time or later.
+// isListed reports whether a list is known to have an entry for name whose
+// timestamp is at least since.
 func (p *put) isListed(list, name string, since format.Timestamp) bool {
 	e, ok := p.store.records.Known(list, name)
 	return ok && !e.Dropped() && e.Timestamp >= since
 }
 
-// takesOver reports whether a manifest that is mirrored is being pushed: from now on it
-// belongs to those who push it, and no cache removes it.
+// takesOver reports whether the request pushes a manifest that was mirrored.
+// The manifest then counts as pushed, and cache eviction no longer removes it.
 func (p *put) takesOver(old *format.Record) bool {
 	if p.Origin != "" || p.restore != nil {
 		return false
@@ -488,7 +503,7 @@ func (p *put) takesOver(old *format.Record) bool {
 	return err == nil && m.Origin != ""
 }
 
-// attribute is what the manifest's record holds besides its bytes.
+// attribute returns the encoded metadata for the manifest's record.
 func (p *put) attribute() ([]byte, error) {
 	a := db.ManifestAttr{
 		MediaType: p.doc.MediaType, ArtifactType: p.doc.ArtifactType, Subject: p.doc.Subject, Annotations: p.doc.Annotations, By: p.By, Origin: p.Origin,

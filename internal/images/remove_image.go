@@ -25,10 +25,10 @@ type RemoveImage struct {
 type RemovedImage struct {
 	Digest digest.Digest // the image
 	Tags   []string
-	// User is a tag or index that still refers to the image; "" if the image was
-	// removed.
+	// User is a tag or index that still refers to the image, or "" if the image
+	// was removed.
 	User string
-	// Until is when it can no longer be restored, at the earliest.
+	// Until is the earliest time at which the image stops being restorable.
 	Until time.Time
 }
 

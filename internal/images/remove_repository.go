@@ -40,11 +40,12 @@ type RemovedItem struct {
 // RemovedRepository counts what was removed or, in a dry run, would be.
 type RemovedRepository struct {
 	Manifests, Tags int
-	// Until is when it can no longer be restored, at the earliest.
+	// Until is the earliest time at which the repository stops being restorable.
 	Until time.Time
 }
 
-// writeRemoval stores the record of a removal, unless a later removal has one.
+// writeRemoval stores the record of a removal, unless a later removal is
+// already recorded.
 func (s *Store) writeRemoval(ctx context.Context, repository string, r *db.Removal) error {
 	ctx, cancel := s.db.Detach(ctx)
 	defer cancel()
@@ -67,11 +68,14 @@ func (s *Store) writeRemoval(ctx context.Context, repository string, r *db.Remov
 }
 
 // RemoveRepository deletes all manifests and tags that existed when it began.
-// Unreferenced blobs are removed by garbage collection. The repository can be
-// restored. The next removal completes an interrupted one, and both are restored
-// together. It fails with ErrNameUnknown if there is nothing to remove; with
-// *PolicyError, before it deletes anything, if a tag is immutable; and with
-// *InUseError if a concurrent push needs a part of it: then try again.
+// Garbage collection removes the unreferenced blobs later, and Undelete can
+// restore the repository. The next removal completes an interrupted one, and
+// both are restored together.
+//
+// It fails with ErrNameUnknown if there is nothing to remove, and with
+// *PolicyError, before it deletes anything, if a tag is immutable. It fails
+// with *InUseError if a concurrent push needs one of the manifests; the caller
+// can then retry.
 func (s *Store) RemoveRepository(ctx context.Context, request RemoveRepository) (removed RemovedRepository, err error) {
 	if err := CheckRepository(request.Repository); err != nil {
 		return removed, err
@@ -99,7 +103,8 @@ func (s *Store) RemoveRepository(ctx context.Context, request RemoveRepository) 
 		if last == nil || last.Ended != nil || s.opt.Now().Sub(last.Started) > s.opt.Grace {
 			r.removal = &db.Removal{Started: r.startedAt.Time(), By: r.By}
 		}
-		// This check removes the record later, so it must be scheduled first.
+		// This review deletes the removal's record later, so it must be scheduled
+		// first.
 		nctx, cancel := s.db.Detach(ctx)
 		defer cancel()
 		if err := s.db.ScheduleReviews(nctx, r.startedAt, db.Review{Kind: db.ReviewRemoval, Repository: r.Repository, Name: r.removal.ID()}); err != nil {
@@ -140,11 +145,12 @@ type remover struct {
 	RemoveRepository
 	result    RemovedRepository
 	removal   *db.Removal
-	startedAt format.Timestamp // later pushes stay
+	startedAt format.Timestamp // content that is pushed after this time is kept
 	listed    *store.List      // the tags at the start
 	mu        sync.Mutex       // guards result, countedAttached, and Found
-	// countedAttached are attached tags that were already counted, with their
-	// image or with their manifest.
+	// countedAttached holds the attached tags that were already counted. Such a
+	// tag is found twice: with its image, and with the manifest that it points
+	// to.
 	countedAttached map[string]bool
 }
 
@@ -178,8 +184,8 @@ func (r *remover) run(ctx context.Context) error {
 	}
 }
 
-// removeManifests deletes all unused manifests, or only the indexes. used is an
-// *InUseError about one that must wait.
+// removeManifests deletes all unreferenced manifests, or only the indexes. used
+// is an *InUseError if a manifest was skipped because it is still referenced.
 func (r *remover) removeManifests(ctx context.Context, indexes bool) (used error, err error) {
 	after := ""
 	for {
@@ -188,7 +194,7 @@ func (r *remover) removeManifests(ctx context.Context, indexes bool) (used error
 			return nil, err
 		}
 		page, more := list.Page(after, removePage, func(e format.ListEntry) bool { return e.Timestamp < r.startedAt })
-		if !r.DryRun { // for undelete
+		if !r.DryRun { // record the manifests for undelete
 			taken := make([]format.ListEntry, 0, len(page))
 			for _, e := range page {
 				taken = append(taken, format.Add(e.Name, r.startedAt))
@@ -200,7 +206,7 @@ func (r *remover) removeManifests(ctx context.Context, indexes bool) (used error
 		g, gctx := errgroup.WithContext(ctx)
 		g.SetLimit(maxConcurrentRemovals)
 		if r.DryRun {
-			g.SetLimit(1) // in order
+			g.SetLimit(1) // report the manifests in order
 		}
 		for _, e := range page {
 			g.Go(func() error {
@@ -300,8 +306,8 @@ func (r *remover) tagsOf(ctx context.Context, d digest.Digest) (tags []RemovedIt
 	return tags, nil
 }
 
-// unlistMissing removes a name without a manifest, left by an interrupted
-// deletion or push.
+// unlistMissing removes a list entry that has no manifest. An interrupted
+// deletion or push leaves such entries.
 func (r *remover) unlistMissing(ctx context.Context, e format.ListEntry, rec *format.Record) error {
 	if r.DryRun || !db.Superseded(rec, e.Timestamp) && r.db.MayArrive(e.Timestamp) {
 		return nil
@@ -309,8 +315,8 @@ func (r *remover) unlistMissing(ctx context.Context, e format.ListEntry, rec *fo
 	return r.records.Append(ctx, db.ManifestsList(r.Repository), format.Drop(e.Name, e.Timestamp))
 }
 
-// removeLeftoverTags removes the remaining tags and their names, and the repository from
-// the catalog.
+// removeLeftoverTags removes the remaining tags and their list entries, and
+// then removes the repository from the catalog.
 func (r *remover) removeLeftoverTags(ctx context.Context) error {
 	after := ""
 	for {
@@ -331,15 +337,16 @@ func (r *remover) removeLeftoverTags(ctx context.Context) error {
 	}
 }
 
-// removeLeftoverTag removes a tag whose manifest was pushed again since the removal began, or
-// its name, if that is all that an interrupted push has left.
+// removeLeftoverTag removes a tag whose manifest was pushed again after the
+// removal began. If an interrupted push has left only a list entry, it removes
+// the entry.
 func (r *remover) removeLeftoverTag(ctx context.Context, e format.ListEntry) error {
 	t, err := r.db.ReadTag(ctx, r.Repository, e.Name)
 	if err != nil {
 		return err
 	}
 	if t.Digest != "" {
-		if t.Record.Timestamp > e.Timestamp { // it was set again, too
+		if t.Record.Timestamp > e.Timestamp { // the tag was also set again
 			return nil
 		}
 		if err := r.db.CheckDeletable(r.Repository, e.Name); err != nil {

@@ -8,8 +8,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// releaseClaims returns claimed quota, except for what exists. After other errors
-// than a refusal, the claims stay, since something may still be written.
+// releaseClaims releases the quota that a failed request claimed, except for
+// items that exist. If writing has begun and the error is not a refusal, the
+// claims stay, because a write may still take effect.
 func (p *put) releaseClaims(ctx context.Context, err error) error {
 	claim := p.quota.claim
 	var missing *MissingError

@@ -72,16 +72,17 @@ func immutableError(rule, repository, tag string, d digest.Digest) *db.PolicyErr
 	return &db.PolicyError{Rule: rule, Message: fmt.Sprintf("rule %q: tag %s:%s is immutable and points to %s", rule, repository, tag, d)}
 }
 
-// awaitsDecision reports whether an immutable tag is set for the first time. Append-only
-// tags have no ballot, since they may change.
+// awaitsDecision reports whether t is an immutable tag that is set for the
+// first time, which requires a Paxos vote. Append-only tags need no vote,
+// because they may change.
 func (p *put) awaitsDecision(t *db.Tag) bool {
 	return t.Digest == "" && !appendOnly(t.Name, p.Digest) && p.store.db.Rules().ImmutableTag(p.repository, t.Name) != nil
 }
 
-// decideImmutable makes sure that concurrent requests set a new immutable tag to
-// a single manifest. The manifest has already been written, so it can be pulled
-// if it wins. A later request also applies the decision, since the winner may
-// have died.
+// decideImmutable uses Paxos to make concurrent requests agree on one manifest
+// for a new immutable tag. The manifest has already been written, so it can be
+// pulled if it wins. A losing request also applies the decision, because the
+// winner may have crashed.
 func (p *put) decideImmutable(ctx context.Context, changes []tagChange) error {
 	for _, c := range changes {
 		if !p.awaitsDecision(c.tag) {
@@ -116,7 +117,7 @@ func (p *put) applyDecision(ctx context.Context, tag string, d digest.Digest) er
 		return err
 	}
 	m, err := s.Manifest(ctx, p.repository, d)
-	if errors.Is(err, ErrManifestUnknown) { // it was deleted while the rule was not in force
+	if errors.Is(err, ErrManifestUnknown) { // the manifest was deleted while the rule was not in force
 		return nil
 	}
 	if err != nil {
@@ -140,7 +141,7 @@ type putQuota struct {
 	claim      *db.Claim
 	claimed    bool
 	mu         sync.Mutex
-	timestamps map[string]format.Timestamp // of the record of each item, by ledger entry
+	timestamps map[string]format.Timestamp // the timestamp of each item's record, by ledger entry
 	blobs      []db.QuotaItem              // blobs that the manifest refers to
 }
 
@@ -166,7 +167,7 @@ func (p *put) tagItem(name string) db.QuotaItem {
 	return db.QuotaItem{Kind: db.ItemTag, Repository: p.repository, Tag: name}
 }
 
-// countTags notes the timestamps of the tags for their entries in the ledgers.
+// countTags records the timestamps of the tags for their ledger entries.
 func (p *put) countTags(tags []*db.Tag, changes []tagChange) {
 	q := &p.quota
 	q.mu.Lock()
@@ -185,7 +186,8 @@ func (p *put) countTags(tags []*db.Tag, changes []tagChange) {
 	}
 }
 
-// record must be called with q.mu held.
+// record stores an item's timestamp and reports whether the item was already
+// known. q.mu must be held.
 func (q *putQuota) record(t *db.QuotaItem, since format.Timestamp) (known bool) {
 	if q.timestamps == nil {
 		q.timestamps = make(map[string]format.Timestamp)
@@ -195,7 +197,7 @@ func (q *putQuota) record(t *db.QuotaItem, since format.Timestamp) (known bool) 
 	return known
 }
 
-// countBlob adds a blob that the manifest refers to.
+// countBlob records a referenced blob as a quota item.
 func (p *put) countBlob(d digest.Digest, link, blob *format.Record) {
 	if len(p.store.db.Rules().Scopes(p.repository)) == 0 {
 		return

@@ -13,22 +13,24 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Snapshot is a consistent view of the registry at one time, while clients push
-// and delete: tags have a history, and deleted content is kept for a grace
-// period.
+// Snapshot is a consistent point-in-time view of the registry. Clients can push
+// and delete while it is read, because tags have a history and deleted content
+// is kept for a grace period.
 //
-// It contains everything that was acknowledged before it was taken. Of concurrent
-// changes, it contains each change of a tag completely or not at all. If the
-// clocks of several registries differ, it may contain a change but miss one that
-// another registry acknowledged just before it, within that difference.
+// It contains every change that was acknowledged before it was taken. It
+// contains a concurrent change of a tag either completely or not at all. If the
+// clocks of several registries differ, it may contain one change but miss
+// another that a different registry acknowledged earlier by less than the clock
+// skew.
 type Snapshot struct {
 	*Store
 	at   format.Timestamp
 	busy map[BusyTagError]TagSnapshot
 }
 
-// BusyTagError means that a tag has changed too often since the snapshot to know
-// its state then. Take another snapshot with this tag.
+// BusyTagError means that a tag has changed so often since the snapshot that
+// its history no longer reaches back to it. Pass the error to Store.Snapshot to
+// take a new snapshot.
 type BusyTagError struct{ Repository, Tag string }
 
 func (e BusyTagError) Error() string {
@@ -38,8 +40,8 @@ func (e BusyTagError) Error() string {
 // Snapshot returns a snapshot of the present state. Busy tags are read
 // immediately.
 func (s *Store) Snapshot(ctx context.Context, busy ...BusyTagError) (*Snapshot, error) {
-	// Reading the lists moves the clock of this process beyond everything that
-	// was written anywhere.
+	// Reading the lists advances this process's clock past the timestamps that
+	// any registry has written.
 	repositories, err := s.records.List(ctx, db.CatalogList)
 	if err != nil {
 		return nil, err
@@ -99,8 +101,7 @@ type TagSnapshot struct {
 	// States are the state and its history, newest first. They are empty if the
 	// tag did not exist.
 	States []db.TagChange
-	// Decided is what a rule for immutable tags requires the tag to point to, or
-	// "".
+	// Decided is the manifest that was chosen for an immutable tag, or "".
 	Decided digest.Digest
 }
 
@@ -111,7 +112,7 @@ type RepositorySnapshot struct {
 	name string
 
 	mu        sync.Mutex
-	manifests map[digest.Digest]*format.Record // as first read, without content
+	manifests map[digest.Digest]*format.Record // cached records, without their content
 }
 
 // Repository returns a repository, which may not exist.
@@ -126,7 +127,7 @@ func (r *RepositorySnapshot) Damaged(ctx context.Context) (bool, error) {
 }
 
 // Tags calls f for each tag, one at a time and in any order. It skips deleted
-// tags, unless something was Decided for them.
+// tags unless TagSnapshot.Decided is set.
 func (r *RepositorySnapshot) Tags(ctx context.Context, f func(TagSnapshot) error) error {
 	list, err := r.records.List(ctx, db.TagsList(r.name))
 	if err != nil {
@@ -149,7 +150,8 @@ func (r *RepositorySnapshot) Tags(ctx context.Context, f func(TagSnapshot) error
 	return g.Wait()
 }
 
-// Tag returns a tag, which may not have existed. It fails with BusyTagError.
+// Tag returns a tag, which may not have existed. It fails with BusyTagError if
+// the tag's history is too short.
 func (r *RepositorySnapshot) Tag(ctx context.Context, name string) (TagSnapshot, error) {
 	if t, ok := r.busy[BusyTagError{r.name, name}]; ok {
 		return t, nil
@@ -169,8 +171,8 @@ func (r *RepositorySnapshot) Tag(ctx context.Context, name string) (TagSnapshot,
 			return t, BusyTagError{r.name, name}
 		}
 	}
-	// Deleting a manifest deletes its tags one after the other. What counts is
-	// when the manifest was deleted.
+	// Deleting a manifest deletes its tags one by one. To make that atomic, use
+	// the time at which the manifest was deleted.
 	if len(states) > 1 && states[0].Digest == "" && states[0].With != "" {
 		went, err := r.deletedSince(ctx, states[0])
 		if err != nil {
@@ -190,8 +192,9 @@ func (r *RepositorySnapshot) Tag(ctx context.Context, name string) (TagSnapshot,
 	return t, err
 }
 
-// manifest reads the record of a manifest once, so that it is the same for all of
-// its tags, unless the record must be newer than a time.
+// manifest returns the record of a manifest and caches it, so that all of its
+// tags see the same version. It reads the record again if the cached version is
+// older than newer.
 func (r *RepositorySnapshot) manifest(ctx context.Context, d digest.Digest, newer time.Time) (*format.Record, error) {
 	r.mu.Lock()
 	rec, known := r.manifests[d]
@@ -212,8 +215,9 @@ func (r *RepositorySnapshot) manifest(ctx context.Context, d digest.Digest, newe
 	return rec, nil
 }
 
-// deletedSince reports whether the deletion of a manifest that has deleted a tag ended after
-// the snapshot. The manifest may have been pushed and deleted again since: that says nothing.
+// deletedSince reports whether the manifest deletion that deleted a tag
+// finished after the snapshot. It ignores the deletion of a later version of
+// the manifest.
 func (r *RepositorySnapshot) deletedSince(ctx context.Context, deleted db.TagChange) (bool, error) {
 	rec, err := r.manifest(ctx, deleted.With, time.Time{})
 	if err != nil || rec == nil || rec.State != format.StateDeleting && rec.State != format.StateDeleted {
@@ -222,8 +226,9 @@ func (r *RepositorySnapshot) deletedSince(ctx context.Context, deleted db.TagCha
 	return rec.Mtime > r.at && (deleted.Version == 0 || deleted.Version == db.DeletedVersion(rec).Step(0)), nil
 }
 
-// pointsTo reports whether the manifest of a tag's state existed. If not, its
-// deletion had not reached the tag yet.
+// pointsTo reports whether the manifest that a tag's state points to existed at
+// the time of the snapshot. If not, the manifest's deletion had not reached the
+// tag yet.
 func (r *RepositorySnapshot) pointsTo(ctx context.Context, state db.TagChange) (bool, error) {
 	rec, err := r.manifest(ctx, state.Digest, time.Time{})
 	if err == nil && !r.existed(rec) { // the manifest may just have been pushed with the tag

@@ -12,7 +12,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Types that collections and audits share with a Store.
+// These types are defined in package db, so that packages gc and integrity can
+// share them.
 type (
 	// Options configure a Store. The zero value of each field selects its
 	// default.
@@ -41,12 +42,13 @@ type Store struct {
 	originKnown atomic.Bool
 	former      atomic.Pointer[Former]
 	pulls       pulls
-	targets     memory[digest.Digest]    // what tags pointed to, by their keys
-	links       memory[bool]             // blobs that repositories had, by the keys of the links
-	catalogued  memory[format.Timestamp] // versions of manifests that hold their repository in the catalog
+	targets     memory[digest.Digest]    // the last known manifest of each tag, by tag key
+	links       memory[bool]             // links that were seen to exist, by link key
+	catalogued  memory[format.Timestamp] // manifest versions that keep their repository in the catalog, by manifest key
 }
 
-// New returns a Store on records, which must be closed after it. It does no I/O.
+// New returns a Store on top of records, which must stay open while the Store
+// is in use. It does no I/O.
 func New(records *store.Store, opt Options) (*Store, error) {
 	d, err := db.New(records, opt)
 	if err != nil {
@@ -55,7 +57,7 @@ func New(records *store.Store, opt Options) (*Store, error) {
 	return &Store{db: d, opt: d.Options(), records: records}, nil
 }
 
-// DB returns the records, for packages gc and integrity.
+// DB returns the underlying database, for packages gc and integrity.
 func (s *Store) DB() *db.DB { return s.db }
 
 // SetRules replaces the policies for subsequent operations. Registries on the
@@ -68,5 +70,5 @@ func (s *Store) Immutable(repository, tag string) bool {
 	return s.db.Rules().ImmutableTag(repository, tag) != nil
 }
 
-// Check reports whether a majority of the groups answers.
+// Check returns an error unless a majority of the groups answers.
 func (s *Store) Check(ctx context.Context) error { return s.records.Check(ctx) }

@@ -28,9 +28,10 @@ func (s *Store) Tag(ctx context.Context, repository, tag string) (db.Tag, error)
 	return *t, nil
 }
 
-// DeleteTag deletes a tag, but not its manifest. by is the user; "" if unknown.
-// If only is given, the tag must point to one of its digests, or DeleteTag fails
-// with ErrPrecondition. It fails with ErrTagUnknown.
+// DeleteTag deletes a tag, but not its manifest. by is the user's name, or ""
+// if unknown. If digests are passed in only, the tag must point to one of them,
+// or DeleteTag fails with ErrPrecondition. It fails with ErrTagUnknown if the
+// tag does not exist.
 func (s *Store) DeleteTag(ctx context.Context, repository, tag, by string, only ...digest.Digest) error {
 	if err := CheckTag(tag); err != nil {
 		return err
@@ -63,7 +64,7 @@ func (s *Store) DeleteTag(ctx context.Context, repository, tag, by string, only 
 		if err := s.db.ScheduleReviews(ctx, s.records.Now(), db.Review{Kind: db.ReviewManifest, Repository: repository, Digest: t.Digest}); err != nil {
 			return err
 		}
-		if client.Err() != nil { // as in put.attempt
+		if client.Err() != nil { // the client has disconnected; see put.attempt
 			return context.Cause(client)
 		}
 		if len(only) == 0 {
@@ -75,8 +76,9 @@ func (s *Store) DeleteTag(ctx context.Context, repository, tag, by string, only 
 	})
 }
 
-// Untag replaces the record of a tag by a tombstone with the timestamp ts, which keeps its
-// history, and unlists the tag. The change must have no digest.
+// Untag replaces the record of a tag with a tombstone that has the timestamp ts
+// and keeps the history. It then removes the tag from the tag list. c.Digest
+// must be empty.
 func (s *Store) Untag(ctx context.Context, repository string, t *db.Tag, c db.TagChange, ts format.Timestamp) error {
 	return s.untag(ctx, repository, t, c, ts, s.records.Write)
 }
@@ -112,7 +114,8 @@ func (s *Store) replaceTag(ctx context.Context, repository string, c tagChange) 
 	return cmp.Or(s.records.Append(ctx, db.TagsList(repository), format.Drop(c.tag.Name, c.rec.Timestamp)), replica.ErrStale)
 }
 
-// unlistTag takes a tag that was deleted with the timestamp ts out of the lists.
+// unlistTag removes a tag that was deleted with the timestamp ts from the tag
+// list and the quota ledgers.
 func (s *Store) unlistTag(ctx context.Context, repository, tag string, ts format.Timestamp) error {
 	if err := s.records.Append(ctx, db.TagsList(repository), format.Drop(tag, ts)); err != nil {
 		return err

@@ -14,7 +14,7 @@ func (s *Store) SaveToolState(ctx context.Context, name string, content []byte) 
 	return s.records.Save(ctx, db.ToolStateKey(name), content)
 }
 
-// LoadToolState returns a value of SaveToolState, or nil.
+// LoadToolState returns the value that SaveToolState stored, or nil.
 func (s *Store) LoadToolState(ctx context.Context, name string) ([]byte, error) {
 	rec, err := s.records.Read(ctx, db.ToolStateKey(name))
 	if err != nil || !db.Visible(rec) {

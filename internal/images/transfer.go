@@ -46,7 +46,8 @@ func (s *Store) MarkPulled(ctx context.Context, repository string, manifests ...
 	return s.storePullsOf(ctx, repository, pulled)
 }
 
-// IsLost reports whether an error means that no group has all of some content.
+// IsLost reports whether an error means that no group has an intact copy of the
+// content.
 func IsLost(err error) bool { return replica.LostEverywhere(err) }
 
 // IsUnavailable reports whether an error means that too few groups answered or
@@ -80,8 +81,8 @@ func (s *Store) AddHistory(ctx context.Context, repository, tag string, states [
 	})
 }
 
-// DecideTag decides what an immutable tag points to, unless that is already
-// decided.
+// DecideTag proposes d as the target of an immutable tag. It has no effect if a
+// target was already chosen.
 func (s *Store) DecideTag(ctx context.Context, repository, tag string, d digest.Digest) error {
 	ctx, cancel := s.db.Detach(ctx)
 	defer cancel()

@@ -14,17 +14,18 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Undelete is a request to restore something.
+// Undelete is a request to restore a tag, a manifest, or a repository.
 type Undelete struct {
 	Repository string
-	// Tag is set to the manifest that it pointed to before its deletion or last
-	// change.
+	// Tag names a tag to reset to the manifest that it pointed to before its
+	// deletion or last change.
 	Tag string
-	// Digest is a manifest to restore with the tags that were deleted with it or,
-	// with a Tag, the earlier manifest that the tag shall point to. Without
-	// either, the whole repository is restored as its removal found it.
+	// Digest is a manifest to restore, together with the tags that were deleted
+	// with it. If Tag is set, Digest selects the earlier manifest that the tag
+	// will point to. If both are empty, the repository is restored to its state
+	// before the last removal.
 	Digest digest.Digest
-	// IfDeleted refuses a Tag that exists, with ErrNotDeleted.
+	// IfDeleted makes the request fail with ErrNotDeleted if Tag exists.
 	IfDeleted bool
 	// IfMatch is the manifest that a Tag must point to now; otherwise, the undelete fails
 	// with ErrPrecondition. "" is any.
@@ -39,8 +40,8 @@ func (u *Undelete) String() string { return Name(u.Repository, u.Tag, u.Digest) 
 type Undeleted struct {
 	Manifests []digest.Digest // including children and referrers
 	Tags      []string
-	// Until is the earliest time at which one of the manifests could no longer
-	// have been restored; zero if there was none.
+	// Until is the earliest restore deadline of the manifests, or zero if no
+	// manifest was restored.
 	Until time.Time
 }
 
@@ -71,15 +72,16 @@ func (p *put) tagger() string {
 	return p.By
 }
 
-// Undelete restores what was deleted or overwritten within the grace period, byte
-// for byte, with children and with the attachments that were deleted with it. It
-// is a push of the retained content, so it is safe while others push, pull, and
-// delete, and may be repeated. It fails with ErrTooLate, ErrNotDeleted or, for
-// what never existed, ErrManifestUnknown and ErrTagUnknown.
+// Undelete restores content that was deleted or overwritten within the grace
+// period. It restores manifests byte for byte, with their children and the
+// attachments that were deleted with them. It works as a push of the retained
+// content, so it is idempotent and safe during concurrent pushes, pulls, and
+// deletions. It fails with ErrTooLate or ErrNotDeleted, or with
+// ErrManifestUnknown or ErrTagUnknown if the target never existed.
 //
-// An image is restored completely or not at all, a repository as far as possible.
-// The requested manifest or tag comes last, so that a repeated undelete completes
-// an interrupted one.
+// An image is restored completely or not at all; a repository is restored as
+// far as possible. The requested manifest or tag is written last, so that a
+// repeated undelete completes an interrupted one.
 func (s *Store) Undelete(ctx context.Context, request Undelete) (Undeleted, error) {
 	if err := CheckRepository(request.Repository); err != nil {
 		return Undeleted{}, err
@@ -127,7 +129,7 @@ func (s *Store) undelete(ctx context.Context, request Undelete) (Undeleted, erro
 	return u.result, err
 }
 
-// checkBlocked returns an error for what a mirror would not serve.
+// checkBlocked returns an error if a Block applies to the tag or manifest.
 func (u *undeletion) checkBlocked(tag string, d digest.Digest, mirrored bool) error {
 	b := BlockOf(u.blocks, u.request.Repository, tag, d, mirrored)
 	if b == nil {
@@ -150,7 +152,7 @@ func (u *undeletion) restoreTag(ctx context.Context) error {
 	if u.request.IfDeleted && t.Digest != "" {
 		return fmt.Errorf("%s: %w: the tag exists", &u.request, ErrNotDeleted)
 	}
-	if want := u.request.IfMatch; want != "" && want != t.Digest { // what is set later wins, too: see push
+	if want := u.request.IfMatch; want != "" && want != t.Digest { // push also detects a change after this check
 		return fmt.Errorf("%s:%s: %w: it points to %s", u.request.Repository, u.request.Tag, ErrPrecondition, cmp.Or(string(t.Digest), "nothing"))
 	}
 	d := u.request.Digest
@@ -178,12 +180,12 @@ func (u *undeletion) restoreTag(ctx context.Context) error {
 	return nil
 }
 
-// maxRestorations bounds how often restoreManifest begins again.
+// maxRestorations limits the attempts of restoreManifest.
 const maxRestorations = 10
 
-// restoreManifest restores a manifest, and points those tags to it that have not
-// changed since they were read. If the manifest exists, it only sets the tags.
-// It begins again if a reference was deleted after it was found there.
+// restoreManifest restores a manifest, and points each tag in set to it unless
+// the tag has changed since it was read. If the manifest exists, it only sets
+// the tags. It retries if a reference is deleted concurrently.
 func (u *undeletion) restoreManifest(ctx context.Context, d digest.Digest, set ...*db.Tag) error {
 	if u.seen[d] && len(set) == 0 {
 		return nil
@@ -316,10 +318,10 @@ func (u *undeletion) restoreReference(ctx context.Context, name string, r db.Ref
 		return nil
 	case !available:
 		return fmt.Errorf("%s: %w: its reference %s is gone", name, ErrTooLate, r.Digest)
-	case there(old) || u.request.DryRun: // a push revives it
+	case there(old) || u.request.DryRun: // pushing the manifest revives a condemned link
 		return nil
 	}
-	// As for a mount, the blob is read after it was announced.
+	// As in a mount, announce the link first and then read the blob.
 	ctx, cancel := u.db.Detach(ctx)
 	defer cancel()
 	if err := u.db.Announce(ctx, u.records.Now(), u.request.Repository, r.Digest, format.ContentID{}, ""); err != nil {
@@ -342,10 +344,10 @@ func (u *undeletion) restoreReference(ctx context.Context, name string, r db.Ref
 	return claim.Confirm(ctx, func(*db.QuotaItem) format.Timestamp { return linked.Timestamp })
 }
 
-// wasInRepository reports whether a repository had a blob when a manifest with a
-// reference to it was deleted. member is the blob's former link. Other
-// repositories may still have the blob, and an undelete must not expose it to
-// this one.
+// wasInRepository reports whether a repository had a blob when a manifest that
+// refers to the blob was deleted. link is the blob's former link. The check
+// keeps an undelete from exposing a blob that belongs only to other
+// repositories.
 func wasInRepository(r db.Reference, link *format.Record, deleted format.Timestamp) bool {
 	if link == nil || link.State != format.StateTombstone {
 		return false

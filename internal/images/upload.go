@@ -22,29 +22,30 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// An upload only grows, so its record has a timestamp that grows with it: the longest state
-// wins in every group and in every repair, whoever writes it, and needs no condition. Parts
-// that came twice have the same bytes, which the digest verifies in the end. All these
-// timestamps are in the past, so that no clock follows them; Mtime says when an upload was
-// last changed.
+// An upload only grows, so the timestamp of its record is derived from its
+// length. The longest version therefore wins in every group and in every
+// repair, without conditional writes. A part that is sent twice has the same
+// bytes, which the final digest check verifies. All of these timestamps are in
+// the past, so they never advance a clock. Mtime holds the real time of the
+// last change.
 const (
-	uploadShift                      = 12 // between the timestamps of two lengths are those of renewals
+	uploadShift                      = 12 // leaves room for renewals between the timestamps of two lengths
 	uploadEnd       format.Timestamp = 1 << 56
 	uploadCancelled                  = uploadEnd
 	uploadCompleted                  = uploadEnd + format.Stamps
 )
 
-// uploadVersion returns the timestamp of an upload of some length, or of its end, that follows
-// base.
+// uploadVersion returns the timestamp of the upload record that replaces base.
+// That is normally ts, which encodes the upload's length or its end.
 func uploadVersion(base *format.Record, ts format.Timestamp) format.Timestamp {
-	if base != nil && base.Timestamp > uploadCompleted { // by an earlier version of the program
+	if base != nil && base.Timestamp > uploadCompleted { // base was written by an earlier release
 		return base.Timestamp.Next()
 	}
 	return ts
 }
 
-// minIdle is how long an upload must have been idle to be possibly removed:
-// gc.minUploadIdle on a clock that is ten minutes ahead.
+// minIdle is the idle time after which a collector may remove an upload. It is
+// gc.minUploadIdle minus a margin for a clock that is ten minutes ahead.
 const minIdle = timescale.Hour / 15
 
 // uploadRenewalInterval is how often the record of an upload is renewed while it
@@ -58,7 +59,7 @@ type renewingReader struct {
 	io.Reader
 	store       *Store
 	ctx         context.Context //nolint:containedctx // of the request
-	upload      **format.Record // nil if nothing is stored yet
+	upload      **format.Record // points to nil if nothing is stored yet
 	nextRenewal time.Time       // the earliest time of the next renewal
 }
 
@@ -70,17 +71,17 @@ func (r *renewingReader) Read(b []byte) (int, error) {
 	}
 	if now := r.store.opt.Now(); now.After(r.nextRenewal) && now.Sub(rec.Mtime.Time()) > uploadRenewalInterval {
 		r.nextRenewal = now.Add(uploadRenewalInterval / 5)
-		if renewed, failed := r.store.renewUpload(r.ctx, rec); failed == nil { // the end of the request reports errors
+		if renewed, failed := r.store.renewUpload(r.ctx, rec); failed == nil { // errors are reported at the end of the request
 			*r.upload = renewed
 		}
 	}
 	return n, err
 }
 
-// renewUpload says that an upload is in use, so that it is not removed. It fails with
-// ErrUploadUnknown if that has just happened.
+// renewUpload marks an upload as active, so that it is not removed. It fails
+// with ErrUploadUnknown if the upload has just been removed.
 func (s *Store) renewUpload(ctx context.Context, rec *format.Record) (*format.Record, error) {
-	ctx, cancel := s.db.DetachFreeing(ctx) // it only replaces a record
+	ctx, cancel := s.db.DetachFreeing(ctx) // allowed on a full disk, because it only replaces a record
 	defer cancel()
 	renewed := *rec
 	renewed.Timestamp, renewed.Mtime = rec.Timestamp+format.Stamps, s.records.Now()
@@ -232,16 +233,17 @@ func (s *Store) Append(ctx context.Context, repository, id string, offset int64,
 	}
 }
 
-// A request is stored in pieces, so that a killed process loses little of it. A
-// piece ends after maxPieceSize bytes, or after pieceDuration and minPieceSize
-// bytes, since each costs a record and an extent in it.
+// The body of a request is committed in pieces, so that a crash loses little of
+// it. A piece ends after maxPieceSize bytes, or after pieceDuration once it has
+// minPieceSize bytes. The minimum exists because each piece costs a record
+// write and an extent in the record.
 const (
 	maxPieceSize  = 64 << 20
 	minPieceSize  = 1 << 20
 	pieceDuration = 5 * time.Second
 )
 
-// pieceReader ends at the end of a piece.
+// pieceReader returns io.EOF at the end of a piece.
 type pieceReader struct {
 	r        io.Reader
 	left     int64
@@ -309,7 +311,7 @@ func (s *Store) appendPiece(ctx context.Context, repository, id string, base *fo
 		started = base.Attrs[db.AttrStarted]
 	}
 	next.Attrs[db.AttrStarted] = started
-	// Somebody else may have added to it while the part came in.
+	// Another request may have appended to the upload while this piece arrived.
 	if now, err := s.openUpload(wctx, repository, id, uploadOf(id, base).Size); err != nil {
 		return now, err
 	}
@@ -338,8 +340,8 @@ func (s *Store) openUpload(ctx context.Context, repository, id string, offset in
 	return s.resume(ctx, rec)
 }
 
-// resume makes sure that an upload that was idle is not just being removed. It returns the
-// present record.
+// resume renews an idle upload, so that a collector cannot remove it
+// concurrently. It returns the current record.
 func (s *Store) resume(ctx context.Context, rec *format.Record) (*format.Record, error) {
 	if rec == nil || rec.Content.Empty() || rec.Mtime.Time().Add(minIdle).After(s.opt.Now()) {
 		return rec, nil
@@ -387,8 +389,8 @@ func hashState(h hash.Hash) ([]byte, bool) {
 	return state, err == nil
 }
 
-// writeRest writes the rest of a blob and returns its hash; nil if the hash was
-// not computed on the way.
+// writeRest writes the remaining data of a blob and returns the blob's hash, or
+// nil if the hash could not be computed incrementally.
 func (s *Store) writeRest(ctx context.Context, w *store.ContentWriter, r io.Reader, algorithm digest.Algorithm, upload *format.Record) (sum hash.Hash, err error) {
 	sum, err = s.hasher(algorithm, upload)
 	if err != nil || r == nil {
@@ -438,7 +440,7 @@ func (s *Store) Finish(ctx context.Context, repository, id string, offset int64,
 		return nil, err
 	}
 	key, base := db.BlobKey(d), rec
-	if rec != nil && rec.Content.Empty() { // it has no chunks, whose owner would have to change
+	if rec != nil && rec.Content.Empty() { // the upload has no chunks whose ownership must be transferred
 		base = &format.Record{Name: key, Inline: rec.Inline}
 	}
 	w := s.writer(ctx, key, base)
@@ -462,8 +464,8 @@ func (s *Store) Finish(ctx context.Context, repository, id string, offset int64,
 	return b, nil
 }
 
-// endUpload removes the record of an upload that was completed as a blob. Nothing
-// depends on it: if it fails, garbage collection removes the upload.
+// endUpload replaces the record of a completed upload with a tombstone. It is
+// best effort: if it fails, garbage collection removes the upload.
 func (s *Store) endUpload(ctx context.Context, rec *format.Record, b *Blob) {
 	ctx = replica.UseReserve(ctx)
 	if lost := rec.Without(&b.record.Content); !lost.Empty() { // the blob already existed

@@ -20,7 +20,7 @@ type Usage struct {
 	Tags      int // see CountTags
 	Manifests int
 	Bytes     int64 // manifests and their blobs, each counted once
-	Partial   bool  // Bytes is too low, since the repository has more manifests than were read
+	Partial   bool  // Bytes is too low, because not all manifests were read
 }
 
 // Part is a manifest or blob of a repository.
@@ -32,7 +32,8 @@ type Part struct {
 	Orphaned bool
 }
 
-// Usage measures a repository by reading up to most manifests.
+// Usage measures a repository. most limits the number of manifests that it
+// reads.
 func (s *Store) Usage(ctx context.Context, repository string, most int) (Usage, error) {
 	sizes := make(partSizes)
 	u, err := s.EachPart(ctx, repository, most, sizes.add)
@@ -57,8 +58,9 @@ func (sizes partSizes) total() (bytes int64) {
 	return bytes
 }
 
-// EachPart calls f for up to most manifests of a repository and for their blobs, which may
-// repeat. The result lacks Bytes, which the caller adds up.
+// EachPart calls f for the manifests of a repository and for their blobs, which
+// may repeat. most limits the number of manifests. The result's Bytes is zero;
+// the caller adds up the sizes.
 func (s *Store) EachPart(ctx context.Context, repository string, most int, f func(Part) error) (u Usage, err error) {
 	manifests, tags, err := s.db.Lists(ctx, repository)
 	if err != nil {
@@ -106,7 +108,7 @@ func (s *Store) eachPartOf(ctx context.Context, repository string, d digest.Dige
 			children = append(children, r.Digest)
 			continue
 		}
-		if r.Child || r.Optional { // it may be missing
+		if r.Child || r.Optional { // the blob may be missing
 			link, err := s.records.Read(ctx, db.LinkKey(repository, r.Digest))
 			if err != nil {
 				return nil, err

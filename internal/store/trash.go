@@ -12,33 +12,35 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// MinContentGrace is how old content without a record must be before it is
-// garbage for sure: no writer lives that long.
+// MinContentGrace is the age at which content without a record is certainly
+// garbage, because no write takes that long.
 const MinContentGrace = 24 * timescale.Hour
 
-// Content that is not needed any more is noted in the trash log of the hour and
-// removed when Options.TrashGrace has passed, unless a record refers to it by
-// then. Trash logs are only appended to, and removed whole.
+// The trash implements delayed deletion. Discarded content is appended to the
+// trash log of the current hour, and removed after Options.TrashGrace unless a
+// record refers to it by then. Trash logs are append-only, and are removed as a
+// whole.
 
-// AddTrash notes content for removal, with the present time: the deletion itself
-// may carry an older timestamp.
+// AddTrash schedules content for removal. The entry gets the current time,
+// because the deletion itself may have an older timestamp.
 func (s *Store) AddTrash(ctx context.Context, e format.TrashEntry) error {
 	e.Timestamp = max(e.Timestamp, s.clock.Next())
 	return s.groups.AppendLog(ctx, format.TrashKey(format.TrashHour(e.Timestamp)), format.FlagsTrash, e.Timestamp, e.Encode())
 }
 
-// trashAgain is how many hours are looked at once more, because clocks differ and
-// requests come late.
+// trashAgain is how many hours before the cursor are scanned again, to allow
+// for clock skew and late requests.
 const trashAgain = 3
 
-// TrashHours yields the hours up to one that have trash, as far as want groups know. cursor
-// is that of TrashCursor.
+// TrashHours yields the hours that have trash, from shortly before cursor
+// through the hour to. cursor is the result of TrashCursor, and want is the
+// number of groups that must answer.
 func (s *Store) TrashHours(ctx context.Context, want int, cursor, to int64) iter.Seq2[int64, error] {
 	from := max(cursor-trashAgain, format.FirstHour(s.trashHour()))
 	return s.Hours(ctx, want, from, to, func(hour int64) []string { return []string{format.TrashKey(hour)} })
 }
 
-// trashHour is the hour whose log gets what is thrown away now.
+// trashHour returns the hour whose log receives content that is discarded now.
 func (s *Store) trashHour() int64 { return format.TrashHour(format.Timestamp(s.opt.Now().UnixNano())) }
 
 // firstWaitingHour returns the oldest hour whose trash is still within the grace
@@ -59,18 +61,18 @@ func (s *Store) InitTrash(ctx context.Context) error {
 	return s.writeTrashCursor(ctx, s.firstWaitingHour(), false)
 }
 
-// Reaped says what EmptyTrash removed.
+// Reaped counts what EmptyTrash removed and kept.
 type Reaped struct {
 	Chunks     int
 	Tombstones int
-	Kept       int // contents that a record still needs
-	Waiting    int // contents whose grace period has not ended
+	Kept       int // discarded objects that a record still refers to
+	Waiting    int // discarded objects whose grace period has not ended
 }
 
-// EmptyTrash removes what was thrown away before the grace period. It is safe
-// to run at any time, on any number of machines. Hours that could not be
-// emptied in every group are tried again the next time. Nothing is removed
-// unless every group is settled.
+// EmptyTrash removes discarded content whose grace period has ended. It is safe
+// to run at any time, on any number of machines. An hour that could not be
+// emptied in every group is retried by the next call. Nothing is removed unless
+// every group is balanced, with each record on the node that owns it.
 func (s *Store) EmptyTrash(ctx context.Context) (Reaped, error) {
 	ctx = replica.Reclaim(ctx)
 	var total Reaped
@@ -103,9 +105,9 @@ func (s *Store) EmptyTrash(ctx context.Context) (Reaped, error) {
 	return total, err
 }
 
-// ReadTrash reads the trash log of an hour, as ReadLog does. What is left of a
-// damaged copy will do: what the rest of it names stays as garbage until fsck
-// finds it.
+// ReadTrash reads the trash log of an hour, as ReadLog does. From a damaged
+// replica, it returns the part that is readable. Content that only the lost
+// part listed stays as garbage until fsck finds it.
 func (s *Store) ReadTrash(ctx context.Context, h int64, want int) ([]replica.Answer[[]byte], error) {
 	key := format.TrashKey(h)
 	return replica.AskN(ctx, s.groups, want, func(ctx context.Context, g uint32) ([]byte, error) {
@@ -117,9 +119,10 @@ func (s *Store) ReadTrash(ctx context.Context, h int64, want int) ([]replica.Ans
 	}, nil)
 }
 
-// waitingTrash counts the contents in the trash logs from an hour on, and their bytes,
-// according to a majority of the groups. Content that is listed several times counts once, and
-// content that was removed early does not count.
+// waitingTrash returns the number and total bytes of the objects in the trash
+// logs, starting at the hour from, according to a majority of the groups. An
+// object that is listed several times counts once, and an object that was
+// removed early does not count.
 func (s *Store) waitingTrash(ctx context.Context, from int64) (n int, bytes int64, err error) {
 	type listed struct {
 		content format.ContentID
@@ -157,15 +160,15 @@ func (s *Store) waitingTrash(ctx context.Context, from int64) (n int, bytes int6
 	return len(contents), bytes, nil
 }
 
-// emptyHour needs every group: an absent one would bring back what it did not
-// remove.
+// emptyHour removes the trash of one hour. It needs every group, because an
+// unreachable group would later bring back the content that it did not remove.
 func (s *Store) emptyHour(ctx context.Context, h int64) (Reaped, error) {
 	logs, err := s.ReadTrash(ctx, h, len(s.groups.IDs))
 	if err != nil {
 		return Reaped{}, err
 	}
 	var r Reaped
-	seen := make(map[[sha256.Size]byte]bool) // there may be many
+	seen := make(map[[sha256.Size]byte]bool) // hashes bound the memory per entry, as there may be many
 	found := false
 	for _, l := range logs {
 		found = found || len(l.Value) > 0
@@ -182,10 +185,11 @@ func (s *Store) emptyHour(ctx context.Context, h int64) (Reaped, error) {
 	return r, s.groups.RemoveEverywhere(ctx, format.TrashKey(h))
 }
 
-// TrashCursor is the first hour that was not emptied yet; 0: unknown. One
-// that is ahead of the clock is not known either: a clock was wrong, and what
-// was thrown away since then would never be looked at. lost says that it has to
-// be replaced whatever its timestamp is.
+// TrashCursor returns the first hour whose trash has not been emptied, or 0 if
+// that is unknown. A cursor that is ahead of the clock also counts as unknown:
+// a wrong clock wrote it, and trusting it would skip the content discarded
+// since. lost is true in that case, and the cursor must be overwritten
+// regardless of its timestamp.
 func (s *Store) TrashCursor(ctx context.Context) (cursor int64, lost bool, err error) {
 	type found struct {
 		hour   int64
@@ -195,7 +199,7 @@ func (s *Store) TrashCursor(ctx context.Context) (cursor int64, lost bool, err e
 	answers, err := replica.Ask(ctx, s.groups, func(ctx context.Context, g uint32) (found, error) {
 		v, err := s.groups.Store.Read(ctx, g, format.CursorKey, 0, replica.MaxRecord)
 		if replica.IsNotFound(err) || replica.IsDamage(err) {
-			return found{}, nil // everything is looked at again
+			return found{}, nil // without a cursor, all hours are scanned again
 		}
 		if err != nil {
 			return found{}, err
@@ -229,7 +233,7 @@ func (s *Store) writeTrashCursor(ctx context.Context, h int64, anyway bool) erro
 		})
 	}, nil)
 	if replica.IsConflict(err) {
-		return nil // another machine was faster
+		return nil // another machine wrote a newer cursor
 	}
 	return err
 }

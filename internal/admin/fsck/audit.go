@@ -13,7 +13,7 @@ import (
 
 // auditImages checks that the images are consistent.
 func (r *run) auditImages(ctx context.Context) error {
-	from, err := hex.DecodeString(r.state.Path) // places are binary
+	from, err := hex.DecodeString(r.state.Path) // the checkpoint is binary, so the state stores it in hex
 	if err != nil {
 		return fmt.Errorf("state: %w", err)
 	}
@@ -44,8 +44,9 @@ func (r *run) auditImages(ctx context.Context) error {
 	})
 }
 
-// eachRecord calls f for every unlisted record and every list. On its first pass it also looks for
-// records from the future, which takes the same reads.
+// eachRecord calls f for every list and every unlisted record (a record outside
+// the storage driver's directory tree). On its first pass, it also looks for
+// records with future timestamps, which needs the same reads.
 func (r *run) eachRecord(ctx context.Context, f func(name string, rec *format.Record) error) error {
 	for slice := range r.state.Slices {
 		list, err := r.checker.Slice(ctx, slice, r.state.Slices)
@@ -102,7 +103,7 @@ func (r *run) checkDigest(ctx context.Context, s *check.Copies) ([]check.Finding
 		case err != nil:
 			f.Error = err.Error()
 		case !marked:
-			return nil, nil // changed since
+			return nil, nil // the record has changed since it was read
 		default:
 			f.Detail += "; quarantined"
 		}

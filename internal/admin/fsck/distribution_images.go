@@ -18,8 +18,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// isMissing reports whether a file is unreadable for good. Quarantined files read
-// as missing.
+// isMissing reports whether an error means that a file is permanently
+// unreadable. Quarantined files count as missing.
 func isMissing(err error) bool {
 	return errors.Is(err, driverfs.ErrNotExist) || errors.Is(err, driverfs.ErrUnfinished) || errors.Is(err, driverfs.ErrQuarantined)
 }
@@ -49,7 +49,7 @@ func (r *run) checkDistributionImages(ctx context.Context) error {
 		r.advance(1)
 		return r.save()
 	})
-	if isMissing(err) { // there are none
+	if isMissing(err) { // Distribution has stored no repositories
 		return nil
 	}
 	return err
@@ -95,14 +95,14 @@ func (r *run) checkDistributionTag(ctx context.Context, repository, tag, dir str
 		if isMissing(err) {
 			err = nil
 		}
-		return err // changed meanwhile
+		return err // the tag was changed concurrently
 	}
 	r.report(check.Finding{Problem: "tag without manifest", Path: name, Detail: "manifest " + dgst.String() + " is not in the repository", Remedy: "push the tag again, or delete it"})
 	return nil
 }
 
-// isRecentTag reports whether a tag's directory belongs to a push in progress, or
-// is gone.
+// isRecentTag reports whether a tag's directory belongs to a push in progress,
+// or was deleted.
 func (r *run) isRecentTag(ctx context.Context, dir string) (bool, error) {
 	empty, young := true, false
 	err := r.files.Walk(ctx, dir, "", func(_ string, e driverfs.Entry) error {
@@ -139,7 +139,7 @@ func (r *run) checkDistributionManifest(ctx context.Context, repository string, 
 	name := repository + "@" + dgst.String()
 	report := func(f check.Finding) error {
 		_, there, err := r.exists(ctx, link)
-		if err == nil && there { // not deleted meanwhile
+		if err == nil && there { // report only if the manifest was not deleted concurrently
 			r.report(f)
 		}
 		return err
@@ -178,7 +178,7 @@ func (r *run) checkDistributionManifest(ctx context.Context, repository string, 
 	}
 	for _, d := range m.Manifests {
 		child, ok := distpath.ParseDigest(string(d.Digest))
-		if platforms := r.opt.Images.Validation.Platforms; !ok || platforms == "none" || platforms == "list" { // may be missing
+		if platforms := r.opt.Images.Validation.Platforms; !ok || platforms == "none" || platforms == "list" { // validation allows children to be missing
 			continue
 		}
 		_, there, err := r.exists(ctx, distpath.ManifestLink(repository, child))
@@ -195,10 +195,11 @@ func (r *run) checkDistributionManifest(ctx context.Context, repository string, 
 	return nil
 }
 
-// checkDistributionLayer checks a layer of a manifest, and restores its link.
+// checkDistributionLayer checks a layer of a manifest, and restores a missing
+// link unless this is a dry run.
 func (r *run) checkDistributionLayer(ctx context.Context, repository, name string, d v1.Descriptor) (*check.Finding, error) {
 	dgst, ok := distpath.ParseDigest(string(d.Digest))
-	if !ok || len(d.URLs) > 0 { // stored elsewhere
+	if !ok || len(d.URLs) > 0 { // a foreign layer is stored elsewhere
 		return nil, nil
 	}
 	size, there, err := r.exists(ctx, distpath.BlobData(dgst))

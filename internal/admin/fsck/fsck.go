@@ -16,13 +16,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// Fsck finds leftovers of crashes and references to missing content, and repairs
-// what can be repaired without losing anything. After an error, the report has
-// the findings up to then.
+// Fsck finds leftovers of crashes and references to missing content, and makes
+// the repairs that lose no data. After an error, the report contains the
+// findings so far.
 //
-// The order matters: references are completed before anything is removed,
-// listings before records are compared with them, and all records are read before
-// any content counts as garbage.
+// The order of the steps matters. Back-references are completed before anything
+// is removed, directory listings are completed before records are compared with
+// them, and all records are read before any content counts as garbage.
 func Fsck(ctx context.Context, s *backend.Storage, opt Options) (*Report, error) {
 	r, err := newRun(ctx, s, "fsck", opt)
 	if err != nil {
@@ -66,7 +66,9 @@ var smallKinds = []format.RecordKind{
 	format.RecordDir, format.RecordList, format.RecordTrash, format.RecordCursor, format.RecordBallot,
 }
 
-// The measured cost of each step, as the number of records that could be read in the same time.
+// These functions return the measured cost of each step, as the number of
+// records that could be read in the same time.
+
 func recordsCost(c check.Census) float64 { return float64(c.Records - c.Chunks) }
 func listsCost(c check.Census) float64   { return 0.3 * recordsCost(c) }
 func namedCost(c check.Census) float64   { return 0.6 * recordsCost(c) }

@@ -10,11 +10,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 )
 
-// RewriteFuture renews records from the future in all groups, after a clock was
-// ahead. No registry may run meanwhile. The next run completes an interrupted
-// one.
+// RewriteFuture rewrites the records that have future timestamps in all groups,
+// to recover from a clock that was ahead. No registry may be running. The next
+// run completes an interrupted one.
 func RewriteFuture(ctx context.Context, s *backend.Storage, opt Options) (*Report, error) {
-	opt.Offline, opt.State = true, "" // its state is in the storage
+	opt.Offline, opt.State = true, "" // the rewriter keeps its state in the storage
 	r, err := newRun(ctx, s, "fsck --rewrite-future", opt)
 	if err != nil {
 		return nil, err

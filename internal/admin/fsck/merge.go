@@ -18,8 +18,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// MergeReport is the result of Merge. It counts records of this registry, or of
-// all with Options.AllNamespaces.
+// MergeReport is the result of Merge. It counts the records of this registry,
+// or of all namespaces if Options.AllNamespaces is set.
 type MergeReport struct {
 	Report
 	Moved     int64    `json:"moved"`
@@ -27,13 +27,13 @@ type MergeReport struct {
 	Misplaced int64    `json:"misplaced"`         // misplaced records found
 	Others    int64    `json:"of_others"`         // misplaced records of other namespaces, not moved
 	Removed   int      `json:"emptied_removed"`   // empty records removed; they were emptied hours ago
-	Gone      []string `json:"gone,omitempty"`    // nodes now considered gone for good
+	Gone      []string `json:"gone,omitempty"`    // nodes that now count as permanently removed
 	Leaving   []string `json:"leaving,omitempty"` // nodes without records, which can be stopped
 }
 
-// Merge moves the records of each group to the nodes that own them, after nodes
-// have joined or left. It may run while registries serve. The next run completes
-// an interrupted one.
+// Merge rebalances each group after nodes have joined or left, by moving
+// records to the nodes that own their keys. It may run while registries serve.
+// The next run completes an interrupted one.
 func Merge(ctx context.Context, s *backend.Storage, opt Options) (*MergeReport, error) {
 	opt.Offline, opt.State = true, ""
 	r, err := newRun(ctx, s, "merge", opt)
@@ -60,7 +60,7 @@ func (o *Options) now() time.Time {
 	return o.Now()
 }
 
-// ErrUnknownNode means that a node that is to leave is not there.
+// ErrUnknownNode means that a node in Options.Leaving belongs to no group.
 var ErrUnknownNode = errors.New("no group has a node with this address")
 
 // merger is a merge in progress.
@@ -107,8 +107,8 @@ func (m *merger) mergeAll(ctx context.Context) error {
 	return nil
 }
 
-// releaseNode reports whether a node can be stopped after its records were moved,
-// or what it still holds.
+// releaseNode adds to the report whether a node can be stopped after its
+// records were moved, or which records it still holds.
 func (m *merger) releaseNode(ctx context.Context, p replica.Placer, remote string) error {
 	var holdings []replica.Holding
 	for pass := 1; ; pass++ {
@@ -121,7 +121,7 @@ func (m *merger) releaseNode(ctx context.Context, p replica.Placer, remote strin
 		if len(late) == 0 || pass == maxPasses || !m.opt.AllNamespaces && m.others.Load() > 0 {
 			break
 		}
-		for _, h := range late { // requests that were under way
+		for _, h := range late { // move records from requests that were still in flight
 			if err := m.mergeGroup(ctx, p, h.Group); err != nil {
 				return fmt.Errorf("group %d: %w", h.Group, err)
 			}
@@ -154,7 +154,7 @@ func (m *merger) releaseNode(ctx context.Context, p replica.Placer, remote strin
 	return nil
 }
 
-// updateNodes records which nodes are leaving or gone.
+// updateNodes records which nodes are leaving or were permanently removed.
 func (m *merger) updateNodes(ctx context.Context, p replica.Placer, g uint32) error {
 	if m.opt.DryRun {
 		return nil
@@ -173,9 +173,9 @@ func (m *merger) updateNodes(ctx context.Context, p replica.Placer, g uint32) er
 	return p.Leave(ctx, g, m.opt.Leaving...)
 }
 
-// maxPasses limits how often a group is searched again because registries with
-// outdated routes wrote misplaced records meanwhile, or records could not be
-// moved because clients kept writing them.
+// maxPasses limits how often a group is scanned. Another pass is needed if
+// registries with outdated routes wrote misplaced records during the scan, or
+// if records could not be moved because clients kept writing them.
 const maxPasses = 3
 
 func (m *merger) mergeGroup(ctx context.Context, p replica.Placer, g uint32) error {
@@ -219,7 +219,7 @@ func (m *merger) mergeGroup(ctx context.Context, p replica.Placer, g uint32) err
 	return fmt.Errorf("nodes keep joining and leaving; run this again later: %w", replica.ErrUnsettled)
 }
 
-// routesTimeout bounds the wait until every registry can know the routes.
+// routesTimeout limits the wait for the routes to reach every registry.
 const (
 	routesTimeout = 10 * time.Minute
 	pollInterval  = 100 * time.Millisecond
@@ -307,7 +307,7 @@ func (m *merger) moveMisplaced(ctx context.Context, p replica.Placer, g uint32, 
 			return left, err
 		}
 		if !more {
-			if !last { // counted again by the next pass
+			if !last { // the next pass counts the failed records again
 				m.misplaced.Add(-int64(len(failed)))
 				m.countProblem("misplaced record", -len(failed))
 			}

@@ -30,7 +30,7 @@ func (r *run) advance(n int64) {
 	r.showProgress(false)
 }
 
-// reach sets how far the present phase is.
+// reach sets the progress of the current phase.
 func (r *run) reach(done, total int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -50,14 +50,15 @@ func (r *run) showProgress(now bool) {
 
 // work estimates how long a run will take. Its unit is the time to read one record.
 type work struct {
-	all       float64 // 0: unknown
-	from, now float64 // before the present phase, and in it
+	all       float64 // the total work; 0 if unknown
+	from, now float64 // the work before the current phase, and the work of that phase
 
-	begun time.Time // of this process, which may continue an earlier one
-	first float64   // work that was done before
+	begun time.Time // when this process began; it may be resuming an earlier run
+	first float64   // the work that was already done when this process began
 }
 
-// begin begins a phase that follows some work.
+// begin starts a phase. from is the work that precedes it, and now is its own
+// work.
 func (w *work) begin(from, now float64) {
 	w.from, w.now = from, now
 	if w.begun.IsZero() {

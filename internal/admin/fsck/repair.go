@@ -1,9 +1,11 @@
-// Package fsck checks everything that a registry stores, even while it serves.
-// Fsck finds leftovers of crashes and references to missing content, Scrub
-// compares the replicas, and Merge moves records after nodes have joined or left.
-// Packages store, files, and audit check and repair individual records. This
-// package controls the order, the rate, the progress, and the report. It never
-// decides that something can be removed.
+// Package fsck checks a registry's storage, even while the registry serves.
+// Fsck is a consistency check that finds leftovers of crashes and references to
+// missing content. Scrub is an anti-entropy repair that compares the replicas.
+// Merge rebalances records after nodes have joined or left.
+//
+// Packages check, driverfs, and integrity check and repair the individual
+// records. This package controls the order, the rate, the progress, and the
+// report. It never decides that data can be removed.
 package fsck
 
 import (
@@ -24,24 +26,24 @@ import (
 
 // Options configure a run. The zero value of each field selects its default.
 type Options struct {
-	// DryRun only reports.
+	// DryRun reports findings without repairing them.
 	DryRun bool
-	// Grace is how long something must have been unchanged to count as a
-	// leftover. Default and minimum: store.MinContentGrace. With Offline, there
-	// are no writers, and it is 0.
+	// Grace is how long data must have been unchanged to count as a leftover. The
+	// default and minimum is store.MinContentGrace. Offline declares that there
+	// are no writers, and sets Grace to 0.
 	Grace   time.Duration
 	Offline bool
 	// Digests makes Fsck read every blob and compare it with its digest.
 	Digests bool
-	// Images are the options of the registries that serve, for Fsck.
+	// Images holds the options of the serving registries. Only Fsck uses it.
 	Images images.Options
-	// AllNamespaces makes Merge move records of other namespaces and programs,
-	// too. Gone declares that missing nodes have left for good. Leaving has the
-	// addresses of nodes that are about to leave.
+	// AllNamespaces makes Merge also move the records of other namespaces and
+	// programs. Gone declares that unreachable nodes have left permanently.
+	// Leaving lists the addresses of nodes that are about to leave.
 	AllNamespaces bool
 	Gone          bool
 	Leaving       []string
-	// AcceptLoss makes Scrub discard what no group can read. Every node must
+	// AcceptLoss makes Scrub discard data that no group can read. Every node must
 	// answer.
 	AcceptLoss bool
 	// Parallel is the number of concurrent checks; default 4. Each uses the
@@ -52,7 +54,8 @@ type Options struct {
 	// Rename returns the new name of a list that is named after a future time,
 	// for RewriteFuture. Default: names are kept.
 	Rename func(list string) string
-	// State is a file for continuing an interrupted run; "": none.
+	// State is the path of a checkpoint file for resuming an interrupted run, or
+	// "" for none.
 	State string
 	// Found is called for each finding, one at a time.
 	Found func(check.Finding)
@@ -130,8 +133,8 @@ func newRun(ctx context.Context, s *backend.Storage, command string, opt Options
 	return r, nil
 }
 
-// abandoned reports whether Distribution will never remove an upload. It removes
-// those that were started long ago, but not those without a start time.
+// abandoned reports whether CNCF Distribution will never remove an upload.
+// Distribution removes old uploads, but not uploads that lack a start time.
 func abandoned(p string, attrs map[string][]byte) bool {
 	_, begun := attrs[distpath.StartedAt]
 	return distpath.IsUpload(p) && !begun

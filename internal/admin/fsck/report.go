@@ -16,7 +16,7 @@ type Report struct {
 	Ended    time.Time       `json:"ended"`
 	Complete bool            `json:"complete"`
 	Records  int             `json:"records"`
-	Bytes    uint64          `json:"bytes"` // of the records, in one group
+	Bytes    uint64          `json:"bytes"` // the size of the records in one group
 	Read     int64           `json:"read"`  // bytes read by this run
 	Away     []string        `json:"nodes_away,omitempty"`
 	Problems map[string]int  `json:"problems"` // number of findings by problem

@@ -10,9 +10,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 )
 
-// Scrub moves records to the nodes that own them, like Merge, reads every copy in
-// every group, and restores missing and damaged ones. After an error, the report
-// has the findings up to then.
+// Scrub moves records to the nodes that own them, like Merge. It then reads
+// every replica in every group, and restores missing and damaged replicas.
+// After an error, the report contains the findings so far.
 func Scrub(ctx context.Context, s *backend.Storage, opt Options) (*Report, error) {
 	opt.Offline = true // the age of a copy does not matter
 	r, err := newRun(ctx, s, "scrub", opt)
@@ -42,7 +42,8 @@ func Scrub(ctx context.Context, s *backend.Storage, opt Options) (*Report, error
 	}})
 }
 
-// moveMisplacedRecords merges the groups before their copies are compared.
+// moveMisplacedRecords rebalances the groups before their replicas are
+// compared.
 func (r *run) moveMisplacedRecords(ctx context.Context) error {
 	m := &merger{run: r}
 	err := m.mergeAll(ctx)

@@ -13,23 +13,26 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// step is a part of a run. An interrupted run continues within its step.
+// step is a stage of a run. It sets either checkRecord or walk. An interrupted
+// run resumes within its step.
 type step struct {
 	name string
-	// Either it checks records in slices,
+	// checkRecord is called for each record, one slice of the key space at a
+	// time.
 	checkRecord func(ctx context.Context, s *check.Copies) ([]check.Finding, error)
 	weight      func(s *check.Copies) int64 // contribution to the progress
 	total       func(r *run) int64
 	unit        string
-	// cost estimates the work of the step, see work; nil: negligible.
+	// cost estimates the work of the step (see type work). It is nil if the work
+	// is negligible.
 	cost func(c check.Census) float64
-	// reads has the kinds of records that checkRecord reads whole.
+	// reads lists the kinds of records that checkRecord reads entirely.
 	reads []format.RecordKind
 	// readsContent means that checkRecord also reads the content.
 	readsContent bool
-	// or it walks from state.Path.
+	// walk runs a step that does its own traversal, resuming from state.Path.
 	walk func(ctx context.Context) error
-	// before prepares the step, even if it is continued.
+	// before prepares the step. It also runs when the step is resumed.
 	before func(ctx context.Context) error
 }
 
@@ -138,9 +141,10 @@ func (r *run) runSlices(ctx context.Context, s step) error {
 	return nil
 }
 
-// eachConcurrently calls f for Options.Parallel records concurrently. It first reads small records
-// of the kinds in reads, many with one request. Unless their content is read, other small records
-// count as an eighth, since they mostly wait.
+// eachConcurrently calls f for each record, with Options.Parallel concurrent
+// checks. Small records of the kinds in reads are prefetched in batches. Unless
+// whole is set because f reads their content, other small records count as an
+// eighth of a check, because their checks mostly wait for the network.
 func (r *run) eachConcurrently(ctx context.Context, list []*check.Copies, reads []format.RecordKind, whole bool, f func(ctx context.Context, s *check.Copies) error) error {
 	const large = 8
 	slots := semaphore.NewWeighted(int64(r.opt.Parallel) * large)
@@ -195,7 +199,7 @@ func (r *run) eachConcurrently(ctx context.Context, list []*check.Copies, reads 
 	return nil
 }
 
-// save saves the state regularly.
+// save saves the state, at most once per saveInterval.
 func (r *run) save() error {
 	r.mu.Lock()
 	r.state.Findings = r.result.Findings

@@ -19,9 +19,9 @@ func (db *DB) ReadBlob(ctx context.Context, repository string, d digest.Digest) 
 	return both[0], both[1], nil
 }
 
-// Announce must precede every write that gives a repository a blob: it adds the
-// repository to the blob's users and schedules a review of the link. from is
-// the record that the content was sent for, if that was not the blob.
+// Announce adds a repository to the back-references of a blob, and schedules a
+// review of the link. It must precede every write of a link. If the content was
+// uploaded under a key other than the blob's, from is that key.
 func (db *DB) Announce(ctx context.Context, ts format.Timestamp, repository string, d digest.Digest, content format.ContentID, from string) error {
 	return Concurrently(
 		func() error {
@@ -47,9 +47,9 @@ const (
 	AttrManifest   = "manifest"
 	AttrHash       = "hash:" // followed by the algorithm: the state of the hash so far
 	AttrStarted    = "started"
-	AttrPurged     = "purged"   // of a tombstone: removed without a grace period
-	AttrRefused    = "refused"  // of the tombstone of a manifest that never existed
-	AttrMirrored   = "mirrored" // of the tombstone of a manifest: see WasMirrored
-	attrExpired    = "expired"  // of a deleted manifest: a retention rule deleted it
-	AttrVersion    = "version"  // of a deleted manifest: see DeletedVersion
+	AttrPurged     = "purged"   // on a tombstone: removed without a grace period
+	AttrRefused    = "refused"  // on a manifest's tombstone: the manifest never existed
+	AttrMirrored   = "mirrored" // on a manifest's tombstone: see WasMirrored
+	attrExpired    = "expired"  // on a deleted manifest: a retention rule deleted it
+	AttrVersion    = "version"  // on a deleted manifest: see DeletedVersion
 )

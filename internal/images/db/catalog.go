@@ -7,11 +7,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// AddToCatalog makes sure that a repository that has got a manifest is in the
-// catalog. RemoveIfEmpty leaves a fence in the list of manifests before it checks
-// that the list is empty, and removes the catalog entry with the fence's
-// timestamp. So either it sees the manifest, or its fence is seen here and a
-// newer entry is appended.
+// AddToCatalog makes sure that a repository is in the catalog after a manifest
+// was added to it.
+//
+// It is safe against a concurrent RemoveIfEmpty, which appends a fence (a
+// timestamp marker) to the list of manifests, checks that the list is empty,
+// and drops the catalog entry with the fence's timestamp. Either RemoveIfEmpty
+// sees the manifest, or AddToCatalog sees the fence and appends a newer entry.
 func (db *DB) AddToCatalog(ctx context.Context, repository string) error {
 	var manifests, catalog *store.List
 	err := Concurrently(
@@ -22,14 +24,14 @@ func (db *DB) AddToCatalog(ctx context.Context, repository string) error {
 		return err
 	}
 	if manifests.Len() == 0 && !manifests.Damaged() {
-		return nil // deleted since, and the repository with it
+		return nil // the manifest has since been deleted, which emptied the repository
 	}
 	e, ok := catalog.Get(repository)
 	if ok && !e.Dropped() && e.Timestamp > manifests.Fence() {
 		return nil
 	}
-	// Otherwise a repository deleted by a clock far ahead would stay out of the
-	// catalog.
+	// Advance the clock, or a repository that was removed by a registry with a
+	// fast clock would stay out of the catalog.
 	if err := db.records.Follow(max(e.Timestamp, manifests.Fence()), "repository "+repository); err != nil {
 		return err
 	}

@@ -29,8 +29,8 @@ type Review struct {
 	// Digest.
 	Name   string
 	Digest digest.Digest
-	// Content is set for a link: content that was sent for the blob. It is
-	// discarded if the blob's record has other content.
+	// Content identifies the content that was uploaded for the blob in a
+	// ReviewLink. It is discarded if the blob's record refers to other content.
 	Content format.ContentID
 }
 
@@ -41,14 +41,15 @@ const (
 	ReviewManifest ReviewKind = 'm'
 	reviewTag      ReviewKind = 't'
 	ReviewUpload   ReviewKind = 'u'
-	ReviewBlob     ReviewKind = 'B' // may have lost its last repository
+	ReviewBlob     ReviewKind = 'B' // a blob that may have lost its last link
 	ReviewRemoval  ReviewKind = 'r' // the removal of a repository
 )
 
 // ReviewShards spreads the reviews of an hour over the nodes of a group.
 const ReviewShards = 8
 
-// ReviewList returns the list of reviews that are due in an hour since 1970.
+// ReviewList returns the key of one shard of the reviews that are due in an
+// hour, which is counted from 1970.
 func ReviewList(hour int64, shard int) string {
 	return "review:" + strconv.FormatInt(hour, 10) + ":" + strconv.Itoa(shard)
 }
@@ -136,9 +137,10 @@ func ParseReview(s string) (c Review, ok bool) {
 	return c, true
 }
 
-// CurrentReviewList returns the list for reviews that were scheduled by a clock
-// that was ahead: the present one if list is due later than any valid list. Other
-// lists keep their names. grace is that of Options.
+// CurrentReviewList corrects the key of a review list that was written with a
+// fast clock. If list is due later than any valid list, it returns the key of
+// the list that receives new reviews now. Otherwise, it returns list. grace is
+// Options.Grace.
 func CurrentReviewList(list string, now time.Time, grace time.Duration) string {
 	rest, ok := strings.CutPrefix(list, "review:")
 	if !ok {

@@ -28,8 +28,8 @@ type Options struct {
 	Grace time.Duration
 	// Origin is the registry that this one mirrors; "" if images are pushed.
 	Origin string
-	// Renewal is the age from which existing data is rewritten when it is pushed
-	// again. Default and maximum: a twentieth of Grace.
+	// Renewal is the minimum age at which an existing record is rewritten when it
+	// is pushed again. Default and maximum: a twentieth of Grace.
 	Renewal time.Duration
 	// ReadOnly disables garbage collection in the background.
 	ReadOnly bool
@@ -44,7 +44,7 @@ type Options struct {
 	// Timeout limits operations that must complete after their caller is gone.
 	// Default: 1 minute.
 	Timeout time.Duration
-	// Logger discards everything if it is nil.
+	// Logger receives log messages. If it is nil, they are discarded.
 	Logger *slog.Logger
 	// Now returns the time. Default: time.Now.
 	Now func() time.Time
@@ -74,18 +74,19 @@ type Platform struct{ OS, Architecture string }
 type DB struct {
 	opt     *Options
 	records *store.Store
-	// locks serializes requests of this process that change the same record.
-	// Otherwise their swaps would make each other start over.
+	// locks serializes the requests of this process that change the same record.
+	// Otherwise, their compare-and-swap operations would force each other to
+	// retry.
 	locks keyLocks
 	rules atomic.Pointer[policy.Rules]
 	// quotasSince is the timestamp of the last change of the quotas in this
-	// process. Ledgers may lack what was pushed before it.
+	// process. Ledgers may lack items that were pushed before it.
 	quotasSince atomic.Uint64
 	reconciled  reconcileLimiter
 	started     time.Time
 }
 
-// defaultGrace is that of Options.
+// defaultGrace is the default of Options.Grace.
 const defaultGrace = 24 * timescale.Hour
 
 // New returns a DB on records. It does no I/O.
@@ -176,8 +177,9 @@ func (db *DB) Retry(ctx context.Context, what string, f func(ts format.Timestamp
 	return db.RetryFrom(ctx, db.records.Now(), what, f)
 }
 
-// RetryFrom is Retry with a timestamp for the first call. Goroutines that get theirs
-// before they start take the same course each time, which the simulator needs.
+// RetryFrom is like Retry, but uses ts for the first call. Taking timestamps
+// before starting goroutines makes their behavior deterministic, which the
+// simulator needs.
 func (db *DB) RetryFrom(ctx context.Context, ts format.Timestamp, what string, f func(ts format.Timestamp) error) error {
 	for attempt := range maxAttempts {
 		if attempt > 0 {

@@ -89,8 +89,9 @@ type parsed struct {
 // clients have pushed it.
 const mediaTypeArtifact = "application/vnd.oci.artifact.manifest.v1+json"
 
-// MakeReferencesOptional allows every reference to be missing. A mirror stores a
-// manifest before its layers, and only those images of an index that were pulled.
+// MakeReferencesOptional allows every reference to be missing. A mirror needs
+// this, because it stores a manifest before its layers, and stores only the
+// children of an index that were pulled.
 func (d *Document) MakeReferencesOptional() {
 	for i := range d.References {
 		d.References[i].Optional, d.References[i].RefusedURL = true, false
@@ -144,7 +145,7 @@ func parse(content []byte, contentType string, strict bool, validation *Validati
 			return invalid("%v", err)
 		}
 		p = parsed{}
-		if lenient := stdjson.Unmarshal(content, &p); lenient != nil { // as other registries and clients parse it
+		if lenient := stdjson.Unmarshal(content, &p); lenient != nil { // other registries and clients parse this leniently
 			return invalid("%v", err)
 		}
 	}

@@ -12,8 +12,33 @@ import (
 // ToolStateKey returns the key of a value that a tool has stored.
 func ToolStateKey(name string) string { return "memory:" + name }
 
-// Keys of records. Repository names contain neither ":" nor "@", and digests no
-// "/", so keys are unique.
+// The functions below return the keys of records and lists. Repository names
+// contain neither ":" nor "@", and digests contain no "/", so keys are unique.
+//
+// In this drawing, R is a repository, T a tag, M a manifest's digest, and B a
+// blob's digest. References point down, and back-references point up.
+//
+//	record                        back-references
+//	tag:R:T
+//	   |
+//	   v
+//	manifest:R@M                  users:R@M   tags and indexes in R
+//	   |
+//	   v
+//	member:R@B (the link)         users:R@B   manifests in R
+//	   |
+//	   v
+//	blob:B (stored once)          users:@B    repositories with a link
+//
+// These lists index the records:
+//
+//	catalog:                      repositories
+//	tags:R, manifests:R           tags and manifests of R
+//	referrers:R@M                 manifests whose subject is M
+//	review:HOUR:SHARD             reviews that are due in an hour
+//	ledger:SCOPE                  items that count towards a quota
+
+// BlobKey returns the key of a blob's record, which all repositories share.
 func BlobKey(d digest.Digest) string                  { return "blob:" + string(d) }
 func LinkKey(repo string, d digest.Digest) string     { return "member:" + repo + "@" + string(d) }
 func ManifestKey(r string, d digest.Digest) string    { return "manifest:" + r + "@" + string(d) }
@@ -25,16 +50,18 @@ func ReferrersList(r string, d digest.Digest) string  { return "referrers:" + r 
 func BackrefList(repo string, d digest.Digest) string { return "users:" + repo + "@" + string(d) }
 func BlobBackrefList(d digest.Digest) string          { return "users:@" + string(d) }
 
-// CatalogList lists the repositories. Its colon keeps it apart from the records
-// of the Python driver, such as "repositories", in the same namespace.
+// CatalogList is the key of the list of repositories. The colon avoids a
+// collision with records of the Python driver, such as "repositories", in the
+// same namespace.
 const CatalogList = "catalog:"
 
 // SharedSecretKey is the key of the secret that all registries on the same
 // storage share.
 const SharedSecretKey = "secret:"
 
-// Lists store digests in binary, a byte for the algorithm and then the hash,
-// since a base layer may have a million users.
+// algorithms holds the one-byte codes of digest algorithms. Lists store a
+// digest in binary, as the code followed by the hash, because a base layer may
+// have a million back-references.
 var algorithms = map[digest.Algorithm]byte{digest.SHA256: 2, digest.SHA384: 3, digest.SHA512: 5}
 
 func PackDigest(d digest.Digest) string {
@@ -84,11 +111,11 @@ func ParseBackref(name string) (manifest digest.Digest, tag string, err error) {
 // is missing or empty if images are pushed.
 const OriginKey = "origin:"
 
-// AttrFormer is the attribute of that record with the registry whose mirror the storage was
-// until images could be pushed to it.
+// AttrFormer is the attribute of the OriginKey record that names the legacy
+// upstream: the registry that this storage mirrored before it accepted pushes.
 const AttrFormer = "former"
 
-// BlocksList is the list of images of other registries that are kept out.
+// BlocksList is the key of the list of blocked upstream images.
 const BlocksList = "blocks:"
 
 // PulledList lists when each manifest of a repository was last pulled. See
@@ -98,8 +125,9 @@ func PulledList(repo string) string { return "pulled:" + repo }
 // PulledPrecision is how much later than recorded the last pull may have been.
 const PulledPrecision = 24 * time.Hour
 
-// MirroredList names all manifests and blobs that were fetched from other registries, as
-// QuotaItem.Entry does, with their sizes. A manifest has the timestamp of its last pull.
+// MirroredList is the key of the list of all manifests and blobs that were
+// fetched from upstream registries, with their sizes. Entries are named by
+// QuotaItem.Entry. A manifest's entry has the timestamp of its last pull.
 const MirroredList = "mirrored:"
 
 func RemovalKey(repository string) string { return "removal:" + repository }
@@ -109,7 +137,8 @@ func RemovedList(repository, id string) string { return "removed:" + repository 
 // CollectorCursorKey is the key of the garbage collector's progress.
 const CollectorCursorKey = "review:cursor"
 
-// BallotKey is the key of the vote on what an immutable tag points to.
+// BallotKey returns the key of the Paxos vote on the target of an immutable
+// tag.
 func BallotKey(repo, tag string) string { return "ballot:" + repo + ":" + tag }
 
 // CollectorLeaseKey is the key of the lease of the registry that collects

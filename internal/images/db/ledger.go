@@ -20,15 +20,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// A ledger lists what a quota counts, with sizes. A request that adds something
-// first appends a claim under a unique name and then reads the ledger. Of several
-// concurrent claims, the last to read sees all others, so together they never
-// exceed the quota. When the item exists, its own entry replaces the claim. The
-// entry has the timestamp of the item's record, so only the removal of that
-// version removes it.
+// A ledger lists the items that count towards a quota, with their sizes. A
+// request that adds an item first appends a claim (a reservation with a unique
+// name) and then reads the ledger. Of several concurrent requests, the last one
+// to read sees all claims, so together they never exceed the quota. Once the
+// item exists, its own entry replaces the claim. The entry has the timestamp of
+// the item's record, so only the removal of that version removes it.
 //
-// Crashes can only leave too much in a ledger. It is therefore compared with the
-// records before a request is refused.
+// A crash can make a ledger overcount, but never undercount. The ledger is
+// therefore reconciled with the records before a request is refused.
 
 // QuotaItem is a blob, manifest, or tag that counts towards a quota.
 type QuotaItem struct {
@@ -62,7 +62,8 @@ func (i *QuotaItem) Entry() string {
 	return string(append(append(name, d...), i.Repository...))
 }
 
-// CountKey returns the prefix that is shared by entries which count only once.
+// CountKey returns the prefix of an entry's name that identifies the item.
+// Entries with the same prefix count only once.
 func CountKey(name string) string {
 	if name == "" || itemKind(name[0]) == ItemTag {
 		name, _, _ = strings.Cut(name, ClaimSeparator)
@@ -149,8 +150,8 @@ type Claim struct {
 }
 
 const (
-	// claimTries is the number of attempts to claim. Competing claims that will
-	// be refused themselves may be in the way for a moment.
+	// claimTries is the number of attempts to reserve quota. Retrying helps when
+	// competing claims, which will themselves be refused, briefly fill the quota.
 	claimTries = 6
 	// ClaimLife is how long a claim may wait for its item: a request may be
 	// executed an hour late.
@@ -190,7 +191,7 @@ func (db *DB) Claim(ctx context.Context, repository string, items ...QuotaItem) 
 // refusal reports a claim that exceeds a quota.
 type refusal struct {
 	PolicyError
-	definitive bool // it exceeds the quota even without the claims of others
+	definitive bool // the claim exceeds the quota even without competing claims
 }
 
 // reserve appends the claims to the ledgers and checks the quotas.
@@ -238,14 +239,15 @@ func (c *Claim) checkQuota(ctx context.Context, scope *policy.Scope) (*refusal, 
 	if scope.Exceeded(all.Bytes, all.Tags) == nil {
 		return nil, nil
 	}
-	// Items that others only claim do not make the same item free: otherwise two
-	// requests that set the same new tag would each rely on the other.
+	// An item that another request has only claimed still counts as new for this
+	// one. Otherwise, two requests that set the same new tag would each rely on
+	// the other's claim.
 	mine := make(map[string]bool, len(c.Items))
 	for _, t := range c.Items {
 		mine[CountKey(t.Entry())] = true
 	}
 	before := Count(list, func(name, _ string) bool { return !mine[CountKey(name)] })
-	exceeded := func(now Tally) *policy.Quota { // by adding something new
+	exceeded := func(now Tally) *policy.Quota { // only a total that grows can exceed its limit
 		if now.Bytes <= before.Bytes {
 			now.Bytes = 0
 		}

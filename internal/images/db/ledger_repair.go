@@ -18,8 +18,9 @@ import (
 // counted.
 const LedgerRepositoryPrefix = 'r'
 
-// OpenLedger fills a ledger that lacks what was pushed before the quota existed
-// or while it was lifted. Only the first claim after that waits.
+// OpenLedger backfills a ledger with the items that were pushed before the
+// quota existed or while it was lifted. Only the first claim after such a
+// change has to wait for it.
 func (db *DB) OpenLedger(ctx context.Context, scope *policy.Scope) error {
 	since := format.Timestamp(db.quotasSince.Load())
 	list, err := db.records.List(ctx, LedgerList(scope))
@@ -183,9 +184,8 @@ func (db *DB) Reconcile(ctx context.Context, scope *policy.Scope) error {
 	return errors.Join(g.Wait(), context.Cause(ctx))
 }
 
-// LedgerCorrection returns the entries that correct an outdated one, because its
-// item is missing or its claim has expired. It returns none if the entry is
-// valid.
+// LedgerCorrection returns the entries that correct e if its item is missing or
+// its claim has expired. It returns none if e is valid.
 func (db *DB) LedgerCorrection(ctx context.Context, e *format.ListEntry) (changes []format.ListEntry, err error) {
 	t, id, ok := ParseItem(e.Name)
 	young := e.Timestamp.Time().Add(ClaimLife).After(db.opt.Now())

@@ -43,8 +43,8 @@ func (db *DB) EachManifest(ctx context.Context, repository string, f func(d dige
 	return nil
 }
 
-// Document returns the parsed content of a manifest. It is empty if the present
-// rules do not allow the manifest.
+// Document returns the parsed content of a manifest. The document is empty if
+// the current validation rules reject the manifest.
 func (db *DB) Document(ctx context.Context, d digest.Digest, rec *format.Record) (*Document, error) {
 	m, err := DescribeManifest(d, rec)
 	if err != nil {
@@ -64,8 +64,8 @@ func (db *DB) Document(ctx context.Context, d digest.Digest, rec *format.Record)
 	return doc, err
 }
 
-// AllowMissing marks those references of a stored manifest as optional that the registry was
-// never given.
+// AllowMissing marks the references that a stored manifest may lack as
+// optional: all references of a mirrored manifest, and the children in Absent.
 func (m *Manifest) AllowMissing(doc *Document) {
 	if m.Origin != "" {
 		doc.MakeReferencesOptional()
@@ -122,14 +122,14 @@ func DescribeManifest(d digest.Digest, rec *format.Record) (*Manifest, error) {
 	}, nil
 }
 
-// WasMirrored reports whether a manifest, which may be gone, was mirrored. Its upstream
-// registry may still have it.
+// WasMirrored reports whether a manifest's record or tombstone belongs to a
+// mirrored manifest, which the upstream registry may still have.
 func WasMirrored(rec *format.Record) bool {
 	var a ManifestAttr
 	return rec.Attrs[AttrMirrored] != nil || json.Unmarshal(rec.Attrs[AttrManifest], &a) == nil && a.Origin != ""
 }
 
-// Tombstone returns the tombstone of a record, which is removed for good.
+// Tombstone returns the tombstone that permanently removes a record.
 func Tombstone(rec *format.Record, now format.Timestamp) *format.Record {
 	gone := &format.Record{State: format.StateTombstone, Timestamp: rec.Timestamp.Step(StepRemoved), Mtime: now, Name: rec.Name}
 	if WasMirrored(rec) {

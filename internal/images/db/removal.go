@@ -15,7 +15,7 @@ import (
 // undelete restores.
 type Removal struct {
 	Started time.Time  `json:"begun"`
-	Ended   *time.Time `json:"ended,omitempty"` // nil: it was interrupted
+	Ended   *time.Time `json:"ended,omitempty"` // nil if the removal has not finished
 	By      string     `json:"by,omitempty"`
 }
 

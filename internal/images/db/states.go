@@ -21,37 +21,40 @@ func (db *DB) RestorableUntil(rec *format.Record) time.Time {
 	return rec.Mtime.Time().Add(db.opt.Grace)
 }
 
-// A change of state adds an offset to the timestamp of the version. Any other version that
-// is newer wins over all of them, in each group and in every repair, even if both reached
-// different groups.
+// A state change adds one of these offsets to the timestamp of the version. Any
+// newer version therefore wins over all state changes of an older one, in each
+// group and in every repair, even if the two writes reached different groups.
 //
-// What means something else has another offset: a late write with the same one would replace
-// it.
+// Different states of a record need different offsets, because a late write
+// with the same timestamp would replace the record.
 const (
-	// 1 is a quarantined version: see package store.
+	// Offset 1 marks a quarantined version; see package store.
 	StepDeleting  = 2
 	StepUntagged  = 2 // a tag was deleted, but not with its manifest
 	StepCondemned = 3
 	StepDeleted   = 4
 	StepRemoved   = 5
-	StepPurged    = 6 // already removed when it was purged
+	StepPurged    = 6 // a tombstone was purged after the removal
 )
 
-// Superseded reports whether a user that announced itself at ts is removed for
-// good. r is its record; anything still being written with ts loses to it. Clocks
-// cannot decide this: a slow one may announce something after it was deleted.
+// Superseded reports whether a back-reference with the timestamp ts is
+// permanently obsolete. r is the record that the back-reference names. If r was
+// deleted with a newer timestamp, any write still in flight with ts loses to
+// it. Wall-clock time cannot decide this, because a registry with a slow clock
+// may announce a reference after the deletion.
 func Superseded(r *format.Record, ts format.Timestamp) bool {
 	return r != nil && !Visible(r) && r.Timestamp > ts
 }
 
-// Visible reports whether something exists. A manifest does until its deletion is complete:
-// the deletion may still be refused, or never go on.
+// Visible reports whether a record exists for clients. A manifest is visible
+// until its deletion is complete, because the deletion may still be refused or
+// abandoned.
 func Visible(r *format.Record) bool {
 	return r != nil && (r.State == format.StateFile || r.State == format.StateDeleting)
 }
 
-// Revivable reports whether a blob or a link is marked for deletion but still
-// complete.
+// Revivable reports whether a blob or link is condemned: it is marked for
+// deletion but intact, so a push can revive it.
 func Revivable(r *format.Record) bool { return r != nil && r.State == format.StateCondemned }
 
 // Unreadable reports whether no group has all of a record's content.
@@ -65,8 +68,9 @@ func (db *DB) NeedsRefresh(r *format.Record) bool {
 	return r.Mtime.Time().Add(db.opt.Renewal).Before(db.opt.Now())
 }
 
-// Link gives a repository a blob, whose link was read as old after the repository was
-// announced. Whoever joins must read the blob after that. by is the user; "" if unknown.
+// Link links a blob to a repository. old is the link's record, which must have
+// been read after Announce. The caller must also read the blob's record after
+// Announce. by is the user's name, or "" if unknown.
 func (db *DB) Link(ctx context.Context, repository string, d digest.Digest, old *format.Record, by string) (*format.Record, error) {
 	if Visible(old) {
 		return old, nil
@@ -75,7 +79,8 @@ func (db *DB) Link(ctx context.Context, repository string, d digest.Digest, old 
 	return linked, db.records.Write(ctx, linked)
 }
 
-// link returns the version of a link that follows old, which is not alive.
+// nextLink returns the link record that replaces old, which must not be
+// visible.
 func (db *DB) nextLink(repository string, d digest.Digest, old *format.Record, by string) *format.Record {
 	ts := db.records.Now()
 	linked := &format.Record{State: format.StateFile, Timestamp: ts, Mtime: ts, Name: LinkKey(repository, d)}
@@ -88,8 +93,9 @@ func (db *DB) nextLink(repository string, d digest.Digest, old *format.Record, b
 	return linked
 }
 
-// KeepBlob returns the present record of a blob, which was read as old. It revives one that
-// is marked for deletion: of that and a removal at the same moment, one fails.
+// KeepBlob returns the current record of a blob that was read as old, and
+// revives the blob if it is condemned. A revival and a concurrent removal
+// cannot both succeed.
 func (db *DB) KeepBlob(ctx context.Context, old *format.Record) (*format.Record, error) {
 	for range maxAttempts {
 		if !Revivable(old) {
@@ -111,9 +117,9 @@ func (db *DB) KeepBlob(ctx context.Context, old *format.Record) (*format.Record,
 	return nil, fmt.Errorf("%s: %w", old.Name, ErrConflict)
 }
 
-// StoreBlob is KeepBlob for a push, which has the content. Of several pushes at the same
-// moment the last one counts. The content of the others is not needed, which garbage
-// collection finds out: see package store.
+// StoreBlob is like KeepBlob, but writes a new record with the given content if
+// the blob does not exist. Of several concurrent pushes, the last writer wins,
+// and garbage collection removes the content of the losers (see package store).
 func (db *DB) StoreBlob(ctx context.Context, d digest.Digest, old *format.Record, content format.Content, inline []byte) (*format.Record, error) {
 	rec, isNew, err := db.blobVersion(ctx, d, old, content, inline)
 	if err != nil || !isNew {
@@ -139,7 +145,8 @@ func (db *DB) StoreAndLink(ctx context.Context, repository string, d digest.Dige
 	return blob, link, db.records.WriteAll(ctx, changed)
 }
 
-// blobVersion returns the record that a pushed blob is to have, and whether it still has to be written.
+// blobVersion returns the record for a pushed blob, and whether it still has to
+// be written.
 func (db *DB) blobVersion(ctx context.Context, d digest.Digest, old *format.Record, content format.Content, inline []byte) (rec *format.Record, isNew bool, err error) {
 	if old, err = db.KeepBlob(ctx, old); err != nil || Visible(old) {
 		return old, false, err
@@ -151,9 +158,10 @@ func (db *DB) blobVersion(ctx context.Context, d digest.Digest, old *format.Reco
 	return &format.Record{State: format.StateFile, Timestamp: ts, Mtime: ts, Name: BlobKey(d), Content: content, Inline: inline}, true, nil
 }
 
-// DiscardContent must precede a write that replaces a record by one with other content,
-// which no record would refer to. If that write fails, the old record still needs it, and
-// it stays.
+// DiscardContent moves the content of old to the trash. It must precede a write
+// that replaces old with a record that has other content, or the old content
+// would leak. If that write fails, the content stays, because old still refers
+// to it.
 func (db *DB) DiscardContent(ctx context.Context, old *format.Record) error {
 	if old == nil || old.Content.Empty() {
 		return nil
@@ -161,8 +169,8 @@ func (db *DB) DiscardContent(ctx context.Context, old *format.Record) error {
 	return db.records.Discard(ctx, old.Content, old.Name)
 }
 
-// SetState changes the state of a version, unless a newer one is there. Mtime is the time
-// of the change.
+// SetState changes the state of the version old, and sets Mtime to the time of
+// the change. It has no effect if a newer version exists.
 func (db *DB) SetState(ctx context.Context, old *format.Record, state format.State, offset format.Timestamp) (*format.Record, error) {
 	next := *old
 	next.State, next.Timestamp, next.Mtime = state, old.Timestamp.Step(offset), db.records.Now()

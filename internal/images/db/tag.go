@@ -14,8 +14,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// DeletedVersion returns the timestamp of the version that was deleted. Earlier versions
-// gave the record a newer one after a refused PUT.
+// DeletedVersion returns the timestamp of the manifest version that was
+// deleted. It can differ from the record's timestamp, which earlier releases
+// advanced after a refused PUT.
 func DeletedVersion(deleted *format.Record) format.Timestamp {
 	if ts, err := strconv.ParseUint(string(deleted.Attrs[AttrVersion]), 10, 64); err == nil {
 		return format.Timestamp(ts)
@@ -32,7 +33,7 @@ type Tag struct {
 	History []TagChange
 
 	Record *format.Record
-	rule   int // of tagValue
+	rule   int // see tagValue.Rule
 }
 
 // TagChange is a state of a tag. Digest is "" if the tag was deleted.
@@ -41,7 +42,7 @@ type TagChange struct {
 	Set    time.Time     `json:"t"`
 	By     string        `json:"b,omitempty"` // who set or deleted it; "" if unknown
 	With   digest.Digest `json:"w,omitempty"` // the manifest whose deletion deleted the tag
-	// Undeleted says that an undelete has set the tag. Earlier versions have
+	// Undeleted is true if an undelete set the tag. Earlier releases set By to
 	// ByUndelete instead.
 	Undeleted bool `json:"u,omitempty"`
 	// Version is the timestamp of the deleted version of With.
@@ -55,16 +56,16 @@ const MaxHistory = 50
 type tagValue struct {
 	TagChange
 	History []TagChange `json:"h,omitempty"`
-	// Rule is that of the registry that wrote the record. Those that do not name one undo
-	// the pushes of others.
+	// Rule is the version of the timestamp rule that the writer followed.
+	// Releases that do not set it can undo the pushes of other registries.
 	Rule int `json:"r,omitempty"`
 }
 
-// rule says that only who writes a value gives it a new timestamp.
+// rule is the current tagValue.Rule: a value gets a new timestamp only when a
+// client writes it.
 const rule = 1
 
-// ByUndelete stands for the user in the history of a tag that the command
-// undelete has set.
+// ByUndelete is the user that a tag's history shows for the undelete command.
 const ByUndelete = "(undelete)"
 
 // SetBefore returns when a deleted tag was last set to a manifest, according to its
@@ -79,8 +80,9 @@ func (t *Tag) SetBefore(d digest.Digest) time.Time {
 	return time.Time{}
 }
 
-// TagNote is the note of a tag in the list of tags if its timestamp does not say when it
-// was set: that was under a condition, or before its deletion and undelete.
+// TagNote encodes the time at which a tag was set as the value of its list
+// entry. It is needed when the entry's timestamp is not that time, as after a
+// conditional write or an undelete.
 func TagNote(set time.Time) []byte {
 	if set.IsZero() {
 		return nil
@@ -88,8 +90,9 @@ func TagNote(set time.Time) []byte {
 	return set.UTC().AppendFormat(nil, time.RFC3339Nano)
 }
 
-// Announced returns when a name joined the list of tags. Under a condition, the entry has the
-// timestamp of a version that can be years old, and its size is the time.
+// Announced returns when an entry was added to the tag list. The entry of a
+// conditional write takes its timestamp from the previous version, which can be
+// years old, so it stores the real time in its Size field.
 func Announced(e *format.ListEntry) format.Timestamp {
 	return max(e.Timestamp, format.Timestamp(e.Size))
 }
@@ -117,7 +120,7 @@ func (db *DB) LastPush(ctx context.Context, repository, tag string, state TagCha
 	if !ok || e.Dropped() {
 		return time.Time{}, nil
 	}
-	if state.undeleted() && len(e.Note) == 0 && !e.Timestamp.Time().After(state.Set) { // earlier versions write no note
+	if state.undeleted() && len(e.Note) == 0 && !e.Timestamp.Time().After(state.Set) { // earlier releases write no note
 		return time.Time{}, nil
 	}
 	return TagSet(e), nil
@@ -151,21 +154,22 @@ func ParseTag(repository, tag string, rec *format.Record) (*Tag, error) {
 	return t, nil
 }
 
-// WarnOfOldRegistry logs that a registry of an earlier version takes pushes beside this one,
-// if the tag shows it.
+// WarnOfOldRegistry logs a warning if a tag shows that a registry of an earlier
+// release is accepting pushes on the same storage.
 func (db *DB) WarnOfOldRegistry(t *Tag) {
-	if t.Digest != "" && t.rule < rule && t.Set.After(db.started.Add(format.MaxAhead)) { // clocks differ
+	if t.Digest != "" && t.rule < rule && t.Set.After(db.started.Add(format.MaxAhead)) { // allow for clock skew
 		db.records.Groups().Warn("old registry", "a registry of an earlier version takes pushes, and can undo those of others: set storage.maintenance.readonly there, then replace it",
 			"tag", t.Record.Name, "pushed", t.Set)
 	}
 }
 
-// ChangedRecord returns the record of t after a change at a time. A change without a
-// digest deletes the tag. ts is the timestamp of the record.
+// ChangedRecord returns the record of t after the change c, which is made at
+// the time now. A change without a digest deletes the tag. ts is the timestamp
+// of the record.
 func (t *Tag) ChangedRecord(repository string, c TagChange, ts, now format.Timestamp) (*format.Record, error) {
 	c.Set = now.Time()
 	v := tagValue{TagChange: c, Rule: rule}
-	if !t.Set.IsZero() { // otherwise it never pointed to anything: see RemoveTagName
+	if !t.Set.IsZero() { // otherwise the tag was never set; see RemoveTagName
 		v.History = append([]TagChange{t.TagChange}, t.History...)
 		v.History = v.History[:min(len(v.History), MaxHistory)]
 	}
@@ -183,9 +187,9 @@ func (t *Tag) Matches(manifests []digest.Digest) bool {
 	return t.Digest != "" && (slices.Contains(manifests, t.Digest) || slices.Contains(manifests, "*"))
 }
 
-// RemoveTagName removes a name from the list of tags that has no tag, because the push that
-// announced it has died or was refused. e is its entry. What may still arrive of that push
-// loses to the tombstone, and any other push wins.
+// RemoveTagName removes the entry e from the tag list if it has no tag, because
+// the push that added it crashed or was refused. It writes a tombstone that
+// wins over late writes of that push, but loses to any other push.
 func (db *DB) RemoveTagName(ctx context.Context, repository string, e format.ListEntry) error {
 	t, err := db.ReadTag(ctx, repository, e.Name)
 	if err != nil || t.Digest != "" {
@@ -195,7 +199,7 @@ func (db *DB) RemoveTagName(ctx context.Context, repository string, e format.Lis
 	if t.Record == nil || t.Record.Timestamp < ts {
 		rec := format.Record{Name: TagKey(repository, e.Name)}
 		if t.Record != nil {
-			rec = *t.Record // with its history
+			rec = *t.Record // keep the history
 		}
 		rec.State, rec.Timestamp, rec.Mtime = format.StateTombstone, ts, db.records.Now()
 		if err := db.records.Write(ctx, &rec); err != nil {

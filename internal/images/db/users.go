@@ -10,21 +10,23 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// Uses is the result of a search for users of a blob or manifest.
+// Uses is the result of searching the back-references of a blob or manifest.
 type Uses struct {
-	// Current is an existing user, or "".
+	// Current is a manifest or repository that refers to the object now, or "".
 	Current string
-	// Pending is a user that may still appear: it was announced a short time ago, and
-	// not removed since.
+	// Pending is a manifest or repository that may be about to refer to the
+	// object: its reference was announced recently and has not been removed
+	// since.
 	Pending string
 }
 
-// PendingUseTimeout is how long an announced use may still arrive: a request may
-// be executed an hour after it was sent, and clocks differ by minutes.
+// PendingUseTimeout is how long after its announcement a reference may still be
+// written. A request may be executed an hour after it was sent, and clocks
+// differ by minutes.
 const PendingUseTimeout = 7 * timescale.Hour / 6
 
-// mayStillRefer reports whether a user that announced itself at ts may still come
-// alive. rec is its record.
+// mayStillRefer reports whether a reference that was announced at ts may still
+// become live. rec is the record that the back-reference names.
 func (db *DB) mayStillRefer(rec *format.Record, ts format.Timestamp) bool {
 	return Revivable(rec) || ts.Time().Add(min(PendingUseTimeout, db.opt.Grace)).After(db.opt.Now()) && !Superseded(rec, ts)
 }
@@ -40,7 +42,7 @@ func (db *DB) ManifestUses(ctx context.Context, repository string, d digest.Dige
 	return u, err
 }
 
-// ManifestUsesExcept is ManifestUses without some manifests.
+// ManifestUsesExcept is like ManifestUses, but ignores the manifests in except.
 func (db *DB) ManifestUsesExcept(ctx context.Context, repository string, d digest.Digest, except map[digest.Digest]bool) (Uses, error) {
 	u, _, err := db.backrefsExcept(ctx, repository, d, except)
 	return u, err
@@ -109,8 +111,9 @@ func (db *DB) LinkUses(ctx context.Context, d digest.Digest) (Uses, error) {
 	return u, nil
 }
 
-// TagsEverSet lists the tags that were ever set to a manifest, or were about to
-// be. Timestamps made after it returns are newer than all of their announcements.
+// TagsEverSet lists the tags that ever pointed to a manifest, or were about to.
+// Timestamps that are generated after it returns are newer than the
+// back-references of all these tags.
 func (db *DB) TagsEverSet(ctx context.Context, repository string, d digest.Digest) (tags []string, err error) {
 	list, err := db.records.List(ctx, BackrefList(repository, d))
 	if err != nil {

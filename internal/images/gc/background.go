@@ -24,7 +24,7 @@ func (c *Collector) EmptyTrash(ctx context.Context) (chunks int, err error) {
 }
 
 // EmptyTrashNow removes discarded content without waiting for its readers. It
-// keeps content of uploads, which may be ending at this moment.
+// keeps the content of uploads, because they may be completing concurrently.
 func (c *Collector) EmptyTrashNow(ctx context.Context) (chunks int, err error) {
 	r, err := c.records.EmptyTrashNow(ctx, db.UploadKey(""))
 	return r.Chunks, err
@@ -41,12 +41,14 @@ func (c *Collector) readLastRun(ctx context.Context) {
 	}
 }
 
-// begin writes the cursors of a new storage. Without them, the first run, fsck, scrub,
-// and du would query every hour since timescale.Epoch for reviews and for trash.
+// begin initializes the cursors of a new storage. Without them, the first run,
+// fsck, scrub, and du would query the review and trash lists of every hour
+// since timescale.Epoch.
 func (c *Collector) begin(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, lastRunTimeout)
 	defer cancel()
-	// The first upload needs the secret, and the first manifest a repository.
+	// The storage is new if it has no cursor, no shared secret (created by the
+	// first upload), and no repository (created by the first manifest).
 	found, err := c.records.ReadAll(ctx, db.CollectorCursorKey, db.SharedSecretKey)
 	if err != nil || slices.ContainsFunc(found, func(rec *format.Record) bool { return rec != nil }) {
 		return err
@@ -133,17 +135,18 @@ func (c *Collector) Start() (stop func()) {
 }
 
 const (
-	// pollInterval is how often refused writes are checked.
+	// pollInterval is how often the collector checks whether a write was refused
+	// for lack of space.
 	pollInterval = time.Second
-	// reclaimDelay gives nodes time to free the space of removed content before
-	// another refused write has more removed.
+	// reclaimDelay gives the nodes time to free the space of removed content
+	// before another refused write triggers more removals.
 	reclaimDelay = 30 * time.Second
 	// minRunInterval limits how often a full disk triggers a run.
 	minRunInterval = timescale.Hour / 12
 )
 
-// waitForNextRun waits for pause, or until a write is refused for lack of space. full
-// reports whether one was refused after since.
+// waitForNextRun waits for pause, or until a write is refused for lack of
+// space. full reports whether a write was refused later than since.
 func (c *Collector) waitForNextRun(ctx context.Context, pause time.Duration, since time.Time) (full bool) {
 	end := time.After(pause)
 	for {
@@ -283,7 +286,7 @@ func (c *Collector) takeLease(ctx context.Context, holder string) (bool, error) 
 	}
 	ts := c.records.Now()
 	mine := &format.Record{State: format.StateFile, Timestamp: ts, Mtime: ts, Name: db.CollectorLeaseKey, Inline: []byte(holder)}
-	if future { // set by a wrong clock, it would be held until that time
+	if future { // a lease from a wrong clock would block collection until that time
 		return true, c.records.Reset(ctx, mine)
 	}
 	if err := c.records.Write(ctx, mine); err != nil {

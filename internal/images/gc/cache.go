@@ -14,45 +14,48 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// CacheOptions say how much of what is mirrored is kept, and for how long. The zero value
-// keeps everything.
+// CacheOptions limit how much mirrored content is kept, and for how long. The
+// zero value keeps everything.
 type CacheOptions struct {
-	// Space bounds the bytes of all that Has, shared layers once; 0: no bound.
+	// Space limits the total bytes of the mirrored repositories, counting shared
+	// layers once. Zero means no limit.
 	Space int64
-	// Keep returns how long an image of a repository stays after its last pull; 0, or a
-	// nil Keep: as long as there is space.
+	// Keep returns how long an image of a repository stays after its last pull.
+	// If Keep is nil or returns 0, images stay as long as there is space.
 	Keep func(repository string) time.Duration
-	// Has reports whether a repository is mirrored; nil: all are. The images of others
-	// stay, since they could not be fetched again.
+	// Has reports whether a repository is mirrored. If it is nil, all
+	// repositories are. Images of other repositories are never evicted, because
+	// they could not be fetched again.
 	Has func(repository string) bool
-	// Lacks returns how many bytes should be freed on the disk, so that pushes have
-	// space; nil: none.
+	// Lacks returns how many bytes should be freed on the disk to leave space for
+	// pushes. It may be nil.
 	Lacks func() int64
 }
 
-// Cache keeps the images that are mirrored from other registries within their space. The
-// image that was pulled least recently goes first, with its signatures and with the layers
-// that no other image needs. Pushed images never go.
+// Cache keeps mirrored images within their space limit by least-recently-used
+// (LRU) eviction. An image is evicted with its signatures and with the layers
+// that no other image needs. Pushed images are never evicted.
 //
-// Any number of registries may do this with the same storage. They share a list of what is
-// mirrored (db.MirroredList), and each adds a thing before it fetches it: so of several that
-// do that at the same time, at least the last sees all others.
+// Any number of registries may run a Cache on the same storage. They share the
+// mirror list (db.MirroredList), and each adds an item to the list before
+// fetching it. Of several registries that add items concurrently, at least the
+// last one to read the list sees all of them.
 //
 // The methods of a nil Cache do nothing.
 type Cache struct {
 	*Collector
 	limits CacheOptions
-	turn   chan struct{} // holds a token while something is removed
+	turn   chan struct{} // a lock that is held during an eviction
 
 	mu     sync.Mutex
-	pulls  map[string]format.Timestamp // of manifests that were pulled, by their entries
-	pulled chan struct{}               // wakes the one who stores them
+	pulls  map[string]format.Timestamp // pull times that are not stored yet, by list entry
+	pulled chan struct{}               // wakes the goroutine that stores the pulls
 
 	used, removed atomic.Int64 // see Stats
-	lacking       atomic.Int64 // bytes on the disk, when that was looked at last
+	lacking       atomic.Int64 // the last result of CacheOptions.Lacks, in bytes
 }
 
-// NewCache returns a Cache. It sends nothing.
+// NewCache returns a Cache. It does no I/O.
 func NewCache(c *Collector, opt CacheOptions) *Cache {
 	return &Cache{Collector: c, limits: opt, turn: make(chan struct{}, 1), pulls: make(map[string]format.Timestamp), pulled: make(chan struct{}, 1)}
 }
@@ -61,7 +64,7 @@ func NewCache(c *Collector, opt CacheOptions) *Cache {
 type Part struct {
 	Repository string
 	Digest     digest.Digest
-	Size       int64 // in bytes; less than 0: unknown
+	Size       int64 // in bytes; negative if unknown
 	Manifest   bool
 }
 
@@ -73,19 +76,21 @@ func (p *Part) item() db.QuotaItem {
 	return db.QuotaItem{Kind: kind, Repository: p.Repository, Digest: p.Digest, Size: max(p.Size, 0)}
 }
 
-// ErrNoSpace means that there is no space for something that is mirrored, and nothing can
-// go for it. Clients can still have it from its registry.
+// ErrNoSpace means that an item does not fit into the cache and that nothing
+// can be evicted for it. Clients can still get the item from the upstream
+// registry.
 var ErrNoSpace = errors.New("no space for it among the mirrored images")
 
-// errSpaceUsed is ErrNoSpace while the images that were pulled last take all of it.
+// errSpaceUsed is the ErrNoSpace for a cache that is full of recently pulled
+// images.
 var errSpaceUsed = fmt.Errorf("%w: those pulled in the last minutes use up mirror.space", ErrNoSpace)
 
-// reserveTime bounds how long a client waits while others' images are removed. The next
-// one finds more space.
+// reserveTime limits how long a client waits for an eviction. After a timeout,
+// the next client benefits from the space that was freed.
 const reserveTime = 5 * time.Second
 
-// Reserve makes room for something that is about to be fetched. It fails with ErrNoSpace.
-// Keep or Release must follow.
+// Reserve makes room for a part that is about to be fetched, or fails with
+// ErrNoSpace. After a successful call, the caller must call Keep or Release.
 func (c *Cache) Reserve(ctx context.Context, p Part) error {
 	if c == nil {
 		return nil
@@ -97,7 +102,8 @@ func (c *Cache) Reserve(ctx context.Context, p Part) error {
 		return fmt.Errorf("%s: %w: the disk is nearly full", p.Digest, ErrNoSpace)
 	}
 	if c.limits.Space > 0 && !p.Manifest {
-		// A layer whose manifest found no space would only be in the way.
+		// Do not cache a layer whose manifest did not fit, because it would only
+		// waste space.
 		u, err := c.ManifestUses(ctx, p.Repository, p.Digest)
 		if err == nil && u.Current == "" {
 			err = errSpaceUsed
@@ -128,14 +134,15 @@ func (c *Cache) add(ctx context.Context, p Part) error {
 	return c.records.Append(ctx, db.MirroredList, e)
 }
 
-// Keep says that something is here now. It counts until it is removed.
+// Keep records that a part was stored. It counts towards the limit until it is
+// removed.
 func (c *Cache) Keep(ctx context.Context, p Part) {
 	if c != nil {
 		c.account(p, c.add(ctx, p))
 	}
 }
 
-// Release says that something has not come.
+// Release cancels the reservation of a part that was not stored.
 func (c *Cache) Release(ctx context.Context, p Part) {
 	if c == nil {
 		return
@@ -144,31 +151,34 @@ func (c *Cache) Release(ctx context.Context, p Part) {
 	defer cancel()
 	item, ts := p.item(), c.records.Now()
 	_, is, err := c.isMirrored(ctx, &item)
-	if err == nil && !is { // otherwise another registry has fetched it, or it was deleted and still needs its space
+	if err == nil && !is { // keep the entry if another registry fetched the part, or it is deleted but still takes space
 		err = c.records.Append(ctx, db.MirroredList, format.Drop(item.Entry(), ts))
 	}
 	c.account(p, err)
 }
 
-// account logs an error: the next comparison of the list corrects it.
+// account logs a failed update of the mirror list. The next call of compare
+// corrects the list.
 func (c *Cache) account(p Part, err error) {
 	if err != nil {
 		c.opt.Logger.Debug("the list of what is mirrored is wrong for a day", "repository", p.Repository, "digest", p.Digest, "error", err)
 	}
 }
 
-// Mirrored returns how many bytes all that is mirrored has, shared layers counted once.
+// Mirrored returns the total bytes of mirrored content, counting shared layers
+// once.
 func (s *Collector) Mirrored(ctx context.Context) (int64, error) {
 	return s.mirrored(ctx, func(string) bool { return true })
 }
 
-// mirrored is Mirrored for some repositories.
+// mirrored is like Mirrored, but counts only the repositories for which has
+// returns true.
 func (s *Collector) mirrored(ctx context.Context, has func(repository string) bool) (int64, error) {
 	list, err := s.records.List(ctx, db.MirroredList)
 	if err != nil {
 		return 0, err
 	}
-	// All repositories that have a thing stand together.
+	// The entries of one digest in different repositories are adjacent.
 	last, size, sum := "", uint64(0), uint64(0)
 	for e := range list.All() {
 		key := db.CountKey(e.Name)
@@ -185,7 +195,8 @@ func (s *Collector) mirrored(ctx context.Context, has func(repository string) bo
 
 func (c *Cache) has(repository string) bool { return c.limits.Has == nil || c.limits.Has(repository) }
 
-// size returns how many bytes count, which Stats remembers.
+// size returns the bytes that count towards the limit, and saves the value for
+// Stats.
 func (c *Cache) size(ctx context.Context) (int64, error) {
 	bytes, err := c.mirrored(ctx, c.has)
 	if err == nil {
@@ -194,10 +205,10 @@ func (c *Cache) size(ctx context.Context) (int64, error) {
 	return bytes, err
 }
 
-// CacheStats say how full a cache is.
+// CacheStats describes how full a cache is.
 type CacheStats struct {
-	Bytes   int64 // when this process has looked last
-	Space   int64 // 0: no bound
+	Bytes   int64 // as last measured by this process
+	Space   int64 // 0 means no limit
 	Removed int64 // images that this process has removed
 }
 

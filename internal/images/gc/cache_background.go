@@ -15,12 +15,12 @@ const (
 	pullDelay = time.Second
 	// enforceInterval is how often a cache enforces its limits.
 	enforceInterval = timescale.Hour / 6
-	// diskInterval is how often it looks at the disk.
+	// diskInterval is how often a cache checks the free disk space.
 	diskInterval = 5 * time.Second
 )
 
-// Start enforces the limits of the cache in the background, and frees space when the disk is
-// nearly full. stop ends that, and waits for it.
+// Start enforces the limits of the cache in the background, and frees space
+// when the disk is nearly full. stop ends the background work and waits for it.
 func (c *Cache) Start() (stop func()) {
 	if c == nil {
 		return func() {}
@@ -32,7 +32,7 @@ func (c *Cache) Start() (stop func()) {
 		c.run(ctx)
 		ctx, cancel := context.WithTimeout(context.Background(), storePullsTimeout)
 		defer cancel()
-		_ = c.storePulls(ctx) // the order of the last pulls is lost
+		_ = c.storePulls(ctx) // a failure only loses the LRU order of the last pulls
 	}()
 	return func() {
 		cancel()
@@ -44,7 +44,7 @@ func (c *Cache) run(ctx context.Context) {
 	disk, limits := time.NewTicker(diskInterval), time.NewTimer(0)
 	defer disk.Stop()
 	defer limits.Stop()
-	var freed time.Time // when something was last removed for the disk
+	var freed time.Time // the time of the last eviction for lack of disk space
 	for {
 		var err error
 		select {
@@ -58,7 +58,7 @@ func (c *Cache) run(ctx context.Context) {
 			}
 			err = c.storePulls(ctx)
 		case <-disk.C:
-			// What was removed returns to the disk with a delay.
+			// The space of evicted images becomes free only after a delay.
 			if lacks := c.lacks(); lacks > 0 && time.Since(freed) > reclaimDelay {
 				err = c.free(ctx, lacks)
 				freed = time.Now()
@@ -82,7 +82,7 @@ func (c *Cache) lacks() (bytes int64) {
 	return bytes
 }
 
-// free removes images until the disk has more space.
+// free evicts images to free the given number of bytes on the disk.
 func (c *Cache) free(ctx context.Context, bytes int64) error {
 	return c.inTurn(ctx, func() error {
 		_, err := c.evict(ctx, eviction{bytes: bytes, cut: true, by: "(disk full)"})

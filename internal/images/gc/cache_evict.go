@@ -18,12 +18,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// beingPulled is how long after its last pull an image stays in any case: its client may
-// still have to ask for layers, and upstream may be down.
+// beingPulled is how long after its last pull an image is protected from
+// eviction. The client may still request layers, and the upstream registry may
+// be down.
 const beingPulled = timescale.Hour / 6
 
-// shrink removes the images that were pulled least recently until the others fit into
-// the space. It fails with ErrNoSpace if they never do.
+// shrink evicts the least recently pulled images until the cache is within its
+// limit. It fails with ErrNoSpace if it cannot evict enough.
 func (c *Cache) shrink(ctx context.Context) error {
 	used, err := c.size(ctx)
 	if err != nil || used <= c.limits.Space {
@@ -34,7 +35,8 @@ func (c *Cache) shrink(ctx context.Context) error {
 			if used, err = c.size(ctx); err != nil || used <= c.limits.Space {
 				return err
 			}
-			// What several repositories have frees nothing before it is gone from all.
+			// A shared layer frees space only when it is evicted from all
+			// repositories, so several passes may be needed.
 			freed, err := c.evict(ctx, eviction{bytes: used - c.limits.Space, by: "(mirror.space)"})
 			if err != nil {
 				return err
@@ -46,7 +48,7 @@ func (c *Cache) shrink(ctx context.Context) error {
 	})
 }
 
-// inTurn runs f while nothing else removes images in this process.
+// inTurn runs f while holding this process's eviction lock.
 func (c *Cache) inTurn(ctx context.Context, f func() error) error {
 	select {
 	case c.turn <- struct{}{}:
@@ -57,26 +59,26 @@ func (c *Cache) inTurn(ctx context.Context, f func() error) error {
 	}
 }
 
-// eviction is a pass over the images that are mirrored. Those that were pulled least
-// recently go.
+// eviction is one pass over the mirrored images, which removes the least
+// recently pulled ones first.
 type eviction struct {
-	bytes   int64                                              // ends it when so many were freed
-	expired func(repository string, unused time.Duration) bool // says which ones go, by the time since their last pull; nil: all may
-	cut     bool                                               // frees the disk immediately: readers of what goes are cut
-	by      string                                             // who removes it, in the history of tags
+	bytes   int64                                              // the pass ends when this many bytes are freed
+	expired func(repository string, unused time.Duration) bool // selects images by the time since their last pull; nil selects all
+	cut     bool                                               // bypasses the trash, which makes current readers fail
+	by      string                                             // the actor that tag histories show
 
 	*Cache
 	list   *store.List
 	purge  *purge
 	now    time.Time
-	gone   map[string]bool    // entries that were taken out of the list
-	later  []format.ListEntry // of parts of images that were pulled later, or cannot go
+	gone   map[string]bool    // entries that were dropped from the list
+	later  []format.ListEntry // entries to move forward, because their image was pulled later or cannot be evicted
 	images int
 	freed  int64
 }
 
-// evict carries out an eviction, and returns how many bytes have left the list of what is
-// mirrored. c.turn must be held. Every group must answer.
+// evict runs an eviction and returns the bytes that it dropped from the mirror
+// list. c.turn must be held. Every group must answer.
 func (c *Cache) evict(ctx context.Context, e eviction) (freed int64, err error) {
 	ctx = replica.Reclaim(ctx)
 	if err := c.records.Settle(ctx); err != nil {
@@ -116,13 +118,14 @@ func (c *Cache) evict(ctx context.Context, e eviction) (freed int64, err error) 
 	if e.images > 0 {
 		c.opt.Logger.Info("removed mirrored images that were pulled least recently", "images", e.images, "bytes", e.freed, "why", e.by)
 	}
-	if err == nil { // so that they are not in the way the next time
+	if err == nil { // move the skipped entries forward, so that the next pass does not start with them
 		err = c.change(ctx, slices.DeleteFunc(e.later, func(moved format.ListEntry) bool { return e.gone[moved.Name] }))
 	}
 	return e.freed, err
 }
 
-// readList reads what is mirrored, with the pulls that this process has seen.
+// readList stores the pulls that this process has seen, and then reads the
+// mirror list.
 func (e *eviction) readList(ctx context.Context) (err error) {
 	if err = e.storePulls(ctx); err == nil {
 		e.list, err = e.records.List(ctx, db.MirroredList)
@@ -130,10 +133,10 @@ func (e *eviction) readList(ctx context.Context) (err error) {
 	return err
 }
 
-// consider removes the image that a manifest belongs to, unless a part of it was pulled
-// later, or pushed.
+// consider evicts the image that a manifest belongs to, unless another manifest
+// of the image was pulled more recently or was pushed.
 func (e *eviction) consider(ctx context.Context, entry *format.ListEntry, t *db.QuotaItem) error {
-	if err := e.readList(ctx); err != nil { // a pass takes long, and people go on to pull
+	if err := e.readList(ctx); err != nil { // clients keep pulling during a long pass
 		return err
 	}
 	if now, ok := e.list.Get(entry.Name); !ok || now.Dropped() || now.Timestamp > entry.Timestamp {
@@ -157,7 +160,7 @@ func (e *eviction) consider(ctx context.Context, entry *format.ListEntry, t *db.
 			last = max(last, other.Timestamp)
 		}
 		switch {
-		case p.pushed && p.digest == t.Digest: // since it was mirrored
+		case p.pushed && p.digest == t.Digest: // the manifest was pushed after it was mirrored
 			return e.forget(ctx, t.Repository, p)
 		case p.pushed:
 			last = e.records.Now()
@@ -176,11 +179,12 @@ func (e *eviction) consider(ctx context.Context, entry *format.ListEntry, t *db.
 	return nil
 }
 
-// maxParts bounds the manifests that go together.
+// maxParts limits the number of manifests that are evicted as one image.
 const maxParts = 10_000
 
-// top returns the image that a manifest belongs to, in a repository: the index that lists
-// it, or what it is attached to. "" for a manifest that is gone.
+// top returns the root manifest of the image that d belongs to, by following
+// parent indexes, subjects, and attached tags. It returns "" if d no longer
+// exists.
 func (e *eviction) top(ctx context.Context, repository string, d digest.Digest) (digest.Digest, error) {
 	seen := make(map[digest.Digest]bool)
 	for !seen[d] {
@@ -233,8 +237,8 @@ type part struct {
 	pushed bool
 }
 
-// parts lists what belongs to an image: its manifest, those that it lists, and what is
-// attached to one of them.
+// parts lists the manifests of an image: the root, its children, and their
+// attachments, recursively.
 func (e *eviction) parts(ctx context.Context, repository string, top digest.Digest) (parts []part, err error) {
 	queue, known := []digest.Digest{top}, map[digest.Digest]bool{top: true}
 	add := func(d digest.Digest) {
@@ -289,10 +293,10 @@ func (e *eviction) parts(ctx context.Context, repository string, top digest.Dige
 	return parts, nil
 }
 
-// remove removes an image for good, and what only it has used. It reports false if
-// somebody has just come to need the image.
+// remove permanently removes an image and the blobs that only it used. It
+// reports false if the image was concurrently pushed or referenced.
 func (e *eviction) remove(ctx context.Context, repository string, parts []part) (removed bool, err error) {
-	ctx, cancel := e.Detach(ctx) // half an image is of no use
+	ctx, cancel := e.Detach(ctx) // a partly removed image is useless, so ignore cancellation
 	defer cancel()
 	for i, p := range parts {
 		e.purge.request.Repository, e.purge.request.Digest, e.purge.result = repository, p.digest, Purged{}
@@ -303,7 +307,7 @@ func (e *eviction) remove(ctx context.Context, repository string, parts []part) 
 			if i == 0 {
 				return false, nil
 			}
-		case errors.Is(err, ErrPushInProgress), errors.Is(err, db.ErrConflict), errors.Is(err, replica.ErrStale): // a review goes on with it
+		case errors.Is(err, ErrPushInProgress), errors.Is(err, db.ErrConflict), errors.Is(err, replica.ErrStale): // a review will finish the removal
 		case err != nil:
 			return false, fmt.Errorf("remove the mirrored image %s@%s: %w", repository, p.digest, err)
 		}
@@ -312,7 +316,8 @@ func (e *eviction) remove(ctx context.Context, repository string, parts []part) 
 	return true, e.forget(ctx, repository, parts...)
 }
 
-// forget takes what is gone out of the list of what is mirrored.
+// forget drops the entries of parts and their blobs from the mirror list,
+// unless they still count as mirrored.
 func (e *eviction) forget(ctx context.Context, repository string, parts ...part) error {
 	var drops []format.ListEntry
 	look := func(t db.QuotaItem) error {
@@ -320,7 +325,7 @@ func (e *eviction) forget(ctx context.Context, repository string, parts ...part)
 		if !ok || entry.Dropped() || e.gone[entry.Name] {
 			return nil
 		}
-		if e.now.Sub(entry.Timestamp.Time()) < beingPulled { // it is here for another image, or on its way
+		if e.now.Sub(entry.Timestamp.Time()) < beingPulled { // another image uses it, or it is being fetched
 			return nil
 		}
 		ts, stays, err := e.isMirrored(ctx, &t)

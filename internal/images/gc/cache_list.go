@@ -14,7 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// change appends to the list of what is mirrored.
+// change appends entries to the mirror list.
 func (c *Cache) change(ctx context.Context, entries []format.ListEntry) error {
 	slices.SortFunc(entries, func(a, b format.ListEntry) int { return cmp.Compare(b.Timestamp, a.Timestamp) })
 	for some := range slices.Chunk(entries, db.MaxAppendEntries) {
@@ -25,7 +25,8 @@ func (c *Cache) change(ctx context.Context, entries []format.ListEntry) error {
 	return nil
 }
 
-// pullPrecision is how much later than the list says an image may have been pulled.
+// pullPrecision is the resolution of the pull times in the mirror list. The
+// last pull may be up to this much later than its entry.
 const pullPrecision = timescale.Hour / 60
 
 // Pulled notes that a manifest was pulled. It does no I/O.
@@ -49,7 +50,7 @@ func (c *Cache) Pulled(repository string, d digest.Digest) {
 	}
 }
 
-// maxCachePulls bounds the pulls that wait to be stored: manifests, each once.
+// maxCachePulls limits the number of manifests whose pulls wait to be stored.
 const maxCachePulls = 50_000
 
 // storePulls stores when manifests were pulled.
@@ -64,7 +65,7 @@ func (c *Cache) storePulls(ctx context.Context) error {
 	list, err := c.records.List(ctx, db.MirroredList)
 	entries := make([]format.ListEntry, 0, len(pulls))
 	for name, ts := range pulls {
-		if e, ok := list.Get(name); ok && !e.Dropped() && e.Timestamp < ts { // others were pushed, or have just gone
+		if e, ok := list.Get(name); ok && !e.Dropped() && e.Timestamp < ts { // an unlisted manifest was pushed or just evicted
 			e.Timestamp = ts
 			entries = append(entries, e)
 		}
@@ -82,9 +83,9 @@ func (c *Cache) storePulls(ctx context.Context) error {
 	return err
 }
 
-// isMirrored reports whether something counts as mirrored, and the timestamp of its
-// record. What both a pushed and a mirrored image name is mirrored; what no image names
-// stays what it was.
+// isMirrored reports whether an item counts as mirrored, and returns the
+// timestamp of its record. A blob counts as mirrored unless only pushed images
+// refer to it, so a listed blob that no image refers to stays listed.
 func (c *Cache) isMirrored(ctx context.Context, t *db.QuotaItem) (ts format.Timestamp, is bool, err error) {
 	rec, err := c.records.Read(ctx, t.Key())
 	if err != nil || rec == nil {
@@ -120,7 +121,8 @@ func (c *Cache) isMirrored(ctx context.Context, t *db.QuotaItem) (ts format.Time
 	return rec.Timestamp, !pushed, nil
 }
 
-// isMirrored reports whether a manifest is there, or could be undeleted, and mirrored.
+// isMirrored reports whether a manifest was mirrored and either exists or can
+// be restored.
 func isMirrored(d digest.Digest, rec *format.Record) (bool, error) {
 	if !db.Visible(rec) && !db.Restorable(rec) {
 		return false, nil
@@ -130,14 +132,15 @@ func isMirrored(d digest.Digest, rec *format.Record) (bool, error) {
 }
 
 const (
-	// listInterval is how often the list of what is mirrored is compared with the records.
+	// listInterval is how often the mirror list is reconciled with the records.
 	listInterval = 24 * timescale.Hour
-	// listReads is how many things are looked at together.
+	// listReads is the number of concurrent reads during a reconciliation.
 	listReads = 8
 )
 
-// compare brings the list of what is mirrored up to date: it gets what was there before it,
-// or was imported, and loses what has been deleted, or has not come.
+// compare reconciles the mirror list with the records. It adds items that
+// predate the list or were imported, and drops items that were deleted or never
+// arrived.
 func (c *Cache) compare(ctx context.Context) error {
 	list, err := c.records.List(ctx, db.MirroredList)
 	if err != nil || list.Fence().Time().Add(listInterval).After(c.opt.Now()) {
@@ -161,7 +164,7 @@ func (c *Cache) compare(ctx context.Context) error {
 	g.SetLimit(listReads)
 	for e := range list.All() {
 		t, _, ok := db.ParseItem(e.Name)
-		if !ok || e.Timestamp.Time().Add(db.ClaimLife).After(c.opt.Now()) { // it may be on its way
+		if !ok || e.Timestamp.Time().Add(db.ClaimLife).After(c.opt.Now()) { // the item may still be being fetched
 			continue
 		}
 		g.Go(func() error {
@@ -178,7 +181,7 @@ func (c *Cache) compare(ctx context.Context) error {
 	return c.change(ctx, []format.ListEntry{{Type: format.ListFence, Timestamp: c.records.Now()}})
 }
 
-// enter adds what a repository has and the list lacks.
+// enter adds the mirrored items of a repository that are missing from the list.
 func (c *Cache) enter(ctx context.Context, list *store.List, repository string) error {
 	pulled, err := c.records.List(ctx, db.PulledList(repository))
 	if err != nil {

@@ -44,9 +44,9 @@ func (r *collection) reviewRemoval(ctx context.Context, review db.Review) error 
 	return r.records.RemoveList(ctx, db.RemovedList(review.Repository, review.Name))
 }
 
-// usesEverywhere searches the lists of all groups for users of something, newest
-// first, until one needs it now. needs returns the record of a user, and whether
-// it does.
+// usesEverywhere reads a back-reference list from all groups and searches it,
+// newest first, for a live reference. needs returns the record that a
+// back-reference names, and whether that record still needs the object.
 func (r *collection) usesEverywhere(ctx context.Context, list string, needs func(user string) (*format.Record, bool, error)) (u db.Uses, err error) {
 	l, err := r.records.ListEverywhere(ctx, list)
 	if err != nil {
@@ -90,8 +90,8 @@ func (r *collection) neededByManifest(ctx context.Context, repository string) fu
 	}
 }
 
-// reviewLink removes a repository's link of a blob unless one of its
-// manifests needs it.
+// reviewLink removes the link of a blob to a repository unless a manifest of
+// the repository needs it.
 func (r *collection) reviewLink(ctx context.Context, review db.Review) error {
 	rec, err := r.records.ReadEverywhere(ctx, db.LinkKey(review.Repository, review.Digest))
 	if err != nil {
@@ -110,7 +110,7 @@ func (r *collection) reviewLink(ctx context.Context, review db.Review) error {
 		return err
 	}
 	if u.Current != "" {
-		return nil // one that is marked is served, and the next push takes the mark away
+		return nil // a condemned link is still served, and the next push revives it
 	}
 	pushed, err := r.pushedLately(ctx, review)
 	switch {
@@ -140,7 +140,8 @@ func (r *collection) reviewLink(ctx context.Context, review db.Review) error {
 }
 
 // pushedLately reports whether a blob was recently pushed to a repository that
-// already had it. That only updates the blob's users.
+// already had it. Such a push renews the blob's back-reference, but not the
+// link.
 func (r *collection) pushedLately(ctx context.Context, review db.Review) (bool, error) {
 	links, err := r.records.ListEverywhere(ctx, db.BlobBackrefList(review.Digest))
 	e, ok := links.Get(review.Repository)
@@ -155,7 +156,7 @@ func (r *collection) reviewBlob(ctx context.Context, review db.Review) error {
 	}
 	u, err := r.usesEverywhere(ctx, db.BlobBackrefList(review.Digest), func(repository string) (*format.Record, bool, error) {
 		m, err := r.records.ReadEverywhere(ctx, db.LinkKey(repository, review.Digest))
-		return m, m != nil && m.State != format.StateTombstone, err // a condemned one can be revived
+		return m, m != nil && m.State != format.StateTombstone, err // a condemned link can be revived
 	})
 	if err != nil {
 		return err
@@ -225,8 +226,8 @@ func (r *collection) reviewManifest(ctx context.Context, review db.Review) error
 	return r.ignoreRefusal(r.images.DeleteUntagged(ctx, review.Repository, review.Digest, rec, collectorActor))
 }
 
-// collectorActor is the user in the history of what garbage collection deletes.
-// Names of real users have no parentheses.
+// collectorActor is the user that tag histories show for deletions by garbage
+// collection. Names of real users have no parentheses.
 const collectorActor = "(review)"
 
 // ignoreRefusal drops errors which mean that the manifest is used again, or
@@ -244,7 +245,7 @@ func (r *collection) ignoreRefusal(err error) error {
 // be decided yet.
 func (r *collection) manifestNeeded(ctx context.Context, review db.Review, rec *format.Record) (needed, later bool, err error) {
 	child := false
-	var attachedTo []digest.Digest // by a tag or as a referrer
+	var attachedTo []digest.Digest // images that the manifest is attached to, by a tag or as a referrer
 	u, err := r.usesEverywhere(ctx, db.BackrefList(review.Repository, review.Digest), func(user string) (*format.Record, bool, error) {
 		d, tag, err := db.ParseBackref(user)
 		switch {
@@ -288,8 +289,8 @@ func (r *collection) manifestNeeded(ctx context.Context, review db.Review, rec *
 }
 
 // subjectGone reports whether a subject existed and was deleted. late reports
-// whether it can still be restored. What was pushed for a mirrored image stays, since
-// that can be mirrored again.
+// whether it can still be restored. For a pushed attachment, a mirrored subject
+// never counts as deleted, because it can be mirrored again.
 func (r *collection) subjectGone(ctx context.Context, repository string, subject digest.Digest, pushed bool) (gone, late bool, err error) {
 	rec, err := r.records.ReadEverywhere(ctx, db.ManifestKey(repository, subject))
 	if err != nil || rec == nil || db.Visible(rec) || db.Revivable(rec) || rec.Attrs[db.AttrRefused] != nil || pushed && db.WasMirrored(rec) {
@@ -298,9 +299,10 @@ func (r *collection) subjectGone(ctx context.Context, repository string, subject
 	return true, r.staysRestorable(rec), nil
 }
 
-// eraseDeleted removes the content of a manifest that was deleted a grace period
-// ago. A tag may still point to it, if the push that has set it died before it could bring
-// the manifest back.
+// eraseDeleted removes the content of a manifest that was deleted a grace
+// period ago. If a tag still points to the manifest, the push that set the tag
+// crashed before it could restore the manifest, and eraseDeleted restores it
+// instead.
 func (r *collection) eraseDeleted(ctx context.Context, review db.Review, rec *format.Record) error {
 	tags, err := r.CurrentTags(ctx, review.Repository, review.Digest)
 	if err != nil {

@@ -52,7 +52,7 @@ func (c *Collector) Collect(ctx context.Context, opt CollectOptions) (done Colle
 	}
 
 	restorable := false
-	removed := make(map[string]bool) // a dry run leaves these in place, but must not list them as kept
+	removed := make(map[string]bool) // a dry run leaves these items in place, but must not list them as kept
 	run := opt.RunOptions
 	run.Found = func(d Decision) {
 		key := d.Kind + " " + d.Name

@@ -13,8 +13,9 @@ import (
 type Options struct {
 	// Rate is the maximum number of reviews per second. Default: unlimited.
 	Rate int
-	// Window returns how long garbage may be collected from now on; 0 if not now.
-	// The next window continues the rest. Default: always.
+	// Window returns how much longer garbage may be collected, or 0 outside of a
+	// collection window. An unfinished run continues in the next window. Default:
+	// always.
 	Window func(now time.Time) time.Duration
 	// Refused returns when a write last failed for lack of space; the zero time
 	// for never. Garbage is then collected early, and unfinished uploads are

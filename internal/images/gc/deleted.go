@@ -16,8 +16,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// DeletedImage is something that Undelete can restore: a manifest with its tags,
-// a tag alone, or a whole repository.
+// DeletedImage is an item that Undelete can restore: a manifest with its tags,
+// a single tag, or an entire repository.
 type DeletedImage struct {
 	Repository string
 	Digest     digest.Digest // "" for a whole repository
@@ -25,17 +25,17 @@ type DeletedImage struct {
 	Manifests  int           // 0 if only a tag was deleted
 	Deleted    time.Time
 	By         string    // the user who deleted it; "" if unknown
-	Until      time.Time // when it can no longer be restored, at the earliest
+	Until      time.Time // the earliest time at which it stops being restorable
 }
 
-// maxTagLead is how long before an image its tags may have been deleted to be listed
-// with it.
+// maxTagLead is the longest time between the deletions of a tag and of its
+// image for which Deleted lists them together.
 const maxTagLead = time.Minute
 
-// Deleted lists up to most deletions within the grace period, newest first. It
-// leaves out parts of a deleted index and attachments of a deleted image, which
-// are restored with it, and blocked images. It reads the record of everything that was pushed or
-// deleted recently.
+// Deleted lists the deletions within the grace period, newest first; most
+// limits their number. It omits blocked images, and the children and
+// attachments that are restored together with a deleted image. It reads the
+// record of every manifest that was pushed or deleted recently.
 func (c *Collector) Deleted(ctx context.Context, most int) ([]DeletedImage, error) {
 	blocks, err := c.images.Blocks(ctx)
 	if err != nil {
@@ -69,11 +69,12 @@ type deletedFinder struct {
 
 	mu           sync.Mutex
 	deleted      []DeletedImage
-	restoredWith map[string][]string // the manifests with which each is restored, by key
+	restoredWith map[string][]string // by manifest key, the manifests whose undelete also restores it
 	removals     map[string]bool     // repositories whose removal is listed
 }
 
-// result returns what was found, except what is restored with something else.
+// result returns the deletions found, except manifests that are restored
+// together with another one.
 func (f *deletedFinder) result() []DeletedImage {
 	deleted := make(map[string]bool)
 	for _, d := range f.deleted {
@@ -134,8 +135,9 @@ func (f *deletedFinder) checkManifest(ctx context.Context, repository string, d 
 	return nil
 }
 
-// findDeletedTags finds deleted tags of an existing manifest, or of a deleted image. It
-// adds those that were deleted shortly before the image to the image.
+// findDeletedTags finds the deleted tags of a manifest. If the manifest is also
+// deleted, image describes it, and tags that the same user deleted shortly
+// before it are added to image.Tags.
 func (f *deletedFinder) findDeletedTags(ctx context.Context, repository string, d digest.Digest, image *DeletedImage) error {
 	names, err := f.TagsEverSet(ctx, repository, d)
 	if err != nil {

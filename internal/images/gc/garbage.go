@@ -33,8 +33,9 @@ func (c *Collector) Garbage(ctx context.Context) (Garbage, error) {
 	return c.garbage(ctx, maxSpaceBlobs, true)
 }
 
-// garbage measures unreferenced data in parts of about most reviews. Unless all is set, it measures
-// only the first part, and extrapolates.
+// garbage measures unreferenced data in partitions, each with roughly the
+// number of reviews given by most. Unless all is set, it measures only the
+// first partition and extrapolates.
 func (c *Collector) garbage(ctx context.Context, most int, all bool) (Garbage, error) {
 	pending := 0
 	if err := c.eachPendingReview(ctx, func(db.Review) error { pending++; return nil }); err != nil {
@@ -148,14 +149,14 @@ const maxConcurrentReads = 32
 // hundred thousand reviews.
 const maxConcurrentLists = 4
 
-// eachPendingReview calls f with the reviews that no run has executed yet, one at a
-// time and in no particular order. Duplicates are possible.
+// eachPendingReview calls f for each review that no run has executed yet, one
+// at a time and in no particular order. Duplicates are possible.
 func (c *Collector) eachPendingReview(ctx context.Context, f func(db.Review) error) error {
 	cursor, err := (&collection{Collector: c, now: c.opt.Now()}).readCursor(ctx)
 	if err != nil {
 		return err
 	}
-	lock := semaphore.NewWeighted(1) // f may take long
+	lock := semaphore.NewWeighted(1) // a cancelable mutex, because f may be slow
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(maxConcurrentLists)
 	for hour, err := range c.reviewHours(gctx, c.records.Groups().Need, cursor.due+1, c.NextReviewHour()) {

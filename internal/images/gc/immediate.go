@@ -9,18 +9,18 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// collectNow removes everything that waits for the end of a grace period: deleted
-// manifests and what only they need. Like a purge, it needs all groups and spares
-// uses that may still arrive. A recently pushed layer stays until a manifest has
-// referred to it.
+// collectNow removes the garbage that is waiting for the end of a grace period:
+// deleted manifests and the data that only they need. Like a purge, it needs
+// all groups and respects announced references that may still be written. A
+// recently pushed layer stays until a manifest has referred to it.
 //
-// A client that has just found a layer here and not pushed its manifest yet may
-// have to push the layer again.
+// A client that has just found a layer here, but has not pushed its manifest
+// yet, may have to push the layer again.
 func (r *collection) collectNow(ctx context.Context) error {
 	r.immediate = true
 	p := &purge{collection: r, request: Purge{By: collectorActor, DryRun: r.dryRun}, gentle: r.only != nil}
-	// Deleting an index exposes its children, and deleting those their
-	// attachments.
+	// Repeat until nothing changes, because deleting an index orphans its
+	// children, and deleting a child orphans its attachments.
 	for before := -1; before != r.Manifests+r.Erased; {
 		before = r.Manifests + r.Erased
 		if err := r.eachReview(ctx, db.ReviewManifest, func(review db.Review) error { return r.review(ctx, review) }); err != nil {
@@ -132,14 +132,15 @@ func (r *collection) staysRestorable(rec *format.Record) bool {
 	return r.withinGrace(rec.Mtime) || r.spared(rec)
 }
 
-// spared reports whether a manifest keeps its grace period although the run ignores grace
-// periods. Nobody has chosen to delete what a retention rule deleted, so its owner gets the
-// time to notice.
+// spared reports whether a manifest keeps its grace period although the run
+// ignores grace periods. This applies to manifests that a retention rule
+// deleted: no user chose to delete them, so their owner needs time to notice.
 func (r *collection) spared(rec *format.Record) bool {
 	return r.sparesExpired && db.Expired(rec) && r.RestorableUntil(rec).After(r.now)
 }
 
-// mayArrive reports whether something announced at ts may still arrive.
+// mayArrive reports whether a reference that was announced at ts may still be
+// written.
 func (r *collection) mayArrive(ts format.Timestamp) bool {
 	if r.immediate {
 		return ts.Time().Add(min(db.PendingUseTimeout, r.opt.Grace)).After(r.now)

@@ -11,24 +11,26 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Everything that was pushed is checked once, and nearly all of it is still needed. Finding that
-// out takes a few small reads, so the reads of many reviews share their requests.
+// This file is the fast path for reviews. Every pushed object is reviewed once,
+// and nearly all of them are still referenced. Confirming that takes a few
+// small reads, so the reads of many reviews are batched.
 
 const (
-	// reviewBatch is how many reviews share requests.
+	// reviewBatch is the number of reviews whose reads are batched.
 	reviewBatch = 128
-	// maxBackrefsRead limits how many users of a subject are read, newest first.
+	// maxBackrefsRead limits how many back-references of a subject are followed,
+	// newest first.
 	maxBackrefsRead = 4
 )
 
-// subject is what a review is about, and what may refer to it.
+// subject is the object of a review, with its back-references.
 type subject struct {
 	record, list string
 	kind         db.ReviewKind
 	repository   string
 	digest       digest.Digest
-	backrefs     []string // the records that may refer to it
-	tags         []string // the tags among them; "" for a manifest
+	backrefs     []string // keys of the records that may refer to the subject
+	tags         []string // for each back-reference, the tag's name, or "" for a manifest
 }
 
 // countReviews adds the reviews of an hour to the total for the progress. It ignores errors, which
@@ -62,9 +64,9 @@ func (r *collection) reviewAll(ctx context.Context, due []db.Review) error {
 	return nil
 }
 
-// areNeeded reports which reviews can be skipped because something still refers to their subject.
-// The others have to run: areNeeded only decides when all groups have the same records, and none
-// is marked for deletion.
+// areNeeded reports which reviews can be skipped because their subject is still
+// referenced. It is conservative: it skips a review only if all groups have the
+// same records and none of them is marked for deletion.
 func (r *collection) areNeeded(ctx context.Context, reviews []db.Review) []bool {
 	needed := make([]bool, len(reviews))
 	if r.immediate {
@@ -87,7 +89,7 @@ func (r *collection) areNeeded(ctx context.Context, reviews []db.Review) []bool 
 	}
 	found, err := r.records.ReadSame(ctx, records, lists)
 	if err != nil {
-		return needed // the next request says why
+		return needed // the full review will report the error
 	}
 	records = records[:0]
 	for _, s := range subjects {
@@ -118,14 +120,15 @@ func (r *collection) areNeeded(ctx context.Context, reviews []db.Review) []bool 
 	return needed
 }
 
-// findBackrefs sets the newest users. Tags do not need a blob.
+// findBackrefs collects the newest back-references of the subject. It ignores
+// tags if the subject is a link, because a tag cannot refer to a blob.
 func (s *subject) findBackrefs(list *store.List) {
 	for e := range list.ByAge() {
 		d, tag, err := db.ParseBackref(e.Name)
 		if err != nil || e.Dropped() || tag != "" && s.kind != db.ReviewManifest {
 			continue
 		}
-		if tag == images.DigestTag(s.digest) { // it may not keep the manifest
+		if tag == images.DigestTag(s.digest) { // a manifest's own digest tag may not keep it alive
 			continue
 		}
 		if len(s.backrefs) == maxBackrefsRead {

@@ -11,14 +11,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// A tag is listed before its record is written and until after its record is
-// removed, so no tag is missing from the list. A process that is killed in
-// between leaves an orphaned name. Pushes and deletions schedule a review of the
-// manifest before they touch its tags, so the pending reviews lead to such names
-// long before they are due.
+// A tag's list entry is added before its record is written and dropped after
+// its record is removed, so the list never misses a tag. A process that crashes
+// in between leaves an orphaned name: an entry without a tag. Pushes and
+// deletions schedule a review of the manifest before they change its tags, so
+// the pending reviews lead to such names long before the reviews are due.
 
-// removeOrphanedNames removes names without a tag from the lists of tags, as far
-// as pushes and deletions between two times have left them.
+// removeOrphanedNames removes the orphaned names that pushes and deletions left
+// in the tag lists between the times from and to.
 func (r *collection) removeOrphanedNames(ctx context.Context, from, to time.Time) error {
 	since, until := format.Timestamp(from.UnixNano()), format.Timestamp(to.UnixNano())
 	seen := make(map[string]bool)
@@ -71,16 +71,17 @@ func (r *collection) removeOrphanedNamesOf(ctx context.Context, review db.Review
 	return nil
 }
 
-// pushTimeout is how old a name in a list is, by the clock of this machine, when the push that
-// has announced it has ended for sure.
+// pushTimeout is the age of a list entry, by this machine's clock, at which the
+// push that added it has certainly ended.
 func (c *Collector) pushTimeout() time.Duration { return c.opt.Timeout + format.MaxAhead }
 
-// orphanedNamesDelay is how long after its start, in addition to the timeout of
-// requests, a registry removes orphaned names.
+// orphanedNamesDelay is how long a registry waits after startup, in addition to
+// pushTimeout, before it removes orphaned names.
 const orphanedNamesDelay = timescale.Hour / 360
 
-// removeOrphanedNamesAfterStart does not wait for the next run, since the process
-// that was killed may have been this registry.
+// removeOrphanedNamesAfterStart removes orphaned names soon after startup
+// instead of in the next run, because this registry may be restarting after a
+// crash.
 func (c *Collector) removeOrphanedNamesAfterStart(ctx context.Context) {
 	if sleep.For(ctx, c.pushTimeout()+orphanedNamesDelay) != nil {
 		return

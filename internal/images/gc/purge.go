@@ -14,7 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// Purge is a request to remove something immediately.
+// Purge is a request to remove a manifest or blob immediately and permanently.
 type Purge struct {
 	Repository string
 	Digest     digest.Digest // of a manifest or a blob
@@ -27,26 +27,28 @@ type Purged struct {
 	Manifest bool
 	Tags     []string        // deleted with the manifest
 	Blobs    []digest.Digest // removed from the repository: the blob, or those that only the manifest used
-	Gone     []digest.Digest // those of Blobs whose content was removed, since no other repository has them
-	Bytes    int64           // of Gone
-	// Shared are blobs that remain, with a user of each.
+	Gone     []digest.Digest // the Blobs whose content was removed, because no other repository has them
+	Bytes    int64           // the total size of Gone
+	// Shared lists the blobs that remain because they are still referenced.
 	Shared []SharedBlob
 }
 
-// SharedBlob is a blob that remains, in the repository or only its content.
+// SharedBlob is a blob that a purge kept, either in the repository or only as
+// the content of another repository.
 type SharedBlob struct {
 	Digest digest.Digest
-	User   string // a manifest's digest, or a repository
+	User   string // the digest of a manifest, or a repository, that refers to the blob
 }
 
-// Purge removes a manifest with everything that only it needs, or a blob, from
+// Purge removes a blob, or a manifest with the blobs that only it needs, from
 // every group. There is no grace period, and nothing can be restored. It fails
-// with *InUseError while something refers to it, with *PolicyError if one of its
-// tags is immutable, and with ErrManifestUnknown if the repository has no such
-// manifest or blob. Every group must answer. Readers of removed blobs fail.
+// with *InUseError while the target is referenced, with *PolicyError if one of
+// its tags is immutable, and with ErrManifestUnknown if the repository has no
+// such manifest or blob. Every group must answer. Readers of removed blobs
+// fail.
 //
-// It takes the steps of a deletion, so a concurrent push is either seen as a user
-// or finds that the content is missing.
+// Purge takes the steps of a deletion, so either it sees the back-reference of
+// a concurrent push, or the push finds that the content is missing.
 func (c *Collector) Purge(ctx context.Context, request Purge) (done Purged, err error) {
 	if err := images.CheckRepository(request.Repository); err != nil {
 		return done, err
@@ -87,19 +89,21 @@ type purge struct {
 	*collection
 	request Purge
 	result  Purged
-	// evicts is set for a mirrored image that goes for others: no rule keeps its tags,
-	// since it can be fetched again. What was pushed stays, also if it can only be
-	// undeleted, or waits for its manifest.
+	// evicts is set when the purge evicts a mirrored image from the cache. Rules
+	// do not protect its tags, because it can be fetched again. Pushed content
+	// stays, even if it is deleted but restorable, or is a blob that awaits its
+	// manifest.
 	evicts bool
 	// mirrored returns when a blob was mirrored, if evicts is set.
 	mirrored func(d digest.Digest) format.Timestamp
-	// gentle leaves content to the trash, where its readers still find it.
+	// gentle moves content to the trash, where current readers can still read it,
+	// instead of removing it immediately.
 	gentle bool
 }
 
 // manifest deletes a manifest, erases its record, and removes the blobs that
-// nothing else needs. found is false if there is no such manifest. If it is pushed
-// again meanwhile, everything is decided again.
+// nothing else needs. found is false if there is no such manifest. If the
+// manifest is pushed again concurrently, the purge starts over.
 func (p *purge) manifest(ctx context.Context) (found bool, err error) {
 	var references []db.Reference
 	key := db.ManifestKey(p.request.Repository, p.request.Digest)
@@ -153,7 +157,7 @@ func (p *purge) eraseManifest(ctx context.Context, rec *format.Record) ([]db.Ref
 		return nil, err
 	}
 	doc, err := p.ParseManifest(content, m.MediaType)
-	if errors.Is(err, db.ErrManifestInvalid) { // the rules have changed since it was pushed
+	if errors.Is(err, db.ErrManifestInvalid) { // the validation rules have changed since the push
 		doc = &db.Document{}
 	} else if err != nil {
 		return nil, err
@@ -172,7 +176,7 @@ func (p *purge) eraseManifest(ctx context.Context, rec *format.Record) ([]db.Ref
 			return nil, err
 		}
 	}
-	for _, name := range images.AttachedTags(d) { // deleted with it
+	for _, name := range images.AttachedTags(d) { // attached tags are deleted with the manifest
 		if t, err := p.ReadTag(ctx, repository, name); err != nil {
 			return nil, err
 		} else if t.Digest != "" {
@@ -201,7 +205,8 @@ func (p *purge) eraseManifest(ctx context.Context, rec *format.Record) ([]db.Ref
 	})
 }
 
-// scheduleReferrers has garbage collection remove what refers to the manifest.
+// scheduleReferrers schedules reviews of the manifest's referrers, so that
+// garbage collection removes them.
 func (p *purge) scheduleReferrers(ctx context.Context) error {
 	referrers, err := p.records.List(ctx, db.ReferrersList(p.request.Repository, p.request.Digest))
 	if err != nil {
@@ -216,10 +221,11 @@ func (p *purge) scheduleReferrers(ctx context.Context) error {
 	return p.ScheduleReviews(ctx, p.records.Now(), reviews...)
 }
 
-// errPushed means that somebody has pushed what was mirrored.
+// errPushed means that a client has pushed a manifest that was mirrored.
 var errPushed = errors.New("it has been pushed")
 
-// checkEvictable fails with errPushed for a manifest that is not to go for others.
+// checkEvictable fails with errPushed if the purge is an eviction and the
+// manifest was pushed rather than mirrored.
 func (p *purge) checkEvictable(rec *format.Record) error {
 	if p.evicts && !db.WasMirrored(rec) {
 		return errPushed
@@ -227,7 +233,8 @@ func (p *purge) checkEvictable(rec *format.Record) error {
 	return nil
 }
 
-// checkDeletable returns why a tag keeps what it points to.
+// checkDeletable returns an error if a rule protects a tag, and with it the
+// tag's manifest.
 func (p *purge) checkDeletable(tag string) error {
 	if p.evicts {
 		return nil
@@ -271,8 +278,9 @@ func (p *purge) blob(ctx context.Context, d digest.Digest) (user string, err err
 	return user, err
 }
 
-// markPurged prevents an undelete from restoring something that was removed
-// before the purge and that another repository may still have.
+// markPurged marks an existing tombstone as purged. Otherwise, an undelete
+// could restore a link that was removed before the purge, if another repository
+// still has the blob.
 func (p *purge) markPurged(ctx context.Context, key string) error {
 	rec, err := p.records.ReadEverywhere(ctx, key)
 	if err != nil || rec == nil || rec.State != format.StateTombstone {
@@ -287,7 +295,7 @@ func (p *purge) markPurged(ctx context.Context, key string) error {
 	})
 }
 
-// removeBlob is blob without scheduling a review.
+// removeBlob is like purge.blob, but does not schedule a review.
 func (p *purge) removeBlob(ctx context.Context, d digest.Digest) (user string, err error) {
 	repository := p.request.Repository
 	user, err = p.condemnAndErase(ctx, db.LinkKey(repository, d), func() (db.Uses, error) {
@@ -319,8 +327,9 @@ func (p *purge) removeBlob(ctx context.Context, d digest.Digest) (user string, e
 	return "", p.removeContent(ctx, d)
 }
 
-// waitsForManifest reports whether somebody has pushed a blob to the repository since it
-// was mirrored. Garbage collection removes it if no manifest follows.
+// waitsForManifest reports whether a client has pushed a blob to the repository
+// since the blob was mirrored. Garbage collection removes the blob if no
+// manifest follows.
 func (p *purge) waitsForManifest(ctx context.Context, d digest.Digest) (bool, error) {
 	if !p.evicts {
 		return false, nil
@@ -360,12 +369,13 @@ func (p *purge) removeContent(ctx context.Context, d digest.Digest) error {
 	return nil
 }
 
-// mayReturn reports whether an undelete may give a blob back to a repository.
+// mayReturn reports whether a removed link must still keep its blob, because an
+// undelete may restore the link.
 func (p *purge) mayReturn(link *format.Record) bool {
 	return (p.evicts || p.only != nil) && link.Attrs[db.AttrPurged] == nil && p.RestorableUntil(link).After(p.now)
 }
 
-// userName returns a user of a blob for messages.
+// userName formats a back-reference for messages.
 func userName(user string) string {
 	if d, tag, err := db.ParseBackref(user); err == nil && tag == "" {
 		return string(d)
@@ -373,8 +383,9 @@ func userName(user string) string {
 	return user
 }
 
-// currentUses searches all groups for users of something. It ignores uses that
-// were announced long ago and never arrived.
+// currentUses reads a back-reference list from all groups and searches it for a
+// live reference. It ignores references that were announced long ago and never
+// written.
 func (p *purge) currentUses(ctx context.Context, list string, needs func(user string) (*format.Record, bool, error)) (u db.Uses, err error) {
 	l, err := p.records.ListEverywhere(ctx, list)
 	if err != nil {
@@ -401,11 +412,13 @@ func (p *purge) currentUses(ctx context.Context, list string, needs func(user st
 	return u, nil
 }
 
-// ErrPushInProgress means that a push may be about to use what is to be purged.
+// ErrPushInProgress means that a push may be about to refer to the target of a
+// purge.
 var ErrPushInProgress = errors.New("a push that needs it may be in progress: try again later")
 
-// condemnAndErase removes an unused record for good, in all groups: it condemns
-// the record, searches for users again, and erases it.
+// condemnAndErase permanently removes an unreferenced record from all groups.
+// It condemns the record, checks the back-references again, and then erases the
+// record.
 func (p *purge) condemnAndErase(ctx context.Context, key string, find func() (db.Uses, error)) (user string, err error) {
 	unused := func() (bool, error) {
 		u, err := find()
@@ -428,15 +441,16 @@ func (p *purge) condemnAndErase(ctx context.Context, key string, find func() (db
 			}
 		}
 		if ok, err := unused(); err != nil || !ok {
-			return err // the push takes the mark away
+			return err // the push will revive the record
 		}
 		return p.erase(ctx, key, func(now *format.Record) bool { return now.Timestamp == rec.Timestamp })
 	})
 	return user, err
 }
 
-// erase replaces a record by a tombstone in all groups and removes its content,
-// provided that is returns true for the present record.
+// erase replaces a record with a tombstone in all groups and removes its
+// content. It fails with db.ErrConflict unless the predicate is accepts the
+// current record.
 func (p *purge) erase(ctx context.Context, key string, is func(rec *format.Record) bool) error {
 	rec, err := p.records.ReadEverywhere(ctx, key)
 	if err != nil {
@@ -450,7 +464,7 @@ func (p *purge) erase(ctx context.Context, key string, is func(rec *format.Recor
 		gone.Attrs = make(map[string][]byte)
 	}
 	gone.Attrs[db.AttrPurged] = []byte(p.request.By)
-	if p.gentle && !rec.Content.Empty() { // first, or a kill would leave it for ever
+	if p.gentle && !rec.Content.Empty() { // discard first, or a crash would leak the content
 		if err := p.records.Discard(ctx, rec.Content, rec.Name); err != nil {
 			return err
 		}

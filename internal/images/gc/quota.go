@@ -38,8 +38,9 @@ func (u QuotaUsage) Percent() int64 {
 	return max(percent(u.Bytes, u.MaxBytes), percent(u.Tags, u.MaxTags))
 }
 
-// Quotas returns the usage of all quotas that apply to the repositories named within or below
-// it, the fullest first. An empty name selects all repositories.
+// Quotas returns the usage of the quotas that apply to the repository within
+// and to the repositories below it, fullest first. An empty name selects all
+// repositories.
 func (c *Collector) Quotas(ctx context.Context, within string) ([]QuotaUsage, error) {
 	rules := c.Rules()
 	if rules == nil || len(rules.Quotas) == 0 {
@@ -84,8 +85,8 @@ func (c *Collector) Quotas(ctx context.Context, within string) ([]QuotaUsage, er
 	return list, nil
 }
 
-// isWithin reports whether a repository has the name within or is below it. Everything is
-// within "".
+// isWithin reports whether repository equals within or is nested below it. An
+// empty within matches every repository.
 func isWithin(repository, within string) bool {
 	return within == "" || repository == within || strings.HasPrefix(repository, within+"/")
 }

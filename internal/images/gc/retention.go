@@ -27,7 +27,7 @@ type Expired struct {
 	Why        string        `json:"why"`
 }
 
-// User returns the user in the history of what the rule deletes.
+// User returns the user that tag histories show for the rule's deletions.
 func (e *Expired) User() string { return db.RuleActor(e.Rule) }
 
 func (e *Expired) String() string {
@@ -38,10 +38,10 @@ func (e *Expired) String() string {
 	return fmt.Sprintf("%s (rule %q: %s)", name, e.Rule, e.Why)
 }
 
-// ApplyRetention deletes what the retention rules do not keep, or lists it in a
-// dry run. It calls report for each. Deleted images can be restored within the
-// grace period. It reads the lists of all repositories with rules, and deletes
-// nothing unless all groups answer.
+// ApplyRetention deletes the tags and manifests that the retention rules do not
+// keep, and calls report for each. A dry run only reports them. Deleted images
+// can be restored within the grace period. It reads the lists of all
+// repositories that have rules, and deletes nothing unless all groups answer.
 func (c *Collector) ApplyRetention(ctx context.Context, dry bool, report func(Expired)) error {
 	ctx = replica.UseReserve(ctx)
 	if c.opt.Origin != "" {
@@ -228,8 +228,9 @@ func (r *retainer) renewed(ctx context.Context, tag string) (bool, error) {
 	return at.After(c.pushed), err
 }
 
-// expire deletes tags together with their manifest or, if another tag or an index
-// needs it, alone. It reports only the tags that it has deleted.
+// expire deletes expired tags together with their manifest. If another tag or
+// an index needs the manifest, it deletes only the tags. It reports only the
+// tags that it has deleted.
 func (r *retainer) expire(ctx context.Context, d digest.Digest, tags []Expired) (err error) {
 	all := r.dry
 	if !r.dry {
@@ -279,7 +280,7 @@ func (r *retainer) untag(ctx context.Context, e Expired) (deleted bool, err erro
 		return err == nil, err
 	}
 	_, err = r.images.Undelete(ctx, images.Undelete{Repository: r.repository, Tag: e.Tag, Digest: e.Digest, IfDeleted: true, By: e.User()})
-	if errors.Is(err, images.ErrNotDeleted) || errors.Is(err, images.ErrPrecondition) { // the push has set it
+	if errors.Is(err, images.ErrNotDeleted) || errors.Is(err, images.ErrPrecondition) { // the push has set the tag
 		err = nil
 	}
 	return false, err
@@ -374,7 +375,8 @@ func (r *retainer) untaggedSince(ctx context.Context, d digest.Digest) (since ti
 		if err != nil {
 			return since, err
 		}
-		// A digest tag that is the only name the image ever had was set to pin it.
+		// If the digest tag is the only tag that the image ever had, it was set to
+		// pin the image.
 		if t.Digest == d && (len(tags) == 1 || !r.images.GoesWithImage(r.repository, name, d)) {
 			return since, nil
 		}

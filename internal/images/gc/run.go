@@ -19,12 +19,12 @@ import (
 // Result counts what a run has done or, in a dry run, would do.
 type Result struct {
 	Checks      int   // due reviews
-	Postponed   int   // still needed, or restorable; checked again later
+	Postponed   int   // reviews that were rescheduled, because their object is still needed or restorable
 	Condemned   int   // unused links and blobs, to be removed a grace period later
-	Memberships int   // removed
-	Blobs       int   // removed
-	Bytes       int64 // of the blobs
-	Manifests   int   // deleted because their index or subject was deleted
+	Memberships int   // removed links
+	Blobs       int   // removed blobs
+	Bytes       int64 // total size of the removed blobs
+	Manifests   int   // manifests deleted because their index or subject was deleted
 	Erased      int   // deleted manifests that can no longer be restored
 	Uploads     int   // abandoned uploads
 }
@@ -32,20 +32,20 @@ type Result struct {
 // RunOptions configure a run. The zero value executes all due reviews.
 type RunOptions struct {
 	DryRun bool
-	// Now removes immediately what would otherwise wait for the end of grace
-	// periods. Deleted images can then no longer be restored, and readers of such
-	// content fail.
+	// Now removes garbage immediately instead of waiting for grace periods.
+	// Deleted images can then no longer be restored, and readers of their content
+	// fail.
 	Now bool
 	// IncludeExpired extends Now to images that retention rules deleted. Otherwise they
 	// remain restorable for their grace period.
 	IncludeExpired bool
 	// Rate is the maximum number of reviews per second; 0: unlimited.
 	Rate int
-	// Found, if not nil, is called for each thing that is removed or kept for
-	// now.
+	// Found, if not nil, is called for each object that is removed, condemned, or
+	// kept for now.
 	Found func(Decision)
-	// Progress, if not nil, is called with the number of finished reviews and of all that are
-	// due, which are counted first.
+	// Progress, if not nil, is called with the numbers of finished and of due
+	// reviews. Setting it makes the run count the due reviews first.
 	Progress func(done, all int)
 }
 
@@ -61,7 +61,7 @@ type Decision struct {
 // The possible values of Decision.Done.
 const (
 	Removed   = "removed"
-	Condemned = "condemned" // unused; removed at the next review if it still is
+	Condemned = "condemned" // unreferenced; the next review removes it unless that changes
 	Kept      = "kept"      // still needed, or restorable
 )
 
@@ -72,28 +72,29 @@ type collection struct {
 	dryRun bool
 	// immediate is set while grace periods are ignored.
 	immediate bool
-	// sparesExpired exempts images that retention rules deleted from immediate.
+	// sparesExpired keeps the grace period of images that retention rules
+	// deleted, even if immediate is set.
 	sparesExpired bool
 	// only limits an immediate run to some repositories; nil selects all.
 	only   map[string]bool
-	rate   *rate.Limiter // nil: none
+	rate   *rate.Limiter // nil means unlimited
 	report func(Decision)
 	seen   map[string]bool // reviews that were executed in this run
 	now    time.Time
 
-	progress  func(done, all int) // nil: none
-	done, all int                 // entries in the lists of reviews
+	progress  func(done, all int) // may be nil
+	done, all int                 // processed and total entries of the review lists
 }
 
-// Run executes the reviews that are due, and removes unreferenced data. It is safe
-// while clients push and pull, and on several registries concurrently. Nothing is
-// removed unless every group answers and has its records on the nodes that own
-// them. The cost depends on what was pushed and deleted, not on the size of the
-// registry.
+// Run executes the reviews that are due, and removes unreferenced data. It is
+// safe while clients push and pull, and on several registries concurrently. It
+// removes nothing unless every group answers and is balanced, with each record
+// on the node that owns it. The cost depends on the number of pushes and
+// deletions, not on the size of the registry.
 //
-// The reviews of an hour are executed when the hour is due and, to include late
-// ones, again a grace period later. Then their lists are removed. An interrupted
-// run is continued by the next one.
+// The reviews of an hour are executed when the hour is due, and again a grace
+// period later to include reviews that arrived late. Their lists are then
+// removed. The next run continues an interrupted one.
 func (c *Collector) Run(ctx context.Context, opt RunOptions) (Result, error) {
 	ctx = replica.Reclaim(ctx)
 	r := &collection{Collector: c, dryRun: opt.DryRun, report: opt.Found, seen: make(map[string]bool), now: c.opt.Now()}
@@ -152,8 +153,8 @@ func (c *Collector) Run(ctx context.Context, opt RunOptions) (Result, error) {
 	return r.Result, err
 }
 
-// reviewCursor records which hours were processed: all up to due once, all before
-// final twice.
+// reviewCursor records the collector's progress. The hours up to due were
+// processed once, and the hours before final twice.
 type reviewCursor struct {
 	due, final int64
 	reset      bool // the stored record must be replaced whatever its timestamp is
@@ -161,8 +162,8 @@ type reviewCursor struct {
 	orphansUntil time.Time
 }
 
-// readCursor returns the stored cursor, or one before all reviews if it is lost or
-// ahead of the clock.
+// readCursor returns the stored cursor. If the cursor is lost or ahead of the
+// clock, it returns one that precedes all reviews.
 func (r *collection) readCursor(ctx context.Context) (c reviewCursor, err error) {
 	rec, err := r.records.Read(ctx, db.CollectorCursorKey)
 	if err != nil {
@@ -205,8 +206,8 @@ func (r *collection) writeCursor(ctx context.Context, c reviewCursor) error {
 	return err
 }
 
-// reviewHours yields the hours of a range that have reviews, as far as a number of groups
-// knows.
+// reviewHours yields the hours in a range that have reviews. groups is the
+// number of groups that must answer.
 func (c *Collector) reviewHours(ctx context.Context, groups int, from, to int64) iter.Seq2[int64, error] {
 	return c.records.Hours(ctx, groups, max(from, format.FirstHour(db.HourOf(c.opt.Now()))), to, func(hour int64) (lists []string) {
 		for shard := range db.ReviewShards {
@@ -272,8 +273,8 @@ func (r *collection) remember(key string) {
 	r.seen[key] = true
 }
 
-// review executes a review. A refused swap means that a request is using the
-// subject right now, and has scheduled another review.
+// review executes a review. A failed compare-and-swap means that a concurrent
+// request is using the object and has scheduled another review.
 func (r *collection) review(ctx context.Context, review db.Review) error {
 	err := r.wait(ctx)
 	if err != nil {
@@ -297,10 +298,10 @@ func (r *collection) review(ctx context.Context, review db.Review) error {
 	return err
 }
 
-// postpone counts something as still needed, and schedules the next review.
+// postpone counts an object as still needed, and schedules its next review.
 func (r *collection) postpone(ctx context.Context, review db.Review) error {
 	r.Postponed++
-	if r.immediate { // one is scheduled already
+	if r.immediate { // a review is already scheduled
 		return nil
 	}
 	r.reportDecision(Kept, review, 0, r.nextReview())
@@ -339,9 +340,9 @@ func (r *collection) reportDecision(done string, review db.Review, bytes int64, 
 	r.report(found)
 }
 
-// Pending counts the reviews that are not due yet. It calls found, if not nil, for
-// each restorable manifest and unfinished upload among their subjects, which it
-// must read then.
+// Pending counts the reviews that are not due yet. If found is not nil, Pending
+// also reads their objects, and calls found for each restorable manifest and
+// unfinished upload.
 func (c *Collector) Pending(ctx context.Context, found func(Decision)) (reviews int, first, last time.Time, err error) {
 	r := &collection{Collector: c, report: found, seen: make(map[string]bool), now: c.opt.Now()}
 	for hour := db.HourOf(r.now) + 1; hour <= r.NextReviewHour(); hour++ {
@@ -389,15 +390,15 @@ func (c *Collector) Pending(ctx context.Context, found func(Decision)) (reviews 
 	return reviews, first, last, nil
 }
 
-// FreeBy returns when the space of deleted images is free, if their last review is
-// due at a given time. Links and blobs wait two grace periods each, of
-// which the first has begun, and the trash has its own.
+// FreeBy returns when the space of deleted images will be free, given the time
+// at which their last review is due. Links and blobs wait two grace periods
+// each, the first of which has already begun, and the trash adds its own delay.
 func (c *Collector) FreeBy(due time.Time) time.Time {
 	return due.Add(3*(c.opt.Grace+timescale.Hour) + 2*timescale.Hour)
 }
 
-// unanimous reports whether every group holds this version. Otherwise, a repair
-// could undo it.
+// unanimous reports whether every group holds this version of a record. If not,
+// a repair could undo its removal.
 func (r *collection) unanimous(ctx context.Context, rec *format.Record) (bool, error) {
 	return r.records.Unanimous(ctx, rec)
 }
@@ -433,8 +434,9 @@ const runInterval = timescale.Hour / 3
 
 func nextPause() time.Duration { return runInterval*2/3 + rand.N(runInterval*2/3) }
 
-// firstPause is how long a registry waits after its start, if the last run of any was so
-// long ago. One that never runs for long collects garbage, too.
+// firstPause returns the delay of the first run after startup. last is the time
+// since any registry completed a run. Subtracting it ensures that a registry
+// that restarts frequently still collects garbage.
 func firstPause(last time.Duration) time.Duration {
 	return max(runInterval/20, nextPause()-max(last, 0))
 }
@@ -455,7 +457,7 @@ func (c *Collector) PendingHours(ctx context.Context) iter.Seq2[int64, error] {
 			}
 		}
 		for hour := due + 1; hour <= c.NextReviewHour()+int64(db.MaxReviewDelay/timescale.Hour); hour++ {
-			if !yield(hour, nil) { // it may get some any moment
+			if !yield(hour, nil) { // this hour may receive reviews at any moment
 				return
 			}
 		}

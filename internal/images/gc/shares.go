@@ -2,48 +2,53 @@ package gc
 
 import "context"
 
-// Shares is the space of all repositories, with who shares it. So it can tell what is
-// true for somebody who may see a part of them, and nothing about the others.
+// Shares records the space of all repositories and how they share blobs. It can
+// compute sizes for a user who may see only some repositories, without
+// revealing anything about the hidden ones.
 type Shares struct {
-	List  []Space // by name
+	List  []Space // sorted by name
 	Total Space
-	// Complete says that By can be asked. It is not if the blobs are shared in more
-	// than maxSets ways.
+	// Complete reports whether By can be used. It is false if the blobs are
+	// shared by more than maxSets distinct sets of repositories.
 	Complete bool
 
 	sets []set
 }
 
-// set is some repositories that have the same blobs: those of an earlier set, and one
-// more, which follows them in the list.
+// set is a node in a trie of repository sets. It consists of the repositories
+// of the parent set (before) and one more repository, which follows them in the
+// list.
 type set struct {
 	before     int32
-	repository int32 // in the list; -1 for one that was not requested
-	// bytes are in blobs that these repositories have, at least.
+	repository int32 // index in the list; -1 for a repository that was not requested
+	// bytes is the size of the blobs that all repositories of the set have. After
+	// newShares, it includes blobs that later repositories also have.
 	bytes int64
 }
 
-// The first sets: nobody, and too many to tell.
+// The first two sets are reserved: nobody is the empty set, and tooMany stands
+// for all sets that exceed the limit.
 const (
 	nobody = iota
 	tooMany
 )
 
-// maxSets bounds the sets in memory, which have 16 bytes.
+// maxSets limits the number of sets in memory. Each takes 16 bytes.
 const maxSets = 2_000_000
 
-// setTree finds the sets of blobs while repositories are read one after the other.
+// setTree is a trie that tracks which set of repositories has each blob, while
+// the repositories are read in order.
 type setTree struct {
 	sets []set
-	most int             // besides those of one repository
-	next map[int32]int32 // each set with the present repository
+	most int             // the limit on sets; sets of a single repository are always added
+	next map[int32]int32 // maps a set to its union with the current repository
 }
 
 func newSetTree(most int) *setTree {
 	return &setTree{sets: []set{nobody: {}, tooMany: {}}, most: most}
 }
 
-// with returns a set with one repository more.
+// with returns the union of the set before and a repository.
 func (t *setTree) with(before, repository int32) int32 {
 	if before == tooMany {
 		return tooMany
@@ -77,18 +82,18 @@ func newShares(list []Space, total Space, tree *setTree) *Shares {
 	return s
 }
 
-// Size is what a group of repositories has.
+// Size is the space that a group of repositories uses.
 type Size struct {
-	Bytes  int64 // what they share counts once
+	Bytes  int64 // blobs shared within the group count once
 	Unique int64 // the part that no other group has
 }
 
-// By returns the sizes of n groups of repositories, as if there were no others.
-// groupOf has the group of each repository in List, or -1. Those of a group follow each
-// other.
+// By returns the sizes of n groups of repositories, ignoring repositories that
+// are in no group. groupOf[i] is the group of List[i], or -1. The repositories
+// of a group must be adjacent in List.
 func (s *Shares) By(groupOf []int, n int) []Size {
 	sizes := make([]Size, n)
-	type groups struct{ first, last int32 } // of a set
+	type groups struct{ first, last int32 } // the first and last group in a set
 	of := make([]groups, len(s.sets))
 	of[nobody] = groups{-1, -1}
 	for i := tooMany + 1; i < len(s.sets); i++ {

@@ -35,16 +35,17 @@ type Space struct {
 // processed in parts, and the manifests are read again for each.
 const maxSpaceBlobs = 300_000
 
-// Space measures all repositories named within or below it; "" selects all. The
-// list is sorted by name. The total counts shared blobs once and includes those
-// that no manifest refers to, like a quota. With unique, the other repositories
-// are read as well.
+// Space measures the repository within and the repositories below it; ""
+// selects all. The list is sorted by name. Like a quota, the total counts
+// shared blobs once and includes blobs that no manifest refers to. If unique is
+// set, Space also reads all other repositories to compute Space.Unique.
 func (c *Collector) Space(ctx context.Context, within string, unique bool) (list []Space, total Space, err error) {
 	m, err := c.measure(ctx, within, unique, 0)
 	return m.list, m.total, err
 }
 
-// measure is Space, and finds up to so many sets of repositories that share blobs.
+// measure implements Space, and also finds the sets of repositories that share
+// blobs. sets limits their number.
 func (c *Collector) measure(ctx context.Context, within string, unique bool, sets int) (*spaceMeter, error) {
 	for parts := 1; ; parts *= 2 {
 		m := &spaceMeter{Collector: c, within: within, unique: unique, parts: parts, maxBlobs: maxSpaceBlobs, tree: newSetTree(sets)}
@@ -81,9 +82,9 @@ func blobIDOf(name string, parts int) (id blobID, part int) {
 
 // holder describes which repositories have a blob.
 type holder struct {
-	set      int32 // in the tree
-	last     int32 // the last one, as a number of spaceMeter.reads
-	counted  bool  // in total
+	set      int32 // index in spaceMeter.tree
+	last     int32 // the value of spaceMeter.reads for the last repository that had the blob
+	counted  bool  // the blob is included in the total
 	orphaned bool  // a deleted image of a requested repository has it
 	size     int64
 }
@@ -139,7 +140,8 @@ func (m *spaceMeter) run(ctx context.Context) (fits bool, err error) {
 	return true, nil
 }
 
-// addRepository adds a repository, which has index of in list, or -1.
+// addRepository measures a repository. of is its index in m.list, or -1 if it
+// was not requested.
 func (m *spaceMeter) addRepository(ctx context.Context, repository string, of int32, part int) (fits bool, err error) {
 	if part == 0 && of >= 0 {
 		m.list = append(m.list, Space{Repository: repository, Unique: -1})

@@ -17,7 +17,7 @@ type Stats struct {
 	Total     Result
 	Waiting   int    // items that the last run postponed or condemned
 	Chunks    uint64 // removed from the trash
-	InTrash   int    // deleted contents that the last run left in the trash
+	InTrash   int    // discarded objects that the last run left in the trash
 	// Garbage was measured at Measured; zero if not yet.
 	Garbage  Garbage
 	Measured time.Time

@@ -51,8 +51,8 @@ const (
 	// minUploadIdle is how long an upload must be idle to be removed early for
 	// lack of space. Clocks differ by up to ten minutes.
 	minUploadIdle = timescale.Hour / 4
-	// minFreedBytes is how much is freed at a time, unless a tenth of all uploads
-	// is more.
+	// minFreedBytes is the least that freeSpace tries to free. It frees a tenth
+	// of all upload data if that is more.
 	minFreedBytes = 256 << 20
 )
 
@@ -61,8 +61,8 @@ func (c *Collector) isIdle(rec *format.Record) bool {
 	return rec.Mtime.Time().Add(minUploadIdle).Before(c.opt.Now())
 }
 
-// freeSpace removes idle uploads because the disk is full, longest idle first,
-// until enough is freed for now.
+// freeSpace removes idle uploads from a full disk, longest idle first, until it
+// reaches the target described at minFreedBytes.
 func (c *Collector) freeSpace(ctx context.Context) (uploads int, bytes int64, err error) {
 	ctx = replica.Reclaim(ctx)
 	var idle []*format.Record
@@ -81,7 +81,7 @@ func (c *Collector) freeSpace(ctx context.Context) (uploads int, bytes int64, er
 		if bytes >= max(minFreedBytes, all/10) {
 			break
 		}
-		now, err := c.records.ReadEverywhere(ctx, rec.Name) // so that all groups have it
+		now, err := c.records.ReadEverywhere(ctx, rec.Name) // this read also copies the record to all groups
 		if err == nil && now != nil && now.Timestamp == rec.Timestamp {
 			err = r.abandonUploadNow(ctx, now)
 		} else if err == nil {

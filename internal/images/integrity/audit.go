@@ -23,25 +23,26 @@ import (
 type Options struct {
 	// Repair repairs findings. Without it, nothing is written.
 	Repair bool
-	// Grace is how long a name must have been without its record, or a record
-	// without its name, to be reported.
+	// Grace is how long a list entry must have lacked its record, or a record its
+	// list entry, before that is reported.
 	Grace time.Duration
-	// Each calls f for every record with its newest copy, and for every list with
-	// nil, concurrently. An empty name stands for a record that no group can
-	// read. It may miss concurrent writes.
+	// Each calls f concurrently for every record, with its newest replica, and
+	// for every list, with a nil record. An empty name stands for a record that
+	// no group can read. Each may miss concurrent writes.
 	Each func(ctx context.Context, f func(name string, rec *format.Record) error) error
 	// Found is called with each finding, one at a time.
 	Found func(check.Finding)
-	// Throttle is called after n bytes were read, and may wait; nil: no limit.
-	// Concurrent checks call it at the same time.
+	// Throttle, if not nil, is called after n bytes were read, and may block to
+	// limit the rate. It must be safe for concurrent use.
 	Throttle func(ctx context.Context, n int) error
-	// Progress, if not nil, is called after Each with the number of checked facts and of all.
+	// Progress, if not nil, is called after the scan with the number of checked
+	// facts and the total.
 	Progress func(done, all int)
 	// Parallel is the number of concurrent checks; default 4.
 	Parallel int
-	// Memory is the memory for facts in bytes; default 24 MiB. More go to a
-	// temporary file or, with InPasses or without space for the file, to another
-	// pass over the records.
+	// Memory limits the bytes of facts in memory; the default is 24 MiB. Further
+	// facts spill to a temporary file. If InPasses is set or the file cannot be
+	// written, they are gathered in additional passes over the records.
 	Memory   int
 	InPasses bool
 	// ResumeFrom is the last value passed to Checkpoint by an interrupted run, or
@@ -50,39 +51,41 @@ type Options struct {
 	Checkpoint func(place string) error
 }
 
-// audit compares everything that a registry stores. Each record implies facts
-// about others. They are sorted by the place that they concern, so that each list
-// is read once, however many records it concerns.
+// audit is an integrity check in progress. It sorts the facts that the records
+// imply by their place, so that each list is read once, however many records it
+// concerns.
 type audit struct {
 	*Auditor
 	Options
 	facts  facts
-	starts sync.Map // by list: a store.ListStart, for its first reader
+	starts sync.Map // prefetched store.ListStart values by list key; each is used once
 
 	mu         sync.Mutex
-	suspects   map[string]bool        // encoded checks that should be scheduled
+	suspects   map[string]bool        // encoded reviews that should already be scheduled
 	unowned    map[digest.Digest]bool // blobs whose links are missing
-	laterPass  bool                   // checks that need no facts ran in an earlier pass
+	laterPass  bool                   // checks that need no facts already ran in an earlier pass
 	damaged    map[string]bool        // lists to rewrite
-	incomplete bool                   // something could not be read or repaired
-	checked    int                    // facts
+	incomplete bool                   // a record could not be read, or a repair failed
+	checked    int                    // the number of facts checked
 }
 
-// The kinds of places, in the order in which they are checked: references must be
-// complete before anything else is repaired.
+// A place identifies the list that a fact concerns. These are the kinds of
+// places, in the order in which they are checked. Back-references come first,
+// because they must be complete before anything else is repaired.
 const (
-	placeBackrefs  = 'a' // users of a blob or a manifest of a repository
-	placeLinks     = 'b' // repositories that have a blob
-	placeManifests = 'c' // the list of manifests of a repository, and so on
+	placeBackrefs  = 'a' // the back-references of a blob or manifest in a repository
+	placeLinks     = 'b' // the repositories that link to a blob
+	placeManifests = 'c' // the manifest list of a repository
 	placeTags      = 'd'
 	placeReferrers = 'e'
 	placeCatalog   = 'f'
-	placeLedger    = 'g' // of a quota
+	placeLedger    = 'g' // the ledger of a quota
 )
 
-// The kinds of facts about a place. A name follows.
+// These are the kinds of facts. A fact is encoded as its kind followed by a
+// name.
 const (
-	factExists   = '0' // the subject of the place exists; its kind follows
+	factExists   = '0' // the object of the place exists; the name is the object's kind
 	factListed   = '1' // the list must contain this name
 	factReferrer = '2' // this manifest has the place's manifest as its subject
 )
@@ -103,10 +106,11 @@ func parsePlace(place []byte) (kind byte, repository string, d digest.Digest) {
 	return place[0], repository, d
 }
 
-// Run finds inconsistencies and repairs them: missing entries of users, which
-// come first; references to missing content; names without records, and records
-// without names; garbage that no scheduled check would find. It may run while
-// registries serve. Every group must answer.
+// Run finds inconsistencies, and repairs them if opt.Repair is set. It looks
+// for missing back-references first, and then for references to missing
+// content, list entries without records, records without list entries, and
+// garbage that no scheduled review would find. It may run while registries
+// serve. Every group must answer.
 func (auditor *Auditor) Run(ctx context.Context, opt Options) error {
 	if opt.Parallel == 0 {
 		opt.Parallel = 4
@@ -150,7 +154,8 @@ func (auditor *Auditor) Run(ctx context.Context, opt Options) error {
 	}
 }
 
-// maxDamaged limits the damaged lists of a run. The next run repairs the others.
+// maxDamaged limits the damaged lists that one run repairs. The next run
+// repairs the rest.
 const maxDamaged = 10_000
 
 // recordDamage remembers an incomplete list.
@@ -176,9 +181,9 @@ func (a *audit) isDamaged(list string) bool {
 	return a.damaged[list]
 }
 
-// rewriteDamaged rewrites the damaged lists if they have all of their names
-// again. A manifest that cannot be read may have been listed, and may return with
-// a disk.
+// rewriteDamaged rewrites the damaged lists after their entries were restored.
+// It skips them if the audit is incomplete, because an unreadable manifest may
+// have been listed, and may become readable when a disk returns.
 func (a *audit) rewriteDamaged(ctx context.Context) {
 	gaps := a.incomplete
 	for _, list := range slices.Sorted(maps.Keys(a.damaged)) {
@@ -331,8 +336,8 @@ func (a *audit) gatherTag(name string, rec *format.Record) error {
 	return nil
 }
 
-// report reports a finding after it was repaired, if possible. It drops one that
-// another request has changed meanwhile.
+// report reports a finding, after trying to repair it if Repair is set. It
+// drops the finding if the repair conflicts with a concurrent request.
 func (a *audit) report(f check.Finding, repair func() error) {
 	if repair != nil {
 		if f.Remedy == "" {
@@ -375,8 +380,9 @@ func (e *listEntry) update(next *format.ListEntry) {
 
 func (e *listEntry) present() bool { return e.ts > 0 && !e.dropped }
 
-// readEntries reads a list in all groups. It returns the newest entries of names,
-// which must be sorted, and calls other with the entries of all other names.
+// readEntries reads a list from all groups. It returns the newest entry for
+// each element of names, which must be sorted, and calls other with the
+// remaining entries.
 func (a *audit) readEntries(ctx context.Context, list string, names [][]byte, other func(e *format.ListEntry)) ([]listEntry, error) {
 	entries := make([]listEntry, len(names))
 	var start store.ListStart

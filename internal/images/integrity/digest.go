@@ -14,7 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// WrongDigest is the problem of content that does not match its digest.
+// WrongDigest is the Finding.Problem for content that does not match its
+// digest.
 const WrongDigest = "wrong digest"
 
 // CheckDigest reads a blob or manifest and compares it with its digest. It
@@ -50,7 +51,7 @@ func (auditor *Auditor) CheckDigest(ctx context.Context, name string, rec *forma
 		if err != nil {
 			now, rerr := auditor.records.Read(ctx, name)
 			if rerr != nil || !db.Visible(now) && (now == nil || now.State != format.StateQuarantined) {
-				return nil, rerr // removed meanwhile
+				return nil, rerr // the record was removed concurrently
 			}
 			return &check.Finding{Problem: "unreadable blob", Path: name, Detail: err.Error(), Remedy: "run scrub, then push the image again"}, ctx.Err()
 		}

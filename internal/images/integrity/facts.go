@@ -9,29 +9,31 @@ import (
 	"sync"
 )
 
-// A fact is what a record implies about a place: that its subject exists, or that
-// a list must have a name. The records that concern a place are all over the
-// storage, so the facts are gathered, sorted, and checked place by place.
+// A fact is a statement that a record implies about a place (a list): that the
+// list's object exists, or that the list must contain a name. The records that
+// concern one place are spread over the storage, so the facts are gathered,
+// sorted, and then checked place by place.
 //
-// Both are compared as bytes.
+// Facts are ordered bytewise by place, and then by what.
 type fact struct{ place, what []byte }
 
 func (f fact) compare(o fact) int {
 	return cmp.Or(bytes.Compare(f.place, o.place), bytes.Compare(f.what, o.what))
 }
 
-// facts holds as many as fit into memory. The others go to a temporary file,
-// which is read back part by part. Without a file, each pass gathers only a
-// range, and the next pass the range after it.
+// facts is a memory-bounded set of facts. Facts that do not fit spill to a
+// temporary file, which is read back in parts. Without a file, each pass over
+// the records gathers only one range of facts, and the next pass gathers the
+// following range.
 type facts struct {
 	size     int  // maximum size in bytes
 	inPasses bool // do not use a temporary file
 	file     *factFile
 
 	mu      sync.Mutex
-	all     int  // that were added
-	from    fact // the first one of this pass
-	to      fact // the first one of the next pass; no place: there is none
+	all     int  // the number of facts added
+	from    fact // the first fact of this pass
+	to      fact // the first fact of the next pass; its place is empty in the last pass
 	data    []byte
 	offsets []uint32 // where facts begin in data
 	seen    map[string]bool
@@ -40,7 +42,7 @@ type facts struct {
 }
 
 const (
-	factHeader  = 4 // two lengths
+	factHeader  = 4 // the lengths of place and what, two bytes each
 	minFactSize = 40
 )
 
@@ -77,8 +79,8 @@ func (f *facts) put(x fact) {
 	f.data = append(append(f.data, x.place...), x.what...)
 }
 
-// restartWithoutFile reports whether the temporary file could not be written, and
-// discards all facts then.
+// restartWithoutFile reports whether writing the temporary file failed. If so,
+// it discards all facts and switches to multiple passes.
 func (f *facts) restartWithoutFile() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -118,8 +120,8 @@ func (f *facts) addOnce(place, what string) {
 
 const maxSeenFacts = 20_000
 
-// belongs reports whether a fact is in the range of this pass. Existence is
-// repeated in each pass that checks the place.
+// belongs reports whether a fact is in the range of this pass. If a place spans
+// several passes, its existence facts belong to each of them.
 func (f *facts) belongs(x fact) bool {
 	again := len(x.what) > 0 && x.what[0] == factExists && bytes.Equal(x.place, f.from.place)
 	return (again || x.compare(f.from) >= 0) && (len(f.to.place) == 0 || x.compare(f.to) < 0)
@@ -137,9 +139,9 @@ func (f *facts) sort() {
 	f.offsets = slices.CompactFunc(f.offsets, func(a, b uint32) bool { return f.get(a).compare(f.get(b)) == 0 })
 }
 
-// cut makes room by removing duplicates or, if there are few, the later half,
-// which the next pass begins with. It returns false if there is too little to
-// remove.
+// cut frees memory by removing duplicates. If there are few, it also drops the
+// upper half of the facts, where the next pass will begin. It returns false if
+// there is too little to remove.
 func (f *facts) cut() bool {
 	before := len(f.offsets)
 	f.sort()
@@ -162,7 +164,7 @@ func (f *facts) cut() bool {
 		f.to = fact{bytes.Clone(to.place), bytes.Clone(to.what)}
 		f.offsets = f.offsets[:half]
 	}
-	slices.Sort(f.offsets) // now in the order of data, which is compacted
+	slices.Sort(f.offsets) // restore the order of data, to compact it in place
 	end := 0
 	for i, at := range f.offsets {
 		x := f.get(at)

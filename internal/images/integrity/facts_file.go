@@ -11,15 +11,15 @@ import (
 	"os"
 )
 
-// factFile is a temporary file with facts that do not fit into memory, in sorted
-// runs that are merged when they are read.
+// factFile is the temporary file of an external merge sort. It holds sorted
+// runs of facts, which are merged when they are read.
 type factFile struct {
 	file     *os.File
-	runs     []int64  // the end of each
-	open     runs     // while the file is read
-	last     fact     // the last one read
-	existing [][]byte // the facts about existence at its place
-	tail     int      // where facts for the next part begin in memory
+	runs     []int64  // the end offset of each run
+	open     runs     // the runs that are being merged
+	last     fact     // the last fact read
+	existing [][]byte // the existence facts for the place of last
+	tail     int      // the offset in facts.data of the facts that carry over to the next part
 }
 
 func (f *factFile) remove() {
@@ -35,7 +35,7 @@ type factRun struct {
 	next fact
 }
 
-// read reports false at the end of the run.
+// read advances to the next fact. It reports false at the end of the run.
 func (r *factRun) read() (bool, error) {
 	var header [factHeader]byte
 	if _, err := io.ReadFull(r.r, header[:]); err != nil {
@@ -142,8 +142,8 @@ func (f *facts) gathered() error {
 	return f.load()
 }
 
-// load reads as many places as fit into memory. Only a place that does not fit by
-// itself is split; the facts about its existence are repeated in each part.
+// load reads as many places as fit into memory. It splits a place only if that
+// place alone does not fit, and then repeats its existence facts in each part.
 func (f *facts) load() error {
 	file := f.file
 	f.data = append(f.data[:0], f.data[file.tail:]...)
@@ -158,7 +158,7 @@ func (f *facts) load() error {
 			f.put(fact{file.last.place, what})
 		}
 	}
-	begun, only := 0, len(f.offsets) // where the last place begins, and how many facts were there before
+	begun, only := 0, len(f.offsets) // the index at which the last place begins, and the number of facts carried over
 	for len(file.open) > 0 {
 		x := file.open[0].next
 		same := bytes.Equal(x.place, file.last.place)

@@ -8,7 +8,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// addToLedgers adds the facts that the ledgers of a repository must have an item.
+// addToLedgers adds a fact for each quota ledger that must list the item.
 func (a *audit) addToLedgers(repository string, t db.QuotaItem) {
 	for _, scope := range a.Rules().Scopes(repository) {
 		a.facts.add(placeOf(placeLedger, db.LedgerList(&scope), ""), string(factListed)+t.Entry())
@@ -36,7 +36,7 @@ func (a *audit) checkLedger(ctx context.Context, place []byte, names [][]byte) e
 		open = open || e.Type == format.ListFence
 		others.add(e)
 	})
-	if err != nil || !open { // the first push fills it
+	if err != nil || !open { // a ledger without a fence is backfilled by the next push
 		return err
 	}
 	for i := range entries {

@@ -16,12 +16,12 @@ import (
 // maxUnmatched limits the unmatched names of a list held in memory.
 const maxUnmatched = 50_000
 
-// unmatched are names in a list without a matching fact in this pass.
+// unmatched collects the list entries that have no matching fact in this pass.
 type unmatched struct {
 	*audit
 	place []byte
 	names map[string]listEntry
-	full  bool // more were dropped
+	full  bool // some entries were dropped because of maxUnmatched
 }
 
 func (a *audit) unmatched(place []byte) *unmatched {
@@ -47,12 +47,12 @@ func (u *unmatched) add(e *format.ListEntry) {
 	u.names[e.Name] = m
 }
 
-// eachSettled calls f for the names that are in the list for longer than the
+// eachSettled calls f for each name that has been listed for longer than the
 // grace period.
 func (u *unmatched) eachSettled(f func(name string, m listEntry) error) error {
 	for _, name := range slices.Sorted(maps.Keys(u.names)) {
 		m := u.names[name]
-		if m.present() && u.settled(db.Announced(&format.ListEntry{Timestamp: m.ts, Size: m.size})) { // other sizes are no times
+		if m.present() && u.settled(db.Announced(&format.ListEntry{Timestamp: m.ts, Size: m.size})) { // a real size is too small to be mistaken for a time
 			if err := f(name, m); err != nil {
 				return err
 			}
@@ -67,7 +67,7 @@ type listKind struct {
 	item      string
 	key       func(name string) string
 	path      func(name string) string
-	manifests bool // rather than tags
+	manifests bool // the list holds manifests rather than tags
 }
 
 func listKindAt(place []byte) listKind {
@@ -83,8 +83,8 @@ func listKindAt(place []byte) listKind {
 	return k
 }
 
-// checkList compares a list of a repository with names, those of the records that
-// belong into it.
+// checkList compares a list of a repository with names, the entries that it
+// should contain according to the records.
 func (a *audit) checkList(ctx context.Context, place []byte, names [][]byte) error {
 	k := listKindAt(place)
 	for {
@@ -109,10 +109,12 @@ func (a *audit) checkList(ctx context.Context, place []byte, names [][]byte) err
 	}
 }
 
-// reportUnlisted adds the name of a record to its list. The entry has the
-// record's timestamp, so that the record's removal removes it. If the list says
-// that something newer was removed, the record becomes the version after that: whoever
-// wrote anything between the two has finished.
+// reportUnlisted reports a record that is missing from its list. The repair
+// adds an entry with the record's timestamp, so that removing the record also
+// removes the entry. If the list has a newer removal of the name, the repair
+// first advances the record's timestamp past it. That is safe once the removal
+// is older than the grace period, because all writes between the two timestamps
+// have finished.
 func (a *audit) reportUnlisted(ctx context.Context, k *listKind, name string, m listEntry) error {
 	rec, err := a.records.Read(ctx, k.key(name))
 	if err != nil || !db.Visible(rec) || !a.settled(rec.Timestamp) && !a.isDamaged(k.list) {
@@ -143,9 +145,11 @@ func (a *audit) reportUnlisted(ctx context.Context, k *listKind, name string, m 
 	return nil
 }
 
-// removed reports whether the record of a listed name is gone for good: it is missing or was
-// deleted, and the deletion has had time to finish. An undelete lists the timestamp right after
-// that of the deletion. Such a name stays, since the undelete may still be running.
+// removed reports whether the record of a list entry is missing, or was deleted
+// long enough ago for the deletion to have finished. name is the entry's
+// timestamp. An entry whose timestamp directly follows the deletion belongs to
+// an undelete that may still be running, so its record does not count as
+// removed.
 func (a *audit) removed(ctx context.Context, key string, name format.Timestamp) (bool, error) {
 	rec, err := a.records.Read(ctx, key)
 	if err != nil || rec == nil {
@@ -157,7 +161,8 @@ func (a *audit) removed(ctx context.Context, key string, name format.Timestamp) 
 	return (rec.State == format.StateDeleted || rec.State == format.StateTombstone) && a.settled(rec.Mtime), nil
 }
 
-// reportOrphanedName removes a name without a record from a list.
+// reportOrphanedName reports a list entry that has no record. The repair drops
+// the entry.
 func (a *audit) reportOrphanedName(ctx context.Context, k *listKind, name string, m listEntry) error {
 	if gone, err := a.removed(ctx, k.key(name), m.ts); err != nil || !gone {
 		return err
@@ -214,8 +219,9 @@ func (a *audit) checkCatalog(ctx context.Context, place []byte, names [][]byte) 
 	})
 }
 
-// isAbandoned reports whether a repository is empty, and whoever emptied it must
-// have finished. left has drops for the names that most groups still list.
+// isAbandoned reports whether a repository is empty and the request that
+// emptied it must have finished. left holds removals for the entries that a
+// quorum read still returns.
 func (a *audit) isAbandoned(ctx context.Context, repository string) (empty bool, left []store.Entries, err error) {
 	manifests, tags, err := a.Lists(ctx, repository)
 	if err != nil || !a.settled(manifests.Fence()) {

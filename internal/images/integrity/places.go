@@ -8,7 +8,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
-// placesTogether is how many places have their lists read with one request.
+// placesTogether is the number of places whose lists are read with one request.
 const placesTogether = 32
 
 // place is a place with its facts.
@@ -56,7 +56,8 @@ func (a *audit) checkPlaces(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// checkTogether checks some places of a kind.
+// checkTogether checks a batch of places of the same kind, and prefetches their
+// back-reference lists.
 func (a *audit) checkTogether(ctx context.Context, places []place) error {
 	var lists []string
 	for _, p := range places {
@@ -69,7 +70,7 @@ func (a *audit) checkTogether(ctx context.Context, places []place) error {
 	}
 	for i, start := range a.records.ReadStarts(ctx, lists...) {
 		a.starts.Store(lists[i], start)
-		defer a.starts.Delete(lists[i]) // it may not have been needed
+		defer a.starts.Delete(lists[i]) // the check may not have used the prefetched data
 	}
 	for _, p := range places {
 		if err := a.checkPlace(ctx, p.name, p.facts); err != nil {

@@ -11,13 +11,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Garbage is only found through scheduled checks. If one was lost, its subject
-// would stay forever.
+// Garbage collection finds garbage only through scheduled reviews, so an object
+// whose review was lost would never be removed. This file finds such objects. A
+// suspect is an object that may be garbage and should therefore have a review.
 
 // maxSuspects limits the suspects held in memory.
 const maxSuspects = 50_000
 
-// suspect adds a check that should be scheduled.
+// suspect records a review that should already be scheduled.
 func (a *audit) suspect(ctx context.Context, c db.Review) error {
 	a.mu.Lock()
 	a.suspects[c.Encode()] = true
@@ -29,16 +30,18 @@ func (a *audit) suspect(ctx context.Context, c db.Review) error {
 	return nil
 }
 
-// checkSuspects schedules those checks of the suspects that are missing, and would remove
-// something now: nothing else ever will.
+// checkSuspects reports the suspects that are garbage now but have no scheduled
+// review, so that nothing would ever remove them. The repair schedules the
+// review.
 func (a *audit) checkSuspects(ctx context.Context) error {
 	a.mu.Lock()
 	suspects := a.suspects
 	a.suspects = make(map[string]bool)
 	a.mu.Unlock()
 	garbage := make(map[string]gc.Decision)
-	// A check is scheduled before its subject becomes garbage, but maybe in a list that was read
-	// a moment ago. So the lists are read once more if something seems to be forgotten.
+	// A review is scheduled before its object becomes garbage, but it may be
+	// added to a list that was just read. Read the lists again before reporting a
+	// review as missing.
 	for range 2 {
 		if len(suspects) == 0 {
 			return nil
@@ -46,7 +49,7 @@ func (a *audit) checkSuspects(ctx context.Context) error {
 		if err := a.eachScheduledReview(ctx, func(c db.Review) {
 			c.Content = format.ContentID{}
 			delete(suspects, c.Encode())
-			if c.Kind == db.ReviewLink { // includes the blob
+			if c.Kind == db.ReviewLink { // the review of a link also covers its blob
 				blob := db.Review{Kind: db.ReviewBlob, Digest: c.Digest}
 				delete(suspects, blob.Encode())
 			}
@@ -74,8 +77,8 @@ func (a *audit) checkSuspects(ctx context.Context) error {
 	return nil
 }
 
-// eachScheduledReview calls f for every scheduled check. Checks move to later
-// hours only, so none is missed.
+// eachScheduledReview calls f for every scheduled review. It misses none,
+// because reviews only move to later hours.
 func (a *audit) eachScheduledReview(ctx context.Context, f func(c db.Review)) error {
 	for hour, err := range a.collector.PendingHours(ctx) {
 		if err != nil {

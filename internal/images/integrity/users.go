@@ -12,9 +12,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// checkBackrefs checks the users of a blob or manifest of a repository. exists has
-// the kinds of both that exist, names the manifests and tags that refer to it,
-// and referrers the manifests whose subject it is.
+// checkBackrefs checks the back-references of the digest d in a repository.
+// exists contains 'b' if d exists as a linked blob, and 'm' if it exists as a
+// manifest. names are the manifests and tags that refer to d, and referrers are
+// the manifests whose subject is d.
 func (a *audit) checkBackrefs(ctx context.Context, repository string, d digest.Digest, exists string, names, referrers [][]byte) error {
 	blob, manifest := slices.Contains([]byte(exists), 'b'), slices.Contains([]byte(exists), 'm')
 	if len(names) > 0 || manifest {
@@ -62,7 +63,7 @@ func (a *audit) checkBackrefs(ctx context.Context, repository string, d digest.D
 	if manifest {
 		return nil
 	}
-	for _, r := range referrers { // deleted with their subject
+	for _, r := range referrers { // referrers should have been deleted with their subject
 		referrer, err := db.UnpackDigest(string(r))
 		if err == nil {
 			err = a.suspect(ctx, db.Review{Kind: db.ReviewManifest, Repository: repository, Digest: referrer})
@@ -74,9 +75,10 @@ func (a *audit) checkBackrefs(ctx context.Context, repository string, d digest.D
 	return nil
 }
 
-// reportUnrecordedUse adds a missing user, without which its target would be
-// taken for garbage. The entry has the timestamp of the user's record, so that
-// the record's removal removes it.
+// reportUnrecordedUse reports a missing back-reference, without which the
+// target would be collected as garbage. The repair adds an entry with the
+// timestamp of the referring record, so that the removal of that record
+// supersedes it.
 func (a *audit) reportUnrecordedUse(ctx context.Context, repository string, d digest.Digest, name string, m listEntry) error {
 	user, tag, err := db.ParseBackref(name)
 	if err != nil {
@@ -92,7 +94,7 @@ func (a *audit) reportUnrecordedUse(ctx context.Context, repository string, d di
 	}
 	if tag != "" {
 		if t, err := db.ParseTag(repository, tag, rec); err != nil || t.Digest != d {
-			return err // it has been set to something else
+			return err // the tag now points to another manifest
 		}
 	}
 	a.report(check.Finding{Problem: "unrecorded use", Path: path, Detail: "it is missing among the users of " + string(d) + ", which garbage collection could remove"}, func() error {
@@ -101,9 +103,9 @@ func (a *audit) reportUnrecordedUse(ctx context.Context, repository string, d di
 	return nil
 }
 
-// whileUnchanged reports whether look finds something wrong with an existing
-// record that does not change meanwhile. A concurrent change would explain
-// everything.
+// whileUnchanged reports whether look finds a problem with an existing record,
+// and the record does not change during the call. A concurrent change could
+// cause a false finding.
 func (a *audit) whileUnchanged(ctx context.Context, key string, look func(rec *format.Record) (wrong bool, err error)) (ok bool, err error) {
 	before, err := a.records.Read(ctx, key)
 	if err != nil || !db.Visible(before) {
@@ -116,9 +118,10 @@ func (a *audit) whileUnchanged(ctx context.Context, key string, look func(rec *f
 	return err == nil && db.Visible(after) && after.Timestamp == before.Timestamp, err
 }
 
-// reportDanglingTag reports a tag whose manifest is missing. One that is deleted, but not yet
-// erased, comes back with the next pull of the tag or review: a push has died before it could
-// do that.
+// reportDanglingTag reports a tag whose manifest is missing. It ignores a
+// manifest that is deleted but restorable. That state means that a push crashed
+// before restoring the manifest, and the next pull of the tag or the next
+// review restores it.
 func (a *audit) reportDanglingTag(ctx context.Context, repository, tag string, d digest.Digest) error {
 	wrong, err := a.whileUnchanged(ctx, db.TagKey(repository, tag), func(rec *format.Record) (bool, error) {
 		if t, err := db.ParseTag(repository, tag, rec); err != nil || t.Digest != d {
@@ -135,9 +138,10 @@ func (a *audit) reportDanglingTag(ctx context.Context, repository, tag string, d
 	return nil
 }
 
-// isManifest reports whether a manifest exists or can be revived: a deletion
-// removes its tags first. An unreadable manifest is reported itself, and not what
-// refers to it.
+// isManifest reports whether a manifest exists, can be revived, or is
+// unreadable. A deleted manifest does not count, because a deletion removes its
+// tags first. An unreadable manifest counts because it has its own finding, so
+// references to it are not reported.
 func (a *audit) isManifest(ctx context.Context, repository string, d digest.Digest) (bool, error) {
 	rec, err := a.records.Read(ctx, db.ManifestKey(repository, d))
 	return db.Visible(rec) || db.Revivable(rec) || db.Unreadable(rec), err
@@ -153,7 +157,7 @@ func (a *audit) reportMissingReference(ctx context.Context, repository string, u
 			return false, err
 		}
 		link, blob, err = a.ReadBlob(ctx, repository, d)
-		if err != nil || db.Visible(link) || db.Revivable(link) { // a lost blob is reported with its repositories
+		if err != nil || db.Visible(link) || db.Revivable(link) { // checkLinks reports a blob that is linked but lost
 			return false, err
 		}
 		r, err = a.reference(ctx, user, rec, d)
@@ -184,8 +188,8 @@ func (a *audit) reportMissingReference(ctx context.Context, repository string, u
 
 const remedyPushAgain = "push the image again, or delete this manifest"
 
-// reference returns the reference of a manifest to a digest; nil if it may be
-// missing.
+// reference returns the reference from the manifest user to d, or nil if the
+// manifest does not require d.
 func (a *audit) reference(ctx context.Context, user digest.Digest, rec *format.Record, d digest.Digest) (*db.Reference, error) {
 	doc, err := a.Document(ctx, user, rec)
 	if err != nil {
@@ -198,7 +202,7 @@ func (a *audit) reference(ctx context.Context, user digest.Digest, rec *format.R
 	return &doc.References[at], nil
 }
 
-// restoreLink gives a repository a blob, like a mount.
+// restoreLink links a blob to a repository, with the same steps as a mount.
 func (a *audit) restoreLink(ctx context.Context, repository string, d digest.Digest, old, blob *format.Record) error {
 	if err := a.Announce(ctx, a.records.Now(), repository, d, format.ContentID{}, ""); err != nil {
 		return err
@@ -217,8 +221,9 @@ func (a *audit) restoreLink(ctx context.Context, repository string, d digest.Dig
 	return a.appendToLedgers(ctx, db.QuotaItem{Kind: db.ItemBlob, Repository: repository, Digest: d, Size: blob.Size()}, linked.Timestamp)
 }
 
-// checkLinks checks the repositories of a blob. exists reports whether the blob
-// exists; names are the repositories that have it.
+// checkLinks checks the back-references from a blob to its repositories. exists
+// reports whether the blob exists, and names are the repositories that link to
+// it.
 func (a *audit) checkLinks(ctx context.Context, d digest.Digest, exists bool, names [][]byte) error {
 	if len(names) == 0 {
 		a.mu.Lock()
@@ -264,9 +269,9 @@ func (a *audit) checkLinks(ctx context.Context, d digest.Digest, exists bool, na
 	return nil
 }
 
-// reportLostBlob reports the manifests of a repository that need a lost blob. If
-// there are none, garbage collection removes the link. Unless certain is
-// set, the blob may also be arriving.
+// reportLostBlob reports the manifests of a repository that need a lost blob.
+// If there are none, garbage collection removes the link. Unless certain is
+// set, it ignores a recent link, whose blob may still be being written.
 func (a *audit) reportLostBlob(ctx context.Context, repository string, d digest.Digest, certain bool) error {
 	link, err := a.records.Read(ctx, db.LinkKey(repository, d))
 	if err != nil || !db.Visible(link) || !certain && !a.settled(link.Timestamp) {
