@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// LastRun is what is remembered of the last run of a command that checks the
-// storage, on any machine.
+// LastRun records the most recent run of a command that checks the storage,
+// regardless of the machine that ran it.
 type LastRun struct {
 	Command  string        `json:"command"`
 	Ended    time.Time     `json:"ended"`
@@ -17,14 +17,14 @@ type LastRun struct {
 	Left     int           `json:"left"`
 }
 
-// commands are those whose last run is remembered.
+// commands lists the commands whose last run is recorded.
 var commands = []string{"fsck", "scrub"}
 
-// lastRunKey is the record of the last run of a command.
+// lastRunKey returns the key of the record that holds a command's last run.
 func lastRunKey(command string) string { return "lastrun:" + command }
 
-// Remember keeps the last run of a command in the storage, so that every registry
-// can say when it was.
+// Remember saves the last run of a command in the storage, so that every
+// registry on that storage can report it.
 func (s *Storage) Remember(ctx context.Context, run LastRun) error {
 	inline, err := json.Marshal(run)
 	if err != nil {
@@ -33,8 +33,9 @@ func (s *Storage) Remember(ctx context.Context, run LastRun) error {
 	return s.store.Save(ctx, lastRunKey(run.Command), inline)
 }
 
-// LastRuns returns the last run of each command that has ever run. read returns
-// what the record with a name holds; nil for one that was never there.
+// LastRuns returns the last run of each command that has ever run. The function
+// read must return the content of the named record, or nil if the record does
+// not exist.
 func LastRuns(ctx context.Context, read func(ctx context.Context, name string) ([]byte, error)) (runs []LastRun, err error) {
 	for _, command := range commands {
 		inline, err := read(ctx, lastRunKey(command))
@@ -43,7 +44,7 @@ func LastRuns(ctx context.Context, read func(ctx context.Context, name string) (
 		}
 		r := LastRun{}
 		if inline == nil || json.Unmarshal(inline, &r) != nil {
-			continue // never, or by a later version
+			continue // The command never ran, or a later version wrote another format.
 		}
 		r.Command = command
 		runs = append(runs, r)

@@ -11,9 +11,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
-// Opening a data directory for writing can hide damage: the engine skips what it cannot read, and
-// rebuilds its index. A member of a cluster would then differ from its peers without knowing it.
-// The functions in this file therefore decide whether they may go on before they open it that way.
+// Opening a data directory for writing can hide damage: the engine skips
+// unreadable data and rebuilds its index. A cluster member would then diverge
+// from its peers without noticing. The functions in this file therefore run
+// their checks before they open the directory for writing.
 
 // CheckStandalone returns an error if a data directory belongs to a cluster. Such a directory must
 // change only through the Raft log.
@@ -64,9 +65,9 @@ func salvage(ctx context.Context, p config.Parameters, logger *slog.Logger) (err
 	return cluster.Salvage(ctx, n, p.Embedded, p.WithDefaults().Groups[0])
 }
 
-// OpenForReading is OpenBeside for a tool that changes nothing. It also opens the data directory of a
-// stopped cluster member, without changing any file in it; see Storage.Stale. The member cannot start
-// until the storage is closed.
+// OpenForReading is like OpenBeside, but for read-only tools. It can also open
+// the data directory of a stopped cluster member, without changing any file in
+// it; see Storage.Stale. The member cannot start until the storage is closed.
 func OpenForReading(ctx context.Context, p config.Parameters, logger *slog.Logger) (*Storage, error) {
 	if p.Embedded == "" || CheckStandalone(p.Embedded) == nil {
 		return OpenBeside(ctx, p, logger)

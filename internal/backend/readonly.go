@@ -23,7 +23,7 @@ func (s *Storage) ReadOnly(ctx context.Context) (*store.Store, error) {
 	if dir := s.Parameters.Embedded; dir != "" && s.Node == nil && cluster.Belongs(dir) {
 		reader, reason, err := cluster.OpenLocalReader(ctx, dir, s.Parameters.WithDefaults().Groups[0])
 		switch {
-		case err != nil: // The member may be of an earlier version. Reads through its node work if it has a quorum.
+		case err != nil: // The member may run an earlier version. Reads through its node still work if it has a quorum.
 			s.logger.Debug("cannot ask the registry whether it has a quorum", "error", err)
 		case reader != nil:
 			s.logger.Warn("reading only the data of this machine, which may be out of date", "reason", reason)

@@ -42,7 +42,7 @@ func Reason(err error) string {
 	if i := slices.IndexFunc(q.Errs, func(err error) bool { return errors.Is(err, replica.ErrBackfilling) }); i >= 0 {
 		return fmt.Sprintf("group %d has a new or wiped disk that is not backfilled yet, and too few other groups are reachable and in sync%s", q.Groups[i], details)
 	}
-	if replicated.IsClusterError(err) { // The users of a cluster know machines, not groups.
+	if replicated.IsClusterError(err) { // Cluster operators deal with machines, not groups.
 		details = seeClusterStatus
 	}
 	switch {

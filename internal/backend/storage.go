@@ -1,6 +1,7 @@
-// Package backend opens the storage of a registry or a tool: a data directory, a member of a Raft cluster,
-// or groups of Elliptics nodes. It provides the one store that the whole process shares, and knows nothing
-// about HTTP or images.
+// Package backend opens the storage of a registry or a tool: a single data
+// directory, a member of a Raft cluster, or groups of Elliptics nodes with
+// majority-quorum replication. It provides the one store that the whole process
+// shares, and knows nothing about HTTP or images.
 package backend
 
 import (
@@ -28,7 +29,7 @@ type Storage struct {
 	Client     *elliptics.Client
 	Node       *node.Node // nil if the node runs in another process
 	logger     *slog.Logger
-	// Cluster is this member's part of a Raft cluster, or nil.
+	// Cluster is the Raft cluster member that runs in this process, or nil.
 	Cluster *cluster.Cluster
 	// Stale is set if the storage is the data directory of a stopped cluster member. It is
 	// read-only, and may lack the latest changes.
@@ -150,8 +151,8 @@ func (s *Storage) connect(cfg elliptics.Config) error {
 	if s.Cluster != nil {
 		s.groups = s.Cluster.Store()
 	} else if s.Node != nil && len(p.Groups) == 1 && shared.HasOneNode(p.Groups[0]) {
-		// Several groups in one directory may be on several disks, and are kept like those of
-		// several nodes.
+		// Several groups in one data directory may be on separate disks, so only a
+		// single group bypasses the replication of package groups.
 		s.groups = local.New(s.Node, p.Groups[0], s.localOptions())
 	}
 	if s.store, err = store.New(s.groups, s.options()); err != nil {
@@ -165,7 +166,8 @@ func (s *Storage) localOptions() local.Options {
 	return local.Options{Namespace: p.Namespace, Timeout: p.WaitTimeout, NoChecksum: p.Flag(config.FlagNoChecksum)}
 }
 
-// joinCluster makes the embedded node the replica of a cluster, if the parameters name one.
+// joinCluster makes the embedded node a replica in a Raft cluster, if one is
+// configured.
 func (s *Storage) joinCluster(ctx context.Context) (err error) {
 	p := s.Parameters
 	if len(p.Cluster) == 0 {
@@ -188,7 +190,8 @@ func (s *Storage) options() store.Options {
 // connectTimeout limits how long a starting registry waits for its storage.
 const connectTimeout = 5 * time.Second
 
-// Wait waits briefly for the connections to all groups, so that the first requests do not fail.
+// Wait waits up to five seconds for connections to all groups, so that the
+// first requests do not fail. It logs an error if a group remains unreachable.
 func (s *Storage) Wait(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
@@ -201,7 +204,7 @@ func (s *Storage) Wait(ctx context.Context) {
 	}
 }
 
-// Nodes describes the nodes that are known.
+// Nodes returns the status of every known Elliptics node.
 func (s *Storage) Nodes() []elliptics.RemoteStatus {
 	nodes := s.Client.Remotes()
 	if own, ok := s.groups.(*local.Store); ok && len(nodes) == 1 {
@@ -238,7 +241,8 @@ func (s *Storage) RetryRefused(ctx context.Context) { s.groups.RetryRefused(ctx)
 // LastRefusal returns when a group last had no space for a write, or the zero time.
 func (s *Storage) LastRefusal() time.Time { return s.groups.LastRefusal() }
 
-// Compact has the nodes release the disk space of removed records, and waits until they have finished.
+// Compact tells the nodes to release the disk space of removed records, and
+// waits until they have finished.
 func (s *Storage) Compact(ctx context.Context) error {
 	return groups.Compact(ctx, s.Client, s.Parameters.WithDefaults().Groups)
 }
@@ -248,7 +252,7 @@ func (s *Storage) Compact(ctx context.Context) error {
 func (s *Storage) Away(ctx context.Context) (nodes []string) {
 	wait, cancel := context.WithTimeout(ctx, toolPatience)
 	defer cancel()
-	_ = s.Client.Settle(wait) // the missing ones are listed below
+	_ = s.Client.Settle(wait) // Unreachable nodes are collected below.
 	shared, _ := s.groups.(*groups.Store)
 	for _, r := range s.Client.Remotes() {
 		if r.Connections == 0 && (shared == nil || !shared.HasLeft(ctx, r.Address)) {

@@ -44,7 +44,7 @@ func (s *Storage) Unreachable() error {
 		}
 		cause := r.Err
 		for next := errors.Unwrap(cause); next != nil; next = errors.Unwrap(cause) {
-			cause = next // the address is named already
+			cause = next // The outer errors only repeat the address.
 		}
 		if cause == nil {
 			cause = errors.New("no answer yet")
@@ -76,7 +76,7 @@ func startNodes(down error) error {
 }
 
 const (
-	// toolPatience bounds how long a command waits for its storage.
+	// toolPatience limits how long a command waits for its storage.
 	toolPatience = 30 * time.Second
 	// restartTimeout is how long a command waits for nodes that refuse connections.
 	restartTimeout = 3 * time.Second

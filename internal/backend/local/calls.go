@@ -12,16 +12,18 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// calls counts calls as a client counts its requests.
+// calls holds the same counters for direct calls to the node that an Elliptics
+// client keeps for network requests.
 type calls struct {
 	ended, unanswered, refused, nanos atomic.Uint64
 	running                           atomic.Int64
-	buckets                           [16]atomic.Uint64 // as bounds, and a last one
+	buckets                           [16]atomic.Uint64 // one per entry of bounds, plus an overflow bucket
 }
 
 var bounds = elliptics.LatencyBuckets()
 
-// Stats returns what a client of the node would count.
+// Stats returns the call counters in the format of a client's request
+// statistics.
 func (s *Store) Stats() elliptics.RequestStats {
 	c := &s.calls
 	r := elliptics.RequestStats{
@@ -34,18 +36,18 @@ func (s *Store) Stats() elliptics.RequestStats {
 	return r
 }
 
-// call is a call of the node.
+// call tracks one call to the node for metrics and tracing.
 type call struct {
 	store  *Store
 	op     string
 	id     wire.ID
 	began  time.Time
 	ctx    context.Context
-	cancel context.CancelFunc // of limit; nil before
-	traced func(error)        // nil: not traced
+	cancel context.CancelFunc // set by limit; nil until then
+	traced func(error)        // ends the trace span; nil without tracing
 }
 
-// begin begins a call. key is for its trace.
+// begin starts tracking a call. The key is used only for tracing.
 func (s *Store) begin(ctx context.Context, op, key string, id wire.ID) call {
 	c := call{store: s, op: op, id: id, began: time.Now(), ctx: ctx}
 	if s.trace != nil {
@@ -55,19 +57,23 @@ func (s *Store) begin(ctx context.Context, op, key string, id wire.ID) call {
 	return c
 }
 
-// limit returns the context of a call that may have to wait, for Options.Timeout at most.
+// limit applies Options.Timeout to a call that may block, and returns its
+// context.
 func (c *call) limit() context.Context {
 	c.ctx, c.cancel = context.WithTimeoutCause(c.ctx, c.store.opt.Timeout, c.store.late)
 	return c.ctx
 }
 
-// Do traces and counts a call that others answer. key is what it is about.
+// Do runs call with Options.Timeout, and traces and counts it as an operation
+// on key. Package replicated uses it for operations that go through Raft.
 func (s *Store) Do(ctx context.Context, op, key string, call func(context.Context) error) error {
 	c := s.begin(ctx, op, key, s.ID(key))
 	return c.end(call(c.limit()))
 }
 
-// end ends a call. Unless err is a usual answer, it says what it was about.
+// end finishes tracking a call. It returns nil and expected statuses, such as
+// wire.ErrNotFound, unchanged, and wraps other errors in an *elliptics.Error
+// that names the operation and the key.
 func (c *call) end(err error) error {
 	if c.cancel != nil {
 		c.cancel()
@@ -80,7 +86,7 @@ func (c *call) end(err error) error {
 	counts.ended.Add(1)
 	var status wire.Status
 	switch {
-	case errors.Is(err, node.ErrNeedsRequest): // it stops, or the group is disabled
+	case errors.Is(err, node.ErrNeedsRequest): // The node is stopping, or the group is disabled.
 		err = wire.ErrNoRoute
 	case err != nil && !errors.As(err, &status) || status == wire.ErrTimeout:
 		if !errors.Is(err, context.Canceled) {

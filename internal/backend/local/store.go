@@ -1,7 +1,7 @@
-// Package local implements replica.Store on the embedded node, for a registry whose images
-// are in one local directory. Its four methods call those of the node; nothing is sent.
-// Clients that connect to the node at the same time, such as tools, see each record change
-// in the same order.
+// Package local implements replica.Store on the embedded Elliptics node, for a
+// registry whose images are in one local directory. It calls the node directly
+// and bypasses the wire protocol. Clients that are connected to the node at the
+// same time, such as tools, see the changes to each record in the same order.
 package local
 
 import (
@@ -24,14 +24,14 @@ type Store struct {
 	node  *node.Node
 	group uint32
 	opt   Options
-	late  error // the cause of a call's end after Options.Timeout
+	late  error // the context cause for a call that exceeds Options.Timeout
 	calls calls
-	trace replica.Tracer // nil if there is none
+	trace replica.Tracer // nil without tracing
 }
 
 // Options configure a Store.
 type Options struct {
-	Namespace string // of all keys
+	Namespace string // the Elliptics namespace of all keys
 	// Timeout bounds each call. Default 5 s.
 	Timeout time.Duration
 	// NoChecksum disables the checksums of the node.
@@ -47,7 +47,8 @@ var (
 	_ replica.LocalWriter = (*Store)(nil)
 )
 
-// New returns a store on a group of the node, which has one backend for it. It needs no Close.
+// New returns a store on a group for which the node has exactly one backend.
+// The store does not need to be closed.
 func New(n *node.Node, group uint32, opt Options) *Store {
 	if opt.Timeout == 0 {
 		opt.Timeout = defaultTimeout
@@ -66,7 +67,8 @@ func (s *Store) Groups() []uint32 { return []uint32{s.group} }
 func (s *Store) ID(key string) wire.ID { return wire.HashID(s.opt.Namespace, key) }
 
 func (s *Store) Read(ctx context.Context, _ uint32, key string, offset, size uint64) (replica.Value, error) {
-	// Package replica verifies the blocks of a part of a chunk itself.
+	// For a partial read of a chunk, package replica verifies the block checksums
+	// itself.
 	return s.read(ctx, key, s.ID(key), offset, size, size > 0 && format.IsChunk(key))
 }
 
@@ -96,7 +98,7 @@ func (s *Store) read(ctx context.Context, key string, id wire.ID, offset, size u
 	switch {
 	case err != nil:
 		return v, err
-	case io.TotalSize == 0: // it was moved to another node, or forgotten
+	case io.TotalSize == 0: // An empty record marks a key that was moved to another node or dropped by ForgetID.
 		free()
 		return v, wire.ErrNotFound
 	}
@@ -111,7 +113,7 @@ func (s *Store) flags(raw bool) wire.IOFlags {
 }
 
 func (s *Store) Write(ctx context.Context, group uint32, key string, w replica.Write) error {
-	w.Data = [][]byte{slices.Concat(w.Data...)} // a disk that hangs may take it later
+	w.Data = [][]byte{slices.Concat(w.Data...)} // Copy, because a stalled disk may use the data after Write returns.
 	wait, err := s.WriteLocal(ctx, group, key, w, func() {})
 	if err != nil {
 		return err
@@ -148,7 +150,8 @@ func (s *Store) WriteLocal(ctx context.Context, _ uint32, key string, w replica.
 	}, nil
 }
 
-// reserve returns the flags for the space that a write may use.
+// reserve returns the flags that let a write use reserved disk space, if ctx
+// allows that.
 func reserve(ctx context.Context) (flags wire.Flags) {
 	if replica.UsesReserve(ctx) {
 		flags |= wire.FlagUseReserve
@@ -183,8 +186,9 @@ func (s *Store) Scan(ctx context.Context, _ uint32, first, last wire.ID, f func(
 	})
 }
 
-// ForgetID implements replica.Scanner. It writes an empty record, because a removal is
-// unconditional.
+// ForgetID implements replica.Scanner. It overwrites the record with an empty
+// one, because a write can be conditional on the timestamp and a removal
+// cannot.
 func (s *Store) ForgetID(ctx context.Context, _ uint32, id wire.ID, ts format.Timestamp) error {
 	c := s.begin(ctx, "forget", "", id)
 	return c.end(s.put(c.limit(), reserve(ctx), wire.IOAttr{
@@ -208,7 +212,7 @@ func (s *Store) tryWrite(ctx context.Context, _ uint32, size int64) error {
 	id := s.ID(replica.TriedKey)
 	err := s.put(ctx, 0, wire.IOAttr{ID: id}, make([]byte, size))
 	if err == nil {
-		_ = s.node.Remove(ctx, s.group, id) // otherwise the next one replaces it
+		_ = s.node.Remove(ctx, s.group, id) // If this fails, the next probe overwrites the record.
 	}
 	return err
 }
