@@ -7,15 +7,16 @@ import (
 	"time"
 )
 
-// accessLog writes a line for each request. It omits queries, since that of an
-// upload has a token, but for ns, which names the registry of an image.
+// accessLog writes a line for each request. It omits the query string, because
+// upload URLs carry a token there. Only the ns parameter, which names an
+// image's upstream registry, is logged.
 type accessLog struct{ log *slog.Logger }
 
 func (accessLog) begun(*exchange) {}
 
 func (l accessLog) ended(x *exchange) {
 	if isProbe(x.route) && x.status < 400 {
-		return // frequent and uninteresting
+		return // Successful probes are too frequent to log.
 	}
 	attrs := []slog.Attr{
 		slog.String("id", x.id), slog.String("client", x.client), slog.String("user", x.user),

@@ -7,20 +7,21 @@ import (
 	"path/filepath"
 )
 
-// listeningFile is in the data directory of an embedded node while its registry
-// runs. A killed registry leaves it behind, and the next one replaces it.
+// listeningFile is the file in the embedded node's data directory that holds
+// the address of the running registry. A killed registry leaves it behind, and
+// the next start replaces it.
 const listeningFile = "registry.json"
 
-// Listening is the address of a running registry, whatever its configuration and
-// command line.
+// Listening is the address on which a running registry actually listens. Tools
+// read it because they may not know the registry's configuration and flags.
 type Listening struct {
 	Network string `json:"network"` // "tcp" or "unix"
 	Address string `json:"address"`
 	TLS     bool   `json:"tls"`
 }
 
-// ReadListening returns the address of the registry on a data directory. It fails
-// if there is none.
+// ReadListening returns the address of the registry that runs on a data
+// directory. It fails if the address file is missing or invalid.
 func ReadListening(dir string) (l Listening, err error) {
 	b, err := os.ReadFile(filepath.Join(dir, listeningFile))
 	if err != nil {

@@ -27,16 +27,18 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
-// logins are the parts of section auth that need no storage.
+// logins holds the authentication sources of the auth section, which can be
+// created before the storage is opened.
 type logins struct {
 	sources   []access.Source
 	passwords *access.Passwords                                 // one of sources; nil without auth.htpasswd
-	issuers   *oidc.Source                                      // one of sources; nil if there are none
+	issuers   *oidc.Source                                      // one of sources; nil without auth.oidc
 	external  func(*http.Request, []api.Access) (string, error) // nil if no external server issues tokens
 }
 
-// newLogins fails if a configured file is unusable. Passwords come last, so that no
-// token counts as a wrong one.
+// newLogins creates the configured authentication sources, and fails if one of
+// their files is unusable. The htpasswd source comes last, so that a token is
+// never counted as a wrong password.
 func newLogins(c *config.Config, log *slog.Logger) (l logins, err error) {
 	if len(c.Auth.OIDC) > 0 {
 		if l.issuers, err = newIssuers(c.Auth.OIDC, log); err != nil {
@@ -56,8 +58,8 @@ func newLogins(c *config.Config, log *slog.Logger) (l logins, err error) {
 	return l, err
 }
 
-// tokens returns the store of tokens, which are valid only for robots and
-// existing users.
+// tokens returns the token store. A token is valid only if it belongs to a
+// robot account or to a user who still exists.
 func (l *logins) tokens(s *config.Settings, records *store.Store, log *slog.Logger) *tokens.Store {
 	exists := func(ctx context.Context, id access.Identity) error {
 		for _, source := range l.sources {
@@ -82,8 +84,9 @@ func (l *logins) close() {
 	}
 }
 
-// newAuthorizer returns nil if every client has full access. Stored tokens come
-// first, since they are quickly told from passwords.
+// newAuthorizer returns the authorizer, or nil if every client has full access.
+// Stored tokens are tried first, because they are cheap to distinguish from
+// passwords.
 func newAuthorizer(s *config.Settings, parts hostParts, stored *tokens.Store, secret func(context.Context) ([]byte, error), log *slog.Logger) *access.Authorizer {
 	if s.Policy.Access == nil && len(parts.logins.sources) == 0 && parts.logins.external == nil {
 		return nil
@@ -133,7 +136,7 @@ func newExternalTokens(c *config.Config, log *slog.Logger) (func(*http.Request, 
 		case errors.As(err, &challenge):
 			h := header{}
 			challenge.SetHeaders(r, h)
-			if known { // Distribution takes the token for a forged one
+			if known { // The token is valid, but Distribution cannot verify it and reports it as invalid.
 				h.Header().Set("WWW-Authenticate", strings.Replace(h.Header().Get("WWW-Authenticate"), "invalid_token", "insufficient_scope", 1))
 			}
 			return "", &api.Refusal{Status: http.StatusUnauthorized, Header: http.Header(h), Message: "authentication required: log in with an account that has permission"}
@@ -146,8 +149,8 @@ func newExternalTokens(c *config.Config, log *slog.Logger) (func(*http.Request, 
 	}, nil
 }
 
-// tokenChecks returns Distribution's verification of tokens, and ours for those
-// without a certificate chain.
+// tokenChecks returns two token verifiers: Distribution's, and our own for
+// tokens without a certificate chain.
 func tokenChecks(t *config.Token, parameters map[string]any) (_ auth.AccessController, _ *bundleTokens, err error) {
 	var bundle *bundleTokens
 	if t.RootCertBundle != "" {
@@ -178,27 +181,28 @@ func tokenChecks(t *config.Token, parameters map[string]any) (_ auth.AccessContr
 	return controller, bundle, nil
 }
 
-// knownKeys returns a set of keys in JSON without those of types that Distribution
-// does not know, for which it would refuse all others.
+// knownKeys removes keys of unsupported types from a JSON Web Key Set, because
+// Distribution would reject the entire set if it contained one.
 func knownKeys(text []byte) []byte {
 	text = credentials.Plain(text)
 	var set struct {
 		Keys []json.RawMessage `json:"keys"`
 	}
 	if json.Unmarshal(text, &set) != nil {
-		return text // for Distribution to refuse
+		return text // Distribution reports the error.
 	}
 	known := slices.DeleteFunc(slices.Clone(set.Keys), func(key json.RawMessage) bool { return json.Unmarshal(key, new(jose.JSONWebKey)) != nil })
 	if len(known) == 0 || len(known) == len(set.Keys) {
 		return text
 	}
 	set.Keys = known
-	text, _ = json.Marshal(set) // what was JSON is JSON
+	text, _ = json.Marshal(set) // Values that were just parsed always marshal.
 	return text
 }
 
-// plainFile returns a file that Distribution can read: the file itself or, if change
-// makes a difference, a temporary copy. The caller must call remove.
+// plainFile returns the path of a file that Distribution can read: the original
+// or, if change modifies its content, a temporary copy. The caller must call
+// remove.
 func plainFile(file string, change func([]byte) []byte) (plain string, remove func(), err error) {
 	remove = func() {}
 	raw, err := os.ReadFile(file)

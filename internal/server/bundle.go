@@ -47,8 +47,9 @@ func newBundleTokens(t *config.Token) (*bundleTokens, error) {
 	return b, nil
 }
 
-// authorize returns the user of a token, and whether it allows all of access. If
-// ok is false, Distribution must verify the token.
+// authorize returns the subject of the request's bearer token, and whether the
+// token grants all of access. If ok is false, the token was not verified here
+// and must be passed to Distribution.
 func (b *bundleTokens) authorize(r *http.Request, access []api.Access) (user string, allowed, ok bool) {
 	if b == nil {
 		return "", false, false

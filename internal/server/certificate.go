@@ -19,7 +19,7 @@ type certificate struct {
 
 	mu      sync.Mutex
 	current *tls.Certificate
-	changed [2]time.Time // of the files when current was loaded
+	changed [2]time.Time // modification times of the files when current was loaded
 	checked time.Time
 }
 
@@ -35,14 +35,15 @@ func (c *certificate) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 		if times := c.times(); times != c.changed {
 			if err := c.load(times); err != nil {
 				c.log.Warn("cannot load the changed certificate; still using the old one", "error", err)
-				c.changed = times // logged once
+				c.changed = times // Warn only once per change.
 			}
 		}
 	}
 	return c.current, nil
 }
 
-// reload loads the files. If that fails, the certificate stays in use.
+// reload loads the certificate and key files. If that fails, the previous
+// certificate stays in use.
 func (c *certificate) reload() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

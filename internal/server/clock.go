@@ -11,9 +11,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
-// clockIsSet refuses changes while the clock is earlier than any record, as on a
-// machine without a battery before it has synchronized. What it wrote would lose to
-// all existing records, and look old enough to be removed.
+// clockIsSet refuses writes while the clock is before images.ClockFloor, as on
+// a machine without a clock battery that has not synchronized yet. Records
+// written then would lose every last-write-wins comparison, and would look old
+// enough for garbage collection.
 func clockIsSet(now func() time.Time) check {
 	return func(r *http.Request) *api.Problem {
 		changes := r.Method != http.MethodGet && r.Method != http.MethodHead && r.Method != http.MethodOptions

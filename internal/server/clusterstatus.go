@@ -8,10 +8,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
 )
 
-// The health check, the metrics, and the web page show the same status of a cluster. It is nil in all functions
-// here until the member has asked the other members once.
+// The health check, the metrics, and the web page show the same cluster status.
+// The status passed to the functions in this file is nil until this member has
+// polled its peers once.
 
-// clusterNumbers returns the status for the metrics, and whether there is one.
+// clusterNumbers converts the cluster status for the metrics. known is false if
+// there is no status yet.
 func clusterNumbers(s *cluster.Status) (c metrics.Cluster, known bool) {
 	if s == nil {
 		return c, false
@@ -39,7 +41,8 @@ func clusterNumbers(s *cluster.Status) (c metrics.Cluster, known bool) {
 	return c, true
 }
 
-// clusterProblems says what is wrong with a cluster. The health check is public, so it names no machine.
+// clusterProblems describes the problems of a cluster. The health check is
+// public, so the messages contain no machine names.
 func clusterProblems(s *cluster.Status) (problems []string) {
 	c, known := clusterNumbers(s)
 	switch {
@@ -68,7 +71,7 @@ func clusterProblems(s *cluster.Status) (problems []string) {
 	return problems
 }
 
-// machines returns the status for the web page.
+// machines converts the cluster status for the web page.
 func machines(s *cluster.Status) (list []web.Machine, advice string) {
 	if s == nil {
 		return nil, ""

@@ -9,8 +9,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
-// commonSettings returns digests of what clients should find the same at every registry of a cluster: from the
-// configuration file as it is now, and the files that it names.
+// commonSettings returns digests of the settings that should be identical on
+// all members of a cluster, so that the members can detect differences. It
+// reads the current content of the configuration file and the htpasswd file.
 func commonSettings(running *config.Settings) map[string]string {
 	c := running.Config
 	if running.File != "" {
@@ -21,7 +22,7 @@ func commonSettings(running *config.Settings) map[string]string {
 	auth := c.Auth
 	var users []byte
 	if auth.HTPasswd != nil {
-		users, _ = os.ReadFile(auth.HTPasswd.Path) // without it, nobody gets in here
+		users, _ = os.ReadFile(auth.HTPasswd.Path) // An unreadable file means that this member has no users.
 		auth.HTPasswd = &config.HTPasswd{Realm: auth.HTPasswd.Realm}
 	}
 	parts := map[string]any{
@@ -32,7 +33,7 @@ func commonSettings(running *config.Settings) map[string]string {
 	for name, part := range parts {
 		b, err := json.Marshal(part)
 		if err != nil {
-			continue // there is none, like NaN
+			continue // The value has no JSON encoding, like NaN.
 		}
 		sum := sha256.Sum256(b)
 		digests[name] = hex.EncodeToString(sum[:8])

@@ -19,7 +19,7 @@ import (
 // check.
 const compatibilityTimeout = 10 * time.Second
 
-// isRefused reports whether an error means that the storage has images which this
+// isRefused reports whether err means that the storage holds images that this
 // registry must not serve.
 func isRefused(err error) bool {
 	return errors.Is(err, upgrade.ErrNeeded) || errors.Is(err, images.ErrOrigin)
@@ -31,7 +31,7 @@ type compatibilityCheck struct {
 	run   func(context.Context) error
 	known atomic.Bool
 	lock  *semaphore.Weighted // guards the fields below
-	ended time.Time           // of the last check
+	ended time.Time           // when the last check finished
 	err   error
 }
 
@@ -48,7 +48,7 @@ func (c *compatibilityCheck) check(ctx context.Context) error {
 		return ctx.Err()
 	}
 	defer c.lock.Release(1)
-	if c.known.Load() || c.ended.After(began) { // another request has checked it meanwhile
+	if c.known.Load() || c.ended.After(began) { // A concurrent request has just run the check.
 		return c.err
 	}
 	// The check continues for other requests if this client disconnects.

@@ -37,8 +37,8 @@ type debugState struct {
 // debugStorageTimeout limits how long /debug/health waits for the storage.
 const debugStorageTimeout = 5 * time.Second
 
-// newDebugServer starts to listen. metrics and ready must be set before it
-// serves.
+// newDebugServer listens on http.debug.addr, or returns nil if that is not set.
+// The fields metrics and ready must be set before serve is called.
 func newDebugServer(settings *config.Settings, checks *health.Registry, state debugState, log *slog.Logger) (*debugServer, error) {
 	c := settings.Config
 	if c.HTTP.Debug.Addr == "" {
@@ -61,7 +61,7 @@ func newDebugServer(settings *config.Settings, checks *health.Registry, state de
 		if len(failing) > 0 {
 			status = http.StatusServiceUnavailable
 		}
-		for _, g := range state.missingGroups() { // with a status of 200, since a minority may be missing
+		for _, g := range state.missingGroups() { // These do not change the status, because a minority of groups may be missing.
 			failing[fmt.Sprintf("group %d", g)] = "no reachable node has it"
 		}
 		w.Header().Set("Content-Type", "application/json")
@@ -77,7 +77,7 @@ func newDebugServer(settings *config.Settings, checks *health.Registry, state de
 	if p := c.HTTP.Debug.Prometheus; p.Enabled {
 		path := literal(cmp.Or(p.Path, "/metrics"))
 		if strings.HasSuffix(p.Path, "/") {
-			path += "/" // and everything below it
+			path += "/" // Match the whole subtree.
 		}
 		if _, taken := mux.Handler(&http.Request{Method: http.MethodGet, URL: &url.URL{Path: path}}); taken == path {
 			return nil, fmt.Errorf("http.debug.prometheus.path: %s has something else; choose another path, such as /metrics", p.Path)
@@ -98,6 +98,6 @@ func (d *debugServer) serve() error { return d.http.Serve(d.listener) }
 
 func (d *debugServer) close() error {
 	err := d.http.Close()
-	_ = d.listener.Close() // the server has closed it if it served
+	_ = d.listener.Close() // Already closed if serve was called.
 	return err
 }

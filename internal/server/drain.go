@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	// storeTimeout limits how long aborted requests may take to store received
-	// data. Available storage needs a moment; unavailable storage must not block
-	// the shutdown.
+	// storeTimeout limits how long aborted requests may take to store the data
+	// they have received. Healthy storage needs only a moment, and unavailable
+	// storage must not block the shutdown.
 	storeTimeout = 15 * time.Second
 	// drainLogInterval is how often a shutdown logs what it waits for.
 	drainLogInterval = 2 * time.Second
@@ -22,7 +22,7 @@ const (
 type requests struct {
 	mu                      sync.Mutex
 	all, uploads, downloads int
-	idle                    chan struct{} // closed when all is 0; nil if nobody waits
+	idle                    chan struct{} // closed when all drops to 0; nil unless wait was called
 	watch                   *terminal     // nil without a terminal
 }
 
@@ -79,9 +79,10 @@ func (q *requests) logProgress(log *slog.Logger, level slog.Level, message strin
 	log.Log(context.Background(), level, message, args...)
 }
 
-// drain shuts down an http.Server: it accepts no new requests, waits for the
-// others up to timeout, and then closes their connections. It returns when these
-// have stored the data they received, so that the storage can be closed.
+// drain shuts down an http.Server gracefully. It stops accepting requests,
+// waits up to timeout for those in progress, and then closes their connections.
+// It returns once the aborted requests have stored the data they received, so
+// that the storage can be closed.
 func (q *requests) drain(server *http.Server, timeout time.Duration, log *slog.Logger) error {
 	q.logProgress(log, slog.LevelInfo, "stopping: waiting for requests; a second signal stops immediately", "within", timeout)
 	news := time.NewTicker(drainLogInterval)

@@ -186,7 +186,7 @@ func keepEvent(next *http.Request, via []*http.Request) error {
 // stop closes the queue. No more events may follow.
 func (e *endpoint) stop() { close(e.last) }
 
-// end sends the queued events for a limited time, and logs the others.
+// end sends the queued events for a limited time, and logs the unsent ones.
 func (e *endpoint) end() {
 	select {
 	case <-e.done:

@@ -17,7 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
-// notifier sends events to the endpoints of section notifications.
+// notifier sends events to the endpoints in the notifications section.
 type notifier struct {
 	endpoints []*endpoint
 	source    notifications.SourceRecord
@@ -90,7 +90,7 @@ func ExpiredRecord(e gc.Expired) access.Record {
 	return r
 }
 
-// close sends the queued events for a few seconds, and logs the others, one per
+// close sends the queued events for a few seconds, and logs the unsent ones, one per
 // line, so that they can be sent manually.
 func (n *notifier) close() {
 	for _, e := range n.endpoints {

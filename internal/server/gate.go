@@ -6,11 +6,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
-// check returns why the registry refuses a request in its present state; nil if it
-// does not.
+// check returns the reason why the registry currently refuses a request, or nil
+// to allow it.
 type check func(r *http.Request) *api.Problem
 
-// gate passes requests to next if no check refuses them. The first refusal is sent.
+// gate passes a request to next if all checks allow it. Otherwise it responds
+// with the first refusal.
 func gate(next http.Handler, checks ...check) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		for _, refuse := range checks {

@@ -14,10 +14,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
-// healthCheckInterval is the default interval of the checks of section health.
+// healthCheckInterval is the default interval of the checks in the health
+// section.
 const healthCheckInterval = 10 * time.Second
 
-// registerChecks starts the checks of section health, until ctx ends.
+// registerChecks starts the checks in the health section. They run until ctx is
+// done.
 func registerChecks(ctx context.Context, c *config.Config, registry *health.Registry, storage func(context.Context) error, log *slog.Logger) {
 	start := func(name string, threshold int, every time.Duration, check func(context.Context) error) {
 		if every == 0 {
@@ -61,8 +63,8 @@ func failingChecks(ctx context.Context, checks *health.Registry) []string {
 	return names
 }
 
-// isHealthy refuses requests while a check of section health fails, so that load
-// balancers use another registry.
+// isHealthy refuses requests while a check in the health section fails, so that
+// load balancers use another registry.
 func isHealthy(checks *health.Registry) check {
 	return func(r *http.Request) *api.Problem {
 		if names := failingChecks(r.Context(), checks); len(names) > 0 {

@@ -24,10 +24,11 @@ import (
 	storecheck "github.com/elliptics-registry/elliptics-registry/internal/store/check"
 )
 
-// host is the registry on its storage, without the routes that lead to it.
+// host holds the registry's components that depend on the open storage. HTTP
+// routing is in Server.routes.
 type host struct {
 	api        http.Handler
-	signIn     http.Handler // nil without issuers
+	signIn     http.Handler // nil without OIDC issuers
 	compatible check
 	records    *store.Store
 	store      *images.Store
@@ -35,11 +36,11 @@ type host struct {
 	tokens     *tokens.Store
 	authorizer *access.Authorizer  // nil if every client has full access
 	mirror     func() mirror.Stats // nil without a mirror
-	cache      *gc.Cache           // nil without section mirror
-	notifier   *notifier           // nil without endpoints
+	cache      *gc.Cache           // nil without a mirror section
+	notifier   *notifier           // nil without notification endpoints
 	audit      *access.Audit
 	event      func(method string, e api.Event) // called for each pull and change; set before requests arrive
-	lost       func()                           // called for each lost event; likewise
+	lost       func()                           // called for each lost event; set before requests arrive
 	closers    []func()
 }
 
@@ -49,7 +50,7 @@ type hostParts struct {
 	logins  logins
 	audit   *access.Audit
 	proxies trustedProxies
-	url     *url.URL // nil to use the client's
+	url     *url.URL // http.host; nil to use the host of each request
 
 	prefetched []mirror.Pull
 }
@@ -126,7 +127,8 @@ func newHost(ctx context.Context, s *config.Settings, parts hostParts, opened *b
 	return h, nil
 }
 
-// openMirror returns what the API serves: the store, or a mirror on it.
+// openMirror returns the store that the API serves: the image store itself, or
+// a pull-through cache on top of it.
 func (h *host) openMirror(c *config.Config, parts hostParts, opened *backend.Storage, log *slog.Logger) (api.Store, error) {
 	if c.Proxy.RemoteURL != "" {
 		m, err := mirror.New(h.store, mirrorOptions(c, log))
@@ -187,7 +189,8 @@ func (h *host) apiOptions(s *config.Settings, parts hostParts, log *slog.Logger)
 	}
 }
 
-// onEvent passes a pull or change to all who want to know of it.
+// onEvent reports a pull or a change to the event hook, the webhooks, and the
+// audit log.
 func (h *host) onEvent(r *http.Request, e api.Event) {
 	if h.event != nil {
 		h.event(r.Method, e)
@@ -296,9 +299,9 @@ func whyReadOnly(c *config.Config) string {
 
 func readOnly(c *config.Config) bool { return c.Storage.Maintenance.ReadOnly.Enabled }
 
-// uploadExpiry returns how long an idle upload can be resumed:
-// storage.maintenance.uploadpurging.age, where 0 is the default, or practically
-// forever if purging is disabled.
+// uploadExpiry returns how long an idle upload can be resumed. This is
+// storage.maintenance.uploadpurging.age, where 0 selects the default, or 100
+// years if purging is disabled.
 func uploadExpiry(c *config.Config) time.Duration {
 	if p := c.Storage.Maintenance.UploadPurging; p.Enabled {
 		return p.Age

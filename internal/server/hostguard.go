@@ -14,9 +14,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
-// Programs on this machine, including browsers, can access a registry on loopback
-// without authentication. A website that makes its own name resolve to 127.0.0.1
-// (DNS rebinding) would reach it, but with that name as Host.
+// A registry on loopback without authentication is open to all local programs,
+// including browsers. A website can reach it by making its own name resolve to
+// 127.0.0.1 (DNS rebinding). Such requests carry the website's name in the Host
+// header, which is how hostGuard detects them.
 
 // authenticates reports whether clients must authenticate, or rules limit
 // anonymous access.
@@ -41,9 +42,9 @@ type hostGuard struct {
 	logger *slog.Logger
 }
 
-// newHostGuard returns nil for a registry that needs no guard: one that
-// authenticates clients, has a certificate, or is not on loopback, so that others
-// can reach it without a browser's help.
+// newHostGuard returns a guard against DNS rebinding, or nil if none is needed:
+// the registry authenticates clients, uses TLS, allows all hosts, or is not on
+// loopback and thus reachable without a browser anyway.
 func newHostGuard(s *config.Settings, addr net.Addr, log *slog.Logger) *hostGuard {
 	c := s.Config
 	tls := c.HTTP.TLS.Certificate != "" || c.HTTP.TLS.LetsEncrypt.CacheFile != ""
@@ -71,8 +72,9 @@ func hostName(host string) string {
 	return strings.ToLower(strings.TrimSuffix(strings.Trim(host, "[]"), "."))
 }
 
-// knows reports whether a Host may be this registry's. An attacker cannot own IP
-// addresses, or names without a dot.
+// knows reports whether host is an acceptable Host header for this registry. IP
+// addresses and names without a dot are always accepted, because an attacker
+// cannot register them in DNS.
 func (g *hostGuard) knows(host string) bool {
 	name := hostName(host)
 	return !strings.Contains(name, ".") || net.ParseIP(name) != nil || strings.HasSuffix(name, ".localhost") ||
@@ -82,7 +84,7 @@ func (g *hostGuard) knows(host string) bool {
 		})
 }
 
-// sameOrigin refuses changes that a browser sends for a page of another origin.
+// sameOrigin rejects state-changing cross-origin requests from browsers (CSRF).
 var sameOrigin = http.NewCrossOriginProtection()
 
 // check refuses requests that another website may have sent. A nil guard refuses

@@ -12,12 +12,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distlog"
 )
 
-// LogSection is section log of a configuration.
+// LogSection is the log section of a configuration.
 type LogSection = config.Log
 
-// Logging configures the log of the process and returns a logger for it.
-// Distribution's packages write to logrus' standard logger, so the settings apply
-// to that, and two registries in one process share a log.
+// Logging configures the process-wide log and returns a logger for it.
+// Distribution's packages write to the standard logrus logger, so the settings
+// are applied to that logger, and two registries in one process share a log.
 func Logging(section LogSection) (*slog.Logger, error) {
 	level, err := logrus.ParseLevel(section.Level)
 	if err != nil {
@@ -47,8 +47,8 @@ func formatter(section LogSection) logrus.Formatter {
 	return &logrus.TextFormatter{TimestampFormat: time.RFC3339Nano}
 }
 
-// accessLogger returns a logger for requests. It has the format and fields of the
-// main log, but writes to standard output at any level.
+// accessLogger returns the logger for the access log. It has the format and
+// fields of the main log, but writes to standard output and ignores log.level.
 func accessLogger(section LogSection) *slog.Logger {
 	l := logrus.New()
 	l.SetOutput(stdout{})
@@ -59,7 +59,7 @@ func accessLogger(section LogSection) *slog.Logger {
 	return slog.New(distlog.Handler(l))
 }
 
-// stdout writes to the present os.Stdout.
+// stdout writes to os.Stdout, which it looks up on every write.
 type stdout struct{}
 
 func (stdout) Write(p []byte) (int, error) { return os.Stdout.Write(p) }

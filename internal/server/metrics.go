@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	// usageInterval and checksInterval are the ages from which a scrape refreshes
-	// the values that are read from the storage.
+	// usageInterval and checksInterval are the maximum ages of metrics that are
+	// read from the storage. A scrape that finds older values starts a refresh.
 	usageInterval  = 10 * time.Minute
 	checksInterval = time.Minute
-	// readRetryInterval is when a failed refresh is repeated.
+	// readRetryInterval is the delay before a failed refresh is retried.
 	readRetryInterval = 15 * time.Second
 	// readTimeout limits a refresh.
 	readTimeout = 5 * time.Minute
@@ -45,7 +45,7 @@ type registryMetrics struct {
 	last          []metrics.Check
 }
 
-// periodicRead is the state of values that are read from the storage.
+// periodicRead schedules the refresh of one set of metrics from the storage.
 type periodicRead struct {
 	running bool
 	next    time.Time
@@ -79,7 +79,7 @@ func (n *registryMetrics) ended(x *exchange) {
 	})
 }
 
-// event counts pulls, except HEAD requests, and pushes of manifests.
+// event counts manifest pulls and pushes. HEAD requests do not count as pulls.
 func (n *registryMetrics) event(method string, e api.Event) {
 	switch {
 	case e.Blob:
@@ -90,7 +90,8 @@ func (n *registryMetrics) event(method string, e api.Event) {
 	}
 }
 
-// lastChecks is called by each scrape, and refreshes outdated values.
+// lastChecks returns the cached results of the last fsck and scrub runs. Every
+// scrape calls it, so it also starts the refresh of outdated values.
 func (n *registryMetrics) lastChecks() []metrics.Check {
 	n.mu.Lock()
 	defer n.mu.Unlock()

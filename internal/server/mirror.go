@@ -19,7 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
 )
 
-// mirrorOptions are those of section proxy.
+// mirrorOptions converts the proxy section to the options of package mirror.
 func mirrorOptions(c *config.Config, log *slog.Logger) mirror.Options {
 	p := c.Proxy
 	opt := mirror.Options{
@@ -30,7 +30,8 @@ func mirrorOptions(c *config.Config, log *slog.Logger) mirror.Options {
 	return opt
 }
 
-// mirroredRegistries are those of section mirror.
+// mirroredRegistries converts mirror.registries to the options of package
+// mirror.
 func mirroredRegistries(c *config.Config, space *gc.Cache, log *slog.Logger) []mirror.Registry {
 	list := make([]mirror.Registry, 0, len(c.Mirror.Registries))
 	for i := range c.Mirror.Registries {
@@ -51,20 +52,21 @@ func mirroredRegistries(c *config.Config, space *gc.Cache, log *slog.Logger) []m
 const (
 	// helperTimeout bounds how long a credential helper may run.
 	helperTimeout = 30 * time.Second
-	// helperRetryInterval is between two questions to it for a password that was refused.
+	// helperRetryInterval is the minimum time between two runs of a credential
+	// helper when the upstream registry rejects its password.
 	helperRetryInterval = 10 * time.Second
 )
 
 // credentialHelper runs a program that speaks the protocol of Docker's credential
 // helpers.
 type credentialHelper struct {
-	key      string // of the configuration, for errors
+	key      string // the configuration key, for error messages
 	command  string
-	names    []string       // of the registry: the first one that it knows counts
-	lifetime *time.Duration // of what it says; nil: until that is refused
+	names    []string       // names of the upstream registry, tried in order
+	lifetime *time.Duration // how long credentials are cached; nil means until they are rejected
 
-	turn           chan struct{} // guards what follows
-	asked          time.Time     // zero: never
+	turn           chan struct{} // a cancelable lock that guards the fields below
+	asked          time.Time     // when the helper last succeeded; zero if never
 	user, password string
 }
 
@@ -92,15 +94,16 @@ func (h *credentialHelper) get(ctx context.Context, refused bool) (user, passwor
 	return h.user, h.password, nil
 }
 
-// ask runs the helper for each name until it has a password. An empty one means that
-// none is needed. The error is that for the first name.
+// ask runs the helper for each registry name until one yields a password. An
+// empty password means that no login is needed. If all names fail, ask returns
+// the first error.
 func (h *credentialHelper) ask(ctx context.Context) (*credentials.Credentials, error) {
 	var first error
 	var empty *credentials.Credentials
 	for _, name := range h.names {
 		found, err := client.Get(func(args ...string) client.Program {
 			cmd := exec.CommandContext(ctx, h.command, args...)
-			cmd.WaitDelay = time.Second // what it started may hold its output open
+			cmd.WaitDelay = time.Second // The helper's child processes may keep its output open.
 			cmd.Stderr = os.Stderr
 			return &helperProgram{cmd}
 		}, name)
@@ -122,7 +125,8 @@ func (h *credentialHelper) ask(ctx context.Context) (*credentials.Credentials, e
 	return nil, first
 }
 
-// helperProgram is a run of the helper that ends with its context.
+// helperProgram adapts an exec.Cmd to client.Program, so that a context can
+// cancel the helper.
 type helperProgram struct{ *exec.Cmd }
 
 func (p *helperProgram) Input(in io.Reader) { p.Stdin = in }

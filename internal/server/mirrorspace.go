@@ -10,7 +10,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 )
 
-// cacheOptions say how much is kept of the registries in section mirror.
+// cacheOptions returns the size and age limits of the cache for the registries
+// in the mirror section.
 func cacheOptions(c *config.Config) gc.CacheOptions {
 	of := func(repository string) *config.MirroredRegistry {
 		name, _, _ := strings.Cut(repository, "/")
@@ -37,17 +38,19 @@ func cacheOptions(c *config.Config) gc.CacheOptions {
 }
 
 const (
-	// pushShare is the part of a disk that mirrored images leave to pushes, and
-	// maxPushShare its bound in bytes.
+	// pushShare and maxPushShare size the disk space that the mirror cache leaves
+	// free for pushes: 1/pushShare of each disk, but at most maxPushShare bytes.
 	pushShare    = 50
 	maxPushShare = 8 << 30
-	// refusedTime is how long a write that found no space counts, and refusedBytes how
-	// much is freed for it, where the disks are those of other machines.
+	// refusedTime is how long the cache keeps trying to free refusedBytes after a
+	// write has failed for lack of space. Such a failure is the only signal
+	// available when the disks are on other machines.
 	refusedTime  = time.Minute
 	refusedBytes = 1 << 30
 )
 
-// spaceForPushes returns how many bytes the disks lack, so that pushes need not be refused.
+// spaceForPushes returns how many bytes the mirror cache should free so that
+// pushes have enough disk space.
 func spaceForPushes(opened *backend.Storage) (lacking int64) {
 	if time.Since(opened.LastRefusal()) < refusedTime {
 		lacking = refusedBytes

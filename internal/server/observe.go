@@ -13,7 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// exchange is a request with its response so far.
+// exchange records a request and the progress of its response.
 type exchange struct {
 	request    *http.Request
 	id         string
@@ -23,7 +23,7 @@ type exchange struct {
 	user       string // "" without authentication
 	began      time.Time
 
-	// Known at the end.
+	// The following fields are set when the request ends.
 	status  int // sent to the client
 	in, out int64
 	took    time.Duration
@@ -40,13 +40,14 @@ type observer interface {
 
 type exchangeKey struct{}
 
-// exchangeOf returns the exchange of a request; nil outside of observe.
+// exchangeOf returns the exchange of a request, or nil if the request did not
+// pass through observe.
 func exchangeOf(r *http.Request) *exchange {
 	x, _ := r.Context().Value(exchangeKey{}).(*exchange)
 	return x
 }
 
-// requestIDHeader has the ID of a request in the log and the response.
+// requestIDHeader carries the request ID, which also appears in the log.
 const requestIDHeader = "X-Request-Id"
 
 // observe passes every request to the observers.
@@ -89,7 +90,7 @@ func observe(next http.Handler, prefix string, proxies trustedProxies, observers
 				panic(p)
 			}
 		}()
-		next.ServeHTTP(out, x.request) // with what the watchers have added
+		next.ServeHTTP(out, x.request) // Observers may have replaced the request's context.
 	})
 }
 
@@ -97,7 +98,7 @@ func observe(next http.Handler, prefix string, proxies trustedProxies, observers
 type countingBody struct {
 	io.ReadCloser
 	n   int64
-	err error // the last one
+	err error // the result of the last Read
 }
 
 func (b *countingBody) Read(p []byte) (int, error) {

@@ -99,8 +99,8 @@ func (s *Server) cluster(ctx context.Context) web.Cluster {
 	return c
 }
 
-// sessions authenticates users of the web pages. They have the same permissions
-// as in the API.
+// sessions authenticates users of the web pages. Users have the same
+// permissions there as in the API.
 type sessions struct {
 	config     *config.Config
 	rules      bool               // policy.access is configured
@@ -138,7 +138,7 @@ func (s *sessions) Viewer(r *http.Request) *web.Viewer {
 			s.log.Debug("invalid session", "remote", r.RemoteAddr, "error", err)
 		}
 	}
-	if id.Name == "" && r.Header.Get("Authorization") != "" { // a program that wants JSON
+	if id.Name == "" && r.Header.Get("Authorization") != "" { // An API client sends credentials instead of a cookie.
 		var err error
 		var refusal *api.Refusal
 		if id, err = s.authorizer.Identify(r); errors.As(err, &refusal) {
@@ -173,7 +173,7 @@ func isLocal(r *http.Request) bool {
 	return err == nil && aerr == nil && address.Unmap().IsLoopback() && api.Direct(r) != ""
 }
 
-// Providers returns the issuers for signing in.
+// Providers returns the OIDC issuers that users can sign in with.
 func (s *sessions) Providers(r *http.Request) (list []web.Provider) {
 	if s.issuers == nil {
 		return nil

@@ -12,8 +12,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
 )
 
-// OpenMirror returns the pull-through cache of a configuration, for tools that work beside
-// the registry. It fails if there is none.
+// OpenMirror returns the configured pull-through cache, for tools that run
+// alongside the registry. It fails if no mirror is configured.
 func OpenMirror(s *config.Settings, store *images.Store, log *slog.Logger) (mirror.Cache, error) {
 	switch c := s.Config; {
 	case c.Proxy.RemoteURL != "":
@@ -25,8 +25,8 @@ func OpenMirror(s *config.Settings, store *images.Store, log *slog.Logger) (mirr
 	return nil, errors.New("this registry mirrors no other: list some in mirror.registries")
 }
 
-// FullName returns the name that a repository has in the storage, as docker.io/library/alpine
-// for docker.io/alpine, and whether it is mirrored.
+// FullName returns the name under which a repository is stored, such as
+// docker.io/library/alpine for docker.io/alpine, and whether it is mirrored.
 func FullName(s *config.Settings, repository string) (name string, mirrored bool) {
 	discard := slog.New(slog.DiscardHandler)
 	switch c := s.Config; {
@@ -46,7 +46,7 @@ func FullName(s *config.Settings, repository string) (name string, mirrored bool
 	return repository, false
 }
 
-// prefetched are the images of mirror.images.
+// prefetched parses mirror.images, the list of images to pull in advance.
 func prefetched(c *config.Config) ([]mirror.Pull, error) {
 	platforms, err := mirror.ParsePlatforms(c.Mirror.Platforms)
 	if err != nil {

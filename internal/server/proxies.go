@@ -10,7 +10,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
-// trustedProxies are the proxies of http.trustedproxies.
+// trustedProxies is the parsed value of http.trustedproxies.
 type trustedProxies struct {
 	networks []netip.Prefix
 	unix     bool // trust all connections to a Unix socket
@@ -60,8 +60,9 @@ func (t trustedProxies) client(r *http.Request) string {
 	return address
 }
 
-// unconfirmed returns the address for which a peer says that it asks, or "". It is
-// "" if http.trustedproxies is given: others are no proxies then.
+// unconfirmed returns the unverified client address that the peer claims in
+// X-Forwarded-For, or "" if there is none. If http.trustedproxies is set, it
+// always returns "", because unlisted peers are then known not to be proxies.
 func (t trustedProxies) unconfirmed(r *http.Request) string {
 	if len(t.networks) > 0 || t.unix {
 		return ""
@@ -73,7 +74,8 @@ func (t trustedProxies) unconfirmed(r *http.Request) string {
 	return ""
 }
 
-// hops returns the addresses in X-Forwarded-For, at least one.
+// hops returns the entries of X-Forwarded-For. The result has at least one
+// element, which may be empty.
 func hops(r *http.Request) []string {
 	return strings.Split(strings.Join(r.Header.Values("X-Forwarded-For"), ","), ",")
 }

@@ -11,9 +11,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 )
 
-// PushAddress returns the address for Docker on this machine, which uses HTTP for localhost
-// by default. With TLS, the certificate is for the address, if it is for any. The registry must
-// listen on TCP.
+// PushAddress returns the address that Docker on this machine should push to.
+// It prefers localhost, for which Docker allows plain HTTP by default. With
+// TLS, it picks a name that the certificate covers, if there is one. The
+// registry must listen on TCP.
 func (s *Server) PushAddress(c *config.HTTP) string {
 	return pushAddress(c, s.listener.Addr().(*net.TCPAddr))
 }
@@ -40,7 +41,7 @@ func pushAddress(c *config.HTTP, a *net.TCPAddr) string {
 	for _, name := range leaf.DNSNames {
 		switch {
 		case strings.Contains(name, "*"):
-		case port == "443" && strings.Contains(name, "."): // otherwise Docker takes it for a user of Docker Hub
+		case port == "443" && strings.Contains(name, "."): // Docker treats a name with neither dot nor port as a Docker Hub user.
 			return name
 		default:
 			return net.JoinHostPort(name, port)

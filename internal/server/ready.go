@@ -23,8 +23,8 @@ import (
 // The states of a registry.
 const (
 	statusOK          = "ok"
-	statusDegraded    = "degraded"    // something unnecessary for requests is down
-	statusCopying     = "copying"     // a new machine of a cluster works, and does not count yet
+	statusDegraded    = "degraded"    // requests are served, but some component has a problem
+	statusCopying     = "copying"     // a new cluster member serves requests, but is still catching up
 	statusUnavailable = "unavailable" // requests result in 503
 )
 
@@ -34,7 +34,7 @@ const (
 	groupAway        = "away"
 	groupReadOnly    = "read-only"
 	groupFull        = "full"
-	groupBackfilling = "backfilling" // takes writes, but is not part of the read quorum
+	groupBackfilling = "backfilling" // accepts writes, but is not part of the read quorum
 	groupPartial     = "partial"     // some of its nodes are missing
 )
 
@@ -49,14 +49,16 @@ type GroupState struct {
 // Condition is the response of /readyz. It is public, so it has no addresses.
 type Condition struct {
 	Status  string       `json:"status"`
-	Needed  int          `json:"groups_needed"` // number that must answer
+	Needed  int          `json:"groups_needed"` // the quorum size
 	Groups  []GroupState `json:"groups"`
 	Reasons []string     `json:"reasons,omitempty"` // why the status is not ok
 
 	noQuorum bool // Metrics must report this as not ready, even if stale pulls work.
 }
 
-// ready is false for a machine that is copying, so that nobody stops another one until this has everything.
+// ready reports whether /readyz should succeed. A member that is catching up is
+// not ready, so that a rolling restart does not stop the next member before
+// this one has all data.
 func (c *Condition) ready() bool { return c.Status != statusUnavailable && c.Status != statusCopying }
 
 const (
@@ -66,7 +68,7 @@ const (
 	probeTimeout = 4 * time.Second
 )
 
-// writable knows which groups take no writes.
+// writable reports which groups reject writes.
 type writable interface {
 	Full() []uint32
 	ReadOnlyGroups() []uint32
@@ -78,13 +80,13 @@ type readiness struct {
 	probe    func(context.Context) []replica.Probe
 	storage  writable
 	nodes    func() []elliptics.RemoteStatus
-	checks   *health.Registry // from section health
-	cluster  *cluster.Cluster // nil: there is none
+	checks   *health.Registry // the checks in the health section
+	cluster  *cluster.Cluster // nil unless this is a cluster member
 	stopping atomic.Bool
 
-	servesStale bool // see the function of that name
+	servesStale bool // the result of the function servesStale
 
-	mu     sync.Mutex // held during a probe, so that others wait for its result
+	mu     sync.Mutex // held during a probe, so that concurrent callers share its result
 	asked  time.Time
 	probes []replica.Probe
 }
@@ -129,7 +131,7 @@ func clusterUnreadable(probe error) (status, reason string) {
 	return statusUnavailable, "this machine cannot confirm that its data is up to date"
 }
 
-// condition returns the present condition.
+// condition computes the current response of /readyz.
 func (r *readiness) condition(ctx context.Context) Condition {
 	probes := r.groups()
 	full, readOnly := r.storage.Full(), r.storage.ReadOnlyGroups()
@@ -220,7 +222,7 @@ func (r *readiness) condition(ctx context.Context) Condition {
 	return c
 }
 
-// numbers returns the condition for metrics.
+// numbers converts the current condition for the metrics.
 func (r *readiness) numbers() metrics.Health {
 	c := r.condition(context.Background())
 	h := metrics.Health{Ready: c.Status != statusUnavailable && !c.noQuorum, Degraded: c.Status == statusDegraded}
@@ -269,7 +271,8 @@ func healthChecks(condition func(context.Context) Condition) http.Handler {
 	})
 }
 
-// ownRoute returns the name, in logs and metrics, of a path outside the API.
+// ownRoute returns the route name that logs and metrics use for a path outside
+// the API.
 func ownRoute(path string) string {
 	switch {
 	case path == "/", strings.Contains(path, "/ui/"):

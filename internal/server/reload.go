@@ -48,8 +48,8 @@ func (s *Server) Reload() error {
 }
 
 // reloadConfiguration applies the log level and the policies from the
-// configuration file, unless it has errors. It logs other changed keys, since
-// users may expect them to be in force.
+// configuration file, unless the file has errors. It warns about other changed
+// keys, which take effect only after a restart.
 func reloadConfiguration(running *config.Settings, setRules func(*policy.Rules) error, log *slog.Logger) error {
 	settings, err := config.Load(running.File)
 	if err != nil {

@@ -14,8 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/signin"
 )
 
-// routes returns everything that http.addr serves. internal/server/api/route.go has the paths
-// below /v2/, newDebugServer those of http.debug.addr.
+// routes returns the handler for http.addr. The paths below /v2/ are defined in
+// internal/server/api/route.go, and those of http.debug.addr in newDebugServer.
 func (s *Server) routes(checks *health.Registry) http.Handler {
 	c, h := s.config, s.host
 	known := newHostGuard(s.settings, s.listener.Addr(), s.log).check
@@ -35,7 +35,8 @@ func (s *Server) routes(checks *health.Registry) http.Handler {
 		table[root] = table[root+"/ui"]
 		table[root+"/{$}"] = table[root+"/ui"]
 	}
-	// The pages link to the path in http.host. A browser that bypasses the proxy sends it on.
+	// Links in the pages include the path of http.host. A proxy strips that path,
+	// but a browser that bypasses the proxy sends it unchanged.
 	if host, err := url.Parse(c.HTTP.Host); err == nil && strings.Trim(host.Path, "/") != "" {
 		table[literal(host.Path)+"/ui/"] = gate(http.StripPrefix(strings.TrimRight(host.Path, "/"), s.pages), known)
 	}
@@ -64,14 +65,14 @@ func (s *Server) routes(checks *health.Registry) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		handler, pattern := mux.Handler(r)
 		if pattern == "/" || pattern == "" {
-			handler = images // not a redirect to a clean path, which no push would follow
+			handler = images // Avoid ServeMux's redirect to the cleaned path, which pushing clients do not follow.
 		}
 		handler.ServeHTTP(w, r)
 	})
 }
 
-// literal returns the pattern of a ServeMux for a path from the configuration, which
-// may have any characters. It has no trailing slash.
+// literal escapes a configured path, which may contain any characters, for use
+// in a ServeMux pattern. The result has no trailing slash.
 func literal(p string) string {
 	u := url.URL{Path: path.Clean("/" + p)}
 	return strings.TrimSuffix(u.EscapedPath(), "/")
@@ -90,9 +91,10 @@ func (s *Server) toPages(next http.Handler) http.Handler {
 	})
 }
 
-// mirroredRegistry serves the address of a mirrored registry, as /docker.io/v2/: the
-// registry-mirrors of Docker have one for Docker Hub. Docker sends its login for Docker
-// Hub there, which means nothing here, so every client is anonymous.
+// mirroredRegistry serves a mirrored registry under its own base path, such as
+// /docker.io/v2/, for use in Docker's registry-mirrors setting. Docker sends
+// its Docker Hub credentials to that address. They are meaningless here, so
+// every client is treated as anonymous.
 func mirroredRegistry(prefix, name string, api http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		path := strings.TrimPrefix(r.URL.Path, prefix+"/"+name+"/v2")

@@ -42,12 +42,13 @@ func newIssuers(list []config.OIDC, log *slog.Logger) (*oidc.Source, error) {
 	return oidc.New(issuers, oidc.Options{Logger: log}), nil
 }
 
-// newSignIn returns the pages for signing in with an issuer; nil if there are none.
+// newSignIn returns the handler for OIDC sign-in, or nil if no issuer is
+// configured.
 func newSignIn(c *config.Config, parts hostParts, a *access.Authorizer, stored *tokens.Store, log *slog.Logger) http.Handler {
 	if parts.logins.issuers == nil {
 		return nil
 	}
-	host := new(url.URL) // only used by people, who cannot sign in without http.host
+	host := new(url.URL) // Only interactive sign-in uses the URL, and that requires http.host.
 	if parts.url != nil {
 		host = parts.url
 		if strings.Trim(host.Path, "/") == "" {
@@ -71,7 +72,8 @@ func newSignIn(c *config.Config, parts hostParts, a *access.Authorizer, stored *
 	})
 }
 
-// issuerMemory stores the metadata of issuers for later starts.
+// issuerMemory caches the metadata of OIDC issuers in the storage, so that it
+// survives a restart.
 type issuerMemory struct {
 	records  *store.Store
 	readOnly bool

@@ -23,8 +23,8 @@ import (
 // again.
 type requestSpans struct{ tracer trace.Tracer }
 
-// begun starts the span. It is named after the route, since repositories would
-// result in too many names.
+// begun starts the span. The span is named after the route pattern, because
+// repository names would make the cardinality too high.
 func (s requestSpans) begun(x *exchange) {
 	r := x.request
 	route := cmp.Or(api.Patterns[x.route], ownRoute(r.URL.Path))
@@ -83,7 +83,8 @@ func requestAttributes(r *http.Request) []attribute.KeyValue {
 	return list
 }
 
-// splitPort returns port 0 if the address has none.
+// splitPort splits an address into host and port. The port is 0 if the address
+// has none.
 func splitPort(address string) (host string, port int) {
 	host, digits, err := net.SplitHostPort(address)
 	if err != nil {

@@ -46,8 +46,10 @@ func withStaleReads(next http.Handler, p *config.Parameters) http.Handler {
 	})
 }
 
-// mayBeStale reports whether a request is a login or a pull by digest, or, with all, any other step of a
-// pull. It looks at the end of the path, which is the same with a prefix and for a mirrored registry.
+// mayBeStale reports whether a request may be served without a quorum. Logins
+// and pulls by digest always may; if all is set, so may every other step of a
+// pull. Only the end of the path is examined, because it does not depend on
+// http.prefix or on the base path of a mirrored registry.
 func mayBeStale(r *http.Request, all bool) bool {
 	p := strings.TrimSuffix(r.URL.Path, "/")
 	kind, reference := path.Base(path.Dir(p)), path.Base(p)

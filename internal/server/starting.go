@@ -14,8 +14,9 @@ import (
 )
 
 const (
-	// startWait is how long requests wait for the start. Usually it takes less
-	// than a second, and clients notice nothing.
+	// startWait is how long after startup begins requests are held instead of
+	// rejected. A start usually takes less than a second, so clients notice
+	// nothing.
 	startWait = 10 * time.Second
 	// startExtension is how long the service manager waits for the next progress
 	// report.
@@ -50,7 +51,8 @@ func (s *starting) say(text string) {
 	}
 }
 
-// waits reports that the start waits for others. Clients do not learn their names, which are in the log.
+// waits reports that startup is blocked on other cluster members. Their names
+// are only logged, not shown to clients.
 func (s *starting) waits() { s.say("the registry waits for other machines of its cluster") }
 
 func (s *starting) reason() string {

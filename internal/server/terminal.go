@@ -31,7 +31,8 @@ type terminal struct {
 
 type visitKey struct{ client, repository string }
 
-// visit is a series of requests of a client to a repository.
+// visit groups one client's consecutive requests to a repository into a single
+// push or pull.
 type visit struct {
 	visitKey
 	began   time.Time

@@ -26,8 +26,9 @@ import (
 // tracesTimeout limits how long a shutdown waits for the collector.
 const tracesTimeout = 5 * time.Second
 
-// tracingWanted reports whether the user has configured traces. Without a
-// collector, they would make a small push 25% slower, and fill the log.
+// tracingWanted reports whether the environment configures tracing. Tracing is
+// off by default, because without a collector it would make a small push 25%
+// slower and fill the log.
 func tracingWanted() bool {
 	if strings.EqualFold(os.Getenv("OTEL_SDK_DISABLED"), "true") {
 		return false
@@ -67,7 +68,8 @@ func startTraces(ctx context.Context, version string) (flush func() error, err e
 	}, nil
 }
 
-// checkTraces returns the error that startTraces would return.
+// checkTraces validates the tracing environment, and returns the error that
+// startTraces would return.
 func checkTraces() error {
 	if !tracingWanted() {
 		return nil

@@ -13,9 +13,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
 )
 
-// upstreamLogin has the keys by which this registry logs in to one that it mirrors.
+// upstreamLogin holds the configured credentials for an upstream registry.
 type upstreamLogin struct {
-	section            string // of the configuration, for errors
+	section            string // the configuration section, for error messages
 	address            string
 	username, password string
 	passwordFile       string
@@ -71,7 +71,8 @@ func (l upstreamLogin) warn(log *slog.Logger) {
 	}
 }
 
-// credentials returns what mirror.Options wants; nil: there is no login.
+// credentials returns the function for mirror.Options.Credentials, or nil if no
+// login is configured.
 func (l upstreamLogin) credentials() func(ctx context.Context, refused bool) (user, password string, err error) {
 	switch {
 	case l.exec != nil:
@@ -86,7 +87,8 @@ func (l upstreamLogin) credentials() func(ctx context.Context, refused bool) (us
 	return nil
 }
 
-// read reads the file for each request, so that a new password takes effect immediately.
+// read returns the user name and the password. It reads the password file on
+// every call, so that a new password takes effect immediately.
 func (l upstreamLogin) read(context.Context, bool) (user, password string, err error) {
 	text, err := credentials.ReadText(l.passwordFile)
 	if err != nil {

@@ -18,7 +18,8 @@ const (
 	blobType         = "application/octet-stream"
 )
 
-// getBlob sends a blob, or parts of it (Pulling blobs; RFC 9110, 14).
+// getBlob sends a blob or ranges of it (OCI distribution specification,
+// "Pulling blobs"; RFC 9110, 14).
 func (c *call) getBlob() error {
 	b, err := c.h.store.Blob(c.r.Context(), c.route.name, c.digest)
 	if err != nil {
@@ -123,7 +124,8 @@ func (c *call) copy(b *images.Blob, s span) error {
 	return nil
 }
 
-// deleteBlob removes a blob from the repository (Deleting Blobs).
+// deleteBlob removes a blob from the repository (OCI distribution
+// specification, "Deleting Blobs").
 func (c *call) deleteBlob() error {
 	if c.conditional() {
 		if _, err := c.h.store.Blob(c.r.Context(), c.route.name, c.digest); err != nil {
@@ -150,8 +152,8 @@ func (c *call) createdBlob(b *images.Blob, e Event) error {
 	return c.empty(http.StatusCreated)
 }
 
-// mountFrom returns the repository to mount a blob from; "" if the request is not
-// a mount, or names none.
+// mountFrom returns the repository to mount a blob from, or "" if the request
+// is not a mount or names no valid repository.
 func (c *call) mountFrom() string {
 	if c.route.kind != kindUploads || c.query.Get("mount") == "" {
 		return ""
@@ -163,8 +165,9 @@ func (c *call) mountFrom() string {
 	return from
 }
 
-// mount mounts a blob of another repository (Mounting a blob from another
-// repository). It returns false if the blob must be uploaded.
+// mount performs a cross-repository blob mount (OCI distribution specification,
+// "Mounting a blob from another repository"). It returns false if the client
+// must upload the blob instead.
 func (c *call) mount() (done bool, err error) {
 	if c.query.Get("mount") == "" {
 		return false, nil
@@ -177,7 +180,8 @@ func (c *call) mount() (done bool, err error) {
 		if c.query.Get("from") != "" {
 			return false, nil
 		}
-		// Any repository will do for a client that may pull from all of them.
+		// A mount without a source may use any repository, so it requires
+		// permission to pull from all of them.
 		if _, err := c.h.opt.Authorize(c.r, []Access{PullAny}); err != nil {
 			return false, nil
 		}

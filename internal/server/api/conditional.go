@@ -16,8 +16,9 @@ type entityTag struct {
 	weak  bool
 }
 
-// parseTags parses If-Match, If-None-Match, and If-Range (RFC 9110, 13.1). any
-// reports "*". Tags without quotes are accepted, since old clients send them.
+// parseTags parses If-Match, If-None-Match, and If-Range (RFC 9110, 13.1). The
+// result any is true if the header contains "*". Unquoted entity tags are
+// accepted, because old clients send them.
 func parseTags(values []string) (tags []entityTag, any bool) {
 	for _, s := range values {
 		for s = strings.TrimLeft(s, " \t,"); s != ""; s = strings.TrimLeft(s, " \t,") {
@@ -44,8 +45,9 @@ func parseTags(values []string) (tags []entityTag, any bool) {
 	return tags, any
 }
 
-// matches compares a digest with the tags of a condition: weakly for
-// If-None-Match, strongly for the others (RFC 9110, 8.8.3.2).
+// matches reports whether a conditional header matches a digest. If-None-Match
+// uses weak comparison; If-Match and If-Range use strong comparison (RFC 9110,
+// 8.8.3.2).
 func matches(values []string, d digest.Digest, weakly bool) bool {
 	tags, any := parseTags(values)
 	for _, t := range tags {

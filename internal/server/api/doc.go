@@ -1,24 +1,26 @@
-// Package api implements the OCI distribution protocol, version 1.1 and later
-// additions, on package images. It also serves what clients know from Docker's
-// registry API: the catalog, schema 2, and manifest lists.
+// Package api implements the OCI distribution specification, version 1.1 and
+// later additions, on top of package images. It also serves the catalog, schema
+// 2 manifests, and manifest lists of Docker's registry API.
 //
-// It contains everything that concerns HTTP, and nothing else: routes, headers,
-// conditions, ranges, pages, locations, and error codes. Functions in Options
-// authorize requests, receive events, and describe storage failures.
+// The package contains only the HTTP layer: routes, headers, conditional and
+// range requests, pagination, Location URLs, and error codes. Callbacks in
+// Options authorize requests, receive events, and describe storage failures.
 //
-// Where the specifications leave a choice:
+// Where the specifications leave a choice, the package decides as follows:
 //
-//   - A path is parsed from its end, since a repository may be called tags/list.
-//   - Locations are absolute only if the host is configured, a proxy names the
-//     scheme, the registry terminates TLS, or the client used an address of the
-//     registry. A wrong guess would turn https into http.
-//   - Accept matters only for a tag of an index: a client that lists image types but
-//     no index gets the image for linux/amd64.
-//   - Open ranges (bytes=N-) are sent more slowly after the first part, since
-//     containerd reads 1 MiB of them and closes.
-//   - Deadlines move while a client makes progress. Changes continue when their
-//     client disconnects.
+//   - A path is parsed from its end, because a repository may be named
+//     tags/list.
+//   - Location URLs are absolute only if the host is configured, a proxy
+//     reports the scheme, the registry terminates TLS, or the client used an
+//     address of the registry. A wrong guess would turn https into http.
+//   - Accept matters only when a tag points to an index: a client that accepts
+//     image manifests but no index gets the image for linux/amd64.
+//   - Open-ended ranges (bytes=N-) are paced after the first part, because
+//     containerd reads 1 MiB of them and closes the connection.
+//   - Deadlines are extended while a client makes progress. Blob writes
+//     continue after their client disconnects.
 //
-// Comments refer to sections of the specification
-// (https://github.com/opencontainers/distribution-spec) and of RFC 9110.
+// Section titles in comments refer to the specification
+// (https://github.com/opencontainers/distribution-spec), and section numbers to
+// the named RFC.
 package api

@@ -39,7 +39,8 @@ const retryAfter = "5"
 // maxMissing limits the missing digests listed in an error.
 const maxMissing = 100
 
-// statusClientGone appears only in logs.
+// statusClientGone is nginx's status for a client that has disconnected. It
+// appears only in logs.
 const statusClientGone = 499
 
 // Problem is an error response in the format of the specification.
@@ -62,13 +63,13 @@ func newProblem(status int, code, message string, detail any) *Problem {
 	return &Problem{status: status, items: []item{{code, message, detail}}}
 }
 
-// Unavailable is a 503 for a registry that cannot serve at the moment. detail may be
-// nil.
+// Unavailable returns a 503 response with Retry-After, for a registry that
+// temporarily cannot serve. detail may be nil.
 func Unavailable(message string, detail any) *Problem {
 	return newProblem(http.StatusServiceUnavailable, codeUnavailable, message, detail).with("Retry-After", retryAfter)
 }
 
-// Denied is a 403.
+// Denied returns a 403 response with the code DENIED.
 func Denied(message string) *Problem {
 	return newProblem(http.StatusForbidden, codeDenied, message, nil)
 }
@@ -81,7 +82,8 @@ func (p *Problem) with(key, value string) *Problem {
 	return p
 }
 
-// detail returns the names from the request.
+// detail returns the detail field of an error response: the repository, digest,
+// tag, and upload ID of the request.
 func (c *call) detail() any {
 	d := map[string]string{}
 	for key, value := range map[string]string{"name": c.route.name, "digest": c.digest.String(), "tag": c.tag} {
@@ -168,7 +170,7 @@ func (c *call) problem(err error) *Problem {
 	return newProblem(http.StatusInternalServerError, codeUnknown, "internal error: see the log of the registry", c.detail())
 }
 
-// failure responds with the failure of an upstream server.
+// failure converts the failure of an upstream server to a response.
 func (c *call) failure(f Failure) *Problem {
 	status, message, retryAfter := f.Failure()
 	code := codeUnavailable
@@ -230,7 +232,7 @@ func (c *call) fail(err error) {
 		case c.r.ProtoMajor >= 2:
 			panic(http.ErrAbortHandler) // ends the stream, but not the connection
 		}
-		return // net/http closes a connection whose Content-Length was not sent
+		return // net/http closes the connection if the body is shorter than Content-Length.
 	}
 	if c.w.status != 0 {
 		c.log().Error("incomplete response", "error", err)
@@ -242,7 +244,7 @@ func (c *call) fail(err error) {
 
 func (c *call) send(p *Problem) {
 	for _, key := range []string{"ETag", "Cache-Control", "Content-Range", "Accept-Ranges", "Content-Disposition", "Docker-Content-Digest", "Link", "Location"} {
-		c.w.Header().Del(key) // of the failed response
+		c.w.Header().Del(key) // These describe the content that could not be sent.
 	}
 	p.ServeHTTP(c.w, c.r)
 }

@@ -5,17 +5,17 @@ import (
 	"strings"
 )
 
-// origin is the address that clients use, according to proxies. Each field may be
-// empty.
+// origin is the registry's address as the client sees it, according to proxy
+// headers. Each field may be empty.
 type origin struct {
 	scheme string // "http" or "https"
-	host   string // with a port
-	port   string // sent separately, maybe by another proxy
+	host   string // may include a port
+	port   string // from X-Forwarded-Port, which another proxy may have set
 }
 
-// forwarded parses Forwarded (RFC 7239) and the X-Forwarded headers. In a list,
-// the first value counts: that of the proxy nearest to the client. It ignores
-// malformed values.
+// forwarded parses Forwarded (RFC 7239) and the X-Forwarded headers. It uses
+// the first value of a list, which comes from the proxy nearest to the client,
+// and ignores malformed values.
 func forwarded(h http.Header) origin {
 	var o origin
 	for key, value := range parseForwarded(h.Get("Forwarded")) {
@@ -41,15 +41,16 @@ func forwarded(h http.Header) origin {
 			o.host += ":" + o.port
 		}
 	}
-	// A proxy behind the one that terminates TLS sent its own port.
+	// With https, port 80 comes from a second proxy behind the one that
+	// terminates TLS, so the origin is uncertain.
 	if o.scheme == "https" && o.port == "80" {
 		o.scheme = ""
 	}
 	return o
 }
 
-// parseForwarded returns the parameters of the first element, in lower case
-// (RFC 7239, 4).
+// parseForwarded returns the parameters of the first element of a Forwarded
+// header, with lowercase keys (RFC 7239, 4).
 func parseForwarded(s string) map[string]string {
 	pairs := map[string]string{}
 	for s != "" && len(pairs) < 16 {

@@ -33,13 +33,13 @@ type Handler struct {
 	opt            Options
 	open           func(b *images.Blob, ctx context.Context, offset, length int64) images.BlobReader
 	secret         atomic.Pointer[[]byte] // cached secret of the store
-	large          *semaphore.Weighted    // bytes of large manifests in memory
-	largeLimit     int64                  // of large
-	reserveTimeout time.Duration          // for a share of large
+	large          *semaphore.Weighted    // the memory budget for large manifests, in bytes
+	largeLimit     int64                  // the capacity of large
+	reserveTimeout time.Duration          // how long a request waits for its share of large
 	openPause      time.Duration          // see copyOpen
 }
 
-// New makes a Handler on store.
+// New returns a Handler that serves the images in store.
 func New(store Store, opt Options) *Handler {
 	opt.fill()
 	most := max(largeBudget, 2*opt.MaxManifest)
@@ -54,7 +54,7 @@ func New(store Store, opt Options) *Handler {
 	}
 }
 
-// call is a request with its response.
+// call holds the state of one request and its response.
 type call struct {
 	h      *Handler
 	w      *response
@@ -62,8 +62,8 @@ type call struct {
 	body   *body // nil until something reads it
 	query  url.Values
 	route  route
-	digest digest.Digest // of the path, or of the content found
-	tag    string        // of the path
+	digest digest.Digest // from the path, or from the content that was found
+	tag    string        // from the path
 	grant  Grant
 }
 
@@ -133,7 +133,8 @@ func (c *call) serve() (err error) {
 	if !slices.Contains(methods[c.route.kind], c.r.Method) {
 		return c.notAllowed(fmt.Sprintf("this path does not support %s", c.r.Method))
 	}
-	// Query instead of ParseForm: the body is content, whatever its type.
+	// Avoid ParseForm: it would consume a blob that is sent with a form's
+	// Content-Type.
 	if c.query, err = url.ParseQuery(c.r.URL.RawQuery); err != nil {
 		return newProblem(http.StatusBadRequest, codeUnsupported, "invalid query in the URL", nil)
 	}
@@ -187,8 +188,8 @@ func (c *call) dispatch() error {
 	return c.upload()
 }
 
-// redirectTrailingSlash redirects a reader from a path with a trailing slash, as
-// Distribution does. It reports whether there was one.
+// redirectTrailingSlash redirects a GET or HEAD of a valid path with a trailing
+// slash, as Distribution does. It reports whether it redirected.
 func (c *call) redirectTrailingSlash(path string) bool {
 	short, slash := strings.CutSuffix(path, "/")
 	if _, ok := parseRoute(short); !slash || !ok || c.r.Method != http.MethodGet && c.r.Method != http.MethodHead {
@@ -200,8 +201,9 @@ func (c *call) redirectTrailingSlash(path string) bool {
 	return true
 }
 
-// authorize authenticates the client and authorizes the request. If the source of
-// a mount may not be pulled, the mount becomes an upload.
+// authorize authenticates the client and authorizes the request. If the client
+// may not pull from the source repository of a mount, the mount becomes a
+// normal upload.
 func (c *call) authorize() (err error) {
 	access := c.route.access(c.r.Method)
 	for i := range access {
@@ -223,7 +225,8 @@ func (c *call) authorize() (err error) {
 	return nil
 }
 
-// named completes the access to a repository with the name that rules have for it.
+// named sets a.FullName if access rules know the repository by a different name
+// than the client uses.
 func (c *call) named(a Access) Access {
 	if name := c.fullName(a.Name); a.Type == "repository" && name != a.Name {
 		a.FullName = name
@@ -283,7 +286,7 @@ func clip(s string) string {
 	return s
 }
 
-// fullName returns the name under which the store has a repository.
+// fullName returns the name under which a repository is stored.
 func (c *call) fullName(repository string) string {
 	if r, ok := c.h.store.(Renamer); ok && repository != "" {
 		return r.FullName(c.r.Context(), repository)
@@ -291,8 +294,9 @@ func (c *call) fullName(repository string) string {
 	return repository
 }
 
-// namespace passes the upstream registry that the client wants to a Proxy
-// (Registry Proxying). Other stores ignore it.
+// namespace passes the ns query parameter, which names an upstream registry, to
+// a store that is a Proxy ("Registry Proxying"). Other stores ignore the
+// parameter.
 func (c *call) namespace() {
 	ns := c.query.Get("ns")
 	proxy, ok := c.h.store.(Proxy)
@@ -323,8 +327,8 @@ func (c *call) whyRefused(method string) string {
 	return ""
 }
 
-// allowed lists the methods that the path supports now, except some (RFC 9110,
-// 10.2.1).
+// allowed returns the Allow header (RFC 9110, 10.2.1): the methods that the
+// path supports with the current configuration, minus those in except.
 func (c *call) allowed(except ...string) string {
 	list := slices.DeleteFunc(slices.Clone(methods[c.route.kind]), func(method string) bool {
 		return c.whyRefused(method) != "" || slices.Contains(except, method)
@@ -332,9 +336,10 @@ func (c *call) allowed(except ...string) string {
 	return strings.Join(append(list, http.MethodOptions), ", ")
 }
 
-// change returns the context for a change, which must complete even if the client
-// disconnects. For tags and manifests the store decides that: a client that has gone may
-// have pushed something newer.
+// change returns the context for a write that must complete even if the client
+// disconnects. Writes of tags and manifests use the request's context instead
+// and leave the decision to the store, because the disconnected client may
+// since have pushed something newer.
 func (c *call) change() context.Context { return context.WithoutCancel(c.r.Context()) }
 
 func (c *call) event(e Event) {
@@ -349,7 +354,7 @@ func (c *call) event(e Event) {
 	c.h.opt.Event(c.r, e)
 }
 
-// reportRefusal reports an error that says that a policy forbids the request.
+// reportRefusal calls Options.Refused if err is a policy violation.
 func (c *call) reportRefusal(err error) {
 	var rule *images.PolicyError
 	if !errors.As(err, &rule) {

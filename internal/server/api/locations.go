@@ -77,9 +77,10 @@ func PublicOrigin(r *http.Request, configured *url.URL) url.URL {
 	return url.URL{Scheme: o.scheme, Host: o.host}
 }
 
-// hostPreserved guesses whether a proxy that sends the scheme has left the
-// client's Host unchanged. It may have replaced it by its own name for the
-// registry ("registry", "127.0.0.1:5000"), or removed the port.
+// hostPreserved guesses whether a proxy that reports the scheme has left the
+// client's Host header unchanged. The proxy may instead have substituted its
+// own name for the registry ("registry", "127.0.0.1:5000"), or removed the
+// port.
 func hostPreserved(r *http.Request, o origin) bool {
 	if !isHost(r.Host) || o.port != "" && !hasPort(r.Host) {
 		return false
@@ -92,9 +93,9 @@ func hostPreserved(r *http.Request, o origin) bool {
 	return !ok || port != strconv.Itoa(local.Port) || strings.Contains(host, ".") && net.ParseIP(host) == nil
 }
 
-// Direct returns the scheme of a request that did not pass a proxy, or "" if it
-// may have. It is certain only if the registry terminates TLS or the client uses
-// the exact address that it reached.
+// Direct returns the scheme of a request that did not pass through a proxy, or
+// "" if it may have. A direct connection is certain only if the registry
+// terminates TLS, or if Host is the connection's local address.
 func Direct(r *http.Request) string {
 	for key := range r.Header {
 		if strings.HasPrefix(key, "X-Forwarded-") || slices.Contains([]string{"Forwarded", "Front-End-Https", "Via", "X-Real-Ip", "X-Scheme"}, key) {
@@ -104,7 +105,7 @@ func Direct(r *http.Request) string {
 	if r.TLS != nil {
 		return "https"
 	}
-	// By default, nginx also sends the address that it reached, but with HTTP/1.0
+	// By default, nginx also sets Host to the local address, but it uses HTTP/1.0
 	// or "Connection: close".
 	if !r.ProtoAtLeast(1, 1) || r.Close {
 		return ""

@@ -13,7 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// typeManifestList is Docker's index.
+// typeManifestList is the media type of Docker's equivalent of an OCI index.
 const typeManifestList = "application/vnd.docker.distribution.manifest.list.v2+json"
 
 // lookup returns the manifest that the path refers to.
@@ -24,7 +24,7 @@ func (c *call) lookup() (*images.Manifest, error) {
 	return c.h.store.Manifest(c.r.Context(), c.route.name, c.digest)
 }
 
-// getManifest sends a manifest (Pulling manifests).
+// getManifest sends a manifest ("Pulling manifests").
 func (c *call) getManifest() error {
 	m, err := c.selectManifest()
 	if err != nil {
@@ -75,10 +75,11 @@ func (c *call) getManifest() error {
 	return nil
 }
 
-// selectManifest returns the manifest to send, whatever Accept lists (RFC 9110, 12.5.1,
-// allows it): clients check the type, and an error would not help them. As in
-// Docker's registry, there is one exception: a client that requests a tag of an
-// index, and accepts manifests but no indexes, gets the image for linux/amd64.
+// selectManifest returns the manifest to send. It normally ignores Accept, as
+// RFC 9110, 12.5.1 allows, because clients check the type themselves and an
+// error would not help them. As in Docker's registry, there is one exception:
+// if a tag points to an index and the client accepts only image manifests, it
+// gets the image for linux/amd64.
 func (c *call) selectManifest() (*images.Manifest, error) {
 	m, err := c.lookup()
 	if err != nil || c.tag == "" || m.MediaType != v1.MediaTypeImageIndex && m.MediaType != typeManifestList {
@@ -117,8 +118,8 @@ func safeType(mediaType string) string {
 	return blobType
 }
 
-// deleteManifest deletes a manifest with its tags, or only a tag (Deleting tags,
-// Deleting Manifests).
+// deleteManifest deletes a manifest with its tags, or only a tag ("Deleting
+// tags", "Deleting Manifests").
 func (c *call) deleteManifest() error {
 	var only []digest.Digest
 	if c.conditional() {
@@ -146,7 +147,7 @@ func (c *call) deleteManifest() error {
 		return c.empty(http.StatusAccepted)
 	}
 	tags, err := c.h.store.DeletedTags(c.change(), c.route.name, c.digest)
-	if err != nil { // the manifest has been deleted
+	if err != nil { // The deletion itself has succeeded.
 		c.log().Warn("cannot read the tags of a deleted manifest; notifications will lack them", "error", err)
 	}
 	if len(tags) > 0 {

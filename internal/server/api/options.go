@@ -12,17 +12,18 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// MaxHeaderBytes is the limit for an http.Server with a Handler. It has space for
-// a thousand ranges, or a token with a chain of certificates.
+// MaxHeaderBytes is the value for http.Server.MaxHeaderBytes in a server that
+// uses a Handler. It leaves room for a thousand ranges, or for a token with a
+// certificate chain.
 const MaxHeaderBytes = 128 << 10
 
 // Options configure a Handler. The zero value of each field selects its default.
 type Options struct {
 	// Prefix is the path before /v2/, as in "/registry/".
 	Prefix string
-	// Host, if not nil, has the scheme and host of all locations. By default,
-	// locations follow the headers of proxies, and are relative if these do not
-	// name the scheme.
+	// Host, if not nil, supplies the scheme and host of all Location URLs. By
+	// default, they follow the proxy headers, and are relative if those do not
+	// report the scheme.
 	Host *url.URL
 	// RelativeLocations makes all locations relative.
 	RelativeLocations bool
@@ -36,8 +37,8 @@ type Options struct {
 	TagsMax int
 	// CatalogMax is the maximum page size of the catalog; default 10000.
 	CatalogMax int
-	// MaxChunk is the maximum size of a part of an upload that clients are
-	// advised to send, in bytes; 0: unlimited.
+	// MaxChunk is the maximum upload chunk size that is advertised to clients, in
+	// bytes. Zero means unlimited.
 	MaxChunk int64
 
 	// ReadOnly, if not "", refuses all changes with 405 and this message.
@@ -45,8 +46,8 @@ type Options struct {
 	// DeleteEnabled allows DELETE of blobs, manifests and tags.
 	DeleteEnabled bool
 
-	// Secret signs the locations of uploads. Registries behind one address must
-	// have the same one. Default: a secret in the store.
+	// Secret is the key that signs upload URLs. All registries behind one address
+	// must use the same key. The default is a shared secret in the store.
 	Secret []byte
 	// UploadExpiry is how long the location of an upload is valid; default 7
 	// days.
@@ -61,13 +62,13 @@ type Options struct {
 	// Event is called for each pull and change before the response ends. It must
 	// not block.
 	Event func(r *http.Request, e Event)
-	// Refused is called for each request that a policy forbids, with the reason. Authorize
-	// has allowed it.
+	// Refused is called with the reason for each request that Authorize allowed
+	// but a policy forbids.
 	Refused func(r *http.Request, e Event, reason string)
-	// DeletedTags makes a deletion of a manifest two events: the second lists the
-	// tags that were deleted with it, which must be read for that.
+	// DeletedTags makes the deletion of a manifest emit a second event that lists
+	// the tags deleted with it. This costs an extra read.
 	DeletedTags bool
-	// Locations says that Event needs Event.Location.
+	// Locations enables Event.Location.
 	Locations bool
 	// Unavailable returns a message for clients, without addresses, if an error
 	// means that the storage is unavailable; otherwise "".
@@ -138,7 +139,8 @@ type Access struct {
 	Type   string // "repository" or "registry"
 	Name   string // as used by the client and in tokens
 	Action string // "pull", "push", "delete" or "*"
-	// FullName is the name of the repository in access rules; "": Name.
+	// FullName is the name of the repository in access rules. If it is empty,
+	// Name is used.
 	FullName string
 }
 
@@ -155,7 +157,7 @@ type Grant struct {
 	Visible func(repository string) bool
 }
 
-// author returns the user for histories.
+// author returns the user name to record in the history of a repository.
 func (g Grant) author() string { return images.Author(g.User) }
 
 // Refusal means that a request is not allowed.
@@ -181,7 +183,7 @@ type Event struct {
 	Repository string
 	From       string        // source of a mount, if the client named it
 	Digest     digest.Digest // "" if a tag was deleted
-	Tags       []string      // set, deleted or pulled
+	Tags       []string      // the tags that were set, deleted, or pulled
 	MediaType  string
 	Size       int64  // bytes of the blob or manifest; 0 for deletions
 	Blob       bool   // otherwise a manifest

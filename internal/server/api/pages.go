@@ -10,17 +10,19 @@ import (
 )
 
 const (
-	// defaultListSize is the length of a list of tags without n, since many
-	// programs ignore further pages. It is also the default maximum page size,
-	// since some programs request n=10000 and read only a few pages.
+	// defaultListSize is the page size of a tag list if the client sends no n. It
+	// is large because many programs read only the first page. It is also the
+	// default maximum page size, because some programs request n=10000 and read
+	// only a few pages.
 	defaultListSize = 10000
 	// defaultCatalogSize is the page size of the catalog without n, as in
 	// Docker's registry.
 	defaultCatalogSize = 100
 )
 
-// pageSize returns n from the query, or a default, limited to most. No number is
-// too large, since a shortened page has a Link (Listing Tags).
+// pageSize returns the query parameter n, capped at most, or byDefault if it is
+// absent. A large n is not an error, because a shortened page has a Link header
+// ("Listing Tags").
 func (c *call) pageSize(byDefault, most int) (int, error) {
 	s := c.query.Get("n")
 	if s == "" {
@@ -36,7 +38,7 @@ func (c *call) pageSize(byDefault, most int) (int, error) {
 	return min(n, most), nil
 }
 
-// tags lists the tags of a repository (Listing Tags).
+// tags lists the tags of a repository ("Listing Tags").
 func (c *call) tags() error {
 	n, err := c.pageSize(max(defaultListSize, c.h.opt.TagsMax), c.h.opt.TagsMax)
 	if err != nil {
@@ -45,7 +47,7 @@ func (c *call) tags() error {
 	page, more, err := c.h.store.Tags(c.r.Context(), c.route.name, c.query.Get("last"), n)
 	var incomplete Warning
 	if errors.As(err, &incomplete) {
-		c.w.Header().Set("Warning", `299 - `+string(appendText(nil, incomplete.Warning()))) // as the specification has it
+		c.w.Header().Set("Warning", `299 - `+string(appendText(nil, incomplete.Warning()))) // The specification prescribes this format.
 	} else if err != nil {
 		return err
 	}

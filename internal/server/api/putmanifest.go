@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// smallManifest is the size up to which manifests are not limited by
-	// largeBudget, the memory for all large ones.
+	// smallManifest is the size in bytes up to which a manifest needs no memory
+	// reservation. Larger manifests share a budget of largeBudget bytes.
 	smallManifest = 64 << 10
 	largeBudget   = 64 << 20
 	// reserveTimeout is how long a request waits for memory.
@@ -27,7 +27,7 @@ const (
 	maxTags = 256
 )
 
-// putManifest stores a manifest and sets tags (Pushing Manifests).
+// putManifest stores a manifest and sets its tags ("Pushing Manifests").
 func (c *call) putManifest() error {
 	put := images.PutManifest{MediaType: requestType(c.r), Digest: c.digest, By: c.grant.author()}
 	extra := c.query["tag"]
@@ -78,7 +78,7 @@ func (c *call) putManifest() error {
 func isEmpty(s string) bool { return s == "" }
 
 // requestType returns the media type of the request without parameters. It
-// ignores that of a form, curl's default.
+// returns "" for the form type, which curl sends by default.
 func requestType(r *http.Request) string {
 	t, _, _ := strings.Cut(r.Header.Get("Content-Type"), ";")
 	if t = strings.TrimSpace(t); strings.EqualFold(t, "application/x-www-form-urlencoded") {
@@ -173,8 +173,9 @@ func (c *call) readManifest() (content []byte, release func(), err error) {
 	return buf.Bytes(), release, nil
 }
 
-// tooLarge refuses a manifest. Clients that do not wait for "100 Continue" read
-// the response only after sending, so it discards some more of the body.
+// tooLarge rejects an oversized manifest. Clients that do not wait for "100
+// Continue" read the response only after they have sent the body, so tooLarge
+// first discards a limited amount of it.
 func (c *call) tooLarge() error {
 	if c.r.Header.Get("Expect") == "" {
 		b := c.read(-1)

@@ -63,8 +63,8 @@ func parseRange(header string, size int64) (spans []span, open bool, err error) 
 			s = span{first, min(last, size-1) - first + 1}
 			open = open || to == ""
 		}
-		// Ranges that exceed the whole content, or very many, are ignored (RFC
-		// 9110, 14.2).
+		// Ignore the header if it has too many ranges, or if they add up to more
+		// than the content (RFC 9110, 14.2).
 		if fits = fits && len(spans) < maxSpans && s.length <= size-sum; fits {
 			spans = append(spans, s)
 			sum += s.length
@@ -79,7 +79,8 @@ func parseRange(header string, size int64) (spans []span, open bool, err error) 
 	return spans, open && len(spans) == 1, nil
 }
 
-// parsePosition parses a number. Overflow results in the largest one.
+// parsePosition parses a byte position. On overflow, it returns the largest
+// int64.
 func parsePosition(s string) (int64, bool) {
 	if s == "" || strings.Trim(s, "0123456789") != "" {
 		return 0, false
@@ -91,8 +92,9 @@ func parsePosition(s string) (int64, bool) {
 	return n, true
 }
 
-// parseContentRange parses the Content-Range of a part of an upload, "0-99"
-// (Pushing a blob in chunks). It also accepts "bytes 0-99/*" (RFC 9110, 14.4).
+// parseContentRange parses the Content-Range of an upload chunk, such as "0-99"
+// ("Pushing a blob in chunks"). It also accepts "bytes 0-99/*" (RFC 9110,
+// 14.4).
 func parseContentRange(header string) (s span, ok bool) {
 	header = strings.TrimSpace(header)
 	if len(header) > 6 && strings.EqualFold(header[:6], "bytes ") {

@@ -12,20 +12,23 @@ import (
 const (
 	defaultReferrers  = 1000    // default page size
 	maxReferrersBytes = 4 << 20 // maximum size of a page in bytes
-	// firstReferrersBatch is how many descriptors are read at first, then twice
-	// as many each time, since annotations may be as large as manifests.
+	// firstReferrersBatch is the number of descriptors in the first read; each
+	// further read doubles it. It is small because a descriptor's annotations can
+	// be as large as a manifest.
 	firstReferrersBatch = 16
 	// maxReferrersRead limits the descriptors read for a page if few match.
 	maxReferrersRead = 10000
 )
 
-// referrers lists the manifests whose subject is a digest (Listing Referrers).
+// referrers lists the manifests whose subject is the requested digest ("Listing
+// Referrers").
 func (c *call) referrers() error {
 	n, err := c.pageSize(defaultReferrers, defaultListSize)
 	if err != nil {
 		return err
 	}
-	// An unescaped "+" has become a space, which no type contains.
+	// Query decoding turns an unescaped "+" into a space, which no media type
+	// contains.
 	wanted := strings.ReplaceAll(c.query.Get("artifactType"), " ", "+")
 	var after digest.Digest
 	if last := c.query.Get("last"); last != "" {

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// kind is the kind of a path.
+// kind identifies an endpoint of the API.
 type kind int
 
 const (
@@ -38,8 +38,8 @@ type route struct {
 	ref  string // tag, digest, or ID of an upload
 }
 
-// parseRoute parses a path (Endpoints) from its end, since a repository may be
-// called "manifests/tags".
+// parseRoute parses a path ("Endpoints"). It starts at the end, because a
+// repository may be named "manifests/tags".
 func parseRoute(path string) (route, bool) {
 	path, ok := strings.CutPrefix(path, "/v2")
 	if !ok {

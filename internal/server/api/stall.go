@@ -10,22 +10,24 @@ import (
 	"time"
 )
 
-// piece is how much is written before the deadline is extended: a client that
-// takes a piece per StallTimeout is slow, not stalled. A fast one gets more at
-// once, which costs less.
+// piece is the number of bytes written between extensions of the write
+// deadline: a client that reads one piece per StallTimeout is slow, but not
+// stalled. A client that reads a piece within 1/fastShare of that time gets
+// writes of largest bytes, which are cheaper.
 const (
 	piece     = 64 << 10
 	largest   = 4 * piece
 	fastShare = 1000
 )
 
-// response writes to a client that may stop reading.
+// response is an http.ResponseWriter that times out if the client stops
+// reading.
 type response struct {
 	http.ResponseWriter
 	control *http.ResponseController
 	stall   time.Duration
 	set     time.Time // when the deadline was set
-	fast    bool      // the client took the last piece immediately
+	fast    bool      // the last write completed almost immediately
 	head    bool      // the request is a HEAD: no body is sent
 	first   int       // status for the first Write; 0: 200
 	status  int       // 0: not sent yet
@@ -36,8 +38,8 @@ func newResponse(w http.ResponseWriter, r *http.Request, stall time.Duration) *r
 	return &response{ResponseWriter: w, control: http.NewResponseController(w), stall: stall, head: r.Method == http.MethodHead}
 }
 
-// touch extends the deadline, and returns the time. It ignores responses without
-// deadlines, as in tests.
+// touch extends the write deadline and returns the current time. It ignores
+// writers that do not support deadlines, as in tests.
 func (w *response) touch() time.Time {
 	now := time.Now()
 	if now.Sub(w.set) > w.stall/4 {
@@ -71,7 +73,8 @@ func (w *response) Write(p []byte) (n int, err error) {
 	return n, w.err
 }
 
-// content writes a whole body; an error is kept.
+// content writes an entire body, unless the request is a HEAD. A write error is
+// saved in w.err.
 func (w *response) content(p []byte) {
 	if !w.head {
 		_, _ = w.Write(p)
@@ -103,7 +106,7 @@ func (w *response) flush() error {
 // errSize means that the length of a body does not match its Content-Range.
 var errSize = errors.New("body and Content-Range have different lengths")
 
-// body reads from a client that may stop sending.
+// body is a request body that times out if the client stops sending.
 type body struct {
 	r       io.Reader
 	control *http.ResponseController
@@ -111,13 +114,14 @@ type body struct {
 	until   time.Time     // final deadline; zero: none
 	set     time.Time     // when the deadline was set; zero: none
 	left    time.Time     // when the last Read returned
-	paused  time.Duration // how much longer the client has waited for Read than Read for it
+	paused  time.Duration // time spent between Reads in excess of the time blocked in Read
 	size    int64         // expected bytes; negative: any number
 	n       int64         // bytes read so far
 	err     error         // the first error other than io.EOF
 }
 
-// maxPaused is how long a push waits for memory at most.
+// maxPaused caps body.paused. It is the longest time that a push waits for
+// memory.
 const maxPaused = 30 * time.Second
 
 // read returns the request's body. size is its required length, or negative.
@@ -145,8 +149,10 @@ func (b *body) Read(p []byte) (int, error) {
 	}
 	if now.Sub(b.set) > b.stall/8 {
 		b.set = now
-		// While the registry waits for memory, TCP holds the client back, which then asks
-		// ever less often whether it may go on: after as long again at most.
+		// While the registry waits for memory, the TCP receive window is closed and
+		// the client's window probes back off exponentially. The client may
+		// therefore need as long again to resume, so the pause is added to the
+		// deadline.
 		end := now.Add(b.stall + b.paused)
 		if !b.until.IsZero() && b.until.Before(end) {
 			end = b.until
@@ -161,8 +167,8 @@ func (b *body) Read(p []byte) (int, error) {
 	}
 	b.n += int64(n)
 	if errors.Is(err, io.EOF) {
-		// net/http now watches the connection for a client that goes away, and
-		// a deadline that passes would count as that.
+		// net/http now reads in the background to detect a disconnect, and would
+		// mistake an expired deadline for one.
 		_ = b.control.SetReadDeadline(time.Time{})
 		b.set = time.Time{}
 		if b.size >= 0 && b.n < b.size {

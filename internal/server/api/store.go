@@ -52,14 +52,16 @@ type Proxy interface {
 // than clients use.
 type Renamer interface {
 	Proxy
-	// FullName returns the stored name of a repository. ctx is that of Namespace.
+	// FullName returns the stored name of a repository. ctx must be the context
+	// that Namespace returned.
 	FullName(ctx context.Context, repository string) string
 }
 
-// Warning is an error with a result that clients can use, such as an incomplete list.
+// Warning is an error that accompanies a usable result, such as an incomplete
+// list.
 type Warning interface {
 	error
-	// Warning returns one line for people.
+	// Warning returns a one-line, human-readable message.
 	Warning() string
 }
 

@@ -13,10 +13,10 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-// The location of an upload has a token which proves that this registry created
-// its ID, so nothing is stored at the start. The token contains the expiry time,
-// the digest algorithm announced by the client, and a MAC over both, the
-// repository, and the ID.
+// An upload URL carries a token that proves that this registry issued the
+// upload ID, so starting an upload stores nothing. The token contains the
+// expiry time, the digest algorithm that the client announced, and an
+// HMAC-SHA256 of both values, the repository, and the ID.
 
 const (
 	stateKey   = "_state"

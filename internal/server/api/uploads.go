@@ -12,8 +12,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// startUpload handles POST: a mount, a complete blob, or the start of an upload,
-// which stores nothing (Pushing blobs).
+// startUpload handles POST ("Pushing blobs"): a mount, a monolithic upload, or
+// the start of an upload session. Starting a session stores nothing.
 func (c *call) startUpload() error {
 	algorithm := digest.Algorithm(c.query.Get("digest-algorithm"))
 	if algorithm != "" && !algorithm.Available() {
@@ -98,8 +98,8 @@ func (c *call) upload() error {
 	return c.uploadState(http.StatusNoContent, id, algorithm, u.Size)
 }
 
-// checkUploadID returns ErrUploadUnknown for an ID without a valid token and
-// stored data.
+// checkUploadID returns the digest algorithm of an upload. It returns
+// images.ErrUploadUnknown if the ID has neither a valid token nor stored data.
 func (c *call) checkUploadID(id string) (digest.Algorithm, error) {
 	var algorithm digest.Algorithm
 	foreign := false
@@ -112,7 +112,7 @@ func (c *call) checkUploadID(id string) (digest.Algorithm, error) {
 		if algorithm = a; ok && c.h.opt.Now().Before(ends) {
 			return algorithm, nil
 		}
-		foreign = !ok // or of an earlier version, whose uploads continue
+		foreign = !ok // It may also be from an earlier version, whose uploads can continue.
 	}
 	u, err := c.h.store.Upload(c.r.Context(), c.route.name, id)
 	if err == nil && u.Size == 0 && u.Started.IsZero() && u.Digest == "" {
@@ -125,8 +125,8 @@ func (c *call) checkUploadID(id string) (digest.Algorithm, error) {
 	return algorithm, err
 }
 
-// part returns the offset and length of the part in the request. A negative
-// offset means the end of the upload, a negative length any length.
+// part returns the offset and length of the chunk in the request. Without
+// Content-Range both are -1, which means appending any number of bytes.
 func (c *call) part() (offset, length int64, err error) {
 	values := c.r.Header.Values("Content-Range")
 	if len(values) == 0 {
@@ -144,7 +144,7 @@ func (c *call) part() (offset, length int64, err error) {
 	return s.start, s.length, nil
 }
 
-// appendUpload handles PATCH (Pushing a blob in chunks).
+// appendUpload handles PATCH ("Pushing a blob in chunks").
 func (c *call) appendUpload(id string, a digest.Algorithm) error {
 	offset, length, err := c.part()
 	if err != nil {
@@ -157,7 +157,8 @@ func (c *call) appendUpload(id string, a digest.Algorithm) error {
 	return c.uploadState(http.StatusAccepted, id, a, u.Size)
 }
 
-// finishUpload handles PUT: an optional last part, and the digest of the blob.
+// finishUpload handles PUT, which carries the digest of the blob and an
+// optional last chunk.
 func (c *call) finishUpload(id string, a digest.Algorithm) error {
 	if !c.query.Has("digest") {
 		return newProblem(http.StatusBadRequest, codeDigestInvalid, "missing digest: add digest=… to the query", c.detail())
@@ -179,7 +180,8 @@ func (c *call) finishUpload(id string, a digest.Algorithm) error {
 	return c.createdBlob(b, Event{Action: ActionPush})
 }
 
-// offset adds the correct offset to the refusal of a part.
+// offset converts an *images.OffsetError to a 416 response that tells the
+// client where to resume. It returns other errors unchanged.
 func (c *call) offset(id string, a digest.Algorithm, err error) error {
 	var wrong *images.OffsetError
 	if !errors.As(err, &wrong) {

@@ -14,7 +14,8 @@ import (
 // announce any number of nodes.
 const maxNodes = 200
 
-// descs has what desc returned: all metrics that are read at each scrape.
+// descs collects the results of desc, which describe all metrics that are read
+// at scrape time.
 var descs []*prometheus.Desc
 
 func desc(name, help string, labels ...string) *prometheus.Desc {

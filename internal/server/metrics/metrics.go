@@ -24,7 +24,7 @@ const namespace = "elliptics_registry"
 type Sources struct {
 	Version, Commit string
 	Health          func() Health
-	Cluster         func() (Cluster, bool) // false: it is not known yet
+	Cluster         func() (Cluster, bool) // returns false while the status is unknown
 	Nodes           func() []elliptics.RemoteStatus
 	Missing         func() []uint32 // groups without a reachable node
 	Storage         func() store.Stats
@@ -129,7 +129,7 @@ func (m *Metrics) Handler() http.Handler {
 	return promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError, Timeout: scrapeTimeout})
 }
 
-// scrapeTimeout is the default of Prometheus.
+// scrapeTimeout matches the default scrape timeout of Prometheus.
 const scrapeTimeout = 10 * time.Second
 
 // Begin counts a request as in flight until Done.
@@ -152,11 +152,11 @@ func (m *Metrics) Done(r Request) {
 	}
 }
 
-// LostEvent counts an event of section notifications that was dropped.
+// LostEvent counts a notification event that was dropped.
 func (m *Metrics) LostEvent() { m.lost.Inc() }
 
-// known returns the method of a request, or "other" for unknown ones, which
-// clients may choose freely.
+// known returns the label value for an HTTP method. Unknown methods become
+// "other", because clients could otherwise create any number of series.
 func known(method string) string {
 	switch method {
 	case http.MethodGet, http.MethodHead, http.MethodPut, http.MethodPost, http.MethodPatch, http.MethodDelete, http.MethodOptions:

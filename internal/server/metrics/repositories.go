@@ -23,7 +23,7 @@ type repositories struct {
 
 	mu            sync.Mutex
 	known         map[string]*use
-	pulls, pushes uint64 // of all
+	pulls, pushes uint64 // totals over all repositories
 	total         int    // repositories in the catalog; negative if unknown
 	quotas        []gc.QuotaUsage
 }
@@ -43,7 +43,7 @@ func (m *Metrics) Pulled(repository string) { m.repositories.count(repository, 1
 // Pushed counts a push of a manifest.
 func (m *Metrics) Pushed(repository string) { m.repositories.count(repository, 0, 1) }
 
-// Used sets the usage of a repository.
+// Used sets the storage usage of a repository.
 func (m *Metrics) Used(repository string, u images.Usage) {
 	r := m.repositories
 	r.mu.Lock()
@@ -60,7 +60,7 @@ func (m *Metrics) Catalogued(n int) {
 	m.repositories.total = n
 }
 
-// MostUsed lists the repositories with separate series.
+// MostUsed lists the most used repositories, which have their own series.
 func (m *Metrics) MostUsed() []string {
 	m.repositories.mu.Lock()
 	defer m.repositories.mu.Unlock()
@@ -109,7 +109,8 @@ var (
 	repoBytesDesc  = desc("repository_size_bytes", "Bytes of the distinct blobs and manifests, for the most used repositories.", "repository")
 )
 
-// Describe implements prometheus.Collector. The other collector describes these metrics, too.
+// Describe implements prometheus.Collector. It sends nothing, because
+// collector.Describe already describes these metrics.
 func (r *repositories) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements prometheus.Collector.

@@ -31,7 +31,7 @@ type client struct {
 	header   http.Header
 	http     *http.Client
 	patience context.Context
-	pause    time.Duration // after the first attempt
+	pause    time.Duration // the delay before the first retry
 }
 
 func newClient(patience context.Context, s settings) *client {
@@ -67,7 +67,8 @@ func (c *client) Stop(context.Context) error {
 // MarshalLog keeps the headers out of OpenTelemetry's own log.
 func (c *client) MarshalLog() any { return c.url.Redacted() }
 
-// UploadTraces sends spans, again if the collector is unreachable or asks for it.
+// UploadTraces sends spans. It retries with exponential backoff if the
+// collector is unreachable or requests a retry.
 func (c *client) UploadTraces(ctx context.Context, spans []*tracepb.ResourceSpans) error {
 	// On the wire, TracesData equals ExportTraceServiceRequest, whose package
 	// imports gRPC.
@@ -94,7 +95,7 @@ func (c *client) UploadTraces(ctx context.Context, spans []*tracepb.ResourceSpan
 	pauses := &backoff.ExponentialBackOff{
 		InitialInterval: c.pause, MaxInterval: maxPause, Multiplier: backoff.DefaultMultiplier, RandomizationFactor: backoff.DefaultRandomizationFactor,
 	}
-	var last error // says more than that retrying was canceled
+	var last error // more informative than the cancellation error of backoff.Retry
 	_, _ = backoff.Retry(retrying, func() (struct{}, error) {
 		last = export(ctx, body)
 		return struct{}{}, last
@@ -110,7 +111,8 @@ func (c *client) exportHTTP(ctx context.Context, body []byte) error {
 	return checkResponse(b)
 }
 
-// post makes one attempt. Its errors are permanent if another one is useless.
+// post makes one attempt. It wraps errors in backoff.Permanent if a retry
+// cannot help.
 func (c *client) post(ctx context.Context, body []byte) (*http.Response, []byte, error) {
 	if c.timeout > 0 {
 		var cancel context.CancelFunc
@@ -144,8 +146,8 @@ func (c *client) post(ctx context.Context, body []byte) (*http.Response, []byte,
 	return nil, nil, backoff.Permanent(err)
 }
 
-// retryAfter adds to err how long to wait before the next attempt, if the
-// collector said so.
+// retryAfter attaches the collector's requested retry delay d to err, if d is
+// positive.
 func (c *client) retryAfter(err error, d time.Duration) error {
 	if d <= 0 {
 		return err

@@ -17,14 +17,14 @@ import (
 	"github.com/cenkalti/backoff/v5"
 )
 
-// setGRPC prepares requests that are unary gRPC calls: a POST over HTTP/2 with
-// one message, whose result is in the trailers.
+// setGRPC configures the transport and headers for unary gRPC calls. Such a
+// call is an HTTP/2 POST with one message, and its status is in the trailers.
 func setGRPC(t *http.Transport, header http.Header, s settings) {
-	t.DisableCompression = true // messages are compressed, not bodies
+	t.DisableCompression = true // gRPC compresses messages, not HTTP bodies.
 	t.Protocols = new(http.Protocols)
 	if s.url.Scheme == "http" {
 		t.Protocols.SetUnencryptedHTTP2(true)
-		t.Proxy = nil // would need HTTP/1
+		t.Proxy = nil // A proxy would require HTTP/1.
 	} else {
 		t.Protocols.SetHTTP2(true)
 	}
@@ -36,7 +36,8 @@ func setGRPC(t *http.Transport, header http.Header, s settings) {
 	}
 }
 
-// frame puts gRPC's prefix before a message.
+// frame prepends gRPC's five-byte prefix, the compression flag and the length,
+// to a message.
 func frame(message []byte, compressed bool) []byte {
 	b := make([]byte, 5, 5+len(message))
 	if compressed {
@@ -61,7 +62,8 @@ func unframe(b []byte) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(r, maxResponse))
 }
 
-// Codes of gRPC after which the specification of OTLP asks for another attempt.
+// retryable holds the gRPC status codes that the OTLP specification defines as
+// retryable.
 var retryable = map[string]bool{
 	"1":  true, // CANCELLED
 	"4":  true, // DEADLINE_EXCEEDED
@@ -71,7 +73,8 @@ var retryable = map[string]bool{
 	"15": true, // DATA_LOSS
 }
 
-// exhausted is RESOURCE_EXHAUSTED, retryable if the collector says when.
+// exhausted is RESOURCE_EXHAUSTED, which is retryable only if the collector
+// sends a retry delay.
 const exhausted = "8"
 
 func (c *client) exportGRPC(ctx context.Context, body []byte) error {
@@ -80,7 +83,7 @@ func (c *client) exportGRPC(ctx context.Context, body []byte) error {
 		return err
 	}
 	trailer := resp.Trailer
-	if resp.Header.Get("Grpc-Status") != "" { // no message, so no trailers
+	if resp.Header.Get("Grpc-Status") != "" { // a trailers-only response
 		trailer = resp.Header
 	}
 	code := trailer.Get("Grpc-Status")
@@ -122,7 +125,7 @@ func retryDelay(details string) (delay time.Duration) {
 		if seconds <= uint64(maxElapsed/time.Second) && nanos < uint64(time.Second) {
 			return time.Duration(seconds)*time.Second + time.Duration(nanos)
 		}
-		return 2 * maxElapsed // or a negative one: no further attempt
+		return 2 * maxElapsed // The delay is too long or negative, so stop retrying.
 	}
 	return 0
 }

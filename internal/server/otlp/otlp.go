@@ -1,6 +1,9 @@
-// Package otlp sends spans to an OpenTelemetry collector, configured by the
-// variables OTEL_EXPORTER_OTLP_*. The official exporters do the same, but link
-// gRPC, which takes longer to compile than most of the registry.
+// Package otlp implements an exporter for the OpenTelemetry Protocol (OTLP)
+// over HTTP/protobuf and gRPC. It sends spans to the collector that the
+// OTEL_EXPORTER_OTLP_* variables configure.
+//
+// The official exporters do the same, but they link the gRPC library, which
+// takes longer to compile than most of the registry.
 package otlp
 
 import (

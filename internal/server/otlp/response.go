@@ -25,8 +25,8 @@ type field struct {
 	bytes  []byte // of a string or message
 }
 
-// first returns the first field with a number in the message f; the zero value
-// if there is none.
+// first returns the first field with the given number in the message f, or the
+// zero value if there is none.
 func (f field) first(number protowire.Number) field {
 	for v := range fields(f.bytes, number) {
 		return v
@@ -34,7 +34,8 @@ func (f field) first(number protowire.Number) field {
 	return field{}
 }
 
-// fields returns the fields with a number, up to the first that is malformed.
+// fields iterates over the fields with the given number. It stops at the first
+// malformed field.
 func fields(message []byte, number protowire.Number) iter.Seq[field] {
 	return func(yield func(field) bool) {
 		for len(message) > 0 {

@@ -25,19 +25,19 @@ const (
 	forTraces = "OTEL_EXPORTER_OTLP_TRACES_" // takes precedence
 )
 
-// settings are what the environment says about the collector.
+// settings holds the exporter configuration from the environment.
 type settings struct {
 	grpc    bool
 	url     url.URL
 	tls     *tls.Config // nil: the default
 	headers map[string]string
 	gzip    bool
-	timeout time.Duration // of an attempt; 0: none
+	timeout time.Duration // per attempt; 0 means no timeout
 }
 
-// readSettings reads the environment. As in the official exporters, a value
-// that cannot be used is reported and ignored, unless it leaves the protocol or
-// the use of TLS open.
+// readSettings reads the environment. As in the official exporters, an invalid
+// value is reported and ignored. It is an error only if the protocol or the use
+// of TLS would be ambiguous.
 func readSettings() (settings, error) {
 	s := settings{url: url.URL{Scheme: "https", Host: "localhost:4318", Path: "/v1/traces"}, timeout: 10 * time.Second}
 	for _, name := range []string{forTraces + "PROTOCOL", general + "PROTOCOL"} {
@@ -87,14 +87,14 @@ func readSettings() (settings, error) {
 	if s.grpc {
 		s.url.Path = "/opentelemetry.proto.collector.trace.v1.TraceService/Export"
 		if s.url.Port() == "" {
-			s.url.Host = net.JoinHostPort(s.url.Hostname(), "443") // with http, too: gRPC's default
+			s.url.Host = net.JoinHostPort(s.url.Hostname(), "443") // gRPC's default port, even without TLS
 		}
 	}
 	return s, nil
 }
 
-// lookup passes the value of a variable to set: the one for traces or, if that
-// is unset or unusable, the one for all signals.
+// lookup calls set with the value of the trace-specific variable. If that is
+// unset or invalid, it uses the variable for all signals.
 func lookup(name string, set func(prefix, value string) error) {
 	for _, prefix := range []string{forTraces, general} {
 		v := strings.TrimSpace(os.Getenv(prefix + name))
@@ -161,8 +161,8 @@ func (s *settings) setClientCertificate(prefix, file string) error {
 
 var headerName = regexp.MustCompile("^[-!#$%&'*+.^_`|~0-9A-Za-z]+$")
 
-// setHeaders takes name=value,name=value with percent-encoded values. Errors
-// don't show values, which are often secret.
+// setHeaders parses a list of the form name=value,name=value with
+// percent-encoded values. Errors omit the values, which are often secret.
 func (s *settings) setHeaders(prefix, v string) error {
 	s.headers = map[string]string{}
 	for i, pair := range strings.Split(v, ",") {
