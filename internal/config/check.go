@@ -24,8 +24,8 @@ const (
 	maxRepositories     = 1000
 )
 
-// check finds what would otherwise fail later: values that do not go together, and
-// files that cannot be used.
+// check finds problems that would otherwise cause a failure later: inconsistent
+// values and unusable files.
 func (d *decoder) check(c *Config, root *yaml.Node) {
 	d.checkHTTP(&c.HTTP)
 	d.checkTLS(&c.HTTP.TLS)
@@ -52,8 +52,9 @@ func enabledEntries(list *yaml.Node) bool {
 	})
 }
 
-// checkMiddleware refuses what may change who can do what. What is in front of the
-// storage there only changes where clients get content from.
+// checkMiddleware rejects registry and repository middleware, because ignoring
+// it could change who may do what. Storage middleware only changes where
+// clients download content from, so it is ignored with a warning.
 func (d *decoder) checkMiddleware(section *yaml.Node) {
 	if isNull(section) {
 		return
@@ -108,7 +109,7 @@ func (d *decoder) checkHTTP(h *HTTP) {
 	if h.Host != "" && !isURL(h.Host) {
 		d.bad("http.host", h.Host, "the registry's address as its users see it, such as https://registry.example.org")
 	}
-	// The address of the API is a common way to name a registry.
+	// Users often give the URL of the API, including /v2, as the host.
 	if base, isAPI := strings.CutSuffix(strings.TrimSuffix(h.Host, "/"), "/v2"); isAPI {
 		h.Host = base
 	}
@@ -120,7 +121,8 @@ func (d *decoder) checkHTTP(h *HTTP) {
 // TrustUnix is the value of http.trustedproxies for a unix socket.
 const TrustUnix = "unix"
 
-// Trusted are the networks of TrustedProxies, without TrustUnix.
+// Trusted parses TrustedProxies into networks, skipping TrustUnix. It fails if
+// an entry is neither an IP address nor a CIDR prefix.
 func (h *HTTP) Trusted() (networks []netip.Prefix, err error) {
 	for _, s := range h.TrustedProxies {
 		if s == TrustUnix {
@@ -153,9 +155,9 @@ var ClientAuth = map[string]tls.ClientAuthType{
 	"require-and-verify-client-cert": tls.RequireAndVerifyClientCert,
 }
 
-// CipherSuite returns the number of a cipher suite of http.tls.ciphersuites. Those
-// that Go calls insecure are taken as far as Distribution takes them, for old
-// clients: all but RC4 and what only has SHA-256 with CBC.
+// CipherSuite returns the ID of a cipher suite in http.tls.ciphersuites, and
+// whether it is allowed. For old clients, the suites that Go considers insecure
+// are allowed as in Distribution: all except RC4 and CBC with SHA-256.
 func CipherSuite(name string) (id uint16, ok bool) {
 	for _, s := range slices.Concat(tls.CipherSuites(), tls.InsecureCipherSuites()) {
 		if s.Name == name {
@@ -195,9 +197,10 @@ func (d *decoder) checkTLS(t *TLS) {
 	}
 }
 
-// checkAuth checks that one kind of authentication is complete, with its files.
+// checkAuth checks that at most one of htpasswd and token is configured, that
+// it has its required keys, and that its files exist.
 func (d *decoder) checkAuth(a *Auth) {
-	// A section whose keys are all commented out still asks for passwords.
+	// A section whose keys are all commented out must not disable authentication.
 	if d.has("auth.htpasswd") && a.HTPasswd == nil {
 		a.HTPasswd = new(HTPasswd)
 	}
@@ -211,8 +214,7 @@ func (d *decoder) checkAuth(a *Auth) {
 			}
 		}
 	}
-	// Without the file, Distribution would invent a password and write it into the
-	// log.
+	// Without the file, Distribution would generate a password and log it.
 	exists := func(key, path string) {
 		if _, err := os.Stat(path); path != "" && err != nil {
 			d.refuse(key, err.Error())
@@ -278,7 +280,7 @@ func (d *decoder) checkEndpoints(c *Config) {
 	}
 }
 
-// checkMirror checks section mirror.
+// checkMirror checks the mirror section.
 func (d *decoder) checkMirror(c *Config) {
 	if len(c.Mirror.Registries) > 0 && c.Proxy.RemoteURL != "" {
 		d.refuse("mirror", "proxy makes this registry a cache of one other alone; list that among mirror.registries instead")
@@ -324,8 +326,8 @@ func (d *decoder) checkMirror(c *Config) {
 	}
 }
 
-// checkUpstreamNames refuses repositories that begin with the name of their registry,
-// as in commands, since they match nothing.
+// checkUpstreamNames rejects repository patterns that begin with the name of
+// their registry. Commands use such names, but here they would match nothing.
 func (d *decoder) checkUpstreamNames(key, registry string, repositories []string) {
 	for _, name := range repositories {
 		if rest, ok := strings.CutPrefix(name, registry+"/"); ok {
@@ -335,7 +337,8 @@ func (d *decoder) checkUpstreamNames(key, registry string, repositories []string
 	}
 }
 
-// checkLogin checks where the password for another registry comes from.
+// checkLogin checks that an upstream registry's password file exists and is the
+// only source of the password.
 func (d *decoder) checkLogin(section, password, file string, helper bool) {
 	if file == "" {
 		return

@@ -14,16 +14,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/suggest"
 )
 
-// The flags of the old client's node that make sense for a client, by their
-// old names.
+// The node flags of the Elliptics C++ library that apply to a client, under
+// their original names.
 const (
-	// FlagMixStates reads content from the groups that answer fast more often
-	// than from the others.
+	// FlagMixStates prefers faster groups for reading content.
 	FlagMixStates = "mix_states"
-	// FlagRandomizeStates reads content from any group.
+	// FlagRandomizeStates reads content from a random group.
 	FlagRandomizeStates = "randomize_states"
-	// FlagNoChecksum makes servers leave out their checksums. The files have
-	// their own, which are checked nevertheless.
+	// FlagNoChecksum disables the servers' checksums. Files have their own
+	// checksums, which are still verified.
 	FlagNoChecksum = "no_csum"
 	// FlagNoRouteList makes the client use the configured nodes only.
 	FlagNoRouteList = "no_route_list"
@@ -65,7 +64,8 @@ func (p *Parameters) ClientConfig(logger *slog.Logger) (elliptics.Config, error)
 	}, err
 }
 
-// clientLogger returns nil without loglevel and logfile.
+// clientLogger returns the client's own logger, or nil if neither loglevel nor
+// logfile is set.
 func (p *Parameters) clientLogger() (*slog.Logger, error) {
 	if p.LogLevel == nil && p.LogFile == "" {
 		return nil, nil
@@ -76,7 +76,7 @@ func (p *Parameters) clientLogger() (*slog.Logger, error) {
 	}
 	var out io.Writer
 	switch p.LogFile {
-	case "", "/dev/stderr", "dev/stderr": // the last was in the old driver's guide
+	case "", "/dev/stderr", "dev/stderr": // The old driver's guide omitted the leading slash.
 		out = os.Stderr
 	case "/dev/stdout", "dev/stdout":
 		out = os.Stdout

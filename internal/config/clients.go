@@ -11,13 +11,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 )
 
-// clients knows who can log in, to find the entries of rules that stand for nobody.
+// clients describes who can log in. It is used to find entries in access rules
+// that match no client.
 type clients struct {
-	issuers map[string]bool // by name; whether their users have groups
-	groups  []string        // of policy.groups
+	issuers map[string]bool // for each issuer name, whether its users have groups
+	groups  []string        // the names in policy.groups
 	local   []string        // users of auth.htpasswd
-	file    string          // of them
-	foreign bool            // auth.token: only another server knows the users
+	file    string          // the htpasswd file
+	foreign bool            // auth.token is set, so only an external server knows the users
 }
 
 func newClients(c *Config) *clients {
@@ -33,20 +34,22 @@ func newClients(c *Config) *clients {
 	return k
 }
 
-// everybody matches names that people and other programs give to all clients.
+// everybody matches names that operators may write, or other registries use, to
+// mean all clients.
 var everybody = regexp.MustCompile(`(?i)^(anonymous|users|everyone|everybody|anyone|anybody|all|public|world|authenticated|logged-?in)$`)
 
 var robotName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._/-]{0,99}$`)
 
-// nobody says why an entry of a rule stands for nobody, and whether that can change
-// without a change of the configuration. It returns "" if the entry is good.
+// nobody returns why an entry of a rule matches no client, or "" if the entry
+// is fine. mayChange reports whether it could match later without a
+// configuration change, as when a user is added.
 func (k *clients) nobody(entry string) (why string, mayChange bool) {
 	name, isGroup := strings.CutPrefix(entry, "group:")
 	by, rest, vouched := strings.Cut(name, ":")
 	hasGroups, isIssuer := k.issuers[by]
 	switch {
 	case entry == "anonymous" || entry == "users" || isGroup && !vouched || policy.Excludes(entry):
-		return "", false // reported elsewhere if need be
+		return "", false // Other checks report any mistakes in these.
 	case isGroup && by == "robot":
 		return "robots have no groups; name them, as in robot:shop-*", false
 	case isGroup && isIssuer && !hasGroups:
@@ -83,18 +86,18 @@ func (k *clients) nobody(entry string) (why string, mayChange bool) {
 	return "", false
 }
 
-// checkClients reports the entries of a rule, or of a group, that stand for nobody.
+// checkClients reports the entries of a rule or a group that match no client.
 func (k *rulesChecker) checkClients(key string, list []string) {
 	if slices.ContainsFunc(list, policy.Excludes) && !slices.ContainsFunc(list, func(entry string) bool { return !policy.Excludes(entry) }) {
 		return
 	}
-	first, missing := "", 0 // users who may still come; thousands need no line each
+	first, missing := "", 0 // Users who may be added later share one warning, since there can be thousands.
 	for i, entry := range list {
 		k.item = k.lineOf(key, i, len(list))
 		why, mayChange := k.clients.nobody(entry)
 		switch {
 		case policy.Excludes(entry):
-			// Without this, the registry would permit what it was to deny.
+			// Ignoring an exclusion would permit what the rule was meant to deny.
 			k.refuse(key, fmt.Sprintf("bad value %q: there are no exclusions here; name those who may, in a group if they are many", entry))
 		case why == "":
 		case mayChange:

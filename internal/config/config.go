@@ -1,7 +1,10 @@
-// Package config reads configurations: the YAML format of CNCF Distribution with
-// storage.elliptics, and that of docker-registry 0.9, which it converts. It
-// defines names, types and defaults, and checks consistency. Its errors name the
-// key, the bad value and what was expected.
+// Package config reads and validates the registry's configuration. It accepts
+// the YAML format of CNCF Distribution, extended with storage.elliptics, and
+// converts the format of docker-registry 0.9.
+//
+// The package defines the keys with their types and defaults, and checks their
+// consistency. Its errors name the key, the invalid value, and what was
+// expected.
 package config
 
 import (
@@ -20,11 +23,11 @@ import (
 )
 
 const (
-	// fileVersion is the version of the format of Distribution's files.
+	// fileVersion is the version of Distribution's configuration format.
 	fileVersion = "0.1"
 	// DefaultListen is the address of a registry without a configuration.
 	DefaultListen = "127.0.0.1:5000"
-	// DefaultData is its data directory.
+	// DefaultData is the data directory of a registry without a configuration.
 	DefaultData = "./registry-data"
 	// DistributionRoot is the volume in which the images registry:2 and registry:3 store data.
 	DistributionRoot = "/var/lib/registry"
@@ -32,29 +35,29 @@ const (
 	// maxPage limits a page of tags or of the catalog.
 	maxPage = 10000
 
-	// defaultDrain is how long requests may take after a stop signal, less than
-	// the ten seconds after which `docker stop` kills.
+	// defaultDrain is how long requests may take after a stop signal. It is less
+	// than the ten seconds after which `docker stop` kills the process.
 	defaultDrain = 8 * time.Second
 )
 
-// Settings are a checked configuration.
+// Settings is a validated configuration.
 type Settings struct {
 	Config  *Config
 	Storage Parameters
 	Policy  *policy.Rules
-	Version string // of the program, for its first lines
-	Commit  string // it was built from; "" if unknown
-	File    string // where they were read from; "": there is no file
+	Version string // the program's version
+	Commit  string // the commit that the program was built from; "" if unknown
+	File    string // the configuration file; "" if there is none
 
 	// Ignored lists the keys of an old configuration file that have no effect
 	// here, with the reason.
 	Ignored []string
-	// Tolerated are mistakes that an earlier version let pass: a value that means
-	// something else than it seems to, or nothing. A registry starts with them and
-	// reports them.
+	// Tolerated lists mistakes that an earlier version accepted: values that have
+	// no effect, or a different effect than they appear to. The registry reports
+	// them but still starts.
 	Tolerated []string
-	// Warnings are about keys and variables without the effect that their author
-	// probably expects.
+	// Warnings lists keys and variables that probably do not have the intended
+	// effect.
 	Warnings []string
 
 	root      *yaml.Node // the document, with the overrides of the environment
@@ -63,7 +66,8 @@ type Settings struct {
 	warnings  mistakes
 }
 
-// InFile adds the file to an error, and the line of the key with which its text begins.
+// InFile prefixes err with the configuration file and, if the error text begins
+// with a key, that key's line or environment variable. It returns nil for nil.
 func (s *Settings) InFile(err error) error {
 	if err == nil {
 		return nil
@@ -73,15 +77,16 @@ func (s *Settings) InFile(err error) error {
 	return fmt.Errorf("%s%w", mistake{line: p.line, variable: p.variable}.in(s.File), err)
 }
 
-// NeedRestart returns the keys that differ in a newer configuration, and that
-// only a restart applies.
+// NeedRestart returns the keys that have changed in a newer configuration and
+// take effect only after a restart.
 func (s *Settings) NeedRestart(newer *Settings) []string {
 	return slices.DeleteFunc(changedKeys(s.root, newer.root, ""), func(key string) bool {
 		return key == "loglevel" || key == "log.level" || key == "policy" || strings.HasPrefix(key, "policy.")
 	})
 }
 
-// changedKeys compares two values at a place of a configuration.
+// changedKeys returns the keys at or below the path where whose values differ
+// between two documents.
 func changedKeys(old, newer *yaml.Node, where string) (keys []string) {
 	if isNull(old) || isNull(newer) || old.Kind != yaml.MappingNode || newer.Kind != yaml.MappingNode {
 		if !reflect.DeepEqual(native(old), native(newer)) {
@@ -101,9 +106,9 @@ func changedKeys(old, newer *yaml.Node, where string) (keys []string) {
 	return keys
 }
 
-// Default returns the settings of a registry without a configuration file, on the
-// embedded node in dataDir. If that is empty, the environment may name another
-// directory; without it, it is DefaultData.
+// Default returns the settings of a registry without a configuration file,
+// which uses the embedded node in dataDir. If dataDir is empty, the directory
+// comes from the environment or else is DefaultData.
 func Default(dataDir string) (*Settings, error) {
 	root, err := readDocument([]byte("version: 0.1\nlog: {level: warn}\nhttp: {addr: '" + DefaultListen + "'}\nstorage: {delete: {enabled: true}, " + Name + ": {}}\n"))
 	if err != nil {
@@ -111,7 +116,7 @@ func Default(dataDir string) (*Settings, error) {
 	}
 	s, wrong := read(root, os.Environ(), func(root *yaml.Node) {
 		p := get(get(root, "storage"), Name)
-		if p == nil || !isNull(get(p, "nodes")) { // REGISTRY_STORAGE names another, or REGISTRY_STORAGE_ELLIPTICS_NODES a cluster
+		if p == nil || !isNull(get(p, "nodes")) { // The environment has replaced the storage section or named external nodes.
 			return
 		}
 		if isNull(p) {
@@ -131,9 +136,9 @@ func Default(dataDir string) (*Settings, error) {
 	return s, nil
 }
 
-// Load reads and checks a configuration file in Distribution's YAML, or in that
-// of docker-registry 0.9. The error names every key that is unknown or has a bad
-// value, a line for each, with the line of the file.
+// Load reads and validates a configuration file in the format of Distribution
+// or of docker-registry 0.9. The error has one line for each unknown key or
+// invalid value, with its line number in the file.
 func Load(path string) (*Settings, error) {
 	text, err := readFile(path)
 	if err != nil {
@@ -163,7 +168,7 @@ func parse(path string, text []byte, environ []string) (*Settings, error) {
 	}
 	s, wrong := read(root, environ, nil)
 	if old {
-		wrong = wrong.withoutLines() // they would refer to the converted text
+		wrong = wrong.withoutLines() // Line numbers would refer to the converted text.
 	}
 	if len(wrong) > 0 {
 		return nil, inFile(path, wrong)
@@ -184,8 +189,8 @@ func inFile(path string, err error) error {
 	return errors.New(m.in(path))
 }
 
-// read applies the environment to a document, and decodes and checks it.
-// complete, if not nil, adds defaults before that.
+// read applies the environment to a document, and then decodes and validates
+// it. If complete is not nil, it is called before decoding to add defaults.
 func read(root *yaml.Node, environ []string, complete func(*yaml.Node)) (*Settings, mistakes) {
 	switch {
 	case root == nil:

@@ -18,15 +18,16 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/suggest"
 )
 
-// ellipticsKeys stands for storage.elliptics; see parameters.
+// ellipticsKeys is the placeholder type of storage.elliptics, whose keys are
+// defined in the table parameters.
 type ellipticsKeys struct{}
 
-// field is a key of a section.
+// field describes a key of a section.
 type field struct {
 	typ   reflect.Type
-	is    string // see kinds
-	want  string // description of good values, unless typ or is imply it
-	index int    // in the struct
+	is    string // the "is" struct tag; see kinds
+	want  string // describes valid values; empty if the fields above imply them
+	index int    // the field's index in the struct
 }
 
 var fieldCache sync.Map // map[reflect.Type]map[string]field
@@ -51,14 +52,14 @@ func fieldsOf(t reflect.Type) map[string]field {
 	return fields
 }
 
-// place is where a key was set.
+// place records the line or environment variable that set a key.
 type place struct {
 	line     int
 	variable string
 	value    *yaml.Node
 }
 
-// places are those of keys.
+// places maps each key to the place where it was set.
 type places map[string]place
 
 // of returns the place of a key or, if it is missing, of its section.
@@ -73,13 +74,13 @@ func (p places) of(key string) place {
 
 // decoder decodes a document into a Config.
 type decoder struct {
-	variables map[*yaml.Node]string // by the value that they have set
+	variables map[*yaml.Node]string // the environment variable that set each node
 	places    places
 	wrong     mistakes
 	tolerated mistakes // see Settings.Tolerated
 	warnings  mistakes
 	storage   Parameters
-	item      int // the line of the entry of a list that is checked; 0: that of its key
+	item      int // line of the list entry being checked; 0 to use the key's line
 
 	// decoded is the number of mistakes before the consistency checks, which skip
 	// keys that already have one.
@@ -97,8 +98,8 @@ func (d *decoder) add(to *mistakes, key, text string) {
 
 func (d *decoder) warn(key, text string) { d.add(&d.warnings, key, text) }
 
-// tolerate reports a mistake with which a registry still starts, since earlier versions
-// did.
+// tolerate reports a mistake that does not prevent a start, because earlier
+// versions accepted it.
 func (d *decoder) tolerate(key, text string) { d.add(&d.tolerated, key, text) }
 
 func (d *decoder) refuse(key, text string) {
@@ -110,7 +111,7 @@ func (d *decoder) refuse(key, text string) {
 	d.add(&d.wrong, key, text)
 }
 
-// isBelow reports whether a key is another one, or in its section.
+// isBelow reports whether key equals section or is nested in it.
 func isBelow(key, section string) bool {
 	rest, ok := strings.CutPrefix(key, section)
 	return ok && (rest == "" || rest[0] == '.' || rest[0] == '[')
@@ -129,7 +130,8 @@ func (d *decoder) has(key string) bool { _, ok := d.places[key]; return ok }
 // given reports whether a key has a value.
 func (d *decoder) given(key string) bool { return d.has(key) && !isNull(d.places[key].value) }
 
-// shown returns a value for a message, unless it may contain a secret.
+// shown formats a value for a message. It returns "" if the value is not a
+// scalar or may contain a secret.
 func shown(key string, value any) string {
 	if n, ok := value.(*yaml.Node); ok {
 		s, isText := text(n)
@@ -211,7 +213,7 @@ func (d *decoder) decode(n *yaml.Node, to reflect.Value, f field, key string) {
 // thousandWithDot matches 1.000, which is a thousand in many countries and 1 in YAML.
 var thousandWithDot = regexp.MustCompile(`^[1-9][0-9]{0,2}\.000$`)
 
-// scalar reads a text, a number, or true and false.
+// scalar decodes a string, a number, or a boolean.
 func (d *decoder) scalar(n *yaml.Node, to reflect.Value, f field, key string) {
 	s, ok := text(n)
 	switch to.Kind() {
@@ -244,7 +246,8 @@ func (d *decoder) scalar(n *yaml.Node, to reflect.Value, f field, key string) {
 	}
 }
 
-// kind checks a text against the kind of a key.
+// kind validates a string against the kind of its key, and returns the
+// normalized value.
 func (d *decoder) kind(s string, f field, key string) string {
 	k := kindOf(f.is)
 	if strings.IndexAny(s, "“”„«»") == 0 {
@@ -269,7 +272,7 @@ func (d *decoder) kind(s string, f field, key string) string {
 	return read
 }
 
-// list reads a list of texts.
+// list decodes a list of strings.
 func (d *decoder) list(n *yaml.Node, f field, key string) []string {
 	list, ok := readList(n, itemOf(f.is))
 	if joined := splitAtColon(n); f.is == "clients" && joined != "" {
@@ -290,7 +293,8 @@ func (d *decoder) list(n *yaml.Node, f field, key string) []string {
 	return list
 }
 
-// lineOf returns the line of an entry of a list; 0 if it is that of the key.
+// lineOf returns the line of list entry i, or 0 if the entry has no line of its
+// own.
 func (d *decoder) lineOf(key string, i, entries int) int {
 	if n := d.places[key].value; n != nil && n.Kind == yaml.SequenceNode && len(n.Content) == entries {
 		return n.Content[i].Line
@@ -298,7 +302,8 @@ func (d *decoder) lineOf(key string, i, entries int) int {
 	return 0
 }
 
-// checkSplit reports a text that may be one name with a space, or two names.
+// checkSplit warns about a scalar that could be either one name with a space or
+// two names.
 func (d *decoder) checkSplit(names []string, f field, key string) {
 	for i, name := range names {
 		if f.is == "claims" && strings.ContainsAny(name, separators) {
@@ -310,8 +315,8 @@ func (d *decoder) checkSplit(names []string, f field, key string) {
 	}
 }
 
-// headerName matches a token of RFC 9110, and controls characters that no value
-// may contain.
+// headerName matches a token of RFC 9110. controls matches the characters that
+// a header value must not contain.
 var (
 	headerName = regexp.MustCompile("^[-!#$%&'*+.^_`|~0-9A-Za-z]+$")
 	controls   = regexp.MustCompile(`[\x00-\x08\x0a-\x1f\x7f]`)
@@ -366,11 +371,13 @@ func (d *decoder) groups(n *yaml.Node, f field, key string) map[string][]string 
 	return groups
 }
 
-// minBareSize is the smallest size that needs no unit: nobody means 500 bytes.
+// minBareSize is the smallest size, in bytes, that needs no unit. A smaller
+// number, such as 500, almost certainly lacks its unit.
 const minBareSize = 1_000_000
 
-// nanosecondsFrom is the smallest bare number that counts as nanoseconds, as in
-// Distribution. Nobody writes shorter times like this.
+// nanosecondsFrom is the smallest number without a unit that is read as
+// nanoseconds, as in Distribution. A smaller number almost certainly lacks its
+// unit.
 const nanosecondsFrom = 100_000_000
 
 // duration decodes a duration with a unit.
@@ -419,7 +426,7 @@ func (d *decoder) section(n *yaml.Node, to reflect.Value, f field, key string) {
 	fields := fieldsOf(to.Type())
 	if n.Kind != yaml.MappingNode {
 		s, _ := text(n)
-		if name, _, ok := strings.Cut(s, ":"); ok && fields[name].typ != nil { // the value may be a secret
+		if name, _, ok := strings.Cut(s, ":"); ok && fields[name].typ != nil { // Do not show the value, which may be a secret.
 			d.refuse(key, fmt.Sprintf("the space after the colon is missing; write %s: value", name))
 			return
 		}
@@ -461,8 +468,8 @@ func slip(name string, fields map[string]field) bool {
 	return ok || slices.Contains(sortedKeys(fields), name+"s")
 }
 
-// placeOf returns where a key belongs that is in the wrong section; "" if nowhere, or
-// if several sections have it.
+// placeOf returns the correct path of a key that is in the wrong section. It
+// returns "" if no section has the key, or if the answer is ambiguous.
 func (d *decoder) placeOf(name string) (found string) {
 	type section struct {
 		path string
@@ -492,8 +499,8 @@ func (d *decoder) placeOf(name string) (found string) {
 	return found
 }
 
-// belongsBelow reports whether a key is one of the empty section above it: its
-// indentation is missing.
+// belongsBelow reports whether a key belongs to the empty section just above
+// it, which means that it lacks indentation.
 func belongsBelow(section field, value *yaml.Node, name string) bool {
 	if section.typ == nil || section.typ.Kind() != reflect.Struct || !isNull(value) {
 		return false
@@ -502,7 +509,7 @@ func belongsBelow(section field, value *yaml.Node, name string) bool {
 	return ok
 }
 
-// otherNames maps names that people and other programs use to ours.
+// otherNames maps common synonyms, and the keys of other programs, to our keys.
 var otherNames = map[string]string{
 	"address": "addr", "listen": "addr", "port": "addr", "bind": "addr",
 	"cert": "certificate", "crt": "certificate", "privatekey": "key", "ca": "clientcas", "cacert": "clientcas",
@@ -512,7 +519,7 @@ var otherNames = map[string]string{
 
 func (d *decoder) unknown(key, name string, known []string) {
 	if len(d.wrong) > maxMistakes {
-		known = nil // nobody reads that many
+		known = nil // Skip suggestions for errors that will not be shown.
 	}
 	others := slices.DeleteFunc(sortedKeys(otherNames), func(other string) bool { return !slices.Contains(known, otherNames[other]) })
 	if _, near := suggest.Nearest(name, known); !near || slices.Contains(others, name) {

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// maxFile limits a configuration file, in bytes, and maxNodes its keys and
-	// values, including those repeated by aliases.
+	// maxFile limits the size of a configuration file in bytes. maxNodes limits
+	// the number of keys and values, including those repeated by aliases.
 	maxFile  = 4 << 20
 	maxNodes = 200_000
 )
@@ -72,7 +72,7 @@ func readDocument(text []byte) (*yaml.Node, error) {
 // configurations, the versions do not differ.
 var newerVersion = regexp.MustCompile(`\A(?:\s*(?:#[^\n]*)?\n)*%YAML 1\.[0-9]+\s`)
 
-// withoutVersion turns that directive into a comment, which preserves line
+// withoutVersion turns a %YAML directive into a comment, which preserves line
 // numbers.
 func withoutVersion(text []byte) []byte {
 	if at := newerVersion.FindIndex(text); at != nil {
@@ -103,8 +103,8 @@ func toUTF8(text []byte) ([]byte, error) {
 	return text, nil
 }
 
-// invisible are characters that look like a space, or like nothing, but that YAML
-// treats as letters.
+// invisible lists characters that look like a space or have no width, but that
+// YAML treats as letters.
 const invisible = "\u00a0\u2007\u202f\u200b\u2060\ufeff\u3000"
 
 // resolver copies a document without its aliases and merge keys.
@@ -141,8 +141,8 @@ func (r *resolver) resolve(n *yaml.Node) (*yaml.Node, error) {
 	return &to, nil
 }
 
-// mapping copies the keys and values of a mapping. Its own take precedence over
-// merged ones (<<: *other).
+// mapping copies the keys and values of a mapping. Explicit keys take
+// precedence over merged ones (<<: *other).
 func (r *resolver) mapping(to *yaml.Node, content []*yaml.Node) error {
 	lines := make(map[string]int, len(content)/2)
 	var merged []*yaml.Node

@@ -15,19 +15,21 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/suggest"
 )
 
-// variablePrefix is that of variables that override keys. The path of the key
-// follows, in upper case and with underscores, as in Distribution.
+// variablePrefix starts the name of each environment variable that overrides a
+// key. The key's path follows in upper case with underscores, as in
+// Distribution.
 const variablePrefix = "REGISTRY_"
 
 // foreignVariable matches the variables of podman and skopeo, and those that
 // Kubernetes sets in every pod for services whose name begins with "registry".
 var foreignVariable = regexp.MustCompile(`^REGISTRY_(AUTH_FILE=|(.*_)?(SERVICE_HOST=|SERVICE_PORT(_[A-Z0-9_]+)?=|PORT=[a-z]+://|PORT_[0-9]+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?=))`)
 
-// override applies the environment to a document. A variable that resembles a key
-// is an error: if it was meant to enable authentication, ignoring it would leave
-// the registry open. Others cause a warning.
+// override applies the environment to a document. An unknown variable that
+// resembles a key is an error: if it was meant to enable authentication,
+// ignoring it would leave the registry open. Other unknown REGISTRY_ variables
+// cause a warning.
 func (d *decoder) override(root *yaml.Node, environ []string) {
-	// A section comes before the keys in it.
+	// Sorting applies a section before the keys in it.
 	for _, variable := range slices.Sorted(slices.Values(environ)) {
 		name, value, _ := strings.Cut(variable, "=")
 		rest, ours := strings.CutPrefix(name, variablePrefix)
@@ -48,8 +50,8 @@ func (d *decoder) override(root *yaml.Node, environ []string) {
 	}
 }
 
-// misspelledPrefix returns what the name of a variable would be with the right prefix,
-// if it is the name of a key then; "" otherwise.
+// misspelledPrefix returns the corrected name of a variable that names a key
+// but misspells the REGISTRY_ prefix. It returns "" for other variables.
 func misspelledPrefix(name string) string {
 	prefix, rest, _ := strings.Cut(name, "_")
 	key, _, _ := strings.Cut(rest, "_")
@@ -70,8 +72,8 @@ type overrider struct {
 	variables     map[*yaml.Node]string
 }
 
-// set applies the variable to the rest of its path, and returns the new value
-// there.
+// set applies the variable at path below the node now, and returns the updated
+// node. where is the key of that node.
 func (o *overrider) set(f field, now *yaml.Node, path []string, where string) (*yaml.Node, error) {
 	for f.typ.Kind() == reflect.Pointer {
 		f.typ = f.typ.Elem()
@@ -195,8 +197,8 @@ func variablesOf(t reflect.Type, index string) (list []string) {
 	return list
 }
 
-// section returns the existing section, one with its name as the only key, or a
-// new one.
+// section returns now as a mapping. A mapping is returned unchanged, a scalar
+// becomes the only key of a new mapping, and anything else yields an empty one.
 func (o *overrider) section(now *yaml.Node) *yaml.Node {
 	if now != nil && now.Kind == yaml.MappingNode {
 		return now
@@ -209,8 +211,8 @@ func (o *overrider) section(now *yaml.Node) *yaml.Node {
 	return m
 }
 
-// value parses the payload according to the type of the key: text literally,
-// everything else as YAML.
+// value parses the variable's value according to the type of the key. Scalars
+// are taken literally, and everything else is parsed as YAML.
 func (o *overrider) value(f field, where string) (*yaml.Node, error) {
 	if o.payload == "" {
 		// This is usually a variable that was never filled in. Treating it as

@@ -17,8 +17,8 @@ var (
 	blockText  = regexp.MustCompile(`(?:^|[:\s-])[|>][-+0-9]*\s*(?:#.*)?$`)
 )
 
-// explain returns the likely cause of an error of the YAML parser, with its line.
-// The parser itself names the beginning of the section, or no line.
+// explain returns the likely cause and line of a YAML syntax error. The parser
+// itself reports only the beginning of the section, or no line at all.
 func explain(text []byte, err error) error {
 	lines := strings.Split(string(text), "\n")
 	for i, line := range lines {
@@ -40,7 +40,7 @@ func explain(text []byte, err error) error {
 		line, _ = strconv.Atoi(m[1])
 		why = why[len(m[0]):]
 		if strings.HasPrefix(why, "did not find expected") {
-			line++ // these count from 0
+			line++ // The parser counts lines from 0 in these messages.
 		}
 	}
 	if m := badAnchor.FindStringSubmatch(why); m != nil {
@@ -64,11 +64,12 @@ func explain(text []byte, err error) error {
 type level struct{ column, line int }
 
 // misplaced finds the first line whose indentation matches none of the lines
-// above, or whose bracket or quote is never closed; 0: none.
+// above it, or whose bracket or quote is never closed. It returns line 0 if
+// there is none.
 func misplaced(lines []string) (line int, why string) {
 	var levels []level
 	opens := true // the line above may start a section
-	plain := 0    // the line above, if it has no key
+	plain := 0    // number of the previous line if it has no key, otherwise 0
 	for i := 0; i < len(lines); i++ {
 		content := strings.TrimLeft(lines[i], " ")
 		column := len(lines[i]) - len(content)
@@ -97,7 +98,7 @@ func misplaced(lines []string) (line int, why string) {
 		case hasKey:
 			return i + 1, indented(column, top)
 		}
-		for isItem { // whatever follows - is a level of its own
+		for isItem { // The content after a dash starts a new level.
 			rest := strings.TrimLeft(content[1:], " ")
 			if rest == "" || rest[0] == '#' {
 				break
@@ -113,7 +114,7 @@ func misplaced(lines []string) (line int, why string) {
 			plain = i + 1
 		}
 		value := yamlKey.ReplaceAllString(content, "")
-		if blockText.MatchString(content) { // skip its lines
+		if blockText.MatchString(content) { // Skip the lines of the block scalar.
 			for i+1 < len(lines) && (strings.TrimSpace(lines[i+1]) == "" || strings.HasPrefix(lines[i+1], strings.Repeat(" ", column+1))) {
 				i++
 			}

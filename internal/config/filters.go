@@ -9,10 +9,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/suggest"
 )
 
-// patternMarks are what makes a pattern of a name.
+// patternMarks lists the characters that make a name a glob pattern.
 const patternMarks = `*?[]{}\`
 
-var actions = []string{"pull", "push", "mount", "delete"} // of notifications
+var actions = []string{"pull", "push", "mount", "delete"} // the actions of notification events
 
 // checkIgnored reports filters of an endpoint that match no event.
 func (d *decoder) checkIgnored(key string, e *Endpoint) {
@@ -36,7 +36,8 @@ func (d *decoder) checkMediaTypes(key string, types []string) {
 // begins matches the literal text at the beginning of a regular expression.
 var begins = regexp.MustCompile(`^\^([A-Za-z0-9:/]+)([?*{+]?)`)
 
-// checkValidation reports filters that match no address of a layer, and no platform.
+// checkValidation reports filters in the validation section that cannot match
+// any layer URL or platform.
 func (d *decoder) checkValidation(v *Validation) {
 	d.checkURLs("validation.manifests.urls.allow", v.Manifests.URLs.Allow)
 	d.checkURLs("validation.manifests.urls.deny", v.Manifests.URLs.Deny)
@@ -61,7 +62,7 @@ func (d *decoder) checkURLs(key string, expressions []string) {
 			continue
 		}
 		literal := text[1]
-		if text[2] != "" { // its last character may be missing
+		if text[2] != "" { // The quantifier may make the last character optional.
 			literal = literal[:len(literal)-1]
 		}
 		if !strings.HasPrefix(literal, "http") && !strings.HasPrefix("http", literal) {
@@ -70,7 +71,7 @@ func (d *decoder) checkURLs(key string, expressions []string) {
 	}
 }
 
-// machines are names that uname has for architectures.
+// machines maps architecture names printed by uname to their OCI names.
 var machines = map[string]string{"x86_64": "amd64", "aarch64": "arm64"}
 
 var (
@@ -78,7 +79,8 @@ var (
 	processors = strings.Fields("386 amd64 arm arm64 loong64 mips mips64 mips64le mipsle ppc64 ppc64le riscv64 s390x wasm")
 )
 
-// checkPlatform reports a platform that no image has since it is misspelled.
+// checkPlatform reports a misspelled operating system or architecture, which
+// would match no image.
 func (d *decoder) checkPlatform(key, system, processor string) {
 	check := func(part string, known []string) {
 		right, slip := strings.ToLower(part), false

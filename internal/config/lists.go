@@ -17,11 +17,11 @@ import (
 type listItem int
 
 const (
-	aWord    listItem = iota // without spaces, commas and quotes
-	aPattern                 // may contain them in braces, as in {a,b}/*
-	freeText                 // may contain them anywhere: paths, regular expressions
-	aClient                  // likewise: an issuer's groups can have any name
-	aClaim                   // likewise, and a text is split only between numbers
+	aWord    listItem = iota // contains no spaces, commas, or quotes
+	aPattern                 // may contain separators in braces, as in {a,b}/*
+	freeText                 // may contain separators anywhere: paths, regular expressions
+	aClient                  // like freeText, because an issuer's groups can have any name
+	aClaim                   // like freeText, but a scalar is split only if all parts are numbers
 )
 
 func itemOf(is string) listItem {
@@ -41,7 +41,8 @@ func itemOf(is string) listItem {
 // words reads a list of words.
 func words(n *yaml.Node) ([]string, bool) { return readList(n, aWord) }
 
-// readList reads a list. Only free text may be empty.
+// readList reads a list from a YAML sequence or a scalar. Only free-text items
+// may be empty.
 func readList(n *yaml.Node, item listItem) (list []string, ok bool) {
 	if n.Kind != yaml.SequenceNode {
 		s, ok := text(n)
@@ -61,7 +62,7 @@ func readList(n *yaml.Node, item listItem) (list []string, ok bool) {
 	return list, true
 }
 
-// splitList splits a list in a single text.
+// splitList splits a list that is written as a single string.
 func splitList(s string, item listItem) []string {
 	s = strings.TrimSpace(s)
 	if item == aClaim {
@@ -82,7 +83,7 @@ func splitList(s string, item listItem) []string {
 		}
 	}
 	if item == freeText && strings.ContainsAny(s, " ,;") {
-		if _, err := os.Stat(s); err == nil { // /etc/my certificates/ca.pem
+		if _, err := os.Stat(s); err == nil { // an existing path with a space, such as /etc/my certificates/ca.pem
 			return []string{s}
 		}
 	}
@@ -132,8 +133,10 @@ func splitItems(s string, item listItem) (items []string) {
 	return items
 }
 
-// separates reports whether a separator ends an item of free text: a space does,
-// and a comma before a space or the typical beginning of an item.
+// separates reports whether the separator at s[i] ends a free-text item. White
+// space always does. A comma or semicolon does only before the end, another
+// separator, or a character that typically starts a path or a regular
+// expression.
 func separates(s string, i int) bool {
 	if s[i] != ',' && s[i] != ';' {
 		return true
@@ -144,14 +147,16 @@ func separates(s string, i int) bool {
 // ofIssuer matches the beginning of a client with a prefix: robot:ci, company:ann.
 var ofIssuer = regexp.MustCompile(`^[a-z0-9-]+:`)
 
-// separatesClients reports whether a comma without a space ends a client: not within
-// names that others have given, such as cn=admins,dc=example.
+// separatesClients reports whether a comma without a following space ends a
+// client entry. It does not within a name from an issuer, such as
+// cn=admins,dc=example.
 func separatesClients(before, after string) bool {
 	return !strings.Contains(before, ":") || strings.HasPrefix(strings.Trim(before, separators), "robot:") || ofIssuer.MatchString(after)
 }
 
-// splitAtColon returns the first entry of a list that was written like "group: leads",
-// without the space, or "" if there is none.
+// splitAtColon finds the first list entry that YAML parsed as a mapping because
+// of a space after the colon, such as "group: leads". It returns the entry
+// without that space, or "" if there is none.
 func splitAtColon(list *yaml.Node) string {
 	for _, entry := range list.Content {
 		if entry.Kind == yaml.MappingNode && len(entry.Content) == 2 && entry.Content[1].Value != "" {

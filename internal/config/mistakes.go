@@ -8,9 +8,9 @@ import (
 
 // mistake is an error in a configuration.
 type mistake struct {
-	line     int    // of the file; 0: unknown
-	variable string // environment variable that has set the key; "": none
-	key      string // such as http.addr; "": none
+	line     int    // line in the file; 0 if unknown
+	variable string // environment variable that set the key, if any
+	key      string // such as http.addr; may be empty
 	text     string
 }
 

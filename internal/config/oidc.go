@@ -27,15 +27,17 @@ type OIDC struct {
 	Scopes       []string `is:"words"`
 }
 
-// publicIssuers issue tokens to everybody, for any audience. The claim identifies
-// the owner.
+// publicIssuers lists issuers that give tokens to anyone, for any audience.
+// Each entry names the claim that identifies a token's owner, which the
+// configuration must restrict.
 var publicIssuers = map[string]struct{ claim, example string }{
 	"token.actions.githubusercontent.com": {"repository_owner_id", `the number of your organization, which https://api.github.com/users/NAME has as "id"`},
 	"gitlab.com":                          {"namespace_id", "the number of your group"},
 	"accounts.google.com":                 {"hd", "your domain"},
 }
 
-// isSafe reports whether nobody on the network can change what an address returns.
+// isSafe reports whether a URL is safe from tampering on the network: it uses
+// HTTPS or a loopback host.
 func isSafe(u *url.URL) bool {
 	return u.Scheme == "https" || u.Scheme == "http" && (u.Hostname() == "localhost" || net.ParseIP(u.Hostname()).IsLoopback())
 }
@@ -83,7 +85,7 @@ func (d *decoder) checkOIDC(c *Config) {
 				if strings.ContainsAny(value, "*?") || strings.HasPrefix(value, "^") {
 					d.warn(at+"claims."+claim, fmt.Sprintf("%q is compared exactly, not as a pattern; list each accepted value", value))
 				}
-				if b, ok := parseBool(value); ok { // also as the text that it is
+				if b, ok := parseBool(value); ok { // Accept both the literal spelling and the canonical true or false.
 					o.Claims[claim] = append(o.Claims[claim], strconv.FormatBool(b))
 				}
 			}

@@ -14,10 +14,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/suggest"
 )
 
-// Configuration files of docker-registry 0.9 and earlier, the registry of the
-// Python driver, are converted. Such a file contains flavors, one of which is
-// selected by SETTINGS_FLAVOR in the environment. A flavor can include others,
-// and a value can refer to the environment (_env:VARIABLE:default).
+// This file converts the configuration of docker-registry 0.9 and earlier, the
+// Python registry. Such a configuration contains named variants, called
+// flavors, and the environment variable SETTINGS_FLAVOR selects one. A flavor
+// can include other flavors, and a value can refer to the environment
+// (_env:VARIABLE:default).
 
 // flavorVariable selects the flavor; the default is defaultFlavor.
 const (
@@ -26,16 +27,16 @@ const (
 	commonFlavor   = "common"
 )
 
-// Converted is a converted configuration file.
+// Converted is the result of converting a configuration of docker-registry.
 type Converted struct {
 	Text    []byte   // a configuration file of this registry
-	Flavor  string   // the selected one; "" for a file without flavors
+	Flavor  string   // the selected flavor; "" for a file without flavors
 	Ignored []string // keys without an effect here, with the reason
 }
 
 // IsOld reports whether a file is a configuration of docker-registry: it has no
-// version, and its storage, or that of a flavor, is just a name. The error says
-// why the file cannot be read.
+// version key, and the storage key of the file or of a flavor is a plain name.
+// It fails if the file is not valid YAML or is a configuration of zot.
 func IsOld(text []byte) (bool, error) {
 	root, err := readDocument(text)
 	if isZot(root) {
@@ -58,9 +59,9 @@ func isOld(root *yaml.Node) bool {
 	return slices.ContainsFunc(root.Content, namesStorage)
 }
 
-// ConvertOld converts a configuration file of docker-registry, with the
-// environment that the old registry would have used. The error names each key
-// that cannot be converted as it appears in the file.
+// ConvertOld converts a configuration file of docker-registry. It resolves
+// environment variables as the old registry would. The error names each key
+// that cannot be converted, using its old name.
 func ConvertOld(text []byte) (*Converted, error) {
 	root, err := readDocument(text)
 	if err != nil {
@@ -95,7 +96,7 @@ type oldFile struct {
 	flavor    string
 	settings  map[string]any
 	env       func(string) (string, bool)
-	variables map[string]string // of the keys whose value is _env:…
+	variables map[string]string // the variable that each key with an _env: value refers to
 	includes  int               // number of flavors included so far
 }
 
@@ -126,8 +127,9 @@ func (o *oldFile) choose() (map[string]any, error) {
 // indirectly.
 const maxIncludes = 1000
 
-// inherit returns a flavor with those that it includes by name. YAML has already
-// merged the others (<<: *common).
+// inherit returns a flavor merged with the flavors that it includes by name.
+// YAML merge keys (<<: *common) have already been resolved. within is the chain
+// of including flavors, used to detect cycles.
 func (o *oldFile) inherit(name string, within []string) (map[string]any, error) {
 	flavor, ok := o.file[name].(map[string]any)
 	switch {
@@ -140,7 +142,7 @@ func (o *oldFile) inherit(name string, within []string) (map[string]any, error) 
 	if len(within) == 0 {
 		o.includes = 0
 	}
-	if o.includes++; o.includes > maxIncludes { // a few lines can include each other endlessly
+	if o.includes++; o.includes > maxIncludes { // Repeated includes can grow exponentially.
 		return nil, fmt.Errorf("flavor %s includes more than %d others", within[0], maxIncludes)
 	}
 	if slices.Contains(within, name) {
@@ -176,7 +178,7 @@ func (o *oldFile) inherit(name string, within []string) (map[string]any, error) 
 	return result, nil
 }
 
-// merged returns a with the missing values from b.
+// merged returns the union of a and b. Values in a take precedence.
 func merged(a, b map[string]any) map[string]any {
 	m := make(map[string]any, len(a)+len(b))
 	for k, v := range b {
@@ -188,7 +190,8 @@ func merged(a, b map[string]any) map[string]any {
 	return m
 }
 
-// flavors returns the flavors that can be selected, those on Elliptics first.
+// flavors returns the flavors that can be selected. Those that use Elliptics
+// come first.
 func (o *oldFile) flavors() (names []string) {
 	for _, name := range sortedKeys(o.file) {
 		if _, ok := o.file[name].(map[string]any); ok && name != commonFlavor {
@@ -254,7 +257,7 @@ func fromVariable(value string) (any, error) {
 const optionPrefix = "elliptics_"
 
 // storage checks that the storage is Elliptics, and returns the old driver's
-// options that have a value, by their old names.
+// options that have a value, keyed by their old names.
 func (o *oldFile) storage() (map[string]any, error) {
 	switch s := o.settings["storage"].(type) {
 	case nil:
@@ -302,8 +305,9 @@ func (o *oldFile) storage() (map[string]any, error) {
 // familyOption was the address family of all nodes before each node had its own.
 const familyOption = "elliptics_addr_family"
 
-// nodes adds the family to nodes without one, such as files for drivers before 0.1:
-// a list of host:port, or a mapping of hosts to ports.
+// nodes appends the address family to nodes that lack one. Files for drivers
+// before 0.1 have such nodes, either as a list of host:port or as a mapping of
+// hosts to ports.
 func (o *oldFile) nodes(v any) (any, error) {
 	family := "2"
 	if f, ok := o.settings[familyOption]; ok && f != nil {
@@ -317,7 +321,7 @@ func (o *oldFile) nodes(v any) (any, error) {
 			list = append(list, fmt.Sprint(host, ":", m[host]))
 		}
 	} else if list, ok = words(toNode(v)); !ok && v != nil {
-		return v, nil // refused by the check of the parameters
+		return v, nil // decoder.parameters rejects it later.
 	}
 	for i, n := range list {
 		if strings.Count(n, ":") == 1 {
@@ -362,12 +366,14 @@ var known = map[string]string{
 	"oauth2":                    "for another storage",
 }
 
-// switches maps sections to the key without which they had no effect.
+// switches maps each optional section of docker-registry to the key that
+// enabled it.
 var switches = map[string]string{
 	"cache": "host", "cache_lru": "host", "cors": "origins", "email_exceptions": "smtp_host", "mirroring": "source",
 }
 
-// otherStorages are the key prefixes of other storages.
+// otherStorages lists the key prefixes of docker-registry's other storage
+// drivers.
 var otherStorages = []string{"s3_", "boto_", "gs_", "swift_", "glance_", "azure_", "oss_"}
 
 // ignored returns the keys that had an effect but no longer have one.
@@ -387,7 +393,8 @@ func (o *oldFile) ignored() (list []string) {
 	return list
 }
 
-// works reports whether a key had any effect: sample files contain all keys.
+// works reports whether a key had any effect in docker-registry. Its presence
+// is not enough, because the sample files contain every key.
 func (o *oldFile) works(key string) bool {
 	v := o.settings[key]
 	switch key {
@@ -440,10 +447,10 @@ func isOldVariable(variable string) bool {
 	return strings.HasPrefix(variable, "REGISTRY_HOST=") || strings.HasPrefix(variable, "REGISTRY_PORT=")
 }
 
-// oldLevels are the names of Python's levels.
+// oldLevels maps Python's log levels to ours.
 var oldLevels = map[string]string{"debug": "debug", "info": "info", "warning": "warn", "warn": "warn", "error": "error", "critical": "error", "fatal": "error"}
 
-// print writes the new file.
+// print returns the text of the converted file.
 func (o *oldFile) print(options map[string]any, ignored []string) []byte {
 	var b bytes.Buffer
 	line := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
@@ -451,7 +458,7 @@ func (o *oldFile) print(options map[string]any, ignored []string) []byte {
 	line("version: 0.1")
 	level := oldLevels[strings.ToLower(fmt.Sprint(o.settings["loglevel"]))]
 	if level == "" {
-		level = "info" // as there
+		level = "info" // docker-registry's default
 	}
 	line("log:\n  level: %s", level)
 	line("http:\n  addr: %s  # where the old registry listened", inline(o.oldAddress()))

@@ -28,11 +28,12 @@ const Name = "elliptics"
 // StaleReads is the value of storage.elliptics.stalereads.
 type StaleReads string
 
-// What a machine of a cluster serves from its own data while it has no quorum.
+// The values of StaleReads, which select what a cluster member serves from its
+// local data while it has no quorum.
 const (
 	StaleNone    StaleReads = "none"    // nothing
 	StaleDigests StaleReads = "digests" // blobs, and manifests by digest
-	StaleAll     StaleReads = "all"     // also tags and referrers, and it accepts stored tokens
+	StaleAll     StaleReads = "all"     // also tags, referrers, and logins with stored tokens
 )
 
 // Parameters are the values of storage.elliptics. docs/configuration.md documents
@@ -49,23 +50,28 @@ type Parameters struct {
 	// Sync is the sync mode of the embedded node: always (default), interval or
 	// none.
 	Sync string
-	// Cluster names the machines of a cluster, this one among them, as host or host:port; the
-	// embedded node then is its replica on this one. Empty: there is no cluster.
+	// Cluster lists the members of a Raft cluster, including this one, as host or
+	// host:port. The embedded node then holds this member's replica. It is empty
+	// if the registry is not part of a cluster.
 	Cluster []string
 	// Secret is the file with the secret of the cluster.
 	Secret string
-	// ClusterListen is the address for the other machines of the cluster; "" means every address,
-	// with the port in Cluster.
+	// ClusterListen is the address on which this member accepts connections from
+	// its peers. The default, "", means all addresses, with this member's port in
+	// Cluster.
 	ClusterListen string
-	// StaleReads says what a machine of a cluster serves without a quorum. "" means StaleDigests.
+	// StaleReads selects what a cluster member serves without a quorum. "" means
+	// StaleDigests.
 	StaleReads StaleReads
-	// AcceptLoss lets the embedded node start although files are missing. It is a
-	// flag of one start, not part of the configuration.
+	// AcceptLoss lets the embedded node start although files are missing. It
+	// comes from a command-line flag and applies to one start; it is not a
+	// configuration key.
 	AcceptLoss bool
 	// Progress, if not nil, is called about once a second while the embedded node
-	// reads its data at the start, with numbers of bytes.
+	// reads its data at startup. done and total are in bytes.
 	Progress func(group uint32, done, total int64)
-	// Waits, if not nil, is called now and then while the start waits for other machines of the cluster.
+	// Waits, if not nil, is called periodically while startup is blocked on other
+	// cluster members.
 	Waits func()
 	// CheckTimeout is how often connections are checked and routes refreshed.
 	// Default 20 s.
@@ -75,24 +81,27 @@ type Parameters struct {
 	// StallTimeout aborts a push or pull whose client has transferred nothing for
 	// this long. Default 1 minute.
 	StallTimeout time.Duration
-	// WriteMemory limits the data of all pushes that is not stored yet, and
-	// ReadMemory the read-ahead of all pulls, in bytes. Default 128 MiB each.
+	// WriteMemory limits the memory for pushed data that is not stored yet, and
+	// ReadMemory limits the read-ahead of all pulls. Both are in bytes, and
+	// default to 128 MiB.
 	WriteMemory, ReadMemory int64
-	// Hosts are the host names, besides localhost and addresses, that clients may
-	// use for a registry on loopback without authentication; "*" is any.
+	// Hosts lists the host names, besides localhost and IP addresses, that
+	// clients may use for a registry on loopback without authentication. "*"
+	// allows any name.
 	Hosts []string
 	// KeepDeleted is how long deleted images can be restored; at least 3 h,
 	// default 24 h.
 	KeepDeleted time.Duration
 	// ReviewWindow is when garbage may be collected; nil: at any time.
 	ReviewWindow *Window
-	// ReviewRate limits the checks per second of a garbage collection; 0: no
-	// limit.
+	// ReviewRate limits how many objects garbage collection reviews per second.
+	// Zero means no limit.
 	ReviewRate int
-	// LogLevel is the minimum level of the client's messages; nil: that of the
-	// process, or warnings if there is a LogFile.
+	// LogLevel is the minimum level of the Elliptics client's messages. If it is
+	// nil, the level is that of the process, or warning if LogFile is set.
 	LogLevel *slog.Level
-	// LogFile is the log file of the client; "": the log of the process.
+	// LogFile is the log file of the Elliptics client. "" means the log of the
+	// process.
 	LogFile string
 
 	Driver
@@ -143,11 +152,12 @@ const (
 	wantMemory   = "a size from 16MiB to 64GiB"
 )
 
-// parameter is one key: how its value is read, and what a good one looks like.
+// parameter defines one key of storage.elliptics: how to parse its value, and
+// how to describe a valid one.
 type parameter struct {
-	form reflect.Type // text or list
+	form reflect.Type // textForm or listForm
 	want string
-	set  func(p *Parameters, n *yaml.Node) error // errUnexpected: want explains it
+	set  func(p *Parameters, n *yaml.Node) error // for errUnexpected, the message shows want
 }
 
 var (
@@ -155,7 +165,7 @@ var (
 	listForm = reflect.TypeFor[[]string]()
 )
 
-// parameters are the keys of storage.elliptics, in lower case, which
+// parameters defines the keys of storage.elliptics. They are lowercase, as
 // Distribution's environment variables (REGISTRY_STORAGE_ELLIPTICS_NODES)
 // require.
 var parameters = map[string]parameter{
@@ -332,7 +342,8 @@ func setLevel(to **slog.Level, n *yaml.Node) error {
 	return unexpectedIf(!ok)
 }
 
-// oldNames maps the option names of the Python driver, which are also accepted.
+// oldNames maps the option names of the Python driver, which are also accepted,
+// to the current keys.
 var oldNames = map[string]string{
 	"elliptics_nodes":                     "nodes",
 	"elliptics_groups":                    "groups",
@@ -364,11 +375,12 @@ func unset(name string, n *yaml.Node) bool {
 		return ok
 	}
 	quoted := n.Style != 0
-	return !quoted && (strings.EqualFold(s, "false") || s == "0" && name != "verbosity" && name != "loglevel") // where 0 is valid
+	return !quoted && (strings.EqualFold(s, "false") || s == "0" && name != "verbosity" && name != "loglevel") // 0 is a valid log level.
 }
 
-// ParseParameters reads the values of storage.elliptics from another parser. The
-// error names each key that is unknown or has a bad value, and what was expected.
+// ParseParameters reads the values of storage.elliptics from a map that another
+// YAML parser produced, such as Distribution's. The error names each key that
+// is unknown or has an invalid value, and what was expected.
 func ParseParameters(m map[string]any) (Parameters, error) {
 	d := &decoder{}
 	section := &yaml.Node{Kind: yaml.MappingNode}
@@ -378,7 +390,8 @@ func ParseParameters(m map[string]any) (Parameters, error) {
 			name = key
 		}
 		if _, isText := m[key].(string); m[key] != nil && !isText && (!old || !unset(name, toNode(m[key]))) && slices.Contains(textParameters, name) {
-			// The other parser has turned 0123 into 83, and 1.10 into 1.1.
+			// The original text is lost: the other parser turns 0123 into 83, and
+			// 1.10 into 1.1.
 			d.bad(prefix+key, toNode(m[key]), parameters[name].want+", in quotes")
 			continue
 		}
@@ -394,7 +407,7 @@ func ParseParameters(m map[string]any) (Parameters, error) {
 	return p, nil
 }
 
-// textParameters are the keys whose text may look like a number.
+// textParameters lists the string keys whose values may look like numbers.
 var textParameters = []string{"namespace", "embedded", "logfile"}
 
 // parameters reads the values below storage.elliptics.
@@ -409,7 +422,7 @@ func (d *decoder) parameters(n *yaml.Node, prefix string) Parameters {
 	}
 	before := len(d.wrong)
 	given := make(map[string]string)       // the key that set a parameter
-	values := make(map[string]*Parameters) // each with that parameter only
+	values := make(map[string]*Parameters) // each parameter parsed in isolation, to detect conflicts
 	for i := 0; i < len(n.Content); i += 2 {
 		key, value := n.Content[i].Value, n.Content[i+1]
 		if d.places != nil {
@@ -446,7 +459,7 @@ func (d *decoder) parameters(n *yaml.Node, prefix string) Parameters {
 			d.wrong = append(d.wrong, mistake{line: n.Content[i].Line, text: fmt.Sprintf("%s%s and %s%s contradict each other; give one of them", prefix, first, prefix, second)})
 		}
 		given[name], values[name] = key, alone
-		_ = param.set(&p, value) // as above
+		_ = param.set(&p, value) // The same call succeeded above.
 	}
 	// The Python driver's sample file sets both keys, and the driver reads only
 	// elliptics_verbosity.
@@ -473,7 +486,7 @@ func (d *decoder) parameters(n *yaml.Node, prefix string) Parameters {
 	return p
 }
 
-// checkTogether finds inconsistent values.
+// checkTogether reports values that are inconsistent with each other.
 func (p *Parameters) checkTogether(d *decoder, prefix string) {
 	switch {
 	case len(p.Nodes) == 0 && p.Embedded == "":
@@ -487,8 +500,9 @@ func (p *Parameters) checkTogether(d *decoder, prefix string) {
 	}
 }
 
-// CheckCluster returns an error if the values for a cluster do not fit together. The flags of
-// serve may complete those of a configuration.
+// CheckCluster returns an error if the cluster settings are incomplete or
+// inconsistent. It is separate from decoding because the flags of serve may
+// supply settings that the configuration lacks.
 func (p *Parameters) CheckCluster() error {
 	switch {
 	case len(p.Cluster) == 0 && p.Secret == "" && p.ClusterListen == "":
@@ -512,7 +526,8 @@ func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys
 // ParameterKeys lists the keys below storage.elliptics.
 func ParameterKeys() []string { return sortedKeys(parameters) }
 
-// ParseGroups parses a list of groups in any syntax of the key groups.
+// ParseGroups parses a list of groups in any syntax that
+// storage.elliptics.groups accepts.
 func ParseGroups(s string) ([]uint32, error) {
 	groups, err := groupList(toNode(s))
 	if errors.Is(err, errUnexpected) {

@@ -24,7 +24,8 @@ func MirrorTTL(c *Config) time.Duration {
 	return *c.Proxy.TTL
 }
 
-// cacheRules returns the rule that removes images not pulled for ttl; 0: none.
+// cacheRules returns a retention rule that removes images that have not been
+// pulled for ttl. If ttl is 0, it returns no rule.
 func cacheRules(ttl time.Duration) *policy.Rules {
 	if ttl == 0 {
 		return &policy.Rules{}
@@ -33,11 +34,11 @@ func cacheRules(ttl time.Duration) *policy.Rules {
 	return &policy.Rules{Retention: []policy.Retention{{Name: "proxy.ttl", Repositories: all, Tags: all, Pushed: ttl, Pulled: ttl, Untagged: ttl}}}
 }
 
-// minPulled is the minimum of Retention.Pulled: only the day of the last pull is
-// known.
+// minPulled is the minimum of Retention.Pulled, because only the day of the
+// last pull is recorded.
 const minPulled = 48 * time.Hour
 
-// rules checks section policy.
+// rules validates the policy section and converts it to policy.Rules.
 func (d *decoder) rules(c *Config) *policy.Rules {
 	p := &c.Policy
 	k := rulesChecker{decoder: d, config: c, names: make(map[string]bool), clients: newClients(c)}
@@ -98,9 +99,9 @@ func (d *decoder) rules(c *Config) *policy.Rules {
 	return rules
 }
 
-// NeedsHost reports whether http.host is required. Clients must be told the
-// absolute address where they log in, which must not make them send a password
-// unencrypted.
+// NeedsHost reports whether access rules would require http.host. The login
+// challenge must contain an absolute URL, and guessing its scheme could make
+// clients send a password unencrypted.
 func NeedsHost(c *Config) bool {
 	if c.HTTP.Host != "" || c.Auth.Token != nil || c.HTTP.TLS.Certificate != "" || c.HTTP.TLS.LetsEncrypt.CacheFile != "" {
 		return false
@@ -109,8 +110,8 @@ func NeedsHost(c *Config) bool {
 	return c.HTTP.Net == "unix" || err == nil && host != "localhost" && !net.ParseIP(host).IsLoopback()
 }
 
-// warnOfPasswords warns of the first rule for a user who cannot log in, since there is
-// no section auth.
+// warnOfPasswords warns about the first rule that names a local user who cannot
+// log in because there is no auth section.
 func (k *rulesChecker) warnOfPasswords(c *Config) {
 	if c.Auth.Type() != "" {
 		return
@@ -125,8 +126,9 @@ func (k *rulesChecker) warnOfPasswords(c *Config) {
 	}
 }
 
-// access checks policy.access; nil if it is missing. An empty section, whose
-// rules may be commented out, still denies everything.
+// access validates and converts policy.access. It returns nil if the key is
+// missing. An empty section, whose rules may be commented out, still denies
+// everything.
 func (k *rulesChecker) access(c *Config) *policy.Access {
 	p := &c.Policy
 	for _, name := range sortedKeys(p.Groups) {
@@ -192,7 +194,7 @@ type rulesChecker struct {
 	config  *Config
 	names   map[string]bool
 	clients *clients
-	at      string // "policy.quotas[0]."
+	at      string // key prefix of the current rule, such as "policy.quotas[0]."
 }
 
 func (k *rulesChecker) rule(section string, i int, name string, repositories []string) {
@@ -213,9 +215,9 @@ func (k *rulesChecker) rule(section string, i int, name string, repositories []s
 	k.item = 0
 }
 
-// fullPattern returns what a pattern of repositories has to be if it has the registry's
-// own name, which is in no repository's name, or lacks the library/ of Docker's official
-// images.
+// fullPattern corrects two common mistakes in a repository pattern. It removes
+// the registry's own host name, which is not part of repository names, and adds
+// the library/ prefix of Docker's official images.
 func (k *rulesChecker) fullPattern(pattern string) string {
 	host, rest, _ := strings.Cut(pattern, "/")
 	if right := k.withoutHost(pattern); right != pattern {
@@ -235,7 +237,8 @@ func (k *rulesChecker) fullPattern(pattern string) string {
 	return pattern
 }
 
-// withoutHost removes the registry's own name from the beginning of a name.
+// withoutHost removes the registry's own host name from the beginning of a
+// repository name.
 func (k *rulesChecker) withoutHost(name string) string {
 	host, rest, _ := strings.Cut(name, "/")
 	u, err := url.Parse(k.config.HTTP.Host)
@@ -261,7 +264,8 @@ func (k *rulesChecker) needs(key string, patterns []string) {
 	k.missing(k.at+key, "; give patterns, such as "+example)
 }
 
-// exceptions warns of tags that no rule would touch anyway: perhaps they are misspelled.
+// exceptions warns about a tag in except that the rule does not match anyway,
+// which suggests a typo.
 func (k *rulesChecker) exceptions(tags, except []string) {
 	for _, tag := range except {
 		if !strings.ContainsAny(tag, patternMarks) && !policy.Patterns(tags).Match(tag) {

@@ -2,7 +2,7 @@ package config
 
 import "github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 
-// ReadOrder returns the order in which groups are asked for content.
+// ReadOrder returns the order in which groups are tried when content is read.
 func (d Driver) ReadOrder() replica.ReadOrder {
 	switch {
 	case d.Flag(FlagRandomizeStates):

@@ -89,7 +89,8 @@ func schemaOf(f field) map[string]any {
 	return described("string", "number", "boolean") // YAML also accepts 123 and true as text
 }
 
-// choicesOf returns the possible values of a kind; nil: any.
+// choicesOf returns the allowed values of a kind, or nil if it is not an
+// enumeration.
 func choicesOf(is string) (list []any) {
 	names := logLevels
 	if _, ok := kinds[is]; ok && is != "level" {

@@ -15,12 +15,12 @@ type Config struct {
 	LogLevel      string `is:"level"` // an older name of log.level
 	Storage       Storage
 	Auth          Auth
-	Middleware    Ignored // unless it is refused
+	Middleware    Ignored // ignored, except for what checkMiddleware rejects
 	HTTP          HTTP
 	Notifications Notifications
 	Redis         Ignored
-	Compatibility Ignored // of registry:2
-	Reporting     Ignored // likewise
+	Compatibility Ignored // a section of registry:2
+	Reporting     Ignored // a section of registry:2
 	Health        Health
 	Catalog       Catalog
 	Tags          Tags
@@ -29,8 +29,8 @@ type Config struct {
 	Validation    Validation
 	Policy        Policy
 	Metrics       Metrics
-	// Signatures are the keys and authorities whose signatures the web page calls
-	// verified.
+	// Signatures lists the trusted keys and CAs. The web pages show their
+	// signatures as verified.
 	Signatures []Authority
 }
 
@@ -38,7 +38,7 @@ type Config struct {
 // anything.
 type Ignored struct{}
 
-// Log is section log.
+// Log is the log section.
 type Log struct {
 	Level        string `is:"level"`
 	Formatter    string `is:"text|json|logstash"`
@@ -50,7 +50,8 @@ type Log struct {
 	Hooks Ignored
 }
 
-// Storage is section storage. storage.elliptics is read into Parameters.
+// Storage is the storage section. storage.elliptics is decoded into Parameters
+// instead.
 type Storage struct {
 	Elliptics   ellipticsKeys
 	Delete      struct{ Enabled bool }
@@ -61,27 +62,28 @@ type Storage struct {
 	Redirect, Cache, Tag Ignored
 }
 
-// UploadPurging says how long an upload can be resumed after its last byte.
+// UploadPurging sets how long an upload can be resumed after its last byte was
+// received.
 type UploadPurging struct {
 	Enabled          bool          // default true
 	Age              time.Duration // 0: the default
 	Interval, DryRun Ignored
 }
 
-// Auth is section auth. HTPasswd and Token exclude each other.
+// Auth is the auth section. HTPasswd and Token are mutually exclusive.
 type Auth struct {
 	HTPasswd *HTPasswd
 	Token    *Token
 	OIDC     []OIDC
 }
 
-// HTPasswd is authentication with passwords.
+// HTPasswd configures password authentication with an htpasswd file.
 type HTPasswd struct {
 	Realm string
 	Path  string `is:"path"`
 }
 
-// Token is authentication with the tokens of another server.
+// Token configures authentication with bearer tokens from an external server.
 type Token struct {
 	Realm, Service, Issuer string
 	RootCertBundle         string `is:"path"`
@@ -91,8 +93,8 @@ type Token struct {
 	SigningAlgorithms      []string `is:"words"`
 }
 
-// Type returns the configured key of auth, "htpasswd" or "token" before "oidc",
-// or "".
+// Type returns the configured authentication method: "htpasswd", "token", or
+// "oidc", in that order of precedence, or "" if there is none.
 func (a *Auth) Type() string {
 	switch {
 	case a.HTPasswd != nil:
@@ -105,8 +107,8 @@ func (a *Auth) Type() string {
 	return ""
 }
 
-// Parameters returns the values of that key, in the types that Distribution's
-// authentication backends expect.
+// Parameters returns the values of auth.htpasswd or auth.token, in the types
+// that Distribution's authentication backends expect.
 func (a *Auth) Parameters() map[string]any {
 	p := make(map[string]any)
 	set := func(key, value string) {
@@ -133,7 +135,7 @@ func (a *Auth) Parameters() map[string]any {
 	return p
 }
 
-// HTTP is section http.
+// HTTP is the http section.
 type HTTP struct {
 	Addr         string
 	Net          string `is:"tcp|unix"`
@@ -153,8 +155,8 @@ type HTTP struct {
 	}
 	HTTP2 struct{ Disabled bool }
 	H2C   struct{ Enabled bool }
-	// MaxChunk is the maximum size of an upload request that clients are told; 0:
-	// none.
+	// MaxChunk is the maximum upload chunk size that is advertised to clients, in
+	// bytes. Zero means no limit.
 	MaxChunk Size
 	// TrustedProxies are the addresses and networks of trusted proxies, whose
 	// X-Forwarded-For and X-Request-Id are used; "unix" means all connections to
@@ -162,7 +164,7 @@ type HTTP struct {
 	TrustedProxies []string `is:"words"`
 }
 
-// TLS is section http.tls.
+// TLS is the http.tls section.
 type TLS struct {
 	Certificate  string   `is:"path"`
 	Key          string   `is:"path"`
@@ -178,7 +180,7 @@ type TLS struct {
 	}
 }
 
-// Notifications is section notifications.
+// Notifications is the notifications section.
 type Notifications struct {
 	Events    Ignored
 	Endpoints []Endpoint
@@ -202,7 +204,8 @@ type Endpoint struct {
 	}
 }
 
-// Health is section health: checks that make the registry respond with 503.
+// Health is the health section. While one of its checks fails, the registry
+// responds with 503.
 type Health struct {
 	StorageDriver struct {
 		Enabled   bool
@@ -230,13 +233,14 @@ type Health struct {
 	}
 }
 
-// Catalog is section catalog.
+// Catalog is the catalog section.
 type Catalog struct{ MaxEntries int }
 
-// Tags is section tags.
+// Tags is the tags section.
 type Tags struct{ MaxTags int }
 
-// Proxy is section proxy: the registry that this one mirrors.
+// Proxy is the proxy section, which makes this registry a pull-through cache of
+// one upstream registry.
 type Proxy struct {
 	RemoteURL string
 	Username  string
@@ -249,8 +253,8 @@ type Proxy struct {
 	}
 	TTL               *time.Duration // nil: the default; 0: forever
 	CacheWriteTimeout Ignored
-	// Aliases are further names of the mirrored registry in the parameter ns of
-	// clients.
+	// Aliases lists other names that clients may use for the upstream registry in
+	// the ns query parameter.
 	Aliases []string `is:"words"`
 	// CheckInterval is how long a tag is served before it is compared with the
 	// mirrored registry again; see CheckEvery.
@@ -259,7 +263,8 @@ type Proxy struct {
 	FollowDeletions bool
 }
 
-// CheckEvery returns CheckInterval or its default; 0: for each request.
+// CheckEvery returns CheckInterval, or its default of one minute. Zero means
+// that tags are revalidated on every request.
 func (p *Proxy) CheckEvery() time.Duration {
 	if p.CheckInterval == nil {
 		return time.Minute
@@ -267,19 +272,21 @@ func (p *Proxy) CheckEvery() time.Duration {
 	return *p.CheckInterval
 }
 
-// Mirror is section mirror: other registries whose images this one also serves.
+// Mirror is the mirror section, which lists upstream registries whose images
+// this registry caches alongside its own.
 type Mirror struct {
-	Space      Size // for all mirrored images; 0: no limit
+	Space      Size // size limit of all mirrored images; 0 means no limit
 	Registries []MirroredRegistry
 	// Images are fetched in advance, such as docker.io/library/alpine:3.
 	Images []string `is:"words"`
-	// Platforms are those of Images, such as linux/amd64; default: all.
+	// Platforms selects the platforms of Images to fetch, such as linux/amd64.
+	// The default is all platforms.
 	Platforms []string `is:"words"`
 }
 
 // MirroredRegistry is one of Mirror.Registries.
 type MirroredRegistry struct {
-	Name     string // the first part of its images' names here, such as docker.io
+	Name     string // the first component of its repository names here, such as docker.io
 	URL      string `is:"url"` // default: https:// and the name
 	Username string
 	Password string
@@ -290,18 +297,19 @@ type MirroredRegistry struct {
 		Lifetime *time.Duration // nil: until the registry refuses the password
 	}
 	Repositories []string `is:"repositories"` // default: all
-	// Private repositories are served although the registry requires a login for
-	// them.
+	// Private lists private upstream repositories that the cache may serve,
+	// although the upstream registry requires a login for them.
 	Private         []string       `is:"repositories"`
 	Check           *time.Duration // see Proxy.CheckInterval
-	Keep            time.Duration  `is:"age"` // after the last pull; 0: as long as there is space
+	Keep            time.Duration  `is:"age"` // retention after the last pull; 0 means as long as there is space
 	FollowDeletions bool
 }
 
 // Address returns URL or its default.
 func (r *MirroredRegistry) Address() string { return cmp.Or(r.URL, "https://"+r.Name) }
 
-// CheckEvery returns Check or its default; 0: for each request.
+// CheckEvery returns Check, or its default of one minute. Zero means that tags
+// are revalidated on every request.
 func (r *MirroredRegistry) CheckEvery() time.Duration {
 	if r.Check == nil {
 		return time.Minute
@@ -309,7 +317,7 @@ func (r *MirroredRegistry) CheckEvery() time.Duration {
 	return *r.Check
 }
 
-// Validation is section validation.
+// Validation is the validation section.
 type Validation struct {
 	Enabled   bool // an older key, without effect
 	Disabled  bool
@@ -325,14 +333,15 @@ type Validation struct {
 	}
 }
 
-// Metrics is section metrics.
+// Metrics is the metrics section.
 type Metrics struct {
-	// Repositories is the number of repositories with their own metrics, the most
-	// used ones; 0: none.
+	// Repositories is how many of the most used repositories get their own
+	// series. The default is 20, and 0 disables these series.
 	Repositories int
 }
 
-// Authority is an entry of signatures: a signature.Source.
+// Authority is an entry of the signatures section. It converts to
+// signature.Source.
 type Authority struct {
 	File       string   `is:"path"`
 	Timestamps string   `is:"path"`
@@ -340,7 +349,7 @@ type Authority struct {
 	Identities []string `is:"words"`
 }
 
-// Policy is section policy.
+// Policy is the policy section.
 type Policy struct {
 	Repository Ignored
 	// Access contains the access rules. An empty list denies everything, unlike a

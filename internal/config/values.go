@@ -29,7 +29,7 @@ func text(n *yaml.Node) (string, bool) {
 	}
 	s := n.Value
 	if n.Style&(yaml.DoubleQuotedStyle|yaml.SingleQuotedStyle|yaml.LiteralStyle|yaml.FoldedStyle) == 0 {
-		s = strings.Trim(s, invisible) // pasted
+		s = strings.Trim(s, invisible) // These often come with pasted text.
 	}
 	if strings.HasPrefix(n.Tag, "!") && !strings.HasPrefix(n.Tag, "!!") {
 		s = strings.TrimSpace(n.Tag + " " + s)
@@ -82,7 +82,8 @@ func parseNumber(s string) (int64, bool) {
 // longUnits matches the units that time.ParseDuration lacks.
 var longUnits = regexp.MustCompile(`^(?:([0-9]{1,4})w)?(?:([0-9]{1,5})d)?(.*)$`)
 
-// ParseDuration reads 90s, 1h30m, 7d and the like.
+// ParseDuration parses a duration such as 90s, 1h30m, 7d, or 2w. It returns
+// false if the text is invalid or overflows.
 func ParseDuration(s string) (time.Duration, bool) {
 	s = strings.Join(strings.Fields(s), "")
 	m := longUnits.FindStringSubmatch(s)
@@ -99,19 +100,20 @@ func ParseDuration(s string) (time.Duration, bool) {
 	return long + rest, err == nil && 7*weeks+days <= maxDays && long+rest >= rest
 }
 
-// maxDays fit a time.Duration.
+// maxDays is the largest number of days that fits in a time.Duration.
 const maxDays = math.MaxInt64 / int(24*time.Hour)
 
 // Size is a number of bytes.
 type Size int64
 
-// ParseSize reads 512, 10GB, 10GiB and the like.
+// ParseSize parses a size such as 512, 10GB, or 10GiB, and returns it in bytes.
+// It returns false if the text is invalid or negative.
 func ParseSize(s string) (int64, bool) {
 	if n, ok := parseNumber(s); ok {
 		return n, n >= 0
 	}
-	// A comma is a decimal point in some countries, and a thousands separator in
-	// others.
+	// Reject commas: they are decimal points in some countries and thousands
+	// separators in others.
 	s = strings.TrimSpace(s)
 	if s == "" || strings.Contains(s, ",") || s[len(s)-1] <= '9' {
 		return 0, false
@@ -183,10 +185,11 @@ func toNode(v any) *yaml.Node {
 	return list
 }
 
-// kind is a kind of text, named by the tag of a field.
+// kind describes a class of string values. A field selects one with its "is"
+// tag.
 type kind struct {
 	want string
-	read func(string) (string, error) // nil: the text as it is
+	read func(string) (string, error) // validates and normalizes; nil accepts any text
 }
 
 var kinds = map[string]kind{
@@ -212,7 +215,8 @@ var kinds = map[string]kind{
 
 var logLevels = []string{"error", "warn", "info", "debug"}
 
-// errUnexpected refuses a value. The description of its kind is the explanation.
+// errUnexpected rejects a value without a specific reason. The message then
+// describes the values that the key's kind accepts.
 var errUnexpected = errors.New("unexpected value")
 
 func unexpectedIf(bad bool) error {
@@ -242,9 +246,10 @@ func isURL(s string) bool {
 	return err == nil && u.Host != "" && (u.Scheme == "http" || u.Scheme == "https")
 }
 
-// ExpandHome replaces ~ at the beginning of a path with the home directory, like
-// a shell. If a directory with that literal name exists, as earlier versions
-// created, it is used.
+// ExpandHome replaces ~ at the beginning of a path with the home directory,
+// like a shell. If the literal path exists, it is used unchanged, because
+// earlier versions created such directories. ExpandHome fails for ~user, and if
+// the home directory is unknown.
 func ExpandHome(path string) (string, error) {
 	if path != "~" && !strings.HasPrefix(path, "~/") {
 		if strings.HasPrefix(path, "~") {

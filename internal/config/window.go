@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Window is a time of day, in local time. It may cross midnight.
+// Window is a daily time span in local time. It may cross midnight.
 type Window struct{ From, To time.Duration } // since midnight
 
 // shortestWindow leaves enough time for a job that runs about three times per
@@ -33,7 +33,8 @@ func parseWindow(s string) (w Window, ok bool) {
 
 func (w Window) length() time.Duration { return (w.To - w.From + 24*time.Hour) % (24 * time.Hour) }
 
-// Left returns how much of the window remains; 0 outside it.
+// Left returns how much of the window remains at the time now, or 0 outside the
+// window.
 func (w Window) Left(now time.Time) time.Duration {
 	hour, minute, second := now.Local().Clock()
 	clock := time.Duration(hour)*time.Hour + time.Duration(minute)*time.Minute + time.Duration(second)*time.Second

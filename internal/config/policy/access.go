@@ -14,8 +14,8 @@ import (
 // Action is what a rule permits.
 type Action string
 
-// Push includes Pull. Admin is about the registry as a whole, and permits neither
-// pulls nor pushes.
+// The actions that rules can permit. Push includes Pull. Admin applies to the
+// registry as a whole, and permits neither pulls nor pushes.
 const (
 	Pull   Action = "pull"
 	Push   Action = "push"
@@ -36,8 +36,8 @@ type User struct {
 	Groups []string
 }
 
-// Access contains the rules for who may do what. Whatever no rule permits is
-// denied: without rules, or for a nil *Access, everything.
+// Access holds the access rules. Everything that no rule permits is denied, so
+// an empty or nil *Access denies all requests.
 type Access struct {
 	Rules []AccessRule
 	// Groups maps local groups to their members, with the same syntax as
@@ -101,7 +101,7 @@ func (a *Access) Allows(u User, repository string, action Action) (rule string, 
 
 func (a *Access) permits(r *AccessRule, u User, repository string, action Action) bool {
 	switch action {
-	case Admin: // never anonymous, even if a group contains it
+	case Admin: // Anonymous clients are never admins, even through a group.
 		return u.Name != "" && a.names(r.Admin, u)
 	case Pull:
 		return (a.names(r.Pull, u) || a.names(r.Push, u)) && r.covers(repository, u.Name)
@@ -131,7 +131,7 @@ func (r *AccessRule) covers(repository, user string) bool {
 	})
 }
 
-// names reports whether a list of a rule contains the user.
+// names reports whether one of the entries in a rule's list matches the user.
 func (a *Access) names(list []string, u User) bool {
 	return slices.ContainsFunc(list, func(entry string) bool {
 		if group, ok := LocalGroup(entry); ok {
@@ -147,7 +147,8 @@ func LocalGroup(entry string) (name string, ok bool) {
 	return name, ok && !strings.Contains(name, ":")
 }
 
-// Named reports whether an entry other than a local group stands for the user.
+// Named reports whether an entry matches the user. It does not resolve local
+// groups.
 func Named(entry string, u User) bool {
 	switch {
 	case entry == anonymous:
@@ -194,9 +195,9 @@ func CheckAccessRepositories(pattern string) error {
 
 var escaped = regexp.MustCompile(`\\.`)
 
-// ParseClient returns an entry of AccessRule.Pull and the other lists as rules need it.
-// A backslash before a letter stands for itself: Active Directory has names such as
-// ACME\ann.
+// ParseClient normalizes and validates an entry of AccessRule.Pull or one of
+// the other client lists. A backslash before a letter is literal, because
+// Active Directory has names such as ACME\ann.
 func ParseClient(entry string) (string, error) {
 	entry = escaped.ReplaceAllStringFunc(Unspaced(entry), func(pair string) string {
 		if strings.Contains(`\*?[]{},!^-`, pair[1:]) {
@@ -207,7 +208,8 @@ func ParseClient(entry string) (string, error) {
 	return entry, CheckClients(entry)
 }
 
-// Excludes reports whether an entry looks like an exclusion, which rules do not have.
+// Excludes reports whether an entry looks like an exclusion ("!name"), which
+// rules do not support.
 func Excludes(entry string) bool { return strings.HasPrefix(entry, "!") }
 
 // CheckClients checks an entry of AccessRule.Pull and the other lists.

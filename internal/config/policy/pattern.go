@@ -13,8 +13,9 @@ import (
 // maxPattern limits a pattern, in bytes. No name is longer.
 const maxPattern = 512
 
-// Doubt is the error about an entry that is valid, but cannot mean what its author
-// thinks. Earlier versions let it pass.
+// Doubt is the error for an entry that is syntactically valid but almost
+// certainly a mistake. It has its own type because earlier versions accepted
+// such entries.
 type Doubt string
 
 func (d Doubt) Error() string { return string(d) }
@@ -24,8 +25,8 @@ var (
 	aroundMarks = regexp.MustCompile(`\s*([{,}])\s*`)
 )
 
-// Unspaced removes the spaces beside the commas in braces, where people type them:
-// {v*, latest} is {v*,latest}.
+// Unspaced removes the spaces around the alternatives in braces, so that {v*,
+// latest} becomes {v*,latest}.
 func Unspaced(pattern string) string {
 	return innerBraces.ReplaceAllStringFunc(pattern, func(braces string) string { return aroundMarks.ReplaceAllString(braces, "$1") })
 }
@@ -50,7 +51,8 @@ const (
 	letters = "abcdefghijklmnopqrstuvwxyz"
 )
 
-// CheckRepositories returns an error for a pattern that matches no repository.
+// CheckRepositories returns an error if a pattern is invalid or cannot match
+// any repository name. The error is a Doubt if the pattern is only suspicious.
 func CheckRepositories(pattern string) error {
 	if err := checkPattern(pattern); err != nil {
 		return err
@@ -73,7 +75,8 @@ func CheckRepositories(pattern string) error {
 	return checkCharacters(pattern, "repository", digits+letters+"._-/")
 }
 
-// CheckTags returns an error for a pattern that matches no tag.
+// CheckTags returns an error if a pattern is invalid or cannot match any tag.
+// The error is a Doubt if the pattern is only suspicious.
 func CheckTags(pattern string) error {
 	if err := checkPattern(pattern); err != nil {
 		return err
@@ -87,12 +90,13 @@ func CheckTags(pattern string) error {
 	return checkCharacters(pattern, "tag", digits+letters+strings.ToUpper(letters)+"._-")
 }
 
-// notRegular explains why a pattern does not match what it would as a regular expression.
+// notRegular is the message for a pattern that looks like a regular expression.
 const notRegular = "this is a glob pattern, not a regular expression: * matches any characters"
 
-// checkCharacters returns an error for a pattern that matches no name of a kind, or a
-// Doubt if only a part of it matches nothing, or if it is a regular expression that
-// happens to be a pattern.
+// checkCharacters returns an error if a pattern cannot match any name made of
+// the given characters. It returns a Doubt if only one alternative cannot
+// match, or if the pattern looks like a regular expression. kind is
+// "repository" or "tag".
 func checkCharacters(pattern, kind, characters string) error {
 	if c, found := unmatched(pattern, characters, false); found {
 		return errors.New(whyUnmatched(pattern, c, kind))
@@ -114,10 +118,11 @@ func checkCharacters(pattern, kind, characters string) error {
 }
 
 var (
-	// anyAfterText matches .* where names have no dot. v1.* and *-rc.* are common patterns.
+	// anyAfterText finds ".*" in places where names rarely have a dot, which
+	// suggests a regular expression. It skips the common globs v1.* and *-rc.*.
 	anyAfterText = regexp.MustCompile(`(?:(?:^|/)[A-Za-z]+|[_-])\.\*`)
-	// regularExpression matches \d and the like, which would be the letter itself, and
-	// a number of repetitions.
+	// regularExpression finds escapes such as \d, which in a glob match the
+	// letter itself, and repetition counts such as [0-9]{2}.
 	regularExpression = regexp.MustCompile(`\\[A-Za-z0-9]|\]\{[0-9]+(?:,[0-9]*)?\}`)
 	singleAlternative = regexp.MustCompile(`\{[^{},]*\}`)
 )
@@ -138,9 +143,9 @@ func whyUnmatched(pattern, part, kind string) string {
 	return fmt.Sprintf("no %s name contains %q", kind, part)
 }
 
-// unmatched returns a part of a valid pattern that none of the characters
-// matches, so that the pattern matches nothing or, for each, one of the alternatives
-// in its braces.
+// unmatched returns a part of a valid pattern that matches none of the given
+// characters. If each is set, one such alternative in braces is enough;
+// otherwise all alternatives must fail to match.
 func unmatched(pattern, characters string, each bool) (part string, found bool) {
 	for pattern != "" {
 		size := 1

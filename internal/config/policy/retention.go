@@ -14,7 +14,7 @@ type Tag struct {
 	Pushed time.Time // the last push, even if it did not change the tag
 }
 
-// Expired is a tag that no rule keeps, unless it was pulled recently.
+// Expired is a tag that retention rules delete unless it was pulled recently.
 type Expired struct {
 	Tag
 	// Pulled is the period within which a pull of the manifest keeps the tag; 0
@@ -42,7 +42,7 @@ func Expire(rules []*Retention, tags []Tag, now time.Time) (expired []Expired) {
 				continue
 			}
 			seen[i]++
-			period := max(r.Pushed, r.Pulled) // a tag cannot have been unused for longer than since its push
+			period := max(r.Pushed, r.Pulled) // A push also counts as a use for the Pulled limit.
 			kept = kept || seen[i] <= r.Newest || period > 0 && now.Sub(t.Pushed) < period
 			pulled = max(pulled, r.Pulled)
 			names, why = append(names, r.Name), append(why, r.reason(seen[i], now.Sub(t.Pushed)))

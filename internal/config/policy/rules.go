@@ -10,7 +10,7 @@ import (
 
 // Rules are all rules of a registry. A nil *Rules has no rules.
 type Rules struct {
-	Access    *Access // nil: the registry decides without rules
+	Access    *Access // nil if policy.access is not configured
 	Immutable []Immutable
 	Quotas    []Quota
 	Retention []Retention
@@ -31,7 +31,7 @@ type Quota struct {
 	// repositories at or below Prefix: "team" includes team and team/app.
 	Repositories Patterns
 	Prefix       string
-	Bytes        int64 // of distinct blobs and manifests; 0 means no limit
+	Bytes        int64 // total size of distinct blobs and manifests; 0 means no limit
 	Tags         int64 // 0 means no limit
 }
 
@@ -90,7 +90,7 @@ func (r *Rules) ImmutableTag(repository, tag string) *Immutable {
 // Scope is the set of repositories that share quotas: one repository, or all at
 // or below a prefix.
 type Scope struct {
-	Name   string // of the repository, or the prefix
+	Name   string // the repository name or the prefix
 	Prefix bool
 	Quotas []*Quota // all of them apply
 }
