@@ -35,12 +35,12 @@ func init() { factory.Register(Name, driverFactory{}) }
 
 type driverFactory struct{}
 
-// Create returns a driver with its own client, from the parameters in section
-// storage.elliptics of a configuration. It waits for a majority of the groups for
-// waittimeout, since Distribution's tools give up at the first error. Without
-// one it returns the driver nevertheless, which works as soon as there is one.
-// For parameters from AsParameters it returns the driver in them. The driver
-// logs to Distribution's log.
+// Create returns a driver with its own client, configured by the
+// storage.elliptics section. It waits up to waittimeout for a majority of the
+// groups, because Distribution's tools give up at the first error. If no
+// majority is reachable by then, it still returns the driver, which starts to
+// work once one is. For parameters from AsParameters, it returns the driver
+// that they hold. The driver logs to Distribution's log.
 func (driverFactory) Create(ctx context.Context, parameters map[string]any) (storagedriver.StorageDriver, error) {
 	if d, ok := parameters[driverKey].(*Driver); ok {
 		return d, nil
@@ -71,13 +71,14 @@ func (driverFactory) Create(ctx context.Context, parameters map[string]any) (sto
 	return d, nil
 }
 
-// awaitMajority returns when each group is connected or was tried, and a majority
-// answers. After waittimeout it returns what is wrong.
+// awaitMajority waits until the client has connected to or tried each group,
+// and a majority of the groups responds. After waittimeout, it returns the last
+// error.
 func awaitMajority(ctx context.Context, client *elliptics.Client, s *store.Store, p config.Parameters) error {
 	patience, cancel := context.WithTimeout(ctx, cmp.Or(p.WaitTimeout, 5*time.Second))
 	defer cancel()
 	for {
-		_ = client.Wait(patience, p.Groups...) // Check says more
+		_ = client.Wait(patience, p.Groups...) // Check returns a more detailed error.
 		err := s.Check(ctx)
 		if err == nil || patience.Err() != nil {
 			return err
@@ -174,7 +175,7 @@ func (d *Driver) EmptyTrash(ctx context.Context) (chunks int, err error) {
 // fileDriver is the driver below base.Base.
 type fileDriver struct {
 	store  *store.Store
-	fs     *driverfs.FS // in store
+	fs     *driverfs.FS // the file system on top of store
 	atEnd  func() error
 	limit  limiter
 	mode   Mode
@@ -241,8 +242,8 @@ func (d *fileDriver) GetContent(ctx context.Context, p string) ([]byte, error) {
 
 func (d *fileDriver) PutContent(ctx context.Context, p string, content []byte) error {
 	// When a client disconnects, the registry still stores the state of the
-	// upload, using the cancelled context of the request. If that failed, it
-	// would discard the upload.
+	// upload, using the canceled context of the request. If that failed, it would
+	// discard the upload.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), putTimeout)
 	defer cancel()
 	leave, err := d.begin(ctx, p)

@@ -25,9 +25,9 @@ func notFound(path string) error {
 	return storagedriver.PathNotFoundError{Path: path, DriverName: Name}
 }
 
-// quarantinedIsError returns an error for a quarantined file that does not look
-// like that of a missing file if the driver is used for garbage collection,
-// which would otherwise delete the data that the file refers to.
+// quarantinedIsError, in mode Collect, replaces driverfs.ErrQuarantined with an
+// error that is not mapped to "not found". Otherwise garbage collection would
+// treat the damaged file as missing and delete the data that it refers to.
 func (d *fileDriver) quarantinedIsError(err error) error {
 	if d.mode == Collect && errors.Is(err, driverfs.ErrQuarantined) {
 		return errors.New(err.Error() + "; push it again, or delete it")

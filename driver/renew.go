@@ -31,8 +31,8 @@ func (d *fileDriver) renewFound(ctx context.Context, p string, info driverfs.Inf
 	case http.MethodGet, http.MethodDelete:
 		return nil
 	case http.MethodHead:
-		// Clients send this before they push a blob. It must succeed even if
-		// the blob cannot be renewed.
+		// Clients send a HEAD before they push a blob. It must succeed even if the
+		// blob cannot be renewed.
 		if ctx.Value("vars.digest") == nil {
 			return nil
 		}

@@ -15,8 +15,8 @@ import (
 // do not run it at the same time.
 const trashInterval = 20 * time.Minute
 
-// startTrash empties the trash periodically in the background, and fills new disks, until
-// the driver is closed.
+// startTrash starts the background work: it empties the trash periodically and
+// backfills new disks until the driver is closed.
 func (d *fileDriver) startTrash(ctx context.Context) {
 	d.done, d.ended = make(chan struct{}), make(chan struct{})
 	ctx, cancel := context.WithCancel(ctx)

@@ -70,11 +70,11 @@ func components(p string) []string {
 	return strings.Split(strings.Trim(p, "/"), "/")
 }
 
-// compareNames orders the entries of a directory bytewise, except that in the
-// directory of a repository its own entries, which start with "_", come before
-// the repositories below it. Otherwise Distribution's catalog would end a page
+// compareNames orders the entries of a directory bytewise. In a repository's
+// directory, however, the repository's own entries, which start with "_", come
+// before nested repositories. Otherwise Distribution's catalog would end a page
 // one entry late, and panic when the manifests of a repository directly follow
-// those of a repository below it.
+// those of a nested repository.
 func compareNames(repository bool, a, b string) int {
 	if repository {
 		own := strings.HasPrefix(a, "_")
@@ -88,8 +88,8 @@ func compareNames(repository bool, a, b string) int {
 	return strings.Compare(a, b)
 }
 
-// isRepository reports whether a directory can be that of a repository. parent
-// is the result for its parent directory.
+// isRepository reports whether a directory can be a repository. parent is the
+// result of isRepository for its parent directory.
 func isRepository(parent bool, name string) bool {
 	return (parent || name == path.Base(distpath.Repositories)) && !strings.HasPrefix(name, "_")
 }
@@ -155,9 +155,9 @@ func (w *walk) dir(p string, entries []driverfs.Entry) (more bool, err error) {
 	return true, w.ctx.Err()
 }
 
-// listAhead lists subdirectories before the walk reaches them. Their number
-// grows while the walk enters each subdirectory, and drops to zero when it
-// skips one.
+// listAhead prefetches the listings of subdirectories before the walk reaches
+// them. The prefetch depth grows while the walk enters every subdirectory, and
+// drops to zero when it skips one.
 type listAhead struct {
 	*walk
 	dir     string

@@ -15,8 +15,8 @@ type Op struct {
 	Write        *Write
 	Offset, Size uint64
 
-	Record *Record  // that was read
-	Info   FileInfo // of the record that was written
+	Record *Record  // the result of a read
+	Info   FileInfo // the result of a write
 	Err    error
 }
 

@@ -56,9 +56,9 @@ func (s *Session) bulkGroup(ctx context.Context, group uint32, keys []Key, found
 	return errors.Join(errs...)
 }
 
-// bulkPart reads records of one backend. The reply for a key that it cannot
-// read has the id of the request, so replies are matched by the id in their
-// payload.
+// bulkPart reads records from one backend. For a key that the backend cannot
+// read, the reply header carries the ID of the request, so replies are matched
+// by the ID in their payload instead.
 func (s *Session) bulkPart(ctx context.Context, group uint32, keys []Key, found map[Key]*Record) error {
 	attr := wire.IOAttr{Flags: s.ioFlags, Size: uint64(len(keys)) * wire.IOAttrSize}
 	list := make([]byte, 0, attr.Size)

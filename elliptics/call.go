@@ -44,8 +44,9 @@ func (c *Client) newCall(h *wire.Header, attr *wire.IOAttr, data [][]byte, cost 
 	return p
 }
 
-// finish completes a call. Only the first caller may modify its result, and
-// nothing may use a call that has finished without an error.
+// finish completes a call. Only the first caller sets the result. After a
+// successful finish, the caller of finish must not touch the call again,
+// because the waiter may return it to the pool.
 func (p *call) finish(err error) {
 	if p.finished.CompareAndSwap(false, true) {
 		p.err = err

@@ -35,7 +35,7 @@ type GroupResult struct {
 }
 
 // inAllGroups runs a request in all groups in parallel and waits for all of
-// them; the session's time-out bounds each. It starts no goroutine for a single
+// them; the session's timeout bounds each. It starts no goroutine for a single
 // group.
 func (s *Session) inAllGroups(ctx context.Context, op string, key Key, request func(group uint32) (FileInfo, error)) ([]GroupResult, error) {
 	if len(s.groups) == 0 {
@@ -57,7 +57,7 @@ func (s *Session) inAllGroups(ctx context.Context, op string, key Key, request f
 		}()
 	}
 	for range s.groups {
-		<-done // bounded: every request obeys ctx and the time-out
+		<-done // Bounded, because every request honors ctx and the timeout.
 	}
 	return results, s.checkResults(op, key, results)
 }

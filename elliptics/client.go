@@ -101,7 +101,7 @@ type Client struct {
 
 	mu      sync.Mutex // guards the fields below and the state of each remote; locked before conn.mu
 	remotes []*remote
-	listed  bool          // reading a route list was tried
+	listed  bool          // whether the client has tried to read a route list
 	changed chan struct{} // closed and replaced when a remote's state changes
 }
 
@@ -253,8 +253,9 @@ func (c *Client) Remotes() []RemoteStatus {
 	return list
 }
 
-// OnThisMachine reports whether a connected node, by its RemoteStatus.Address, runs on
-// this machine. Then the file that Lookup names may be there, too.
+// OnThisMachine reports whether the connected node with the given
+// RemoteStatus.Address runs on this machine. If so, the file path that Lookup
+// returns may be readable locally.
 func (c *Client) OnThisMachine(address string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

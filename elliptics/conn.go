@@ -37,9 +37,9 @@ type conn struct {
 	queue   []*call
 	writing []*call    // the batch that is being sent
 	wrote   *sync.Cond // a batch was sent
-	err     error      // why the connection ended; nil while it lives
+	err     error      // why the connection closed; nil while it is open
 	waiting int64      // cost of the requests whose callers wait for a reply
-	silent  bool       // a caller has given up, and nothing has arrived since
+	silent  bool       // a call was abandoned, and no reply has arrived since
 
 	out batchWriter
 }
@@ -122,8 +122,9 @@ func (c *conn) send(ctx context.Context, h wire.Header, attr *wire.IOAttr, data 
 	return answer, err
 }
 
-// sendAll is send for several requests. They are written to the socket together,
-// and each has a reply, or an error, of its own: done gets them in order.
+// sendAll is like send for several requests, which are written to the socket
+// together. It calls done with the reply or the error of each request, in
+// order.
 func (c *conn) sendAll(ctx context.Context, requests []outgoing, timeout time.Duration, done func(i int, answer *call, err error)) {
 	failed := func(err error) {
 		for i := range requests {
@@ -190,7 +191,8 @@ func (c *conn) sendAll(ctx context.Context, requests []outgoing, timeout time.Du
 	c.mu.Unlock()
 }
 
-// requestOverhead is what a request counts in addition to its data, in bytes.
+// requestOverhead is the number of bytes that a request counts against
+// Config.MaxQueued in addition to its data.
 const requestOverhead = 1024
 
 func (r *outgoing) cost() int64 { return requestOverhead + int64(dataSize(r.data)) }

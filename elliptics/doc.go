@@ -8,7 +8,7 @@
 // cluster through them, keeps the routing table that maps keys to servers, and
 // reconnects after failures. One per process is enough. A [Session], made by
 // [Client.NewSession], holds the options of operations: groups, namespace,
-// time-out and checker. It is cheap and immutable; its With methods return
+// timeout and checker. It is cheap and immutable; its With methods return
 // modified copies. Both are safe for concurrent use.
 //
 // A group holds a complete replica. Servers do not replicate; clients do: a
@@ -37,7 +37,7 @@
 //     whether every group answered and none has the record.
 //   - [ErrNoRoute]: no server of the group is connected. The message lists the
 //     groups of the connected servers, in case the group number is wrong.
-//   - [ErrTimeout]: no packet of the reply arrived within the time-out. The
+//   - [ErrTimeout]: no packet of the reply arrived within the timeout. The
 //     request may have been executed, or may still be.
 //   - [ErrConnectionReset]: the connection was lost before the reply arrived.
 //     The request may have been executed.
@@ -73,7 +73,7 @@
 // one key use one connection, and the server executes them in order.
 //
 // Config.MaxQueued bounds the unanswered bytes of each connection, and so the
-// memory that writes hold; further requests wait, up to the time-out. Payloads
+// memory that writes hold; further requests wait, up to the timeout. Payloads
 // are sent without copying and must not change before the call returns.
 // Config.MaxReply bounds what a server can make the client allocate for one
 // reply. Read large records in parts of a few MiB, and return the buffers with

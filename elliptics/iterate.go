@@ -89,8 +89,8 @@ func (c *Client) Backends(group uint32) []BackendRef {
 //
 // Each backend is read over a separate connection, one record per iteration of
 // the loop. So the server waits for a slow loop, and the client holds one
-// record in memory. The session's time-out bounds the wait for each record.
-// Leaving the loop or cancelling ctx closes the connection, which stops the
+// record in memory. The session's timeout bounds the wait for each record.
+// Leaving the loop or canceling ctx closes the connection, which stops the
 // iterator on the server.
 func (s *Session) Iterate(ctx context.Context, group uint32, it Iteration) iter.Seq2[Entry, error] {
 	return func(yield func(Entry, error) bool) {
@@ -245,9 +245,9 @@ func streamError(ctx context.Context, err error) error {
 	return lostError(err)
 }
 
-// next returns the next record. If last is true, there is none, and a non-nil
-// err says why the iterator failed. An error without last concerns a single
-// record.
+// next returns the next record. If last is true, the iteration is over, and a
+// non-nil err says why it failed. If last is false, an error applies only to
+// this record.
 func (st *stream) next() (e Entry, last bool, err error) {
 	var buf [wire.IteratorReplySize]byte
 	for {

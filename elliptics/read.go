@@ -13,7 +13,7 @@ type Record struct {
 	Timestamp   Time
 	UserFlags   uint64
 	TotalSize   uint64   // size of the whole record, bytes
-	RecordFlags uint64   // see wire.RecordUncommitted and the others
+	RecordFlags uint64   // see wire.RecordUncommitted and the related flags
 	Checksum    [64]byte // SHA-512 of Data, with wire.IOChecksum
 	Group       uint32   // the group it was read from
 	pooled      *[]byte

@@ -25,23 +25,24 @@ type remote struct {
 	ctx        context.Context
 	cancel     context.CancelFunc
 	conns      []atomic.Pointer[conn]
-	version    atomic.Int32 // index into versions of the last accepted one
+	version    atomic.Int32 // index in versions of the version that the server last accepted
 	stats      requestStats
 
 	// guarded by Client.mu
-	up         int // connections
+	up         int // number of open connections
 	lastErr    error
 	handshake  wire.Handshake
 	advertised []wire.Addr
 	backends   map[uint32]wire.BackendIDs
-	reported   bool // the current outage was logged
+	reported   bool // the current outage has been logged
 }
 
 // versions lists the protocol versions to try, in this order; see
 // wire.Version226.
 var versions = []wire.Version{wire.Version226, wire.Version300}
 
-// conn returns the connection for a key: the same one as long as it is open.
+// conn returns the connection for a key. A key keeps its connection as long as
+// that connection is open.
 func (r *remote) conn(id *wire.ID) *conn {
 	first := int(id[0]) % len(r.conns)
 	for i := range r.conns {
@@ -116,7 +117,7 @@ func (r *remote) connected(slot int, c *conn, h hello) {
 	}
 	r.reported, r.lastErr = false, nil
 	r.client.update()
-	r.conns[slot].Store(c) // after the routes: the node may have a new disk, with other IDs
+	r.conns[slot].Store(c) // Publish after the routes, because the node may have a new disk with different IDs.
 }
 
 func (r *remote) disconnected(slot int, err error) {
@@ -296,8 +297,9 @@ func (c *Client) markListed() {
 	}
 }
 
-// discovers reports whether to request the route list from this remote: from
-// configured ones, or from all if no configured one is connected.
+// discovers reports whether to request the route list from this remote. The
+// client queries the configured remotes, or all remotes if no configured one is
+// connected.
 func (r *remote) discovers() bool {
 	n := r.client
 	if r.configured || n.cfg.KnownOnly {

@@ -10,10 +10,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// routeTable maps ids to the backends that own them in each group. It is
-// immutable and replaced as a whole, so that lookups take no lock.
+// routeTable holds the consistent-hashing ring of each group, which maps ids to
+// the backends that own them. It is immutable and replaced as a whole, so that
+// lookups take no lock.
 type routeTable struct {
-	remotes int                // connected ones
+	remotes int                // number of connected remotes
 	groups  map[uint32][]route // sorted by id
 	shards  map[uint32][]int32 // index shard counts that the nodes of a group announced, without duplicates
 }
@@ -110,8 +111,8 @@ type Place struct {
 // Routes returns the current routes of a group, for connected nodes only.
 func (c *Client) Routes(group uint32) Routes { return Routes{group, c.routes.Load()} }
 
-// Is reports whether r and other are the same snapshot, so that no route has
-// changed in between. It returns false for the zero Routes.
+// Is reports whether r and other are the same snapshot, which means that no
+// route has changed between them. It returns false for the zero Routes.
 func (r Routes) Is(other Routes) bool { return r.table != nil && r == other }
 
 // Places lists the positions on the ring, ordered by id.

@@ -17,10 +17,10 @@ const (
 	socketBuffer = 32 << 10
 )
 
-// batchWriter holds the buffers for a batch. Only the goroutine that has taken the
-// batch uses it.
+// batchWriter holds the buffers for a batch. Only the goroutine for which
+// conn.take succeeded may use it.
 type batchWriter struct {
-	socket   bool // a socket of the operating system, which buffers what is written
+	socket   bool // the connection is an OS socket, which buffers writes
 	scratch  []byte
 	batch    net.Buffers
 	deadline time.Time
@@ -32,9 +32,9 @@ type bufferWriter interface {
 	WriteBuffers(bufs [][]byte) (int64, error)
 }
 
-// write sends queued requests until the connection ends, unless their callers do
-// so themselves: for small requests, waking this goroutine costs more than the
-// write.
+// write is the writer goroutine: it sends queued requests until the connection
+// closes. Callers send small requests themselves, because waking this goroutine
+// would cost more than the write.
 func (c *conn) write() {
 	for {
 		c.mu.Lock()
@@ -60,13 +60,14 @@ func (c *conn) wakeWriter() {
 	}
 }
 
-// fits reports whether the socket holds all that was sent without a reply, so
-// that a write does not block even if the node does not read. Called with c.mu
+// fits reports whether all unanswered requests fit into the socket buffer, so
+// that a write cannot block even if the node stops reading. Called with c.mu
 // held.
 func (c *conn) fits() bool { return c.out.socket && !c.silent && c.waiting <= socketBuffer }
 
-// take makes the first queued requests the batch to write, unless another one is
-// being written. Called with c.mu held.
+// take moves the oldest queued requests into the next batch, unless a batch is
+// already being written. If it returns true, the caller must call writeTaken.
+// Called with c.mu held.
 func (c *conn) take() bool {
 	if len(c.writing) > 0 || c.err != nil {
 		return false
@@ -81,8 +82,8 @@ func (c *conn) take() bool {
 	return n > 0
 }
 
-// writeTaken writes the batch. The writer goroutine writes what was queued
-// meanwhile.
+// writeTaken writes the batch that take has prepared, and wakes the writer
+// goroutine if more requests were queued meanwhile.
 func (c *conn) writeTaken() {
 	if err := c.writeCalls(c.writing); err != nil {
 		c.close(err)
@@ -108,7 +109,7 @@ func (c *conn) writeCalls(calls []*call) error {
 			}
 		}
 	}
-	if cap(scratch) < need { // it must not move while batch points into it
+	if cap(scratch) < need { // Allocate once, because batch points into scratch.
 		scratch = make([]byte, 0, need)
 	}
 	mark := 0

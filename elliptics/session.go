@@ -190,7 +190,7 @@ func (s *Session) owner(group uint32, key Key) (route, error) {
 	return owner, nil
 }
 
-// single is request for commands whose reply is a single packet.
+// single is like request, for commands whose reply is a single packet.
 func (s *Session) single(ctx context.Context, op string, group uint32, h wire.Header, attr *wire.IOAttr, data [][]byte) (packet, error) {
 	p, err := s.request(ctx, op, group, h, attr, data)
 	if err != nil {

@@ -8,11 +8,11 @@ import (
 	"time"
 )
 
-// RequestStats counts the requests of sessions to one node since the client
-// first knew it. Pings and reads of the route list are not counted.
+// RequestStats counts the session requests to one node since the client learned
+// of the node. Pings and reads of the route list are not counted.
 type RequestStats struct {
 	Requests   uint64        // completed, with or without a reply
-	Unanswered uint64        // completed without a reply: time-out or lost connection
+	Unanswered uint64        // completed without a reply: timeout or lost connection
 	Refused    uint64        // completed with an error, other than "not found" and a refused condition
 	InFlight   int64         // not completed yet
 	Total      time.Duration // sum of the latencies of answered requests
@@ -21,7 +21,7 @@ type RequestStats struct {
 	Buckets []uint64
 }
 
-// latencyBuckets range from a read in memory to the default time-out.
+// latencyBuckets range from a read in memory to the default timeout.
 var latencyBuckets = [...]time.Duration{
 	100 * time.Microsecond, 250 * time.Microsecond, 500 * time.Microsecond,
 	time.Millisecond, 2500 * time.Microsecond, 5 * time.Millisecond, 10 * time.Millisecond, 25 * time.Millisecond, 50 * time.Millisecond,
@@ -45,7 +45,7 @@ func (s *requestStats) begin(requests int) time.Time {
 	return time.Now()
 }
 
-// end records the result of a request. A request that its caller cancelled does
+// end records the result of a request. A request that its caller canceled does
 // not count as unanswered.
 func (s *requestStats) end(ctx context.Context, began time.Time, answer *call, err error) {
 	s.inFlight.Add(-1)

@@ -35,8 +35,9 @@ type Write struct {
 	// UseReserve marks a write of an operation that frees space. An embedded
 	// node accepts it even on a full disk; dnet_ioserv ignores the mark.
 	UseReserve bool
-	// Reclaim, with UseReserve, says that the operation frees space by its end,
-	// and not only later: it may use more of the reserve.
+	// Reclaim, together with UseReserve, marks an operation that frees space by
+	// the time it completes, rather than after a grace period. Such a write may
+	// use more of the reserve.
 	Reclaim bool
 }
 

@@ -152,7 +152,7 @@ func (r *Reader) Close() error {
 type fetcher struct {
 	store  *Store
 	path   string
-	copies []Copy // the last one that succeeded is first
+	copies []Copy // the copy that was last read successfully comes first
 }
 
 // run reads ahead the bytes between from and to.

@@ -95,7 +95,7 @@ func (s *Store) Tag(ctx context.Context, r Repository, tag string) (string, erro
 	if err != nil {
 		return "", err
 	}
-	// The old registry stored the plain id, other tools a JSON string.
+	// The old registry stored the plain id; other tools stored a JSON string.
 	id := strings.Trim(string(bytes.TrimSpace(b)), `"`)
 	if !idPattern.MatchString(id) {
 		return "", Damage(fmt.Sprintf("tag %s:%s", r, tag), "it names %.80q, which is not the id of an image", id)

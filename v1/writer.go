@@ -13,7 +13,7 @@ import (
 // appendSize is the number of bytes that the old driver appended per request.
 const appendSize = 128 << 10
 
-// undoTimeout bounds the clean-up after a failed write.
+// undoTimeout bounds the cleanup after a failed write.
 const undoTimeout = time.Minute
 
 // PutStream writes a file from a stream of any length and returns its size in
