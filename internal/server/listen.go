@@ -56,9 +56,9 @@ func listen(c *config.Config, conf *tls.Config) (net.Listener, error) {
 	return ln, nil
 }
 
-// tlsConfig loads the files of section http.tls. It returns nil for a registry
-// without TLS. The certificate is reloaded when its file changes, and through
-// onReload.
+// tlsConfig loads the files in the http.tls section. It returns nil if TLS is
+// not configured. The certificate is reloaded when its files change, and by the
+// function that is registered with onReload.
 func tlsConfig(c *config.Config, log *slog.Logger, onReload func(name string, reload func() error)) (*tls.Config, error) {
 	t := c.HTTP.TLS
 	acmeCache := t.LetsEncrypt.CacheFile

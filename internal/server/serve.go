@@ -43,7 +43,7 @@ type Server struct {
 
 	endChecks  context.CancelFunc
 	requests   requests
-	requestLog observer // the access log, or a line for each push and pull; nil: neither
+	requestLog observer // the access log or the terminal summary; nil if both are off
 	ready      *readiness
 	metrics    *registryMetrics
 	pages      *web.Handler
@@ -58,11 +58,12 @@ const (
 	idleTimeout   = 2 * time.Minute
 )
 
-// New listens and opens the storage. Requests wait for Run, or are told the
-// progress of a long start. Unreachable storage is not an error: the registry
-// responds with 503 until it is available. The server outlives ctx, since
-// requests in progress at its end still need it. Distribution has a log of its
-// own: see Logging.
+// New starts listening and opens the storage. Early requests wait for Run; if
+// the start takes long, they receive a 503 that reports its progress.
+// Unreachable storage is not an error: the registry responds with 503 until the
+// storage is available. The server outlives ctx, because requests that are in
+// progress when ctx is canceled still need it. Distribution's packages do not
+// use log; see Logging.
 func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, err error) {
 	if len(s.Ignored) > 0 {
 		log.Warn("the configuration file is from docker-registry; unsupported keys are ignored, see elliptics-registry convert-config",
@@ -139,7 +140,7 @@ func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, 
 	return server, nil
 }
 
-// warn logs what check-config finds in a configuration that works.
+// warn logs the warnings that check-config prints for a valid configuration.
 func warn(s *config.Settings, log *slog.Logger) {
 	for _, w := range slices.Concat(s.Tolerated, s.Warnings) {
 		log.Warn(w)
@@ -155,7 +156,7 @@ func warn(s *config.Settings, log *slog.Logger) {
 // listen starts the HTTP servers. Requests before Run are handled by starting.
 func (s *Server) listen(settings *config.Settings, checks *health.Registry) error {
 	// If a registry is already running, both the data directory and the address
-	// are in use. The directory results in the better message.
+	// are in use. Check the directory first, because its error is more helpful.
 	if err := backend.InUse(settings.Storage); err != nil {
 		return err
 	}
@@ -195,8 +196,9 @@ func (s *Server) listen(settings *config.Settings, checks *health.Registry) erro
 	return nil
 }
 
-// ShowPushes writes a line for each push and pull to out, instead of the access
-// log, and what a shutdown waits for. It must be called before Run.
+// ShowPushes replaces the access log with one line on out for each push and
+// pull, and prints the progress of a shutdown there. It must be called before
+// Run.
 func (s *Server) ShowPushes(out io.Writer) {
 	t := newTerminal(out)
 	s.requestLog, s.requests.watch = t, t
@@ -220,9 +222,9 @@ func (s *Server) Addr() net.Addr { return s.listener.Addr() }
 // Storage returns the storage of the registry.
 func (s *Server) Storage() *backend.Storage { return s.storage }
 
-// Run serves until ctx ends. Then it waits for requests up to http.draintimeout,
-// has the others store what they received, and closes everything. It must be
-// called once.
+// Run serves until ctx is done. It then waits up to http.draintimeout for
+// requests in progress, aborts the remaining ones, lets them store the data
+// they received, and closes the server. It must be called exactly once.
 func (s *Server) Run(ctx context.Context) error {
 	s.log.Info("serving", "address", s.listener.Addr().String(), "version", s.version)
 	s.handler = observe(s.handler, s.config.HTTP.Prefix, s.proxies, s.observers())
@@ -241,7 +243,8 @@ func (s *Server) Run(ctx context.Context) error {
 	return errors.Join(err, s.close())
 }
 
-// close closes everything that New opened, from the outside to the inside.
+// close releases everything that New opened, starting with the listeners and
+// finishing with the storage and the tracer.
 func (s *Server) close() error {
 	var errs []error
 	if s.http != nil {
