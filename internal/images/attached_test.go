@@ -1,9 +1,11 @@
 package images_test
 
 import (
+	"encoding/json"
 	"testing"
 
 	"github.com/opencontainers/go-digest"
+	"github.com/opencontainers/image-spec/specs-go"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
@@ -47,5 +49,51 @@ func TestImmutableAttachedTagIsAppendOnly(t *testing.T) {
 	require.NoError(t, push(name, layer))
 	for _, tag := range []string{"v1", name} {
 		require.ErrorIs(t, push(tag, layer, provenance), db.ErrDenied, "%s points to the image itself", tag)
+	}
+}
+
+// Each case keeps all digests of the old manifest, but changes what a client would pull or verify.
+func TestAppendingCannotReplace(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+	a.SetRules(&policy.Rules{Immutable: []policy.Immutable{{Name: "all", Repositories: policy.Patterns{"**"}, Tags: policy.Patterns{"*"}}}})
+	blob := func(s string) v1.Descriptor { return imagestest.PutBlob(t, a.Store, "r", []byte(s)) }
+	image := func(layers ...v1.Descriptor) []byte { return imagestest.Image(t, blob("{}"), nil, layers...) }
+	index := func(entries ...v1.Descriptor) []byte {
+		content, err := json.Marshal(v1.Index{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageIndex, Manifests: entries})
+		require.NoError(t, err)
+		return content
+	}
+	child := func(s string) v1.Descriptor {
+		m := a.Put("r", image(blob(s)))
+		return v1.Descriptor{MediaType: m.MediaType, Digest: m.Digest, Size: m.Size}
+	}
+	layer, first, second := blob("signature"), child("first"), child("second")
+	retyped, embedded, hidden, platform := layer, layer, first, second
+	retyped.MediaType = "text/plain"
+	embedded.Data = []byte("other")
+	hidden.ArtifactType = "text/plain"
+	platform.Platform = &v1.Platform{OS: "linux", Architecture: "amd64"}
+
+	for name, c := range map[string]struct {
+		suffix        string
+		before, after []byte
+		want          error
+	}{
+		"another signature":          {".sig", image(layer), image(layer, blob("more")), nil},
+		"another referrer":           {"", index(first), index(second, first), nil},
+		"changed media type":         {".sig", image(layer), image(retyped), db.ErrDenied},
+		"embedded data":              {".sig", image(layer), image(embedded), db.ErrDenied},
+		"signatures become an index": {".sig", image(layer), index(layer), db.ErrDenied},
+		"changed artifact type":      {"", index(first), index(hidden), db.ErrDenied},
+		"referrers gain a platform":  {"", index(first), index(platform, first), db.ErrDenied},
+		"image gains a layer":        {"", image(layer), image(layer, blob("more")), db.ErrDenied},
+		"platforms gain an entry":    {"", index(platform), index(first, platform), db.ErrDenied},
+	} {
+		t.Run(name, func(t *testing.T) {
+			tag := images.DigestTag(digest.FromString(name)) + c.suffix
+			a.Put("r", c.before, tag)
+			_, err := a.PutManifest(t.Context(), "r", images.PutManifest{Content: c.after, Tags: []string{tag}})
+			require.ErrorIs(t, err, c.want)
+		})
 	}
 }

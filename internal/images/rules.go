@@ -2,6 +2,7 @@ package images
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -27,10 +28,10 @@ func (p *put) checkImmutable(ctx context.Context, tags []*db.Tag) error {
 			continue
 		}
 		refusal := immutableError(rule.Name, p.repository, t.Name, t.Digest)
-		if !appendOnly(t.Name, t.Digest) {
+		if !appendOnly(t.Name, p.Digest, p.doc) {
 			return refusal
 		}
-		if extends, err := p.extends(ctx, t.Digest); err != nil {
+		if extends, err := p.extends(ctx, t); err != nil {
 			return err
 		} else if !extends {
 			refusal.Message += `; signatures and attestations can be added, but to replace them the rule needs except: ["sha256-*"]`
@@ -40,16 +41,25 @@ func (p *put) checkImmutable(ctx context.Context, tags []*db.Tag) error {
 	return nil
 }
 
-// appendOnly reports whether a tag that points to d holds the attachments of another manifest.
-func appendOnly(tag string, d digest.Digest) bool {
+// appendOnly reports whether a tag that points to the manifest d holds the attachments of
+// another manifest. The name alone does not tell, because some tools also publish images
+// under sha256-HEX, and an added layer or platform would change what runs.
+func appendOnly(tag string, d digest.Digest, doc *db.Document) bool {
 	subject := AttachedTo(tag)
-	return subject != "" && subject != d
+	if subject == "" || subject == d {
+		return false
+	}
+	if tag != DigestTag(subject) {
+		return !doc.IsIndex()
+	}
+	return doc.IsIndex() && !slices.ContainsFunc(doc.Manifests, func(x v1.Descriptor) bool { return x.Platform != nil })
 }
 
-// extends reports whether the pushed manifest has all layers and children of an older one,
-// with the same annotations, in which cosign stores the signatures.
-func (p *put) extends(ctx context.Context, old digest.Digest) (bool, error) {
-	m, err := p.store.Manifest(ctx, p.repository, old)
+// extends reports whether a tag is append-only, and the pushed manifest has all of its
+// layers and children. Whole descriptors are compared: cosign stores signatures in their
+// annotations, and verifiers skip entries of another media type or artifact type.
+func (p *put) extends(ctx context.Context, t *db.Tag) (bool, error) {
+	m, err := p.store.Manifest(ctx, p.repository, t.Digest)
 	if errors.Is(err, ErrManifestUnknown) {
 		return false, nil
 	}
@@ -57,10 +67,13 @@ func (p *put) extends(ctx context.Context, old digest.Digest) (bool, error) {
 		return false, err
 	}
 	before, err := p.store.db.ParseManifest(m.Content, m.MediaType)
-	if err != nil {
+	if err != nil || !appendOnly(t.Name, t.Digest, before) {
 		return false, nil //nolint:nilerr // an unreadable manifest stays immutable
 	}
-	key := func(x v1.Descriptor) string { return fmt.Sprintf("%s %q", x.Digest, x.Annotations) } // fmt sorts the keys
+	key := func(x v1.Descriptor) string {
+		encoded, _ := json.Marshal(x) // cannot fail: a descriptor has only strings and numbers
+		return string(encoded)
+	}
 	present := make(map[string]bool)
 	for _, x := range slices.Concat(p.doc.Layers, p.doc.Manifests) {
 		present[key(x)] = true
@@ -76,7 +89,7 @@ func immutableError(rule, repository, tag string, d digest.Digest) *db.PolicyErr
 // first time, which requires a Paxos vote. Append-only tags need no vote,
 // because they may change.
 func (p *put) awaitsDecision(t *db.Tag) bool {
-	return t.Digest == "" && !appendOnly(t.Name, p.Digest) && p.store.db.Rules().ImmutableTag(p.repository, t.Name) != nil
+	return t.Digest == "" && !appendOnly(t.Name, p.Digest, p.doc) && p.store.db.Rules().ImmutableTag(p.repository, t.Name) != nil
 }
 
 // decideImmutable uses Paxos to make concurrent requests agree on one manifest
