@@ -244,7 +244,7 @@ func (r *collection) ignoreRefusal(err error) error {
 // manifestNeeded reports whether a manifest stays. later reports that this cannot
 // be decided yet.
 func (r *collection) manifestNeeded(ctx context.Context, review db.Review, rec *format.Record) (needed, later bool, err error) {
-	child := false
+	child, spared := false, false
 	var attachedTo []digest.Digest // images that the manifest is attached to, by a tag or as a referrer
 	u, err := r.usesEverywhere(ctx, db.BackrefList(review.Repository, review.Digest), func(user string) (*format.Record, bool, error) {
 		d, tag, err := db.ParseBackref(user)
@@ -258,6 +258,7 @@ func (r *collection) manifestNeeded(ctx context.Context, review db.Review, rec *
 			if image := images.AttachedTo(tag); image != "" && !slices.Contains(attachedTo, image) {
 				attachedTo = append(attachedTo, image)
 			}
+			spared = spared || err == nil && r.sparedTag(t, review.Digest)
 			return nil, err == nil && t.Digest == review.Digest, err
 		}
 		child = true
@@ -285,7 +286,7 @@ func (r *collection) manifestNeeded(ctx context.Context, review db.Review, rec *
 	if !orphan {
 		return true, false, nil
 	}
-	return false, u.Pending != "" || r.withinGrace(rec.Mtime), nil
+	return false, u.Pending != "" || spared || r.withinGrace(rec.Mtime), nil
 }
 
 // subjectGone reports whether a subject existed and was deleted. late reports

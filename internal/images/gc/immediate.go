@@ -5,6 +5,8 @@ import (
 	"errors"
 	"time"
 
+	"github.com/opencontainers/go-digest"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -137,6 +139,13 @@ func (r *collection) staysRestorable(rec *format.Record) bool {
 // deleted: no user chose to delete them, so their owner needs time to notice.
 func (r *collection) spared(rec *format.Record) bool {
 	return r.sparesExpired && db.Expired(rec) && r.RestorableUntil(rec).After(r.now)
+}
+
+// sparedTag reports whether the manifest d must stay for a tag that a retention rule deleted.
+// A rule deletes only the tag while an index needs the manifest.
+func (r *collection) sparedTag(t *db.Tag, d digest.Digest) bool {
+	expired := t.Digest == "" && db.IsRuleActor(t.By) && len(t.History) > 0 && t.History[0].Digest == d
+	return r.sparesExpired && expired && t.Set.Add(r.opt.Grace).After(r.now)
 }
 
 // mayArrive reports whether a reference that was announced at ts may still be

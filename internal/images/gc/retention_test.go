@@ -233,6 +233,32 @@ func TestDigestTagGoesWithItsImage(t *testing.T) {
 	}
 }
 
+// A rule deletes only the tag of a platform while an index needs the manifest. The tag must
+// stay restorable when a user then deletes the index.
+func TestCollectNowSparesExpiredTagOfPlatform(t *testing.T) {
+	for _, includeExpired := range []bool{false, true} {
+		a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+		a.SetRules(retentionRule(policy.Retention{Newest: 1}))
+		platform := imagestest.PutImage(t, a.Store, "r", 1, "1-amd64")
+		a.Advance(time.Minute)
+		index := imagestest.PutIndex(t, a.Store, "r", "1", platform)
+		a.Advance(2 * time.Hour)
+		require.Equal(t, []string{"1-amd64"}, a.Retain())
+		require.NoError(t, a.DeleteManifest(t.Context(), "r", index.Digest, ""))
+
+		_, err := gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{Now: true, IncludeExpired: includeExpired})
+		require.NoError(t, err)
+		if !includeExpired {
+			_, err = a.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "1-amd64"})
+			require.NoError(t, err)
+			imagestest.RequireComplete(t, a.Store, "r", platform)
+			require.NoError(t, a.DeleteTag(t.Context(), "r", "1-amd64", ""))
+			a.Pass(imagestest.Long)
+		}
+		require.Empty(t, slices.Collect(a.Alive("manifest:")))
+	}
+}
+
 func TestCollectNowSparesExpiredImages(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	a.SetRules(retentionRule(policy.Retention{Newest: 1}))
