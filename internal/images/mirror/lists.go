@@ -108,9 +108,8 @@ func (m *Mirror) Tags(ctx context.Context, repository, after string, n int) (pag
 		}
 		var all []string
 		err := m.up.pages(ctx, repository, "tags/list", func(_ http.Header, content []byte) error {
-			var page struct{ Tags []string }
-			err := json.Unmarshal(content, &page)
-			all = append(all, page.Tags...)
+			tags, err := parseTagList(content)
+			all = append(all, tags...)
 			return err
 		})
 		slices.Sort(all)
@@ -142,6 +141,22 @@ func (m *Mirror) Tags(ctx context.Context, repository, after string, n int) (pag
 	}
 	page, more = pageAfter(all, after, n, func(tag string) string { return tag })
 	return page, more, nil
+}
+
+// parseTagList returns the tags in a page of a tag list. An empty list can be null, and some registries omit it,
+// but JSON with neither tags nor a name is some other document, such as a proxy's status message.
+func parseTagList(content []byte) (tags []string, err error) {
+	var page struct{ Name, Tags json.RawMessage }
+	switch err := json.Unmarshal(content, &page); {
+	case err != nil:
+		return nil, err
+	case page.Tags != nil:
+		err = json.Unmarshal(page.Tags, &tags)
+		return tags, err
+	case page.Name == nil:
+		return nil, errors.New("it is not a list of tags")
+	}
+	return nil, nil
 }
 
 // Referrers merges the referrers upstream with the cached ones, so that an image can still
