@@ -10,9 +10,9 @@ import (
 // retention, and garbage collection depend on it.
 const maxSkew = time.Minute
 
-// checkClock refuses writes through this member while its clock disagrees with a majority of the voters. The
-// status was requested at the given time; the few seconds that it can take are small beside maxSkew.
-func (c *Cluster) checkClock(s *Status, requested time.Time) {
+// checkClock returns an error if the clock of this member disagrees with a majority of the voters. The status
+// was requested at the given time; the few seconds that it can take are small beside maxSkew.
+func (c *Cluster) checkClock(s *Status, requested time.Time) (refusal error) {
 	now := requested.Add(c.cfg.now().Sub(requested) / 2)
 	var skews []time.Duration
 	for _, m := range s.Machines {
@@ -21,7 +21,6 @@ func (c *Cluster) checkClock(s *Status, requested time.Time) {
 		}
 	}
 	var skew time.Duration
-	var refusal error
 	if len(skews) > len(s.names(func(m *State) bool { return m.Votes }))/2 {
 		skew = slices.Min(skews).Round(time.Second)
 		refusal = fmt.Errorf("this machine refuses writes because its clock is %s; set the clock", describeSkew(skew))
@@ -30,10 +29,10 @@ func (c *Cluster) checkClock(s *Status, requested time.Time) {
 	was := c.clockSkew
 	c.clockSkew = skew
 	c.mu.Unlock()
-	c.store.Refuse(refusal)
 	if refusal != nil && was == 0 {
 		c.log.Error(refusal.Error())
 	}
+	return refusal
 }
 
 func describeSkew(ahead time.Duration) string {

@@ -129,6 +129,9 @@ func (c *Cluster) noteAnswers(answers []answer) (members, relatives []string) {
 	defer c.mu.Unlock()
 	c.found.predecessors, c.found.successors = predecessors, successors
 	for id, at := range reached {
+		if slices.Contains(c.members.Removed, id) {
+			continue
+		}
 		// While a member answers at its current address, another process with its ID is a clone. Its membership
 		// must be ignored too, because the clone of an only voter can commit its own address.
 		address := c.addressOf(id)

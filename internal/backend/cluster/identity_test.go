@@ -84,6 +84,7 @@ func TestCloneOfTheOnlyVoterIsRefused(t *testing.T) {
 		s.net.heal()
 		s.await(clone, "it is told to switch off", func(s *Status) bool { return s.Clone })
 		time.Sleep(time.Minute)
+		require.ErrorContains(t, writeRecord(t.Context(), s.at(clone).Store(), 2), "it is a clone")
 		s.write(original, 0)
 		s.requireComplete(names...)
 	})

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -209,10 +210,14 @@ func (w *world) move() {
 	}
 }
 
+// clonePrefix begins the names of clones. Clients do not use them, because an isolated clone of an only voter
+// cannot know that it is one.
+const clonePrefix = "clone"
+
 // clone starts a copy of a running member under another name, at first possibly in isolation.
 func (w *world) clone() {
 	w.atLeast(2)
-	original, clone := w.anyMachine(), w.addMachine()
+	original, clone := w.anyMachine(), w.add(fmt.Sprintf("%s%d:%s", clonePrefix, len(w.names), DefaultPort))
 	w.dirs[clone] = w.snapshot(original)
 	id := w.at(original).Self().ID
 	if w.rng.IntN(2) == 0 {

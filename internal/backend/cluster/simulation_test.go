@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -105,7 +106,8 @@ func (w *world) end() {
 // runClient pushes images through random machines. A slow client writes the record long after the chunk.
 func (w *world) runClient(ctx context.Context, rng *rand.Rand, uploadTime time.Duration) {
 	anyStore := func() replica.Store {
-		if names := w.running(); len(names) > 0 {
+		names := slices.DeleteFunc(w.running(), func(name string) bool { return strings.HasPrefix(name, clonePrefix) })
+		if len(names) > 0 {
 			if c := w.at(names[rng.IntN(len(names))]); c != nil {
 				return c.Store()
 			}

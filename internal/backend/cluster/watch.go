@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
@@ -22,7 +23,11 @@ func (c *Cluster) watch() {
 			return
 		}
 		c.watched.Store(&now)
-		c.checkClock(&now, requested)
+		refusal := c.checkClock(&now, requested)
+		if now.Clone { // the clone of an only voter has a quorum by itself
+			refusal = errors.New("this machine refuses writes because it is a clone of a running member; switch it off")
+		}
+		c.store.Refuse(refusal)
 		c.logChanges(old, &now)
 		c.dropRejoinRequest(&now)
 		if reachabilityChanged(old, &now) {
