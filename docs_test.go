@@ -53,7 +53,7 @@ func resolves(files fs.FS, from, link string) bool {
 // brokenLinks lists the relative links in all Markdown files whose target does not exist.
 func brokenLinks(t *testing.T, files fs.FS) (broken []string) {
 	require.NoError(t, fs.WalkDir(files, ".", func(name string, entry fs.DirEntry, err error) error {
-		if (name == ".git" || name == "dist") && entry.IsDir() {
+		if (name == ".git" || name == "dist" || path.Base(name) == "node_modules") && entry.IsDir() {
 			return fs.SkipDir
 		}
 		if err != nil || path.Ext(name) != ".md" {
