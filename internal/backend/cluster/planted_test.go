@@ -24,7 +24,7 @@ var plantedBugs = []struct {
 	edits          []edit
 }{
 	{"removals trust the writer's hints", "a writer is lost, and the cluster shrinks", []edit{
-		{"leader.go", "members, states); !proven {", "members, states); !proven && err != nil {"},
+		{"leader.go", "l.store.RequestBackfill(ctx, uint64(m.id)) == nil", "true"},
 		{"watch.go", "if reachabilityChanged(old, &now) {", "if false {"},
 		{"replicated/backfill.go", "if interrupted {", "if interrupted && false {"},
 	}},
