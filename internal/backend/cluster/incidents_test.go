@@ -42,7 +42,15 @@ func (w *world) crash() {
 
 // cutLinks blocks the connections from some machines to others, usually in one direction only.
 func (w *world) cutLinks() {
-	for range 1 + w.rng.IntN(3) {
+	if w.rng.IntN(2) == 0 { // a firewall blocks all outgoing connections of one machine
+		mute := w.anyMachine()
+		w.net.change(func() {
+			for _, to := range hosts(without(w.inventory, mute)) {
+				w.net.cut[link{displayName(mute), to}] = true
+			}
+		})
+	}
+	for range w.rng.IntN(3) {
 		pair := hosts(w.pick(2, w.inventory))
 		w.net.change(func() { w.net.cut[link{pair[0], pair[len(pair)-1]}] = len(pair) == 2 })
 	}

@@ -30,7 +30,7 @@ var plantedBugs = []struct {
 	}},
 	{"the status counts members that merely answer", "links fail", []edit{
 		{"state.go", `if isolated && s.Error == "" {`, "if isolated && false {"},
-		{"state.go", " && len(s.CannotReach) == 0", ""},
+		{"state.go", " && s.Complete && !s.Full && !s.diskFails() && len(s.CannotReach) == 0", ""},
 	}},
 	{"a diverged member is reported as in sync", "a stale majority is restored", []edit{
 		{"state.go", "s.Diverged = errors.Is(err, consensus.ErrDiverged)", `s.Error, s.Complete = "", true; return`},
