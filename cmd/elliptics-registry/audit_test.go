@@ -14,7 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
-// What commands change is in the audit log, and what they would change is not.
+// Commands record their changes in the audit log. Dry runs record nothing.
 func TestCommandsAreAudited(t *testing.T) {
 	var app, leak v1.Descriptor
 	dir := serving(t, func(p *pusher) {
@@ -31,7 +31,7 @@ func TestCommandsAreAudited(t *testing.T) {
 	run("rm", "--dry-run", "shop/app:1.0")
 	run("rm", "shop/app:1.0")
 	run("undelete", "shop/app@"+string(app.Digest))
-	run("undelete", "shop/app@"+string(app.Digest)) // there is nothing left to do
+	run("undelete", "shop/app@"+string(app.Digest)) // a repeated undelete changes nothing
 	run("purge", "--yes", "shop/leak@"+string(leak.Digest))
 	run("repository", "rm", "shop/old")
 	secret := strings.TrimSpace(run("token", "create", "--for", "robot:ci"))
@@ -53,8 +53,8 @@ func TestCommandsAreAudited(t *testing.T) {
 	}, got)
 }
 
-// A registry that writes its audit log to standard output does not have that of commands,
-// which do not lose their records.
+// If the registry writes its audit log to standard output, commands cannot
+// append to that log. Their audit records must still not be lost.
 func TestAuditOfCommandsWithoutAFile(t *testing.T) {
 	t.Parallel()
 	dir := serving(t, func(p *pusher) { p.image("shop/app", "1.0", "anna", "the app", nil) })
@@ -67,7 +67,8 @@ func TestAuditOfCommandsWithoutAFile(t *testing.T) {
 	require.Equal(t, account(), record.User)
 }
 
-// What a retention rule deletes is in the audit log with the rule, unless it is a dry run.
+// Deletions by a retention rule are audited together with the rule, except in a
+// dry run.
 func TestRetentionIsAudited(t *testing.T) {
 	dir := serving(t, func(p *pusher) {
 		p.image("ci/app", "1", "anna", "old", nil)

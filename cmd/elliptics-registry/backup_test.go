@@ -34,15 +34,16 @@ var (
 	backupFor  = flag.Duration("backup.for", 0, "how long clients push in TestBackupWhileClientsPush; default: some changes each")
 )
 
-// tagWrite is a change of a tag, by its only writer.
+// tagWrite records one change of a tag. Each tag has a single writer.
 type tagWrite struct {
-	value      digest.Digest // "": deleted
-	begun, end time.Time     // of the request
+	value      digest.Digest // empty for a deletion
+	begun, end time.Time     // when the request started and finished
 }
 
-// wrongTags returns the tags that cannot have had these values at one moment from begun to
-// end: none if there is such a moment, and otherwise the fewest. Each write takes effect at
-// one moment of its request.
+// wrongTags checks that values is a state that existed at some instant between
+// begun and end, given that each write takes effect at one instant during its
+// request. It returns nil if so, and otherwise the smallest set of tags that
+// disagree.
 func wrongTags(history map[string][]tagWrite, values map[string]digest.Digest, begun, end time.Time) (wrong []string) {
 	at := func(tag string, moment time.Time) bool {
 		value, writes := values[tag], history[tag]
@@ -83,7 +84,8 @@ func wrongTags(history map[string][]tagWrite, values map[string]digest.Digest, b
 	return wrong
 }
 
-// What TestBackupWhileClientsPush relies on notices a mixture of two states.
+// The checker that TestBackupWhileClientsPush relies on detects a mixture of
+// two states.
 func TestWrongTags(t *testing.T) {
 	at := func(s int) time.Time { return time.Unix(int64(s), 0) }
 	history := map[string][]tagWrite{
@@ -107,7 +109,7 @@ func TestWrongTags(t *testing.T) {
 type client struct {
 	t       *testing.T
 	random  *rand.Rand
-	base    string // of the registry
+	base    string // base URL of the registry
 	name    string
 	pushed  map[string][]string // manifests by repository
 	now     map[string]digest.Digest
@@ -142,7 +144,7 @@ func (c *client) blob(repository, content string) v1.Descriptor {
 	return x
 }
 
-// change does one thing.
+// change performs one random operation.
 func (c *client) change(i int) {
 	repository := fmt.Sprint("team/app", c.random.IntN(3))
 	tag := fmt.Sprintf("%s-%d", c.name, c.random.IntN(2))
@@ -161,7 +163,7 @@ func (c *client) change(i int) {
 		request = func() {
 			c.do("PUT", "/v2/"+repository+"/manifests/"+tag, m.MediaType, string(content), http.StatusCreated)
 		}
-	case what < 8: // one that was deleted is pushed again
+	case what < 8: // push a deleted image again
 		content := known[c.random.IntN(len(known))]
 		changed[repository+":"+tag] = digest.FromString(content)
 		request = func() {
@@ -171,7 +173,7 @@ func (c *client) change(i int) {
 		return
 	case what == 8:
 		request = func() { c.do("DELETE", "/v2/"+repository+"/manifests/"+tag, "", "", http.StatusAccepted) }
-	default: // with all of its tags
+	default: // delete an image with all of its tags
 		d := c.now[repository+":"+tag]
 		for other, points := range c.now {
 			if points == d && strings.HasPrefix(other, repository+":") {
@@ -189,14 +191,15 @@ func (c *client) change(i int) {
 	}
 }
 
-// snapshot is a backup, and when the command ran.
+// snapshot describes a backup and the time span in which it was taken.
 type snapshot struct {
 	path       string
 	begun, end time.Time
 }
 
-// Eight clients push, set, and delete tags in the same repositories while one backup
-// after the other is made. Each restores to a state that existed.
+// Eight clients push images and set and delete tags in the same repositories
+// while backups run back to back. Each backup must restore to a state that
+// existed.
 func TestBackupWhileClientsPush(t *testing.T) {
 	dir := t.TempDir()
 	text := "version: 0.1\nhttp: {addr: '127.0.0.1:0'}\nlog: {level: error, accesslog: {disabled: true}}\nstorage: {delete: {enabled: true}, elliptics: {embedded: data, sync: none}}\n"
@@ -228,7 +231,7 @@ func TestBackupWhileClientsPush(t *testing.T) {
 	for over := false; !over; {
 		select {
 		case <-ended:
-			over = true // and a last one, of a registry that rests
+			over = true // take one last backup while the registry is idle
 		default:
 		}
 		begun := time.Now()
@@ -261,7 +264,8 @@ func TestBackupWhileClientsPush(t *testing.T) {
 	t.Logf("%d snapshots of %d changes of %d tags", len(snapshots), changes, len(history))
 }
 
-// openRunning returns the images of a registry that runs in a directory, as export has them.
+// openRunning opens the image store of the registry running in dir, the same
+// way as export does.
 func openRunning(t *testing.T, dir string) *images.Store {
 	t.Helper()
 	settings, err := config.Default(filepath.Join(dir, "data"))

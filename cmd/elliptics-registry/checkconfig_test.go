@@ -14,7 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
-// check-config --connect finds what the file cannot show.
+// check-config --connect finds problems that are not visible in the file alone.
 func TestCheckConfigConnects(t *testing.T) {
 	c := ellipticstest.Start(t, 1, 2, 3)
 	write := func(elliptics string) string {
@@ -53,9 +53,9 @@ func TestCheckConfigConnects(t *testing.T) {
 	require.ErrorContains(t, err, "holds groups [1], and not group 2")
 }
 
-// What serve refuses before it opens the storage, check-config refuses, too, in the
-// same words. The exit statuses are those that scripts know: check-config has 1 for a
-// bad file, as for any problem that it finds, and serve 2.
+// check-config rejects every configuration that serve rejects before opening
+// the storage, with the same message. Scripts rely on the exit statuses: 1 from
+// check-config and 2 from serve.
 func TestCheckConfigRefusesAsServe(t *testing.T) {
 	dir := t.TempDir()
 	data := filepath.Join(dir, "data")
@@ -96,8 +96,9 @@ func TestCheckConfigRefusesAsServe(t *testing.T) {
 	require.Equal(t, cli.StatusUsage, runCommand(t, "serve", "--config", bad).status)
 }
 
-// What serve would start with, but cannot mean what it seems to, is an error here. Each
-// has its line, also where another part of the registry finds it.
+// check-config also rejects settings that serve accepts but that are almost
+// certainly mistakes. Each error gives the line number, whichever package
+// detects it.
 func TestCheckConfigNamesLines(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "config.yml")
 	for text, want := range map[string]string{
@@ -112,7 +113,7 @@ func TestCheckConfigNamesLines(t *testing.T) {
 	}
 }
 
-// Files with passwords and keys are read.
+// check-config reads the password and key files.
 func TestCheckConfigReadsKeysAndPasswords(t *testing.T) {
 	dir := t.TempDir()
 	file := func(name, text string) string {
@@ -142,7 +143,7 @@ func TestCheckConfigReadsKeysAndPasswords(t *testing.T) {
 	require.NoDirExists(t, filepath.Join(dir, "data"))
 }
 
-// What a start would only log is named as well.
+// check-config also prints the warnings that serve would only log at startup.
 func TestCheckConfigWarnsOfPasswords(t *testing.T) {
 	passwords := filepath.Join(t.TempDir(), "htpasswd")
 	require.NoError(t, os.WriteFile(passwords, []byte("a:$2y$05$J5LyGbPHCTtFt8oSRsnWYOcGf1LBHfJD7OJMdTjnCSdvZTZX1Cu1i\nbert\n"), 0o600))
@@ -202,7 +203,7 @@ func TestCheckConfigFindsInstalledFile(t *testing.T) {
 	require.Contains(t, out, installedConfig+": ok")
 }
 
-func TestCheckConfigExplainsMisunderstandings(t *testing.T) {
+func TestCheckConfigExplainsCommonMistakes(t *testing.T) {
 	const start = "version: 0.1\nstorage: {elliptics: {embedded: /data}}\n"
 	const zot = `{"distSpecVersion": "1.1.1", "storage": {"rootDirectory": "/var/lib/zot"}}`
 	file := filepath.Join(t.TempDir(), "config.yml")

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// output runs the program.
+// output runs a command and returns its output.
 func output(args ...string) (string, error) {
 	var out bytes.Buffer
 	cmd := command()
@@ -52,7 +52,7 @@ func TestConvertAndCheck(t *testing.T) {
 	require.ErrorIs(t, err, os.ErrNotExist)
 }
 
-// Tools work on a mirror as on any registry.
+// The maintenance commands also work on a mirror.
 func TestToolsOnMirrors(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "mirror.yml")
 	text := "version: 0.1\nstorage: {elliptics: {embedded: " + makeStore(t) + "}}\nproxy: {remoteurl: 'https://registry-1.docker.io'}\n"

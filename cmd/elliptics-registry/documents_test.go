@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// documents calls f for each file for people, and for each that runs the
-// program.
+// documents calls f for each documentation file, and for each script or unit
+// file that runs the program.
 func documents(t *testing.T, f func(path, text string)) {
 	t.Helper()
 	const root = "../.."
@@ -33,15 +33,15 @@ func documents(t *testing.T, f func(path, text string)) {
 var (
 	inlineCode = regexp.MustCompile("`[^`]+`")
 	console    = regexp.MustCompile("(?m)^ *[$#] .*")
-	// unit is a line that systemd or cron runs, or one of a comment that people
-	// shall.
+	// unit matches a command line in a systemd unit or crontab, or an example
+	// command in a comment.
 	unit     = regexp.MustCompile(`(?m)^(?:ExecStart=|[0-9*/ ]+ \* +|# {3}).*`)
 	itself   = regexp.MustCompile(`(?:^|[ /])elliptics-registry `)
 	ended    = regexp.MustCompile(`[|&;#)>]|\.\s|…`)
 	longFlag = regexp.MustCompile(`^\[?--([a-z][a-z0-9-]*)`)
 )
 
-// codeOf returns the lines of a document that are commands, perhaps.
+// codeOf returns the lines of a document that may be commands.
 func codeOf(path, text string) (lines []string) {
 	text = strings.ReplaceAll(text, "\\\n", " ")
 	if filepath.Ext(path) != ".md" {
@@ -57,7 +57,7 @@ func codeOf(path, text string) (lines []string) {
 	return lines
 }
 
-// Every command that the documents name exists, with the flags that they give.
+// Every command and flag that the documentation mentions exists.
 func TestCommandsInDocuments(t *testing.T) {
 	root := command()
 	root.InitDefaultHelpCmd()
@@ -83,13 +83,14 @@ func TestCommandsInDocuments(t *testing.T) {
 			for _, after := range itself.Split(line, -1)[1:] {
 				words := strings.Fields(ended.Split(after, 2)[0])
 				if len(words) > 0 && strings.HasPrefix(words[0], "elliptics-registry") {
-					words = words[1:] // after a directory or a user of this name
+					words = words[1:] // the previous word was a directory or user named like the program
 				}
 				if len(words) > 0 && !strings.HasPrefix(words[0], "-") {
 					check(line, words)
 				}
 			}
-			// As in `fsck --repair`.
+			// Match commands written without the program name, such as `fsck
+			// --repair`.
 			words := strings.Fields(line)
 			known := func(c *cobra.Command) bool { return c.Name() == words[0] }
 			if len(words) > 1 && strings.HasPrefix(words[1], "--") && slices.ContainsFunc(root.Commands(), known) {

@@ -45,7 +45,7 @@ func (c *tool) try(stdin string, args ...string) (string, error) {
 	return out.String(), err
 }
 
-// run is try for a command that must succeed.
+// run is like try, but fails the test on an error.
 func (c *tool) run(stdin string, args ...string) string {
 	c.t.Helper()
 	out, err := c.try(stdin, args...)
@@ -53,7 +53,7 @@ func (c *tool) run(stdin string, args ...string) string {
 	return out
 }
 
-// documents are the JSON documents that a command prints.
+// documents runs a command and parses the JSON documents that it prints.
 func (c *tool) documents(args ...string) (docs []map[string]any) {
 	c.t.Helper()
 	d := json.NewDecoder(strings.NewReader(c.run("", append(args, "--json")...)))
@@ -65,7 +65,8 @@ func (c *tool) documents(args ...string) (docs []map[string]any) {
 	return docs
 }
 
-// A node on this machine is found by its data directory, whether it runs or not.
+// --data finds a local node by its data directory, whether or not the node is
+// running.
 func TestEllipticsData(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	run := func(stdin string, args ...string) (string, error) {
@@ -99,8 +100,9 @@ func TestEllipticsData(t *testing.T) {
 	require.NoError(t, node.InUse(dir), "the node ends with the command")
 }
 
-// A registry's configuration says where its store is, which groups it has, and
-// which namespace. Without a word of it, it is the registry that was begun here.
+// The store's address, groups, and namespace are taken from a registry's
+// configuration. Without any flag, the commands use the registry in the current
+// directory.
 func TestEllipticsConfig(t *testing.T) {
 	c := startTool(t, 1, 2)
 	dir := t.TempDir()
@@ -130,8 +132,8 @@ func TestEllipticsConfig(t *testing.T) {
 	require.Contains(t, string(out), "node.sock")
 }
 
-// Without any store here it is the server where one usually is: another port than
-// that stands for it, since that may be in use.
+// Without a local store, the commands connect to the default server address.
+// The test substitutes another port, because the default port may be in use.
 func TestEllipticsDefaultServer(t *testing.T) {
 	require.Equal(t, "127.0.0.1:1025:2", defaultRemote)
 	c := startTool(t, 1)
@@ -183,7 +185,7 @@ func TestEllipticsRecords(t *testing.T) {
 	require.ErrorContains(t, err, "no such record")
 }
 
-// A file of any size comes back as it was.
+// Files of any size survive a write and read unchanged.
 func TestEllipticsFile(t *testing.T) {
 	c := startTool(t, 1)
 	data := bytes.Repeat([]byte("0123456789abcdef"), 9<<16)
@@ -258,7 +260,7 @@ func TestEllipticsIterate(t *testing.T) {
 	require.Contains(t, c.run("", "iterate"), first)
 }
 
-// Bad input is refused with what was expected.
+// Errors for bad input say what was expected.
 func TestEllipticsUsage(t *testing.T) {
 	t.Parallel()
 	c := startTool(t, 1)

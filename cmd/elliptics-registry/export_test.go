@@ -18,8 +18,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// stored fills a data directory of some groups whose registry does not run, and returns
-// a configuration for it.
+// stored creates and fills a data directory with the given groups, without
+// starting a registry, and returns a configuration file for it.
 func stored(t *testing.T, groups string, before func(p *pusher)) (file string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -39,7 +39,7 @@ func stored(t *testing.T, groups string, before func(p *pusher)) (file string) {
 	return file
 }
 
-// tagsIn reads the tags of a layout.
+// tagsIn returns the tags in an OCI layout.
 func tagsIn(t *testing.T, dir string) (tags []string) {
 	t.Helper()
 	content, err := os.ReadFile(filepath.Join(dir, v1.ImageIndexFile))
@@ -52,8 +52,8 @@ func tagsIn(t *testing.T, dir string) (tags []string) {
 	return tags
 }
 
-// A registry that serves is backed up with its tokens, and an empty one gets everything
-// back.
+// A running registry is exported with its tokens, and an import into an empty
+// registry restores everything.
 func TestExport(t *testing.T) {
 	t.Parallel()
 	dir := serving(t, func(p *pusher) {
@@ -98,7 +98,7 @@ func TestExport(t *testing.T) {
 	require.Contains(t, r.message(t), "unknown repository")
 }
 
-// Two of three replicas are lost: the third has everything.
+// Export recovers everything from the last of three replicas.
 func TestExportOfOneReplica(t *testing.T) {
 	file := stored(t, "[1, 2, 3]", func(p *pusher) { p.image("shop/app", "1.0", "anna", strings.Repeat("the app ", 100_000), nil) })
 	data := filepath.Join(filepath.Dir(file), "data")
@@ -119,7 +119,8 @@ func TestExportOfOneReplica(t *testing.T) {
 	}
 }
 
-// A registry that does not start, because a part of its files is lost, gives what is left.
+// Export recovers the remaining images of a registry that no longer starts
+// because a segment file is lost.
 func TestExportOfALostSegment(t *testing.T) {
 	file := stored(t, "[1]", func(p *pusher) {
 		p.image("shop/app", "1.0", "anna", "the app", nil)
@@ -145,7 +146,8 @@ func TestExportOfALostSegment(t *testing.T) {
 	require.Equal(t, []string{"1.0"}, tagsIn(t, filepath.Join(out, "shop/app")))
 }
 
-// The restore drill of the documentation works as it stands, on other directories.
+// The restore drill in the documentation works as written, with only the
+// directories changed.
 func TestRestoreDrill(t *testing.T) {
 	text, err := os.ReadFile("../../docs/backup.md")
 	require.NoError(t, err)

@@ -25,13 +25,13 @@ import (
 const imageOf = `{"schemaVersion":2,"mediaType":"application/vnd.oci.image.manifest.v1+json",` +
 	`"config":{"mediaType":"application/vnd.oci.image.config.v1+json","digest":"%d","size":2},"layers":[],"annotations":{"n":"%n"}}`
 
-// manifestOf is an image whose configuration is {}.
+// manifestOf returns an image manifest whose configuration is {}.
 func manifestOf(n string) []byte {
 	b := bytes.ReplaceAll([]byte(imageOf), []byte("%d"), []byte(digest.FromString("{}")))
 	return bytes.ReplaceAll(b, []byte("%n"), []byte(n))
 }
 
-// pushAhead stores an image as a registry does whose clock is ahead.
+// pushAhead stores an image with timestamps from a clock that runs ahead.
 func pushAhead(t *testing.T, p config.Parameters, ahead time.Duration) {
 	t.Helper()
 	now := func() time.Time { return time.Now().Add(ahead) }
@@ -52,7 +52,7 @@ func pushAhead(t *testing.T, p config.Parameters, ahead time.Duration) {
 	require.NoError(t, err)
 }
 
-// serveOn runs a registry on a data directory and hands its address to f.
+// serveOn runs a registry on a data directory and calls f with its URL.
 func serveOn(t *testing.T, dir string, f func(url string)) {
 	t.Helper()
 	settings, err := config.Default(dir)
@@ -85,9 +85,9 @@ func put(t *testing.T, url string, body []byte) (int, string) {
 	return resp.StatusCode, string(b)
 }
 
-// A registry ran with a clock that was a year ahead. With the right time, what it
-// has written is served, and an attempt to change it is answered with what is
-// wrong and the way out, which is taken.
+// A registry wrote data while its clock was a year ahead. After the clock is
+// corrected, the data is still served, and an attempt to change it fails with
+// an error that names the remedy. The test then applies that remedy.
 func TestRewriteFuture(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	settings, err := config.Default(dir)

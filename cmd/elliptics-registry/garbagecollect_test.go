@@ -8,8 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A dry run of --now says what --now would remove: nothing of that is kept, and there
-// is no advice to add --now. du says whose the space is, and when it will be free.
+// A dry run with --now reports what --now would remove. It does not list those
+// objects as kept, and does not suggest adding --now. du reports which
+// repository holds the space and when it will be freed.
 func TestDryRunOfCollectionNow(t *testing.T) {
 	t.Parallel()
 	var gone v1.Descriptor

@@ -19,8 +19,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
-// What the health check of a container sees: a registry that serves, one that
-// cannot, and none.
+// The health command, used as a container health check, distinguishes a healthy
+// registry, an unhealthy one, and no registry at all.
 func TestHealth(t *testing.T) {
 	status := http.StatusOK
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -58,7 +58,7 @@ func TestHealth(t *testing.T) {
 	}
 }
 
-// It says what is wrong, with the words of /readyz.
+// The health command prints the reason given by /readyz.
 func TestHealthReasons(t *testing.T) {
 	body, status := "", http.StatusOK
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -85,7 +85,7 @@ func TestHealthReasons(t *testing.T) {
 	require.JSONEq(t, body, r.out)
 }
 
-// A registry that was started with --listen is asked with the same flag.
+// The health command accepts the same --listen flag as serve.
 func TestHealthWithListen(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer server.Close()
@@ -105,7 +105,8 @@ func TestHealthWithListen(t *testing.T) {
 	require.NotContains(t, runCommand(t, "health", "--listen", port).message(t), hint)
 }
 
-// A registry is found by its data directory, wherever it listens.
+// The health command finds a registry by its data directory, whatever address
+// it listens on.
 func TestHealthOfDirectory(t *testing.T) {
 	dir := t.TempDir()
 	other := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
@@ -132,7 +133,8 @@ func TestHealthOfDirectory(t *testing.T) {
 	require.NoError(t, <-ended)
 	require.NoFileExists(t, filepath.Join(dir, "registry.json"))
 
-	// A killed registry leaves the file behind, and the next one may listen elsewhere.
+	// A killed registry leaves registry.json behind, and its successor may
+	// listen on another address.
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "registry.json"), written, 0o600))
 	r = runCommand(t, "health", "--data", dir)
 	require.Zero(t, r.status, r.errOut)

@@ -15,7 +15,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
-// writeLayout writes an OCI layout with an image, and one that lacks its layer.
+// writeLayout writes an OCI layout with one complete image and one image whose
+// layer is missing.
 func writeLayout(t *testing.T, dir string) {
 	t.Helper()
 	write := func(name, content string) {
@@ -47,8 +48,8 @@ func writeLayout(t *testing.T, dir string) {
 	write(v1.ImageLayoutFile, `{"imageLayoutVersion":"1.0.0"}`)
 }
 
-// import brings images into a registry that serves, and its status says that
-// something is missing.
+// import copies images into a running registry, and its exit status reports the
+// missing layer.
 func TestImport(t *testing.T) {
 	dir := serving(t, func(*pusher) {})
 	writeLayout(t, filepath.Join(dir, "layout"))
@@ -59,7 +60,7 @@ func TestImport(t *testing.T) {
 	dry := runCommand(t, "import", filepath.Join(dir, "layout"), "team/app", "--dry-run", "--data", fresh)
 	require.Equal(t, run("import DIR/layout team/app --dry-run").out, dry.out)
 	require.NoDirExists(t, fresh)
-	t.Chdir(t.TempDir()) // without a registry
+	t.Chdir(t.TempDir()) // a directory that holds no registry
 	require.Equal(t, dry.out, runCommand(t, "import", filepath.Join(dir, "layout"), "team/app", "--dry-run").out)
 	for _, opt := range []string{" --dry-run", ""} {
 		r := run("import DIR/layout team/app" + opt)
@@ -93,7 +94,8 @@ func TestImport(t *testing.T) {
 	}
 }
 
-// A data directory with the files of a registry:2 is a source, as the warning of serve says.
+// import accepts registry:2 files in the registry's own data directory as a
+// source, as serve's warning suggests.
 func TestImportFromOwnDataDirectory(t *testing.T) {
 	data := makeStore(t)
 	require.NoError(t, os.MkdirAll(filepath.Join(data, "docker/registry/v2/repositories"), 0o700))

@@ -9,7 +9,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
-// A flag that is wrong is refused by its name, before anything is opened.
+// An invalid flag is rejected by name before anything is opened.
 func TestImportV1RefusesBadFlags(t *testing.T) {
 	for flag, want := range map[string]string{
 		"--format=v2":        `--format: bad value "v2"; expected docker or oci`,

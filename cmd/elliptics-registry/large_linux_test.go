@@ -30,22 +30,24 @@ import (
 )
 
 const (
-	// largeImages says how many images the test has, 200 at least; each has nine layers of its
-	// own, and one that is in all of them. largeData names a directory that is
-	// filled, and kept for the next run; the tools get a copy.
+	// largeImages is the environment variable for the number of images, at
+	// least 200. Each image has nine layers of its own and one shared layer.
+	// largeData names a directory that is filled once and kept for later runs;
+	// the commands work on a copy.
 	largeImages = "LARGE_REGISTRY"
 	largeData   = "LARGE_REGISTRY_DATA"
-	// largeReview makes TestLargeReview the process that reviews.
+	// largeReview is set in the child process that runs TestLargeReview.
 	largeReview = "LARGE_REGISTRY_REVIEW"
 
-	// enoughMemory is what a review and fsck may take, whatever there is.
+	// enoughMemory is the memory limit for garbage collection and fsck,
+	// regardless of the registry's size.
 	enoughMemory = 150 << 20
 	largeDeleted = 100
 )
 
-// A large registry costs its tools no more memory than a small one, and the
-// review after a deletion reads what was deleted. Each tool is a process of its
-// own, beside the node's.
+// Maintenance commands need no more memory for a large registry than for a
+// small one, and garbage collection reads an amount proportional to what was
+// deleted. The node and each command run in separate processes.
 func TestLargeRegistry(t *testing.T) {
 	many, err := strconv.Atoi(os.Getenv(largeImages))
 	if err != nil {
@@ -62,7 +64,7 @@ func TestLargeRegistry(t *testing.T) {
 		dir = copyDir(t, dir)
 	}
 
-	node := forLong(context.Background(), program(t, nil, "node", "--data", dir, "--sync", "none")) // it is stopped below
+	node := forLong(context.Background(), program(t, nil, "node", "--data", dir, "--sync", "none")) // the node is stopped below
 	out, err := node.StdoutPipe()
 	require.NoError(t, err)
 	require.NoError(t, node.Start())
@@ -70,31 +72,32 @@ func TestLargeRegistry(t *testing.T) {
 		_ = node.Process.Signal(os.Interrupt)
 		require.NoError(t, node.Wait())
 	})
-	_, err = out.Read(make([]byte, 1)) // it is ready
+	_, err = out.Read(make([]byte, 1)) // wait until the node is ready
 	require.NoError(t, err)
 
 	for _, args := range [][]string{{"garbage-collect", "--quiet"}, {"du"}, {"fsck"}} {
 		runLarge(t, program(t, nil, append(args, "--data", dir)...), "")
 	}
 	review := program(t, []string{largeReview + "=" + dir}, "-test.run=^TestLargeReview$", "-test.v", "-test.timeout=0")
-	review.Env = review.Env[1:] // not as the program
+	review.Env = review.Env[1:] // drop asProgram, so that the child runs as a test
 	reads := 0
 	said := runLarge(t, review, "read ")
 	_, err = fmt.Sscanf(said, "read %d records", &reads)
 	require.NoError(t, err, said)
-	// About half are the lists that each of the 200 runs reads, even with nothing to do.
+	// About half of the reads are of lists that each of the 200 runs reads even
+	// when idle.
 	require.Less(t, reads, 2000*largeDeleted)
 }
 
-// forLong is a command without the deadline of program.
+// forLong returns a copy of cmd without the deadline that program sets.
 func forLong(ctx context.Context, cmd *exec.Cmd) *exec.Cmd {
 	long := exec.CommandContext(ctx, cmd.Path, cmd.Args[1:]...)
 	long.Dir, long.Env = cmd.Dir, cmd.Env
 	return long
 }
 
-// runLarge runs a tool to its end, which must be good, and looks at its memory
-// meanwhile. It returns what the tool said from a word on.
+// runLarge runs a command, requires it to succeed, and monitors its memory use.
+// It returns the output starting at the string from.
 func runLarge(t *testing.T, tool *exec.Cmd, from string) string {
 	t.Helper()
 	cmd := forLong(t.Context(), tool)
@@ -115,7 +118,7 @@ func runLarge(t *testing.T, tool *exec.Cmd, from string) string {
 			require.GreaterOrEqual(t, at, 0, out.String())
 			return out.String()[at:]
 		case <-time.After(20 * time.Millisecond):
-			b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", cmd.Process.Pid)) // it may have ended
+			b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", cmd.Process.Pid)) // the process may have exited
 			for line := range strings.Lines(string(b)) {
 				var kib int64
 				if n, _ := fmt.Sscanf(line, "VmHWM: %d kB", &kib); n == 1 {
@@ -126,8 +129,8 @@ func runLarge(t *testing.T, tool *exec.Cmd, from string) string {
 	}
 }
 
-// TestLargeReview is the reviewer of TestLargeRegistry: it deletes images, and
-// lets days pass until all that only they had is gone.
+// TestLargeReview runs as a child process of TestLargeRegistry. It deletes
+// images and advances the clock until their unshared blobs have been collected.
 func TestLargeReview(t *testing.T) {
 	dir := os.Getenv(largeReview)
 	if dir == "" {
@@ -155,7 +158,7 @@ func TestLargeReview(t *testing.T) {
 		reads.Store(0)
 		begun := time.Now()
 		var sum gc.Result
-		for range 8 * 25 { // more than what is needed at all levels
+		for range 8 * 25 { // enough runs for every level of references to be collected
 			ahead.Add(int64(time.Hour))
 			r, err := gc.New(store, gc.Options{}).Run(ctx, gc.RunOptions{})
 			require.NoError(t, err)
@@ -170,7 +173,7 @@ func TestLargeReview(t *testing.T) {
 	})
 }
 
-// onLarge opens a store with a clock of its own.
+// onLarge opens the image store with the given clock and calls do.
 func onLarge(t *testing.T, dir string, now func() time.Time, trace replica.Tracer, do func(*images.Store)) {
 	t.Helper()
 	settings, err := config.Default(dir)
@@ -190,8 +193,8 @@ func onLarge(t *testing.T, dir string, now func() time.Time, trace replica.Trace
 	do(store)
 }
 
-// fillLarge pushes images of eleven blobs each: two of them are in all. It goes on
-// where an earlier run has ended.
+// fillLarge pushes images of eleven blobs each, two of which all images share.
+// It resumes where an earlier run stopped.
 func fillLarge(t *testing.T, store *images.Store, many int) {
 	t.Helper()
 	const atOnce = 64

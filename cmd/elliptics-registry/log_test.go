@@ -14,7 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
-// Tools log as serve does: as the configuration says, or the command line.
+// Maintenance commands honor the same log settings as serve, from the
+// configuration or the command line.
 func TestToolsLogAsServe(t *testing.T) {
 	c := ellipticstest.Start(t, 1)
 	file := filepath.Join(t.TempDir(), "config.yml")
@@ -28,14 +29,14 @@ func TestToolsLogAsServe(t *testing.T) {
 		{"{level: info}", []string{"--log-format", "json"}, true},
 		{"{formatter: json}", []string{"--log-format", "text"}, false},
 	} {
-		// A node that is away is worth a warning.
+		// An unreachable node causes a warning.
 		text := "version: 0.1\nlog: " + test.section + "\nstorage: {elliptics: {nodes: ['" + c.Remote(0) + "', '127.0.0.1:1:2']}}\n"
 		require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
 		r := runCommand(t, append([]string{"garbage-collect", "--config", file}, test.args...)...)
 		require.Zero(t, r.status, r.errOut)
 		require.NotContains(t, r.out, "level", "the log is no output")
 		lines := strings.Split(strings.TrimSpace(r.errOut), "\n")
-		lines = slices.DeleteFunc(lines, func(line string) bool { return strings.HasPrefix(line, "garbage-collect: ") }) // progress, if it takes long
+		lines = slices.DeleteFunc(lines, func(line string) bool { return strings.HasPrefix(line, "garbage-collect: ") }) // progress lines, printed only on a slow run
 		require.NotEmpty(t, lines)
 		for _, line := range lines {
 			if !test.json {

@@ -21,7 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/v1"
 )
 
-// onStore does something with the store of a data directory.
+// onStore calls do with a session on the store in a data directory.
 func onStore(t *testing.T, dir string, do func(ctx context.Context, s *elliptics.Session)) {
 	t.Helper()
 	settings, err := config.Default(dir)
@@ -50,7 +50,7 @@ func oldRegistry(t *testing.T) string {
 	return dir
 }
 
-// loseLargest removes the largest record of a store.
+// loseLargest removes the largest record from a store.
 func loseLargest(t *testing.T, dir string) {
 	onStore(t, dir, func(ctx context.Context, s *elliptics.Session) {
 		var largest elliptics.Key
@@ -66,15 +66,15 @@ func loseLargest(t *testing.T, dir string) {
 	})
 }
 
-// copyDir copies a data directory that nothing runs on.
+// copyDir copies a data directory that is not in use.
 func copyDir(t *testing.T, from string) string {
 	to := filepath.Join(t.TempDir(), "data")
 	require.NoError(t, os.CopyFS(to, os.DirFS(from)))
 	return to
 }
 
-// A long command leaves the lines that say what it did, and none of its
-// progress, whatever it runs on.
+// On every kind of terminal, a long-running command leaves only its results on
+// the screen, and no progress lines.
 func TestLongCommands(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -131,9 +131,9 @@ func TestLongCommands(t *testing.T) {
 		}, "garbage-collect", "--data", dir)
 	})
 
-	// What is found stands above the line of progress, and stays.
+	// Findings are printed above the progress line and remain visible.
 	t.Run("findings", func(t *testing.T) {
-		loseLargest(t, dir) // of the old registry
+		loseLargest(t, dir) // this record belongs to the old registry
 		loseLargest(t, dir)
 		everywhere(t, cli.StatusProblems, []string{
 			`lost content blob:.*: push the file again, or delete what refers to it`, `\S+ records, .*`, `found: 1 × lost content`,
@@ -142,8 +142,9 @@ func TestLongCommands(t *testing.T) {
 	})
 }
 
-// Ctrl-C ends a run at once: what it did until then is said, the line of
-// progress is gone, and the status says that not everything was looked at.
+// Ctrl-C stops a command immediately. The command reports its partial results,
+// erases the progress line, and exits with a status that marks the run as
+// incomplete.
 func TestLongCommandInterrupted(t *testing.T) {
 	t.Parallel()
 	dir := oldRegistry(t)
@@ -162,8 +163,8 @@ func TestLongCommandInterrupted(t *testing.T) {
 	require.NoFileExists(t, state)
 }
 
-// Reports are the same for all commands: JSON in a file, or on the standard
-// output instead of text.
+// All commands write reports the same way: as JSON in a file, or on standard
+// output in place of the text.
 func TestReports(t *testing.T) {
 	t.Parallel()
 	dir := oldRegistry(t)
@@ -192,7 +193,7 @@ func TestReports(t *testing.T) {
 				require.ElementsMatch(t, keys(inFile), keys(printed))
 			}
 
-			// A report that cannot be written is noticed before anything is done.
+			// An unwritable report file is detected before any work starts.
 			nowhere := filepath.Join(t.TempDir(), "nowhere", "report.json")
 			r = runCommand(t, append(args, "--report", nowhere)...)
 			require.Equal(t, cli.StatusUsage, r.status)
@@ -203,7 +204,7 @@ func TestReports(t *testing.T) {
 			require.Contains(t, r.message(t), "is a directory; give a file")
 		})
 	}
-	// A report on problems is written as well.
+	// The report is also written when problems are found.
 	loseLargest(t, dir)
 	loseLargest(t, dir)
 	r := runCommand(t, "scrub", "--data", dir, "--json")

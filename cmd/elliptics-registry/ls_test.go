@@ -24,8 +24,8 @@ func runIn(t *testing.T, dir string, args ...string) result {
 	return runCommand(t, append(args, "--config", filepath.Join(dir, "registry.yml"))...)
 }
 
-// Images are listed and removed from the command line, by the names that other
-// programs have for that, too.
+// Images can be listed and removed from the command line, also with the command
+// aliases known from other programs.
 func TestListAndRemove(t *testing.T) {
 	t.Parallel()
 	var app, index, leak v1.Descriptor
@@ -76,7 +76,7 @@ func TestListAndRemove(t *testing.T) {
 		{"rm shop/app@" + string(app.Digest), cli.StatusProblems, "is used by manifest " + string(index.Digest)},
 		{"rm team/app:v1.0", cli.StatusProblems, `rule "releases"`},
 		{"purge shop/app@" + string(leak.Digest)[:19], cli.StatusUsage, "give the full digest"},
-		// As docker and others write a tag with its digest.
+		// Docker and other clients write references as name:tag@digest.
 		{"purge shop/app:leak@" + string(leak.Digest), cli.StatusUsage, "to purge it, add --yes"},
 	} {
 		r := runIn(t, dir, strings.Fields(c.args)...)
@@ -91,7 +91,7 @@ func TestListAndRemove(t *testing.T) {
 	require.Contains(t, r.message(t), "shop/app:leak has not pointed to "+string(app.Digest))
 
 	require.Contains(t, list("rm", "--dry-run", "shop/app:latest", "shop/app:all"), "\nshop/app:all:\nwould remove tag all\n")
-	// One that is not there keeps none of the others.
+	// A missing image does not prevent the removal of the other arguments.
 	r = runIn(t, dir, "rm", "shop/app:none", "shop/app:leak", "shop/web:1.0", "--json")
 	require.Equal(t, cli.StatusProblems, r.status)
 	require.Contains(t, r.errOut, "shop/app:none: unknown tag")
@@ -105,7 +105,8 @@ func TestListAndRemove(t *testing.T) {
 	require.NotContains(t, list("ls", "shop/app"), "leak")
 }
 
-// A table fits on a terminal, with digests that other commands take.
+// Tables fit a narrow terminal, and other commands accept the shortened
+// digests.
 func TestNarrowTerminal(t *testing.T) {
 	dir := serving(t, func(p *pusher) {
 		p.image("shop/app", "1.0", "anna", "the first app", nil)
@@ -124,7 +125,7 @@ func TestNarrowTerminal(t *testing.T) {
 	require.Regexp(t, `sha256:[0-9a-f]{64}`, runIn(t, dir, "history", "shop/app:1.0").out, "a file has no width")
 }
 
-// Names of users stay text on a terminal, and in their row.
+// User names cannot inject terminal escape sequences or line breaks.
 func TestPrintable(t *testing.T) {
 	for given, want := range map[string]string{
 		"anna": "anna", "Jürgen Ω 漢": "Jürgen Ω 漢", "a\x1b[2J": `a\x1b[2J`, "a\nb\tc": `a\nb\tc`, "\u202eanna": `\u202eanna`, "a\xff": `a\xff`, "\u009b2J": `\u009b2J`, `"a"\`: `"a"\`,
@@ -142,8 +143,8 @@ func TestPrintable(t *testing.T) {
 	require.Equal(t, "one\ntwo\\x1b[1A\n", out.String())
 }
 
-// Where the package is installed, its registry is found without a flag, unless
-// there is one in this directory.
+// Commands use the installed package's configuration by default, unless the
+// current directory has a registry.
 func TestInstalledConfiguration(t *testing.T) {
 	defer func(before string) { installedConfig = before }(installedConfig)
 	data := makeStore(t)

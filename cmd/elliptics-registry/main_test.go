@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// asProgram makes the test binary the program itself.
+// asProgram is the environment variable that makes the test binary run main.
 const asProgram = "ELLIPTICS_REGISTRY_TEST_AS_PROGRAM"
 
 func TestMain(m *testing.M) {
@@ -25,8 +25,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// program is the program with args, in an environment of its own. It is killed
-// at the end of the test.
+// program returns a command that runs the program with args in an isolated
+// environment. The process is killed at the end of the test.
 func program(t *testing.T, env []string, args ...string) *exec.Cmd {
 	t.Helper()
 	exe, err := os.Executable()
@@ -39,7 +39,8 @@ func program(t *testing.T, env []string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// environment is that of a program, with the clock of the test: see tools/clock.
+// environment returns the environment for a child process, including the test's
+// clock setting (see tools/clock).
 func environment(home string) []string {
 	env := []string{asProgram + "=1", "HOME=" + home, "PATH=" + os.Getenv("PATH"), "TMPDIR=" + os.TempDir(), "TERM=xterm"}
 	if offset, ok := os.LookupEnv("CLOCK_OFFSET"); ok {
@@ -48,7 +49,7 @@ func environment(home string) []string {
 	return env
 }
 
-// result is what a run without a terminal leaves.
+// result holds the exit status and output of a run without a terminal.
 type result struct {
 	status      int
 	out, errOut string
@@ -63,11 +64,12 @@ func runProgram(t *testing.T, env []string, args ...string) result {
 	return result{status(t, cmd.Run()), out.String(), errOut.String()}
 }
 
-// logging is held by a command that runs in the test's process: its log is that of the
-// process.
+// logging serializes commands that run in the test process, because they share
+// the global logger.
 var logging sync.Mutex
 
-// runCommand runs a command in the test's process, which is much faster than one of its own.
+// runCommand runs a command in the test process, which is much faster than
+// starting a child process.
 func runCommand(t *testing.T, args ...string) result {
 	t.Helper()
 	var out, errOut bytes.Buffer
@@ -93,7 +95,7 @@ func status(t *testing.T, err error) int {
 	return exit.ExitCode()
 }
 
-// message is the only line of the standard error.
+// message requires standard error to hold exactly one line, and returns it.
 func (r result) message(t *testing.T) string {
 	t.Helper()
 	require.Equal(t, 1, strings.Count(r.errOut, "\n"), "one line: %s", r.errOut)

@@ -22,7 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
 )
 
-// upstream is another registry, with images that p pushes.
+// upstream starts an upstream registry and fills it by calling push.
 func upstream(t *testing.T, push func(p *pusher)) (address string) {
 	records, err := store.New(replicatest.NewMem(1), store.Options{})
 	require.NoError(t, err)
@@ -35,8 +35,8 @@ func upstream(t *testing.T, push func(p *pusher)) (address string) {
 	return server.URL
 }
 
-// Images of other registries are fetched and blocked from the command line, while the
-// registry serves.
+// Upstream images can be prefetched and blocked from the command line while the
+// registry is running.
 func TestMirror(t *testing.T) {
 	waits := 0
 	t.Cleanup(func() { awaitBlocks = mirror.AwaitBlocks })

@@ -24,8 +24,8 @@ func TestNodeAddress(t *testing.T) {
 	}
 }
 
-// A node that may not start says why in one line, and how it may, and leaves
-// nothing behind.
+// A node that refuses to start prints one line with the cause and the remedy,
+// and creates no files.
 func TestNodeRefusedStarts(t *testing.T) {
 	busy, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -56,7 +56,8 @@ func TestNodeRefusedStarts(t *testing.T) {
 	}
 }
 
-// A node that only its own user can reach says how others can.
+// A node that is reachable only by its own user explains how to listen for
+// other clients.
 func TestNodeSaysHowToListen(t *testing.T) {
 	for _, c := range []struct {
 		args []string

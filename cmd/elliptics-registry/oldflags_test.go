@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Scripts that were written for earlier versions go on working.
-func TestFormerArguments(t *testing.T) {
+// Command lines written for earlier versions keep working.
+func TestLegacyArguments(t *testing.T) {
 	for given, want := range map[string]string{
 		"fsck --json out.json":                   "fsck --report=out.json",
 		"scrub --json=out.json --rate 1MiB":      "scrub --report=out.json --rate 1MiB",
@@ -35,7 +35,7 @@ func TestFormerArguments(t *testing.T) {
 	}
 }
 
-func TestFormerFlags(t *testing.T) {
+func TestLegacyFlags(t *testing.T) {
 	data := makeStore(t)
 	r := runProgram(t, nil, "garbage-collect", "-m", "--grace", "2h", "--data", data)
 	require.Zero(t, r.status, r.errOut)
@@ -58,7 +58,8 @@ func TestFormerFlags(t *testing.T) {
 	require.Contains(t, r.out, `"data":"`)
 }
 
-// configOf is a configuration for the registry of a data directory.
+// configOf writes a configuration file for a data directory and returns its
+// path.
 func configOf(t *testing.T, data string) string {
 	file := filepath.Join(t.TempDir(), "registry.yml")
 	require.NoError(t, os.WriteFile(file, []byte("version: 0.1\nstorage: {elliptics: {embedded: "+data+"}}\n"), 0o600))

@@ -12,9 +12,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
-// Registries and nodes do not take the mount point of a disk that is not mounted for a new
-// data directory, if they have been told where to remember it.
-func TestForgottenMount(t *testing.T) {
+// With --remember, registries and nodes do not mistake the mount point of an
+// unmounted disk for a new data directory.
+func TestUnmountedDisk(t *testing.T) {
 	for _, words := range [][]string{{"serve", "--listen", "0"}, {"node"}} {
 		t.Run(words[0], func(t *testing.T) {
 			dir := t.TempDir()
@@ -48,7 +48,7 @@ func TestForgottenMount(t *testing.T) {
 			require.NoError(t, os.Mkdir(data, 0o700))
 			refused()
 			require.NoError(t, os.Remove(data))
-			require.NoError(t, os.Rename(disk, data)) // mounted
+			require.NoError(t, os.Rename(disk, data)) // simulate mounting the disk
 			starts()
 
 			require.NoError(t, os.RemoveAll(data))
@@ -56,7 +56,7 @@ func TestForgottenMount(t *testing.T) {
 			require.NoError(t, os.Remove(file))
 			starts()
 
-			args = append(words, "--data", disk, "--remember", file) // another place
+			args = append(words, "--data", disk, "--remember", file) // the store is now at a different path
 			starts()
 		})
 	}

@@ -18,8 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
-// The tools that look after a registry's data report what is wrong with their
-// arguments, and leave nothing behind.
+// Maintenance commands report invalid arguments and create no files.
 func TestToolsRefuseMistakes(t *testing.T) {
 	dir := t.TempDir()
 	for _, c := range []struct {
@@ -40,15 +39,15 @@ func TestToolsRefuseMistakes(t *testing.T) {
 	require.Empty(t, left)
 }
 
-// makeStore makes the store of a registry that has never got an image.
+// makeStore creates a store without any images.
 func makeStore(t *testing.T) (dir string) {
 	dir = filepath.Join(t.TempDir(), "data")
 	onStore(t, dir, func(context.Context, *elliptics.Session) {})
 	return dir
 }
 
-// The folder of a group is taken for no data directory, which would be an empty
-// one.
+// A group's subdirectory is rejected as a data directory, because it would look
+// like an empty registry.
 func TestFolderOfAGroup(t *testing.T) {
 	dir := makeStore(t)
 	group := filepath.Join(dir, "group-1")
@@ -66,8 +65,8 @@ func TestFolderOfAGroup(t *testing.T) {
 	refused()
 }
 
-// In a directory that holds no store there is nothing to look at. Making one and
-// calling it healthy would hide that the directory is the wrong one.
+// Maintenance commands fail on a directory without a store. Creating one and
+// reporting it as healthy would hide that the path is wrong.
 func TestToolsNeedAStore(t *testing.T) {
 	for _, tool := range []string{"fsck", "scrub", "garbage-collect", "import-v1"} {
 		t.Run(tool, func(t *testing.T) {
@@ -116,7 +115,8 @@ func TestToolsOnAnEmptyRegistry(t *testing.T) {
 	require.Contains(t, out, "removed 0 chunks")
 }
 
-// Another user than the registry's hears who may use the tools.
+// A user other than the registry's owner is told which user can run the
+// commands.
 func TestToolsOfAnotherUser(t *testing.T) {
 	if os.Geteuid() == 0 {
 		t.Skip("root may read everything")
@@ -140,8 +140,8 @@ func TestToolsOfAnotherUser(t *testing.T) {
 	}
 }
 
-// A node that leaves is named as in the configuration, where the family of an
-// address may be left out, and looked for with it.
+// The address of a leaving node may omit the address family, as it may in the
+// configuration.
 func TestMergeLeave(t *testing.T) {
 	c := ellipticstest.Start(t, 1, 1)
 	file := filepath.Join(t.TempDir(), "config.yml")
@@ -160,8 +160,8 @@ func TestMergeLeave(t *testing.T) {
 	}
 }
 
-// The exit status says whether a node may be stopped: not while it holds data, of
-// whatever program.
+// The exit status tells whether a node can be stopped safely. It cannot while
+// it holds data, even data of other programs.
 func TestMergeLeaveStatus(t *testing.T) {
 	c := ellipticstest.Start(t, 1, 1)
 	client, err := elliptics.New(elliptics.Config{Remotes: c.Remotes()})
@@ -187,8 +187,8 @@ func TestMergeLeaveStatus(t *testing.T) {
 	require.Contains(t, r.out, "can be stopped and removed from the configuration: "+c.Remote(1))
 }
 
-// While nodes are down, a tool names them in one line and what to do, whatever it was
-// about to do, and does not wait long.
+// While nodes are down, every command fails quickly with one line that names
+// the nodes and the remedy.
 func TestToolsNameNodesThatAreDown(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
@@ -210,5 +210,5 @@ func TestToolsNameNodesThatAreDown(t *testing.T) {
 	c.Stop(1)
 	require.Contains(t, run("ls").message(t), "ls: no connection to "+c.Remotes()[1]+" (connection refused), "+c.Remotes()[2])
 	c.Stop(0)
-	require.Contains(t, runProgram(t, nil, "ls", "--config", file).message(t), wayOut) // others run commands while it waits
+	require.Contains(t, runProgram(t, nil, "ls", "--config", file).message(t), wayOut) // a child process, so that other tests can run commands meanwhile
 }

@@ -9,7 +9,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 )
 
-// An error of a full disk says how a removal can continue, and others stay as they are.
+// A disk-full error explains how to continue the removal. Other errors are
+// unchanged.
 func TestRemovalOnAFullDisk(t *testing.T) {
 	full := fmt.Errorf("write tag: %w", elliptics.ErrNoSpace)
 	require.ErrorIs(t, explainFull(full), full)

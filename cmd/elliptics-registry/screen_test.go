@@ -12,29 +12,30 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// screen is a terminal of a width and a height.
+// screen is an emulated terminal of a given size.
 type screen struct {
 	cols, rows int
 	// onLive is called once, when progress is first seen.
 	onLive func(keyboard io.Writer)
 }
 
-// after is what a run leaves on a terminal.
+// after holds the exit status and the terminal's contents after a run.
 type after struct {
 	status int
-	lines  []string // without empty ones at the end
-	raw    string   // what was written to it
-	live   []string // each line of progress that was seen, as it was seen
+	lines  []string // without trailing empty lines
+	raw    string   // the raw bytes written to the terminal
+	live   []string // every progress line that was displayed
 }
 
-// liveLine is how a line of progress begins.
+// liveLine matches the start of a progress line.
 var liveLine = regexp.MustCompile(`^(fsck|scrub|import-v1|garbage-collect)(: [^|\[]+)? *[|/\\\[-] ?`)
 
-// cursorUp begins what replaces a line of progress.
+// cursorUp is the escape sequence that precedes each redraw of the progress
+// line.
 const cursorUp = "\x1b[1A"
 
-// run runs the program on the terminal. While it runs there is never more than
-// one line of progress, and nothing below it.
+// run runs the program on the terminal. It checks throughout that there is at
+// most one progress line, with nothing below it.
 func (s screen) run(t *testing.T, env []string, args ...string) after {
 	t.Helper()
 	cmd := program(t, env, args...)
@@ -49,7 +50,7 @@ func (s screen) run(t *testing.T, env []string, args ...string) after {
 	for {
 		n, err := f.Read(chunk)
 		raw.Write(chunk[:n])
-		// A busy machine may read several states of the screen in one piece.
+		// On a busy machine, one read may contain several redraws.
 		for i, piece := range strings.Split(string(chunk[:n]), cursorUp) {
 			if i > 0 {
 				piece = cursorUp + piece
@@ -80,7 +81,7 @@ func (s screen) run(t *testing.T, env []string, args ...string) after {
 	return a
 }
 
-// visible is the text on a terminal, and what has scrolled away.
+// visible returns the text on a terminal, including the scrollback.
 func visible(terminal *vt.Emulator) (lines []string) {
 	for y := range terminal.ScrollbackLen() {
 		var b strings.Builder
@@ -100,19 +101,20 @@ func visible(terminal *vt.Emulator) (lines []string) {
 	return lines
 }
 
-// terminals are what a long command may be run on.
+// terminals are the kinds of terminal on which long-running commands are
+// tested.
 var terminals = []struct {
 	name string
 	env  []string
-	live bool // a line of progress is drawn
+	live bool // whether a progress line is expected
 }{
 	{"terminal", nil, true},
 	{"TERM=dumb", []string{"TERM=dumb"}, false},
 }
 
-// everywhere runs a command on every kind of terminal and without one. The
-// lines it leaves must be the same, and no others than want, which are regular
-// expressions.
+// everywhere runs a command on every kind of terminal, and without a terminal.
+// Each run must leave exactly the lines that match the regular expressions in
+// want.
 func everywhere(t *testing.T, wantStatus int, want []string, args ...string) (live []string) {
 	t.Helper()
 	for _, c := range terminals {

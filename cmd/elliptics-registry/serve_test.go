@@ -23,7 +23,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
-// greeting is what serve prints, a line each.
+// greeting returns the lines that serve prints at startup.
 func greeting(t *testing.T, data, network, addr string) []string {
 	s, err := config.Default(data)
 	require.NoError(t, err)
@@ -39,7 +39,8 @@ func greeting(t *testing.T, data, network, addr string) []string {
 	return strings.Split(strings.TrimSpace(out.String()), "\n")
 }
 
-// What a newcomer reads first: where the images are, where to push and look, how to stop.
+// The startup message says where images are stored, where to push and browse,
+// and how to stop.
 func TestGreeting(t *testing.T) {
 	data := t.TempDir()
 	lines := greeting(t, data, "tcp", "127.0.0.1:0")
@@ -63,7 +64,7 @@ func TestListenAddress(t *testing.T) {
 	}
 }
 
-// A port alone is an address of this machine.
+// --listen with only a port listens on this machine.
 func TestServeOnPort(t *testing.T) {
 	cmd := program(t, nil, "serve", "--listen", "0")
 	out, err := cmd.StdoutPipe()
@@ -106,15 +107,16 @@ func TestTracesOnConsole(t *testing.T) {
 	require.Contains(t, rest.String(), `"Value":"elliptics-registry"`)
 }
 
-// A start that is refused says why in one line and leaves nothing behind.
+// When serve refuses to start, it prints the reason in one line and creates no
+// files.
 func TestRefusedStarts(t *testing.T) {
 	busy, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer busy.Close()
 	taken := busy.Addr().String()
 	for name, c := range map[string]struct {
-		http   string // of a configuration
-		more   string // of it
+		http   string // the http section of the configuration
+		more   string // further configuration text
 		listen string
 		env    map[string]string
 		want   string
@@ -153,14 +155,14 @@ func TestRefusedStarts(t *testing.T) {
 	}
 }
 
-// The flags for a cluster complete the configuration.
+// The cluster flags are merged into the configuration.
 func TestClusterFlags(t *testing.T) {
 	t.Setenv("REGISTRY_STORAGE_ELLIPTICS_CLUSTERLISTEN", "127.0.0.1:0")
 	r := runCommand(t, "serve", "--data", t.TempDir(), "--listen", "127.0.0.1:0", "--cluster", "one", "--secret", "none")
 	require.Contains(t, r.message(t), "the cluster secret file none does not exist")
 }
 
-// A signal during a long start is a normal stop.
+// A signal during a slow startup causes a clean shutdown.
 func TestStopWhileStarting(t *testing.T) {
 	data := filepath.Join(t.TempDir(), "data")
 	onStore(t, data, func(ctx context.Context, s *elliptics.Session) {
@@ -168,7 +170,7 @@ func TestStopWhileStarting(t *testing.T) {
 		require.NoError(t, err)
 	})
 	for _, args := range [][]string{{"serve", "--listen", "0"}, {"node"}} {
-		require.NoError(t, os.RemoveAll(filepath.Join(data, "group-1", "index"))) // it has to be rebuilt
+		require.NoError(t, os.RemoveAll(filepath.Join(data, "group-1", "index"))) // force an index rebuild
 		cmd := command()
 		cmd.SetArgs(append(args, "--data", data))
 		cmd.SetOut(io.Discard)
@@ -180,7 +182,8 @@ func TestStopWhileStarting(t *testing.T) {
 	require.Equal(t, err, unlessStopped(t.Context(), err), "it was not stopped")
 }
 
-// The second registry on a directory hears of the first one, not of its port.
+// A second registry on the same directory reports the first registry, rather
+// than a busy port.
 func TestServeTwice(t *testing.T) {
 	data := t.TempDir()
 	s, err := config.Default(data)

@@ -33,9 +33,10 @@ func eachCommand(cmd *cobra.Command, f func(cmd *cobra.Command, name string)) {
 	}
 }
 
-// Scripts keep working: no command goes, no other name of it, and no flag with
-// its type and its default. Flags that all commands share are listed once.
-func TestCommandsStay(t *testing.T) {
+// For compatibility with scripts, no command, alias, or flag is removed, and
+// flags keep their types and defaults. Flags shared by all commands are listed
+// once.
+func TestCommandsAreStable(t *testing.T) {
 	root := command()
 	var lines []string
 	flags := func(name string) func(f *pflag.Flag) {
@@ -65,8 +66,8 @@ func TestCommandsStay(t *testing.T) {
 	stabletest.Check(t, "commands", lines)
 }
 
-// jsonDocuments are the JSON documents that each command prints, with arguments that
-// make it print one.
+// jsonDocuments lists the JSON document that each command prints, and the
+// arguments that produce it.
 var jsonDocuments = map[string]struct {
 	args string
 	is   any
@@ -84,7 +85,7 @@ var jsonDocuments = map[string]struct {
 	"import":                         {"", backup.ImportReport{}}, // TestImport runs it
 	"import-v1":                      {"", importv1.Report{}},     // TestImportV1 runs it
 	"merge":                          {"merge --dry-run", fsck.MergeReport{}},
-	"mirror block":                   {"", blockEntry{}}, // TestMirror runs it, and the next two
+	"mirror block":                   {"", blockEntry{}}, // TestMirror runs this command and the next two
 	"mirror pull":                    {"", mirrorPullReport{}},
 	"mirror unblock":                 {"", blockEntry{}},
 	"mirror blocked":                 {"mirror blocked", blockList{}},
@@ -96,7 +97,7 @@ var jsonDocuments = map[string]struct {
 	"token revoke":                   {"token revoke TOKEN", tokenEntry{}},
 	"undelete":                       {"undelete shop/gone@DELETED", undeleteReport{}},
 	"elliptics backends":             {"elliptics backends", backendDocument{}},
-	"elliptics backends defrag":      {"", backendDocument{}}, // as the next ones: they change the store
+	"elliptics backends defrag":      {"", backendDocument{}}, // not run, like the following commands, because it changes the store
 	"elliptics backends disable":     {"", backendDocument{}},
 	"elliptics backends enable":      {"", backendDocument{}},
 	"elliptics backends read-only":   {"", backendDocument{}},
@@ -112,7 +113,7 @@ var jsonDocuments = map[string]struct {
 	"elliptics write":                {"elliptics write greeting FILE", resultDocument{}},
 }
 
-// Scripts that read JSON keep working: no field goes, and none changes its type.
+// For compatibility with scripts, no JSON field is removed or changes its type.
 func TestDocumentsStay(t *testing.T) {
 	eachCommand(command(), func(cmd *cobra.Command, name string) {
 		if cmd.Runnable() && cmd.RunE != nil && (cmd.Flag("json") != nil) && name != "elliptics" {
@@ -128,7 +129,7 @@ func TestDocumentsStay(t *testing.T) {
 	stabletest.Check(t, "json", lines)
 }
 
-// What commands print in JSON is what TestDocumentsStay takes it for.
+// The JSON that commands print matches the types that TestJSONIsStable checks.
 func TestDocuments(t *testing.T) {
 	t.Parallel()
 	var secret, gone v1.Descriptor

@@ -28,8 +28,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 )
 
-// storeContents is what an earlier program has said of a store that it had
-// filled: see testdata/stores.
+// storeContents holds the responses that an earlier version gave for a store
+// that it had filled. See testdata/stores.
 type storeContents struct {
 	Answers   []storeAnswer
 	Deleted   []storeAnswer
@@ -47,8 +47,7 @@ type storeAnswer struct {
 	Size                             int
 }
 
-// storeOf unpacks the directory of a registry that the program of a commit has
-// left.
+// storeOf unpacks the registry directory written by the given commit.
 func storeOf(t *testing.T, commit string) (dir string, contents storeContents) {
 	t.Helper()
 	from := filepath.Join("..", "..", "testdata", "stores", commit)
@@ -82,7 +81,7 @@ func storeOf(t *testing.T, commit string) (dir string, contents storeContents) {
 	}
 }
 
-// storePatience bounds how long a registry on such a store may take.
+// storeTimeout limits the run time of a registry on an unpacked store.
 var storePatience = 3 * time.Minute
 
 // serveStore runs serve in a directory until stop is called, and returns the
@@ -116,7 +115,8 @@ func serveStore(t *testing.T, dir string) (address string, stop func()) {
 	}
 }
 
-// askStore sends a request as the user of those registries.
+// askStore sends a request with the credentials that the archived stores were
+// created with.
 func askStore(t *testing.T, method, url, body string, header ...string) (*http.Response, []byte) {
 	t.Helper()
 	return askStoreAs(t, "secret", method, url, body, header...)
@@ -143,7 +143,7 @@ const (
 	ociIndex = "application/vnd.oci.image.index.v1+json"
 )
 
-// requireAnswers compares what a registry answers with what it answered once.
+// requireAnswers compares a registry's responses with the recorded ones.
 func requireAnswers(t *testing.T, address string, answers []storeAnswer) {
 	t.Helper()
 	for _, want := range answers {
@@ -174,9 +174,9 @@ func requireUpload(t *testing.T, address string, want storeContents) {
 	require.Equal(t, u.Digest, fmt.Sprintf("sha256:%x", sha256.Sum256(body)))
 }
 
-// What was stored since commit ee2d9e7 opens whole: images, tags with their
-// histories, referrers, immutable tags, what can be undeleted, an upload in
-// progress; since d687163 also tokens and mirrored images.
+// Stores written since commit ee2d9e7 open with all their data: images, tag
+// histories, referrers, immutable tags, restorable deletions, and an unfinished
+// upload. Since d687163 this includes tokens and mirrored images.
 func TestStoreOfEarlierVersion(t *testing.T) {
 	t.Parallel()
 	for _, commit := range []string{"ee2d9e7", "d687163", "fa26b40"} {
@@ -264,7 +264,7 @@ func testEarlierStore(t *testing.T, dir string, want storeContents) {
 	resp, body := askStore(t, http.MethodPut, address+"/v2/team/app/manifests/v1", `{"schemaVersion":2,"mediaType":"`+ociIndex+`","manifests":[]}`, "Content-Type", ociIndex)
 	require.Equal(t, http.StatusForbidden, resp.StatusCode, "the tag is immutable: %s", body)
 
-	run("undelete", want.Undelete) // however late: nothing has reviewed this store
+	run("undelete", want.Undelete) // works at any age, because garbage collection has not run on this store
 	requireAnswers(t, address, want.Deleted)
 
 	requireUpload(t, address, want)
@@ -273,8 +273,8 @@ func testEarlierStore(t *testing.T, dir string, want storeContents) {
 	stop()
 }
 
-// Such a store keeps its images also when it is opened years later, and all that
-// is kept for a time only has run out.
+// An old store keeps its images when it is opened years later, after all grace
+// periods have expired.
 func TestStoreOfEarlierVersionAfterYears(t *testing.T) {
 	dir, want := storeOf(t, "ee2d9e7")
 	file := filepath.Join(dir, "registry.yml")
@@ -290,8 +290,8 @@ func TestStoreOfEarlierVersionAfterYears(t *testing.T) {
 	stop()
 }
 
-// withoutRepository returns the answers after all images of a repository have
-// expired: the catalog lists it no longer.
+// withoutRepository returns the responses expected after all images of a
+// repository have expired and it has left the catalog.
 func withoutRepository(t *testing.T, answers []storeAnswer, repository string) []storeAnswer {
 	t.Helper()
 	answers = slices.Clone(answers)
@@ -312,13 +312,13 @@ func inStore(t *testing.T, dir string, args ...string) string {
 	return r.out
 }
 
-// A store of commit af6ed6b keeps images as CNCF Distribution does. It is converted in
-// place at the first start, and opens whole, with an upload in progress.
+// A store of commit af6ed6b uses the layout of CNCF Distribution. The first
+// start converts it in place, keeping all data, including an unfinished upload.
 func TestStoreOfDistribution(t *testing.T) {
 	t.Parallel()
 	dir, want := storeOf(t, "af6ed6b")
 	for i := range want.Answers {
-		if a := &want.Answers[i]; strings.HasSuffix(a.Body, "\n") { // Distribution ended lists with that
+		if a := &want.Answers[i]; strings.HasSuffix(a.Body, "\n") { // Distribution ended JSON lists with a newline
 			a.Body = strings.TrimSpace(a.Body)
 			a.Size, a.SHA256 = len(a.Body), fmt.Sprintf("%x", sha256.Sum256([]byte(a.Body)))
 		}
@@ -338,7 +338,8 @@ func TestStoreOfDistribution(t *testing.T) {
 	stop()
 }
 
-// A command does the same, and says first that there is no way back.
+// The import command also converts the store, after warning that the conversion
+// is irreversible.
 func TestImportConverts(t *testing.T) {
 	t.Parallel()
 	dir, want := storeOf(t, "af6ed6b")

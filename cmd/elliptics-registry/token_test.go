@@ -15,7 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
-// Tokens are made, listed and revoked while the registry serves.
+// Tokens can be created, listed, and revoked while the registry is running.
 func TestToken(t *testing.T) {
 	t.Parallel()
 	dir := serving(t, func(*pusher) {})
@@ -47,7 +47,7 @@ func TestToken(t *testing.T) {
 	require.Zero(t, runIn(t, dir, "token", "create", "--for", "alice", "--name", "laptop").status)
 	require.Regexp(t, `^ID +FOR +EXPIRES +LAST USE +ONLY FOR +NAME\n[^\0]* alice [^\n]* laptop\n`, runIn(t, dir, "token", "list").out)
 
-	// A token ends with the password of its owner.
+	// Changing the owner's password invalidates the token.
 	hash, err = bcrypt.GenerateFromPassword([]byte("another"), bcrypt.MinCost)
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(users, append([]byte("alice:"), hash...), 0o600))
@@ -61,7 +61,7 @@ func TestToken(t *testing.T) {
 	require.Equal(t, "revoked token "+id[1]+" of robot:shop-ci\n", runIn(t, dir, "token", "revoke", strings.TrimSpace(created.out)).out)
 	require.NotContains(t, runIn(t, dir, "token", "list").out, "robot")
 
-	// The registry's audit log has what was done here, and no secret.
+	// The audit log records these commands, but no secrets.
 	audit := filepath.Join(dir, "audit.log")
 	require.NoError(t, os.WriteFile(file, []byte(strings.Replace(string(configuration), "log: {", "log: {audit: "+audit+", ", 1)), 0o600))
 	secret := strings.TrimSpace(runIn(t, dir, "token", "create", "--for", "robot:audited").out)

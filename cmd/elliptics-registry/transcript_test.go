@@ -28,7 +28,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
-// pusher pushes to a store as users do.
+// pusher pushes images directly into a store.
 type pusher struct {
 	t       *testing.T
 	store   *images.Store
@@ -70,8 +70,9 @@ func (p *pusher) delete(repository string, d v1.Descriptor, by string) {
 	require.NoError(p.t, p.store.DeleteManifest(p.t.Context(), repository, d.Digest, by))
 }
 
-// transcripts are what docs/operations.md and docs/policies.md show, by the name
-// that a comment above each gives it: what was done before.
+// transcripts maps the name of each transcript in docs/operations.md and
+// docs/policies.md to the function that sets up its registry. The name is in a
+// comment above the transcript.
 var transcripts = map[string]func(p *pusher){
 	"undelete": func(p *pusher) {
 		p.image("shop/app", "1.0", "anna", "the first app", nil)
@@ -93,7 +94,7 @@ var transcripts = map[string]func(p *pusher){
 	},
 }
 
-// transcriptRules are those of the registries in the transcripts.
+// transcriptRules is the policy of the registries in the transcripts.
 const transcriptRules = `
 policy:
   immutable:
@@ -104,7 +105,7 @@ policy:
 
 var updateTranscripts = flag.Bool("transcripts.update", false, "write what TestTranscripts sees into the documentation")
 
-// The transcripts of the documentation are what the program says.
+// The transcripts in the documentation match the program's output.
 func TestTranscripts(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -117,8 +118,8 @@ func TestTranscripts(t *testing.T) {
 	require.Len(t, transcripts, shown)
 }
 
-// play compares the transcripts of a page with what the program says, and
-// returns how many there are.
+// play compares the transcripts on a page with the program's output, and
+// returns their number.
 func play(t *testing.T, page string) int {
 	text, err := os.ReadFile(page)
 	require.NoError(t, err)
@@ -153,16 +154,16 @@ func play(t *testing.T, page string) int {
 	return len(blocks)
 }
 
-// steady leaves out what differs from run to run.
+// steady removes the parts of the output that differ between runs.
 func steady(s string) string {
 	s = regexp.MustCompile(`\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ`).ReplaceAllString(s, "TIME")
 	s = regexp.MustCompile(`(?m)^[\d,]+ records, .*`).ReplaceAllString(s, "RECORDS")
-	s = regexp.MustCompile(`(?m)^(du|fsck|garbage-collect): .*\n`).ReplaceAllString(s, "") // the progress of a slow machine
+	s = regexp.MustCompile(`(?m)^(du|fsck|garbage-collect): .*\n`).ReplaceAllString(s, "") // progress lines, printed only on a slow machine
 	return regexp.MustCompile(` +\n`).ReplaceAllString(s, "\n")
 }
 
-// stopped makes the store of a registry that does not run. It returns the directory with
-// its configuration, registry.yml.
+// stopped creates and fills a store without starting a registry. It returns the
+// directory that holds the configuration, registry.yml.
 func stopped(t *testing.T, before func(p *pusher)) (dir string, settings *config.Settings) {
 	dir = t.TempDir()
 	data, file := filepath.Join(dir, "data"), filepath.Join(dir, "registry.yml")
@@ -185,7 +186,7 @@ func stopped(t *testing.T, before func(p *pusher)) (dir string, settings *config
 	return dir, settings
 }
 
-// serving is stopped for a registry that serves while the test runs.
+// serving is like stopped, but also runs the registry until the test ends.
 func serving(t *testing.T, before func(p *pusher)) (dir string) {
 	dir, settings := stopped(t, before)
 	server, err := server.New(t.Context(), settings, slog.New(slog.DiscardHandler))
@@ -200,7 +201,7 @@ func serving(t *testing.T, before func(p *pusher)) (dir string) {
 	return dir
 }
 
-// What undelete, history and repository cannot do they say in one line.
+// The undelete, history, and repository commands report errors in one line.
 func TestUndeleteRefuses(t *testing.T) {
 	t.Parallel()
 	dir := serving(t, func(p *pusher) { p.image("shop/app", "1.0", "anna", "the app", nil) })
@@ -232,8 +233,8 @@ func TestUndeleteRefuses(t *testing.T) {
 	}
 }
 
-// A purge may be repeated, and does not say then that something secret is still
-// there.
+// A repeated purge succeeds, and does not claim that the secret content still
+// exists.
 func TestPurgeAgain(t *testing.T) {
 	var secret v1.Descriptor
 	dir := serving(t, func(p *pusher) { secret = p.blob("shop/app", "a password") })

@@ -11,9 +11,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
-// A wrong command line is answered in one line: what is wrong, what was meant,
-// where help is. Nothing is begun.
-func TestWrongUse(t *testing.T) {
+// A usage error is one line that gives the mistake, a suggestion, and where to
+// find help. No work is started.
+func TestUsageErrors(t *testing.T) {
 	dir := t.TempDir()
 	other := filepath.Join(dir, "other.yml")
 	require.NoError(t, os.WriteFile(other, []byte("version: 0.1\nstorage: {elliptics: {nodse: 'a:1:2'}}\n"), 0o600))
@@ -62,7 +62,8 @@ func TestWrongUse(t *testing.T) {
 	require.Empty(t, r.out)
 }
 
-// An unset variable of a script is not taken for a default.
+// An empty flag value, as from an unset shell variable, is rejected rather than
+// treated as the default.
 func TestEmptyValues(t *testing.T) {
 	for _, cmd := range command().Commands() {
 		for _, flag := range []string{"config", "data", "report", "state", "source-config", "rate", "listen"} {

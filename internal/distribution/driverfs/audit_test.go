@@ -50,7 +50,7 @@ func (m *model) finish() {
 	}
 }
 
-// audit reads and lists everything.
+// audit reads every file and lists every directory.
 func (m *model) audit() {
 	for _, p := range modelFiles {
 		m.only(operation{name: "get", to: p, do: doGet, enter: enterGet, must: true})
@@ -61,7 +61,7 @@ func (m *model) audit() {
 	m.only(operation{name: "sessions", do: doSessions, enter: enterNothing, must: true})
 }
 
-// only runs one operation to its end.
+// only runs a single operation to completion, with no others running.
 func (m *model) only(o operation) {
 	u := m.users[0]
 	m.start(u, &call{operation: o, registry: m.registries[0]})
@@ -77,7 +77,7 @@ func (m *model) only(o operation) {
 	}
 }
 
-// drain executes what still runs in the background.
+// drain runs the pending background work.
 func (m *model) drain() {
 	for m.settle() {
 		m.sim.Step()

@@ -21,7 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
 )
 
-// inspect does what fsck does: directories, then records, then content.
+// inspect runs the checks of fsck: directories, then records, then content.
 func inspect(t testing.TB, fs *FS, repair bool) (findings []check.Finding) {
 	t.Helper()
 	ctx := context.Background()
@@ -76,7 +76,7 @@ func problems(findings []check.Finding) map[string]int {
 	return m
 }
 
-// unrepaired are the findings that are left.
+// unrepaired returns the findings that were not repaired.
 func unrepaired(findings []check.Finding) []check.Finding {
 	return slices.DeleteFunc(slices.Clone(findings), func(f check.Finding) bool { return f.Repaired })
 }
@@ -277,7 +277,7 @@ func TestFsckFindsDamage(t *testing.T) {
 
 // Registries keep working during fsck and scrub. No live data is touched, and the final
 // check is clean.
-func TestFsckBesideRegistries(t *testing.T) {
+func TestFsckWhileRegistriesRun(t *testing.T) {
 	t.Parallel()
 	eachSetup(t, func(t *testing.T, s *replicatest.Mem) {
 		seed := rand.Uint64()
@@ -380,7 +380,7 @@ func TestFsckBesideRegistries(t *testing.T) {
 }
 
 // A writer that has outlived the grace period for orphaned chunks must not write its record.
-func TestWritersDoNotOutliveTheGraceOfContent(t *testing.T) {
+func TestWriterFailsAfterGracePeriod(t *testing.T) {
 	now := time.Now()
 	fs := newTestFS(t, replicatest.NewMem(1), store.Options{Now: func() time.Time { return now }})
 	ctx := context.Background()

@@ -141,7 +141,7 @@ func listed(t *testing.T, fs *FS, p string) bool {
 func TestConcurrentUploads(t *testing.T) {
 	s := replicatest.NewMem(1, 2, 3)
 	start := time.Now()
-	var passed atomic.Int64 // read in the background, too
+	var passed atomic.Int64 // atomic, because background goroutines read it
 	fs := newTestFS(t, s, store.Options{Now: func() time.Time { return start.Add(time.Duration(passed.Load())) }})
 	ctx := context.Background()
 	var wg sync.WaitGroup
@@ -166,7 +166,7 @@ func TestConcurrentUploads(t *testing.T) {
 				must(t, w.Cancel(ctx))
 				return
 			}
-			must(t, fs.Move(ctx, session, fmt.Sprintf("/blobs/%d", i%4))) // two of them to each place
+			must(t, fs.Move(ctx, session, fmt.Sprintf("/blobs/%d", i%4))) // two uploads move to each destination
 		})
 	}
 	wg.Wait()

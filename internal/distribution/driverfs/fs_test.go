@@ -132,7 +132,7 @@ func TestReaderRanges(t *testing.T) {
 			t.Fatalf("range %v: %d bytes, %d expected", r, len(got), to-from)
 		}
 	}
-	rd := f.Reader(ctx, 0, -1) // given up in the middle
+	rd := f.Reader(ctx, 0, -1) // this reader is abandoned midway
 	_, err = io.CopyN(io.Discard, rd, 100)
 	must(t, err)
 	must(t, rd.Close())
@@ -331,7 +331,7 @@ func TestDirectoryLogsAreCompacted(t *testing.T) {
 			must(t, fs.Put(ctx, p, nil))
 			must(t, fs.Delete(ctx, p))
 			if i%100 == 0 {
-				_, err := other.List(ctx, "/d") // remembers a prefix
+				_, err := other.List(ctx, "/d") // caches a prefix of the log
 				must(t, err)
 			}
 		}
@@ -396,7 +396,7 @@ func TestDamageIsNeverServed(t *testing.T) {
 		must(t, fs.Put(ctx, "/d/big", big))
 		must(t, fs.Put(ctx, "/d/small", []byte("small")))
 		s.Lock()
-		for k, v := range s.Values[1] { // flip a bit of everything in one group
+		for k, v := range s.Values[1] { // flip a bit in every value of one group
 			v.Data = slices.Clone(v.Data)
 			v.Data[len(v.Data)-1] ^= 1
 			s.Values[1][k] = v

@@ -16,8 +16,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
 )
 
-// frozen is a Store of which one group answers nothing, as a stopped process
-// does: requests end when their context does, or after a minute.
+// frozen wraps a store so that one group never responds, like a stopped
+// process. Its requests return when their context ends, or after a minute.
 type frozen struct {
 	replica.Store
 	group  uint32
@@ -58,8 +58,8 @@ func (f *frozen) Write(ctx context.Context, g uint32, key string, w replica.Writ
 	return f.Store.Write(ctx, g, key, w)
 }
 
-// A frozen group costs the reader of a file one hedge, not one for each chunk,
-// and certainly no timeout.
+// A frozen group delays a file's reader by one hedged request in total, not by
+// one per chunk or by a timeout.
 func TestFrozenGroupCostsOneHedge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := replicatest.NewMem(1, 2, 3)
@@ -68,9 +68,9 @@ func TestFrozenGroupCostsOneHedge(t *testing.T) {
 		require.NoError(t, newTestFS(t, s, store.Options{}).Put(ctx, "/f", data))
 		f := &frozen{Store: s, group: 2}
 		fs := newTestFS(t, f, store.Options{})
-		begun := time.Now() // in the bubble, time passes only for timers
+		begun := time.Now() // synctest's fake time advances only for timers
 		mustGet(t, fs, "/f", data)
-		require.Less(t, time.Since(begun), 500*time.Millisecond) // a hedge is sent after half of that
+		require.Less(t, time.Since(begun), 500*time.Millisecond) // the hedge delay is half of this limit
 		require.LessOrEqual(t, int(f.asked.Load()), 5, "the slow group was asked again and again")
 		f.thaw.Store(true)
 		time.Sleep(20 * time.Second) // a slow group is deprioritized for half of this time
@@ -80,7 +80,7 @@ func TestFrozenGroupCostsOneHedge(t *testing.T) {
 	})
 }
 
-// countReads counts the reads that the once frozen group answers.
+// countReads counts the reads served by the previously frozen group.
 func countReads(f *frozen) func() int {
 	var n atomic.Int32
 	inner := f.Store

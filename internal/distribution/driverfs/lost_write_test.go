@@ -19,7 +19,7 @@ import (
 func TestReplacedWhileWrittenLeavesNoContent(t *testing.T) {
 	ctx := context.Background()
 	start := time.Now()
-	var passed atomic.Int64 // read in the background, too
+	var passed atomic.Int64 // atomic, because background goroutines read it
 	opt := store.Options{Now: func() time.Time { return start.Add(time.Duration(passed.Load())) }}
 	s := replicatest.NewMem(1, 2, 3)
 	second := randomBytes(300_000, 2)

@@ -96,7 +96,7 @@ func newModel(seed uint64) *model {
 	groups := []int{1, 2, 3, 3, 3}[rng.IntN(5)]
 	f := replicatest.Faults{Bad: -1}
 	switch rng.IntN(4) {
-	case 0: // nothing but concurrency
+	case 0: // no faults, only concurrency
 		f.Pass = 0.01
 	case 1, 2:
 		f.Lost, f.Unanswered, f.Late, f.Twice = 0.02, 0.02, 0.02, 0.03
@@ -197,7 +197,7 @@ func (m *model) look(ctx context.Context, key string, w replica.Write) {
 	}
 }
 
-// run plays all scripts to their ends.
+// run executes every client's script to completion.
 func (m *model) run() {
 	for i := range m.registries {
 		m.open(i)
@@ -285,7 +285,7 @@ func (m *model) start(u *user, c *call) {
 	})
 }
 
-// end enters an operation into the history.
+// end records a finished operation in the history.
 func (m *model) end(u *user, c *call, a outcome) {
 	err := a.err
 	u.running = nil
@@ -367,7 +367,7 @@ func (m *model) fail(format string, args ...any) {
 	}
 }
 
-// close ends every goroutine.
+// close stops all goroutines.
 func (m *model) close() {
 	s := m.sim
 	for _, r := range m.registries {
@@ -389,7 +389,7 @@ func (m *model) close() {
 // play runs a seed. It returns what went wrong, or "", and a hash of all
 // decisions.
 func play(t *testing.T, seed uint64, mutate func(m *model, s replica.Store) replica.Store, trace func(string, ...any)) (wrong string, m *model) {
-	cryptotest.SetGlobalRandom(t, seed) // the ids of contents
+	cryptotest.SetGlobalRandom(t, seed) // makes content IDs deterministic
 	synctest.Test(t, func(t *testing.T) {
 		m = newModel(seed)
 		m.mutate = mutate

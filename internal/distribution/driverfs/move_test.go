@@ -46,8 +46,8 @@ func TestMove(t *testing.T) {
 	})
 }
 
-// A move that died between its steps leaves two paths with one content:
-// deleting either must not hurt the other.
+// A move that crashed between its steps leaves two paths that share content.
+// Deleting either must not affect the other.
 func TestHalfMovedContentSurvivesDelete(t *testing.T) {
 	for _, deleted := range []string{"/src/f", "/dst/g"} {
 		t.Run(deleted, func(t *testing.T) {
@@ -108,7 +108,7 @@ func TestDeleteTree(t *testing.T) {
 		if !slices.Equal(names(entries), []string{"ab"}) {
 			t.Fatalf("root: %+v", entries)
 		}
-		must(t, fs.Put(ctx, "/a/y/z/3", []byte("again"))) // and back to life
+		must(t, fs.Put(ctx, "/a/y/z/3", []byte("again"))) // recreate the deleted tree
 		mustGet(t, fs, "/a/y/z/3", []byte("again"))
 		entries, err = fs.List(ctx, "/a/y")
 		must(t, err)

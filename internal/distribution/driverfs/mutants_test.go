@@ -17,7 +17,7 @@ import (
 // This plants bugs for the model to find without changing production code.
 type mutant struct {
 	replica.Store
-	tag format.Timestamp // of the registry
+	tag format.Timestamp // the registry's timestamp tag
 
 	mu    sync.Mutex
 	newer format.Timestamp     // newer than any timestamp written so far
@@ -142,7 +142,7 @@ func (m noClear) Read(ctx context.Context, g uint32, key string, offset, size ui
 }
 
 func (m oneGroupRead) Read(ctx context.Context, _ uint32, key string, offset, size uint64) (v replica.Value, err error) {
-	for _, g := range m.Groups() { // the first that says something
+	for _, g := range m.Groups() { // use the first group that has data
 		if v, err = m.Store.Read(ctx, g, key, offset, size); err == nil || replica.IsNotFound(err) || replica.IsBehindEnd(err) {
 			break
 		}

@@ -105,7 +105,8 @@ func (m *model) invent() operation {
 	}
 }
 
-// conditional reports whether a record has the timestamp of a next version.
+// conditional reports whether a record's timestamp marks it as written by a
+// conditional update.
 func conditional(rec *format.Record) bool {
 	return rec != nil && rec.Timestamp%format.Stamps == 0 && rec.Timestamp%format.Tags/format.Stamps%2 == 1
 }
@@ -132,7 +133,8 @@ func (o operation) bytes() []byte {
 	return bytes.Repeat(fmt.Appendf(nil, "v%07d", o.value), n)
 }
 
-// contentOf is the value that bytes stand for; -1 for a mixture.
+// contentOf decodes the value from content made by operation.bytes. It returns
+// -1 for mixed content.
 func contentOf(b []byte) (v replicatest.Value) {
 	if len(b) < 8 || !bytes.Equal(b[8:], b[:len(b)-8]) || len(b)%8 != 0 {
 		return -1
@@ -201,14 +203,14 @@ func doMove(ctx context.Context, _ *model, fs *FS, c *call) (any, error) {
 func enterMove(m *model, c *call, err error) {
 	answer := m.hist.Now()
 	var moved []replicatest.Value
-	m.sim.Locked(func() { moved = slices.Clone(c.moved) }) // a killed registry has not noticed yet
+	m.sim.Locked(func() { moved = slices.Clone(c.moved) }) // a killed registry's goroutines may still be running
 	if len(moved) > 0 {
 		m.hist.Add(c.to, replicatest.Access{What: c.String(), Call: c.begin, Answer: answer, Unknown: err != nil, Write: true, Values: moved})
 		m.hist.Add(c.from, replicatest.Access{
 			What: c.String(), Call: c.begin, Answer: answer, Unknown: err != nil, Write: true, Values: []replicatest.Value{0}, Replace: moved,
 		})
 	}
-	if len(moved) == 0 { // it may have linked the new name, and no more
+	if len(moved) == 0 { // the move may only have linked the new name
 		m.hist.Add(c.to, replicatest.Access{What: c.String(), Call: c.begin, Answer: answer, Unknown: err != nil && !errors.Is(err, ErrNotExist), Write: true, Replace: []replicatest.Value{-1}})
 	}
 	switch {
@@ -327,7 +329,7 @@ func enterUpload(m *model, c *call, err error) {
 	}
 }
 
-// doRenew gives a file a new timestamp, and nothing else.
+// doRenew updates only the timestamp of a file.
 func doRenew(ctx context.Context, _ *model, fs *FS, c *call) (any, error) {
 	return nil, fs.Renew(ctx, c.to)
 }
@@ -347,7 +349,7 @@ func enterRenew(m *model, c *call, err error) {
 	}
 }
 
-// doSweep deletes what is not newer than the moment when it began.
+// doSweep deletes the files that have not changed since it started.
 func doSweep(ctx context.Context, _ *model, fs *FS, c *call) (any, error) {
 	ts := fs.clock.Next()
 	if _, err := fs.List(ctx, path.Dir(c.to)); err != nil {
@@ -385,7 +387,7 @@ func enterNothing(m *model, c *call, err error) {
 	}
 }
 
-// doSessions looks at what uploads have left.
+// doSessions checks the sessions that uploads have left behind.
 func doSessions(ctx context.Context, m *model, fs *FS, _ *call) (any, error) {
 	return nil, m.checkSessions(ctx, fs)
 }

@@ -50,7 +50,8 @@ func TestReadersHealChunks(t *testing.T) {
 				}
 				return true
 			}
-			// On a busy machine a group seems slow, and is asked last for ten seconds.
+			// On a busy machine a group may seem slow, and is then queried last
+			// for ten seconds.
 			for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
 				mustGet(t, fs, "/blob", data)
 				if healed() {

@@ -21,7 +21,7 @@ import (
 
 // This file has minimal reproductions of the bugs that the model has found.
 
-// between is a Store that lets something happen right before a write.
+// between wraps a store and calls a hook just before a matching write.
 type between struct {
 	replica.Store
 	once  sync.Once
@@ -51,7 +51,7 @@ func TestDeleteWithClockSkew(t *testing.T) {
 	require.ErrorIs(t, err, ErrNotExist)
 }
 
-func TestDeletionMeetsAFileThatIsOnlyLinked(t *testing.T) {
+func TestDeleteRacesWithLinkedFile(t *testing.T) {
 	s := replicatest.NewMem(1)
 	ctx := context.Background()
 	other := newTestFS(t, s, ahead(time.Second))
@@ -68,13 +68,14 @@ func TestDeletionMeetsAFileThatIsOnlyLinked(t *testing.T) {
 	require.True(t, listed(t, fs, "/d"), "its directory is not listed")
 }
 
-func TestDeletionMeetsAWriterThatDied(t *testing.T) {
+func TestDeleteAfterWriterCrash(t *testing.T) {
 	s := replicatest.NewMem(1)
 	ctx := context.Background()
 	fs := newTestFS(t, s, store.Options{})
 	require.NoError(t, fs.Put(ctx, "/d/f", []byte("old")))
 	slow := newTestFS(t, s, ahead(-time.Minute))
-	// Its LINK is newer than the deletion's timestamp, its record never comes.
+	// The crashed writer's LINK entry is newer than the deletion, but its
+	// record is never written.
 	dead := newTestFS(t, s, store.Options{})
 	b := &between{Store: s, match: func(key string, _ replica.Write) bool { return key == format.DirKey("/d") }}
 	b.do = func() {
@@ -112,7 +113,7 @@ func TestANameWithoutAFileCanBeDeleted(t *testing.T) {
 	require.ErrorIs(t, fs.Delete(ctx, "/d/f"), ErrNotExist)
 }
 
-func TestMoveSparesWhatIsPutMeanwhile(t *testing.T) {
+func TestMoveKeepsConcurrentPut(t *testing.T) {
 	s := replicatest.NewMem(1)
 	ctx := context.Background()
 	other := newTestFS(t, s, store.Options{})
@@ -151,7 +152,7 @@ func TestTwoMovesOfOneFile(t *testing.T) {
 	fs := newTestFS(t, b, clock)
 	data := randomBytes(300_000, 1)
 	require.NoError(t, other.Put(ctx, "/from", data))
-	require.NoError(t, fs.Move(ctx, "/from", "/a")) // both have read the source
+	require.NoError(t, fs.Move(ctx, "/from", "/a")) // both moves have read the source
 	for _, p := range []string{"/a", "/b"} {
 		mustGet(t, fs, p, data)
 	}
@@ -166,7 +167,7 @@ func TestTwoMovesOfOneFile(t *testing.T) {
 
 // A failed Put has left its record in one group, and its content in the trash. Emptying
 // the trash must keep that content, because the next read may return the record.
-func TestTrashMeetsAVersionThatOnlyOneGroupHas(t *testing.T) {
+func TestTrashKeepsMinorityVersion(t *testing.T) {
 	s := replicatest.NewMem(1, 2, 3)
 	ctx := context.Background()
 	now := time.Now()
@@ -204,7 +205,7 @@ func TestTrashMeetsAVersionThatOnlyOneGroupHas(t *testing.T) {
 func TestRemovedTombstoneBringsNothingBack(t *testing.T) {
 	s := replicatest.NewMem(1, 2, 3)
 	ctx := context.Background()
-	var passed atomic.Int64 // read in the background, too
+	var passed atomic.Int64 // atomic, because background goroutines read it
 	start := time.Now()
 	clock := func() time.Time { return start.Add(time.Duration(passed.Load())) }
 	fs := newTestFS(t, s, store.Options{Now: clock, Timeout: time.Second})
@@ -215,7 +216,7 @@ func TestRemovedTombstoneBringsNothingBack(t *testing.T) {
 		5*time.Second, time.Millisecond)
 	passed.Add(int64(3 * time.Hour))
 	s.SetDown(3, false)
-	s.SetFaults(func(g uint32, op, _ string) (before, after error) { // it can only be read
+	s.SetFaults(func(g uint32, op, _ string) (before, after error) { // make the group read-only
 		if op != "read" && g == 3 {
 			return replicatest.ErrDown, nil
 		}
@@ -235,8 +236,8 @@ func TestRemovedTombstoneBringsNothingBack(t *testing.T) {
 	}
 }
 
-// A deletion comes between a session's reading and its writing: the session stays deleted,
-// although its clock is ahead.
+// A session is deleted between a registry's read and its conditional write. The
+// session stays deleted, even though that registry's clock is ahead.
 func TestUpdateOverATombstone(t *testing.T) {
 	s := replicatest.NewMem(1, 2, 3)
 	ctx := context.Background()
@@ -274,7 +275,7 @@ func TestGroupThatLostItsKeysIsOutvoted(t *testing.T) {
 	}
 }
 
-// slowGroup answers reads of one group a little later than those of others.
+// slowGroup delays the reads of one group slightly.
 type slowGroup struct {
 	replica.Store
 	group uint32
@@ -291,8 +292,8 @@ func (s *slowGroup) Read(ctx context.Context, g uint32, key string, offset, size
 	return s.Store.Read(ctx, g, key, offset, size)
 }
 
-// While a file is put, a renewal of the old one, by a registry whose clock is ahead, reaches a
-// single group: the old file must not come back.
+// During a Put, a registry whose clock is ahead renews the old file, but
+// reaches only one group. The old file must not reappear.
 func TestRenewalOnMinority(t *testing.T) {
 	s := replicatest.NewMem(1, 2, 3)
 	ctx := context.Background()

@@ -13,7 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
 )
 
-func TestDeleteOlderSparesWhatIsNewer(t *testing.T) {
+func TestDeleteOlderKeepsNewerFiles(t *testing.T) {
 	eachSetup(t, func(t *testing.T, s *replicatest.Mem) {
 		now := time.Now()
 		fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }})
@@ -108,7 +108,7 @@ func TestRenewalWinsOverDeletion(t *testing.T) {
 			case 1:
 				remove()
 				renew()
-			case 2: // at the same time
+			case 2: // run both concurrently
 				var wg sync.WaitGroup
 				wg.Go(func() {
 					time.Sleep(time.Duration(r.IntN(3000)) * time.Microsecond)
@@ -125,8 +125,8 @@ func TestRenewalWinsOverDeletion(t *testing.T) {
 				t.Fatalf("seed %d: renewed: %v", seed, renewed)
 			}
 			if deleted != nil {
-				// With all groups needed, a renewal in one of them is enough
-				// to refuse: the collector starts over another time.
+				// If the deletion needs all groups, a renewal in one group
+				// makes it fail, and the collector retries later.
 				t.Logf("seed %d: deleted: %v", seed, deleted)
 			}
 			_, err := collector.store.EmptyTrash(ctx)

@@ -53,7 +53,7 @@ func TestScrub(t *testing.T) {
 			now = now.Add(5 * time.Hour)
 			_, err := fs.store.EmptyTrash(ctx)
 			must(t, err)
-			scrub(t, fs, true) // what was still on its way
+			scrub(t, fs, true) // catch writes that were still in flight
 			if f := scrub(t, fs, true); len(f) > 0 {
 				t.Fatal(f)
 			}
@@ -91,7 +91,7 @@ func TestScrub(t *testing.T) {
 			}
 			got := s.Snapshot(1, "")
 			for key, v := range want {
-				if strings.HasPrefix(key, "dir:") { // the same, in another order
+				if strings.HasPrefix(key, "dir:") { // directory logs have the same entries, but in any order
 					a, b := emptyDir(key), emptyDir(key)
 					a.Add([]byte(v))
 					b.Add([]byte(got[key]))
@@ -114,13 +114,13 @@ func TestScrub(t *testing.T) {
 	}
 }
 
-// one is a store with nothing but group 1.
+// one exposes only group 1 of a store.
 type one struct{ *replicatest.Mem }
 
 func (one) Groups() []uint32 { return []uint32{1} }
 
-// A damaged copy that claims to be newer than what was acknowledged is replaced
-// as well.
+// Scrub also replaces a damaged copy whose timestamp is newer than the
+// acknowledged write.
 func TestScrubReplacesDamageThatLooksNewer(t *testing.T) {
 	s := replicatest.NewMem(1, 2, 3)
 	fs := newTestFS(t, s, store.Options{})

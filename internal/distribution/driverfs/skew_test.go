@@ -46,7 +46,7 @@ func TestClocksThatDiffer(t *testing.T) {
 		mustGet(t, slow, "/dir/file", data)
 		must(t, slow.Put(ctx, "/dir/new", data))
 
-		later = 55 * time.Minute // by now the two are near enough
+		later = 55 * time.Minute // the clocks are now within the allowed skew
 		must(t, slow.Put(ctx, "/dir/file", []byte("not lost")))
 		mustGet(t, fast, "/dir/file", []byte("not lost"))
 		require.Less(t, time.Since(began), time.Minute)

@@ -33,7 +33,7 @@ func TestWalkResumes(t *testing.T) {
 		return p
 	}
 	for range 30 {
-		_ = fs.Put(t.Context(), path(), nil) // refused where a directory is
+		_ = fs.Put(t.Context(), path(), nil) // fails if the path is a directory
 	}
 	_, err := fs.Create(t.Context(), "/r/unfinished")
 	require.NoError(t, err)

@@ -96,7 +96,8 @@ const (
 	typeIndex = "application/vnd.oci.image.index.v1+json"
 )
 
-// image pushes one with a layer of some size, and returns its descriptor.
+// image pushes an image with a layer of the given size, and returns its
+// descriptor.
 func (f *former) image(fs *driverfs.FS, repository, tag string, size int, more string) string {
 	layer := f.blob(fs, repository, strings.Repeat(repository+tag, size/len(repository+tag)+1)[:size])
 	config := f.blob(fs, repository, "{}")
@@ -111,14 +112,14 @@ func (f *former) fill(fs *driverfs.FS) {
 	f.image(fs, "app", "latest", 100, "")
 	f.image(fs, "app", "latest", 200, "")
 	f.image(fs, "app/below", "1", 300_000, "")
-	f.blob(fs, "other", f.pushed[0].content) // shared
+	f.blob(fs, "other", f.pushed[0].content) // a blob shared by two repositories
 	one, two := f.image(fs, "team/multi", "", 70_000, ""), f.image(fs, "team/multi", "", 10, "")
 	index := f.manifest(fs, "team/multi", "v1", fmt.Sprintf(`{"schemaVersion":2,"mediaType":%q,"manifests":[%s,%s]}`, typeIndex, one, two))
 	f.image(fs, "team/multi", "", 20, fmt.Sprintf(`,"subject":{"mediaType":%q,"digest":%q,"size":1}`, typeIndex, index))
 	// A manifest that is stored in chunks, and that a push would now reject because it
 	// has a duplicate key.
 	f.image(fs, "large", "1", 30, `,"annotations":{"a":"`+strings.Repeat("x", 150_000)+`"},"annotations":{}`)
-	// Two repositories share such a manifest, and two digests a layer.
+	// Two repositories share that manifest, and two digests share a layer.
 	f.manifest(fs, "large/again", "1", f.pushed[len(f.pushed)-1].content)
 	shared := f.pushed[0]
 	other := digest.SHA512.FromString(shared.content)
@@ -126,7 +127,8 @@ func (f *former) fill(fs *driverfs.FS) {
 	f.pushed = append(f.pushed, pushed{"app", other, shared.content, false})
 }
 
-// requireConverted fails unless everything can be pulled from today's images.
+// requireConverted fails unless everything can be pulled from the converted
+// store.
 func (f *former) requireConverted(s *images.Store) {
 	f.t.Helper()
 	ctx := f.t.Context()
@@ -141,7 +143,7 @@ func (f *former) requireConverted(s *images.Store) {
 	}
 }
 
-// pull returns the content of something, or why it cannot be pulled.
+// pull returns the content of a blob or manifest, or the error text.
 func pull(t *testing.T, s *images.Store, p pushed) string {
 	if p.manifest {
 		m, err := s.Manifest(t.Context(), p.repository, p.digest)
@@ -265,7 +267,7 @@ func TestPullThroughCache(t *testing.T) {
 	_, err = c.Run(t.Context())
 	require.ErrorIs(t, err, images.ErrOrigin)
 
-	require.NoError(t, fs.Put(t.Context(), "/scheduler-state.json", []byte("{}"))) // as Distribution's cache has it
+	require.NoError(t, fs.Put(t.Context(), "/scheduler-state.json", []byte("{}"))) // Distribution's cache writes this file
 	_, err = c.Run(t.Context())
 	require.NoError(t, err)
 	require.NoError(t, upgrade.Check(t.Context(), s))
@@ -507,7 +509,7 @@ func (f *former) collectAsFormerly() (removed int) {
 
 // An old program deletes all its images and collects garbage during and after the
 // conversion. The converted images keep their content.
-func TestFormerCollection(t *testing.T) {
+func TestCollectionByOldVersion(t *testing.T) {
 	f := newFormer(t, 1)
 	old := driverfs.New(f.open())
 	f.fill(old)
@@ -517,7 +519,7 @@ func TestFormerCollection(t *testing.T) {
 	require.NoError(t, old.Delete(t.Context(), path.Dir(distpath.LayerLink("app", pathOf(digest.FromString(garbage))))))
 
 	f.SetFaults(func(_ uint32, op, _ string) (before, after error) {
-		if op == "remove" { // everything is converted then
+		if op == "remove" { // removals start only after everything is converted
 			return errKilled, nil
 		}
 		return nil, nil
