@@ -204,7 +204,7 @@ func TestBackupWhileClientsPush(t *testing.T) {
 	dir := t.TempDir()
 	text := "version: 0.1\nhttp: {addr: '127.0.0.1:0'}\nlog: {level: error, accesslog: {disabled: true}}\nstorage: {delete: {enabled: true}, elliptics: {embedded: data, sync: none}}\n"
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "registry.yml"), []byte(text), 0o600))
-	storePatience += 2 * *backupFor
+	storeTimeout += 2 * *backupFor
 	address, stop := serveStore(t, dir)
 	defer stop()
 	t.Cleanup(http.DefaultClient.CloseIdleConnections)

@@ -88,7 +88,7 @@ func (m *testMember) await(path string) {
 		r.Header.Set("Accept", ociImage)
 		resp, err := http.DefaultClient.Do(r)
 		return err == nil && resp.Body.Close() == nil && resp.StatusCode == http.StatusOK
-	}, storePatience, 50*time.Millisecond, path)
+	}, storeTimeout, 50*time.Millisecond, path)
 }
 
 // fileSums returns the checksum of each file below a directory.
@@ -315,7 +315,7 @@ func TestScrubFindsDivergedMember(t *testing.T) {
 	require.Eventually(t, func() bool {
 		r = runProgram(t, nil, "scrub", "--config", members[0].config)
 		return strings.Contains(runProgram(t, nil, "cluster", "status", "--config", members[0].config).out, "diverged")
-	}, storePatience, 10*time.Millisecond)
+	}, storeTimeout, 10*time.Millisecond)
 	if !strings.Contains(r.errOut, "not compared") {
 		require.Equal(t, 1, r.status, r.errOut)
 		require.Contains(t, r.out, "diverged machine")

@@ -114,7 +114,7 @@ var jsonDocuments = map[string]struct {
 }
 
 // For compatibility with scripts, no JSON field is removed or changes its type.
-func TestDocumentsStay(t *testing.T) {
+func TestJSONIsStable(t *testing.T) {
 	eachCommand(command(), func(cmd *cobra.Command, name string) {
 		if cmd.Runnable() && cmd.RunE != nil && (cmd.Flag("json") != nil) && name != "elliptics" {
 			require.Contains(t, jsonDocuments, name, "%s prints JSON: say here of which type", name)

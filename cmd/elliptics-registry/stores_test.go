@@ -82,7 +82,7 @@ func storeOf(t *testing.T, commit string) (dir string, contents storeContents) {
 }
 
 // storeTimeout limits the run time of a registry on an unpacked store.
-var storePatience = 3 * time.Minute
+var storeTimeout = 3 * time.Minute
 
 // serveStore runs serve in a directory until stop is called, and returns the
 // registry's address.
@@ -90,7 +90,7 @@ func serveStore(t *testing.T, dir string) (address string, stop func()) {
 	t.Helper()
 	exe, err := os.Executable()
 	require.NoError(t, err)
-	ctx, cancel := context.WithTimeout(t.Context(), storePatience)
+	ctx, cancel := context.WithTimeout(t.Context(), storeTimeout)
 	t.Cleanup(cancel)
 	cmd := exec.CommandContext(ctx, exe, "serve", "--config", "registry.yml")
 	cmd.Dir, cmd.Env = dir, environment(dir)
@@ -130,7 +130,7 @@ func askStoreAs(t *testing.T, password, method, url, body string, header ...stri
 	for i := 0; i < len(header); i += 2 {
 		r.Header.Add(header[i], header[i+1])
 	}
-	resp, err := (&http.Client{Timeout: storePatience}).Do(r)
+	resp, err := (&http.Client{Timeout: storeTimeout}).Do(r)
 	require.NoError(t, err)
 	defer resp.Body.Close()
 	content, err := io.ReadAll(resp.Body)
@@ -237,7 +237,7 @@ func TestClusterOfEarlierVersion(t *testing.T) {
 	require.Eventually(t, func() bool {
 		r := runIn(t, filepath.Join(dir, "reg3"), "cluster", "status")
 		return strings.Contains(r.out, "Any one machine can fail") && !slices.ContainsFunc(addresses, func(a string) bool { return !strings.Contains(r.out, a) })
-	}, storePatience, 200*time.Millisecond)
+	}, storeTimeout, 200*time.Millisecond)
 	for _, address := range registries {
 		requireAnswers(t, address, want.Answers)
 	}

@@ -11,7 +11,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 )
 
-// Blocks are there for every registry on the same groups, and for those that start later.
+// Blocks are visible to every registry on the same groups, including registries
+// that start later.
 func TestBlocks(t *testing.T) {
 	groups := imagestest.NewMemStore(1, 2, 3)
 	a, b := imagestest.NewRegistry(t, groups), imagestest.NewRegistry(t, groups)

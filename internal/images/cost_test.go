@@ -21,11 +21,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// roundTime is what a synced write takes in a meter, on a clock that stands
-// still otherwise: writes at the same moment are one round.
+// roundTime is the duration of a synced write in a meter. The fake clock does
+// not advance otherwise, so concurrent writes count as one round.
 const roundTime = time.Second
 
-// meter counts what a request costs on one group.
+// meter wraps a single group and measures the cost of a request.
 type meter struct {
 	*imagestest.MemStore
 	reads, records int
@@ -49,12 +49,12 @@ func (m *meter) Write(ctx context.Context, group uint32, key string, w replica.W
 	return m.MemStore.Write(ctx, group, key, w)
 }
 
-// cost is reads, rounds of synced writes one after the other, and synced
-// records without chunks.
+// cost counts reads, sequential rounds of synced writes, and synced records
+// excluding chunks.
 type cost struct{ reads, rounds, records int }
 
-// of counts f and the work that it leaves in the background, for which f does
-// not wait.
+// of measures the cost of f, including the background work that f starts but
+// does not wait for.
 func (m *meter) of(f func()) cost {
 	m.settle()
 	m.Mu.Lock()
@@ -75,8 +75,8 @@ func (m *meter) settle() {
 	synctest.Wait()
 }
 
-// What each request may cost when nothing is cached but lists. Fewer is
-// better, and a reason to change a number here.
+// Upper bounds for the cost of each request when only lists are cached. Lower a
+// number here when a request gets cheaper.
 func TestCosts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &meter{MemStore: imagestest.NewMemStore(1)}
@@ -93,16 +93,19 @@ func TestCosts(t *testing.T) {
 		must := func(err error) { t.Helper(); require.NoError(t, err) }
 		blob := imagestest.Random(200_000, 1)
 		d := digest.FromBytes(blob)
-		// Content that is longer than a record holds is noted before it is sent.
+		// Content too large for a record is listed in the trash before it is
+		// written.
 		atMost("PUT blob, whole", cost{3, 2, 5}, func() { imagestest.PutBlob(t, s, "r", blob) })
 		atMost("HEAD blob", cost{2, 0, 0}, func() { _, err := s.Blob(ctx, "r", d); must(err) })
 		atMost("mount", cost{3, 2, 3}, func() { _, err := s.Mount(ctx, "other", "r", d, ""); must(err) })
 
 		id, part := images.NewUploadID(), imagestest.Random(300_000, 2)
-		// The note of a new upload is written while the body comes in.
+		// A new upload's review entry is written while the body is being
+		// received.
 		atMost("PATCH, the first", cost{2, 2, 3}, func() { _, err := s.Append(ctx, "r", id, 0, "", bytes.NewReader(part[:100_000])); must(err) })
 		atMost("PATCH", cost{2, 2, 2}, func() { _, err := s.Append(ctx, "r", id, -1, "", bytes.NewReader(part[100_000:])); must(err) })
-		// The sixth record buries the upload, after the answer.
+		// The sixth record is the upload's tombstone, written after the
+		// response.
 		atMost("PUT blob, end of an upload", cost{3, 2, 6}, func() { _, err := s.Finish(ctx, "r", id, -1, nil, digest.FromBytes(part), ""); must(err) })
 
 		small := imagestest.Random(1000, 4)
@@ -116,7 +119,7 @@ func TestCosts(t *testing.T) {
 		n := len(layers) + 1
 		content := imagestest.Image(t, config, nil, layers...)
 		put := images.PutManifest{Content: content, Tags: []string{"v1"}}
-		// A reference is a membership and the blob's record.
+		// Each reference costs two reads: the link and the blob's record.
 		atMost("PUT manifest with a tag, first in its repository", cost{2*n + 5, 3, n + 8}, func() { _, err := s.PutManifest(ctx, "r", put); must(err) })
 		second := images.PutManifest{Content: imagestest.Image(t, config, func(m *v1.Manifest) { m.Annotations = map[string]string{"a": "b"} }, layers...), Tags: []string{"v2"}}
 		atMost("PUT manifest with a tag", cost{2*n + 5, 3, n + 7}, func() { _, err := s.PutManifest(ctx, "r", second); must(err) })
@@ -127,14 +130,15 @@ func TestCosts(t *testing.T) {
 		atMost("a page of tags", cost{1, 0, 0}, func() { _, _, err := s.Tags(ctx, "r", "", 2); must(err) })
 		atMost("a page of the catalog", cost{1, 0, 0}, func() { _, _, err := s.Repositories(ctx, "", 2); must(err) })
 		atMost("DELETE tag", cost{1, 3, 3}, func() { must(s.DeleteTag(ctx, "r", "v3", "")) })
-		tags := 2 // that were ever named with it: v1, v3
+		tags := 2 // the tags that ever pointed to the image: v1 and v3
 		atMost("DELETE manifest", cost{4 + 2*tags, 6, 2*tags + 8}, func() { must(s.DeleteManifest(ctx, "r", digest.FromBytes(content), "")) })
 		free := imagestest.PutBlob(t, s, "r", imagestest.Random(10, 3)).Digest
 		atMost("DELETE blob", cost{4, 3, 3}, func() { must(s.DeleteBlob(ctx, "r", free)) })
 	})
 }
 
-// Deleting an image takes no more writes if a hundred tags once pointed to it.
+// Deleting an image takes no extra writes even if a hundred tags once pointed
+// to it.
 func TestCostOfFormerTags(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &meter{MemStore: imagestest.NewMemStore(1)}
@@ -155,7 +159,8 @@ func TestCostOfFormerTags(t *testing.T) {
 	})
 }
 
-// Whole pushes, as clients do them.
+// Upper bounds for the cost of complete pushes, with the request sequences of
+// real clients.
 func TestCostsOfPushes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &meter{MemStore: imagestest.NewMemStore(1)}
@@ -187,9 +192,9 @@ func TestCostsOfPushes(t *testing.T) {
 		})
 		var cache v1.Index
 		cache.SchemaVersion, cache.MediaType = 2, v1.MediaTypeImageIndex
-		// What the process does not remember to have seen is read once more.
+		// Blobs that have dropped out of the process's cache are read again.
 		count("BuildKit's cache of 100 entries", cost{100*(2+3+3) + 15, 100*2 + 3, 100*(4+1) + 8}, func() {
-			for i := range 100 { // HEAD, POST, PUT of all of it
+			for i := range 100 { // HEAD, POST, and a monolithic PUT
 				content := imagestest.Random(50, uint64(100+i))
 				_, err := s.Blob(t.Context(), "cache", digest.FromBytes(content))
 				require.ErrorIs(t, err, images.ErrBlobUnknown)
@@ -223,7 +228,7 @@ func TestCostsOfPushes(t *testing.T) {
 	})
 }
 
-// distant takes a round for each read.
+// distant makes each read take one round trip.
 type distant struct{ *imagestest.MemStore }
 
 func (d distant) Read(ctx context.Context, group uint32, key string, offset, size uint64) (replica.Value, error) {
@@ -231,8 +236,8 @@ func (d distant) Read(ctx context.Context, group uint32, key string, offset, siz
 	return d.MemStore.Read(ctx, group, key, offset, size)
 }
 
-// A registry that has never been reviewed has thousands of lists of notes to look
-// for, of which most do not exist: it is not asked for one after the other.
+// A registry that has never collected garbage has thousands of review lists to
+// look up, most of which do not exist. They must be read concurrently.
 func TestGarbageIsAddedUpInFewRounds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := imagestest.NewStore(t, distant{imagestest.NewMemStore(1)}, db.Options{})

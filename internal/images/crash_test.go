@@ -19,10 +19,10 @@ import (
 
 var errKilled = errors.New("the process was killed")
 
-// mortal is the store of a process that dies before one of its writes.
+// mortal simulates a process that crashes just before a chosen write.
 type mortal struct {
 	*imagestest.MemStore
-	left atomic.Int64 // writes
+	left atomic.Int64 // writes remaining until the crash
 }
 
 func (m *mortal) Read(ctx context.Context, group uint32, key string, offset, size uint64) (replica.Value, error) {
@@ -41,7 +41,8 @@ func (m *mortal) Write(ctx context.Context, group uint32, key string, w replica.
 
 func (m *mortal) Remove(context.Context, uint32, string) error { return errKilled }
 
-// Wherever in a push a registry is killed, what it had sent goes by itself.
+// Wherever a registry is killed during a push, garbage collection removes the
+// data that it had written.
 func TestKilledPushLeavesNothing(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")

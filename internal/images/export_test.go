@@ -6,7 +6,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// For tests.
+// These constants are exported for tests.
 const (
 	MinPieceSize  = minPieceSize
 	PieceDuration = pieceDuration
@@ -22,7 +22,8 @@ func (s *Store) CheckNotEnded(ctx context.Context, upload *format.Record) error 
 	return s.checkNotEnded(ctx, upload)
 }
 
-// KeepPulls has nothing store what was pulled, and returns how much waits.
+// KeepPulls stops pull times from being stored, and returns the number that are
+// pending.
 func (s *Store) KeepPulls() int {
 	s.pulls.storing = true
 	return s.pulls.n

@@ -12,10 +12,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// collect lets days pass in which nothing but reviews happens, and looks for
-// what should be gone by then, and for what should not.
+// collect simulates several days of garbage collection only. It then checks
+// that all garbage is gone and all live data remains.
 func (m *model) collect() {
-	for range 10 { // a manifest, a membership and a blob take two grace periods each, and the trash some hours
+	for range 10 { // a manifest, a link, and a blob take two grace periods each, and the trash a few hours
 		time.Sleep(m.grace + 2*time.Hour)
 		for _, k := range []*kind{review, emptyTrash} {
 			m.only(request{kind: k, must: true})
@@ -41,8 +41,8 @@ func (m *model) collect() {
 	}
 }
 
-// newest is the newest version of every record of a kind, by what follows the
-// prefix of its name.
+// newest returns the newest version of every record whose name starts with
+// prefix, keyed by the rest of the name.
 func (m *model) newest(prefix string) map[string]*format.Record {
 	found := make(map[string]*format.Record)
 	for _, g := range m.sim.Groups {
@@ -60,7 +60,8 @@ func (m *model) newest(prefix string) map[string]*format.Record {
 	return found
 }
 
-// leftovers names something that nothing needs, "" if there is nothing.
+// leftovers describes one unreferenced object that still exists, or returns ""
+// if there is none.
 func (m *model) leftovers() string {
 	used, held := make(map[string]bool), make(map[string]bool)
 	var wrong []string

@@ -47,7 +47,8 @@ func TestQuotaOfARepository(t *testing.T) {
 	})
 }
 
-// A prefix has one quota for all repositories below it, and manifests count.
+// A prefix quota is shared by all repositories under the prefix, and includes
+// the size of manifests.
 func TestQuotaOfAPrefix(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1, 2, 3), db.Options{Rules: imagestest.Quota(policy.Quota{Name: "team", Prefix: "team", Bytes: 10_000, Tags: 3})})
 	m := imagestest.PutImage(t, s, "team/a", 1, "v1", "v2")
@@ -73,9 +74,10 @@ func TestQuotaOfAPrefix(t *testing.T) {
 	require.NoError(t, push(t, s, "team/c", imagestest.Random(8000, 3)))
 }
 
-// A quota counts what was there before it, and forgets what a crash has left in
-// its ledger, or what was removed while the rule did not stand.
-func TestQuotaCountsWhatIsThere(t *testing.T) {
+// A quota counts content that was pushed before it was configured. It drops
+// ledger entries left by a crash, and content removed while the quota was
+// disabled.
+func TestQuotaCountsExistingContent(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
 	old := imagestest.PutImage(t, a.Store, "team/a", 1, "v1") // 1100 bytes and the manifest
 	imagestest.PutImage(t, a.Store, "team/b", 2, "v1")
@@ -88,7 +90,7 @@ func TestQuotaCountsWhatIsThere(t *testing.T) {
 	a.Pass(imagestest.Long)
 	a.DB().SetRules(rules)
 	require.NoError(t, push(t, a.Store, "team/c", imagestest.Random(2500, 3)))
-	// A claim whose client died.
+	// Simulate a claim by a client that crashed.
 	_, err := a.DB().Claim(t.Context(), "team/c", db.QuotaItem{Kind: db.ItemTag, Repository: "team/c", Tag: "x"}, db.QuotaItem{Kind: db.ItemTag, Repository: "team/c", Tag: "y"})
 	require.NoError(t, err)
 	m := imagestest.PutImage(t, a.Store, "other", 9)
@@ -113,8 +115,8 @@ func TestQuotaCountsWhatIsThere(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// Fifty clients on two registries push at once into the room for a few: never
-// more than that is there, and some of it is used.
+// Fifty clients push concurrently through two registries into a quota with room
+// for a few. The quota is never exceeded, and at least one push succeeds.
 func TestRaceForAQuota(t *testing.T) {
 	for _, groups := range []*imagestest.MemStore{imagestest.NewMemStore(1), imagestest.NewMemStore(1, 2, 3)} {
 		rules := &policy.Rules{Quotas: []policy.Quota{
@@ -160,7 +162,7 @@ func TestRaceForAQuota(t *testing.T) {
 		list, _, err := stores[1].Tags(t.Context(), "images", "", 100)
 		require.NoError(t, err)
 		require.Len(t, list, tags)
-		// The room that is left can be used.
+		// The remaining quota can still be used.
 		for i := 100; blobs < 10; i++ {
 			require.NoError(t, push(t, stores[0], "team/x", imagestest.Random(1000, uint64(i))))
 			blobs++
@@ -169,10 +171,10 @@ func TestRaceForAQuota(t *testing.T) {
 	}
 }
 
-// A ledger was filled, and compared with the records, while a tag that was
-// announced in the list of tags was not set yet. The comparison took it out of
-// the ledger for good: its entry has the timestamp of the tag.
-func TestQuotaCountsWhatIsOnItsWay(t *testing.T) {
+// Regression test: a ledger was reconciled with the records while a tag was
+// listed but not yet written. This dropped the tag from the ledger permanently,
+// because its entry has the same timestamp as the tag.
+func TestQuotaCountsPushInProgress(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1, 2, 3), db.Options{Rules: imagestest.Quota(policy.Quota{Name: "few", Repositories: policy.Patterns{"r"}, Tags: 5})})
 	scope := &s.DB().Rules().Scopes("r")[0]
 	ts := s.DB().Records().Now()
@@ -187,10 +189,10 @@ func TestQuotaCountsWhatIsOnItsWay(t *testing.T) {
 	require.EqualValues(t, 1, db.Count(ledger, func(_, _ string) bool { return true }).Tags)
 }
 
-// Several clients set the same new tag where there is no room for one more.
-// Each saw the claims of the others, took the tag for one that is counted
-// already, and set it.
-func TestQuotaWhereSeveralWantTheSame(t *testing.T) {
+// Regression test: several clients set the same new tag when the tag quota was
+// full. Each saw the other clients' claims, assumed that the tag was already
+// counted, and set it.
+func TestQuotaWithConcurrentClaimsOfOneTag(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1, 2, 3), db.Options{Rules: imagestest.Quota(policy.Quota{Name: "few", Repositories: policy.Patterns{"r"}, Tags: 1})})
 	m := imagestest.PutImage(t, s, "r", 1, "old")
 	other := db.QuotaItem{Kind: db.ItemTag, Repository: "r", Tag: "new"}
@@ -202,8 +204,8 @@ func TestQuotaWhereSeveralWantTheSame(t *testing.T) {
 	require.NoError(t, err, "what is there is not more")
 }
 
-// What is pushed while a quota does not stand is counted when it stands again: its
-// ledger was taken for complete for ever.
+// Content pushed while a quota is disabled is counted once the quota is enabled
+// again. The ledger used to be considered complete forever.
 func TestQuotaThatWasLifted(t *testing.T) {
 	rules := imagestest.Quota(policy.Quota{Name: "small", Prefix: "team", Bytes: 5000, Tags: 3})
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1, 2, 3), db.Options{Rules: rules})
@@ -249,9 +251,9 @@ func FuzzThing(f *testing.F) {
 	})
 }
 
-// What a refused PUT has claimed and left there is counted as what it is, so that
-// its deletion makes room at once. A manifest that a quota refuses does not keep
-// its blobs from being deleted.
+// Content that a refused PUT has stored is counted as stored, so deleting it
+// frees quota immediately. A manifest refused by a quota does not prevent the
+// deletion of its blobs.
 func TestQuotaAfterARefusal(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1, 2, 3), db.Options{})
 	first := imagestest.PutImage(t, s, "r", 1, "v1")
@@ -286,8 +288,8 @@ func TestQuotaAfterARefusal(t *testing.T) {
 	require.NoError(t, s.DeleteBlob(t.Context(), "r", config.Digest))
 }
 
-// What an image needs counts when that comes back. The model found a layer that was
-// deleted by itself, and was there again, uncounted, after the quota had refused the image.
+// An undelete that the quota refuses must not restore any blobs. The model
+// found a separately deleted layer that was restored, but not counted.
 func TestRefusedUndeleteTakesNoRoom(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1, 2, 3), db.Options{Rules: imagestest.Quota(policy.Quota{Name: "small", Repositories: policy.Patterns{"r"}, Bytes: 3000})})
 	m := imagestest.PutImage(t, s, "r", 1, "v1")

@@ -13,7 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 )
 
-// inventAudits lets users of some runs ask for audits.
+// inventAudits adds audit requests to the clients' scripts in some runs.
 func (m *model) inventAudits(r *rand.Rand) {
 	if r.IntN(4) > 0 {
 		return
@@ -26,7 +26,7 @@ func (m *model) inventAudits(r *rand.Rand) {
 	}
 }
 
-// values are the newest copies of all groups.
+// values returns the newest copy of each key across all groups.
 func (m *model) values() map[string][]byte {
 	all, newest := make(map[string][]byte), make(map[string]uint64)
 	m.sim.Locked(func() {
@@ -50,7 +50,7 @@ func doAudit(ctx context.Context, m *model, s *images.Store, _ *store.Store, _ *
 	return found, err
 }
 
-// enterAudit: if nothing but concurrency happens, nothing is ever wrong.
+// enterAudit checks that an audit finds no problems in a run without faults.
 func enterAudit(m *model, c *call) {
 	found, _ := c.result.([]check.Finding)
 	if len(found) > 0 && (m.sound || c.must) {
@@ -58,7 +58,8 @@ func enterAudit(m *model, c *call) {
 	}
 }
 
-// auditTwice mends everything; another audit finds nothing.
+// auditTwice runs a repairing audit, and checks that a second audit finds
+// nothing.
 func (m *model) auditTwice() {
 	time.Sleep(2 * m.grace)
 	m.sim.Calm()

@@ -13,8 +13,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
 )
 
-// The variables of a history: a tag has the number of its manifest, or 0; a
-// manifest or a blob is in a repository, 1, or not, 0.
+// These functions name the variables of the history. A tag's value is the
+// number of its manifest, or 0. A manifest's or blob's value is 1 if it is in
+// the repository, and otherwise 0.
 func tagPath(repo, tag string) string              { return "tag " + repo + ":" + tag }
 func manifestPath(repo string, a *artifact) string { return "manifest " + repo + "@" + a.name }
 func blobPath(repo string, l *layer) string        { return "blob " + repo + "@" + l.name }
@@ -26,13 +27,13 @@ func (m *model) access(c *call, path string, a replicatest.Access) {
 	m.hist.Add(path, a)
 }
 
-// write enters what a request may have written.
+// write records in the history that a request may have written v.
 func (m *model) write(c *call, path string, v replicatest.Value) {
 	m.access(c, path, replicatest.Access{Write: true, Values: []replicatest.Value{v}, Unknown: c.unknown()})
 }
 
-// found and lacked enter what a request has read. What it has not found is
-// judged only if nothing excuses it, which is known at the end.
+// found and lacked record a request's reads in the history. A miss is checked
+// only if nothing excuses it, which is known only at the end of the run.
 func (m *model) found(c *call, path string, v replicatest.Value) {
 	m.access(c, path, replicatest.Access{Values: []replicatest.Value{v}})
 }
@@ -46,8 +47,8 @@ func (m *model) lacked(c *call, path string, excused func() bool) {
 	})
 }
 
-// during reports whether a request of one of the kinds that match has run at
-// the same time as c, or came before it and may still be at work.
+// during reports whether a matching request overlapped c, or started earlier
+// and may still take effect.
 func (m *model) during(c *call, match func(*call) bool) bool {
 	return slices.ContainsFunc(m.calls, func(o *call) bool {
 		return o != c && o.begin < c.end && (o.unknown() || o.end > c.begin) && match(o)
@@ -63,8 +64,8 @@ func isInUse(err error) bool {
 	return errors.As(err, &used)
 }
 
-// collected reports whether a review may have removed a blob or a manifest
-// before c: since its last push, a grace period has passed.
+// collected reports whether garbage collection may have removed a blob or
+// manifest before c, because a grace period has passed since its last push.
 func (m *model) collected(c *call, repo string, d digest.Digest) bool {
 	if i := artifactOf(d); i >= 0 && allArtifacts[i].subject == nil && !slices.ContainsFunc(m.pushed, func(a *artifact) bool { return a.uses(d) }) {
 		return false
@@ -73,16 +74,16 @@ func (m *model) collected(c *call, repo string, d digest.Digest) bool {
 		return r.kind == review && !slices.ContainsFunc(m.calls, func(o *call) bool {
 			pushes := o.kind == pushBlob || o.kind == mountBlob || o.kind == finishUpload || o.kind == putManifest
 			names := o.layer != nil && o.layer.digest == d || o.artifact != nil && o.artifact.digest == d
-			// A day of a clock that is behind by minutes is as long as any other.
+			// Allow ten minutes for clock skew between the registries.
 			return pushes && names && o.repo == repo && o.err == nil && o.end != 0 && o.end < c.begin &&
 				c.ended.Sub(m.brought(o)) < m.grace-10*time.Minute
 		})
 	})
 }
 
-// brought is when a push brought what it names. An end of an upload that is
-// repeated is answered like the first while the blob is here, and brings
-// nothing: hours later the blob may go a moment after that.
+// brought returns when a push stored its content. Repeating an upload's final
+// PUT succeeds while the blob exists, but stores nothing and does not restart
+// the grace period, so the first PUT's time is used.
 func (m *model) brought(o *call) time.Time {
 	for _, first := range m.calls {
 		if o.kind == finishUpload && first.kind == finishUpload && first.session == o.session && first.begin < o.begin && (first.err == nil || first.unknown()) {
@@ -92,9 +93,9 @@ func (m *model) brought(o *call) time.Time {
 	return o.started
 }
 
-// hides reports whether a deletion that was not acknowledged, or was refused
-// after it had begun, may have hidden something from c. What such a deletion has marked is
-// garbage hours later, if nothing needs it.
+// hides reports whether an unacknowledged or aborted deletion may have hidden
+// an object from c. An object that such a deletion has marked is collected
+// hours later unless it is referenced.
 func (m *model) hides(c *call, k *kind, repo string, d digest.Digest) bool {
 	return m.collected(c, repo, d) || m.begunBefore(c, func(o *call) bool {
 		if o.end != 0 && o.end < c.begin && c.started.Sub(o.ended) < m.grace/2-10*time.Minute {
@@ -107,7 +108,8 @@ func (m *model) hides(c *call, k *kind, repo string, d digest.Digest) bool {
 	})
 }
 
-// turnedBack reports whether a deletion has begun and was taken back.
+// turnedBack reports whether err means that a deletion started and was then
+// aborted.
 func turnedBack(err error) bool { return isInUse(err) || errors.Is(err, db.ErrDenied) }
 
 func enterBlobWritten(m *model, c *call) {
@@ -126,7 +128,8 @@ func enterMount(m *model, c *call) {
 			continue
 		}
 		m.lacked(c, blobPath(repo, c.layer), func() bool {
-			// It chooses a source, which may then be deleted: the client uploads.
+			// The registry picks a source repository, where the blob may then
+			// be deleted. The client falls back to an upload.
 			chosen := c.from == "" && m.during(c, func(o *call) bool { return o.kind == deleteBlob && o.layer == c.layer })
 			return chosen || m.hides(c, deleteBlob, repo, c.layer.digest)
 		})
@@ -157,13 +160,13 @@ func enterDeleteBlob(m *model, c *call) {
 		return
 	}
 	m.write(c, blobPath(c.repo, c.layer), 0)
-	if c.unknown() { // it may have found a user, and the revival may arrive at any time
+	if c.unknown() { // the deletion may have found a back-reference, and the revival may arrive at any time
 		m.write(c, blobPath(c.repo, c.layer), 1)
 	}
 }
 
-// judgeInUse: what is said to be used must have had a user, or have been about
-// to get one, and the user must be named.
+// judgeInUse checks an "in use" error: the error must name a manifest that
+// referenced the object or was about to.
 func (m *model) judgeInUse(c *call, d digest.Digest) {
 	var used *images.InUseError
 	errors.As(c.err, &used)
@@ -174,14 +177,15 @@ func (m *model) judgeInUse(c *call, d digest.Digest) {
 	}
 	user := allArtifacts[i]
 	m.judged = append(m.judged, func() string {
-		// The last that is known of the user must not be its acknowledged end.
+		// The last known event for the referencing manifest must not be an
+		// acknowledged deletion.
 		var last *call
 		for _, o := range m.calls {
 			if o.repo != c.repo || o.artifact != user || o.begin >= c.end || o.kind != putManifest && o.kind != deleteManifest {
 				continue
 			}
 			if o.kind == putManifest && (last == nil || o.end == 0 || o.unknown() || o.err != nil || o.end > last.begin) {
-				return "" // as precise as it can be without knowing the order
+				return "" // a stricter check would need the exact order
 			}
 			last = o
 		}
@@ -198,13 +202,13 @@ func enterPutManifest(m *model, c *call) {
 		switch {
 		case errors.As(c.err, &missing):
 			m.judgeMissing(c, missing)
-		case errors.Is(c.err, db.ErrDenied) && m.rules != nil: // another one was faster with an immutable tag
+		case errors.Is(c.err, db.ErrDenied) && m.rules != nil: // another client set the immutable tag first
 			m.access(c, manifestPath(c.repo, c.artifact), replicatest.Access{Write: true, Optional: true, Values: []replicatest.Value{1}})
 		default:
 			m.fail("%s is refused: %v", c.request, c.err)
 		}
 		m.judged = append(m.judged, func() string {
-			// It may have been done, deleted, and started over.
+			// The push may have succeeded, been deleted, and been retried.
 			deleted := m.during(c, func(o *call) bool {
 				return o.kind == deleteManifest && o.repo == c.repo && o.artifact == c.artifact
 			})
@@ -224,7 +228,7 @@ func enterPutManifest(m *model, c *call) {
 	}
 }
 
-// judgeMissing: what is said to be missing is not there.
+// judgeMissing checks that the objects reported as missing really were absent.
 func (m *model) judgeMissing(c *call, missing *images.MissingError) {
 	for _, d := range missing.Digests {
 		if !c.artifact.uses(d) {
@@ -263,8 +267,8 @@ func enterPullTag(m *model, c *call) {
 	p := c.result.(pulled)
 	m.judgePulled(c, p)
 	if p.artifact == nil {
-		// While a manifest is being deleted its tags read as gone; a push that
-		// revives it may have them back.
+		// While a manifest is being deleted, its tags read as absent. A push
+		// that revives the manifest may restore them.
 		m.lacked(c, tagPath(c.repo, c.tags[0]), func() bool {
 			return m.during(c, func(o *call) bool { return o.kind == deleteManifest && o.repo == c.repo })
 		})
@@ -273,7 +277,8 @@ func enterPullTag(m *model, c *call) {
 	m.found(c, tagPath(c.repo, c.tags[0]), value(p.artifact))
 }
 
-// judgePulled: what is there is there whole, unless it is just being deleted.
+// judgePulled checks that a pulled image was complete, unless it was being
+// deleted.
 func (m *model) judgePulled(c *call, p pulled) {
 	if p.wrong != "" {
 		m.fail("%s: %s", c.request, p.wrong)
@@ -308,15 +313,15 @@ func enterDeleteManifest(m *model, c *call) {
 
 func enterDeleteTag(m *model, c *call) {
 	switch path := tagPath(c.repo, c.tags[0]); {
-	case errors.Is(c.err, images.ErrTagUnknown): // at some moment there was none
+	case errors.Is(c.err, images.ErrTagUnknown): // the tag was absent at some instant
 		m.found(c, path, 0)
 	case !errors.Is(c.err, db.ErrDenied):
 		m.write(c, path, 0)
 	}
 }
 
-// listed enters what a list says of a variable: a name comes before its record
-// and goes after it.
+// listed records a list's observation of a variable. A name is listed before
+// its record is written, and unlisted after the record is deleted.
 func (m *model) listed(c *call, path string, is bool, hidden func() bool) {
 	if !is {
 		m.lacked(c, path, hidden)
@@ -349,7 +354,7 @@ func enterListReferrers(m *model, c *call) {
 	for _, a := range m.pushed {
 		if a.subject == c.artifact {
 			m.listed(c, manifestPath(c.repo, a), slices.Contains(list, a.digest), func() bool {
-				return m.hides(c, deleteManifest, c.repo, a.digest) || m.during(c, func(o *call) bool { // its record may come before its name
+				return m.hides(c, deleteManifest, c.repo, a.digest) || m.during(c, func(o *call) bool { // the manifest's record may be written before its list entry
 					return o.kind == putManifest && o.repo == c.repo && o.artifact == a && o.unknown()
 				})
 			})
@@ -359,7 +364,7 @@ func enterListReferrers(m *model, c *call) {
 	}
 }
 
-// enterListCatalog: a repository is listed while it has a manifest.
+// enterListCatalog checks that a repository is listed while it has a manifest.
 func enterListCatalog(m *model, c *call) {
 	if c.err != nil {
 		return
@@ -369,14 +374,14 @@ func enterListCatalog(m *model, c *call) {
 		m.judged = append(m.judged, func() string {
 			some, open := false, false
 			for _, a := range m.pushed {
-				var last *call // that has changed it
+				var last *call // the last call that changed the manifest
 				busy := false
 				for _, o := range m.calls {
 					if o.repo != repo || o.artifact != a || o.kind != putManifest && o.kind != deleteManifest || o.begin > c.end || turnedBack(o.err) && o.end < c.begin {
 						continue
 					}
-					// That there is nothing to delete may be known since a review, or
-					// another deletion, went on with this one.
+					// A deletion may report an unknown manifest because garbage
+					// collection or another deletion completed its work.
 					gone := o.kind == deleteManifest && errors.Is(o.err, images.ErrManifestUnknown)
 					if o.err != nil && !o.unknown() && !turnedBack(o.err) && !gone {
 						continue
@@ -402,13 +407,14 @@ func enterListCatalog(m *model, c *call) {
 	}
 }
 
-// judgeUpload: what was acknowledged is there.
+// judgeUpload checks that an upload holds all acknowledged bytes.
 func (m *model) judgeUpload(c *call, size int64, ended bool) {
 	switch {
 	case ended && !c.session.finishing && !c.session.cancelled:
 		m.fail("%s: the upload has ended by itself", c.request)
 	case !ended && size < c.floor && (c.session.finishing || c.session.cancelled) && m.begunBefore(c, func(o *call) bool { return o.kind == review }):
-		// What has ended is forgotten some day.
+		// A finished upload is eventually forgotten, so only unfinished ones
+		// are checked.
 	case !ended && size < c.floor:
 		m.fail("%s: %d bytes, %d were acknowledged", c.request, size, c.floor)
 	}
@@ -451,7 +457,7 @@ func enterFinish(m *model, c *call) {
 	if c.err != nil {
 		m.judgeUploadError(c)
 	}
-	if errors.Is(c.err, images.ErrUploadUnknown) { // it was cancelled, or is the blob that is not here any more
+	if errors.Is(c.err, images.ErrUploadUnknown) { // the upload was canceled, or its blob has been deleted
 		s := c.session
 		m.judged = append(m.judged, func() string {
 			gone := m.collected(c, s.repo, s.layer.digest) || m.begunBefore(c, func(o *call) bool {

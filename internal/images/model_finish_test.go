@@ -6,8 +6,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
 )
 
-// finish lets the cluster heal and looks at everything, with each group away
-// that may be away.
+// finish ends all faults, and checks the whole state once for each group that
+// may be unreachable.
 func (m *model) finish() {
 	s := m.sim
 	m.settle()
@@ -63,7 +63,7 @@ func (m *model) finish() {
 	}
 }
 
-// only runs one request to its end.
+// only runs a single request to completion, with no others running.
 func (m *model) only(q request) {
 	u := m.users[0]
 	m.start(u, &call{request: q, registry: m.registries[0]})
@@ -79,14 +79,14 @@ func (m *model) only(q request) {
 	}
 }
 
-// drain executes what still runs in the background.
+// drain runs the pending background work.
 func (m *model) drain() {
 	for m.settle() {
 		m.sim.Step()
 	}
 }
 
-// close ends every goroutine.
+// close stops all goroutines.
 func (m *model) close() {
 	for _, r := range m.registries {
 		if r.client != nil {

@@ -12,14 +12,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// layer is a blob that users of a model push.
+// layer is a blob that the simulated clients push.
 type layer struct {
 	name   string
 	bytes  []byte
 	digest digest.Digest
 }
 
-// artifact is a manifest or an index that users of a model push.
+// artifact is a manifest or index that the simulated clients push.
 type artifact struct {
 	name     string
 	bytes    []byte
@@ -29,17 +29,17 @@ type artifact struct {
 	subject  *artifact
 }
 
-// session is an upload of which any user may send the next part.
+// session is an upload that any simulated client may continue.
 type session struct {
 	id, repo  string
 	layer     *layer
-	cut       int64 // where its second part begins
+	cut       int64 // the offset of the second part
 	acked     int64 // bytes that were acknowledged
-	finishing bool  // a request that ends it has begun
-	cancelled bool  // likewise, without a blob
+	finishing bool  // a final PUT has started
+	cancelled bool  // a cancellation has started
 }
 
-// goods are what a run is about.
+// goods are the repositories and objects that a run uses.
 type goods struct {
 	about   int
 	repos   []string
@@ -58,8 +58,8 @@ func newLayer(name string, size int) *layer {
 	return &layer{name, b, digest.FromBytes(b)}
 }
 
-// Two images that share layers, an index of both, one of an image and a layer,
-// as BuildKit's caches are, and what refers to them.
+// allArtifacts holds two images that share layers, an index of both, an index
+// of an image and a layer like BuildKit's caches, and referrers to them.
 var allArtifacts = func() []*artifact {
 	config, base, small, other := allLayers[0], allLayers[1], allLayers[2], allLayers[3]
 	first := newArtifact("first", nil, nil, config, small, base)
@@ -114,14 +114,15 @@ func artifactOf(d digest.Digest) int {
 	return slices.IndexFunc(allArtifacts, func(a *artifact) bool { return a.digest == d })
 }
 
-// makeGoods chooses what a run is about: little enough that users meet.
+// makeGoods chooses the objects of a run. There are few, so that clients
+// collide.
 func (m *model) makeGoods() {
 	m.repos = []string{"a", "b"}[:1+m.rng.IntN(2)]
 	m.tags = []string{"t", "u"}[:1+m.rng.IntN(2)]
 	chosen := m.rng.Perm(len(allArtifacts))[:1+m.rng.IntN(3)]
 	m.about = max(m.rng.IntN(6)-3, aboutAnything)
 	if m.about == aboutCatalog {
-		m.repos, chosen = m.repos[:1], []int{len(allArtifacts) - 1} // that names a single blob
+		m.repos, chosen = m.repos[:1], []int{len(allArtifacts) - 1} // the artifact with a single blob
 	}
 	if m.garbage {
 		m.about, m.repos, chosen = aboutReviews, []string{"a", "b"}, []int{len(allArtifacts) - 1 - m.rng.IntN(2)}
@@ -131,7 +132,7 @@ func (m *model) makeGoods() {
 			m.need(a)
 		}
 	}
-	if m.garbage { // one that has chunks, and no manifest
+	if m.garbage { // add an unreferenced blob that is large enough to have chunks
 		m.layers = append(m.layers, allLayers[1])
 	}
 	for _, repo := range m.repos {
@@ -151,7 +152,7 @@ func (m *model) makeGoods() {
 	}
 }
 
-// need adds an artifact and what it names, which comes first.
+// need adds an artifact to the run, after the objects that it references.
 func (m *model) need(a *artifact) {
 	for _, c := range a.children {
 		m.need(c)

@@ -24,33 +24,33 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
 )
 
-// A model is one run: some users of two registries on one simulated cluster,
-// the answers that they got, and what was wrong with those.
+// model is one run of the deterministic simulation: clients of two registries
+// on simulated groups, their history, and the first violation.
 type model struct {
 	sim        *replicatest.Sim
-	rng        *rand.Rand // of what the users do
+	rng        *rand.Rand // chooses the clients' requests
 	hist       *replicatest.History
 	registries []*registry
 	users      []*user
 	wrong      string // the first violation
 	plant      func(s replica.Store) replica.Store
-	judge      func() // looks at the end, too; may be nil
+	judge      func() // an optional extra check at the end
 
-	goods    // what is pushed
+	goods    // the objects that clients push
 	sessions []*session
-	calls    []*call         // that have begun, in their order
-	judged   []func() string // what can be judged only when all is known
+	calls    []*call         // all started calls, in order
+	judged   []func() string // checks deferred until the history is complete
 	working  sync.WaitGroup
 	onEnd    []func() error
-	opened   int // registries so far
+	opened   int // number of registries started so far
 	grace    time.Duration
 	reviews  bool    // the registries collect garbage
-	garbage  bool    // it is looked for in the end
-	passed   int     // how often hours have passed
-	hours    float64 // how often hours pass, so that the trash can be emptied
-	audits   bool    // the registries look for what is wrong, and mend it
-	sound    bool    // nothing can be
-	draining bool    // no request begins, so that hours can pass
+	garbage  bool    // check for leftover garbage at the end
+	passed   int     // number of clock jumps so far
+	hours    float64 // probability of advancing time far enough to empty the trash
+	audits   bool    // the registries run repairing audits
+	sound    bool    // audits must find no problems
+	draining bool    // no request may begin, so that time can advance
 	rules    *policy.Rules
 }
 
@@ -67,16 +67,16 @@ type user struct {
 	running *call
 }
 
-// call is a request under way, or one that has ended.
+// call is a running or finished request.
 type call struct {
 	request
 	registry       *registry
-	begin          int // the moments of the history
-	end            int // 0 while it runs
+	begin          int // logical time in the history
+	end            int // 0 while the call is running
 	started, ended time.Time
 	err            error
 	result         any
-	floor          int64 // of a request for an upload: what had been acknowledged before
+	floor          int64 // for an upload, the bytes acknowledged before this call
 	answer         chan outcome
 }
 
@@ -85,18 +85,18 @@ type outcome struct {
 	err    error
 }
 
-// unknown reports whether the request may have had its effect, have it later,
-// or never.
+// unknown reports whether the outcome is unknown: the request may have taken
+// effect, may do so later, or may never.
 func (c *call) unknown() bool { return c.end == 0 || c.err != nil && !refused(c.err) }
 
-// newModel makes the cluster that a seed stands for.
+// newModel builds the simulation for a seed.
 func newModel(seed uint64) *model {
-	time.Sleep(30 * time.Minute) // clocks differ, but they are in the same hour
+	time.Sleep(30 * time.Minute) // keep the skewed clocks within the same hour
 	rng := rand.New(rand.NewPCG(seed, 1))
 	groups := []int{1, 2, 3, 3, 3}[rng.IntN(5)]
 	f := replicatest.Faults{Bad: -1}
 	switch rng.IntN(4) {
-	case 0: // nothing but concurrency
+	case 0: // no faults, only concurrency
 		f.Pass = 0.01
 	case 1, 2:
 		f.Lost, f.Unanswered, f.Late, f.Twice = 0.02, 0.02, 0.02, 0.03
@@ -119,7 +119,7 @@ func newModel(seed uint64) *model {
 		m.garbage, m.reviews, m.hours = true, true, 0.02
 	}
 	m.makeGoods()
-	for _, g := range m.sim.Groups { // or 40 days of trash are looked at
+	for _, g := range m.sim.Groups { // otherwise 40 days of trash are scanned
 		begun := format.Timestamp(1)
 		hour := db.HourOf(time.Now())
 		cursor := format.Record{State: format.StateFile, Timestamp: begun, Name: db.CollectorCursorKey, Inline: fmt.Appendf(nil, "%d %d", hour, hour)}
@@ -154,7 +154,7 @@ func newModel(seed uint64) *model {
 	return m
 }
 
-// faulty reports whether anything but concurrency happens.
+// faulty reports whether the run injects any faults.
 func (m *model) faulty() bool {
 	f := m.sim.Faults
 	return f.Lost+f.Unanswered+f.Late+f.Twice+f.Crash+f.Down > 0
@@ -188,7 +188,7 @@ func (m *model) open(i int) {
 	}
 }
 
-// run plays all scripts to their ends.
+// run executes every client's script to completion.
 func (m *model) run() {
 	for i := range m.registries {
 		m.open(i)
@@ -231,7 +231,7 @@ func (m *model) run() {
 		if s.Chance(s.Faults.Pass) && s.OnlyBad() {
 			s.Note("time passes")
 			lengths := []time.Duration{time.Millisecond, 200 * time.Millisecond, 3 * time.Second, 7 * time.Second}
-			if !m.faulty() { // no client gives up
+			if !m.faulty() { // clients do not time out
 				lengths = lengths[:2]
 			}
 			time.Sleep(lengths[s.Rand.IntN(len(lengths))])
@@ -248,7 +248,7 @@ func (m *model) run() {
 	}
 }
 
-// stock pushes what is there when the users come, before anything goes wrong.
+// stock pushes the initial images, before faults are enabled.
 func (m *model) stock() {
 	faults := m.sim.Faults
 	m.sim.Faults = replicatest.Faults{Bad: -1}
@@ -259,7 +259,8 @@ func (m *model) stock() {
 	m.sim.Faults = faults
 }
 
-// starts reports whether an idle user begins, although others wait for answers.
+// starts reports whether an idle client begins a request while others are still
+// waiting for replies.
 func (m *model) starts(idle []*user) bool {
 	s := m.sim
 	if s.Priority == nil {
@@ -293,8 +294,8 @@ func (m *model) start(u *user, c *call) {
 	})
 }
 
-// settle waits until nothing can go on, and enters the requests that have
-// ended into the history.
+// settle waits until every client is blocked, and records the finished requests
+// in the history.
 func (m *model) settle() (waiting bool) {
 	waiting = m.sim.Settle()
 	for _, u := range m.users {
@@ -316,7 +317,7 @@ func (m *model) end(u *user, a outcome) {
 	c.end, c.ended, c.err, c.result = m.hist.Now(), time.Now(), a.err, a.result
 	how := "done"
 	switch {
-	case c.unknown(): // which of several errors came first is chance
+	case c.unknown(): // which of several errors arrives first is nondeterministic
 		how = "fails"
 		if m.sim.Trace != nil {
 			m.sim.Trace("%v", c.err)
@@ -350,12 +351,12 @@ func (m *model) crash(i int) {
 	m.open(i)
 }
 
-// passHours happens while no request runs: more than the grace periods of the
-// trash and, now and then, of the registry.
+// passHours advances time while all clients are idle: past the grace period of
+// the trash, and sometimes past that of garbage collection.
 func (m *model) passHours() {
 	s := m.sim
 	m.passed++
-	time.Sleep(2 * replicatest.Timeout) // no client waits any more, so that nothing is late by hours
+	time.Sleep(2 * replicatest.Timeout) // let all requests finish, so that none is delayed by hours
 	m.settle()
 	s.Calm()
 	d := 3 * time.Hour
@@ -384,7 +385,8 @@ func (m *model) fail(format string, args ...any) {
 	}
 }
 
-// play runs a seed. It returns what went wrong, or "", and the run.
+// play runs one seed. It returns the first violation, or "", and the finished
+// model.
 func play(t *testing.T, seed uint64, plant func(m *model, s replica.Store) replica.Store, trace func(string, ...any)) (wrong string, m *model) {
 	return playWith(t, seed, trace, func(m *model) {
 		if plant != nil {
@@ -393,9 +395,9 @@ func play(t *testing.T, seed uint64, plant func(m *model, s replica.Store) repli
 	})
 }
 
-// playWith runs a seed of a model that prepare has changed.
+// playWith is like play, but calls prepare on the model first.
 func playWith(t *testing.T, seed uint64, trace func(string, ...any), prepare func(m *model)) (wrong string, m *model) {
-	cryptotest.SetGlobalRandom(t, seed) // the ids of contents
+	cryptotest.SetGlobalRandom(t, seed) // makes content IDs deterministic
 	synctest.Test(t, func(*testing.T) {
 		m = newModel(seed)
 		prepare(m)
@@ -424,8 +426,8 @@ func TestModel(t *testing.T) {
 	})
 }
 
-// playSeeds plays seeds of the model, a tenth of them with -short. flags begins
-// the names of the test's flags.
+// playSeeds runs a range of seeds, or a tenth of them with -short. flags is the
+// prefix of the test's flag names.
 func playSeeds(t *testing.T, flags string, first, runs uint64, tracing bool, play func(t *testing.T, seed uint64, trace func(string, ...any)) (wrong string, m *model)) {
 	steps := 0
 	if testing.Short() {
@@ -445,7 +447,7 @@ func playSeeds(t *testing.T, flags string, first, runs uint64, tracing bool, pla
 	t.Logf("%d runs, %d steps", runs, steps)
 }
 
-// A seed that fails is of use only if it fails again.
+// A failing seed is useful only if it is reproducible.
 func TestModelIsDeterministic(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -454,7 +456,7 @@ func TestModelIsDeterministic(t *testing.T) {
 		var courses [2][]string
 		for i := range courses {
 			play(t, seed, nil, func(format string, args ...any) {
-				if format == "%v" { // an error names the group that was last
+				if format == "%v" { // errors name the last group to fail, which is nondeterministic
 					return
 				}
 				courses[i] = append(courses[i], timestamps.ReplaceAllString(fmt.Sprintf(format, args...), ""))
@@ -470,7 +472,8 @@ func TestModelIsDeterministic(t *testing.T) {
 	}
 }
 
-// Goroutines that one step has woken take their timestamps in any order.
+// timestamps matches the timestamps in a trace, which are ignored because
+// goroutines woken by the same step take them in any order.
 var timestamps = regexp.MustCompile(` @\d+`)
 
 // part returns a few steps from i on.

@@ -11,7 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// Bugs of those who remove something.
+// These mutants plant bugs in deletion and garbage collection.
 type (
 	oldUses        struct{ *mutant }
 	memberFirst    struct{ *mutant }
@@ -22,7 +22,7 @@ type (
 	noMembers      struct{ *mutant }
 )
 
-// Uses by manifests read as if they had been announced days ago.
+// Read makes back-references from manifests look several days old.
 func (m oldUses) Read(ctx context.Context, g uint32, key string, offset, size uint64) (replica.Value, error) {
 	v, err := m.Store.Read(ctx, g, key, offset, size)
 	if err != nil || !strings.HasPrefix(key, "users:") {
@@ -62,7 +62,7 @@ func (m freshCondemned) Write(ctx context.Context, g uint32, key string, w repli
 	return m.Store.Write(ctx, g, key, w)
 }
 
-// Notes are kept back until the next record was written.
+// Write delays review entries until after the next record is written.
 func (m notesLate) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
 	if w.Append && strings.HasPrefix(key, "review:") && !reviewing(ctx) {
 		return m.hold(g, key, w)

@@ -10,14 +10,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// Bugs that come from knowing what other groups have, or will have.
+// These mutants plant bugs that rely on what other groups hold, or will hold.
 type (
 	announcedIsIn struct{ *mutant }
 	notSentYet    struct{ *mutant }
 	swapAlone     struct{ *mutant }
 )
 
-// A push takes a blob that somebody else has announced for one that is there.
+// Write makes a push assume that a blob exists because another push has added a
+// back-reference to it.
 func (m announcedIsIn) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
 	if rec := written("blob:", key, w); db.Visible(rec) && m.stored(ctx, g, key) == nil {
 		announced := 0
@@ -33,7 +34,7 @@ func (m announcedIsIn) Write(ctx context.Context, g uint32, key string, w replic
 	return m.Store.Write(ctx, g, key, w)
 }
 
-// The trash does not know what is being sent.
+// Write leaves content that is still being sent out of the trash list.
 func (m notSentYet) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
 	sent := false
 	if strings.HasPrefix(key, "trash:") {
@@ -45,7 +46,8 @@ func (m notSentYet) Write(ctx context.Context, g uint32, key string, w replica.W
 	return m.Store.Write(ctx, g, key, w)
 }
 
-// Ballots are void, so that an immutable tag is what a majority has last.
+// Write discards ballots, so that the last majority write to an immutable tag
+// wins.
 func (m swapAlone) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
 	if strings.HasPrefix(key, "ballot:") {
 		return nil

@@ -14,17 +14,17 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// mutant is a Store that makes the protocol above it wrong: a registry on it
-// behaves as if its own code had the bug. So the bugs that the model must find
-// are planted without a line in the code that they are planted in.
+// mutant wraps a store so that a registry on it behaves as if its own code had
+// a bug. This plants bugs for the model to find without changing production
+// code.
 type mutant struct {
 	replica.Store
 	model  *model
-	faulty bool // answers may be lost
+	faulty bool // replies may be lost
 
 	mu     sync.Mutex
 	held   map[string][]heldWrite // by group
-	looked bool                   // a tag was written since the last announcement
+	looked bool                   // a tag was written since the last back-reference
 }
 
 type heldWrite struct {
@@ -36,7 +36,7 @@ func newMutant(m *model, s replica.Store) *mutant {
 	return &mutant{Store: s, model: m, faulty: m.faulty(), held: make(map[string][]heldWrite)}
 }
 
-// hold keeps a write back.
+// hold delays a write until release is called.
 func (m *mutant) hold(g uint32, key string, w replica.Write) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -45,7 +45,7 @@ func (m *mutant) hold(g uint32, key string, w replica.Write) error {
 	return nil
 }
 
-// release sends what was kept back.
+// release sends the delayed writes of a group.
 func (m *mutant) release(ctx context.Context, g uint32) error {
 	m.mu.Lock()
 	at := strconv.Itoa(int(g))
@@ -60,7 +60,7 @@ func (m *mutant) release(ctx context.Context, g uint32) error {
 	return nil
 }
 
-// stored is the copy of a record that a group has.
+// stored returns a group's copy of a record.
 func (m *mutant) stored(ctx context.Context, g uint32, key string) *format.Record {
 	v, err := m.Read(ctx, g, key, 0, replica.MaxRecord)
 	if err != nil {
@@ -73,7 +73,7 @@ func (m *mutant) stored(ctx context.Context, g uint32, key string) *format.Recor
 	return rec
 }
 
-// copies are what the groups have of a key, by group, also those that are away.
+// copies returns each group's value for a key, including unreachable groups.
 func (m *mutant) copies(key string) map[uint32][]byte {
 	found := make(map[uint32][]byte)
 	m.model.sim.Locked(func() {
@@ -86,7 +86,8 @@ func (m *mutant) copies(key string) map[uint32][]byte {
 	return found
 }
 
-// written decodes the record that is written; nil if it is none with a prefix.
+// written decodes the record in a write. It returns nil unless the write is of
+// a record whose name has the prefix.
 func written(prefix, key string, w replica.Write) *format.Record {
 	if !strings.HasPrefix(key, prefix) || w.Append {
 		return nil
@@ -98,13 +99,13 @@ func written(prefix, key string, w replica.Write) *format.Record {
 	return rec
 }
 
-// instead writes another record.
+// instead returns w with its record replaced by rec.
 func instead(rec *format.Record, w replica.Write) replica.Write {
 	w.Data, w.Timestamp = [][]byte{rec.Encode()}, rec.Timestamp
 	return w
 }
 
-// entries are those of an append to a list.
+// entries decodes the entries of an append to a list.
 func entries(w replica.Write) (list []format.ListEntry) {
 	if w.Append {
 		format.EachListEntry(bytes.Join(w.Data, nil), func(e format.ListEntry, _ []byte) { list = append(list, e) })
@@ -112,7 +113,7 @@ func entries(w replica.Write) (list []format.ListEntry) {
 	return list
 }
 
-// announces reports whether a write is that of a user in a repository.
+// announces reports whether a write adds a back-reference within a repository.
 func announces(key string, w replica.Write) bool {
 	return w.Append && strings.HasPrefix(key, "users:") && !strings.HasPrefix(key, "users:@")
 }
@@ -160,7 +161,7 @@ func (m tagFirst) Write(ctx context.Context, g uint32, key string, w replica.Wri
 		m.mu.Lock()
 		_, held := m.held[strconv.Itoa(int(g))]
 		m.mu.Unlock()
-		if !held { // the next one releases it
+		if !held { // the next write releases this one
 			return m.hold(g, key, w)
 		}
 	}
@@ -171,7 +172,7 @@ func (m tagFirst) Write(ctx context.Context, g uint32, key string, w replica.Wri
 	return err
 }
 
-// A push does not see that the manifest was deleted while it has set the tags.
+// Write makes a push miss that its manifest was deleted while it set the tags.
 func (m lastLookMissing) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
 	m.mu.Lock()
 	if rec := written("tag:", key, w); db.Visible(rec) {
@@ -199,7 +200,7 @@ func (m lastLookMissing) Read(ctx context.Context, g uint32, key string, offset,
 	return v, nil
 }
 
-// The deletion of a manifest gives the tombstones of its tags new timestamps.
+// Write makes a manifest's deletion give its tags' tombstones new timestamps.
 func (m newTombstones) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
 	if rec := written("tag:", key, w); rec != nil && rec.State == format.StateTombstone && rec.Timestamp%format.Stamps == db.StepDeleted {
 		rec.Timestamp = rec.Mtime
@@ -208,7 +209,7 @@ func (m newTombstones) Write(ctx context.Context, g uint32, key string, w replic
 	return m.Store.Write(ctx, g, key, w)
 }
 
-// A manifest is deleted before its tags are.
+// Write deletes a manifest before its tags.
 func (m deletedFirst) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
 	if rec := written("manifest:", key, w); rec != nil && rec.State == format.StateDeleting {
 		rec.State, rec.Timestamp = format.StateDeleted, rec.Timestamp.Step(db.StepDeleted)
@@ -217,7 +218,7 @@ func (m deletedFirst) Write(ctx context.Context, g uint32, key string, w replica
 	return m.Store.Write(ctx, g, key, w)
 }
 
-// A tag that is as it should be is not written once more.
+// Write skips rewriting a tag that already has the right value.
 func (m noRepetition) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
 	if rec := written("tag:", key, w); db.Visible(rec) {
 		if base := m.stored(ctx, g, key); db.Visible(base) && bytes.Equal(base.Inline, rec.Inline) {
@@ -228,7 +229,7 @@ func (m noRepetition) Write(ctx context.Context, g uint32, key string, w replica
 }
 
 func (m oldRevival) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
-	if rec := written("m", key, w); db.Visible(rec) { // a manifest or a membership
+	if rec := written("m", key, w); db.Visible(rec) { // a manifest or a link
 		if base := m.stored(ctx, g, key); db.Revivable(base) {
 			rec.Timestamp = base.Timestamp + 1
 			w = instead(rec, w)
@@ -264,8 +265,8 @@ func (m noOwners) Read(ctx context.Context, g uint32, key string, offset, size u
 	return m.Store.Read(ctx, g, key, offset, size)
 }
 
-// Write loses some answers about parts of uploads. Then content that a record names goes to
-// the trash, and nothing but its owners keeps it.
+// Write drops some replies to upload parts. Referenced content then ends up in
+// the trash, where only its owners list protects it.
 func (m noOwners) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
 	err := m.Store.Write(ctx, g, key, w)
 	if rec := written("upload:", key, w); err == nil && m.faulty && rec != nil && rec.State == format.StateOpen && w.Timestamp/format.Stamps%2 == 0 {
@@ -275,7 +276,7 @@ func (m noOwners) Write(ctx context.Context, g uint32, key string, w replica.Wri
 }
 
 func (m oneGroupRead) Read(ctx context.Context, _ uint32, key string, offset, size uint64) (v replica.Value, err error) {
-	for _, g := range m.Groups() { // the first that says something
+	for _, g := range m.Groups() { // use the first group that has data
 		if v, err = m.Store.Read(ctx, g, key, offset, size); err == nil || replica.IsNotFound(err) || replica.IsBehindEnd(err) {
 			break
 		}
@@ -290,33 +291,33 @@ func (m oneGroupWritten) Write(ctx context.Context, g uint32, key string, w repl
 	return m.Store.Write(ctx, g, key, w)
 }
 
-// The model is worth what it finds. Some bugs that one may think of do no harm
-// here, or hardly ever, so that it does not find them:
+// The model must find every planted bug. The following bugs are not planted,
+// because they are harmless or too rare in the model:
 //
-//   - A revival writes over what is gone. What that needs stays for another grace
-//     period, and the trash asks the record once more.
-//   - A removal does not care what is there by now. A push notes what it needs before it
-//     reads that, and garbage collection reads these notes after it has marked what it
-//     removes. replica.TestRemovalOrRevival finds it.
-//   - A repository leaves the catalog without a fence. A push must write its entry at
-//     just that moment.
-//   - A review takes what was deleted lately for gone, or is done with what it
-//     needs. What is condemned stays for a grace period, after which nothing can be
-//     undeleted; and a deletion notes anew what it leaves behind.
-//   - The grace period of what is condemned counts from a few groups. What is pushed
-//     again is written again: see TestLayerThatAFewHaveCondemned.
-//   - Ballots are repaired as records are, or a list is compacted to the newest entry of
-//     all groups. Either needs a write that reached one group alone, at one moment: no seed
-//     was found. replica.TestRepairedBallotsDecideAnew and
-//     store.TestCompactionTrustsNoOtherGroup plant them there.
+//   - A revival overwrites a deleted record. Its references stay for another
+//     grace period, and the record is read again before the trash is emptied.
+//   - A removal ignores the current version. A push adds back-references before
+//     it reads, and garbage collection reads them after it marks an object.
+//     TestRemovalOrRevival finds this bug.
+//   - A repository leaves the catalog without a fence. A push would have to
+//     write its entry at exactly that moment.
+//   - A review treats a recently deleted object as removed, or drops its
+//     references early. Condemned objects stay for a grace period, after which
+//     nothing can be undeleted, and a deletion schedules new reviews.
+//   - The grace period starts when a minority has condemned an object. Pushing
+//     it again rewrites the record: see TestLayerCondemnedByMinority.
+//   - Ballots get read repair like records, or a list is compacted to the newest
+//     entry of all groups. Both need a precisely timed write that reaches only
+//     one group, and no such seed was found. TestRepairedBallotsDecideAnew and
+//     store.TestCompactionTrustsNoOtherGroup plant these bugs.
 //
-// A group of the model has one node, so nothing is merged in it. That a merge writes
-// nothing old over new, and removes nothing at once, is shown by
-// groups.TestConditionsWhileMisplaced and TestJoin.
+// Each simulated group has one node, so the model never merges nodes.
+// groups.TestConditionsWhileMisplaced and TestJoin show that a merge neither
+// overwrites newer data nor removes anything immediately.
 func TestModelFindsPlantedBugs(t *testing.T) {
 	bugs := []struct {
 		name  string
-		first uint64 // seed to begin with: it was enough once
+		first uint64 // a seed that once found the bug; the search starts there
 		plant func(*mutant) replica.Store
 	}{
 		{"users are written after the record", 59, func(m *mutant) replica.Store { return usersLate{m} }},

@@ -19,25 +19,25 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// What half of the requests of some runs are about.
+// A run may focus half of its requests on one of these topics.
 const (
 	aboutAnything = iota
 	aboutUploads
 	aboutCatalog
-	aboutReviews // of blobs that two repositories have
+	aboutReviews // garbage collection of blobs that two repositories share
 )
 
-// request is what a user of a model asks of a registry.
+// request is a simulated client's request to a registry.
 type request struct {
 	kind     *kind
 	repo     string
-	from     string // of a mount
+	from     string // the source repository of a mount
 	layer    *layer
 	artifact *artifact
 	tags     []string
 	session  *session
-	at, to   int64 // of a part of an upload
-	must     bool  // it cannot fail: nothing is wrong any more
+	at, to   int64 // the byte range of an upload part
+	must     bool  // the request must succeed, because all faults have ended
 }
 
 func (q request) String() string {
@@ -63,17 +63,17 @@ func (q request) String() string {
 	return s
 }
 
-// kind is a kind of request.
+// kind defines how one type of request is executed and checked.
 type kind struct {
 	name string
-	// do asks a registry, in a goroutine of its own.
+	// do executes the request. It runs in its own goroutine.
 	do func(ctx context.Context, m *model, s *images.Store, fs *store.Store, c *call) (any, error)
-	// enter judges the answer that the user got, or notes how to judge it
-	// later.
+	// enter checks the response, or registers a check for the end of the run.
 	enter func(m *model, c *call)
 }
 
-// The kinds of requests. What they do is in init: it looks for other kinds.
+// These are the kinds of requests. Their functions refer to other kinds, so
+// init sets them to avoid an initialization cycle.
 var (
 	pushBlob       = &kind{name: "put blob"}
 	mountBlob      = &kind{name: "mount"}
@@ -126,7 +126,7 @@ func init() {
 	}
 }
 
-// invent chooses what a user does next.
+// invent chooses a client's next requests.
 func (m *model) invent() []request {
 	r := m.rng
 	repo := m.repos[r.IntN(len(m.repos))]
@@ -151,7 +151,7 @@ func (m *model) invent() []request {
 	case 7:
 		return one(request{kind: pushBlob, repo: repo, layer: l})
 	case 8:
-		from := append([]string{""}, m.repos...) // "": wherever it is
+		from := append([]string{""}, m.repos...) // "" mounts from any repository
 		return one(request{kind: mountBlob, repo: repo, from: from[r.IntN(len(from))], layer: l})
 	case 9, 10, 11:
 		return one(request{kind: pull, repo: repo, artifact: a})
@@ -174,7 +174,7 @@ func (m *model) invent() []request {
 	case 27:
 		all := int64(len(l.bytes))
 		s := &session{id: fmt.Sprintf("upload%d", len(m.sessions)), repo: repo, layer: l, cut: all / 2}
-		if all > format.InlineLimit { // its first part is more than a record holds
+		if all > format.InlineLimit { // make the first part too large to be stored inline
 			s.cut = all - 1000
 		}
 		m.sessions = append(m.sessions, s)
@@ -219,7 +219,7 @@ func (m *model) someTags() (tags []string) {
 	return tags
 }
 
-// push sends what an artifact names, and the artifact.
+// push returns the requests that push an artifact and everything it references.
 func (m *model) push(repo string, a *artifact) (script []request) {
 	for _, l := range a.layers {
 		q := request{kind: pushBlob, repo: repo, layer: l}
@@ -234,7 +234,8 @@ func (m *model) push(repo string, a *artifact) (script []request) {
 	return append(script, request{kind: putManifest, repo: repo, artifact: a, tags: m.someTags()})
 }
 
-// everything is what the end looks at.
+// everything returns the requests that read the whole state at the end of a
+// run.
 func (m *model) everything() (all []request) {
 	for _, repo := range m.repos {
 		for _, a := range m.pushed {
@@ -257,7 +258,8 @@ func (m *model) everything() (all []request) {
 	return append(all, request{kind: listCatalog})
 }
 
-// refused reports whether an error says that nothing was done, and why.
+// refused reports whether err is a definite rejection, so that the request had
+// no effect.
 func refused(err error) bool {
 	var (
 		missing *images.MissingError
@@ -265,7 +267,7 @@ func refused(err error) bool {
 		used    *images.InUseError
 		quorum  *replica.QuorumError
 	)
-	if errors.As(err, &quorum) { // what the refused request had written may be there
+	if errors.As(err, &quorum) { // the request's writes may have been applied
 		return false
 	}
 	for _, e := range []error{images.ErrNameUnknown, images.ErrBlobUnknown, images.ErrManifestUnknown, images.ErrTagUnknown, images.ErrUploadUnknown, images.ErrPrecondition, images.ErrTooLate, images.ErrNotDeleted, db.ErrDenied, gc.ErrPushInProgress} {
@@ -286,7 +288,8 @@ func doMount(ctx context.Context, _ *model, s *images.Store, _ *store.Store, c *
 	return nil, err
 }
 
-// readAll returns a blob's bytes; nil and no error if it is not there.
+// readAll returns a blob's content, or nil without an error if the blob does
+// not exist.
 func readAll(ctx context.Context, s *images.Store, repo string, d digest.Digest) ([]byte, error) {
 	b, err := s.Blob(ctx, repo, d)
 	if errors.Is(err, images.ErrBlobUnknown) {
@@ -313,14 +316,14 @@ func doPutManifest(ctx context.Context, _ *model, s *images.Store, _ *store.Stor
 	return nil, err
 }
 
-// pulled is what a pull has found.
+// pulled is the result of a pull.
 type pulled struct {
-	artifact *artifact // nil: nothing
-	lacks    string    // what it names and was not there, although it was itself, before and after
+	artifact *artifact // nil if the manifest was not found
+	lacks    string    // a reference that was missing, although the manifest existed before and after
 	wrong    string
 }
 
-// doPull reads a manifest and all that it names.
+// doPull reads a manifest and everything it references.
 func doPull(ctx context.Context, _ *model, s *images.Store, _ *store.Store, c *call) (any, error) {
 	got, err := s.Manifest(ctx, c.repo, c.artifact.digest)
 	return pullRest(ctx, s, c.repo, got, err)
@@ -427,7 +430,7 @@ func doEmptyTrash(ctx context.Context, _ *model, _ *images.Store, fs *store.Stor
 
 type reviewKey struct{}
 
-// reviewing reports whether a request is a reviewer's.
+// reviewing reports whether ctx belongs to garbage collection.
 func reviewing(ctx context.Context) bool { return ctx.Value(reviewKey{}) != nil }
 
 func doReview(ctx context.Context, _ *model, s *images.Store, _ *store.Store, _ *call) (any, error) {

@@ -17,8 +17,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// auditQuota compares a ledger with the records, as a refused push does, and
-// returns what it counts.
+// auditQuota reconciles a ledger with the records, as a refused push does, and
+// returns the usage.
 var auditQuota = &kind{name: "audit quota"}
 
 func init() {
@@ -36,8 +36,8 @@ func init() {
 	auditQuota.enter = func(*model, *call) {}
 }
 
-// rule gives a run rules: a tag that is immutable, and quotas that are too small
-// for all that is pushed.
+// rule adds policies to a run: an immutable tag, and quotas too small for
+// everything that is pushed.
 func (m *model) rule(seed uint64) {
 	r := rand.New(rand.NewPCG(seed, 4))
 	m.rules = &policy.Rules{}
@@ -53,9 +53,9 @@ func (m *model) rule(seed uint64) {
 	}
 }
 
-// held is what a repository has, as the records say.
+// held computes a repository's usage from its records.
 func (m *model) held(repo string) (now db.Tally) {
-	size := make(map[string]int64) // also of a blob whose record was lost on the way: a review takes what is left
+	size := make(map[string]int64) // also covers a blob whose record was lost, until garbage collection removes its link
 	for _, l := range m.layers {
 		size[string(l.digest)] = int64(len(l.bytes))
 	}
@@ -77,8 +77,8 @@ func (m *model) held(repo string) (now db.Tally) {
 	return now
 }
 
-// judgeRules looks whether any rule was broken. The ledgers are compared with the
-// records when no claim can be under way any more.
+// judgeRules checks that no policy was violated. It compares the ledgers with
+// the records once no claim can be in flight.
 func (m *model) judgeRules() {
 	for _, repo := range m.repos {
 		for _, tag := range m.tags {
@@ -106,7 +106,8 @@ func (m *model) judgeRules() {
 	}
 }
 
-// judgeImmutable: whoever has seen the tag set, or has set it, saw the same.
+// judgeImmutable checks that all clients that set or read an immutable tag saw
+// the same value.
 func (m *model) judgeImmutable(repo, tag string) {
 	var first *call
 	was := 0
@@ -129,7 +130,7 @@ func (m *model) judgeImmutable(repo, tag string) {
 	}
 }
 
-// playRules runs a seed of the model with rules in it, and operators who undelete.
+// playRules runs one seed with policies and undeletes.
 func playRules(t *testing.T, seed uint64, plant func(*mutant) replica.Store, trace func(string, ...any)) (wrong string, m *model) {
 	return playWith(t, seed, trace, func(m *model) {
 		m.rule(seed)
@@ -157,7 +158,7 @@ func TestModelRules(t *testing.T) {
 
 type noClaims struct{ *mutant }
 
-// Nobody sees what others claim of a quota.
+// Write hides quota claims from other clients.
 func (m noClaims) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
 	if w.Append && strings.HasPrefix(key, "ledger:") {
 		return nil
@@ -175,8 +176,8 @@ func TestModelFindsUnclaimedQuota(t *testing.T) {
 	t.Error("not found")
 }
 
-// playRace runs a seed in which users set an immutable tag to two manifests that
-// are there, and read it, at the same moment.
+// playRace runs one seed in which clients concurrently read an immutable tag
+// and set it to either of two existing manifests.
 func playRace(t *testing.T, seed uint64, plant func(*mutant) replica.Store) (wrong string, m *model) {
 	return playWith(t, seed, nil, func(m *model) {
 		m.rules = &policy.Rules{Immutable: []policy.Immutable{{Name: "fixed", Repositories: policy.Patterns{"**"}, Tags: policy.Patterns{"t"}}}}
@@ -212,7 +213,7 @@ func TestModelOfAnImmutableTag(t *testing.T) {
 			t.Errorf("seed %d: %s", seed, wrong)
 		}
 	}
-	for seed := uint64(8570); seed < 15000; seed++ { // ballots are void
+	for seed := uint64(8570); seed < 15000; seed++ { // with the mutant that discards ballots
 		if wrong, _ := playRace(t, seed, func(m *mutant) replica.Store { return swapAlone{m} }); wrong != "" {
 			t.Logf("seed %d: %s", seed, wrong)
 			return

@@ -12,8 +12,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 )
 
-// Pulls are stored by the day, however many there are, and a pull of a child
-// keeps the tag of its index.
+// Pull times are stored at most once a day. Pulling a child manifest counts as
+// a pull of its index's tag.
 func TestPullsAreStoredByTheDay(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	child := imagestest.PutImage(t, a.Store, "r", 1)
@@ -30,7 +30,7 @@ func TestPullsAreStoredByTheDay(t *testing.T) {
 	}
 	require.LessOrEqual(t, writes, 2, "a day has one, or two around midnight")
 	for i := range images.MaxPulled + 100 {
-		a.KeepPulls() // nothing stores them
+		a.KeepPulls() // keep the pulls in memory
 		a.Pulled("r", digest.FromString(fmt.Sprint(i)))
 	}
 	require.Equal(t, images.MaxPulled, a.KeepPulls())

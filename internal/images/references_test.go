@@ -14,8 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 )
 
-// What a manifest needs is what a strict reader of JSON sees in it: else it
-// could hide a layer, which would go while the image is there.
+// A manifest's references are those that a strict JSON parser sees. Otherwise a
+// manifest could hide a layer, which would be collected while the image exists.
 func TestNamesInAManifest(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1), db.Options{})
 	config, layer := imagestest.PutBlob(t, s, "r", []byte("{}")), imagestest.PutBlob(t, s, "r", []byte("layer"))
@@ -49,7 +49,8 @@ func TestNamesInAManifest(t *testing.T) {
 	}
 }
 
-// A refused manifest leaves little in the storage, however much it names.
+// A refused manifest leaves little data behind, however many layers it
+// references.
 func TestManifestOfManyMissingLayers(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	config := imagestest.PutBlob(t, a.Store, "r", []byte("{}"))

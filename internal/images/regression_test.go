@@ -24,9 +24,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// Each of these tests is a story that the model has found.
+// This file has minimal reproductions of the bugs that the model has found.
 
-// storeAt is a registry whose clock is wrong.
+// storeAt returns a registry whose clock is offset by ahead.
 func storeAt(t *testing.T, groups replica.Store, ahead time.Duration) *images.Store {
 	now := func() time.Time { return time.Now().Add(ahead) }
 	records, err := store.New(groups, store.Options{Now: now})
@@ -37,8 +37,9 @@ func storeAt(t *testing.T, groups replica.Store, ahead time.Duration) *images.St
 	return s
 }
 
-// A tombstone older than the tag was taken by the groups that were there, and
-// the one that was away brought the tag back. So did the list of tags.
+// A registry with a slow clock wrote a tombstone that was older than the tag.
+// The reachable groups accepted it, and the unreachable group later brought the
+// tag back. The tag list had the same bug.
 func TestSlowerClockDeletesTag(t *testing.T) {
 	groups := imagestest.NewMemStore(1, 2, 3)
 	fast, slow := storeAt(t, groups, time.Minute), storeAt(t, groups, 0)
@@ -64,9 +65,9 @@ func deleting(t *testing.T, s *images.Store, repository string, d digest.Digest)
 	return rec
 }
 
-// A child whose deletion had begun, or was cut off, read as missing although an
-// index needs it.
-func TestChildOnItsWayOutIsThereForItsIndex(t *testing.T) {
+// A child manifest whose deletion had started or was interrupted read as
+// missing, although an index referenced it.
+func TestIndexCanReadChildBeingDeleted(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1, 2, 3), db.Options{})
 	child := imagestest.PutImage(t, s, "r", 1)
 	index := v1.Index{MediaType: v1.MediaTypeImageIndex, Manifests: []v1.Descriptor{{MediaType: child.MediaType, Digest: child.Digest, Size: child.Size}}}
@@ -82,9 +83,9 @@ func TestChildOnItsWayOutIsThereForItsIndex(t *testing.T) {
 	require.ErrorAs(t, s.DeleteManifest(t.Context(), "r", child.Digest, ""), &used)
 }
 
-// A blob was deleted while its manifest was on its way out, from where a push
-// brought it back without the blob.
-func TestUserOnItsWayOutIsAUser(t *testing.T) {
+// A blob could be deleted while its manifest was being deleted. A push then
+// revived the manifest without the blob.
+func TestManifestBeingDeletedProtectsBlob(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1, 2, 3), db.Options{Grace: time.Nanosecond})
 	config, layer := imagestest.PutBlob(t, s, "r", imagestest.Random(10, 1)), imagestest.PutBlob(t, s, "r", imagestest.Random(10, 2))
 	m, err := s.PutManifest(t.Context(), "r", images.PutManifest{Content: imagestest.Image(t, config, nil, layer)})
@@ -96,8 +97,8 @@ func TestUserOnItsWayOutIsAUser(t *testing.T) {
 	require.NoError(t, s.DeleteBlob(t.Context(), "r", layer.Digest))
 }
 
-// An index was pushed while the deletion of its child came to its end. The child stays, and so
-// it does when the rest of the deletion arrives late.
+// An index is pushed just as the deletion of its child finishes. The child must
+// survive, even if the deletion's remaining writes arrive late.
 func TestIndexKeepsAChildThatIsBeingDeleted(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1, 2, 3), db.Options{})
 	child := imagestest.PutImage(t, s, "r", 1)
@@ -114,8 +115,8 @@ func TestIndexKeepsAChildThatIsBeingDeleted(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// The entry that takes a repository out of the catalog was executed when the
-// repository had a manifest again.
+// A delayed catalog removal was applied after the repository had a manifest
+// again.
 func TestLateRemovalFromTheCatalog(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1, 2, 3), db.Options{})
 	m := imagestest.PutImage(t, s, "r", 1)
@@ -132,9 +133,9 @@ func TestLateRemovalFromTheCatalog(t *testing.T) {
 	require.Equal(t, []string{"r"}, repositories)
 }
 
-// While a tag was moved through one registry, an image to which it had pointed once was
-// deleted through another one. The deletion renewed what the tag was before the push, in one
-// group, and readers trusted that: the acknowledged push was lost.
+// One registry moved a tag while another deleted an image that the tag had once
+// pointed to. The deletion rewrote the tag's old value with a new timestamp in
+// one group. Readers preferred that copy, and the acknowledged push was lost.
 func TestPushWhileAnOldImageIsDeleted(t *testing.T) {
 	for late := range uint32(3) {
 		groups := imagestest.NewMemStore(1, 2, 3)
@@ -144,7 +145,8 @@ func TestPushWhileAnOldImageIsDeleted(t *testing.T) {
 		key := format.RecordKey(db.TagKey("r", "latest"))
 		var once sync.Once
 		var next *db.Manifest
-		// What the deletion writes comes to one group after the push, and to the others before.
+		// The deletion's write reaches one group after the push, and the other
+		// groups before it.
 		cleaning := imagestest.NewStore(t, &hookedStore{
 			Store: groups,
 			before: func(group uint32, k string) {
@@ -155,7 +157,7 @@ func TestPushWhileAnOldImageIsDeleted(t *testing.T) {
 			after: func(uint32, string) {},
 		}, db.Options{})
 		require.NoError(t, cleaning.DeleteManifest(t.Context(), "r", old.Digest, ""))
-		if next == nil { // the deletion has left the tag alone
+		if next == nil { // the deletion did not write the tag
 			next = imagestest.PutImage(t, pushing, "r", 3, "latest")
 		}
 		for _, away := range []uint32{1, 2, 3} {
@@ -168,10 +170,11 @@ func TestPushWhileAnOldImageIsDeleted(t *testing.T) {
 	}
 }
 
-// A registry was suspended in a push, and its client gave up. Meanwhile a newer build was
-// pushed through another one. The old push went on, and replaced it.
-func TestPushOfAClientThatHasGone(t *testing.T) {
-	for _, at := range []string{"users:", "manifests:", "manifest:", "tags:", "tag:"} { // where it was suspended
+// A registry was suspended during a push, and its client disconnected. A newer
+// build was then pushed through another registry. The old push resumed and
+// overwrote it.
+func TestPushOfDisconnectedClient(t *testing.T) {
+	for _, at := range []string{"users:", "manifests:", "manifest:", "tags:", "tag:"} { // the write at which the push is suspended
 		groups := imagestest.NewMemStore(1, 2, 3)
 		other := imagestest.NewStore(t, groups, db.Options{})
 		imagestest.PutImage(t, other, "r", 1, "latest")
@@ -201,7 +204,7 @@ func TestPushOfAClientThatHasGone(t *testing.T) {
 	}
 }
 
-// unread is a store of which a group can't be read.
+// unread wraps a store so that reads from one group fail.
 type unread struct {
 	replica.Store
 	group uint32
@@ -214,7 +217,7 @@ func (s unread) Read(ctx context.Context, group uint32, key string, offset, size
 	return s.Store.Read(ctx, group, key, offset, size)
 }
 
-// hookedStore runs something before and after a write.
+// hookedStore calls hooks before and after each write.
 type hookedStore struct {
 	replica.Store
 	before func(group uint32, key string)
@@ -228,12 +231,12 @@ func (s *hookedStore) Write(ctx context.Context, group uint32, key string, w rep
 	return err
 }
 
-// A reader found what one group had taken and made it the tag's value, which
-// another registry replaced. The first one's swap was refused by the other two
-// groups: it set the tag once more, so that it went there and back.
+// A compare-and-swap reached one group, a reader repaired that value to a
+// majority, and another registry replaced it. When the other two groups then
+// refused the original swap, it was retried, and the tag flipped back.
 func TestSwapThatWasReplacedIsNotRepeated(t *testing.T) {
 	groups := imagestest.NewMemStore(1, 2, 3)
-	other := imagestest.NewStore(t, unread{groups, 2}, db.Options{}) // so that it looks at the first
+	other := imagestest.NewStore(t, unread{groups, 2}, db.Options{}) // forces it to read the first group
 	base := imagestest.PutImage(t, other, "r", 1, "v1")
 	key := format.RecordKey(db.TagKey("r", "v1"))
 	next := imagestest.PutImage(t, other, "r", 3)
@@ -267,9 +270,9 @@ func TestSwapThatWasReplacedIsNotRepeated(t *testing.T) {
 	require.Equal(t, base.Digest, tag.History[1].Digest)
 }
 
-// The names of a PUT arrived when a deletion had already found the repository
-// empty, and the PUT was then refused. Its tag left the list, the repository
-// stayed in the catalog.
+// A PUT's list entries arrived after a deletion had found the repository empty,
+// and the PUT was then refused. Its tag was unlisted, but the repository stayed
+// in the catalog.
 func TestRefusedPutLeavesNoRepository(t *testing.T) {
 	groups := imagestest.NewMemStore(1, 2, 3)
 	other := imagestest.NewStore(t, groups, db.Options{})
@@ -278,7 +281,7 @@ func TestRefusedPutLeavesNoRepository(t *testing.T) {
 	require.NoError(t, err)
 	var once sync.Once
 	var deleted error
-	var written sync.WaitGroup // the new version of the manifest, which the deletion must find
+	var written sync.WaitGroup // waits for the manifest's new version, which the deletion must see
 	written.Add(3)
 	var groupOnce [4]sync.Once
 	s := imagestest.NewStore(t, &hookedStore{
@@ -290,7 +293,7 @@ func TestRefusedPutLeavesNoRepository(t *testing.T) {
 					deleted = other.DeleteManifest(t.Context(), "r", m.Digest, "")
 					member, err := other.DB().Records().Read(t.Context(), db.LinkKey("r", layer.Digest))
 					require.NoError(t, err)
-					_, err = other.DB().SetState(t.Context(), member, format.StateTombstone, db.StepRemoved) // as a purge does
+					_, err = other.DB().SetState(t.Context(), member, format.StateTombstone, db.StepRemoved) // simulate a purge
 					require.NoError(t, err)
 				})
 			}
@@ -312,8 +315,8 @@ func TestRefusedPutLeavesNoRepository(t *testing.T) {
 	require.Empty(t, repositories)
 }
 
-// leftChunks are the extents of which a group has chunks, when the trash was
-// emptied hours later.
+// leftChunks empties the trash a day later, and returns the extents that still
+// have chunks in any group.
 func leftChunks(t *testing.T, groups *imagestest.MemStore) (extents []string) {
 	_, err := gc.New(storeAt(t, groups, 26*time.Hour), gc.Options{}).EmptyTrash(t.Context())
 	require.NoError(t, err)
@@ -327,9 +330,9 @@ func leftChunks(t *testing.T, groups *imagestest.MemStore) (extents []string) {
 	return slices.Compact(extents)
 }
 
-// Two clients pushed a new layer at the same moment. The second record replaced
-// the first one, and what that named stayed for ever. So did what was left of a
-// damaged layer when it was pushed again.
+// Two clients pushed the same new layer concurrently. The second record
+// replaced the first, whose content leaked. The remains of a damaged layer also
+// leaked when it was pushed again.
 func TestOneContentOfABlobStays(t *testing.T) {
 	for _, what := range []string{"pushed twice", "pushed again"} {
 		t.Run(what, func(t *testing.T) {
@@ -369,9 +372,9 @@ func TestOneContentOfABlobStays(t *testing.T) {
 	}
 }
 
-// Two registries set a tag to the same manifest at once. The one whose clock is
-// ahead found it done, and left a name in the list that was newer than the tag:
-// when another one deleted the tag, its name stayed.
+// Two registries set a tag to the same manifest concurrently. The one whose
+// clock was ahead found the tag already set, but left a list entry newer than
+// the tag. That entry survived the tag's deletion.
 func TestNameIsNotNewerThanItsTag(t *testing.T) {
 	groups := imagestest.NewMemStore(1)
 	slow := storeAt(t, groups, 0)
@@ -400,9 +403,9 @@ func TestNameIsNotNewerThanItsTag(t *testing.T) {
 	require.Empty(t, tags)
 }
 
-// A layer that was on its way out was pushed again. It counted as being as old
-// as before, and the next review took it away from under the client.
-func TestLayerThatIsPushedAgainIsYoung(t *testing.T) {
+// Pushing a condemned layer again did not reset its age, so the next garbage
+// collection removed it in the middle of the push.
+func TestRepushResetsLayerAge(t *testing.T) {
 	for hours := range 12 {
 		a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 		l := imagestest.PutBlob(t, a.Store, "r", imagestest.Random(10, 1))
@@ -414,7 +417,8 @@ func TestLayerThatIsPushedAgainIsYoung(t *testing.T) {
 	}
 }
 
-// A blob that a refused manifest named could not be deleted for a grace period.
+// A blob referenced by a refused manifest could not be deleted for a grace
+// period.
 func TestRefusedManifestUsesNothing(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
 	subject := imagestest.Image(t, imagestest.PutBlob(t, a.Store, "r", []byte("{}")), nil, v1.Descriptor{
@@ -429,7 +433,7 @@ func TestRefusedManifestUsesNothing(t *testing.T) {
 	require.ErrorAs(t, put(), &missing)
 	require.NoError(t, a.DeleteBlob(t.Context(), "r", digest.FromBytes([]byte("{}"))))
 	a.Pass(imagestest.Long)
-	_, err := a.Manifest(t.Context(), "r", referrer) // its subject was never there
+	_, err := a.Manifest(t.Context(), "r", referrer) // the referrer's subject was never stored
 	require.NoError(t, err)
 	imagestest.PutBlob(t, a.Store, "r", []byte("{}"))
 	imagestest.PutBlob(t, a.Store, "r", imagestest.Random(10, 1))
@@ -438,7 +442,7 @@ func TestRefusedManifestUsesNothing(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// putImageFor puts an image whose subject is a manifest.
+// putImageFor pushes an image with the given manifest as its subject.
 func putImageFor(t *testing.T, s *images.Store, subject []byte) digest.Digest {
 	config := imagestest.PutBlob(t, s, "r", imagestest.Random(10, 7))
 	m, err := s.PutManifest(t.Context(), "r", images.PutManifest{Content: imagestest.Image(t, config, func(m *v1.Manifest) {
@@ -448,10 +452,10 @@ func putImageFor(t *testing.T, s *images.Store, subject []byte) digest.Digest {
 	return m.Digest
 }
 
-// A reviewer condemned a layer in a minority of the groups, and died. Hours later
-// the layer was pushed again, which found it there, and answered 201. The next
-// reader, or the next review, found what the minority had: the layer was gone.
-func TestLayerThatAFewHaveCondemned(t *testing.T) {
+// Garbage collection condemned a layer in a minority of the groups and crashed.
+// Hours later a push found the layer and answered 201. The next read or review
+// then saw the minority's version, and the layer was lost.
+func TestLayerCondemnedByMinority(t *testing.T) {
 	for _, next := range []string{"pull", "review"} {
 		t.Run(next, func(t *testing.T) {
 			groups := imagestest.NewMemStore(1, 2, 3)
@@ -481,9 +485,9 @@ func TestLayerThatAFewHaveCondemned(t *testing.T) {
 	}
 }
 
-// A child of an index that was deleted was pushed again, for the next index. The
-// review took it away before that came.
-func TestChildThatIsPushedAgainIsYoung(t *testing.T) {
+// A child of a deleted index was pushed again for a new index. Garbage
+// collection removed it before that index arrived.
+func TestRepushResetsChildAge(t *testing.T) {
 	for hours := range 12 {
 		a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 		child := imagestest.PutImage(t, a.Store, "r", 1)

@@ -85,7 +85,7 @@ func TestRemoveRepository(t *testing.T) {
 	}
 }
 
-// A repository that cannot go as a whole stays so.
+// If a repository cannot be removed entirely, none of it is removed.
 func TestRemovalOfARepositoryWithAnImmutableTag(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	for i := range uint64(5) {
@@ -105,17 +105,17 @@ func TestRemovalOfARepositoryWithAnImmutableTag(t *testing.T) {
 	a.DB().SetRules(nil)
 	_, err := a.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "team/app"})
 	require.NoError(t, err)
-	a.DB().SetRules(imagestest.Releases) // the tag is gone: nothing is left that it could keep
+	a.DB().SetRules(imagestest.Releases) // the tag is deleted, so the rule protects nothing
 	_, err = a.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "team/app"})
 	require.ErrorIs(t, err, images.ErrNameUnknown)
 }
 
-// A removal that was interrupted is finished by the next, and undone with it.
+// A second removal completes an interrupted one, and an undelete restores both.
 func TestRemovalOfARepositoryIsFinished(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
-	half := false // how far a removal comes depends on the scheduler
+	half := false // how far a removal gets depends on scheduling
 	for limit := 5; limit <= 120; limit += 5 {
 		a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 		var list []*db.Manifest
@@ -124,7 +124,7 @@ func TestRemovalOfARepositoryIsFinished(t *testing.T) {
 		}
 		writes := 0
 		a.Groups.Mu.Lock()
-		a.Groups.Count = func(op, _ string) { // holds the lock
+		a.Groups.Count = func(op, _ string) { // called with the lock held
 			if op == "write" {
 				writes++
 			}
@@ -144,7 +144,7 @@ func TestRemovalOfARepositoryIsFinished(t *testing.T) {
 		}
 		half = half || err != nil && left > 0 && left < len(list)
 		_, err = a.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
-		if !errors.Is(err, images.ErrNameUnknown) { // all of it was gone
+		if !errors.Is(err, images.ErrNameUnknown) { // the first removal had already finished
 			require.NoError(t, err)
 		}
 		_, _, err = a.Tags(t.Context(), "r", "", 1)

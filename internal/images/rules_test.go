@@ -23,7 +23,7 @@ import (
 func TestImmutableTagStays(t *testing.T) {
 	imagestest.EachCluster(t, func(t *testing.T, groups *imagestest.MemStore) {
 		s := imagestest.NewStore(t, groups, db.Options{Rules: imagestest.Releases})
-		if groups.Down[2] { // a tag is decided with all groups
+		if groups.Down[2] { // setting an immutable tag needs all groups
 			groups.Down[2] = false
 			defer func() { groups.Down[2] = true }()
 		}
@@ -49,7 +49,8 @@ func TestImmutableTagStays(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, s.DeleteTag(t.Context(), "r", "v1-dev", ""))
 
-		// The rule is lifted: the tag can go, and come back as what it was alone.
+		// With the rule lifted, the tag can be deleted. Under the rule, it can
+		// only be recreated with its original image.
 		s.DB().SetRules(nil)
 		require.NoError(t, s.DeleteManifest(t.Context(), "r", first.Digest, ""))
 		s.DB().SetRules(imagestest.Releases)
@@ -63,11 +64,11 @@ func TestImmutableTagStays(t *testing.T) {
 	})
 }
 
-// Fifty clients of two registries, and of ten, set the same immutable tag at
-// the same moment, while requests and answers take their time or get lost, and
-// others read. One of them may; what anybody has ever read stays.
+// Fifty clients on two or ten registries set the same immutable tag
+// concurrently, with delayed and lost messages and concurrent readers. At most
+// one value wins, and a value that was read never changes.
 func TestRaceForAnImmutableTag(t *testing.T) {
-	for seed := range uint64(6) { // each number of registries with each loss
+	for seed := range uint64(6) { // every combination of registry count and loss rate
 		groups := replicatest.NewMem(1, 2, 3)
 		var stores []*images.Store
 		for range []int{2, 10}[seed%2] {
@@ -79,7 +80,7 @@ func TestRaceForAnImmutableTag(t *testing.T) {
 		}
 		lost := errors.New("lost")
 		r := rand.New(rand.NewPCG(seed, 1))
-		loss := float64(seed/2%3) * 0.02 // the groups ask one at a time
+		loss := float64(seed/2%3) * 0.02 // the groups call the fault function one at a time
 		groups.SetFaults(func(uint32, string, string) (before, after error) {
 			if r.Float64() < loss {
 				before = lost
@@ -121,7 +122,7 @@ func TestRaceForAnImmutableTag(t *testing.T) {
 		}
 		running.Wait()
 		groups.SetFaults(nil, nil)
-		// One that died on the way is carried out by the next.
+		// The next push completes a proposal that failed midway.
 		_, err := stores[1].PutManifest(t.Context(), "r", images.PutManifest{Content: content[0], Tags: []string{"v1"}})
 		if err != nil {
 			require.ErrorIs(t, err, db.ErrDenied)
@@ -136,10 +137,10 @@ func TestRaceForAnImmutableTag(t *testing.T) {
 	}
 }
 
-// What loses the race for an immutable tag when its manifest is there already is
-// refused, and stays as a manifest without a tag, whole: somebody else may have
-// pushed it by its digest. A rule for such manifests removes it, and nothing is
-// left of it then.
+// A push that loses the race for an immutable tag after storing its manifest is
+// refused. The manifest stays intact and untagged, because another client may
+// have pushed it by digest. A retention rule for untagged manifests removes it
+// completely.
 func TestLosersOfAnImmutableTag(t *testing.T) {
 	groups := imagestest.NewMemStore(1, 2, 3)
 	a, b := imagestest.NewRegistry(t, groups), imagestest.NewRegistry(t, groups)
@@ -187,8 +188,8 @@ func TestLosersOfAnImmutableTag(t *testing.T) {
 	require.Len(t, slices.Collect(a.Alive("blob:")), 3)
 }
 
-// A manifest is deleted while an immutable tag is set to it: one of the two is
-// told that it cannot be.
+// If a manifest is deleted while an immutable tag is being set to it, one of
+// the two requests fails.
 func TestImmutableTagAgainstDeletion(t *testing.T) {
 	groups := imagestest.NewMemStore(1, 2, 3)
 	a, b := imagestest.NewStore(t, groups, db.Options{Rules: imagestest.Releases}), imagestest.NewStore(t, groups, db.Options{Rules: imagestest.Releases})

@@ -10,8 +10,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 )
 
-// A tag that went with its image stays deleted in a snapshot, whatever becomes of the image
-// while the snapshot is read.
+// A tag deleted with its image stays deleted in a snapshot, whatever happens to
+// the image while the snapshot is read.
 func TestSnapshotOfTagDeletedBefore(t *testing.T) {
 	for name, later := range map[string]func(*images.Store){
 		"nothing": func(*images.Store) {},

@@ -64,7 +64,8 @@ func TestPushToUnknownIsRefusedAndLeavesNoName(t *testing.T) {
 	require.Empty(t, repositories)
 }
 
-// A client that compares sizes could not pull such an image.
+// A manifest with wrong sizes is refused, because clients that verify sizes
+// could not pull it.
 func TestSizesThatAreWrong(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1), db.Options{})
 	config, layer := imagestest.PutBlob(t, s, "r", []byte("{}")), imagestest.PutBlob(t, s, "r", []byte("layer"))
@@ -96,12 +97,12 @@ func TestUploadInParts(t *testing.T) {
 		var offset *images.OffsetError
 		require.ErrorAs(t, err, &offset)
 		require.EqualValues(t, 300_000, offset.Want)
-		// A body that ends in the middle is stored as far as it came.
+		// The received part of a truncated body is stored.
 		cut := errors.New("the client is gone")
 		u, err = s.Append(t.Context(), "r", id, -1, "", io.MultiReader(bytes.NewReader(content[300_000:450_000]), iotest.ErrReader(cut)))
 		require.ErrorIs(t, err, cut)
 		require.EqualValues(t, 450_000, u.Size)
-		// Another registry goes on, and ends it.
+		// Another registry resumes and completes the upload.
 		s = imagestest.NewStore(t, groups, db.Options{})
 		u, err = s.Upload(t.Context(), "r", id)
 		require.NoError(t, err)
@@ -124,7 +125,7 @@ func TestOtherAlgorithms(t *testing.T) {
 	content := imagestest.Random(300_000, 9)
 	d := digest.SHA512.FromBytes(content)
 	id := images.NewUploadID()
-	_, err := s.Append(t.Context(), "r", id, 0, "", bytes.NewReader(content[:200_000])) // not announced
+	_, err := s.Append(t.Context(), "r", id, 0, "", bytes.NewReader(content[:200_000])) // the algorithm is not declared in advance
 	require.NoError(t, err)
 	_, err = s.Finish(t.Context(), "r", id, -1, bytes.NewReader(content[200_000:]), d, "")
 	require.NoError(t, err)
@@ -139,7 +140,7 @@ func TestOtherAlgorithms(t *testing.T) {
 }
 
 // Any number of clients can put the same content by its digest at once.
-func TestEverybodyAtOnce(t *testing.T) {
+func TestConcurrentIdenticalPushes(t *testing.T) {
 	imagestest.EachCluster(t, func(t *testing.T, groups *imagestest.MemStore) {
 		registries := []*images.Store{imagestest.NewStore(t, groups, db.Options{}), imagestest.NewStore(t, groups, db.Options{})}
 		layer, config := imagestest.Random(200_000, 3), []byte("{}")
@@ -164,7 +165,8 @@ func TestEverybodyAtOnce(t *testing.T) {
 	})
 }
 
-// Different manifests under one tag: each request succeeds, one wins.
+// When different manifests are pushed to one tag concurrently, every request
+// succeeds and one value wins.
 func TestRaceForATag(t *testing.T) {
 	imagestest.EachCluster(t, func(t *testing.T, groups *imagestest.MemStore) {
 		registries := []*images.Store{imagestest.NewStore(t, groups, db.Options{}), imagestest.NewStore(t, groups, db.Options{})}
@@ -176,8 +178,8 @@ func TestRaceForATag(t *testing.T) {
 		wg.Wait()
 		tag, err := registries[0].Tag(t.Context(), "r", "latest")
 		require.NoError(t, err)
-		// Of those who push at the same moment through several registries, none need know
-		// of the other's state. No state is set twice, though.
+		// Concurrent pushes through several registries may miss each other in
+		// the history, but no value appears twice.
 		seen := []digest.Digest{tag.Digest}
 		for _, c := range tag.History {
 			seen = append(seen, c.Digest)
@@ -188,8 +190,8 @@ func TestRaceForATag(t *testing.T) {
 	})
 }
 
-// Of many that put a tag that must not be there, or must be what they know, one
-// succeeds, with any number of registries and groups.
+// Of many concurrent conditional pushes that expect the same state of a tag,
+// exactly one succeeds, with any number of registries and groups.
 func TestConditionsOfTags(t *testing.T) {
 	for _, groups := range []*imagestest.MemStore{imagestest.NewMemStore(1), imagestest.NewMemStore(1, 2, 3)} {
 		registries := []*images.Store{imagestest.NewStore(t, groups, db.Options{}), imagestest.NewStore(t, groups, db.Options{})}
@@ -225,7 +227,8 @@ func TestConditionsOfTags(t *testing.T) {
 	}
 }
 
-// Of a deletion and a push that know the same state of a tag, one succeeds.
+// If a conditional deletion and a conditional push expect the same state of a
+// tag, exactly one succeeds.
 func TestConditionalDeletionIsOneOfTheChanges(t *testing.T) {
 	for _, groups := range []*imagestest.MemStore{imagestest.NewMemStore(1), imagestest.NewMemStore(1, 2, 3)} {
 		registries := []*images.Store{imagestest.NewStore(t, groups, db.Options{}), imagestest.NewStore(t, groups, db.Options{})}
@@ -288,7 +291,7 @@ func TestDelete(t *testing.T) {
 		_, err = s.Blob(t.Context(), "r", layer)
 		require.ErrorIs(t, err, images.ErrBlobUnknown)
 
-		// What was deleted can be pushed again, with the old names or others.
+		// A deleted image can be pushed again, under the old tags or new ones.
 		imagestest.PutImage(t, s, "r", 1, "a")
 		got, err := s.Tagged(t.Context(), "r", "a")
 		require.NoError(t, err)

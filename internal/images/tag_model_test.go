@@ -24,7 +24,8 @@ func init() {
 	deleteAnyTag.enter = enterDeleteTag
 }
 
-// playTag runs a seed in which users push and delete the same tag, all images of which are there.
+// playTag runs one seed in which clients push and delete the same tag. All of
+// its images already exist.
 func playTag(t *testing.T, seed uint64, plant func(*mutant) replica.Store) (wrong string, m *model) {
 	return playWith(t, seed, nil, func(m *model) {
 		m.goods = goods{repos: []string{"a"}, tags: []string{"t"}}
@@ -64,8 +65,8 @@ func (m deletesTwice) Write(ctx context.Context, g uint32, key string, w replica
 	return err
 }
 
-// A deletion fails with ErrTagUnknown only if there was no tag at some moment, whoever pushes it
-// meanwhile.
+// A deletion fails with ErrTagUnknown only if the tag was absent at some
+// instant, even with concurrent pushes.
 func TestModelOfOneTag(t *testing.T) {
 	for seed := uint64(1); seed <= 30; seed++ {
 		if wrong, _ := playTag(t, seed, nil); wrong != "" {

@@ -47,7 +47,8 @@ func raceForTag(t *testing.T, seed uint64) {
 			sim.Priority = append(sim.Priority, sim.Rand.IntN(100))
 		}
 	}
-	// together runs each user on its own registry, until all have ended.
+	// together runs each function on its own registry, and waits for all of
+	// them.
 	together := func(users ...func(context.Context, *images.Store) error) {
 		var running atomic.Int32
 		for i, user := range users {

@@ -18,8 +18,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// A tag remembers which user has changed it, and the manifest whose deletion
-// has taken it along.
+// A tag records the user who changed it, and the manifest that it was deleted
+// with.
 func TestTagRemembersWhoAndWhy(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1, 2, 3), db.Options{})
 	put := func(seed uint64, by string) digest.Digest {
@@ -46,7 +46,7 @@ func TestTagRemembersWhoAndWhy(t *testing.T) {
 	require.Equal(t, []change{{"", second, "dora"}, {second, "", "carl"}, {"", "", "bert"}, {first, "", "anna"}}, got)
 }
 
-// What depends on the present state of a tag goes on while a group is away.
+// Conditional tag changes work while one of three groups is unreachable.
 func TestConditionsWithoutAMinority(t *testing.T) {
 	groups := imagestest.NewMemStore(1, 2, 3)
 	s := imagestest.NewStore(t, groups, db.Options{})
@@ -63,7 +63,7 @@ func TestConditionsWithoutAMinority(t *testing.T) {
 	require.Equal(t, second.Digest, tag.Digest)
 }
 
-// A large manifest that is pushed again after its deletion leaves no content.
+// Pushing a large manifest again after its deletion leaks no content.
 func TestPushOverDeletedManifestLeavesNoContent(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	config := imagestest.PutBlob(t, a.Store, "r", []byte("{}"))
@@ -83,8 +83,9 @@ func TestPushOverDeletedManifestLeavesNoContent(t *testing.T) {
 	require.Zero(t, a.Keys("chunk:"))
 }
 
-// Registries of the version before the present rule of replication undo pushes. A tag that
-// one of them has set since this registry began shows that it still takes some.
+// Registries from before the current replication protocol can undo pushes. A
+// tag that such a registry has set since this one started reveals that it still
+// accepts writes.
 func TestRegistryOfEarlierVersion(t *testing.T) {
 	groups, now := imagestest.NewMemStore(1, 2, 3), time.Now()
 	open := func(logs *bytes.Buffer) *images.Store {
@@ -111,7 +112,7 @@ func TestRegistryOfEarlierVersion(t *testing.T) {
 	require.Empty(t, logs.String())
 
 	ts := s.DB().Records().Now()
-	value, err := json.Marshal(map[string]any{"d": m.Digest, "t": ts.Time(), "b": "anna"}) // as commit d687163 does
+	value, err := json.Marshal(map[string]any{"d": m.Digest, "t": ts.Time(), "b": "anna"}) // the format of commit d687163
 	require.NoError(t, err)
 	require.NoError(t, s.DB().Records().Write(t.Context(), &format.Record{State: format.StateFile, Timestamp: ts, Mtime: ts, Name: db.TagKey("r", "v1"), Inline: value}))
 	pull(s)

@@ -18,8 +18,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
 )
 
-// What operators do, among the users of the model. Seeds of TestModel do not
-// know of it: these runs are some of their own.
+// These are operator requests. TestModel does not use them; they have their own
+// runs.
 var (
 	undeleteManifest = &kind{name: "undelete"}
 	undeleteTag      = &kind{name: "undelete tag"}
@@ -57,11 +57,11 @@ func init() {
 	reviewNow.enter = enterReviewNow
 }
 
-// operate gives users some of the operators' requests, each after something
-// that it is about.
+// operate inserts operator requests into the clients' scripts, each after a
+// request for the same object.
 func (m *model) operate(seed uint64) {
 	r := rand.New(rand.NewPCG(seed, 2))
-	purges := m.faulty() && r.IntN(3) == 0 // which cuts those who are reading
+	purges := m.faulty() && r.IntN(3) == 0 // a purge breaks concurrent reads
 	for _, u := range m.users {
 		for range 1 + r.IntN(2) {
 			repo, a := m.repos[r.IntN(len(m.repos))], m.pushed[r.IntN(len(m.pushed))]
@@ -83,7 +83,7 @@ func (m *model) operate(seed uint64) {
 			default:
 				script = []request{{kind: removeAll, repo: repo}, {kind: listTags, repo: repo}, {kind: undeleteAll, repo: repo}, {kind: pull, repo: repo, artifact: a}}
 			}
-			for _, q := range script { // in their order, others between them
+			for _, q := range script { // keep their order, but interleave other requests
 				at := r.IntN(len(u.script) + 1)
 				if i := slices.IndexFunc(u.script, func(o request) bool { return o.kind == script[0].kind && o.artifact == script[0].artifact }); i >= at {
 					at = i + 1
@@ -94,18 +94,18 @@ func (m *model) operate(seed uint64) {
 	}
 }
 
-// asIf enters a part of what a request does as a request of its own that users
-// make: judges look for those.
+// asIf records one effect of an operator request as an ordinary client request,
+// which is the form that the checks recognize.
 func (m *model) asIf(c *call, q request, maybe bool) {
 	o := *c
 	o.request = q
 	if maybe && !o.unknown() {
-		o.err = replicatest.ErrKilled // what became of it is not known
+		o.err = replicatest.ErrKilled // marks the outcome as unknown
 	}
 	m.calls = append(m.calls, &o)
 }
 
-// reach is an artifact with all that an undelete of it may bring back.
+// reach returns an artifact and everything that undeleting it may restore.
 func (m *model) reach(a *artifact) (all []*artifact) {
 	all = []*artifact{a}
 	for i := 0; i < len(all); i++ {
@@ -132,8 +132,8 @@ func enterUndelete(m *model, c *call) {
 			}
 		}
 	}
-	// One access for each variable: many without an acknowledgement take the
-	// judge for ever.
+	// Record one access per variable, because many unacknowledged writes make
+	// the linearizability check very slow.
 	done := c.err == nil
 	var values []replicatest.Value
 	var layers []*layer
@@ -169,8 +169,8 @@ func enterUndelete(m *model, c *call) {
 	}
 }
 
-// judgeTooLate: what was deleted less than a grace period ago comes back, unless
-// it was purged.
+// judgeTooLate checks that an object deleted less than a grace period ago can
+// be restored, unless it was purged.
 func (m *model) judgeTooLate(c *call) string {
 	purged := m.begunBefore(c, func(o *call) bool { return o.kind == purgeManifest || o.kind == purgeBlob || o.kind == reviewNow })
 	deleted := m.begunBefore(c, func(o *call) bool {
@@ -223,8 +223,9 @@ func enterPurge(m *model, c *call) {
 	}
 }
 
-// enterReviewNow: blobs that no manifest uses may be gone, and so may parts of
-// deleted indexes and what was attached to deleted images.
+// enterReviewNow records what an immediate garbage collection may remove:
+// unreferenced blobs, children of deleted indexes, and attachments of deleted
+// images.
 func enterReviewNow(m *model, c *call) {
 	for _, repo := range m.repos {
 		for _, l := range m.layers {
@@ -241,7 +242,7 @@ func enterReviewNow(m *model, c *call) {
 	}
 }
 
-// playUndelete runs a seed of the model with operators in it.
+// playUndelete runs one seed with operator requests.
 func playUndelete(t *testing.T, seed uint64, plant func(*mutant) replica.Store, trace func(string, ...any)) (wrong string, m *model) {
 	return playWith(t, seed, trace, func(m *model) {
 		m.operate(seed)
@@ -268,7 +269,7 @@ type (
 	noTombstones struct{ *mutant }
 )
 
-// The bytes of a deleted manifest are not kept.
+// Write discards the content of a deleted manifest.
 func (m forgotten) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
 	if rec := written("manifest:", key, w); rec != nil && rec.State == format.StateDeleted {
 		rec.State, rec.Inline = format.StateTombstone, nil
@@ -277,7 +278,7 @@ func (m forgotten) Write(ctx context.Context, g uint32, key string, w replica.Wr
 	return m.Store.Write(ctx, g, key, w)
 }
 
-// A deletion of all leaves tags that point to what is gone.
+// Write drops tag tombstones, so that deletions leave dangling tags.
 func (m noTombstones) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
 	if rec := written("tag:", key, w); rec != nil && rec.State == format.StateTombstone {
 		return nil

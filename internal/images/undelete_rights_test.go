@@ -16,7 +16,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 )
 
-// foreign returns an image with layers that need not be in the repository.
+// foreign returns an image with foreign layers, which need not be in the
+// repository.
 func foreign(t testing.TB, config v1.Descriptor, layers ...digest.Digest) []byte {
 	t.Helper()
 	return imagestest.Image(t, config, func(m *v1.Manifest) {
@@ -42,7 +43,7 @@ func TestUndeleteOpensNoLayerOfAnotherRepository(t *testing.T) {
 	}
 }
 
-// purgeDelay is more than how long a purge waits for a push that was announced.
+// purgeDelay exceeds the time for which a push in progress blocks a purge.
 const purgeDelay = 2 * time.Hour
 
 // A purge cannot be undone, even if another repository has the blob.
@@ -63,10 +64,10 @@ func TestUndeleteBringsBackNothingPurged(t *testing.T) {
 	require.ErrorIs(t, err, images.ErrBlobUnknown)
 }
 
-// TestUndeleteGivesWhatThereWas plays random requests. An undelete must give a
+// TestUndeleteRestoresExactlyTheOldBlobs plays random requests. An undelete must give a
 // repository exactly those blobs of the manifest that it had when the manifest
 // was deleted, except for purged ones.
-func TestUndeleteGivesWhatThereWas(t *testing.T) {
+func TestUndeleteRestoresExactlyTheOldBlobs(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
@@ -102,7 +103,7 @@ func TestUndeleteGivesWhatThereWas(t *testing.T) {
 			}
 			return all
 		}
-		had := make(map[string]map[digest.Digest]bool) // by repository and manifest, when that was deleted
+		had := make(map[string]map[digest.Digest]bool) // the blobs present at deletion, by repository and manifest
 		history := ""
 		for range 60 {
 			r, other := repositories[rng.IntN(2)], repositories[rng.IntN(2)]

@@ -46,7 +46,8 @@ func TestUndeleteBringsBackAnImage(t *testing.T) {
 	}
 }
 
-// A tag that was pushed since somebody looked at it is not moved back.
+// A conditional undelete does not move back a tag that was pushed after the
+// caller read it.
 func TestUndeleteIfMatch(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1, 2, 3), db.Options{})
 	first := imagestest.PutImage(t, s, "r", 1, "v1")
@@ -71,7 +72,7 @@ func TestUndeleteIfMatch(t *testing.T) {
 	require.ErrorIs(t, err, images.ErrPrecondition)
 }
 
-// The last image of a repository brings back its name in the catalog.
+// Undeleting a repository's last image puts the repository back in the catalog.
 func TestUndeleteBringsBackTheRepository(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1, 2, 3), db.Options{})
 	m := imagestest.PutImage(t, s, "r", 1, "v1")
@@ -87,7 +88,7 @@ func TestUndeleteBringsBackTheRepository(t *testing.T) {
 	imagestest.RequireComplete(t, s, "r", m)
 }
 
-func TestUndeleteIsTooLateSomeDay(t *testing.T) {
+func TestUndeleteFailsAfterGracePeriod(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	m := imagestest.PutImage(t, a.Store, "r", 1, "v1")
 	require.NoError(t, a.DeleteManifest(t.Context(), "r", m.Digest, ""))
@@ -105,8 +106,8 @@ func TestUndeleteIsTooLateSomeDay(t *testing.T) {
 	require.ErrorIs(t, err, images.ErrNotDeleted)
 }
 
-// An index comes back with its children, although nothing has needed these for
-// a while.
+// An index is restored with its children, even if they have been unreferenced
+// for a while.
 func TestUndeleteBringsBackAnIndex(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
 	inner := imagestest.PutIndex(t, a.Store, "r", "inner", imagestest.PutImage(t, a.Store, "r", 1), imagestest.PutImage(t, a.Store, "r", 2))
@@ -123,7 +124,8 @@ func TestUndeleteBringsBackAnIndex(t *testing.T) {
 	imagestest.RequireComplete(t, a.Store, "r", outer)
 }
 
-// A tag that was overwritten gets what it had before; what it has now stays.
+// Undeleting an overwritten tag restores its previous image, and keeps the
+// current image too.
 func TestUndeleteOfAnOverwrittenTag(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	first := imagestest.PutImage(t, a.Store, "r", 1, "v1")
@@ -200,9 +202,9 @@ func TestUndeleteLeavesTagsOfOthers(t *testing.T) {
 	require.Equal(t, now.Digest, got.Digest)
 }
 
-// A blob that was deleted on its own comes back while its bytes are there.
-// A push that is refused after the deletion changes nothing of what the deletion
-// took.
+// A separately deleted blob can be restored while its content exists. A push
+// that is refused after a deletion does not change what that deletion can
+// restore.
 func TestUndeleteAfterARefusedPush(t *testing.T) {
 	for _, groups := range [][]uint32{{1}, {1, 2, 3}} {
 		a := imagestest.NewRegistry(t, imagestest.NewMemStore(groups...))
@@ -264,7 +266,8 @@ func TestUndeleteBringsBackBlobs(t *testing.T) {
 	imagestest.RequireComplete(t, a.Store, "r", m)
 }
 
-// What a large manifest says is in chunks, which must survive both ways.
+// A large manifest is stored in chunks, which must survive both the deletion
+// and the undelete.
 func TestUndeleteOfALargeManifest(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	config := imagestest.PutBlob(t, a.Store, "r", []byte("{}"))
@@ -284,13 +287,13 @@ func TestUndeleteOfALargeManifest(t *testing.T) {
 	}
 }
 
-// What cosign attaches by the names of tags goes with its image, comes back with
-// it, and is gone when the image is.
+// Attachments that cosign stores under tags are deleted, restored, and
+// collected together with their image.
 func TestAttachedTagsFollowTheirImage(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
 	m, other := imagestest.PutImage(t, a.Store, "r", 1, "v1"), imagestest.PutImage(t, a.Store, "r", 2, "v2")
 	old := imagestest.Sign(t, a.Store, "r", m, ".sig", 10)
-	signature := imagestest.Sign(t, a.Store, "r", m, ".sig", 11) // with a second signature in it
+	signature := imagestest.Sign(t, a.Store, "r", m, ".sig", 11) // now holds a second signature
 	sbom := imagestest.Sign(t, a.Store, "r", m, ".sbom", 12)
 	others := imagestest.Sign(t, a.Store, "r", other, ".att", 13)
 	a.Pass(imagestest.Long)
@@ -319,8 +322,8 @@ func TestAttachedTagsFollowTheirImage(t *testing.T) {
 	imagestest.RequireComplete(t, a.Store, "r", others)
 }
 
-// An index of which a part is gone for good does not come back in part.
-func TestUndeleteIsWhole(t *testing.T) {
+// An index with a permanently deleted child is not restored partially.
+func TestUndeleteIsAllOrNothing(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1), db.Options{})
 	one, two := imagestest.PutImage(t, s, "r", 1), imagestest.PutImage(t, s, "r", 2)
 	index := imagestest.PutIndex(t, s, "r", "v1", one, two)
@@ -343,8 +346,8 @@ func TestUndeleteIsWhole(t *testing.T) {
 	imagestest.RequireComplete(t, s, "r", one)
 }
 
-// What an image or an index names may be deleted just when it is about to come back. That can
-// be undone, too: it is not too late.
+// A layer or child may be deleted just as its image or index is being restored.
+// That deletion can be undone too, so the undelete must not fail as too late.
 func TestUndeleteWhileAReferenceIsDeleted(t *testing.T) {
 	for _, name := range []string{"a child", "a layer"} {
 		t.Run(name, func(t *testing.T) {
@@ -386,7 +389,8 @@ func layersOf(t *testing.T, m *db.Manifest) (layers []digest.Digest) {
 	return layers
 }
 
-// A repository that was removed comes back whole, also if an index is about an image in it.
+// A removed repository is restored completely, even if an index has its own
+// child as its subject.
 func TestUndeleteOfAnIndexAboutItsChild(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1), db.Options{})
 	child := imagestest.PutImage(t, s, "r", 1, "v1")
@@ -407,8 +411,9 @@ func TestUndeleteOfAnIndexAboutItsChild(t *testing.T) {
 	imagestest.RequireComplete(t, s, "r", about)
 }
 
-// A tag that was deleted and set again has an earlier state nevertheless.
-func TestUndeleteLooksBehindADeletion(t *testing.T) {
+// Undelete finds a tag's earlier value even if the tag was deleted and
+// recreated in between.
+func TestUndeleteOfRecreatedTag(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1), db.Options{})
 	first := imagestest.PutImage(t, s, "r", 1, "v1")
 	require.NoError(t, s.DeleteTag(t.Context(), "r", "v1", ""))

@@ -15,7 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 )
 
-// slowReader gives little at a time, and calls pause with how much it was.
+// slowReader returns a few bytes per read, and calls pause with their number.
 type slowReader struct {
 	rest  []byte
 	pause func(n int)
@@ -31,13 +31,13 @@ func (r *slowReader) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// A long PATCH is stored while it goes on, so that little is lost with a process.
-func TestPartIsStoredWhileItComes(t *testing.T) {
+// A long PATCH is stored incrementally, so that a crash loses little of it.
+func TestPatchIsStoredIncrementally(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		groups := imagestest.NewMemStore(1, 2, 3)
 		s, other := imagestest.NewStore(t, groups, db.Options{}), imagestest.NewStore(t, groups, db.Options{})
 		content := imagestest.Random(6*images.MinPieceSize+1000, 1)
-		var most int64 // that was sent and not stored
+		var most int64 // the most bytes that were sent but not yet stored
 		sent := int64(0)
 		r := &slowReader{rest: content, pause: func(n int) {
 			time.Sleep(images.PieceDuration / 16)

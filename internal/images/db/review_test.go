@@ -9,7 +9,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
-// Checks that wait for a long grace period are no sign of a clock that was ahead.
+// Reviews scheduled far ahead by a long grace period are not mistaken for the
+// work of a clock that ran ahead.
 func TestCurrentReviewList(t *testing.T) {
 	now := time.Date(2026, 6, 1, 12, 0, 0, 0, time.UTC)
 	in := func(d time.Duration) string { return db.ReviewList(db.HourOf(now.Add(d)), 3) }

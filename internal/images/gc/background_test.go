@@ -17,13 +17,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
-// A registry collects garbage and carries out the rules by itself, but not while
-// it is read-only: whoever makes it so expects that nothing goes.
-func TestTend(t *testing.T) {
-	for readOnly, days := range map[bool]time.Duration{true: 2, false: 5} { // a blob goes on the fourth day
+// A registry runs garbage collection and retention in the background, but not
+// in read-only mode, where the operator expects nothing to be removed.
+func TestBackgroundCollection(t *testing.T) {
+	for readOnly, days := range map[bool]time.Duration{true: 2, false: 5} { // a blob is removed on the fourth day
 		synctest.Test(t, func(t *testing.T) {
 			start := time.Now()
-			now := func() time.Time { return images.ClockFloor.Add(time.Since(start) + imagestest.Day) } // the bubble's clock begins in 2000
+			now := func() time.Time { return images.ClockFloor.Add(time.Since(start) + imagestest.Day) } // synctest's clock starts in 2000
 			records, err := store.New(imagestest.NewMemStore(1), store.Options{ChunkSize: 128 << 10, Now: now})
 			require.NoError(t, err)
 			rules := &policy.Rules{Retention: []policy.Retention{{Name: "newest", Repositories: policy.Patterns{"**"}, Tags: policy.Patterns{"*"}, Newest: 1}}}
@@ -48,11 +48,11 @@ func TestTend(t *testing.T) {
 	}
 }
 
-// A read-only registry writes nothing, not even what is pulled from it.
+// A read-only registry writes nothing, not even pull times.
 func TestReadOnlyWritesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
-		now := func() time.Time { return images.ClockFloor.Add(time.Since(start) + imagestest.Day) } // the bubble's clock begins in 2000
+		now := func() time.Time { return images.ClockFloor.Add(time.Since(start) + imagestest.Day) } // synctest's clock starts in 2000
 		groups := imagestest.NewMemStore(1, 2, 3)
 		var watched atomic.Bool
 		var changes atomic.Int64
@@ -72,12 +72,12 @@ func TestReadOnlyWritesNothing(t *testing.T) {
 		}
 		for _, origin := range []string{"", "registry.example.org"} {
 			m := imagestest.PutImage(t, open(db.Options{}), "r", 1, "v1")
-			time.Sleep(time.Hour) // what the push does in the background
+			time.Sleep(time.Hour) // let the push's background work finish
 			watched.Store(true)
 			s := open(db.Options{ReadOnly: true, Origin: origin, Renewal: time.Minute})
 			stop := gc.New(s, gc.Options{}).Start()
-			for range 2 { // a pull is stored when the last one is a day old
-				_ = s.CheckOrigin(t.Context()) // refused for images that were pushed
+			for range 2 { // a pull time is stored only if the previous one is a day old
+				_ = s.CheckOrigin(t.Context()) // fails because the store holds pushed images
 				require.Equal(t, []string{"v1"}, imagestest.TagsOf(t, s, "r"))
 				_, err := s.Manifest(t.Context(), "r", m.Digest)
 				require.NoError(t, err)
@@ -91,11 +91,12 @@ func TestReadOnlyWritesNothing(t *testing.T) {
 	})
 }
 
-// A registry that never runs for longer than a few minutes collects garbage, too.
+// Garbage is collected even if the registry never runs for more than a few
+// minutes at a time.
 func TestShortSessions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
-		now := func() time.Time { return images.ClockFloor.Add(time.Since(start) + imagestest.Day) } // the bubble's clock begins in 2000
+		now := func() time.Time { return images.ClockFloor.Add(time.Since(start) + imagestest.Day) } // synctest's clock starts in 2000
 		groups := imagestest.NewMemStore(1)
 		session := func(f func(s *images.Store)) {
 			records, err := store.New(groups, store.Options{ChunkSize: 128 << 10, Now: now})

@@ -27,9 +27,10 @@ import (
 
 var cacheRuns = flag.Int("cache.runs", 6, "how many seeds TestCacheModel plays")
 
-// cacheModel is a cluster of registries that mirror others, with images that were pushed.
+// cacheModel simulates several registries that share a store with both mirrored
+// and pushed images.
 type cacheModel struct {
-	*imagestest.Registry // has the clock
+	*imagestest.Registry // provides the simulated clock
 	rand                 *rand.Rand
 	space                int64
 	keep                 time.Duration
@@ -44,7 +45,7 @@ type cacheNode struct {
 	cache *gc.Cache
 }
 
-// restart replaces a registry by one that knows only what is stored.
+// restart replaces registry i with a new one that has no in-memory state.
 func (w *cacheModel) restart(i int) { w.restartOn(i, w.Groups) }
 
 func (w *cacheModel) restartOn(i int, groups replica.Store) {
@@ -56,12 +57,12 @@ func (w *cacheModel) restartOn(i int, groups replica.Store) {
 	w.nodes[i] = cacheNode{s, gc.NewCache(gc.New(s, gc.Options{}), gc.CacheOptions{Space: w.space, Has: w.has, Keep: func(string) time.Duration { return w.keep }})}
 }
 
-// mirroredImage is one that upstream has: images share layers.
+// mirroredImage is an upstream image. Such images share layers.
 type mirroredImage struct {
 	manifest  []byte
 	blobs     [][]byte
 	signature *mirroredImage
-	child     *mirroredImage // of an index; its other one is never pulled
+	child     *mirroredImage // for an index, the child that is pulled; the other child never is
 }
 
 func layer(seed int) []byte {
@@ -89,7 +90,7 @@ func upstreamImage(t *testing.T, n int) *mirroredImage {
 	return m
 }
 
-// fetch does what a mirror does for a client.
+// fetch stores an image the way a mirror does when a client pulls it.
 func (w *cacheModel) fetch(node cacheNode, repository string, m *mirroredImage, tags ...string) {
 	ctx, d := w.T.Context(), digest.FromBytes(m.manifest)
 	if _, err := node.Manifest(ctx, repository, d); err != nil {
@@ -119,7 +120,7 @@ func (w *cacheModel) fetch(node cacheNode, repository string, m *mirroredImage, 
 	}
 }
 
-// cancelAfter ends a request after so many operations of the groups.
+// cancelAfter cancels a request after the given number of storage operations.
 func (w *cacheModel) cancelAfter(operations int, cancel func()) {
 	w.Groups.Mu.Lock()
 	defer w.Groups.Mu.Unlock()
@@ -152,11 +153,11 @@ func (w *cacheModel) pull(node cacheNode, repository string, n int) {
 	w.fetch(node, repository, m, fmt.Sprint("v", n))
 	d := digest.FromBytes(m.manifest)
 	node.cache.Pulled(repository, d)
-	require.NoError(w.T, node.cache.StorePulls(w.T.Context())) // as Start does a moment later
+	require.NoError(w.T, node.cache.StorePulls(w.T.Context())) // Start would do this in the background
 	w.pulled[repository+"@"+string(d)] = w.DB().Options().Now()
 }
 
-// push pushes an image with a layer that mirrored ones have, too.
+// push pushes an image that shares a layer with mirrored images.
 func (w *cacheModel) push(node cacheNode, repository string, n int) {
 	config, own, shared := imagestest.PutBlob(w.T, node.Store, repository, []byte("{}")), imagestest.PutBlob(w.T, node.Store, repository, layer(5000+n)), layer(n%3)
 	_, err := node.Mount(w.T.Context(), repository, "docker.io/a", digest.FromBytes(shared), "anna")
@@ -170,7 +171,7 @@ func (w *cacheModel) push(node cacheNode, repository string, n int) {
 	w.pushed[repository+"@"+string(m.Digest)] = m
 }
 
-// here are the mirrored images that can be pulled.
+// here returns the mirrored images that are currently cached.
 func (w *cacheModel) here(node cacheNode) map[string]time.Time {
 	here := make(map[string]time.Time)
 	for name, at := range w.pulled {
@@ -182,8 +183,9 @@ func (w *cacheModel) here(node cacheNode) map[string]time.Time {
 	return here
 }
 
-// bytes adds up what the repositories of mirrored images have, but for what pushed ones
-// need, alone or, if shared is not set, at all. Deleted images that can be restored count.
+// bytes returns the size of the mirrored repositories, including deleted images
+// that can be restored. Blobs used only by pushed images are excluded. Blobs
+// that pushed and mirrored images share count only if shared is true.
 func (w *cacheModel) bytes(node cacheNode, shared bool) (sum int64) {
 	seen, mirrored := make(map[digest.Digest]bool), make(map[string][]byte) // manifests of each repository
 	for name := range w.Alive("manifest:docker.io/") {
@@ -209,7 +211,7 @@ func (w *cacheModel) bytes(node cacheNode, shared bool) (sum int64) {
 	for name := range w.Alive("member:docker.io/") {
 		repository, d, _ := strings.Cut(name, "@")
 		b, err := node.Blob(w.T.Context(), "docker.io/"+repository, digest.Digest(d))
-		if errors.Is(err, images.ErrBlobUnknown) { // condemned
+		if errors.Is(err, images.ErrBlobUnknown) { // the blob is condemned
 			continue
 		}
 		require.NoError(w.T, err)
@@ -221,7 +223,7 @@ func (w *cacheModel) bytes(node cacheNode, shared bool) (sum int64) {
 	return sum
 }
 
-// ofPushed reports whether a pushed image of a repository has a blob.
+// ofPushed reports whether a pushed image in the repository uses the blob.
 func (w *cacheModel) ofPushed(repository string, d digest.Digest) bool {
 	for name, m := range w.pushed {
 		if strings.HasPrefix(name, repository+"@") && bytes.Contains(m.Content, []byte(d)) {
@@ -231,14 +233,14 @@ func (w *cacheModel) ofPushed(repository string, d digest.Digest) bool {
 	return false
 }
 
-// What is mirrored never has more than its space, the images that were pulled least
-// recently go first, whatever they share, and nothing that was pushed goes.
+// The cache never exceeds its size limit. It evicts the least recently pulled
+// images first, even if they share layers, and never evicts pushed images.
 func TestCacheModel(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
 	var evicted atomic.Int64
-	t.Cleanup(func() { require.Positive(t, evicted.Load()) }) // all seeds have ended
+	t.Cleanup(func() { require.Positive(t, evicted.Load()) }) // runs after all seeds have finished
 	for seed := range *cacheRuns {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
@@ -250,7 +252,7 @@ func TestCacheModel(t *testing.T) {
 			w := &cacheModel{Registry: imagestest.NewRegistry(t, groups), rand: r, space: 60_000 + r.Int64N(200_000), pulled: make(map[string]time.Time), pushed: make(map[string]*db.Manifest)}
 			w.restart(0)
 			w.restart(1)
-			w.push(w.nodes[0], "docker.io/a", 1) // before it was mirrored
+			w.push(w.nodes[0], "docker.io/a", 1) // pushed before the name was mirrored
 			for range 40 {
 				w.Advance(time.Duration(2+r.IntN(30)) * time.Minute)
 				node := w.nodes[r.IntN(2)]
@@ -287,7 +289,7 @@ func TestCacheModel(t *testing.T) {
 				}
 			}
 			w.Pass(imagestest.Long)
-			if seed%2 == 0 { // as in a store that was a mirror before it had this list
+			if seed%2 == 0 { // simulate a mirror that is older than this list
 				groups.Lose(t, db.MirroredList)
 				w.restart(1)
 			}
@@ -304,12 +306,12 @@ func TestCacheModel(t *testing.T) {
 	}
 }
 
-// A client that is reading a layer gets all of it while the image goes.
+// A client can finish reading a layer while its image is evicted.
 func TestCacheReaders(t *testing.T) {
 	w := &cacheModel{Registry: imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3)), space: 500_000, pulled: make(map[string]time.Time)}
 	w.restart(0)
 	w.restart(1)
-	w.nodes[0].SetRules(imagestest.Releases) // tags such as v1 are immutable, but these can be fetched again
+	w.nodes[0].SetRules(imagestest.Releases) // tags such as v1 are immutable, but mirrored ones can still be evicted
 	content := imagestest.Random(400_000, 1)
 	m := &mirroredImage{blobs: [][]byte{content}, manifest: imagestest.Image(t, describe(content, v1.MediaTypeImageConfig), nil)}
 	w.fetch(w.nodes[0], "docker.io/a", m, "v1")
@@ -335,8 +337,9 @@ func TestCacheReaders(t *testing.T) {
 	require.ErrorIs(t, err, images.ErrTooLate)
 }
 
-// When a tag moves upstream, its former image stays for as long as any other, and the
-// history of the tag names it. People's images below the same name stay for ever.
+// When a tag moves upstream, its previous image is cached as long as any other,
+// and appears in the tag's history. Images pushed to the same repository never
+// expire.
 func TestCacheKeeps(t *testing.T) {
 	w := &cacheModel{Registry: imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3)), keep: 90 * imagestest.Day, pulled: make(map[string]time.Time), pushed: make(map[string]*db.Manifest)}
 	w.restart(0)
@@ -369,7 +372,7 @@ func TestCacheKeeps(t *testing.T) {
 	}
 }
 
-// On a full disk, mirrored images go at once, and their space is free.
+// When the disk is full, mirrored images are evicted immediately to free space.
 func TestCacheLeavesTheDiskToPushes(t *testing.T) {
 	w := &cacheModel{Registry: imagestest.NewRegistry(t, imagestest.NewMemStore(1)), pulled: make(map[string]time.Time)}
 	w.restart(0)
@@ -386,8 +389,8 @@ func TestCacheLeavesTheDiskToPushes(t *testing.T) {
 	require.Less(t, w.Keys("chunk:"), before)
 }
 
-// A deleted image can be restored until its space is needed, also if clients asked for it
-// again when there was none.
+// A deleted image can be restored until its space is needed, even if clients
+// requested it again while the cache was full.
 func TestCacheDropsDeletedImages(t *testing.T) {
 	for _, n := range []int{0, 4} { // an image, and an index
 		w := &cacheModel{Registry: imagestest.NewRegistry(t, imagestest.NewMemStore(1)), space: 1 << 20, pulled: make(map[string]time.Time)}
@@ -406,7 +409,8 @@ func TestCacheDropsDeletedImages(t *testing.T) {
 	}
 }
 
-// A layer that is being fetched keeps its space when another image that names it goes.
+// A layer that is being fetched still counts towards the limit when another
+// image that uses it is evicted.
 func TestCacheCountsWhatIsFetched(t *testing.T) {
 	w := &cacheModel{Registry: imagestest.NewRegistry(t, imagestest.NewMemStore(1)), space: 100_000, pulled: make(map[string]time.Time)}
 	w.restart(0)
@@ -423,8 +427,8 @@ func TestCacheCountsWhatIsFetched(t *testing.T) {
 	require.Greater(t, used, int64(60_000))
 }
 
-// Images of a registry that is no longer mirrored could not be fetched again: they stay, and
-// take no space from others.
+// Images from an upstream that is no longer configured could not be fetched
+// again. They are kept, and do not count towards the limit.
 func TestCacheKeepsWhatIsNoLongerMirrored(t *testing.T) {
 	w := &cacheModel{Registry: imagestest.NewRegistry(t, imagestest.NewMemStore(1)), space: 500_000, pulled: make(map[string]time.Time)}
 	w.restart(0)

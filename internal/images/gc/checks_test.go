@@ -15,15 +15,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 )
 
-// Every kind of image stays with all that it names, and goes with all of that
-// when it is deleted, whatever algorithms name it and however it is shared.
+// Every kind of image keeps all of its references alive, and they are all
+// collected after it is deleted, for any digest algorithm and any sharing.
 func TestReviewOfAllKindsOfImages(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
 	type made struct {
 		kept, gone []*db.Manifest
-		blobs      []digest.Digest // that only what is gone has used
+		blobs      []digest.Digest // blobs used only by deleted images
 	}
 	put := func(a *imagestest.Registry, tag string, content []byte, d digest.Digest) *db.Manifest {
 		m, err := a.PutManifest(t.Context(), "r", images.PutManifest{Content: content, Digest: d, Tags: []string{tag}})
@@ -113,8 +113,8 @@ func TestReviewOfAllKindsOfImages(t *testing.T) {
 	}
 }
 
-// What a review after deleting some images reads depends on those, and not on
-// what the registry holds, although one layer is in all of them.
+// The reads of garbage collection are proportional to the deleted images, not
+// to the registry's size, even if all images share a layer.
 func TestReviewOfADeletionCostsTheDeletion(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -137,7 +137,7 @@ func TestReviewOfADeletionCostsTheDeletion(t *testing.T) {
 			require.NoError(t, err)
 			digests = append(digests, m.Digest)
 		}
-		a.Pass(10) // what was pushed is looked at, once
+		a.Pass(10) // let the initial reviews of the pushes finish
 		for i := range deleted {
 			require.NoError(t, a.DeleteManifest(t.Context(), "r", digests[i*count/deleted], ""))
 		}

@@ -21,7 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
 )
 
-// wall is a clock that a test sets.
+// wall is a wall clock that the test sets.
 type wall struct {
 	mu  sync.Mutex
 	now time.Time
@@ -39,8 +39,9 @@ func (w *wall) add(d time.Duration) {
 	w.now = w.now.Add(d)
 }
 
-// begin starts a registry whose clock is wall. One that was there before must
-// not be used any more: a process remembers the timestamps that it made.
+// begin starts a registry that uses this clock. Earlier registries must not be
+// used afterwards, because each process remembers the timestamps that it has
+// issued.
 func (w *wall) begin(t *testing.T, groups replica.Store) (*images.Store, *store.Store) {
 	t.Helper()
 	fs, err := store.New(groups, store.Options{ChunkSize: 128 << 10, Now: w.Now})
@@ -58,7 +59,7 @@ func eachMem(t *testing.T, f func(t *testing.T, groups *replicatest.Mem)) {
 	t.Run("3 groups", func(t *testing.T) { f(t, replicatest.NewMem(1, 2, 3)) })
 }
 
-// runOnce does what a registry does regularly in the background.
+// runOnce runs one round of a registry's periodic background work.
 func runOnce(t *testing.T, s *images.Store) {
 	t.Helper()
 	ours, err := gc.New(s, gc.Options{}).Lease(t.Context(), "me")
@@ -70,9 +71,9 @@ func runOnce(t *testing.T, s *images.Store) {
 	require.NoError(t, err)
 }
 
-// A registry whose clock was a year ahead has looked for garbage. When the clock
-// is right again, garbage still goes, and not a year later.
-func TestGarbageGoesAfterAClockWasAhead(t *testing.T) {
+// A registry ran garbage collection while its clock was a year ahead. After the
+// clock is corrected, garbage is still collected on time, not a year later.
+func TestCollectionAfterClockWasAhead(t *testing.T) {
 	eachMem(t, func(t *testing.T, groups *replicatest.Mem) {
 		w := &wall{now: time.Now()}
 		s, _ := w.begin(t, groups)
@@ -82,7 +83,7 @@ func TestGarbageGoesAfterAClockWasAhead(t *testing.T) {
 		s, _ = w.begin(t, groups)
 		_, err := gc.New(s, gc.Options{}).Lease(t.Context(), "ahead")
 		require.NoError(t, err)
-		_, err = gc.New(s, gc.Options{}).Run(t.Context(), gc.RunOptions{DryRun: true}) // dry: its clock would call everything old
+		_, err = gc.New(s, gc.Options{}).Run(t.Context(), gc.RunOptions{DryRun: true}) // a dry run, because everything looks expired to this clock
 		require.NoError(t, err)
 		require.NoError(t, gc.New(s, gc.Options{}).SetCursor(t.Context(), w.Now()))
 		_, err = gc.New(s, gc.Options{}).EmptyTrash(t.Context())
@@ -106,9 +107,9 @@ func TestGarbageGoesAfterAClockWasAhead(t *testing.T) {
 	})
 }
 
-// A storage that was switched off before its first garbage collection has the same
-// garbage years later.
-func TestGarbageGoesAfterYears(t *testing.T) {
+// A store that was shut down before its first garbage collection still finds
+// its garbage years later.
+func TestCollectionAfterYears(t *testing.T) {
 	eachMem(t, func(t *testing.T, groups *replicatest.Mem) {
 		w := &wall{now: time.Now()}
 		s, _ := w.begin(t, groups)
@@ -138,15 +139,15 @@ func TestGarbageGoesAfterYears(t *testing.T) {
 	})
 }
 
-// rewrite does what fsck --rewrite-future does.
+// rewrite performs fsck --rewrite-future.
 func rewrite(t *testing.T, w *wall, groups replica.Store) {
 	t.Helper()
 	require.NoError(t, rewriteUntil(t.Context(), t, w, groups, nil))
 	require.Empty(t, future(t, w, groups))
 }
 
-// rewriteUntil ends with an error when stop returns one; it is asked before each
-// record.
+// rewriteUntil is like rewrite, but calls stop before each record and returns
+// its first error.
 func rewriteUntil(ctx context.Context, t *testing.T, w *wall, groups replica.Store, stop func() error) error {
 	t.Helper()
 	_, fs := w.begin(t, groups)
@@ -181,7 +182,7 @@ func rewriteUntil(ctx context.Context, t *testing.T, w *wall, groups replica.Sto
 	return r.Finish(ctx)
 }
 
-// future names what fsck finds to be from the future.
+// future returns the names that fsck reports as having future timestamps.
 func future(t *testing.T, w *wall, groups replica.Store) (names []string) {
 	t.Helper()
 	_, fs := w.begin(t, groups)
@@ -199,10 +200,10 @@ func future(t *testing.T, w *wall, groups replica.Store) (names []string) {
 	return names
 }
 
-// A registry runs with a clock that is a year ahead: it pushes, moves tags,
-// deletes. Then the clock is set right. Everything can be read; what it wrote
-// cannot be changed, and the error says what and why; the rest works. After the
-// way out everything works again, and nothing has changed.
+// A registry pushes, moves tags, and deletes while its clock is a year ahead.
+// After the clock is corrected, everything is readable. Changing that data
+// fails with an error that explains why, and other writes work. After fsck
+// --rewrite-future, everything works again and the content is unchanged.
 func TestClockThatWasAYearAhead(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -284,7 +285,7 @@ func TestClockThatWasAYearAhead(t *testing.T) {
 		}
 		require.NotContains(t, names, db.TagKey("r", "old"))
 
-		// The way out is interrupted again and again.
+		// Interrupt the rewrite repeatedly.
 		for n := 1; ; n += 7 {
 			left := n
 			err := rewriteUntil(ctx, t, w, groups, func() error {
@@ -298,7 +299,7 @@ func TestClockThatWasAYearAhead(t *testing.T) {
 			}
 			require.ErrorIs(t, err, context.Canceled)
 		}
-		rewrite(t, w, groups) // finds nothing
+		rewrite(t, w, groups) // nothing is left to rewrite
 		s, _ = w.begin(t, groups)
 		read()
 		imagestest.PutImage(t, s, "r", 2, "doomed")
@@ -314,8 +315,8 @@ func TestClockThatWasAYearAhead(t *testing.T) {
 		require.NoError(t, err)
 		require.EqualValues(t, len(big), u.Size)
 
-		// Notes and trash are looked at now, not in a year. The layer that no
-		// manifest uses is gone by then.
+		// Pending reviews and trash are processed now rather than in a year, so
+		// the unreferenced layer is collected.
 		for range imagestest.Long {
 			runOnce(t, s)
 			w.add(time.Hour)
@@ -328,8 +329,8 @@ func TestClockThatWasAYearAhead(t *testing.T) {
 	})
 }
 
-// Groups that have missed something are brought back with what they have: what
-// was acknowledged stays the newest.
+// Rewriting preserves the order of versions on groups that have missed writes,
+// so the acknowledged version stays the newest.
 func TestRewrittenCopiesKeepTheirOrder(t *testing.T) {
 	groups := replicatest.NewMem(1, 2, 3)
 	w := &wall{now: time.Now().Add(year)}
@@ -353,8 +354,8 @@ func TestRewrittenCopiesKeepTheirOrder(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// A registry that writes while its records are brought back is noticed, and
-// nothing that it wrote is lost.
+// The rewrite detects a registry that writes concurrently, and loses none of
+// its writes.
 func TestRewriteNoticesARunningRegistry(t *testing.T) {
 	groups := replicatest.NewMem(1)
 	w := &wall{now: time.Now().Add(year)}

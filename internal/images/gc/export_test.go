@@ -7,7 +7,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
-// For tests.
+// These constants are exported for tests.
 const (
 	PendingUseTimeout = db.PendingUseTimeout
 	MinUploadIdle     = minUploadIdle
@@ -21,13 +21,14 @@ func (c *Collector) FreeSpace(ctx context.Context) (uploads int, bytes int64, er
 	return c.freeSpace(ctx)
 }
 
-// SetCursor says that all notes have been read at a time.
+// SetCursor marks all review lists before now as processed.
 func (c *Collector) SetCursor(ctx context.Context, now time.Time) error {
 	hour := now.Unix() / 3600
 	return (&collection{Collector: c, now: now}).writeCursor(ctx, reviewCursor{due: hour, final: hour})
 }
 
-// SpaceInParts is Space with so many parts of so many blobs at most.
+// SpaceInParts is like Space, but uses the given number of parts with at most
+// the given number of blobs each.
 func (c *Collector) SpaceInParts(ctx context.Context, within string, unique bool, parts, most int) (list []Space, total Space, fits bool, err error) {
 	m := &spaceMeter{Collector: c, within: within, unique: unique, parts: parts, maxBlobs: most, tree: newSetTree(0)}
 	fits, err = m.run(ctx)

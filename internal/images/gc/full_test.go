@@ -20,11 +20,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// fullStore is a store whose groups from some number on have no space but their
-// reserve.
+// fullStore simulates groups whose disks are full except for the reserve.
 type fullStore struct {
 	replica.Store
-	from atomic.Uint32 // 0: none
+	from atomic.Uint32 // the first full group, or 0 if none is full
 }
 
 func (s *fullStore) Write(ctx context.Context, group uint32, key string, w replica.Write) error {
@@ -34,7 +33,7 @@ func (s *fullStore) Write(ctx context.Context, group uint32, key string, w repli
 	return s.Store.Write(ctx, group, key, w)
 }
 
-// freeSpace are the operations that have to work on a full disk.
+// freeSpace lists the operations that must work on a full disk.
 var freeSpace = map[string]func(t *testing.T, s *images.Store, m *db.Manifest, blob digest.Digest, upload string) error{
 	"delete tag": func(t *testing.T, s *images.Store, _ *db.Manifest, _ digest.Digest, _ string) error {
 		return s.DeleteTag(t.Context(), "r", "v1", "")
@@ -70,7 +69,7 @@ var freeSpace = map[string]func(t *testing.T, s *images.Store, m *db.Manifest, b
 	},
 }
 
-// Whatever frees space works on a full disk, and pushes do not.
+// On a full disk, pushes fail, but every operation that frees space works.
 func TestFullDiskCanBeEmptied(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -99,7 +98,7 @@ func TestFullDiskCanBeEmptied(t *testing.T) {
 				a.Advance(time.Hour)
 				require.NoError(t, do(t, s, m, blob, upload))
 
-				for range 20 { // nothing is left of what goes by itself
+				for range 20 { // let garbage collection finish
 					a.Advance(8 * time.Hour)
 					_, err = gc.New(s, gc.Options{}).Run(t.Context(), gc.RunOptions{})
 					require.NoError(t, err)

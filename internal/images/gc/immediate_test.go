@@ -15,8 +15,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 )
 
-// A review that waits for nothing frees what only deleted images need, whatever
-// level it is on, and leaves everything else.
+// Immediate garbage collection frees the manifests and blobs that only deleted
+// images use, and keeps everything else.
 func TestReviewNow(t *testing.T) {
 	for _, groups := range [][]uint32{{1}, {1, 2, 3}} {
 		a := imagestest.NewRegistry(t, imagestest.NewMemStore(groups...))
@@ -28,7 +28,7 @@ func TestReviewNow(t *testing.T) {
 		}
 		kept, child := put(2, "kept"), put(3)
 		index := imagestest.PutIndex(t, a.Store, "r", "index", child)
-		awaited := imagestest.PutBlob(t, a.Store, "r", imagestest.Random(300_000, 4)) // its manifest may come
+		awaited := imagestest.PutBlob(t, a.Store, "r", imagestest.Random(300_000, 4)) // a blob whose manifest may still be pushed
 		a.Advance(time.Minute)
 		require.NoError(t, a.DeleteManifest(t.Context(), "r", index.Digest, ""))
 		before := a.Keys("chunk:")
@@ -60,8 +60,8 @@ func TestReviewNow(t *testing.T) {
 	}
 }
 
-// On a full storage the uploads go that nothing was added to for longest, and
-// none that a client may be working on.
+// When the storage is full, the uploads that have been idle longest are
+// removed, but never one that a client may still be using.
 func TestUnfinishedUploadsMakeRoom(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
 	old, next, busy := a.Part(1, 300_000), a.Part(2, 400_000), a.Part(3, 500_000)
@@ -97,7 +97,7 @@ func TestUnfinishedUploadsMakeRoom(t *testing.T) {
 	a.Pass(30)
 }
 
-// slowly gives a byte at a time, and calls pause before each.
+// slowly returns one byte per read, and calls pause before each.
 type slowly struct {
 	left  []byte
 	pause func()

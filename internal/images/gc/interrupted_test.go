@@ -23,13 +23,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// interrupted is the storage of a registry that is interrupted after some operations, by
-// another one or for ever.
+// interrupted wraps a registry's storage. After a number of operations, it
+// either runs another registry's action or kills the registry.
 type interrupted struct {
 	*imagestest.MemStore
 	left atomic.Int64
 	mu   sync.Mutex
-	by   func() // nil: it is killed
+	by   func() // the interrupting action, or nil to kill the registry
 }
 
 func newInterrupted(groups *imagestest.MemStore) *interrupted {
@@ -38,7 +38,7 @@ func newInterrupted(groups *imagestest.MemStore) *interrupted {
 	return s
 }
 
-// interrupt lets a number of operations pass before by.
+// interrupt arranges for by to run after the given number of operations.
 func (s *interrupted) interrupt(operations int64, by func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -46,8 +46,9 @@ func (s *interrupted) interrupt(operations int64, by func()) {
 	s.left.Store(operations)
 }
 
-// stride is how many operations are between two interruptions that a test tries, of which
-// the race detector's run, with -short, takes every fifth.
+// stride returns the number of operations between the interruption points that
+// a test tries. With -short, as used for the race detector, only every fifth
+// point is tried.
 func stride(operations int64) int64 {
 	if testing.Short() {
 		return 5 * operations
@@ -61,7 +62,7 @@ func (s *interrupted) begin() error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.left.Load() > 0 { // another operation was first
+	if s.left.Load() > 0 { // another operation has already triggered the interruption
 		return nil
 	}
 	if s.by == nil {
@@ -86,9 +87,10 @@ func (s *interrupted) Write(ctx context.Context, group uint32, key string, w rep
 	return s.MemStore.Write(ctx, group, key, w)
 }
 
-// What is pushed while a mirrored image goes stays whole, at whatever operation that is
-// interrupted. A registry that does not mirror the same names accepts pushes to them.
-func TestCachePushesMeanwhile(t *testing.T) {
+// An image pushed during the eviction of a mirrored image stays intact, at
+// whichever operation the push interleaves. Such pushes can come through a
+// registry that does not mirror the same names.
+func TestPushDuringEviction(t *testing.T) {
 	mirrored := upstreamImage(t, 0)
 	subject := describe(mirrored.manifest, v1.MediaTypeImageManifest)
 	layer, config := mirrored.blobs[1], []byte("{}")
@@ -99,9 +101,9 @@ func TestCachePushesMeanwhile(t *testing.T) {
 		name, repository, tag string
 		manifest              []byte
 		blobs                 [][]byte
-		mount                 bool // if possible
-		late                  bool // the manifest comes when the image is gone
-		deleted               bool // and undeleted when the image is gone
+		mount                 bool // mount the layer if possible
+		late                  bool // push the manifest after the eviction
+		deleted               bool // delete the image first, and undelete it after the eviction
 	}{
 		{name: "the image", repository: "docker.io/a", tag: "mine", manifest: mirrored.manifest, blobs: mirrored.blobs},
 		{name: "an image with its layer", repository: "docker.io/a", tag: "mine", manifest: derived, blobs: [][]byte{config, layer}},
@@ -115,8 +117,8 @@ func TestCachePushesMeanwhile(t *testing.T) {
 	} {
 		t.Run(push.name, func(t *testing.T) {
 			t.Parallel()
-			// The image goes in the same way each time, so that together the
-			// pushes come at every operation.
+			// The eviction is deterministic, so the cases together interrupt it
+			// at every operation.
 			for at := int64(1 + i%5); ; at += stride(5) {
 				w := &cacheModel{Registry: imagestest.NewRegistry(t, imagestest.NewMemStore(1)), keep: time.Hour, pulled: make(map[string]time.Time)}
 				w.restart(1)
@@ -147,12 +149,12 @@ func TestCachePushesMeanwhile(t *testing.T) {
 					}
 					if push.deleted {
 						failed = errors.Join(failed, s.DeleteManifest(t.Context(), push.repository, d, "anna"))
-						_ = s.DeleteBlob(t.Context(), push.repository, digest.FromBytes(layer)) // refused while the mirrored image has it
+						_ = s.DeleteBlob(t.Context(), push.repository, digest.FromBytes(layer)) // fails while the mirrored image uses the layer
 					}
 				})
 				if at%2 == 0 {
 					require.NoError(t, w.nodes[0].cache.Enforce(t.Context()))
-				} else { // which removes content at once
+				} else { // this kind of eviction removes content immediately
 					require.NoError(t, w.nodes[0].cache.Free(t.Context(), 1))
 				}
 				storage.interrupt(math.MaxInt64, nil)
@@ -181,8 +183,8 @@ func TestCachePushesMeanwhile(t *testing.T) {
 	}
 }
 
-// A registry that is killed while it removes an image leaves nothing behind, and takes
-// nothing along that others need.
+// A registry that is killed while evicting an image leaks nothing, and removes
+// nothing that other images need.
 func TestKilledRemovals(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -225,9 +227,10 @@ func TestKilledRemovals(t *testing.T) {
 	}
 }
 
-// What is undeleted or pushed under a condition has the timestamp of the version before it. Its
-// name is no leftover, at whatever operation garbage collection comes.
-func TestNamesUnderAConditionStay(t *testing.T) {
+// An undelete or a conditional push reuses the timestamp of the previous
+// version. Garbage collection must not mistake its list entry for an orphan, at
+// whichever operation it interleaves.
+func TestConditionalWritesStayListed(t *testing.T) {
 	for name, set := range map[string]func(ctx context.Context, s *images.Store, m *db.Manifest) error{
 		"undelete": func(ctx context.Context, s *images.Store, _ *db.Manifest) error {
 			_, err := s.Undelete(ctx, images.Undelete{Repository: "r", Tag: "v1"})
@@ -266,8 +269,8 @@ func TestNamesUnderAConditionStay(t *testing.T) {
 	}
 }
 
-// A removal takes the tags that there were when it began, also if somebody pushes their image
-// again meanwhile, without a tag.
+// Removing a repository deletes the tags that existed when the removal began,
+// even if their image is concurrently pushed again by digest.
 func TestRemovedRepositoryWhosePushIsRepeated(t *testing.T) {
 	for at, ended := int64(1), false; !ended; at += stride(1) {
 		a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))

@@ -12,8 +12,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 )
 
-// areNeeded skips only checks that would change nothing, at any time in the life of everything
-// that can be pushed and deleted.
+// areNeeded skips only reviews that would change nothing, at every stage in the
+// life of every kind of object.
 func TestNeededAtOnce(t *testing.T) {
 	for _, groups := range [][]uint32{{1}, {1, 2, 3}} {
 		a := imagestest.NewRegistry(t, imagestest.NewMemStore(groups...))
@@ -34,7 +34,7 @@ func TestNeededAtOnce(t *testing.T) {
 	}
 }
 
-// The progress of a run ends at the total that it began with.
+// The progress of a run ends at the total that was reported at its start.
 func TestProgressOfARun(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	for i := range 30 {

@@ -17,10 +17,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-// mortal is the store of a process that dies before one of its writes.
+// mortal simulates a process that crashes just before a chosen write.
 type mortal struct {
 	*imagestest.MemStore
-	left atomic.Int64 // writes
+	left atomic.Int64 // writes remaining until the crash
 }
 
 func (m *mortal) Write(ctx context.Context, group uint32, key string, w replica.Write) error {
@@ -30,8 +30,8 @@ func (m *mortal) Write(ctx context.Context, group uint32, key string, w replica.
 	return m.MemStore.Write(ctx, group, key, w)
 }
 
-// Wherever in a push or a deletion a registry is killed, the next review leaves no
-// tag in the list that is not there, and takes none away that is.
+// Wherever a registry is killed during a push or deletion, the next garbage
+// collection leaves exactly the existing tags in the tag list.
 func TestKilledRegistryLeavesNoStrayTags(t *testing.T) {
 	for name, do := range map[string]func(ctx context.Context, s *images.Store, m *db.Manifest) error{
 		"push": func(ctx context.Context, s *images.Store, m *db.Manifest) error {

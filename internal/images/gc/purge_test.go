@@ -38,7 +38,7 @@ func TestPurge(t *testing.T) {
 		_, err = gc.New(a.Store, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "r", Digest: digest.FromBytes(secret)})
 		require.ErrorAs(t, err, &used)
 		require.Equal(t, string(leak.Digest), used.User)
-		a.Advance(2 * gc.PendingUseTimeout) // no push is under way
+		a.Advance(2 * gc.PendingUseTimeout) // let the protection of in-progress pushes expire
 
 		purge := gc.Purge{Repository: "r", Digest: leak.Digest, DryRun: true}
 		before := a.Keys("")
@@ -75,15 +75,15 @@ func TestPurge(t *testing.T) {
 		a.Pass(imagestest.Long)
 		imagestest.RequireComplete(t, a.Store, "r", clean)
 
-		// It can be pushed again.
+		// A purged image can be pushed again.
 		imagestest.RequireComplete(t, a.Store, "r", put("again", base, secret))
 		a.Pass(imagestest.Long)
 		imagestest.ReadBlob(t, a.Store, "r", digest.FromBytes(secret))
 	}
 }
 
-// What a refused purge says that it has removed is nothing, and that is true.
-func TestPurgeIsRefusedWhole(t *testing.T) {
+// A refused purge removes nothing, and reports that it has removed nothing.
+func TestRefusedPurgeRemovesNothing(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	child, release := imagestest.PutImage(t, a.Store, "team/app", 1, "child"), imagestest.PutImage(t, a.Store, "team/app", 2, "v1", "latest")
 	index := imagestest.PutIndex(t, a.Store, "team/app", "index", child)
@@ -122,8 +122,8 @@ func TestPurgeNeedsEveryGroup(t *testing.T) {
 	require.Zero(t, blobs)
 }
 
-// What is just being pushed may need a blob.
-func TestPurgeMindsPushesUnderWay(t *testing.T) {
+// A purge does not remove a blob that a push in progress may need.
+func TestPurgeRespectsPushInProgress(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1), db.Options{})
 	layer := imagestest.PutBlob(t, s, "r", []byte("layer"))
 	user := format.Add(db.ManifestBackref(digest.FromString("a manifest")), s.DB().Records().Now())
@@ -133,8 +133,7 @@ func TestPurgeMindsPushesUnderWay(t *testing.T) {
 	imagestest.ReadBlob(t, s, "r", layer.Digest)
 }
 
-// With an image go the tags by which something was attached to it, and a purge
-// says so.
+// Purging an image also removes and reports the tags of its attachments.
 func TestPurgeOfASignedImage(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	m := imagestest.PutImage(t, a.Store, "r", 1, "v1")
@@ -151,8 +150,8 @@ func TestPurgeOfASignedImage(t *testing.T) {
 	require.Empty(t, imagestest.TagsOf(t, a.Store, "r"))
 }
 
-// What was deleted before it was purged stays away, too, while another repository
-// has it.
+// A blob that was deleted and then purged cannot be restored, even while
+// another repository has it.
 func TestPurgedAfterDeletion(t *testing.T) {
 	for _, groups := range [][]uint32{{1}, {1, 2, 3}} {
 		a := imagestest.NewRegistry(t, imagestest.NewMemStore(groups...))
@@ -177,16 +176,16 @@ func TestPurgedAfterDeletion(t *testing.T) {
 		require.ErrorIs(t, err, images.ErrTooLate)
 		require.Equal(t, secret, imagestest.ReadBlob(t, a.Store, "other", layer.Digest))
 
-		imagestest.PutBlob(t, a.Store, "r", secret) // whoever has it may push it
+		imagestest.PutBlob(t, a.Store, "r", secret) // a client that has the content can push it again
 		_, err = a.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: m.Digest})
 		require.NoError(t, err)
 		imagestest.RequireComplete(t, a.Store, "r", m)
 	}
 }
 
-// A purge of what is pushed again meanwhile, at whatever operation, removes the new push,
-// too, or leaves it whole.
-func TestPurgeOfWhatIsPushedMeanwhile(t *testing.T) {
+// If an image is pushed again at any point during its purge, the new push is
+// either removed too or left intact.
+func TestPurgeWithConcurrentPush(t *testing.T) {
 	for _, deleted := range []bool{false, true} {
 		for at, ended := int64(1), false; !ended; at += stride(3) {
 			a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))

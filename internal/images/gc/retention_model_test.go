@@ -125,7 +125,7 @@ func (h *retentionHistory) step() error {
 			h.Pulled("r", d)
 			require.NoError(h.T, h.StorePulls(h.T.Context()))
 		}
-	case op < 11: // as "cosign copy" does
+	case op < 11: // simulate "cosign copy"
 		attached := images.DigestTag(tag.image.Digest)
 		if h.bug == countsDigestTags {
 			attached = attached[:20]

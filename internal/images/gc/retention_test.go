@@ -44,7 +44,7 @@ func TestRetentionOfTags(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, tags, 6)
 
-	// What a rule has deleted can be undeleted, and the history says who it was.
+	// Tags deleted by a rule can be undeleted, and the history names the rule.
 	_, err = a.Undelete(t.Context(), images.Undelete{Repository: "ci/app", Tag: "n1"})
 	require.NoError(t, err)
 	m, err := a.Tagged(t.Context(), "ci/app", "n1")
@@ -66,7 +66,7 @@ func TestRetentionOfTags(t *testing.T) {
 	a.Advance(15 * imagestest.Day)
 	require.Equal(t, []string{"n3"}, a.Retain(), "its pull is long ago")
 
-	// A tag that is set back to an earlier image is as new as after a push.
+	// A tag that is moved back to an earlier image counts as newly pushed.
 	first, second := imagestest.PutImage(t, a.Store, "ci/back", 1, "n1"), imagestest.PutImage(t, a.Store, "ci/back", 2, "n2")
 	a.Advance(imagestest.Day)
 	imagestest.PutImage(t, a.Store, "ci/back", 3, "n1")
@@ -81,7 +81,7 @@ func TestRetentionOfTags(t *testing.T) {
 	_, err = a.Manifest(t.Context(), "ci/back", first.Digest)
 	require.NoError(t, err)
 
-	// A repository comes back as it was.
+	// A restored repository has the same contents as before.
 	for i := range 3 {
 		imagestest.PutImage(t, a.Store, "ci/other", uint64(9-i), fmt.Sprint("n", i+1))
 		a.Advance(time.Minute)
@@ -127,8 +127,8 @@ func TestRetentionOfUntaggedManifests(t *testing.T) {
 	}
 }
 
-// Of a pull, the day is known. A manifest without a tag stays for all of its time
-// after the last one.
+// Pull times are stored by day. An untagged manifest is still kept for the full
+// period after its last pull.
 func TestRetentionOfPulledDigests(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	a.DB().SetRules(&policy.Rules{Retention: []policy.Retention{{Name: "sweep", Repositories: policy.Patterns{"**"}, Untagged: 2 * time.Hour}}})

@@ -39,7 +39,7 @@ func TestReviewRemovesWhatNothingNeeds(t *testing.T) {
 
 		require.NoError(t, a.DeleteManifest(t.Context(), "r", gone, ""))
 		a.Pass(2)
-		imagestest.ReadBlob(t, a.Store, "r", digest.FromBytes(own)) // it can be undeleted
+		imagestest.ReadBlob(t, a.Store, "r", digest.FromBytes(own)) // the blob is kept, so that the image can be undeleted
 		total := a.Pass(imagestest.Long)
 		require.Equal(t, 1, total.Blobs)
 		require.Equal(t, 1, total.Erased)
@@ -50,14 +50,14 @@ func TestReviewRemovesWhatNothingNeeds(t *testing.T) {
 		_, err = a.Manifest(t.Context(), "r", kept)
 		require.NoError(t, err)
 
-		// What is gone can be pushed again, and stays.
+		// A collected image can be pushed again, and is then kept.
 		put("again", shared, own)
 		a.Pass(imagestest.Long)
 		require.Equal(t, own, imagestest.ReadBlob(t, a.Store, "r", digest.FromBytes(own)))
 	}
 }
 
-// A client that finds a condemned blob and pushes an image with it keeps it.
+// Pushing an image that uses a condemned blob keeps that blob alive.
 func TestPushRevivesWhatIsCondemned(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
 	layer := imagestest.PutBlob(t, a.Store, "r", imagestest.Random(300_000, 1))
@@ -168,7 +168,8 @@ func TestDryReviewChangesNothing(t *testing.T) {
 	require.Equal(t, before, a.Keys(""))
 }
 
-// A review costs what was pushed and deleted, not what there is.
+// The cost of garbage collection depends on recent pushes and deletions, not on
+// the registry's size.
 func TestReviewCostsWhatChanged(t *testing.T) {
 	cost := func(images int) (reads int) {
 		a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))

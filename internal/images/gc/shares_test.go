@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Sizes are what one gets by counting each blob, whatever somebody sees, and in however
-// many parts the blobs were read.
+// The sizes match a naive count of the blobs, for any set of visible
+// repositories and any number of parts.
 func TestSharesBy(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 500 {
@@ -64,7 +64,7 @@ func TestSharesBy(t *testing.T) {
 	}
 }
 
-// What is shared in too many ways is not told wrong.
+// If blobs are shared in too many combinations, no wrong sizes are reported.
 func TestTooManySets(t *testing.T) {
 	tree := newSetTree(4)
 	blobs := make([]int32, 3)

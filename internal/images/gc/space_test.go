@@ -22,7 +22,7 @@ func TestSpace(t *testing.T) {
 	imagestest.PutImage(t, s, "team/a", 2, "v3")
 	imagestest.PutImage(t, s, "team/b", 1, "v1")
 	imagestest.PutImage(t, s, "teams", 2, "v1")
-	m := a.Size // all manifests are as long
+	m := a.Size // all manifests have the same size
 	unused := int64(0)
 	for _, parts := range []int{1, 3} {
 		measured := func(within string, unique bool) ([]gc.Space, gc.Space) {
@@ -55,8 +55,8 @@ func TestSpace(t *testing.T) {
 	require.ErrorIs(t, err, images.ErrNameUnknown)
 }
 
-// The total is what a quota counts: with it, blobs that no image names yet, or any
-// more, those of a repository without images, and layers that need not be here.
+// The total equals the usage that a quota counts. It includes unreferenced
+// blobs, blobs of repositories without images, and foreign layers.
 func TestSpaceIsWhatAQuotaCounts(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
 	a.DB().Options().Validation = db.Validation{Disabled: true}
@@ -78,7 +78,7 @@ func TestSpaceIsWhatAQuotaCounts(t *testing.T) {
 	imagestest.PutImage(t, a.Store, "team/c", 2, "v1")
 	imagestest.PutImage(t, a.Store, "other", 3, "v1")
 	same(5000)
-	imagestest.PutBlob(t, a.Store, "team/a", imagestest.Random(1000, 1_000_002)) // that of the others
+	imagestest.PutBlob(t, a.Store, "team/a", imagestest.Random(1000, 1_000_002)) // the same blob as in the other images
 	imagestest.PutBlob(t, a.Store, "other", imagestest.Random(7000, 4))
 	same(5000)
 	require.NoError(t, a.DeleteManifest(t.Context(), "team/a", deleted.Digest, ""))
@@ -93,8 +93,8 @@ func TestSpaceIsWhatAQuotaCounts(t *testing.T) {
 	same(0)
 }
 
-// What nothing needs any more is counted until it is gone: what another image or
-// another repository has is not, nor is what is just being pushed.
+// Garbage is counted until it is removed. Blobs that another image or
+// repository uses are not garbage, and neither are blobs of a push in progress.
 func TestGarbage(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
 	garbage := func() gc.Garbage {
@@ -132,7 +132,7 @@ func TestGarbage(t *testing.T) {
 	require.Zero(t, garbage())
 }
 
-// The garbage of a registry into which much is imported is estimated from a part.
+// After a large import, the amount of garbage is estimated from a sample.
 func TestGarbageIsEstimated(t *testing.T) {
 	mem := imagestest.NewMemStore(1)
 	a := imagestest.NewRegistry(t, mem)

@@ -1,3 +1,3 @@
-// Package imagestest provides a registry in memory, and images to push to it, for
+// Package imagestest provides an in-memory registry and sample images for
 // tests.
 package imagestest

@@ -156,7 +156,7 @@ func (s *MemStore) LoseAll(prefix string) {
 	}
 }
 
-// Forget removes the entries of a name from a list, in all groups.
+// Forget removes the entries for a name from a list in all groups.
 func (s *MemStore) Forget(list, name string) {
 	s.Mu.Lock()
 	defer s.Mu.Unlock()

@@ -26,7 +26,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Contents iterates over all records, like a scan of the servers.
+// Contents returns a function that iterates over all records, like a scan of
+// the servers.
 func Contents(values func() map[string][]byte) func(context.Context, func(string, *format.Record) error) error {
 	return func(_ context.Context, f func(string, *format.Record) error) error {
 		all := values()
@@ -74,7 +75,8 @@ func (a *Registry) Attach(repository string, subject digest.Digest, seed uint64)
 	}))
 }
 
-// EveryKind creates one of everything: pushed, deleted, and in progress.
+// EveryKind creates every kind of object in every state: pushed, deleted, and
+// in progress.
 func (a *Registry) EveryKind(round int) {
 	t, seed := a.T, uint64(round)*100
 	ctx := t.Context()
@@ -89,10 +91,10 @@ func (a *Registry) EveryKind(round int) {
 	a.Put("windows/app", Image(t, PutBlob(t, a.Store, "windows/app", []byte("{}")), nil, foreign), "1")
 
 	signed := Image(t, config, nil, PutBlob(t, a.Store, "app", Random(500, seed+4)))
-	a.Attach("app", digest.FromBytes(signed), seed+5) // before its subject
+	a.Attach("app", digest.FromBytes(signed), seed+5) // a referrer pushed before its subject
 	a.Put("app", signed, "signed")
 	a.Attach("app", digest.FromBytes(signed), seed+6)
-	a.Attach("app", digest.FromBytes(Random(11, seed)), seed+7) // whose subject never exists
+	a.Attach("app", digest.FromBytes(Random(11, seed)), seed+7) // a referrer whose subject never exists
 	attached := images.AttachedTags(digest.FromBytes(signed))[0]
 	PutImage(t, a.Store, "app", seed+8, attached)
 
@@ -133,8 +135,8 @@ func (a *Registry) Part(seed uint64, size int) string {
 
 const Day = 24 * time.Hour
 
-// Retain applies the retention rules and returns what they deleted, which a dry
-// run must predict.
+// Retain applies the retention rules and returns the deleted names. It checks
+// that a dry run predicts the same result.
 func (a *Registry) Retain() (names []string) {
 	a.T.Helper()
 	run := func(dry bool) (names []string) {
@@ -181,9 +183,9 @@ func NewRegistry(t *testing.T, groups *MemStore) *Registry {
 	return a
 }
 
-// CollectedUntil makes records those of a registry whose garbage was collected an hour
-// before now, unless it was collected once. Otherwise the first run would look for
-// lists of all hours since timescale.Epoch.
+// CollectedUntil marks the garbage as collected up to an hour before now,
+// unless a collection has already run. Otherwise the first run would look up
+// the lists of every hour since timescale.Epoch.
 func CollectedUntil(t testing.TB, records *store.Store, now time.Time) {
 	t.Helper()
 	hour := db.HourOf(now)
@@ -205,7 +207,8 @@ func (a *Registry) Advance(d time.Duration) {
 	a.Now = a.Now.Add(d)
 }
 
-// Pass advances the clock by hours, collecting garbage after each.
+// Pass advances the clock by the given number of hours, collecting garbage
+// after each hour.
 func (a *Registry) Pass(hours int) (total gc.Result) {
 	a.T.Helper()
 	for range hours {
@@ -261,7 +264,7 @@ func (a *Registry) Alive(prefix string) iter.Seq[string] {
 	}
 }
 
-// Long is longer than all stages of a deletion together, in hours.
+// Long is a number of hours that exceeds all stages of a deletion together.
 const Long = 40
 
 var Releases = &policy.Rules{Immutable: []policy.Immutable{

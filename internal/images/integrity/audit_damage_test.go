@@ -23,7 +23,7 @@ func problems(found []check.Finding) (list []string) {
 	return list
 }
 
-// stock is an image in a repository, and what belongs to it.
+// stock is a test registry that holds one image and its related objects.
 type stock struct {
 	*imagestest.Registry
 	config, layer v1.Descriptor
@@ -39,19 +39,20 @@ func newStock(t *testing.T) *stock {
 	s.child = imagestest.PutImage(t, a.Store, "r", 2)
 	s.index = a.Put("r", imagestest.Index(t, imagestest.PointTo(s.child)), "index")
 	s.signed = a.Attach("r", s.image.Digest, 3)
-	a.Pass(15) // no note is left
+	a.Pass(15) // let all pending reviews finish
 	require.Empty(t, a.Audit(true))
 	return s
 }
 
-// chunk returns the id of the content of a record.
+// chunk returns the content ID of a record.
 func (s *stock) chunk(name string) string {
 	rec, err := s.DB().Records().Read(s.T.Context(), name)
 	require.NoError(s.T, err)
 	return strings.Split(format.ChunkKey(rec.Content.Extents[0].ID, 0), ":")[1]
 }
 
-// Whatever is taken away is found, and mended, or can be deleted.
+// The audit detects every kind of lost data. It either repairs the damage, or
+// the affected object can be deleted.
 func TestAuditFindsDamage(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -61,7 +62,7 @@ func TestAuditFindsDamage(t *testing.T) {
 		name   string
 		damage func(t *testing.T, s *stock)
 		want   func(s *stock) []string
-		wayOut func(t *testing.T, s *stock) // nil: a repair mends all of it
+		wayOut func(t *testing.T, s *stock) // the manual remedy, or nil if the repair fixes everything
 	}{
 		{name: "users of a layer", damage: func(t *testing.T, s *stock) { s.Groups.Lose(t, db.BackrefList("r", s.layer.Digest)) },
 			want: func(s *stock) []string { return []string{"unrecorded use " + at(s.image.Digest)} }},

@@ -19,7 +19,7 @@ import (
 
 var sparse = db.Validation{Platforms: "list", List: []db.Platform{{OS: "linux", Architecture: "amd64"}}}
 
-// What is purged does not count in a quota any more.
+// Purged content no longer counts towards a quota.
 func TestAuditAfterAPurge(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
 	a.DB().SetRules(&policy.Rules{Quotas: []policy.Quota{{Name: "all", Repositories: policy.Patterns{"**"}, Bytes: 1 << 40}}})
@@ -32,8 +32,8 @@ func TestAuditAfterAPurge(t *testing.T) {
 	require.Empty(t, a.Audit(false))
 }
 
-// Nothing is wrong with a registry of which nobody has taken anything away, at
-// any time of the life of what is in it.
+// The audit finds no problems in an undamaged registry, at any stage in the
+// life of its objects.
 func TestAuditOfAHealthyRegistry(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
 	a.DB().Options().Validation = sparse
@@ -68,11 +68,11 @@ func TestAuditDuringAnUndelete(t *testing.T) {
 	require.Empty(t, a.Audit(true))
 }
 
-// A deletion under way schedules its check before it begins with the tags. An audit that has
-// read the scheduled checks just before does not miss it.
+// A deletion schedules its review before it removes the tags. An audit that
+// read the scheduled reviews just before must not report it as missing.
 func TestAuditWhileAnImageIsDeleted(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
-	m := a.Attach("r", digest.FromString("no image"), 1) // each audit looks whether it is garbage
+	m := a.Attach("r", digest.FromString("no image"), 1) // every audit has to check whether this manifest is garbage
 	a.Put("r", m.Content, "v1")
 	a.Pass(imagestest.Long)
 	lists := 0
@@ -87,7 +87,7 @@ func TestAuditWhileAnImageIsDeleted(t *testing.T) {
 			if lists--; lists != 0 {
 				return nil
 			}
-			a.Groups.Count = func(op, key string) { // the tag has gone, and the manifest has not
+			a.Groups.Count = func(op, key string) { // stop when the tag is deleted but the manifest is not yet
 				a.Groups.Down[1] = op == "write" && key == db.TagsList("r")
 			}
 			require.Error(t, a.DeleteManifest(t.Context(), "r", m.Digest, ""))
@@ -102,7 +102,8 @@ func TestAuditWhileAnImageIsDeleted(t *testing.T) {
 	require.ErrorIs(t, err, images.ErrManifestUnknown, "garbage collection completes the deletion")
 }
 
-// A name is listed before its record is written: an audit leaves the push to an empty repository alone.
+// A name is listed before its record is written, so an audit must not disturb
+// the first push to a repository.
 func TestAuditDuringTheFirstPush(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
 	records := a.DB().Records()

@@ -7,8 +7,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// Passes, or the parts of the file, together have every clue once, in order,
-// however little fits into one.
+// Together, the passes or the file's parts yield every clue exactly once and in
+// order, however small their capacity is.
 func TestCluesInPasses(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		type pair struct{ place, what string }

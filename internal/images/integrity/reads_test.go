@@ -19,7 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// However many images share a layer, its list of users is read once.
+// A layer's back-references are read once, however many images share the layer.
 func TestAuditReadsEachListOnce(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	config, base := imagestest.PutBlob(t, a.Store, "r", []byte("{}")), imagestest.PutBlob(t, a.Store, "r", imagestest.Random(1000, 1))
@@ -58,7 +58,8 @@ func TestAuditReadsEachListOnce(t *testing.T) {
 	}
 }
 
-// Without room for a temporary file, an audit finds the same, in passes.
+// Without space for a temporary file, an audit makes several passes and finds
+// the same problems.
 func TestAuditWithoutRoomForAFile(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	for i := range 50 {

@@ -13,7 +13,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
 )
 
-// A blocked image is refused by every name, also if it is here, and not fetched again.
+// A blocked image is refused under every name, even if it is cached, and is not
+// fetched again.
 func TestBlockedImages(t *testing.T) {
 	t.Parallel()
 	hub := newOrigin(t)
@@ -47,7 +48,7 @@ func TestBlockedImages(t *testing.T) {
 	served("library/app/manifests/bad")
 	served("library/app/manifests/other")
 
-	// A tag, and what it pointed to.
+	// Block a tag and the digest that it pointed to.
 	block(images.Block{Image: "docker.io/library/app:bad", Digest: bad, Reason: "it has a worm"})
 	for _, path := range []string{"library/app/manifests/bad", "app/manifests/bad", "library/app/manifests/" + string(bad), "library/app/manifests/other"} {
 		refused(path, "docker.io/library/app:bad is blocked in this registry: it has a worm")
@@ -55,7 +56,7 @@ func TestBlockedImages(t *testing.T) {
 	served("library/app/manifests/good")
 	served("library/app/manifests/all")
 	served("library/app/manifests/" + string(index))
-	refused("fork/app/manifests/"+string(bad), "blocked") // the same content elsewhere
+	refused("fork/app/manifests/"+string(bad), "blocked") // the same content in another repository
 	clean, _ := hub.image(t, "library/app:bad", []byte("cleaned"))
 	refused("library/app/manifests/bad", "blocked")
 	served("library/app/manifests/" + string(clean))
@@ -64,7 +65,7 @@ func TestBlockedImages(t *testing.T) {
 	hub.image(t, "library/app:good", []byte("a worm"))
 	refused("library/app/manifests/good", "blocked")
 
-	// An index, and the images in it.
+	// Blocking an index also blocks its images.
 	hub.image(t, "library/other:1", []byte("cleaned"))
 	hub.index(t, "library/other:all", clean)
 	served("library/other/manifests/all")
@@ -77,14 +78,14 @@ func TestBlockedImages(t *testing.T) {
 	s.ReadBlocks()
 	served("library/other/manifests/" + string(clean))
 
-	// A digest of another algorithm than that of clients.
+	// Block a digest that uses a different algorithm than the clients do.
 	long, _ := hub.image(t, "library/long:1", []byte("another worm"))
 	content := s.do("GET", "docker.io/library/long/manifests/1").body
 	block(images.Block{Image: "docker.io/library/long@" + string(digest.SHA512.FromBytes(content))})
 	refused("library/long/manifests/1", "blocked")
 	refused("library/long/manifests/"+string(long), "blocked")
 
-	// A layer, and a repository.
+	// Block a layer, and then a repository.
 	block(images.Block{Image: "docker.io/fork/app@" + string(badLayer.Digest)})
 	refused("library/app/blobs/"+string(badLayer.Digest), "blocked")
 	served("team/secret/manifests/1")
@@ -100,8 +101,8 @@ func TestBlockedImages(t *testing.T) {
 	require.ErrorIs(t, s.store.Unblock(t.Context(), "docker.io/library/app:bad"), images.ErrNotBlocked)
 }
 
-// What another process has blocked is not fetched again once it has waited, although
-// clients go on to ask for it.
+// A block created by another process takes effect after a delay. The image is
+// then not fetched again, although clients keep requesting it.
 func TestBlocksFromOtherProcesses(t *testing.T) {
 	t.Parallel()
 	hub := newOrigin(t)
@@ -118,7 +119,8 @@ func TestBlocksFromOtherProcesses(t *testing.T) {
 	require.ErrorIs(t, mirror.AwaitBlocks(ctx), context.Canceled)
 }
 
-// What is blocked stays here as long as an index names it, and cannot be mounted either.
+// A blocked layer stays stored while an index references it, but cannot be
+// mounted.
 func TestBlockedLayersAreNotMounted(t *testing.T) {
 	t.Parallel()
 	hub := newOrigin(t)

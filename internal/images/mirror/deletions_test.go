@@ -21,7 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
 )
 
-// index pushes an index of an image.
+// index pushes an index with one child image.
 func (o *origin) index(t testing.TB, name string, child digest.Digest) digest.Digest {
 	repository, tag, _ := strings.Cut(name, ":")
 	m, err := o.Manifest(t.Context(), repository, child)
@@ -36,9 +36,9 @@ func (o *origin) index(t testing.TB, name string, child digest.Digest) digest.Di
 	return pushed.Digest
 }
 
-// An image that the mirrored registry has deleted stays as long as people pull it,
-// with its platforms, its layers and its signature, although those who have it ask
-// for its tag only.
+// An image deleted upstream stays cached, with its platforms, layers, and
+// signature, as long as clients pull it. This holds even if they only request
+// the tag.
 func TestImageDeletedUpstreamStaysCached(t *testing.T) {
 	t.Parallel()
 	for _, follow := range []bool{false, true} {
@@ -61,12 +61,12 @@ func TestImageDeletedUpstreamStaysCached(t *testing.T) {
 				require.Equal(t, signature, digest.FromBytes(m.do("GET", "app/manifests/"+signature.String()).body))
 			}
 			pull()
-			o.setFault(respondsWith(404)) // the whole repository
+			o.setFault(respondsWith(404)) // the whole repository is deleted upstream
 			m.ClearLastList()
 			if follow {
 				m.refused("app/manifests/v1", http.StatusNotFound, "MANIFEST_UNKNOWN")
 				o.setFault(dropsConnection)
-				m.refused("app/manifests/v1", http.StatusBadGateway, "UNAVAILABLE") // it does not come back
+				m.refused("app/manifests/v1", http.StatusBadGateway, "UNAVAILABLE") // the evicted image cannot be fetched again
 				return
 			}
 			pull()
@@ -76,8 +76,8 @@ func TestImageDeletedUpstreamStaysCached(t *testing.T) {
 	}
 }
 
-// What was pulled goes by proxy.ttl after the last pull, and not before. A client that
-// has an image asks for its tag only, and keeps all of it for the next client.
+// Cached images expire proxy.ttl after their last pull, and no earlier. A
+// request for only the tag keeps the entire image cached for the next client.
 func TestTTL(t *testing.T) {
 	t.Parallel()
 	const day = 24 * time.Hour
@@ -99,7 +99,7 @@ func TestTTL(t *testing.T) {
 		for range days {
 			now.Add(int64(day))
 			collector := gc.New(m.Store, gc.Options{})
-			collector.Start()() // stores what was pulled
+			collector.Start()() // stores the pull times
 			require.NoError(t, collector.ApplyRetention(t.Context(), false, func(gc.Expired) {}))
 			_, err := collector.Run(t.Context(), gc.RunOptions{})
 			require.NoError(t, err)
@@ -129,8 +129,9 @@ func TestTTL(t *testing.T) {
 	m.refused("app/blobs/"+l.Digest.String(), http.StatusNotFound, "BLOB_UNKNOWN")
 }
 
-// However many clients ask for a tag, it is compared once in an interval: also when
-// the mirrored registry refuses, and when it is gone there.
+// A tag is checked upstream at most once per interval, however many clients
+// request it. This also holds if upstream refuses the request or has deleted
+// the tag.
 func TestCheckInterval(t *testing.T) {
 	t.Parallel()
 	o := newOrigin(t)
@@ -173,7 +174,8 @@ func TestCheckInterval(t *testing.T) {
 	}
 }
 
-// A registry that takes longer than clients of a known tag wait is still heard.
+// If upstream answers after the clients of a cached tag have stopped waiting,
+// its answer is still used.
 func TestSlowComparison(t *testing.T) {
 	t.Parallel()
 	o := newOrigin(t)

@@ -38,7 +38,7 @@ func (m *Mirror) ClearLastList() {
 	m.lastList.key = ""
 }
 
-// DialTo makes a mirror reach a server at address under every name.
+// DialTo makes a mirror connect to address for every host name.
 func (m *Mirror) DialTo(address string) {
 	m.up.transport().DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "tcp", address)
@@ -55,7 +55,7 @@ func (u *upstream) transport() *http.Transport {
 // SetKnownTagTimeout overrides knownTagTimeout.
 func (m *Mirror) SetKnownTagTimeout(limit time.Duration) { m.knownTagTimeout = limit }
 
-// Resolve gives the mirrored registry an address.
+// Resolve makes the upstream's host name resolve to address.
 func (m *Mirror) Resolve(address string) {
 	m.up.lookup = func(context.Context, string, string) ([]netip.Addr, error) {
 		return []netip.Addr{netip.MustParseAddr(address)}, nil
@@ -75,7 +75,7 @@ func (m *Mirror) Secure(c *tls.Config, wrap func(net.Conn) net.Conn) {
 	}
 }
 
-// Ping sets how long a connection may be silent.
+// Ping sets the idle time after which an HTTP/2 connection is pinged.
 func (m *Mirror) Ping(limit time.Duration) {
 	h := m.up.transport().HTTP2
 	h.SendPingTimeout, h.PingTimeout = limit, limit
@@ -96,7 +96,7 @@ func (m *Mirror) Disconnect() { m.up.http.CloseIdleConnections() }
 // LimitDownloads sets how many blobs are fetched at the same time.
 func (m *Mirror) LimitDownloads(n int64) { m.downloadSlots = semaphore.NewWeighted(n) }
 
-// ParseLimit reads a header of Docker Hub.
+// ParseLimit parses a Docker Hub rate limit header.
 var ParseLimit = parseLimit
 
 // ReadBlocks discards the cached list of blocked images.

@@ -30,14 +30,14 @@ func respondsWith(status int, headers ...string) fault {
 	}
 }
 
-// on limits a fault to a method, or to a part of the paths.
+// on limits a fault to one method, or to paths that contain a substring.
 func on(what string, f fault) fault {
 	return func(w http.ResponseWriter, r *http.Request) bool {
 		return (r.Method == what || strings.Contains(r.URL.Path, what)) && f(w, r)
 	}
 }
 
-// changed changes what the registry sends.
+// changed returns a fault that modifies upstream's responses.
 func changed(o *origin, change func(h http.Header, body []byte) []byte) fault {
 	return func(w http.ResponseWriter, r *http.Request) bool {
 		resp := httptest.NewRecorder()
@@ -57,8 +57,8 @@ func changed(o *origin, change func(h http.Header, body []byte) []byte) fault {
 	}
 }
 
-// What clients see for each fault of an upstream registry, of an image that is here and
-// of one that is not.
+// TestFaults checks the response to clients for each upstream fault, both for a
+// cached and for an uncached image.
 func TestFaults(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -76,16 +76,16 @@ func TestFaults(t *testing.T) {
 		return body
 	}
 	simple := func(f fault) func(*origin) fault { return func(*origin) fault { return f } }
-	const same, moved = "same", "moved" // what a tag is that is here, and has moved there
+	const same, moved = "same", "moved" // what is served for a cached tag that has moved upstream
 	for _, c := range []struct {
 		name  string
 		fault func(o *origin) fault
 		known string
-		// tag and blob are the status for what is not here yet; 0: the connection
-		// breaks.
+		// tag and blob are the expected statuses for uncached content. 0 means
+		// that the connection is closed.
 		tag, blob    int
 		retryAfter   string
-		respondsWith string // of the tag
+		respondsWith string // the expected result for the cached tag
 	}{
 		{name: "none", fault: simple(nil), known: moved, tag: 200, blob: 200},
 		{name: "HEAD 400", fault: simple(on("HEAD", respondsWith(400))), known: moved, tag: 200, blob: 200},
@@ -139,7 +139,7 @@ func TestFaults(t *testing.T) {
 				o := serve(t, shared.Store)
 				m := cacheOf(t, o)
 				limit := 10 * time.Second
-				if c.name == "silent" || c.name == "cut" { // the mirror waits for more
+				if c.name == "silent" || c.name == "cut" { // the mirror keeps waiting for data
 					limit = time.Second
 				}
 				m.ShortenTimeouts(limit)
@@ -157,7 +157,7 @@ func TestFaults(t *testing.T) {
 				require.Equal(t, here, digest.FromBytes(m.do("GET", repository+"/manifests/"+here.String()).body))
 				m.gets(repository+"/blobs/"+old.Digest.String(), []byte("1"))
 
-				m.ClearBackoffs() // or it would not be asked after a Retry-After
+				m.ClearBackoffs() // otherwise Retry-After would suppress the next request
 				a := m.do("GET", repository+"/manifests/new")
 				require.Equal(t, c.tag, a.StatusCode, string(a.body))
 				require.Contains(t, string(a.body), c.respondsWith)
@@ -185,8 +185,8 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// cache is a registry that mirrors an origin by one of the two sections of the
-// configuration, with the first part of its names.
+// cache is a mirror set up through either of the two configuration sections,
+// together with the prefix of its repository names.
 type cache struct {
 	*testMirror
 	prefix string
@@ -199,7 +199,7 @@ func asMirror(t testing.TB, o *origin) *cache {
 	return &cache{s.testMirror, "quay.io/"}
 }
 
-// A registry that is down is said to be.
+// An unreachable upstream is reported as such.
 func TestUpstreamOutage(t *testing.T) {
 	t.Parallel()
 	down := httptest.NewServer(http.NotFoundHandler())

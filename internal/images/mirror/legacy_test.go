@@ -13,9 +13,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
 )
 
-// What a registry has kept as a cache of one other is there when it mirrors several:
-// nothing is downloaded again, not even while that one is away. What was pushed under the
-// old names since is none of it.
+// Content cached in single-upstream mode is reused after switching to several
+// upstreams. Nothing is downloaded again, even while that upstream is
+// unreachable. Images pushed later under the old names are not treated as
+// cached.
 func TestLegacyCacheIsReused(t *testing.T) {
 	t.Parallel()
 	hub := newOrigin(t)

@@ -18,7 +18,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
 )
 
-// left says how many pulls are left, as Docker Hub does, and goes on.
+// left adds Docker Hub's rate limit headers with n pulls remaining, and lets
+// the request proceed.
 func left(n int, window time.Duration) fault {
 	return func(w http.ResponseWriter, _ *http.Request) bool {
 		w.Header().Set("Ratelimit-Limit", fmt.Sprintf("100;w=%d", window/time.Second))
@@ -27,8 +28,8 @@ func left(n int, window time.Duration) fault {
 	}
 }
 
-// When no pulls are left, the last one is completed, the cache answers, and the registry
-// is left alone.
+// When the rate limit is exhausted, the last pull completes, the cache keeps
+// serving, and upstream gets no further requests.
 func TestExhaustedRateLimit(t *testing.T) {
 	t.Parallel()
 	hub := newOrigin(t)
@@ -64,7 +65,8 @@ func TestExhaustedRateLimit(t *testing.T) {
 	require.Eventually(t, func() bool { return m.do("GET", "team/app/manifests/4").StatusCode == http.StatusOK }, 20*time.Second, 10*time.Millisecond)
 }
 
-// A registry that wants to be asked later is not asked before, whatever clients want.
+// After a Retry-After, upstream gets no requests until that time, whatever
+// clients request.
 func TestRetryAfter(t *testing.T) {
 	t.Parallel()
 	for _, after := range []string{"1000", time.Now().Add(time.Hour).UTC().Format(http.TimeFormat)} {
@@ -94,8 +96,8 @@ func TestParseLimit(t *testing.T) {
 	}
 }
 
-// Downloads from a registry that has stopped in the middle of everything leave
-// connections and memory to the others, and to pushes.
+// Stalled downloads from one upstream leave enough connections and memory for
+// other upstreams and for pushes.
 func TestUpstreamsAreIndependent(t *testing.T) {
 	t.Parallel()
 	const most, wanted = 8, 40

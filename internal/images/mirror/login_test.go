@@ -19,8 +19,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
 )
 
-// withTokens lets nobody read an origin without the token "good" of a server that is
-// on the same machine, under another name.
+// withTokens makes an origin require the token "good", issued by a token server
+// under a different local host name.
 func withTokens(t *testing.T, o *origin, give http.HandlerFunc) {
 	s := httptest.NewServer(give)
 	t.Cleanup(s.Close)
@@ -76,12 +76,12 @@ func TestTokenServers(t *testing.T) {
 	})
 }
 
-// deaf is a connection that may lose everything that is sent, as when a firewall has
-// forgotten it.
+// deaf is a connection that can silently drop all writes, as when a firewall
+// has lost its state.
 type deaf struct {
 	net.Conn
 	number int64
-	dead   *atomic.Int64 // the last one that loses what is sent
+	dead   *atomic.Int64 // the number of the last connection that drops writes
 }
 
 func (d *deaf) Write(p []byte) (int, error) {
@@ -91,8 +91,7 @@ func (d *deaf) Write(p []byte) (int, error) {
 	return d.Conn.Write(p)
 }
 
-// A connection of HTTP/2 that is dead is replaced, and does not swallow one request
-// after the other.
+// A dead HTTP/2 connection is replaced instead of timing out every request.
 func TestDeadHTTP2Connection(t *testing.T) {
 	t.Parallel()
 	o := newOrigin(t)
@@ -101,12 +100,12 @@ func TestDeadHTTP2Connection(t *testing.T) {
 	s.StartTLS()
 	defer s.Close()
 	m := newMirror(t, s.URL)
-	var dead atomic.Int64 // connections up to this one
+	var dead atomic.Int64 // connections up to this number are dead
 	var dialed atomic.Int64
 	m.Secure(s.Client().Transport.(*http.Transport).TLSClientConfig, func(c net.Conn) net.Conn {
 		return &deaf{Conn: c, number: dialed.Add(1), dead: &dead}
 	})
-	m.Ping(50 * time.Millisecond) // a busy machine may miss it
+	m.Ping(50 * time.Millisecond) // a busy machine may miss this deadline
 	gets := func(want digest.Digest) func() bool {
 		return func() bool {
 			m.ClearBackoffs()

@@ -25,20 +25,21 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// Most tests wait for a registry that does not answer. The command line takes precedence.
+	// Most tests wait for an unresponsive upstream, so run several in parallel.
+	// A -parallel flag on the command line overrides this.
 	_ = flag.Set("test.parallel", "4")
 	goleak.VerifyTestMain(m)
 }
 
-// origin is the mirrored registry: a real one, with faults on demand.
+// origin is the upstream: a real registry with injectable faults.
 type origin struct {
 	*images.Store
 	url      string
-	registry http.Handler // without faults
+	registry http.Handler // serves requests without faults
 
 	mu       sync.Mutex
 	requests []string
-	// fault may answer a request instead of the registry; nil: none does.
+	// fault, if not nil, may answer a request in place of the registry.
 	fault func(w http.ResponseWriter, r *http.Request) (done bool)
 }
 
@@ -154,7 +155,7 @@ func newMirrorIn(t testing.TB, address string, in images.Options, change ...func
 	return &testMirror{Mirror: m, t: t, url: server.URL, groups: groups, client: server.Client()}
 }
 
-// answer is a response, with the error that its body ended with.
+// answer is a response together with the error from reading its body.
 type answer struct {
 	*http.Response
 	body []byte
@@ -176,7 +177,7 @@ func (c *testMirror) do(method, path string, headers ...string) answer {
 	return answer{resp, b, err}
 }
 
-// gets expects a whole body.
+// gets requires a GET to return the complete expected body.
 func (c *testMirror) gets(path string, want []byte, headers ...string) {
 	c.t.Helper()
 	a := c.do("GET", path, headers...)
@@ -185,7 +186,7 @@ func (c *testMirror) gets(path string, want []byte, headers ...string) {
 	require.True(c.t, bytes.Equal(want, a.body), "%s: %d bytes, %d expected", path, len(a.body), len(want))
 }
 
-// refused expects an error of the specification.
+// refused requires a GET to fail with the given status and OCI error code.
 func (c *testMirror) refused(path string, status int, code string) answer {
 	c.t.Helper()
 	a := c.do("GET", path)

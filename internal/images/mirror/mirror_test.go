@@ -29,8 +29,8 @@ func random(n int, seed uint64) []byte {
 	return b
 }
 
-// What was pulled once is here: of an image that is pulled again, only the tag
-// is asked for, and nothing at all when the mirrored registry is away.
+// A pulled image is cached. A second pull queries upstream only for the tag,
+// and works without upstream if that is unreachable.
 func TestPullOnce(t *testing.T) {
 	o := newOrigin(t)
 	layer := random(3<<20, 1)
@@ -73,7 +73,7 @@ func TestTagMoves(t *testing.T) {
 	}
 }
 
-// A tag that the mirrored registry cannot resolve holds up no other.
+// A tag that upstream cannot resolve does not delay other tags.
 func TestABrokenTag(t *testing.T) {
 	o := newOrigin(t)
 	m := newMirror(t, o.url)
@@ -95,7 +95,8 @@ func TestABrokenTag(t *testing.T) {
 	}
 }
 
-// A proxy whose registry is gone answers 404 as well. That is no word of a registry.
+// A proxy in front of a dead registry also answers 404. That must not be
+// treated as a deletion upstream.
 func TestProxy404IsNotDeletion(t *testing.T) {
 	o := newOrigin(t)
 	d, l := o.image(t, "app:v1", []byte("x"))
@@ -114,7 +115,7 @@ func TestProxy404IsNotDeletion(t *testing.T) {
 	m.refused("app/manifests/v2", http.StatusNotFound, "MANIFEST_UNKNOWN")
 }
 
-// Some registries answer a HEAD by 405.
+// Some registries answer HEAD with 405.
 func TestWithoutHEAD(t *testing.T) {
 	o := newOrigin(t)
 	o.setFault(func(w http.ResponseWriter, r *http.Request) bool {
@@ -132,7 +133,7 @@ func TestWithoutHEAD(t *testing.T) {
 	}
 }
 
-// Clients are told the reason of the mirrored registry.
+// Upstream's error message is passed on to clients.
 func TestUpstreamErrorMessages(t *testing.T) {
 	o := newOrigin(t)
 	m := newMirror(t, o.url)
@@ -174,7 +175,8 @@ func TestUpstreamErrorMessages(t *testing.T) {
 	require.Equal(t, http.StatusMethodNotAllowed, m.do("PUT", "app/manifests/latest").StatusCode)
 }
 
-// An error that comes after the size of a blob is known has nothing of the blob.
+// An error page that arrives after the blob's size is known is not stored as
+// blob content.
 func TestErrorPageIsNotStoredAsBlob(t *testing.T) {
 	t.Parallel()
 	o := newOrigin(t)
@@ -191,8 +193,8 @@ func TestErrorPageIsNotStoredAsBlob(t *testing.T) {
 	require.Empty(t, a.Header.Get("Cache-Control"))
 }
 
-// A registry that accepts connections and says nothing holds up nobody who wants
-// what is here.
+// An upstream that accepts connections but never responds does not block pulls
+// of cached images.
 func TestUpstreamTimeout(t *testing.T) {
 	t.Parallel()
 	o := newOrigin(t)
@@ -214,8 +216,8 @@ func TestUpstreamTimeout(t *testing.T) {
 	m.gets("app/blobs/"+l.Digest.String(), layer)
 }
 
-// However many clients want a blob, it is fetched once, and a client that does
-// not read holds up none of them.
+// A blob is fetched once for any number of clients, and a client that stops
+// reading does not block the rest.
 func TestManyClientsOneDownload(t *testing.T) {
 	t.Parallel()
 	o := newOrigin(t)
@@ -239,8 +241,9 @@ func TestManyClientsOneDownload(t *testing.T) {
 	require.Len(t, slices.DeleteFunc(requests, func(r string) bool { return strings.HasPrefix(r, "HEAD") }), 1)
 }
 
-// A HEAD downloads nothing, a far range no more than it needs before it is
-// answered, and another repository's blob comes from here.
+// A HEAD downloads nothing. A range far into a blob is answered without waiting
+// for the whole download. A blob cached for another repository is served
+// locally.
 func TestNoMoreThanNeeded(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -250,13 +253,13 @@ func TestNoMoreThanNeeded(t *testing.T) {
 	l := o.blob(t, "app", layer)
 	o.blob(t, "other", layer)
 	m := newMirror(t, o.url)
-	var asked []string // ranges
+	var asked []string // the Range headers that upstream received
 	blob := "app/blobs/" + l.Digest.String()
 	require.Equal(t, int64(len(layer)), m.do("HEAD", blob).ContentLength)
 	require.Equal(t, []string{"HEAD " + blob}, o.takeRequests())
 	m.gets(blob, layer[19<<20:], "Range", "bytes="+strconv.Itoa(19<<20)+"-")
 	o.setFault(func(_ http.ResponseWriter, r *http.Request) bool {
-		if part := r.Header.Get("Range"); part != "" { // the download may begin only now
+		if part := r.Header.Get("Range"); part != "" { // the download may start only now
 			asked = append(asked, part)
 		}
 		return false
@@ -337,7 +340,7 @@ func TestLists(t *testing.T) {
 	m.refused("app/referrers/"+referrers[0].String(), http.StatusBadGateway, "UNAVAILABLE")
 }
 
-// A registry without the API of referrers keeps them under a tag.
+// An upstream without the referrers API lists referrers under a tag.
 func TestReferrersUnderATag(t *testing.T) {
 	o := newOrigin(t)
 	subject, _ := o.image(t, "app:v1", []byte("x"))
@@ -360,7 +363,7 @@ func TestReferrersUnderATag(t *testing.T) {
 	}
 }
 
-// A mirror that cannot read or write its storage passes everything on.
+// A mirror whose storage has failed proxies all requests to upstream.
 func TestWithoutStorage(t *testing.T) {
 	o := newOrigin(t)
 	layer := random(5<<20, 1)

@@ -11,8 +11,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
 )
 
-// A client that wants an image of another registry gets 404 for a tag, and goes
-// on to that registry, whatever this mirror and its origin have under that name.
+// A request for a tag of a different upstream gets 404, so that the client
+// falls back to that registry, even if this mirror's upstream has an image of
+// the same name.
 func TestImagesOfOtherRegistries(t *testing.T) {
 	o := newOrigin(t)
 	layer := []byte("layer")

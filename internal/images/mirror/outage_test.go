@@ -24,14 +24,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
-// network connects clients and a server in memory. Other connections would keep the
-// clock of synctest from going on.
+// network connects clients and a server in memory, because real connections
+// would stop synctest's clock from advancing.
 type network struct {
 	connections chan net.Conn
 	closed      chan struct{}
 	mu          sync.Mutex
-	refuses     bool        // since its server is down
-	refused     []time.Time // connections
+	refuses     bool        // whether the server is down
+	refused     []time.Time // when connections were refused
 }
 
 func (n *network) Accept() (net.Conn, error) {
@@ -59,7 +59,7 @@ func (n *network) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	}
 }
 
-// isDown reports whether the server is down, and notes that somebody asked.
+// isDown reports whether the server is down, and records the attempt.
 func (n *network) isDown() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -84,8 +84,9 @@ func (h within) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-// All upstream registries are down for a day, each in its own way. Whatever was pulled
-// before is served, and they are asked for none of it more than once a minute.
+// All upstreams are down for a day, each in a different way. Everything pulled
+// earlier is still served, and upstream is queried at most once a minute for
+// each object.
 func TestADayWithoutUpstreams(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -112,7 +113,7 @@ func TestADayWithoutUpstreams(t *testing.T) {
 
 		type pulled struct {
 			path string
-			want digest.Digest // "": a list that has the signature
+			want digest.Digest // empty for a list that must contain the signature
 			has  string
 		}
 		var all []pulled
@@ -146,7 +147,7 @@ func TestADayWithoutUpstreams(t *testing.T) {
 
 		networks["docker.io"].refuse(true)
 		var mu sync.Mutex
-		times := make(map[string][]time.Time) // of requests
+		times := make(map[string][]time.Time) // when each request was made
 		note := func(name string, next fault) fault {
 			return func(w http.ResponseWriter, r *http.Request) bool {
 				key := r.Method + " " + name + r.URL.Path
@@ -187,7 +188,7 @@ func TestADayWithoutUpstreams(t *testing.T) {
 			require.GreaterOrEqual(t, refused[i].Sub(refused[i-together]), time.Minute)
 		}
 
-		// They are back.
+		// The upstreams recover.
 		networks["docker.io"].refuse(false)
 		for _, name := range names {
 			origins[name].setFault(nil)

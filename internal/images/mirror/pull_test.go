@@ -21,8 +21,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
 )
 
-// platforms pushes an index with an image and an attestation for each platform, and a
-// signature of it. It returns the digests by their platforms; "": that of the index.
+// platforms pushes a signed index with an image and an attestation for each
+// platform. It returns the digests by platform, with the index under the key
+// "".
 func (o *origin) platforms(t testing.TB, name string, list ...string) map[string]digest.Digest {
 	repository, tag, _ := strings.Cut(name, ":")
 	all, err := mirror.ParsePlatforms(list)
@@ -71,8 +72,8 @@ func (s *several) has(repository string, d digest.Digest) bool {
 	return true
 }
 
-// An image is fetched with some platforms or all, and what belongs to it. Then it can be
-// pulled while its registry is away.
+// Prefetching stores some or all platforms of an image, with its attachments.
+// The image can then be pulled while upstream is unreachable.
 func TestPull(t *testing.T) {
 	t.Parallel()
 	hub := newOrigin(t)
@@ -138,8 +139,8 @@ func TestPull(t *testing.T) {
 	require.ErrorIs(t, err, images.ErrDenied)
 }
 
-// Images of the configuration are there before anybody asks for them, and again when their
-// tags have moved, whatever happens to other registries.
+// Configured images are fetched before any client requests them, and again when
+// their tags move, even if other upstreams fail.
 func TestPrefetch(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -15,8 +15,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
 )
 
-// A pull of a cached image counts, whichever name the client has for it: when space is
-// needed, the image goes that nobody pulls.
+// A pull under any name of a cached image counts as a use, so eviction picks
+// the image that is not being pulled.
 func TestPullsOfTheCacheCount(t *testing.T) {
 	for _, pull := range []string{"docker.io/library/kept/manifests/1", "docker.io/kept/manifests/1", "library/kept/manifests/1?ns=docker.io", "kept/manifests/1?ns=docker.io"} {
 		t.Run(pull, func(t *testing.T) {
@@ -47,7 +47,7 @@ func TestPullsOfTheCacheCount(t *testing.T) {
 			get("docker.io/library/unused/manifests/1")
 			stop := space.Start()
 			get(pull)
-			stop() // which stores the pulls
+			stop() // stopping stores the pull times
 			get("docker.io/library/new/manifests/1")
 			_, err = kept.Tagged(t.Context(), "docker.io/library/kept", "1")
 			require.NoError(t, err)

@@ -29,8 +29,9 @@ func signed(t testing.TB, o *origin) (image, signature digest.Digest) {
 	return image, signature
 }
 
-// Registries without the referrers API send clients to their web site. Whatever that says,
-// it neither limits nor blocks the registry, and the signatures are found under their tag.
+// Some registries without the referrers API redirect to their web site. Its
+// responses must not rate-limit or block the upstream, and signatures are found
+// under their tag.
 func TestReferrersOnAWebSite(t *testing.T) {
 	hub := newOrigin(t)
 	image, signature := signed(t, hub)
@@ -83,8 +84,8 @@ func TestReferrersOnAWebSite(t *testing.T) {
 	}
 }
 
-// A registry may be a name for others, to which it sends all requests. What they list are
-// referrers, but each of them has limits of its own.
+// An upstream may redirect all requests to regional registries. Their referrers
+// lists are accepted, but each has its own rate limit.
 func TestARegistryThatRedirectsToOthers(t *testing.T) {
 	region := newOrigin(t)
 	image, _ := region.image(t, "team/app:1", []byte("app"))
@@ -104,7 +105,7 @@ func TestARegistryThatRedirectsToOthers(t *testing.T) {
 	require.Contains(t, string(m.do("GET", "team/app/referrers/"+string(image)).body), signature)
 }
 
-// Some registries answer requests for referrers by a web page with status 200.
+// Some registries answer referrers requests with a web page and status 200.
 func TestAPageInsteadOfReferrers(t *testing.T) {
 	hub := newOrigin(t)
 	image, signature := signed(t, hub)
@@ -126,8 +127,9 @@ func TestAPageInsteadOfReferrers(t *testing.T) {
 	m.refused("team/app/referrers/"+string(unsigned), http.StatusBadGateway, "UNAVAILABLE")
 }
 
-// GitLab takes the tag sha256-HEX for the digest sha256:HEX, so that it answers a request
-// for the referrers of an index with the index: its images are no signatures.
+// GitLab treats the tag sha256-HEX as the digest sha256:HEX, and so returns the
+// index itself when asked for its referrers. The index's images must not be
+// mistaken for signatures.
 func TestATagThatIsTakenForADigest(t *testing.T) {
 	hub := newOrigin(t)
 	child, _ := hub.image(t, "team/app", []byte("for amd64"))
@@ -145,7 +147,7 @@ func TestATagThatIsTakenForADigest(t *testing.T) {
 	require.Contains(t, string(a.body), `"manifests":[]`)
 }
 
-// A page to log in does not make a repository public.
+// A login page with status 200 does not make a repository count as public.
 func TestLoginPageDoesNotMakeRepositoryPublic(t *testing.T) {
 	hub := newOrigin(t)
 	hub.image(t, "secret/app:1", []byte("a secret"))

@@ -26,7 +26,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
 )
 
-// several is a registry with pushed images that mirrors others.
+// several is a registry that holds pushed images and mirrors several upstreams.
 type several struct {
 	*testMirror
 	store      *images.Store
@@ -69,8 +69,8 @@ func named(name string, o *origin, change ...func(*mirror.Registry)) mirror.Regi
 	return r
 }
 
-// Each registry has its own images, also where they have the same name, and pushed
-// ones are a registry of their own.
+// Images of different upstreams are kept apart, even under the same name, and
+// so are pushed images.
 func TestSeveralRegistries(t *testing.T) {
 	hub, quay := newOrigin(t), newOrigin(t)
 	_, ofHub := hub.image(t, "library/app:1", []byte("of Docker Hub"))
@@ -86,7 +86,7 @@ func TestSeveralRegistries(t *testing.T) {
 		"team/app/manifests/1":                             pushed,
 		"quay.io/team/app/manifests/1":                     fromQuay,
 		"team/app/manifests/1?ns=quay.io":                  fromQuay,
-		"quay.io/team/app/manifests/1?ns=quay.io":          fromQuay, // BuildKit names it twice
+		"quay.io/team/app/manifests/1?ns=quay.io":          fromQuay, // BuildKit sends the registry in both the path and ns
 		"team/app/manifests/1?ns=registry.example.com":     pushed,
 		"team/app/manifests/1?ns=registry.example.com:443": pushed,
 	} {
@@ -105,11 +105,12 @@ func TestSeveralRegistries(t *testing.T) {
 	require.Equal(t, http.StatusOK, s.do("GET", "quay.io/team/app/manifests/1").StatusCode)
 	require.NotContains(t, quay.takeRequests(), "HEAD team/app/manifests/1", "it was compared a moment ago")
 
-	// Content of one registry is no reason to believe another that it has it.
+	// A blob cached from one upstream is not served on behalf of another.
 	s.refused("docker.io/library/other/blobs/"+string(ofQuay.Digest), http.StatusBadGateway, "UNAVAILABLE")
 }
 
-// A list of Docker Hub's repositories may omit library/, as commands do, and only there.
+// A repositories list may omit library/, as commands may, but only for Docker
+// Hub.
 func TestOfficialImages(t *testing.T) {
 	hub, quay := newOrigin(t), newOrigin(t)
 	for _, o := range []*origin{hub, quay} {
@@ -124,8 +125,8 @@ func TestOfficialImages(t *testing.T) {
 	s.refused("quay.io/library/app/manifests/1", http.StatusNotFound, "MANIFEST_UNKNOWN")
 }
 
-// Nobody can push what others would take for an image of a mirrored registry. What was
-// pushed under such a name before stays.
+// Pushes to mirrored names are refused, so that they cannot pose as upstream
+// images. Images pushed under such a name earlier are kept.
 func TestPushesAndMirrors(t *testing.T) {
 	hub := newOrigin(t)
 	hub.image(t, "team/app:1", []byte("theirs"))
@@ -152,7 +153,8 @@ func TestPushesAndMirrors(t *testing.T) {
 	require.Equal(t, http.StatusCreated, s.do("POST", "other/app/blobs/uploads/?digest="+string(digest.FromString(""))).StatusCode)
 }
 
-// What a registry shows only to the login of the mirror is not for everybody.
+// Repositories that only the mirror's credentials can read are not served to
+// all clients.
 func TestPrivateRepositories(t *testing.T) {
 	hub := newOrigin(t)
 	image, layer := hub.image(t, "secret/app:1", []byte("a secret"))
@@ -175,7 +177,7 @@ func TestPrivateRepositories(t *testing.T) {
 	s.refused("docker.io/secret/app/manifests/1", http.StatusNotFound, "MANIFEST_UNKNOWN")
 	s.refused("docker.io/secret/app/blobs/"+string(layer.Digest), http.StatusNotFound, "BLOB_UNKNOWN")
 	s.refused("docker.io/secret/app/tags/list", http.StatusNotFound, "NAME_UNKNOWN")
-	s.refused("secret/app/referrers/"+string(image)+"?ns=docker.io", http.StatusNotFound, "NAME_UNKNOWN") // the client goes on to Docker Hub
+	s.refused("secret/app/referrers/"+string(image)+"?ns=docker.io", http.StatusNotFound, "NAME_UNKNOWN") // the client falls back to Docker Hub
 	a := s.do("GET", "docker.io/secret/app/referrers/"+string(image))
 	require.Equal(t, http.StatusOK, a.StatusCode, "the specification excludes 404")
 	require.Contains(t, string(a.body), `"manifests":[]`)
@@ -186,7 +188,8 @@ func TestPrivateRepositories(t *testing.T) {
 	require.Contains(t, string(s.do("GET", "docker.io/secret/app/tags/list").body), `"tags":["1"]`)
 }
 
-// Signatures come with the image, so that it can be verified when its registry is away.
+// Signatures are fetched with the image, so that it can be verified while
+// upstream is unreachable.
 func TestAttachments(t *testing.T) {
 	hub := newOrigin(t)
 	image, _ := hub.image(t, "team/app:1", []byte("app"))
@@ -206,8 +209,8 @@ func TestAttachments(t *testing.T) {
 	s.gets("docker.io/team/app/blobs/"+string(blob.Digest), []byte("a signature"))
 }
 
-// What refers to an image may name blobs by texts that are no digests, and some servers
-// answer everything with 200.
+// A referrer may contain malformed blob digests, and some servers answer every
+// request with 200.
 func TestAttachmentsWithWrongDigests(t *testing.T) {
 	hub := newOrigin(t)
 	image, _ := hub.image(t, "team/app:1", []byte("app"))
@@ -232,7 +235,7 @@ func TestAttachmentsWithWrongDigests(t *testing.T) {
 	require.Eventually(t, func() bool { return slices.Contains(hub.takeRequests(), next) }, 20*time.Second, time.Millisecond)
 }
 
-// A public registry cannot have this one ask addresses of the network around it.
+// A public upstream cannot redirect the mirror to private network addresses.
 func TestPrivateAddresses(t *testing.T) {
 	hub := newOrigin(t)
 	_, layer := hub.image(t, "team/app:1", []byte("app"))
@@ -257,7 +260,7 @@ func TestPrivateAddresses(t *testing.T) {
 		},
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 			dialed = append(dialed, address)
-			return (&net.Dialer{}).DialContext(ctx, network, to) // whatever is dialed is the test's own server
+			return (&net.Dialer{}).DialContext(ctx, network, to) // every dial goes to the test's own server
 		},
 	}})
 	for _, inside := range []string{"inside.example", "metadata.example", "127.0.0.1", "[::1]", "[::ffff:10.0.0.1]", "[64:ff9b::10.0.0.1]"} {
@@ -272,7 +275,7 @@ func TestPrivateAddresses(t *testing.T) {
 	require.Contains(t, dialed, "198.51.100.2:80", "what was checked is what is dialed")
 }
 
-// A mount finds a blob under every name that its repository has for a pull.
+// A cross-repository mount accepts every repository name that works for a pull.
 func TestMountsFromShortNames(t *testing.T) {
 	hub := newOrigin(t)
 	_, layer := hub.image(t, "library/alpine:3", []byte("a base"))

@@ -16,9 +16,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// However the mirrored registry breaks off, stalls, ignores ranges or sends wrong
-// bytes: no client takes something for the blob that it is not, nothing wrong is
-// kept, and all is well when the registry is.
+// Upstream disconnects, stalls, ignores ranges, or sends wrong bytes. No client
+// ever receives a wrong blob as complete, no wrong data is stored, and pulls
+// succeed once upstream recovers.
 func TestFaultyTransfers(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(20) {
@@ -29,7 +29,8 @@ func TestFaultyTransfers(t *testing.T) {
 	}
 }
 
-// transfer has clients pull a blob while the registry does what a seed says, and after it.
+// transfer has clients pull a blob during and after upstream faults chosen by
+// the seed.
 func transfer(t *testing.T, seed uint64) {
 	o := newOrigin(t)
 	m := newMirror(t, o.url)
@@ -39,7 +40,7 @@ func transfer(t *testing.T, seed uint64) {
 	content := random(sizes[r.IntN(len(sizes))], 1000+seed)
 	d := o.blob(t, "app", content).Digest
 	var mu sync.Mutex
-	var wrong atomic.Bool // bytes were sent that are not the blob's
+	var wrong atomic.Bool // whether upstream has sent corrupted bytes
 	o.setFault(func(w http.ResponseWriter, q *http.Request) bool {
 		if q.Method != http.MethodGet {
 			return false
@@ -72,7 +73,7 @@ func transfer(t *testing.T, seed uint64) {
 			w.WriteHeader(http.StatusPartialContent)
 		}
 		cut := max(at, from)
-		if kind == 1 || kind == 3 { // all of it
+		if kind == 1 || kind == 3 { // send the entire blob
 			cut = len(body)
 		}
 		_, _ = w.Write(body[from:cut])
@@ -108,15 +109,15 @@ func transfer(t *testing.T, seed uint64) {
 	require.Equal(t, int64(len(content)), b.Size)
 }
 
-// The mirrored registry starts anew in the middle of a download: clients get all of
-// the blob, and nothing is fetched twice.
+// Upstream restarts during a download. Clients still get the complete blob, and
+// no bytes are fetched twice.
 func TestUpstreamRestartDuringDownload(t *testing.T) {
 	t.Parallel()
 	o := newOrigin(t)
 	content := random(12<<20, 1)
 	blob := "app/blobs/" + o.blob(t, "app", content).Digest.String()
 	m := newMirror(t, o.url)
-	var down atomic.Int64 // Unix time in ns until which it is away
+	var down atomic.Int64 // Unix time in nanoseconds until which upstream is down
 	var sent atomic.Int64
 	o.setFault(func(w http.ResponseWriter, r *http.Request) bool {
 		if r.Method != http.MethodGet {
@@ -140,8 +141,7 @@ func TestUpstreamRestartDuringDownload(t *testing.T) {
 	require.Less(t, m.Stats().Bytes, uint64(len(content)+1<<20))
 }
 
-// Clients try again and again what cannot succeed, and the disk does not fill up
-// with it.
+// Repeated failing pulls do not fill the disk with partial downloads.
 func TestFailuresDoNotPileUp(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -183,9 +183,9 @@ func TestFailuresDoNotPileUp(t *testing.T) {
 	}
 }
 
-// A client that fetches a layer in parts at the same time, whether it says where they end or
-// closes the connection there, has it fetched once. One that reads a piece in place does not
-// wait.
+// Parallel range requests for a layer cause a single download, whether the
+// client gives the end of each range or just closes the connection. A client
+// that reads one small range does not wait for the download.
 func TestParallelRanges(t *testing.T) {
 	t.Parallel()
 	const part, parts = 5 << 20, 6
@@ -196,7 +196,7 @@ func TestParallelRanges(t *testing.T) {
 			o := newOrigin(t)
 			blob := "app/blobs/" + o.blob(t, "app", content).Digest.String()
 			m := newMirror(t, o.url)
-			m.Wait(time.Hour) // however slow this machine is
+			m.Wait(time.Hour) // long enough for any machine
 			known := make(chan struct{}, parts+1)
 			var ranges sync.Map
 			o.setFault(func(_ http.ResponseWriter, r *http.Request) bool {
@@ -205,7 +205,7 @@ func TestParallelRanges(t *testing.T) {
 					known <- struct{}{}
 				case wanted != "":
 					ranges.Store(wanted, true)
-				default: // all of it, which comes when all clients wait
+				default: // the full download, which is sent once all clients are waiting
 					for range parts + 1 {
 						<-known
 					}

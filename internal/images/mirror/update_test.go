@@ -304,7 +304,7 @@ func TestSlowUpdate(t *testing.T) {
 			return true
 		})))
 		time.Sleep(2 * checkInterval)
-		for range 4 { // with and without a new comparison
+		for range 4 { // with and without a new upstream check
 			require.Equal(t, next, digest.FromBytes(m.do("GET", "app/manifests/stable").body))
 			time.Sleep(checkInterval / 2)
 		}

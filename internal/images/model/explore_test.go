@@ -8,30 +8,30 @@ import (
 	"strings"
 )
 
-// model is a scenario, and what was found out about it.
+// model holds a scenario and the state of its exploration.
 type model struct {
 	scenario
 	first  world
 	nodes  []node
 	edges  map[edge]int32
 	judged map[history]string
-	down   int8 // a replica that does not answer; -1: none
+	down   int8 // the unresponsive replica, or -1 for none
 }
 
 type scenario struct {
 	ops     []op
-	blobs   bool         // the manifests need the blob, and are not there yet
+	blobs   bool         // the manifests need the blob and do not exist initially
 	disk    bool         // a replica loses its disk
-	older   bool         // and gets one with what it had at the beginning, not an empty one
-	start   func(*world) // changes the first world; nil: does not
-	mistake string       // that is planted
+	older   bool         // the replacement disk holds the initial state instead of being empty
+	start   func(*world) // optionally modifies the initial world
+	mistake string       // the planted bug
 }
 
 func (s *scenario) planted(mistake string) bool { return s.mistake == mistake }
 
 func newModel(s scenario) *model {
 	m := &model{scenario: s, down: -1, edges: make(map[edge]int32), judged: make(map[history]string)}
-	m.nodes = []node{{next: next{op: -1}}} // dead
+	m.nodes = []node{{next: next{op: -1}}} // node 0 is the dead client
 	for r := range m.first.store {
 		store := &m.first.store[r]
 		if s.blobs {
@@ -56,14 +56,14 @@ func newModel(s scenario) *model {
 	return m
 }
 
-// trail is how a world came about.
+// trail is the sequence of moves that led to a world.
 type trail struct {
 	before *trail
 	move   move
 }
 
-// visit goes to all worlds that can be reached, nearest first, and returns how many there are. It stops at the first one
-// that is wrong, or after a number of them; 0: never.
+// visit explores all reachable worlds breadth-first and returns their number.
+// It stops at the first violation, or after most worlds if most is not 0.
 func (m *model) visit(most int) (worlds int, err error) {
 	type place struct {
 		world
@@ -99,7 +99,7 @@ func (m *model) visit(most int) (worlds int, err error) {
 
 var seed = maphash.MakeSeed()
 
-// hash is the same for worlds that differ in nothing but the names of the replicas.
+// hash is equal for worlds that differ only by a permutation of the replicas.
 func (w *world) hash() (h uint64) {
 	rest := *w
 	for r := range w.store {
@@ -122,13 +122,13 @@ func (w *world) hash() (h uint64) {
 	return h + maphash.Comparable(seed, rest)
 }
 
-// longest is more moves than any scenario takes.
+// longest is an upper bound on the number of moves in a scenario.
 const longest = 5000
 
-// walk makes one random move after the other until everything has ended.
+// walk makes random moves until all operations have finished.
 func (m *model) walk(rng *rand.Rand) error {
 	m.down = -1
-	if !m.blobs && !m.disk && rng.IntN(8) == 0 { // a purge needs all, and so does a new disk
+	if !m.blobs && !m.disk && rng.IntN(8) == 0 { // a purge and a backfill need all replicas
 		m.down = int8(rng.IntN(replicas))
 	}
 	w, turn := m.first, 0
@@ -139,7 +139,7 @@ func (m *model) walk(rng *rand.Rand) error {
 			break
 		}
 		e := moves[rng.IntN(len(moves))]
-		for range rng.IntN(6) { // mistakes need few changes of turn, at the right moments
+		for range rng.IntN(6) { // most bugs need only a few context switches at the right moments
 			if int(e.client) != turn {
 				e = moves[rng.IntN(len(moves))]
 			}
@@ -159,7 +159,8 @@ func (m *model) walk(rng *rand.Rand) error {
 	return nil
 }
 
-// explain describes how a world came about: which operation asks which replica for what.
+// explain formats a counterexample: the requests that each operation sent to
+// each replica.
 func (m *model) explain(came *trail, wrong string) error {
 	var moves []move
 	for ; came != nil; came = came.before {

@@ -2,8 +2,8 @@ package model
 
 import "fmt"
 
-// What must hold: what clients have seen agrees with a registry that does one thing after the other, and nothing that is
-// there needs something that is gone.
+// This file checks the invariants: the clients' history is linearizable, and no
+// existing object references a deleted one.
 
 // op is an operation of a client.
 type op struct {
@@ -17,11 +17,11 @@ var operations = map[string]func(*client, op) int8{
 	"put blob": putBlob, "purge": purge, "rewrite": rewrite, "fill": fill,
 }
 
-// Results of operations; get returns a manifest.
+// These are the results of operations. get returns a manifest instead.
 const (
 	refused int8 = 0
 	done    int8 = 1
-	broken  int8 = -1 // something that is needed is missing
+	broken  int8 = -1 // a referenced object is missing
 	again   int8 = -2
 )
 
@@ -32,7 +32,7 @@ func yes(ok bool) int8 {
 	return refused
 }
 
-// wrong returns what does not hold, or "".
+// wrong describes the violated invariant, or returns "" if there is none.
 func (m *model) wrong(w *world) string {
 	wrong, ok := m.judged[w.ops]
 	if !ok {
@@ -90,9 +90,10 @@ func (m *model) judge(h *history) string {
 	return ""
 }
 
-// ordered looks for an order of all operations that have ended, and of any others that have begun, in which none comes
-// behind one that began after its end, and which explains their results. A push comes twice: it stores a manifest and,
-// when the tag is set, may restore it.
+// ordered checks linearizability. It searches for an order of all finished
+// operations, plus any unfinished ones, that respects real time and explains
+// their results. A push takes effect twice: it stores a manifest, and may
+// restore it after setting the tag.
 func (m *model) ordered(h *history, start, n int8, apply func(o op, n, value, result int8, known bool) (int8, bool)) bool {
 	var begun, must uint16
 	for i, o := range m.ops {
@@ -118,7 +119,7 @@ func (m *model) ordered(h *history, start, n int8, apply func(o op, n, value, re
 				continue
 			}
 			rest := left &^ (1<<k | before<<maxOps)
-			if m.ops[i].do == "put" { // nothing that had died before comes after it
+			if m.ops[i].do == "put" { // operations that crashed earlier cannot be ordered after this put
 				rest &^= before
 			}
 			if next, ok := apply(m.ops[i], n, value, h[i].result, h[i].status == ended); ok && try(next, rest) {
@@ -130,7 +131,8 @@ func (m *model) ordered(h *history, start, n int8, apply func(o op, n, value, re
 	return try(start, begun)
 }
 
-// onTag returns what tag n points to after an operation, 0 for nothing, and whether the result is right.
+// onTag returns the value of tag n after an operation, or 0 if it is absent,
+// and whether the operation's result is consistent.
 func (o op) onTag(n, value, result int8, known bool) (int8, bool) {
 	did := !known || result == done
 	switch {
@@ -146,7 +148,7 @@ func (o op) onTag(n, value, result int8, known bool) (int8, bool) {
 	case o.do == "put if":
 		return value, value != 1
 	case o.do == "untag" && did:
-		return 0, true // of two at the same moment, both succeed
+		return 0, true // two concurrent deletions may both succeed
 	case o.do == "untag":
 		return value, value == 0
 	case o.do == "get" && known:
@@ -155,7 +157,7 @@ func (o op) onTag(n, value, result int8, known bool) (int8, bool) {
 	return value, true
 }
 
-// onManifest does the same for manifest n, which is there, or is not.
+// onManifest is like onTag for manifest n, whose value is whether it exists.
 func (o op) onManifest(n, value, result int8, known bool) (int8, bool) {
 	did := !known || result == done
 	switch {

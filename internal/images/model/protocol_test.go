@@ -1,13 +1,17 @@
-// Package model is a model of how tags, manifests, and blobs are replicated; it holds tests only. Three replicas
-// execute one request for one key at a time: read; append to a list; write, unless something newer is there. A majority
-// has to answer.
+// Package model is a model checker for the replication of tags, manifests, and
+// blobs. It contains only tests. Each of three replicas executes one single-key
+// request at a time: a read, an append to a list, or a write that is ignored if
+// a newer version exists. Every request needs a majority.
 //
-// A record is an ABD register: readers write the newest version back, and a write that meets a newer one counts, since the
-// value has been replaced. On top of that, one rule makes deletions safe: only a client that writes a value gives it a new
-// timestamp. Whoever removes or restores a version takes the number behind it, so that every other push wins, and all
-// who do the same write the same. What depends on a value is decided by a vote, CASPaxos.
+// A record is an ABD register: readers write the newest version back, and a
+// write that meets a newer version counts as successful but overwritten. One
+// further rule makes deletions safe: only a client that writes a value assigns
+// a new timestamp. Deleting or restoring a version uses the timestamp just
+// above it, so that any other push wins, and concurrent deletions write
+// identical records. Conditional writes are decided by CASPaxos.
 //
-// This file has what clients do. Mistakes are planted where somebody might make them; the tests must find each.
+// This file contains the client side of the protocol, with planted bugs that
+// the tests must find.
 package model
 
 // put is PUT of manifest o.val with tag o.tag.
@@ -21,25 +25,27 @@ func put(c *client, o op) int8 {
 	c.keep(d)
 	mine := record{at: c.now(), state: alive, val: o.val}
 	if c.planted("an unchanged tag is not written") && before.state == alive && before.val == o.val {
-		mine = before // then what a dead client has left in a minority comes after this push
+		mine = before // orders a crashed client's minority write after this push
 	}
 	c.write(t, mine)
 	c.lookAgain(t, mine)
 	return done
 }
 
-// keep makes a manifest alive.
+// keep creates or restores a manifest.
 func (c *client) keep(d key) {
 	switch m := c.read(d); {
 	case m.state == deleting && !c.planted("deleting counts as alive"):
-		c.write(d, m.next()) // before the tag, so that whoever completes the deletion leaves that alone
+		c.write(d, m.next()) // before the tag, so that a client completing the deletion skips the tag
 	case m.state == none, m.state == deleted:
 		c.write(d, record{at: c.now(), state: alive})
 	}
 }
 
-// lookAgain restores the manifest of a tag that was just set. A deletion marks the manifest, then reads the tags. This is
-// the other way round, so at least one sees the other. An index and its children do the same.
+// lookAgain restores the manifest of a tag that was just set. A deletion marks
+// the manifest and then reads the tags, while a push sets the tag and then
+// reads the manifest, so at least one of them sees the other. The same holds
+// for an index and its children.
 func (c *client) lookAgain(t key, mine record) {
 	d := manifest(mine.val)
 	if c.planted("a push does not look again") {
@@ -61,12 +67,12 @@ func get(c *client, o op) int8 {
 		m := c.read(d)
 		if m.state == deleted {
 			if c.read(tag(o.tag)) != t {
-				continue // it was deleted with its manifest
+				continue // the tag was deleted with its manifest
 			}
 			if c.planted("a pull restores with a new timestamp") {
 				m.at = c.now()
 			}
-			c.write(d, m.next()) // the push of the tag is about to do so, or has died
+			c.write(d, m.next()) // help the tag's push, which is about to do this or has crashed
 		}
 		if m.state == none || c.blobs && c.blobLost() {
 			return broken
@@ -90,8 +96,8 @@ func untag(c *client, o op) int8 {
 	return done
 }
 
-// remove is DELETE of a manifest with its tags. removeUnused is refused while something needs the manifest: a protected
-// tag, or an index.
+// remove is DELETE of a manifest with its tags. removeUnused is the variant
+// that fails while a protected tag or an index needs the manifest.
 func remove(c *client, o op) int8 {
 	for {
 		m := c.read(manifest(o.val))
@@ -117,8 +123,10 @@ func finish(c *client, o op) int8 {
 	return yes(m.state == deleting && c.removeMarked(o, m, !c.planted("a refused deletion is completed")) == done)
 }
 
-// removeMarked deletes the tags of a manifest, and then itself. A refusal changes nothing: it leaves the mark, which reads
-// as alive. So a deletion is doubtful until a tag turns up that was deleted with this very version.
+// removeMarked deletes the tags of a marked manifest, and then the manifest. A
+// refused deletion leaves only the mark, which reads as alive. A deletion is
+// therefore doubtful until a tag is found that was deleted with this exact
+// version.
 func (c *client) removeMarked(o op, m record, doubtful bool) int8 {
 	d := manifest(o.val)
 	var tagged [tags + 1]record
@@ -156,7 +164,8 @@ func (c *client) removeMarked(o op, m record, doubtful bool) int8 {
 	return done
 }
 
-// putIf is put under the condition that the tag points to manifest 1. The vote decides what replaces this version.
+// putIf is put on the condition that the tag points to manifest 1. A CASPaxos
+// vote decides which value replaces that version.
 func putIf(c *client, o op) int8 {
 	c.add(users(manifest(o.val)), o.tag)
 	for {
@@ -175,18 +184,19 @@ func putIf(c *client, o op) int8 {
 		if won.with == t.at {
 			next := t.next()
 			next.val = won.val
-			c.write(tag(o.tag), next) // also for another client, who may have died
+			c.write(tag(o.tag), next) // also on behalf of another winner, which may have crashed
 			if won.by == me {
 				c.lookAgain(tag(o.tag), next)
 			}
 		}
-		if won.set>>me&1 != 0 { // perhaps it has won, and lost the answer
+		if won.set>>me&1 != 0 { // this client may have won without seeing the reply
 			return done
 		}
 	}
 }
 
-// change replaces the value of the vote by what f makes of it, and returns that.
+// change runs CASPaxos: it replaces the vote's value with f's result and
+// returns that result.
 func (c *client) change(f func(old record) record) record {
 	for {
 		number := c.now()
@@ -202,14 +212,15 @@ func (c *client) change(f func(old record) record) record {
 	}
 }
 
-// needBlob reports whether the blob is there, and keeps it for a manifest that is about to be pushed.
+// needBlob reports whether the blob exists, and protects it for a manifest that
+// is about to be pushed.
 func (c *client) needBlob(d int8) bool {
 	late := c.planted("a user is added after the blob was read")
 	if !late {
 		c.add(users(blob), d)
 	}
 	b := c.read(blob)
-	for b.state == deleting { // a removal needs all replicas, and this needs one: so one of the two fails
+	for b.state == deleting { // a removal needs all replicas and a revival only one, so they cannot both succeed
 		if c.ask(request{do: swap, key: blob, rec: b.next(), was: b.at}).taken || c.planted("a removed blob is restored") {
 			b = b.next()
 			c.write(blob, b)
@@ -223,7 +234,7 @@ func (c *client) needBlob(d int8) bool {
 	return b.state == alive
 }
 
-// putBlob is PUT of the blob, with content of its own.
+// putBlob is PUT of the blob, with a new copy of the content.
 func putBlob(c *client, _ op) int8 {
 	if !c.needBlob(0) {
 		c.write(blob, record{at: c.now(), state: alive, val: c.op + 1})
@@ -231,8 +242,9 @@ func putBlob(c *client, _ op) int8 {
 	return done
 }
 
-// purge removes the blob and destroys its content, unless it has users. Garbage collection does the same, but waits for a
-// day after it has marked the blob.
+// purge removes the blob and destroys its content, unless it has
+// back-references. Garbage collection does the same, but waits a day after
+// marking the blob.
 func purge(c *client, _ op) int8 {
 	b := c.everywhere(blob)
 	if b.state != alive && b.state != deleting {
@@ -256,8 +268,10 @@ func (c *client) blobLost() bool {
 	return b.state == none || b.state == deleted || c.read(destroyed).set>>b.val&1 != 0
 }
 
-// fill gives a replica that has lost its disk what the two others have. Until then, it takes writes, but has no say in what
-// is there. A write that the lost disk had taken may still be acknowledged: fill waits until such requests have expired.
+// fill backfills a wiped replica from the other two. Until then, the replica
+// takes writes but is not part of the read quorum. A write that reached the
+// lost disk may still be acknowledged, so fill waits until such requests have
+// expired.
 func fill(c *client, _ op) int8 {
 	for i := range keys {
 		k := (firstTag + i) % keys
@@ -277,8 +291,9 @@ func fill(c *client, _ op) int8 {
 	return done
 }
 
-// rewrite is what the rule forbids. A deletion could write the tags that it leaves alone once more, with a new timestamp, so
-// that pushes in progress fail. It would do so only where they are unchanged, and that does not help.
+// rewrite breaks the timestamp rule on purpose. It rewrites an unchanged tag
+// with a new timestamp, as a deletion might do to make concurrent pushes fail.
+// Checking on each replica that the tag is unchanged does not make this safe.
 func rewrite(c *client, o op) int8 {
 	t := c.read(tag(o.tag))
 	renewed := t

@@ -11,7 +11,7 @@ import (
 
 var walks = flag.Int("registers.walks", 20_000, "walks through made-up scenarios")
 
-// Small scenarios are visited completely.
+// Small scenarios are explored exhaustively.
 func TestAllWorlds(t *testing.T) {
 	for _, ops := range [][]op{
 		{{0, "put", 1, 2}, {1, "put", 1, 1}},
@@ -29,8 +29,9 @@ func TestAllWorlds(t *testing.T) {
 	}
 }
 
-// Larger ones are walked through at random. They are right, and each mistake is found.
-func TestMistakes(t *testing.T) {
+// Larger scenarios are explored by random walks. The correct protocol must
+// pass, and every planted bug must be found.
+func TestPlantedBugs(t *testing.T) {
 	for _, s := range []struct {
 		scenario
 		mistakes []string
@@ -89,7 +90,8 @@ func walkThrough(s scenario, walks int) error {
 	return nil
 }
 
-// interrupted has client 0 dead in the middle of its deletion: t2 is gone, and t1 in one replica.
+// interrupted sets up a world in which client 0 crashed during a deletion: t2
+// is deleted, and t1 is deleted on only one replica.
 func interrupted(w *world) {
 	w.clients[0].knows, w.ops[0].status = dead, died
 	for r := range w.store {
@@ -111,8 +113,8 @@ func TestOldValuesKeepTheirTimestamps(t *testing.T) {
 	require.Error(t, walkThrough(scenario{ops: []op{{0, "put", 1, 2}, {1, "rewrite", 1, 0}, {2, "get", 1, 0}, {2, "get", 1, 0}}}, 200_000))
 }
 
-// What nobody has thought of.
-func TestMadeUpScenarios(t *testing.T) {
+// Randomly generated scenarios cover the cases that the fixed ones miss.
+func TestRandomScenarios(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	tagged := []string{"put", "put", "put", "remove", "remove", "removeUnused", "finish", "untag", "get", "get", "get", "head"}
 	layered := []string{"put", "put", "put", "put blob", "put blob", "purge", "purge", "get", "get"}

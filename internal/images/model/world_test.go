@@ -6,46 +6,46 @@ import (
 	"slices"
 )
 
-// The world has three replicas that know nothing of each other, clients, and messages. A message may arrive at any time
-// or never. So a replica that is down is one to which no message arrives, and a client that has died is one that takes no
-// step any more.
+// The world consists of three independent replicas, clients, and messages. A
+// message may arrive at any time or never. This also models failures: no
+// messages reach a failed replica, and a crashed client takes no more steps.
 
 const (
 	replicas = 3
 	majority = 2
 	clients  = 3
-	lates    = 3 // messages on the way that nobody waits for, at most
+	lates    = 3 // the most in-flight messages that no client waits for
 	maxOps   = 8
 
 	tags      = 2
 	manifests = 2
 
-	step = 8        // timestamps of one version: its own, and those of what becomes of it
-	room = 8 * step // those of a push, and of the versions that are made of it
+	step = 8        // timestamps reserved for one version and its later states
+	room = 8 * step // timestamps reserved for a push and the versions derived from it
 )
 
 type world struct {
 	store   [replicas][keys]record
 	clients [clients]struct {
-		knows int32 // a node
+		knows int32 // the client's state, as an index into model.nodes
 		got   summary
-		old   bool // got has the answer of a replica that has lost its disk since
+		old   bool // got includes a reply from a replica that has since been wiped
 	}
 	late [lates]message
 	ops  history
-	lost int8 // the replica that has lost its disk, from 1, while it may not vote
-	disk bool // whether a disk can still get lost
+	lost int8 // the wiped replica that may not vote yet, counted from 1
+	disk bool // whether a disk may still be lost
 }
 
 type message struct {
-	to int8 // 0: none, otherwise a replica from 1
+	to int8 // the destination replica counted from 1, or 0 if unused
 	request
 }
 
 type history [maxOps]struct {
 	status status
 	result int8
-	before uint8 // operations that had ended when it began: a set
+	before uint8 // bit set of the operations that finished before this one began
 }
 
 type status uint8
@@ -54,18 +54,18 @@ const (
 	waiting status = iota
 	running
 	ended
-	died // it may have taken effect
+	died // the client crashed, and the operation may have taken effect
 )
 
 type key uint8
 
 const (
 	blob      key = iota
-	destroyed     // contents of the blob: a list
-	ballot        // of the vote on tag 1
+	destroyed     // the list of the blob's destroyed contents
+	ballot        // the CASPaxos state for tag 1
 	firstTag
 	firstManifest = firstTag + tags
-	firstUsers    = firstManifest + manifests // of the blob, then of each manifest: lists
+	firstUsers    = firstManifest + manifests // the back-reference lists of the blob and of each manifest
 	keys          = firstUsers + 1 + manifests
 )
 
@@ -81,15 +81,15 @@ func users(of key) key {
 
 func (k key) isList() bool { return k == destroyed || k >= firstUsers }
 
-// record is what a replica has for a key.
+// record is a replica's value for a key.
 type record struct {
 	state   state
-	val, by int8   // of a tag: its manifest; of the blob: its content; of a vote: the manifest, and who proposed it
-	at      int16  // its timestamp; of a vote: the highest promise
-	with    int16  // of a deleted tag: the version of the manifest with which it was deleted; of a vote: the version of the tag that it replaces
-	set     uint16 // of a list: its entries; of a vote: who has won so far
+	val, by int8   // val is a tag's or vote's manifest, or the blob's content; by is a vote's proposer
+	at      int16  // the timestamp, or a vote's highest promise
+	with    int16  // the manifest version that a tag was deleted with, or the tag version that a vote replaces
+	set     uint16 // a list's entries, or a vote's winners so far
 
-	accepted int16 // of a vote: the number of what was accepted
+	accepted int16 // a vote's accepted ballot number
 }
 
 type state uint8
@@ -97,7 +97,7 @@ type state uint8
 const (
 	none state = iota
 	alive
-	deleting // marked, but complete
+	deleting // marked for deletion, but still intact
 	deleted
 )
 
@@ -107,14 +107,14 @@ func (r record) becomes(s state) record {
 	return r
 }
 
-// next returns the version after r, restored.
+// next returns r restored as its next version.
 func (r record) next() record { return record{at: r.at - r.at%step + step, state: alive, val: r.val} }
 
 type request struct {
 	do  action
 	key key
 	rec record
-	was int16 // of swap
+	was int16 // the timestamp that a swap expects
 	all bool  // needs the answers of all replicas
 	old bool  // waits until requests from before the loss of a disk have expired
 }
@@ -124,11 +124,11 @@ type action uint8
 const (
 	read action = iota
 	add
-	write   // unless something newer is there
-	swap    // if was is there
-	promise // the registry makes these two of a read and a swap
+	write   // ignored if the replica has a newer version
+	swap    // a write that requires the timestamp request.was
+	promise // the registry implements promise and accept as a read and a swap
 	accept
-	trust // the replica with a new disk votes again
+	trust // lets the wiped replica vote again
 )
 
 // serve executes a request on one replica.
@@ -149,12 +149,12 @@ func (q *request) serve(r *record) (answer record, ok bool) {
 	return record{}, true
 }
 
-// summary is what a client learns from the answers to a request, in whatever order they come.
+// summary aggregates the replies to a request, independently of their order.
 type summary struct {
-	from           uint8 // replicas: a set
-	refused, taken bool  // by at least one
+	from           uint8 // bit set of the replicas that replied
+	refused, taken bool  // whether any replica refused or accepted the request
 	differ         bool
-	newest         record // of a list: all entries
+	newest         record // for a list, the union of all entries
 }
 
 func (s *summary) take(from int8, q *request, answer record, ok bool) {
@@ -173,9 +173,10 @@ func (s *summary) take(from int8, q *request, answer record, ok bool) {
 // move is one event: a request of a client, or a late message, reaches a replica, or a replica loses its disk.
 type move struct{ client, replica, late int8 }
 
-const loss = -2 // instead of a late message
+const loss = -2 // the value of move.late for a disk loss
 
-// canAnswer reports whether a replica takes part in a request. One with a new disk takes writes, and nothing else.
+// canAnswer reports whether a replica takes part in a request. A wiped replica
+// only takes writes.
 func (m *model) canAnswer(w *world, r int8, q *request) bool {
 	return r != w.lost-1 || q.do == write || q.do == add || m.planted("a replica with a new disk votes")
 }
@@ -193,7 +194,7 @@ func (m *model) needed(w *world, q *request) int {
 	return replicas
 }
 
-// moves appends what can happen next.
+// moves appends all possible next moves to the slice.
 func (m *model) moves(w *world, to []move) []move {
 	old := false
 	for _, c := range w.clients {
@@ -249,7 +250,7 @@ func (m *model) apply(w *world, e move) {
 			m.proceed(w, int(e.client))
 		}
 	}
-	for l := range w.late { // forget what can change nothing any more
+	for l := range w.late { // drop late messages that can no longer change anything
 		if late := &w.late[l]; late.to != 0 {
 			now := w.store[late.to-1][late.key]
 			if late.serve(&now); now == w.store[late.to-1][late.key] {
@@ -259,7 +260,7 @@ func (m *model) apply(w *world, e move) {
 	}
 }
 
-// begin notes that an operation has begun.
+// begin records that an operation has started.
 func (w *world) begin(op int8) {
 	if w.ops[op].status != waiting {
 		return
@@ -272,7 +273,8 @@ func (w *world) begin(op int8) {
 	}
 }
 
-// delay keeps a request for the replicas that have not answered.
+// delay turns a request into late messages for the replicas that have not
+// answered.
 func (w *world) delay(q *request, answered uint8) {
 	for r := range int8(replicas) {
 		if l := slices.IndexFunc(w.late[:], func(m message) bool { return m.to == 0 }); l >= 0 && answered>>r&1 == 0 {
@@ -281,7 +283,8 @@ func (w *world) delay(q *request, answered uint8) {
 	}
 }
 
-// proceed has client i take what it has got, and notes the operations that end with that.
+// proceed delivers the replies to client i, and records the operations that
+// finish as a result.
 func (m *model) proceed(w *world, i int) {
 	c := &w.clients[i]
 	for {
@@ -294,8 +297,9 @@ func (m *model) proceed(w *world, i int) {
 	}
 }
 
-// A client is an ordinary function, which knows nothing but what its requests have returned. So its state is the list of
-// that: a node in a tree of such lists. To learn what it does next, it runs again from its beginning, once for each node.
+// A client is a deterministic function of the replies that it has received, so
+// its state is that list of replies: a node in a tree of such lists. To find
+// its next request, the client is replayed from the start, once per node.
 type node struct {
 	client int
 	parent int32
@@ -303,13 +307,14 @@ type node struct {
 	next   next
 }
 
-// next is what a client waits for. Without ask, it has ended an operation or, if op is negative, all of them.
+// next is a client's next step. If ask is unset, the client has finished
+// operation op, or all operations if op is negative.
 type next struct {
 	op, result int8
 	ask        *request
 }
 
-const dead = 0 // the node of a client that does nothing any more
+const dead = 0 // the node of a crashed or finished client
 
 type edge struct {
 	parent int32
@@ -358,11 +363,12 @@ type client struct {
 	*model
 	id   int16
 	op   int8
-	got  []summary // last first
-	seen int16     // the newest timestamp
+	got  []summary // the replies to replay, in reverse order
+	seen int16     // the newest timestamp seen
 }
 
-// wait returns what the client got next, or ends the run if that is not known.
+// wait returns the client's next recorded reply, or aborts the replay if there
+// is none.
 func (c *client) wait(n next) summary {
 	last := len(c.got) - 1
 	if last < 0 {
@@ -376,14 +382,16 @@ func (c *client) wait(n next) summary {
 
 func (c *client) ask(q request) summary { return c.wait(next{op: c.op, ask: &q}) }
 
-// now returns a timestamp newer than all that the client has seen. Clocks differ: each client's is ahead of those before it.
+// now returns a timestamp newer than any the client has seen. To model clock
+// skew, each client's clock is ahead of those of lower-numbered clients.
 func (c *client) now() int16 {
 	count := c.seen/(clients*room) + 1 + c.id
 	c.seen = (count*clients + c.id) * room
 	return c.seen
 }
 
-// read returns the newest version of a record, which a majority then has, or all entries of a list.
+// read returns the newest version of a record after writing it back to a
+// majority, or all entries of a list.
 func (c *client) read(k key) record {
 	got := c.ask(request{do: read, key: k})
 	if got.differ && !k.isList() && !c.planted("readers do not write back") {
@@ -396,7 +404,8 @@ func (c *client) everywhere(k key) record { return c.ask(request{do: read, key: 
 
 func (c *client) write(k key, r record) { c.ask(request{do: write, key: k, rec: r}) }
 
-// add appends a name to a list. Its entry is a new one, also if the name is there.
+// add appends a name to a list. It always creates a new entry, even if the name
+// is already listed.
 func (c *client) add(list key, name int8) {
 	c.ask(request{do: add, key: list, rec: record{set: 1<<name | 1<<(8+c.op)}})
 }
