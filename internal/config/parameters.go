@@ -36,8 +36,8 @@ const (
 	StaleAll     StaleReads = "all"     // also tags, referrers, and logins with stored tokens
 )
 
-// Parameters are the values of storage.elliptics. docs/configuration.md documents
-// the keys.
+// Parameters are the values of storage.elliptics. docs/configuration.md and
+// docs/elliptics.md document the keys.
 type Parameters struct {
 	// Nodes are some of the cluster's nodes, as host:port:family. Either Nodes or
 	// Embedded is set.

@@ -341,10 +341,14 @@ func TestWindow(t *testing.T) {
 
 // The tables in the documentation name every key and every old name.
 func TestDocumentation(t *testing.T) {
-	text, err := os.ReadFile("../../docs/configuration.md")
-	require.NoError(t, err)
-	_, tables, _ := strings.Cut(string(text), "\n## storage.elliptics\n")
-	tables, _, _ = strings.Cut(tables, "\n| flag |")
+	var tables string
+	for page, heading := range map[string]string{"configuration.md": "storage.elliptics", "elliptics.md": "Options"} {
+		text, err := os.ReadFile("../../docs/" + page)
+		require.NoError(t, err)
+		_, section, _ := strings.Cut(string(text), "\n## "+heading+"\n")
+		section, _, _ = strings.Cut(section, "\n| flag |")
+		tables += section
+	}
 	var keys, old []string
 	for _, row := range regexp.MustCompile("(?m)^\\| `(\\w+)` \\|(?: `(elliptics_\\w+)` \\|)?").FindAllStringSubmatch(tables, -1) {
 		keys = append(keys, row[1])
