@@ -39,6 +39,9 @@ var Rows = []Row{
 	{Key: "delete", Title: "DELETE of manifests, 8 clients", Unit: "manifests/s", Grown: true, run: deleteManifests},
 	{Key: "resume", Title: "uploads that are cut and resumed, 4 clients", Unit: "uploads/s", Grown: true, run: resume},
 	{Key: "mount", Title: "mounts, 8 clients", Unit: "mounts/s", Grown: true, run: mounts},
+	{Key: "few-deletes", Title: "DELETE of 100 tagged manifests, 4 clients", Unit: "manifests/s", run: fewDeletes},
+	{Key: "few-mounts", Title: "mounts, 4 clients", Unit: "mounts/s", run: fewMounts},
+	{Key: "few-repositories", Title: "new repositories from two mounts and a manifest, 4 clients", Unit: "repositories/s", run: fewRepositories},
 }
 
 const mib = 1 << 20
@@ -152,7 +155,9 @@ func resume(ctx context.Context, b *Bench) error {
 	})
 }
 
-func mounts(ctx context.Context, b *Bench) error {
+func mounts(ctx context.Context, b *Bench) error { return b.mountBlobs(ctx, clients) }
+
+func (b *Bench) mountBlobs(ctx context.Context, workers int) error {
 	const blobsMounted = 20
 	from := b.repo("from")
 	blobs := make([]*Blob, min(blobsMounted, b.Scale.Mounts))
@@ -166,7 +171,7 @@ func mounts(ctx context.Context, b *Bench) error {
 	to := func(i int) (string, *Blob) {
 		return b.repo("to-" + number(i/len(blobs))), blobs[i%len(blobs)]
 	}
-	err := b.measure(ctx, clients, b.Scale.Mounts, 1, func(ctx context.Context, i int) error {
+	err := b.measure(ctx, workers, b.Scale.Mounts, 1, func(ctx context.Context, i int) error {
 		repo, blob := to(i)
 		return b.Client.Mount(ctx, repo, from, blob)
 	})

@@ -195,14 +195,18 @@ func (b *Bench) mountImage(ctx context.Context, repo, from, tag string, i *Image
 	return b.Client.PutManifest(ctx, repo, tag, i)
 }
 
-// deleteManifests deletes manifests with a tag each.
 func deleteManifests(ctx context.Context, b *Bench) error {
+	return b.deleteTagged(ctx, clients, b.Scale.Deletes)
+}
+
+// deleteTagged deletes manifests with a tag each.
+func (b *Bench) deleteTagged(ctx context.Context, workers, manifests int) error {
 	repo := b.shared("deleted")
 	first, err := b.one(ctx, repo)
 	if err != nil {
 		return err
 	}
-	images := make([]*Image, b.Scale.Deletes)
+	images := make([]*Image, manifests)
 	for n := range images {
 		images[n] = first.again(b.seed("image", n+1))
 	}
@@ -211,7 +215,7 @@ func deleteManifests(ctx context.Context, b *Bench) error {
 	}); err != nil {
 		return err
 	}
-	err = b.measure(ctx, clients, len(images), 1, func(ctx context.Context, n int) error {
+	err = b.measure(ctx, workers, len(images), 1, func(ctx context.Context, n int) error {
 		return b.Client.DeleteManifest(ctx, repo, images[n])
 	})
 	if err != nil || b.result.Failed > 0 {

@@ -1,0 +1,35 @@
+package load
+
+import "context"
+
+// The rows in this file measure small writes by few clients. Few requests then share a sync, and a repository
+// is too small to slow down a registry that scans it, so the rates show how many syncs and round trips each
+// request waits for.
+
+const (
+	fewClients   = 4
+	fewManifests = 100
+)
+
+func fewDeletes(ctx context.Context, b *Bench) error {
+	return b.deleteTagged(ctx, fewClients, min(fewManifests, b.Scale.Deletes))
+}
+
+func fewMounts(ctx context.Context, b *Bench) error { return b.mountBlobs(ctx, fewClients) }
+
+// fewRepositories copies an image with one layer to new repositories, as a promotion between environments does.
+func fewRepositories(ctx context.Context, b *Bench) error {
+	from := b.repo("from")
+	image, err := b.one(ctx, from)
+	if err != nil {
+		return err
+	}
+	repo := func(i int) string { return b.repo("new-" + number(i)) }
+	err = b.measure(ctx, fewClients, b.Scale.Repositories, 1, func(ctx context.Context, i int) error {
+		return b.mountImage(ctx, repo(i), from, "1", image)
+	})
+	if err != nil || b.result.Failed > 0 {
+		return err
+	}
+	return all(ctx, b.Scale.Repositories, func(ctx context.Context, i int) error { return b.Client.PullImage(ctx, repo(i), "1", image) })
+}
