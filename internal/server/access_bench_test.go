@@ -13,9 +13,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 )
 
-// BenchmarkToken pulls images as Docker does, in turn without authentication, with a
-// token, and with one that is fetched for each pull, and reports by how much a token makes
-// it slower. Fetching one is a request more, whatever the size of the image.
+// BenchmarkToken measures the overhead of tokens on Docker-style pulls. It
+// alternates between no authentication, a reused token, and a new token for
+// each pull. Fetching a token costs one extra request, regardless of the
+// image's size.
 func BenchmarkToken(b *testing.B) {
 	for _, layer := range []int{1 << 10, 1 << 20, 16 << 20} {
 		b.Run(fmt.Sprintf("layers=3x%dKiB", layer>>10), func(b *testing.B) {

@@ -16,7 +16,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 )
 
-// modelRules are written once more, in Go, by mayInModel.
+// modelRules are the access rules under test. mayInModel reimplements them in
+// Go.
 const modelRules = `
 auth: {htpasswd: {realm: test, path: %s}}
 policy:
@@ -41,28 +42,29 @@ func mayInModel(user, repository, action string) bool {
 	case strings.HasPrefix(repository, "shop/") && strings.Count(repository, "/") == 1:
 		return action == "pull" && (user == "alice" || user == "bob") || action == "push" && user == "alice" || action == "delete" && user == "lead"
 	case repository == "local":
-		return action == "pull" && user != "" && user != "a/b" // a star matches no slash
+		return action == "pull" && user != "" && user != "a/b" // * does not match a slash
 	}
 	return false
 }
 
 var modelUsers = []string{"", "alice", "bob", "lead", "Bob", "*", "..", "a/b", "public", "shop"}
 
-// accessModel knows what is where from what the registry has answered.
+// accessModel tracks the registry's contents from its responses.
 type accessModel struct {
 	t        *testing.T
 	url      string
 	r        *rand.Rand
-	names    []string                   // of repositories
-	manifest map[string]string          // the digest of each one's image
-	layers   map[string]map[string]bool // of each repository: the repositories whose layer it has
-	setBy    []string                   // who has tried to set the tag t0, t1, …
+	names    []string                   // the repository names
+	manifest map[string]string          // the digest of each repository's image
+	layers   map[string]map[string]bool // for each repository, the repositories whose layer it has
+	setBy    []string                   // the users who tried to set the tags t0, t1, …
 	granted  int
 }
 
-// TestAccessModel sends requests as no client would: with names in upper case, encoded,
-// with "..", "*" and {user}, and with mounts from anywhere. Nobody reads, changes or
-// deletes more than the model allows, and what it allows works.
+// TestAccessModel sends unusual requests: names in upper case, percent-encoded,
+// or with "..", "*", and {user}, and mounts from any repository. No user can
+// read, change, or delete more than the model allows, and everything that the
+// model allows works.
 func TestAccessModel(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -110,7 +112,8 @@ func (m *accessModel) catalog(user, query string) []string {
 
 func one[T any](r *rand.Rand, list ...T) T { return list[r.IntN(len(list))] }
 
-// disguised returns a name as it is, or one that may be taken for it.
+// disguised returns either the name itself or a variant that could be confused
+// with it.
 func (m *accessModel) disguised(name string) string {
 	at := m.r.IntN(len(name))
 	switch m.r.IntN(14) {
@@ -132,10 +135,10 @@ func (m *accessModel) disguised(name string) string {
 	return name
 }
 
-// request sends a request and judges the answer.
+// request sends a random request and checks the response.
 func (m *accessModel) request() {
 	user, name := one(m.r, modelUsers...), one(m.r, m.names...)
-	of := one(m.r, m.names[:10]...) // whose content is asked for
+	of := one(m.r, m.names[:10]...) // the repository whose content is requested
 	path, from := m.disguised(name), m.disguised(of)
 	layer := digestOf([]byte(of))
 	method, action, rest, body := "GET", "pull", "", ""
@@ -160,7 +163,7 @@ func (m *accessModel) request() {
 	}
 	r, err := http.NewRequest(method, m.url, strings.NewReader(body))
 	require.NoError(m.t, err)
-	r.URL.Opaque = "/v2/" + path + rest // is sent as it is
+	r.URL.Opaque = "/v2/" + path + rest // sent without normalization
 	r.Header.Set("Content-Type", "application/vnd.oci.image.index.v1+json")
 	if user != "" {
 		r.SetBasicAuth(user, user)
@@ -196,7 +199,7 @@ func (m *accessModel) request() {
 	}
 }
 
-// deleted finds out of which repository the image has gone, and puts it back.
+// deleted finds the repository whose image was deleted, and restores the image.
 func (m *accessModel) deleted(user, what string) {
 	for _, name := range m.names[:10] {
 		if resp, _ := as(m.t, "root", "HEAD", m.url+"/v2/"+name+"/manifests/v1", nil); resp.StatusCode == http.StatusNotFound {
@@ -206,7 +209,7 @@ func (m *accessModel) deleted(user, what string) {
 	}
 }
 
-// mounted judges a layer that was taken from somewhere.
+// mounted checks that the user was allowed to mount a layer.
 func (m *accessModel) mounted(user, of, location, what string) {
 	target, _, ok := strings.Cut(strings.TrimPrefix(location, "/v2/"), "/blobs/")
 	require.True(m.t, ok && mayInModel(user, target, "push"), what)
@@ -218,12 +221,14 @@ func (m *accessModel) mounted(user, of, location, what string) {
 	m.layers[target][of] = true
 }
 
-// readable reports whether a layer is somewhere where the user may pull.
+// readable reports whether a layer is in any repository that the user may pull
+// from.
 func (m *accessModel) readable(user, of string) bool {
 	return slices.ContainsFunc(m.names, func(name string) bool { return m.layers[name][of] && mayInModel(user, name, "pull") })
 }
 
-// read judges content, which says where it belongs.
+// read checks that the user was allowed to read the content, which identifies
+// its repository.
 func (m *accessModel) read(user, digest, answer, what string) {
 	for _, name := range m.names[:10] {
 		if digest == digestOf([]byte(name)) {

@@ -17,7 +17,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
-// accessRules are the rules of a team. %s is the file with its passwords.
+// accessRules are typical rules for a team. %s is the path of the password
+// file.
 const accessRules = `
 auth: {htpasswd: {realm: test, path: %s}}
 policy:
@@ -68,7 +69,8 @@ func pushImage(t testing.TB, url, user, repository, tag string) string {
 	return digestOf([]byte(manifest))
 }
 
-// Nobody learns of what they may not pull: not that it exists, nor what it is called.
+// Users learn neither the existence nor the names of images that they may not
+// pull.
 func TestAccessHidesImages(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1)
@@ -101,7 +103,7 @@ func TestAccessHidesImages(t *testing.T) {
 	require.Equal(t, []string{"shop/app"}, names)
 	require.Empty(t, link)
 
-	// What exists and what does not get the same answer.
+	// Existing and nonexistent objects get the same response.
 	for _, path := range []string{"%s/manifests/v1", "%s/manifests/" + secret, "%s/blobs/" + secret, "%s/tags/list", "%s/referrers/" + secret} {
 		for user, want := range map[string]int{"": http.StatusUnauthorized, "bob": http.StatusForbidden} {
 			there, body := as(t, user, "GET", r.url+"/v2/"+fmt.Sprintf(path, "home/alice/app"), nil)
@@ -116,7 +118,8 @@ func TestAccessHidesImages(t *testing.T) {
 		}
 	}
 
-	// A layer can be taken from where one may pull it, and from nowhere else.
+	// A layer can be mounted only from a repository that the user may pull
+	// from.
 	layer := func(repository string) string { return digestOf([]byte(repository)) }
 	for from, want := range map[string]int{
 		"&from=shop/app": http.StatusCreated, "&from=home/alice/app": http.StatusAccepted, "&from=missing": http.StatusAccepted, "": http.StatusAccepted,
@@ -143,7 +146,7 @@ func TestAccessHidesImages(t *testing.T) {
 		require.Contains(t, string(text), want)
 	}
 
-	// A reload can take rights away, but not the rules.
+	// A reload can revoke permissions, but cannot disable access control.
 	configuration, err := os.ReadFile(file)
 	require.NoError(t, err)
 	before, _, _ := strings.Cut(string(configuration), "policy:")
@@ -159,8 +162,8 @@ func TestAccessHidesImages(t *testing.T) {
 	require.Equal(t, http.StatusForbidden, resp.StatusCode)
 }
 
-// A token that was requested for one repository is of no use for the pages, where it
-// would stand for its user.
+// A token scoped to one repository is refused for the web pages, where it would
+// grant all permissions of its user.
 func TestNarrowTokensOpenNoPages(t *testing.T) {
 	t.Parallel()
 	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1)), more: fmt.Sprintf(accessRules, passwords(t, "alice", "bob"))}.load(t))
@@ -173,12 +176,12 @@ func TestNarrowTokensOpenNoPages(t *testing.T) {
 	resp, _ = as(t, "alice", "GET", r.url+"/ui/repository/shop/app", nil, "Accept", "application/json")
 	require.Equal(t, http.StatusOK, resp.StatusCode)
 
-	// A script with an outdated password must not take the registry for an empty one.
+	// A script with an outdated password must get an error, not an empty list.
 	resp, b := request(t, "GET", r.url+"/ui/", nil, "Accept", "application/json", "Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte("alice:old")))
 	require.Equal(t, http.StatusUnauthorized, resp.StatusCode, "%s", b)
 }
 
-// tokenFor gets a token from where /v2/ sends clients.
+// tokenFor gets a token from the realm that /v2/ advertises.
 func tokenFor(t testing.TB, registry, user, scope string) string {
 	t.Helper()
 	resp, _ := request(t, "GET", registry+"/v2/", nil)
@@ -192,8 +195,8 @@ func tokenFor(t testing.TB, registry, user, scope string) string {
 	return answer.Token
 }
 
-// A pull-through cache keeps to the rules, and asks upstream for nothing that a client may
-// not pull.
+// A pull-through cache enforces the rules, and fetches nothing from upstream
+// that the client may not pull.
 func TestAccessToMirror(t *testing.T) {
 	t.Parallel()
 	upstream := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t)).url

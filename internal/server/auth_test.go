@@ -11,7 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
-// A byte-order mark neither hides a key nor stops the start.
+// A byte-order mark in the key file neither hides a key nor prevents startup.
 func TestTokenKeysWithAMark(t *testing.T) {
 	dir := t.TempDir()
 	file := func(name, text string) string {

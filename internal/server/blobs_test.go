@@ -53,7 +53,7 @@ func TestServeBlob(t *testing.T) {
 	for header, want := range map[string][2]int{
 		"bytes=0-0":                  {0, 1},
 		"bytes=5-14":                 {5, 15},
-		"bytes=65535-65536":          {testChunk - 1, testChunk + 1}, // over a seam
+		"bytes=65535-65536":          {testChunk - 1, testChunk + 1}, // across a chunk boundary
 		"bytes=1000-400000":          {1000, 400_001},
 		"bytes=655360-":              {10 * testChunk, n}, // the last chunk
 		"bytes=-1":                   {n - 1, n},
@@ -114,8 +114,8 @@ func TestServeEmptyBlob(t *testing.T) {
 	require.Empty(t, b)
 }
 
-// Content that cannot be read to its end breaks the connection: no client may
-// take what it has got for the blob.
+// If a blob cannot be read completely, the connection is closed, so that no
+// client mistakes the partial body for the blob.
 func TestContentThatCannotBeRead(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)
@@ -129,7 +129,8 @@ func TestContentThatCannotBeRead(t *testing.T) {
 		for _, status := range []wire.Status{wire.ErrIO, wire.ErrTimeout} {
 			var reads atomic.Int64
 			damage := c.FailIf(0, -1, node.Fault{Status: status}, func(h wire.Header) bool {
-				// The link, the record twice, and then chunks.
+				// The registry reads the link, the record twice, and then the
+				// chunks.
 				return h.Command == wire.CmdRead && reads.Add(1) > 30
 			})
 			resp, b, err := try("GET", blob, nil, header...)
@@ -151,7 +152,7 @@ func TestContentThatCannotBeRead(t *testing.T) {
 	}
 }
 
-// Nothing is read any more for a client that has gone.
+// The registry stops reading a blob when its client disconnects.
 func TestClientThatLeaves(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)
@@ -170,7 +171,7 @@ func TestClientThatLeaves(t *testing.T) {
 		require.NoError(t, err)
 		leave()
 		resp.Body.Close()
-		// The others are served, as before.
+		// Other clients are still served.
 		_, b := request(t, "GET", blob, nil, "Range", "bytes=0-9")
 		require.Equal(t, content[:10], b)
 		read := settled(t, func() int { return c.Requests(0, wire.CmdRead) }) - before

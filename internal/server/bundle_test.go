@@ -42,8 +42,8 @@ func newCertificate(t *testing.T, dir, name string) (key *ecdsa.PrivateKey, cert
 	return key, certFile, keyFile
 }
 
-// A token that one of the bundle's keys has signed is good, whether it says by
-// which or not.
+// A token signed by any key in the bundle is accepted, whether or not it
+// identifies the key.
 func TestTokenWithoutCertificates(t *testing.T) {
 	t.Parallel()
 	key, cert, _ := newCertificate(t, t.TempDir(), "issuer")

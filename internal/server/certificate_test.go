@@ -11,8 +11,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 )
 
-// A renewed certificate is used without a restart; one that is broken changes
-// nothing.
+// A renewed certificate is used without a restart, and an invalid one is
+// ignored.
 func TestCertificateIsRenewed(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

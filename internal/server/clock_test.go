@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A machine that boots without knowing the time serves, and changes nothing
-// until it knows.
+// A machine that boots with an unset clock serves reads, and refuses changes
+// until the clock is set.
 func TestChangesWaitForTheTime(t *testing.T) {
 	now := time.Unix(60, 0)
 	h := gate(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusAccepted) }), clockIsSet(func() time.Time { return now }))
@@ -28,6 +28,6 @@ func TestChangesWaitForTheTime(t *testing.T) {
 	for _, method := range []string{"GET", "HEAD", "OPTIONS"} {
 		require.Equal(t, http.StatusAccepted, ask(method).Code)
 	}
-	now = time.Now() // the network has said
+	now = time.Now() // simulate the time being set from the network
 	require.Equal(t, http.StatusAccepted, ask("PUT").Code)
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 )
 
-// startTwo starts a cluster of two registries, the first one with a debug server. It returns their names there,
-// and their data directories.
+// startTwo starts a cluster of two registries, the first with a debug server.
+// It also returns their member names and data directories.
 func startTwo(t *testing.T, debug string) (machines []*running, names, dirs []string) {
 	t.Helper()
 	secret := filepath.Join(t.TempDir(), "secret")
@@ -36,8 +36,8 @@ func startTwo(t *testing.T, debug string) (machines []*running, names, dirs []st
 	return machines, names, dirs
 }
 
-// Two registries that are started in the same way are a cluster. Health checks, metrics, and the page say what
-// is wrong with it.
+// Two registries started with the same settings form a cluster. Health checks,
+// metrics, and the web page report its problems.
 func TestHealthOfACluster(t *testing.T) {
 	t.Parallel()
 	debug := freeAddress(t)
@@ -50,7 +50,7 @@ func TestHealthOfACluster(t *testing.T) {
 	requireSoon(t, func() bool { return strings.Contains(page(), "2 of 2 machines") }, "the page does not show both machines")
 	require.Contains(t, page(), "The cluster survives the loss of")
 
-	// Which of the two has the vote is random.
+	// Which of the two is the voter is random.
 	metrics := func() string {
 		_, b := request(t, "GET", "http://"+debug+"/metrics", nil)
 		return string(b)
@@ -66,7 +66,8 @@ func TestHealthOfACluster(t *testing.T) {
 	require.Contains(t, page(), names[1])
 }
 
-// A machine that leaves a cluster serves the clients that it has, and tells load balancers to send it no others.
+// A machine that is leaving a cluster keeps serving its current clients, and
+// tells load balancers to send no new ones.
 func TestLeavingACluster(t *testing.T) {
 	t.Parallel()
 	machines, names, dirs := startTwo(t, "")

@@ -10,7 +10,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
-// Registries of a cluster have the same settings if they have the same users and rules, in whatever files.
+// Members count as having the same settings if their users and rules are equal,
+// regardless of the file names.
 func TestCommonSettings(t *testing.T) {
 	write := func(users, more string) *config.Settings {
 		dir := t.TempDir()

@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// While the storage cannot be reached, requests do not wait for one another's
-// tests of it.
+// While the storage is unreachable, concurrent requests share one compatibility
+// check instead of queueing for their own.
 func TestRequestsShareTheCheckOfTheModel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tests, away := 0, true
@@ -30,7 +30,7 @@ func TestRequestsShareTheCheckOfTheModel(t *testing.T) {
 				wait.Go(func() {
 					ctx, cancel := context.WithCancel(t.Context())
 					defer cancel()
-					if i%2 == 0 { // some leave
+					if i%2 == 0 { // some clients disconnect
 						time.AfterFunc(time.Second, cancel)
 					}
 					if err := m.check(ctx); (err != nil) != away {

@@ -20,7 +20,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 )
 
-// flip changes a bit of a record behind the back of the servers' own checksums.
+// flip flips a bit in a record and rewrites it, so that the servers' own
+// checksums stay valid.
 func flip(ctx context.Context, s *elliptics.Session, e elliptics.Entry) error {
 	rec, err := s.Read(ctx, e.Key, 0, 0)
 	if err != nil {
@@ -37,7 +38,7 @@ func remove(ctx context.Context, s *elliptics.Session, e elliptics.Entry) error 
 	return err
 }
 
-// loseChunks calls lose for every chunk of some groups.
+// loseChunks calls lose for every chunk in the given groups.
 func loseChunks(t *testing.T, c *ellipticstest.Cluster, lose func(context.Context, *elliptics.Session, elliptics.Entry) error, groups ...uint32) (lost int) {
 	t.Helper()
 	client, err := elliptics.New(elliptics.Config{Remotes: c.Remotes()})
@@ -68,9 +69,9 @@ func randomLayer(size int) []byte {
 	return b
 }
 
-// A layer that is damaged or missing in every group is never served: the pull
-// that finds it breaks off, every later one gets 404, and so does the client that
-// pushes it again, which makes it whole.
+// A layer that is damaged or missing in every group is never served. The pull
+// that detects it is aborted, and later requests get 404, so a client pushes
+// the layer again, which repairs it.
 func TestLostEverywhere(t *testing.T) {
 	t.Parallel()
 	for name, lose := range map[string]func(context.Context, *elliptics.Session, elliptics.Entry) error{"damaged": flip, "missing": remove} {
@@ -108,8 +109,8 @@ func TestLostEverywhere(t *testing.T) {
 	}
 }
 
-// The same holds for a manifest that is too large for its record: its tag, too,
-// is whole again when it is pushed again.
+// The same holds for a manifest that is stored in chunks. Pushing it again also
+// repairs its tag.
 func TestLostManifest(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)
@@ -134,8 +135,8 @@ func TestLostManifest(t *testing.T) {
 	require.Equal(t, string(manifest), string(got))
 }
 
-// As long as one group has it, clients notice nothing, and the others get it
-// back.
+// While one group has an intact copy, clients notice nothing and the other
+// groups are repaired.
 func TestDamagedInOneGroup(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2)
@@ -150,7 +151,7 @@ func TestDamagedInOneGroup(t *testing.T) {
 	}
 }
 
-// The only disk has lost all bytes, and knows what it has lost. Everything reads
+// The only disk has lost all content, but still has its index. Everything reads
 // as missing, and can be pushed again.
 func TestEverythingLostOnDisk(t *testing.T) {
 	t.Parallel()

@@ -34,7 +34,7 @@ func TestDebugEndpoints(t *testing.T) {
 		require.Equal(t, http.StatusNotFound, resp.StatusCode, "%s for all clients", path)
 	}
 
-	// A load balancer sees that the storage is gone, and that it is back.
+	// A load balancer sees the storage fail and recover.
 	c.Stop(0)
 	requireSoon(t, func() bool {
 		resp, b, err := try("GET", "http://"+debug+"/debug/health", nil)
@@ -52,8 +52,8 @@ func TestDebugEndpoints(t *testing.T) {
 	}, "the health check does not recover")
 }
 
-// Health says what is wrong: a group that no node has, which a registry lives
-// with, and that too few of them answer.
+// The health check reports a group without nodes, which the registry tolerates,
+// and the loss of the quorum.
 func TestHealthSaysHowTheStorageIs(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)

@@ -14,8 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
-// An endpoint that takes nothing costs a bounded queue; what finds no room in it
-// is counted.
+// The queue of an endpoint that accepts no events is bounded, and dropped
+// events are counted.
 func TestLostEvents(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }))
 	defer server.Close()
@@ -32,7 +32,7 @@ func TestLostEvents(t *testing.T) {
 	<-e.done
 }
 
-// An event reaches the address that a redirect names, or counts as not sent.
+// An event either reaches the target of a redirect, or counts as failed.
 func TestEndpointThatRedirects(t *testing.T) {
 	var got atomic.Int64
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -17,8 +17,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
-// Every event arrives once the endpoint takes them, also when the registry stops
-// then; and what cannot be sent is in the log, without the headers.
+// All events are delivered once the endpoint recovers, even during a shutdown.
+// Undeliverable events are logged without their headers.
 func TestNotifications(t *testing.T) {
 	log, _ := capture(t)
 	var mu sync.Mutex
@@ -52,7 +52,7 @@ func TestNotifications(t *testing.T) {
 	mu.Lock()
 	broken = false
 	mu.Unlock()
-	request(t, "GET", r.url+"/v2/hello/blobs/"+digestOf(content), nil) // ignored
+	request(t, "GET", r.url+"/v2/hello/blobs/"+digestOf(content), nil) // the configuration ignores this event
 	request(t, "DELETE", r.url+"/v2/hello/blobs/"+digestOf(content), nil)
 	r.end(t)()
 	mu.Lock()

@@ -10,14 +10,16 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
 )
 
-// SetFlushTimeout changes how long a shutdown sends queued events, until the test ends.
+// SetFlushTimeout overrides, until the test ends, how long a shutdown spends
+// sending queued events.
 func SetFlushTimeout(t *testing.T, d time.Duration) {
 	before := flushTimeout
 	t.Cleanup(func() { flushTimeout = before })
 	flushTimeout = d
 }
 
-// HelperLogin asks a credential helper for the login to the registry at an address.
+// HelperLogin asks a credential helper for the credentials of the registry at
+// address.
 func HelperLogin(ctx context.Context, command, address string) (user, password string, err error) {
 	return newCredentialHelper(command, mirror.LoginNames(address), nil).get(ctx, false)
 }
@@ -25,5 +27,5 @@ func HelperLogin(ctx context.Context, command, address string) (user, password s
 // IsMirrored reports whether a cache may remove images of a repository.
 func IsMirrored(c *config.Config, repository string) bool { return cacheOptions(c).Has(repository) }
 
-// Handler is what serves requests from Run on.
+// Handler returns the handler that Run serves requests with.
 func (s *Server) Handler() http.Handler { return s.handler }

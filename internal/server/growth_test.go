@@ -29,14 +29,14 @@ type image struct {
 	config, layer, bytes []byte
 }
 
-// load are clients that push and pull until they are stopped.
+// load is a set of clients that push and pull until they are stopped.
 type load struct {
 	*testing.T
 	url  string
 	tags atomic.Int64
 
 	mu     sync.Mutex
-	pushed []image // acknowledged
+	pushed []image // the acknowledged pushes
 	pulls  int
 	wrong  []string
 }
@@ -47,8 +47,8 @@ func (l *load) note(format string, args ...any) {
 	l.wrong = append(l.wrong, fmt.Sprintf(format, args...))
 }
 
-// do sends a request that must be answered with a status. What is 503 may be
-// tried again, as clients do.
+// do sends a request and requires the status want. If retry is set, it retries
+// after a 503, as clients do.
 func (l *load) do(retry bool, want int, method, url string, body []byte, header ...string) (*http.Response, []byte, bool) {
 	for attempt := 0; ; attempt++ {
 		resp, b, err := try(method, url, body, header...)
@@ -105,10 +105,11 @@ func (l *load) pull(i image) {
 	l.mu.Unlock()
 }
 
-// pause follows each push and each pull, and leaves the processors to what is tested.
+// pause is the delay after each push and pull, which leaves CPU time for the
+// code under test.
 const pause = 40 * time.Millisecond
 
-// run begins the load; stop ends it.
+// run starts the clients, and returns a function that stops them.
 func (l *load) run() (stop func()) {
 	ctx, cancel := context.WithCancel(l.Context())
 	var all sync.WaitGroup
@@ -138,7 +139,7 @@ func (l *load) run() (stop func()) {
 	return func() { cancel(); all.Wait() }
 }
 
-// whole pulls everything that was acknowledged.
+// whole checks that every acknowledged image can be pulled.
 func (l *load) whole(when string) {
 	l.Helper()
 	l.mu.Lock()
@@ -153,7 +154,7 @@ func (l *load) whole(when string) {
 	l.Logf("%s: %d images, %d pulls", when, len(l.pushed), l.pulls)
 }
 
-// stored is how many bytes a node has.
+// stored returns the number of bytes on a node.
 func stored(t *testing.T, client *elliptics.Client, remote string) (bytes uint64) {
 	t.Helper()
 	for _, r := range client.Remotes() {
@@ -171,9 +172,9 @@ func stored(t *testing.T, client *elliptics.Client, remote string) (bytes uint64
 	return bytes
 }
 
-// A cluster grows from one node in each group to two or three, and then one of each
-// leaves, while clients push and pull. No pull fails, no byte is lost, and the
-// nodes that were there first get rid of what is no longer theirs.
+// While clients push and pull, each group grows from one node to two or three,
+// and then one node leaves each group. No pull fails, no data is lost, and the
+// original nodes drop the keys that they no longer own.
 func TestGrowth(t *testing.T) {
 	t.Parallel()
 	t.Run("one group", func(t *testing.T) {
@@ -191,7 +192,8 @@ func TestGrowth(t *testing.T) {
 	})
 }
 
-// The same on real servers, which tell the registry of those that join.
+// TestGrowthOnServers repeats TestGrowth on real servers, which notify the
+// registry when nodes join.
 func TestGrowthOnServers(t *testing.T) {
 	for name, groups := range map[string][]uint32{"one group": {1}, "three groups": {1, 2, 3}} {
 		t.Run(name, func(t *testing.T) {
@@ -201,7 +203,8 @@ func TestGrowthOnServers(t *testing.T) {
 	}
 }
 
-// nodes are a cluster: as many in each group, the first of each group first.
+// nodes is a cluster with equally sized groups. The first node of each group
+// comes before all other nodes.
 type nodes interface {
 	Len() int
 	Remote(i int) string
@@ -263,7 +266,7 @@ func grow(t *testing.T, c nodes, groups []uint32, known []string) {
 	images(25)
 	stop()
 	l.whole("all nodes")
-	merge(fsck.Options{}) // what was written by routes of before
+	merge(fsck.Options{}) // move keys that were written with the old routes
 	var old, all uint64
 	for i, remote := range c.Remotes() {
 		n := stored(t, s.Client, remote)

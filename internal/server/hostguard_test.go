@@ -18,7 +18,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
-// ask sends a request under a name, as a browser does that was led astray.
+// ask sends a request with the given Host header, as a browser does in a DNS
+// rebinding attack.
 func ask(t *testing.T, r *running, method, path, host string, header ...string) (int, string) {
 	t.Helper()
 	q, err := http.NewRequest(method, r.url+path, http.NoBody)
@@ -36,8 +37,8 @@ func ask(t *testing.T, r *running, method, path, host string, header ...string) 
 	return resp.StatusCode, b.String()
 }
 
-// A registry on loopback without authentication is open to the programs
-// of this machine, and not to pages of others that a browser shows.
+// A registry on loopback without authentication serves local programs, but not
+// foreign web pages in a browser.
 func TestUnknownHostsAreRefused(t *testing.T) {
 	t.Parallel()
 	r := run(t, configFile{
@@ -62,8 +63,8 @@ func TestUnknownHostsAreRefused(t *testing.T) {
 			require.Contains(t, body, "storage.elliptics.hosts", "the way out")
 		}
 	}
-	// A page of another origin cannot change anything, also if a program of this machine
-	// serves it.
+	// A page from another origin cannot change anything, even if it is served
+	// from this machine.
 	for origin, want := range map[string]int{
 		"": http.StatusAccepted, "http://localhost:5000": http.StatusAccepted, "http://localhost:3000": http.StatusForbidden,
 		"http://203.0.113.9": http.StatusForbidden, "http://evil.example.org": http.StatusForbidden, "null": http.StatusForbidden,
@@ -79,8 +80,8 @@ func TestUnknownHostsAreRefused(t *testing.T) {
 	require.Equal(t, http.StatusForbidden, status, "%s", body)
 }
 
-// Where strangers reach it anyway, where clients say who they are, and where the
-// configuration says so, any name leads to the registry.
+// Any Host is accepted if the registry is reachable from the network anyway,
+// requires authentication, or is configured to accept it.
 func TestAnyHostWhereThatIsSafe(t *testing.T) {
 	t.Parallel()
 	users := filepath.Join(t.TempDir(), "users")
@@ -103,7 +104,7 @@ func TestAnyHostWhereThatIsSafe(t *testing.T) {
 	}
 }
 
-// lines are what is logged.
+// lines collects log output.
 type lines struct {
 	mu sync.Mutex
 	b  strings.Builder
@@ -121,7 +122,7 @@ func (l *lines) String() string {
 	return l.b.String()
 }
 
-// logged runs a registry to its end and returns what it has logged.
+// logged starts and stops a registry, and returns its log.
 func logged(t *testing.T, s *config.Settings) string {
 	t.Helper()
 	var log lines

@@ -20,15 +20,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// hostile is what one connection does, to the node of a registry or to the
-// registry itself, until it is cut off or closed.
+// hostile describes how one connection misbehaves towards a registry or its
+// node, until either side closes it.
 type hostile struct {
 	name string
 	http bool
 	run  func(nc net.Conn) error
 }
 
-// silence waits until the connection is cut off, and takes nothing that comes.
+// silence waits, without reading, until the peer closes the connection.
 func silence(nc net.Conn) error {
 	raw, err := nc.(*net.TCPConn).SyscallConn()
 	if err != nil {
@@ -38,7 +38,7 @@ func silence(nc net.Conn) error {
 	for {
 		var info *unix.TCPInfo
 		if ctl := raw.Control(func(fd uintptr) { info, err = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO) }); ctl != nil || err != nil {
-			return nil // closed here
+			return nil // closed locally
 		}
 		if info.State != established {
 			return io.EOF
@@ -58,7 +58,7 @@ type siege struct {
 	*running
 	node   string
 	target map[string]wire.ID
-	blob   digest.Digest // of 32 MiB
+	blob   digest.Digest // a 32 MiB blob
 }
 
 const sparseSize = 1 << 40
@@ -85,7 +85,8 @@ func newSiege(t testing.TB) *siege {
 	return s
 }
 
-// hostiles are the kinds of neighbours that were found to stop a registry.
+// hostiles returns the kinds of misbehaving connections that once stalled a
+// registry.
 func (s *siege) hostiles() []hostile {
 	ask := func(command wire.Command, id wire.ID, flags wire.Flags, attr *wire.IOAttr) func(net.Conn) error {
 		var payload []byte
@@ -153,8 +154,8 @@ func (s *siege) hostiles() []hostile {
 	}
 }
 
-// under keeps hostile connections until stop is called: one that is cut off comes
-// back.
+// under keeps count hostile connections open, reconnecting as needed, until
+// stop is called.
 func (s *siege) under(h hostile, count int) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	addr := s.node
@@ -214,8 +215,8 @@ func (s *siege) round(n int) error {
 	return nil
 }
 
-// A client pushes and pulls while 64 connections of each kind do their worst.
-// Each of its requests succeeds.
+// All of a client's pushes and pulls succeed while 64 connections of each
+// hostile kind are open.
 func TestHostileNeighbours(t *testing.T) {
 	t.Parallel()
 	count, rounds := 64, 3
@@ -234,9 +235,10 @@ func TestHostileNeighbours(t *testing.T) {
 	}
 }
 
-// BenchmarkHostile measures a client that pushes images and pulls them, while 64
-// connections of each kind do their worst. ratio is its rate by that without
-// them, which is measured in turn with it: other programs slow both down.
+// BenchmarkHostile measures pushes and pulls while 64 connections of each
+// hostile kind are open. ratio is the rate with those connections divided by
+// the rate without. The two are measured alternately, so that other load
+// affects both equally.
 func BenchmarkHostile(b *testing.B) {
 	s := newSiege(b)
 	n := 0
@@ -257,7 +259,7 @@ func BenchmarkHostile(b *testing.B) {
 					alone += rate(time.Second)
 					stop := s.under(h, 64)
 					time.Sleep(500 * time.Millisecond)
-					rate(500 * time.Millisecond) // at least one image: by then they are in place
+					rate(500 * time.Millisecond) // warm up with at least one image while the connections are established
 					besieged += rate(2 * time.Second)
 					stop()
 				}

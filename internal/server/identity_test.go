@@ -15,8 +15,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 )
 
-// Who signs out is signed out on all registries, also where the cookie was copied to, but
-// not in other browsers.
+// Signing out invalidates the session on all registries, including copies of
+// its cookie, but not the user's sessions in other browsers.
 func TestSignOutEverywhere(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
@@ -48,8 +48,8 @@ func TestSignOutEverywhere(t *testing.T) {
 	require.True(t, signedIn(signIn()))
 }
 
-// A new user with the name of a former one does not get that one's tokens, even with the
-// same initial password.
+// A new user with a removed user's name does not inherit the old tokens, even
+// with the same initial password.
 func TestNameOfARemovedUser(t *testing.T) {
 	t.Parallel()
 	file := passwords(t, "alice", "bob")

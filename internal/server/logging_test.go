@@ -22,7 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
-// output is what the process writes to its log, and to its standard output.
+// output collects the process's log or standard output.
 type output struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -40,7 +40,7 @@ func (o *output) String() string {
 	return o.b.String()
 }
 
-// capture collects both until the end of the test.
+// capture collects the log and standard output until the end of the test.
 func capture(t *testing.T) (log, stdout *output) {
 	t.Helper()
 	log, stdout = new(output), new(output)
@@ -64,9 +64,8 @@ func capture(t *testing.T) (log, stdout *output) {
 	return log, stdout
 }
 
-// Nothing that a client or an operator has to keep to themselves is in the
-// logs, however much is logged: not the secret of the uploads, not the state of
-// an upload that it signs, no password.
+// No secret appears in the logs at any level: not the upload secret, the signed
+// upload state, or any password.
 func TestSecretsAreNotLogged(t *testing.T) {
 	log, stdout := capture(t)
 	c := ellipticstest.Start(t)
@@ -95,8 +94,9 @@ func TestSecretsAreNotLogged(t *testing.T) {
 	}
 }
 
-// requests are the lines of an access log in JSON, when there are n of them. A line may come
-// after the response: wait for it before the next request, or the order is left to chance.
+// requests waits for n lines of the JSON access log and returns them. A line
+// may be written after its response, so call this before the next request if
+// the order matters.
 func (o *output) requests(t *testing.T, n int) (list []map[string]any) {
 	t.Helper()
 	requireSoon(t, func() bool { return strings.Count(o.String(), "\n") >= n }, "lines are missing")
@@ -109,8 +109,8 @@ func (o *output) requests(t *testing.T, n int) (list []map[string]any) {
 	return list
 }
 
-// Each request is one line, in the format of the log, whatever its level is; a
-// health check that goes well is none.
+// Each request is logged as one line in the configured format, at any log
+// level. Successful health checks are not logged.
 func TestAccessLog(t *testing.T) {
 	_, stdout := capture(t)
 	r := run(t, configFile{
@@ -148,7 +148,8 @@ func TestAccessLog(t *testing.T) {
 	require.NotEqual(t, lines[1]["id"], lines[2]["id"])
 }
 
-// What a client says of itself is no address, and no id.
+// Addresses and request IDs in headers are logged only if they come from a
+// trusted proxy.
 func TestAccessLogBelievesProxiesOnly(t *testing.T) {
 	_, stdout := capture(t)
 	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t)), more: "log: {formatter: json}"}.load(t))
@@ -159,7 +160,7 @@ func TestAccessLogBelievesProxiesOnly(t *testing.T) {
 	require.Equal(t, line["id"], resp.Header.Get("X-Request-Id"))
 }
 
-// A proxy that cuts long uploads leaves a trace.
+// An upload that a proxy cuts off is visible in the access log.
 func TestAccessLogNamesCutRequests(t *testing.T) {
 	_, stdout := capture(t)
 	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t)), more: "log: {formatter: json}"}.load(t))
@@ -178,7 +179,7 @@ func TestAccessLogNamesCutRequests(t *testing.T) {
 	require.Contains(t, lines[1]["reason"], "ended before its body was complete")
 }
 
-// The user is the one who was let in, not the one that anybody claims to be.
+// The log shows the authenticated user, not an unverified user name.
 func TestAccessLogNamesUsers(t *testing.T) {
 	_, stdout := capture(t)
 	passwords := filepath.Join(t.TempDir(), "htpasswd")
@@ -201,8 +202,8 @@ func TestAccessLogNamesUsers(t *testing.T) {
 	require.Equal(t, "alice", lines[1]["user"])
 }
 
-// The log has a format and fields of the operator's; a 404 that every push causes
-// is not an error.
+// The log uses the configured format and fields. The 404 that every push causes
+// is not logged as an error.
 func TestLogAsConfigured(t *testing.T) {
 	log, _ := capture(t)
 	c := ellipticstest.Start(t)
@@ -227,7 +228,7 @@ func TestLogAsConfigured(t *testing.T) {
 	require.Contains(t, messages["storage is unavailable"]["error"], "status -", "the log has the details")
 }
 
-// SIGHUP changes how much is logged, unless the file has a mistake.
+// SIGHUP applies a new log level, unless the configuration is invalid.
 func TestReloadOfLogLevel(t *testing.T) {
 	log, _ := capture(t)
 	c := ellipticstest.Start(t)
@@ -251,7 +252,7 @@ func TestReloadOfLogLevel(t *testing.T) {
 	require.Equal(t, logrus.InfoLevel, logrus.GetLevel(), "the level stays as it was")
 }
 
-// A rule for nobody is in the log of a registry that starts, or reloads, with it.
+// A rule that matches no user is logged at startup and on reload.
 func TestLogOfToleratedMistakes(t *testing.T) {
 	log, _ := capture(t)
 	rules := func(client string) string {
@@ -269,8 +270,8 @@ func TestLogOfToleratedMistakes(t *testing.T) {
 	require.Contains(t, log.String(), "robots:second")
 }
 
-// Who has added passwords to the file, and reloads, must not believe that the
-// registry asks for them now.
+// A reload warns about changes that need a restart, so that an operator who
+// added passwords does not assume that they are in effect.
 func TestReloadNamesWhatNeedsARestart(t *testing.T) {
 	log, _ := capture(t)
 	passwords := filepath.Join(t.TempDir(), "htpasswd")

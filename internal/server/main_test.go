@@ -28,15 +28,16 @@ import (
 
 func TestMain(m *testing.M) {
 	logrus.SetOutput(io.Discard)
-	// Most tests wait more than they compute. The command line takes precedence.
+	// Most tests mainly wait, so run several in parallel. A -parallel flag on
+	// the command line overrides this.
 	_ = flag.Set("test.parallel", "4")
 	goleak.VerifyTestMain(m)
 }
 
 var log = slog.New(slog.DiscardHandler)
 
-// configFile is a configuration file with lines of the test's own: below http, below
-// storage.elliptics, and at the end.
+// configFile holds a test's own configuration lines: under http, under
+// storage.elliptics, and at the top level.
 type configFile struct{ http, elliptics, more string }
 
 // load writes the file and reads it as serve does.
@@ -49,7 +50,7 @@ func (c configFile) load(t testing.TB) *config.Settings {
 
 func (c configFile) write(t testing.TB) string {
 	t.Helper()
-	if !strings.Contains("\n"+c.http, "\naddr:") { // debug has one, too
+	if !strings.Contains("\n"+c.http, "\naddr:") { // match only http.addr, not http.debug.addr
 		c.http += "\naddr: 127.0.0.1:0"
 	}
 	if !strings.Contains(c.http, "secret:") {
@@ -76,7 +77,7 @@ func indent(n int, text string) string {
 	return b.String()
 }
 
-// onCluster are the lines of storage.elliptics for a test cluster.
+// onCluster returns the storage.elliptics lines for a test cluster.
 func onCluster(c *ellipticstest.Cluster, groups ...uint32) string {
 	if len(groups) == 0 {
 		groups = []uint32{1}
@@ -85,15 +86,16 @@ func onCluster(c *ellipticstest.Cluster, groups ...uint32) string {
 		strings.Join(c.Remotes(), ", "), strings.ReplaceAll(fmt.Sprint(groups), " ", ", "))
 }
 
-// running is a registry that runs.
+// running is a running registry.
 type running struct {
 	*server.Server
 	url   string
-	stop  context.CancelFunc // as SIGTERM does
-	ended chan error         // what Run answered
+	stop  context.CancelFunc // acts like SIGTERM
+	ended chan error         // receives the result of Run
 }
 
-// run starts a registry, which must end in order with the test.
+// run starts a registry, and requires it to shut down cleanly at the end of the
+// test.
 func run(t testing.TB, s *config.Settings) *running {
 	t.Helper()
 	ctx, stop := context.WithCancel(context.Background())
@@ -119,14 +121,14 @@ func (r *running) end(t testing.TB) func() {
 	}
 }
 
-// start runs a registry on groups of a cluster (1, if none are given) and
-// returns its address.
+// start runs a registry on the given groups of a cluster, group 1 by default,
+// and returns its URL.
 func start(t *testing.T, c *ellipticstest.Cluster, groups ...uint32) string {
 	t.Helper()
 	return run(t, configFile{elliptics: onCluster(c, groups...)}.load(t)).url
 }
 
-// request sends a request and reads the whole answer.
+// request sends a request and reads the entire response.
 func request(t testing.TB, method, url string, body []byte, header ...string) (*http.Response, []byte) {
 	t.Helper()
 	resp, b, err := try(method, url, body, header...)
@@ -134,7 +136,8 @@ func request(t testing.TB, method, url string, body []byte, header ...string) (*
 	return resp, b
 }
 
-// try is request with the error of sending, or of the middle of the answer.
+// try is like request, but returns any error from sending or from reading the
+// body.
 func try(method, url string, body []byte, header ...string) (*http.Response, []byte, error) {
 	r, err := http.NewRequest(method, url, bytes.NewReader(body))
 	if err != nil {
@@ -171,13 +174,13 @@ func random(n int) []byte {
 	return b
 }
 
-// requireSoon waits for what happens by itself.
+// requireSoon waits until f returns true.
 func requireSoon(t *testing.T, f func() bool, message string) {
 	t.Helper()
 	require.Eventually(t, f, 30*time.Second, 10*time.Millisecond, message)
 }
 
-// settled is a count that has stopped growing.
+// settled waits until count stops changing, and returns its value.
 func settled(t *testing.T, count func() int) (n int) {
 	t.Helper()
 	same := 0
@@ -192,7 +195,7 @@ func settled(t *testing.T, count func() int) (n int) {
 	return n
 }
 
-// freeAddress is a port that was free a moment ago.
+// freeAddress returns an address whose port was free a moment ago.
 func freeAddress(t testing.TB) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -201,7 +204,7 @@ func freeAddress(t testing.TB) string {
 	return l.Addr().String()
 }
 
-// do sends a request and reads the whole answer.
+// do sends a request and reads the entire response.
 func do(t *testing.T, r *http.Request) (*http.Response, string) {
 	t.Helper()
 	resp, err := http.DefaultClient.Do(r)

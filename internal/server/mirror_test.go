@@ -20,8 +20,8 @@ import (
 
 const index = `{"schemaVersion":2,"mediaType":"application/vnd.oci.image.index.v1+json","manifests":[]}`
 
-// withPassword is a registry that has every tag, for those who know its password.
-// It answers a wrong one by 403, as ECR does.
+// withPassword starts a password-protected upstream that has every tag. Like
+// ECR, it answers a wrong password with 403.
 func withPassword(t *testing.T) (address string, password *atomic.Value) {
 	password = new(atomic.Value)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -48,7 +48,8 @@ func helper(t *testing.T, script string) string {
 	return file
 }
 
-// Passwords of some registries end after hours: the helper is asked for the next.
+// Some registries' passwords expire after hours. The credential helper is then
+// asked for a new one.
 func TestPasswordsThatEnd(t *testing.T) {
 	t.Parallel()
 	address, password := withPassword(t)
@@ -104,7 +105,8 @@ func TestTheHelperKnowsDockerHub(t *testing.T) {
 	}
 }
 
-// A helper that hangs holds up neither what is here nor the end of the registry.
+// A hanging credential helper blocks neither pulls of cached images nor a
+// shutdown.
 func TestAHelperThatHangs(t *testing.T) {
 	t.Parallel()
 	address, password := withPassword(t)
@@ -126,7 +128,7 @@ func TestAHelperThatHangs(t *testing.T) {
 	require.Equal(t, http.StatusOK, resp.StatusCode, body)
 }
 
-// A mirror would delete images that were pushed.
+// A mirror refuses a storage with pushed images, because it would delete them.
 func TestAMirrorNeedsItsOwnStorage(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)

@@ -19,7 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
-// longAgo opens the storage of a configuration with a clock that is a time behind.
+// longAgo opens the configured storage with a clock that is behind by ago.
 func longAgo(t *testing.T, s *config.Settings, ago time.Duration) *images.Store {
 	cfg, err := s.Storage.ClientConfig(log)
 	require.NoError(t, err)
@@ -38,8 +38,9 @@ func longAgo(t *testing.T, s *config.Settings, ago time.Duration) *images.Store 
 	return old
 }
 
-// A registry keeps its mirrored images within mirror.space, also those that it had before
-// there was a limit: the one that was pulled least recently goes. Pushed images stay.
+// A registry keeps its mirrored images within mirror.space by evicting the
+// least recently pulled one. This includes images cached before the limit was
+// set, but not pushed images.
 func TestMirrorSpace(t *testing.T) {
 	t.Parallel()
 	upstream := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))
@@ -76,7 +77,7 @@ func TestMirrorSpace(t *testing.T) {
 	require.Equal(t, []string{"pushed", "older", "newer"}, here())
 	r.end(t)()
 
-	r = serve("space: 1000") // two images
+	r = serve("space: 1000") // room for two images
 	resp, b := request(t, "GET", r.url+"/v2/docker.io/library/new/manifests/1", nil)
 	require.Equal(t, http.StatusOK, resp.StatusCode, string(b))
 	require.Equal(t, []string{"pushed", "newer", "new"}, here())
@@ -84,14 +85,14 @@ func TestMirrorSpace(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "(mirror.space)", versions[0].By)
 	r.end(t)()
-	r = serve("space: 500") // one
+	r = serve("space: 500") // room for one image
 	requireSoon(t, func() bool { return len(here()) == 2 }, "there is less space")
 	require.Equal(t, []string{"pushed", "new"}, here())
 	pushImage(t, r.url, "", "library/mine", "1")
 	require.Equal(t, []string{"pushed", "new"}, here(), "pushes have no limit")
 }
 
-// Only what can be fetched again makes room for other images.
+// Only images that can be fetched again are evicted.
 func TestMirrorSpaceIsForWhatIsMirrored(t *testing.T) {
 	c := &config.Config{}
 	c.Mirror.Registries = []config.MirroredRegistry{{Name: "docker.io"}, {Name: "ghcr.io", Repositories: []string{"team/**"}}}

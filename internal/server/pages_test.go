@@ -19,7 +19,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 )
 
-// A browser finds the pages; other clients of / get what was always there.
+// A browser that requests / is led to the web pages. Other clients get the same
+// response as before.
 func TestPagesAreFound(t *testing.T) {
 	t.Parallel()
 	r := run(t, configFile{http: "prefix: /registry/", elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))
@@ -64,7 +65,8 @@ func TestPagesUseThePublicPath(t *testing.T) {
 	}
 }
 
-// Without authentication, only this machine may change anything.
+// Without authentication, only clients on this machine may make changes through
+// the pages.
 func TestPagesWithoutAuthentication(t *testing.T) {
 	t.Parallel()
 	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))
@@ -79,7 +81,8 @@ func TestPagesWithoutAuthentication(t *testing.T) {
 	}
 }
 
-// People have the same rights as with docker login, for as long as that works.
+// Users have the same permissions on the pages as with docker login, for as
+// long as their credentials are valid.
 func TestPeopleSignIn(t *testing.T) {
 	t.Parallel()
 	audit := filepath.Join(t.TempDir(), "audit.log")
@@ -146,8 +149,8 @@ func TestPeopleSignIn(t *testing.T) {
 	requireSoon(t, func() bool { status, _ := get("/ui/repository/shop/app"); return status == http.StatusNotFound }, "alice was removed and is still signed in")
 }
 
-// People make and revoke tokens of their own; those who manage the registry see all of
-// them, make some for robots, and read the audit log.
+// Users create and revoke their own tokens. Administrators see all tokens,
+// create robot tokens, and read the audit log.
 func TestTokensOnThePage(t *testing.T) {
 	t.Parallel()
 	audit := filepath.Join(t.TempDir(), "audit.log")
@@ -227,8 +230,8 @@ func TestTokensOnThePage(t *testing.T) {
 	requireSoon(t, func() bool { return pulls(secret) == http.StatusUnauthorized }, "it was revoked")
 }
 
-// Whatever its owner may do, a token with limits opens no page for administrators, unless
-// it was made for them.
+// A limited token cannot open the administration pages unless it was created
+// with that permission, even if its owner is an administrator.
 func TestLimitedTokensManageNothing(t *testing.T) {
 	t.Parallel()
 	for name, rules := range map[string]string{

@@ -25,7 +25,8 @@ policy:
     - {name: few tags, repositories: [hello], tags: 4}
 `
 
-// smallManifest is one that names a blob which is there, and differs by n.
+// smallManifest returns a manifest that references an existing blob and is
+// unique for each n.
 func smallManifest(config []byte, n int) []byte {
 	return fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":"application/vnd.oci.image.manifest.v1+json","config":{"mediaType":"application/vnd.oci.image.config.v1+json","digest":%q,"size":%d},"layers":[],"annotations":{"n":"%d"}}`,
 		digestOf(config), len(config), n)
@@ -44,8 +45,8 @@ func putTag(t *testing.T, registry, tag string, manifest []byte) (status int, co
 	return resp.StatusCode, code, message
 }
 
-// Fifty clients of two registries on three groups set one immutable tag, and
-// more tags than there may be.
+// Fifty clients of two registries on three groups race to set one immutable
+// tag, and to set more tags than the quota allows.
 func TestRulesWithRacingClients(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
@@ -56,7 +57,7 @@ func TestRulesWithRacingClients(t *testing.T) {
 	blob := []byte("{}")
 	pushBlob(t, registries[0], blob)
 	var mu sync.Mutex
-	released := make(map[int]int) // by status
+	released := make(map[int]int) // response counts by status
 	tagged := 0
 	var running sync.WaitGroup
 	for i := range 50 {
@@ -124,7 +125,7 @@ func TestReloadOfRules(t *testing.T) {
 	require.Equal(t, http.StatusCreated, put("v1", 2))
 }
 
-// What a policy forbids is in the audit log, with the reason.
+// Requests refused by a policy are in the audit log, with the reason.
 func TestRefusalsAreAudited(t *testing.T) {
 	t.Parallel()
 	audit := filepath.Join(t.TempDir(), "audit.log")

@@ -13,12 +13,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
-// mirrorOf is a configuration with a mirror of the registry at an address.
+// mirrorOf returns a configuration that mirrors the registry at address.
 func mirrorOf(address, more string) string {
 	return fmt.Sprintf("mirror: {registries: [{name: docker.io, url: '%s'}]%s}", address, more)
 }
 
-// Images that the configuration names are there before anybody asks for them.
+// Images named in the configuration are fetched before any client requests
+// them.
 func TestImagesInAdvance(t *testing.T) {
 	t.Parallel()
 	upstream := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))
@@ -40,7 +41,7 @@ func TestImagesInAdvance(t *testing.T) {
 	}
 }
 
-// A cache of one registry becomes a registry that mirrors several, and has what it had.
+// Switching from proxy to mirror configuration keeps the cached images.
 func TestFromProxyToMirror(t *testing.T) {
 	t.Parallel()
 	upstream := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))

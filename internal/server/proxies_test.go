@@ -13,13 +13,13 @@ func TestClientBehindProxies(t *testing.T) {
 	proxies, err := newTrustedProxies(&config.HTTP{TrustedProxies: []string{"10.0.0.0/8", "127.0.0.1", "fd00::/8", "unix"}})
 	require.NoError(t, err)
 	for _, c := range []struct{ remote, forwarded, want string }{
-		{"203.0.113.9:1234", "1.1.1.1", "203.0.113.9"},               // no proxy: whatever it says
+		{"203.0.113.9:1234", "1.1.1.1", "203.0.113.9"},               // not a trusted proxy, so the header is ignored
 		{"127.0.0.1:1", "", "127.0.0.1"},                             // no header
 		{"127.0.0.1:1", "203.0.113.9", "203.0.113.9"},                // a proxy
-		{"10.1.1.1:1", "1.1.1.1, 203.0.113.9", "203.0.113.9"},        // the client made the first one up
+		{"10.1.1.1:1", "1.1.1.1, 203.0.113.9", "203.0.113.9"},        // the client forged the first entry
 		{"10.1.1.1:1", "203.0.113.9, 10.2.2.2", "203.0.113.9"},       // two proxies
-		{"10.1.1.1:1", "10.3.3.3, 10.2.2.2", "10.3.3.3"},             // a client among the proxies
-		{"10.1.1.1:1", "1.1.1.1, nonsense", "10.1.1.1"},              // what stands before nonsense is worth nothing
+		{"10.1.1.1:1", "10.3.3.3, 10.2.2.2", "10.3.3.3"},             // a client inside the proxies' network
+		{"10.1.1.1:1", "1.1.1.1, nonsense", "10.1.1.1"},              // entries before an invalid one are ignored
 		{"10.1.1.1:1", "203.0.113.9:5555", "203.0.113.9"},            // with a port
 		{"[fd00::1]:1", "[2001:db8::1]:80", "2001:db8::1"},           // IPv6
 		{"[::ffff:10.1.1.1]:1", "::ffff:203.0.113.9", "203.0.113.9"}, // IPv4 in IPv6
@@ -36,7 +36,8 @@ func TestClientBehindProxies(t *testing.T) {
 	require.Equal(t, "unix", none.client(&http.Request{RemoteAddr: "@", Header: http.Header{"X-Forwarded-For": {"1.1.1.1"}}}))
 }
 
-// Without http.trustedproxies, what proxies say is heard, though not believed.
+// Without http.trustedproxies, forwarded addresses are available, but only as
+// unconfirmed.
 func TestUnconfirmedClients(t *testing.T) {
 	none, err := newTrustedProxies(&config.HTTP{})
 	require.NoError(t, err)

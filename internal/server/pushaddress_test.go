@@ -18,13 +18,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
-// What a registry prints is an address that its certificate is for.
+// The address that a registry prints matches its certificate.
 func TestPushAddress(t *testing.T) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	require.NoError(t, err)
 	loopback, public := net.IPv4(127, 0, 0, 1), net.IPv4(192, 0, 2, 1)
 	for _, c := range []struct {
-		names  []string // of the certificate; none: no TLS
+		names  []string // the certificate's names, or none for plain HTTP
 		ips    []net.IP
 		host   string // http.host
 		listen net.TCPAddr

@@ -24,8 +24,8 @@ import (
 
 var update = flag.Bool("update", false, "write the golden lists of metrics")
 
-// scrape reads the metrics of this program, without buckets, by name and
-// labels. Nodes are called by their number.
+// scrape returns the registry's own metrics by name and labels, without
+// histogram buckets. Node addresses are replaced by their index.
 func scrape(t *testing.T, debug string, c *ellipticstest.Cluster) map[string]string {
 	t.Helper()
 	resp, b := request(t, "GET", "http://"+debug+"/metrics", nil)
@@ -47,15 +47,14 @@ func scrape(t *testing.T, debug string, c *ellipticstest.Cluster) map[string]str
 	return series
 }
 
-// states are the numbers whose value, and not just whose name, is in a golden
-// list.
+// states matches the metrics whose exact value is in the golden files.
 var states = regexp.MustCompile(`_(ready|degraded|group_up|group_backfilling|group_full|group_read_only|node_up|groups|groups_needed)(\{|$)`)
 
-// reviewed are the numbers that appear when the first review ends: on a slow machine, during
-// the test.
+// reviewed matches the metrics that appear after the first garbage collection,
+// which on a slow machine may finish during the test.
 var reviewed = regexp.MustCompile(`_(garbage_bytes|review_last_run_\w+)(\{|$)`)
 
-// golden is what is exported, as a list in which a number that counts is 0 or
+// golden formats metrics for a golden file. Counters are reduced to 0 or
 // "some".
 func golden(series map[string]string) string {
 	counts := regexp.MustCompile(`_(quorum_failures_total|quarantines_total|group_quorum_failures_total|node_request_errors_total\{.*refused.*)(\{|$)`)
@@ -76,8 +75,8 @@ func golden(series map[string]string) string {
 	return b.String()
 }
 
-// requireGolden waits until what is exported is what a list says: a request is
-// counted a moment after its response.
+// requireGolden waits until the metrics match a golden file, because a request
+// is counted shortly after its response.
 func requireGolden(t *testing.T, name string, scrape func() map[string]string) {
 	t.Helper()
 	file := filepath.Join("testdata", "metrics-"+name+".txt")
@@ -97,7 +96,8 @@ func requireGolden(t *testing.T, name string, scrape func() map[string]string) {
 	require.Equal(t, strings.Split(string(want), "\n"), strings.Split(got, "\n"), "if that is meant: go test ./internal/server -run %s -update", t.Name())
 }
 
-// requireReady waits until /readyz gives an answer, at both addresses.
+// requireReady waits until /readyz gives the expected response on both the main
+// and the debug address.
 func requireReady(t *testing.T, r *running, debug string, status int, body string) {
 	t.Helper()
 	for _, url := range []string{r.url, "http://" + debug} {
@@ -111,8 +111,8 @@ func requireReady(t *testing.T, r *running, debug string, status int, body strin
 	}
 }
 
-// What health checks and Prometheus see while all is well, a group is away, the
-// majority is, and no disk has space left.
+// TestReadyAndMetrics checks health and metrics in four states: healthy, one
+// group down, a majority down, and all disks full.
 func TestReadyAndMetrics(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
@@ -121,7 +121,7 @@ func TestReadyAndMetrics(t *testing.T) {
 		http:      "debug: {addr: " + debug + ", prometheus: {enabled: true}}",
 		elliptics: onCluster(c, 1, 2, 3),
 	}.load(t))
-	// What is counted is the same in every run: a push and a pull.
+	// Do exactly one push and one pull, so that the counts are deterministic.
 	blob := pushBlob(t, r.url, []byte("hello"))
 	manifest := `{"schemaVersion":2,"mediaType":"application/vnd.oci.image.manifest.v1+json",` +
 		`"config":{"mediaType":"application/vnd.oci.empty.v1+json","digest":"` + digestOf([]byte("hello")) + `","size":5},"layers":[]}`
@@ -140,7 +140,7 @@ func TestReadyAndMetrics(t *testing.T) {
 	requireReady(t, r, debug, http.StatusOK,
 		`{"status":"ok","groups_needed":2,"groups":[{"group":1,"state":"up"},{"group":2,"state":"up"},{"group":3,"state":"up"}]}`)
 	var series map[string]string
-	requireSoon(t, func() bool { // what is read from the storage comes with a later scrape
+	requireSoon(t, func() bool { // metrics read from the storage appear in a later scrape
 		series = scrape(t, debug, c)
 		return series[`elliptics_registry_repository_tags{repository="hello"}`] == "1" &&
 			series[`elliptics_registry_http_requests_total{code="200",method="GET",route="blob"}`] == "1"
@@ -253,7 +253,7 @@ func TestNotReadyWithoutANode(t *testing.T) {
 	}
 }
 
-// Groups that have refused writes are tried again: they are well without a push.
+// Groups that refused writes are probed again, and recover without a push.
 func TestReadyAgain(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
@@ -305,7 +305,7 @@ func TestHealthWithoutPassword(t *testing.T) {
 	}
 }
 
-// The embedded node's disk is a number of every group that it keeps.
+// The embedded node's disk metrics are reported for every group that it stores.
 func TestMetricsOfEmbeddedNode(t *testing.T) {
 	t.Parallel()
 	debug := freeAddress(t)

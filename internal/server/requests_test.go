@@ -12,14 +12,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// A GET of a blob reads the link, the blob's record, and the record once more for
-// its content, and for a large blob no more than it has windows.
+// A blob GET reads the link, the blob's record, and the record again for its
+// content. A large blob takes at most one more read per window.
 func TestRequestsForABlob(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)
 	registry := start(t, c)
 	reads := func(f func()) int {
-		writes := settled(t, func() int { return c.Requests(0, wire.CmdWrite) }) // the push has some in the background
+		writes := settled(t, func() int { return c.Requests(0, wire.CmdWrite) }) // the push finishes some writes in the background
 		before := c.Requests(0, wire.CmdRead)
 		f()
 		require.Equal(t, writes, c.Requests(0, wire.CmdWrite), "something was written")
@@ -30,7 +30,7 @@ func TestRequestsForABlob(t *testing.T) {
 		blob := pushBlob(t, registry, content)
 		windows := 0
 		if size > 64<<10 {
-			windows = size>>20 + 4 // a few more at the seams of chunks
+			windows = size>>20 + 4 // allow a few extra reads at chunk boundaries
 		}
 
 		require.LessOrEqual(t, reads(func() {

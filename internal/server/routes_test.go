@@ -23,8 +23,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
 )
 
-// routeRequests are one request or more to each route, below http.prefix where it
-// applies. Some have a header.
+// routeRequests has at least one request for each route, under http.prefix
+// where that applies. Some entries include a header.
 var routeRequests = []string{
 	"GET /", "GET / Accept: text/html", "POST /", "GET /other", "GET //", "GET /v2/",
 	"GET PREFIX", "GET PREFIX/ Accept: text/html", "POST PREFIX/ Accept: text/html", "GET PREFIX/ui", "GET PREFIX/ui Accept: text/html",
@@ -40,8 +40,8 @@ var routeRequests = []string{
 	"GET /livez", "HEAD /livez", "POST /livez", "GET /startupz", "GET /readyz", "GET /readyz/", "GET /metrics", "GET /debug/health",
 }
 
-// answer sends a request of routeRequests, and describes the response: its status, the
-// headers that clients use, and errors.
+// answer sends one of routeRequests and summarizes the response: its status,
+// the headers that clients use, and any errors.
 func answer(t *testing.T, r *running, prefix, host, line string) string {
 	t.Helper()
 	method, rest, _ := strings.Cut(line, " ")
@@ -52,7 +52,7 @@ func answer(t *testing.T, r *running, prefix, host, line string) string {
 	if key, value, ok := strings.Cut(header, ": "); ok {
 		q.Header.Set(key, value)
 	}
-	q.Host = host // "": that of the address
+	q.Host = host // "" keeps the host of the URL
 	client := &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	resp, err := client.Do(q)
 	require.NoError(t, err, line)
@@ -76,10 +76,11 @@ func answer(t *testing.T, r *running, prefix, host, line string) string {
 	return variable.ReplaceAllString(strings.ReplaceAll(b.String(), address, "ADDRESS"), "$1…")
 }
 
-// variable matches what is different in each run.
+// variable matches the parts of a response that differ between runs.
 var variable = regexp.MustCompile(`(uploads/|_state=|state=|nonce=|code_challenge=|127\.0\.0\.1(?::|%3A))[^&" ]+`)
 
-// answers lists the answers to all requests in several states, the same ones together.
+// answers collects the responses to all requests in several states, grouping
+// identical ones.
 type answers map[string][]string
 
 func (a answers) add(state string, ask func(line string) string) {
@@ -94,7 +95,7 @@ func (a answers) add(state string, ask func(line string) string) {
 	}
 }
 
-// require compares the answers with a file.
+// require compares the responses with a golden file.
 func (a answers) require(t *testing.T, name string) {
 	t.Helper()
 	var b strings.Builder
@@ -123,7 +124,8 @@ func writeAsDistribution(t *testing.T, s *config.Settings, path string) {
 	require.NoError(t, d.PutContent(t.Context(), path, []byte("content")))
 }
 
-// Each route answers in each state of the registry and its storage as listed.
+// Each route's response in each state of the registry and its storage matches
+// the golden file.
 func TestRoutes(t *testing.T) {
 	t.Parallel()
 	const prefix = "/registry"
@@ -159,7 +161,8 @@ func TestRoutes(t *testing.T) {
 	s.Config.Storage.Maintenance.ReadOnly.Enabled = true
 	in("read-only", run(t, s))
 
-	// The storage is away at the start, and then that of Distribution.
+	// The storage is unreachable at startup, and then turns out to be in
+	// Distribution's layout.
 	other := ellipticstest.Start(t)
 	s = load(other, mirrored)
 	writeAsDistribution(t, s, "/docker/registry/v2/repositories/app/_manifests/tags/v1/current/link")
@@ -176,7 +179,8 @@ func TestRoutes(t *testing.T) {
 	list.require(t, "routes.txt")
 }
 
-// Paths from the configuration may have any characters, and those of other routes.
+// Configured paths may contain any characters, and may collide with other
+// routes.
 func TestRoutesFromTheConfiguration(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)
@@ -202,7 +206,7 @@ func TestRoutesFromTheConfiguration(t *testing.T) {
 	}
 }
 
-// Where clients log in, there are routes for that.
+// The login routes exist if authentication is configured.
 func TestRoutesForLogins(t *testing.T) {
 	t.Parallel()
 	issuer := oidctest.Start(t, "")
@@ -223,7 +227,8 @@ policy: {access: [{name: all, repositories: [app], pull: [anonymous], push: [ali
 	list.require(t, "routes-logins.txt")
 }
 
-// A registry that stops says so, and lets requests end.
+// A registry that is shutting down reports this, and lets running requests
+// finish.
 func TestRequestsEndDuringAStop(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)

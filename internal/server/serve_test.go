@@ -85,7 +85,7 @@ func TestStopLosesPatience(t *testing.T) {
 	}()
 	_, err = feed.Write(make([]byte, 1000))
 	require.NoError(t, err)
-	r.end(t)() // although the request never ends
+	r.end(t)() // returns although the request never finishes
 	require.NoError(t, feed.Close())
 	require.Error(t, <-answered)
 }
@@ -100,7 +100,7 @@ func TestAddressInUse(t *testing.T) {
 	_, err = server.New(context.Background(), s, log)
 	require.ErrorContains(t, err, "http.addr: cannot listen on "+l.Addr().String())
 	require.ErrorContains(t, err, "--listen")
-	// It has let go of everything.
+	// The failed start has released the data directory.
 	run(t, configFile{elliptics: "embedded: " + data}.load(t))
 }
 
@@ -119,8 +119,8 @@ func TestDataDirectoryInUse(t *testing.T) {
 	require.Equal(t, "hello", string(b))
 }
 
-// A tool that runs while a registry does talks to the registry's node; without
-// one it opens the directory itself.
+// A command connects to the node of a running registry. If none is running, it
+// opens the directory itself.
 func TestOpenStorageBeside(t *testing.T) {
 	t.Parallel()
 	data := t.TempDir()
@@ -161,8 +161,8 @@ func TestToolWithoutStorage(t *testing.T) {
 	require.ErrorContains(t, err, "no connection to "+remote+" (connection refused); start")
 }
 
-// On a cluster, what Distribution has stored is refused and stays as it was, until the
-// command that the error names has converted it.
+// On Elliptics servers, a store in Distribution's layout is refused and left
+// unchanged until the command named in the error has converted it.
 func TestStorageOfDistributionOnCluster(t *testing.T) {
 	t.Parallel()
 	s := configFile{elliptics: onCluster(ellipticstest.Start(t))}.load(t)
@@ -201,7 +201,7 @@ func TestUnknownKeysAreRefused(t *testing.T) {
 	require.ErrorContains(t, err, file+":10: storage.elliptics.chunksise: unknown key; did you mean chunksize?")
 }
 
-// An upload that was begun on one registry goes on on another one.
+// An upload started on one registry can be continued on another.
 func TestUploadOnSeveralRegistries(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
@@ -223,20 +223,21 @@ func TestUploadOnSeveralRegistries(t *testing.T) {
 	require.True(t, bytes.Equal(content, b))
 }
 
-// Files that a configuration names are looked at before the storage is opened.
+// Files named in the configuration are checked before the storage is opened.
 func TestFilesComeFirst(t *testing.T) {
 	data := filepath.Join(t.TempDir(), "data")
 	text := "version: 0.1\nlog: {level: error}\nstorage: {elliptics: {embedded: " + data + "}}\nhttp: {addr: '127.0.0.1:0'}\n"
 	s, err := config.Load(file(t, text))
 	require.NoError(t, err)
-	s.Config.HTTP.TLS.Certificate, s.Config.HTTP.TLS.Key = "/no/such.pem", "/no/such.key" // went since the check
+	s.Config.HTTP.TLS.Certificate, s.Config.HTTP.TLS.Key = "/no/such.pem", "/no/such.key" // as if deleted after the configuration was checked
 	_, err = server.New(t.Context(), s, log)
 	require.ErrorContains(t, err, "http.tls.certificate, http.tls.key: open /no/such.pem")
 	_, err = os.Stat(data)
 	require.ErrorIs(t, err, os.ErrNotExist)
 }
 
-// A registry with an old file serves, and says once what it ignored.
+// A registry starts with an old configuration file, and logs the ignored
+// settings once.
 func TestServeWithAnOldFile(t *testing.T) {
 	c := ellipticstest.Start(t)
 	s, err := config.Load(file(t, "dev:\n  storage: elliptics\n  elliptics_nodes: "+strings.Join(c.Remotes(), " ")+
@@ -280,8 +281,8 @@ func file(t *testing.T, text string) string {
 	return name
 }
 
-// An upload that a stop cuts goes on after the restart where the last byte that
-// came is stored.
+// An upload interrupted by a shutdown resumes after the restart, from the last
+// byte received.
 func TestStopStoresWhatCame(t *testing.T) {
 	t.Parallel()
 	data := t.TempDir()
@@ -331,7 +332,7 @@ func TestStopStoresWhatCame(t *testing.T) {
 	require.True(t, bytes.Equal(content, got))
 }
 
-// An upload that stalls ends when the configuration says, and goes on later.
+// A stalled upload is aborted after the configured timeout, and can be resumed.
 func TestStallTimeout(t *testing.T) {
 	t.Parallel()
 	r := run(t, configFile{elliptics: "embedded: " + t.TempDir() + "\nstalltimeout: 300ms"}.load(t))

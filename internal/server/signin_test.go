@@ -24,7 +24,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 )
 
-// loginWith is a header for a client whose name does not matter.
+// loginWith returns an Authorization header with the password and an arbitrary
+// user name.
 func loginWith(password string) []string {
 	return []string{"Authorization", "Basic " + base64.StdEncoding.EncodeToString([]byte("token:"+password))}
 }
@@ -74,8 +75,8 @@ func TestTokenOnACluster(t *testing.T) {
 	requireSoon(t, func() bool { return withBearer() == http.StatusUnauthorized }, "and what it was exchanged for")
 }
 
-// The job of a CI system pushes with its own token, beside users with passwords, and
-// exchanges it for one that lasts longer.
+// A CI job pushes with its own OIDC token, alongside users with passwords, and
+// exchanges it for a longer-lived token.
 func TestIssuerBesidePasswords(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1)
@@ -125,7 +126,8 @@ policy:
 	require.NotContains(t, string(text), password)
 }
 
-// Who signs in with an issuer sees the registry's pages with the rights of the rules.
+// A user who signs in through an issuer sees the web pages with the permissions
+// that the rules grant.
 func TestIssuerOpensPages(t *testing.T) {
 	t.Parallel()
 	issuer := oidctest.Start(t, "")

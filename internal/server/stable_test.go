@@ -16,8 +16,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
 )
 
-// Probes, scrapes and scripts keep working: no path of the registry's own goes
-// (those of the API are in internal/server/api), and no field of /readyz.
+// For compatibility with probes and scripts, no path and no field of /readyz is
+// removed. internal/server/api checks the paths of the registry API.
 func TestPathsStay(t *testing.T) {
 	files, err := filepath.Glob("*.go")
 	require.NoError(t, err)

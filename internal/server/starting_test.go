@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// While the storage is opened, requests wait. When that takes long, health checks
-// tell a start that advances from a registry that serves.
+// Requests wait while the storage is being opened. If that takes long, health
+// checks distinguish a startup in progress from a ready registry.
 func TestStarting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStarting([]uint32{1, 2, 3}, slog.New(slog.DiscardHandler))
@@ -46,7 +46,7 @@ func TestStarting(t *testing.T) {
 	})
 }
 
-// A request that comes shortly before the registry serves is served.
+// A request that arrives shortly before startup completes is served.
 func TestRequestWaitsForTheStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStarting([]uint32{1}, slog.New(slog.DiscardHandler))

@@ -17,8 +17,8 @@ import (
 const emptyManifest = `{"schemaVersion":2,"mediaType":"application/vnd.oci.image.manifest.v1+json",` +
 	`"config":{"mediaType":"application/vnd.oci.empty.v1+json","digest":"sha256:44136fa355b3678a1146ad16f7e8649e94fb4fc21fe77e8310c060f61caaff8a","size":2},"layers":[]}`
 
-// A user who watches sees one line for a push and one for a pull, whatever
-// the number of requests, and what a stop waits for. A 404 on the way is none.
+// The terminal shows one line per push or pull, however many requests it takes,
+// and what a shutdown is waiting for. Expected 404s are not shown.
 func TestShowPushes(t *testing.T) {
 	_, stdout := capture(t)
 	var shown output
@@ -46,14 +46,14 @@ func TestShowPushes(t *testing.T) {
 	requireSoon(t, func() bool { return strings.Count(shown.String(), "\n") == 2 }, "a pull is not shown")
 	require.Regexp(t, `\n\d\d:\d\d:\d\d  pulled hello:1  \d+ B in [\d.]+m?s from 127\.0\.0\.1\n$`, shown.String())
 
-	// skopeo asks for the manifest of a tag, and deletes that by its digest.
+	// skopeo resolves the tag, and then deletes the manifest by digest.
 	request(t, "GET", r.url+"/v2/hello/manifests/1", nil)
 	resp, b = request(t, "DELETE", r.url+"/v2/hello/manifests/"+digestOf([]byte(emptyManifest)), nil)
 	require.Equal(t, http.StatusAccepted, resp.StatusCode, "%s", b)
 	request(t, "DELETE", r.url+"/v2/hello/manifests/1", nil) // 404
 	require.Regexp(t, `\n\d\d:\d\d:\d\d  deleted hello@sha256:[0-9a-f]{12} from 127\.0\.0\.1\n$`, shown.String())
 
-	// An upload is under way when the registry is told to stop.
+	// Stop the registry during an upload.
 	resp, _ = request(t, "POST", r.url+"/v2/hello/blobs/uploads/", nil)
 	before := c.Requests(0, wire.CmdRead)
 	body, feed := io.Pipe()

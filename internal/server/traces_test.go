@@ -22,11 +22,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 )
 
-// traces is a collector of OpenTelemetry.
+// traces is an OpenTelemetry collector.
 type traces struct {
 	*httptest.Server
 	mu    sync.Mutex
-	text  strings.Builder // all that has come
+	text  strings.Builder // everything received so far
 	spans []*spans.Span
 }
 
@@ -51,8 +51,9 @@ func newTraces(t *testing.T) *traces {
 	return c
 }
 
-// A request is a span that is named by its route, with one for each request to a
-// group below it. All are sent when the registry stops, and none has a secret.
+// Each request is a span named after its route, with a child span for each
+// storage request. All spans are flushed at shutdown, and none contains a
+// secret.
 func TestTraces(t *testing.T) {
 	c := newTraces(t)
 	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", c.URL)
@@ -77,7 +78,7 @@ func TestTraces(t *testing.T) {
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	names, groups := map[string]string{}, map[string]map[int64]bool{} // of requests, by the span's id
+	names, groups := map[string]string{}, map[string]map[int64]bool{} // keyed by the ID of the request's span
 	for _, s := range c.spans {
 		if s.Kind == spans.Span_SPAN_KIND_SERVER {
 			names[string(s.SpanId)] = s.Name
@@ -104,7 +105,7 @@ func TestTraces(t *testing.T) {
 	}
 }
 
-// OTEL_SDK_DISABLED turns off what other variables ask for.
+// OTEL_SDK_DISABLED overrides the variables that enable tracing.
 func TestTracesAreDisabled(t *testing.T) {
 	c := newTraces(t)
 	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", c.URL)
@@ -118,8 +119,8 @@ func TestTracesAreDisabled(t *testing.T) {
 	require.Empty(t, c.spans)
 }
 
-// A request's span continues the client's trace, and has the attributes that
-// OpenTelemetry names.
+// A request's span continues the client's trace, and has the attributes of
+// OpenTelemetry's semantic conventions.
 func TestSpanOfARequest(t *testing.T) {
 	c := newTraces(t)
 	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", c.URL)

@@ -14,8 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// requireUnavailable reads an answer as a client does that shows its user why,
-// and when to try again.
+// requireUnavailable requires a 503 response that gives the reason and says
+// when to retry.
 func requireUnavailable(t *testing.T, resp *http.Response, body []byte, reason string) {
 	t.Helper()
 	require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode, "%s", body)
@@ -38,7 +38,7 @@ func TestStorageCannotBeReached(t *testing.T) {
 	content := random(100_000)
 	blob := pushBlob(t, r.url, content)
 
-	c.Stop(0) // a minority: clients notice nothing
+	c.Stop(0) // clients do not notice the loss of a minority
 	_, b := request(t, "GET", blob, nil)
 	require.True(t, bytes.Equal(content, b))
 	pushBlob(t, r.url, random(100_000))
@@ -71,7 +71,7 @@ func TestStorageCannotBeReached(t *testing.T) {
 	pushBlob(t, r.url, random(100_000))
 }
 
-// What a client did wrong stays its own mistake, whatever the storage is like.
+// Client mistakes are never reported as an unavailable storage.
 func TestMistakesAreNotUnavailable(t *testing.T) {
 	t.Parallel()
 	r := start(t, ellipticstest.Start(t))
@@ -89,8 +89,8 @@ func TestMistakesAreNotUnavailable(t *testing.T) {
 	}
 }
 
-// A storage that takes no writes, for different reasons: the client learns
-// which, what was there is served, and pushes work again afterwards.
+// For each reason that the storage refuses writes, the client is told the
+// reason, existing images are served, and pushes work again afterwards.
 func TestStorageTakesNoWrites(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)
@@ -114,8 +114,8 @@ func TestStorageTakesNoWrites(t *testing.T) {
 	}
 }
 
-// The disk fills up in the middle of a layer: its client learns why, although
-// the part that it sent was taken before.
+// If the disk fills up in the middle of a layer, the client is told why, even
+// though the first part was accepted.
 func TestStorageFullDuringPush(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)
@@ -132,7 +132,7 @@ func TestStorageFullDuringPush(t *testing.T) {
 	pushBlob(t, r.url, random(1<<20))
 }
 
-// A part of an upload that fits into the writer's memory is stored when the
+// An upload part that fits into the writer's buffer is stored only when the
 // handler closes the writer. It must not be acknowledged if that fails.
 func TestStorageFullAtTheEndOfAPart(t *testing.T) {
 	t.Parallel()
@@ -152,8 +152,8 @@ func TestStorageFullAtTheEndOfAPart(t *testing.T) {
 	}
 }
 
-// Of two clients that write into the same upload at the same time, one gets an
-// error for its part.
+// If two clients write to the same upload concurrently, one of them gets an
+// error.
 func TestTwoWritersOfAnUpload(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)
@@ -185,7 +185,8 @@ func TestTwoWritersOfAnUpload(t *testing.T) {
 	require.Equal(t, "0-6", resp.Header.Get("Range"))
 }
 
-// A storage that is there but never answers costs the time-out, no more.
+// If the storage accepts connections but never responds, requests fail after
+// the timeout.
 func TestStorageDoesNotAnswer(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)
@@ -199,7 +200,7 @@ func TestStorageDoesNotAnswer(t *testing.T) {
 	require.Equal(t, "hello", string(b))
 }
 
-// A registry starts without its storage.
+// A registry starts even if its storage is unreachable.
 func TestStartsWithoutStorage(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)

@@ -13,8 +13,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A command that root runs before the registry has written anything does not keep the
-// registry from writing, and gives away nothing outside the directory.
+// If root runs a command before the registry has created its audit log, the
+// registry can still write to the log. No file outside the directory changes
+// its owner.
 func TestAuditLogMadeByRoot(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("only root gives files away")

@@ -59,7 +59,8 @@ func newFixture(t testing.TB, change func(*Options)) *fixture {
 	return f
 }
 
-// request has a password, "user:password", a token, or nothing.
+// request returns a request that carries "user:password", a token, or no
+// credentials.
 func request(login string) *http.Request {
 	r := httptest.NewRequest(http.MethodGet, "/v2/", nil)
 	r.Host = "registry.example.org"
@@ -99,7 +100,8 @@ func of(repository string, actions ...string) (list []api.Access) {
 	return list
 }
 
-// status is what a request gets: 200, or the status of the refusal.
+// status returns the HTTP status of an authorization: 200, or the status of the
+// refusal.
 func (f *fixture) status(login string, access []api.Access) (int, string) {
 	_, err := f.Authorize(request(login), access)
 	var refusal *api.Refusal
@@ -123,7 +125,7 @@ func testAuthorize(t *testing.T) {
 		login  string
 		access []api.Access
 		status int
-		header string // the end of the challenge
+		header string // the expected suffix of the challenge
 	}{
 		{"", nil, 401, ""},
 		{"", open, 200, ""},
@@ -165,7 +167,7 @@ func testAuthorize(t *testing.T) {
 	}
 }
 
-// containerd, and clients that follow OAuth 2.
+// containerd and other OAuth 2 clients request tokens with a form POST.
 func TestTokenByForm(t *testing.T) { synctest.Test(t, testTokenByForm) }
 
 func testTokenByForm(t *testing.T) {
@@ -202,7 +204,7 @@ func testTokenByForm(t *testing.T) {
 	require.Equal(t, http.StatusMethodNotAllowed, w.Code)
 }
 
-// A token is no better than the rules and the password of the moment.
+// A token stops working when the rules or the user's password change.
 func TestTokensEndEarly(t *testing.T) { synctest.Test(t, testTokensEndEarly) }
 
 func testTokensEndEarly(t *testing.T) {
@@ -234,7 +236,7 @@ func testTokensEndEarly(t *testing.T) {
 	require.Equal(t, http.StatusUnauthorized, status, "a remembered login")
 }
 
-// expiring lets people in whose login ends soon.
+// expiring is a Source whose logins expire soon.
 type expiring struct{}
 
 func (expiring) Login(context.Context, string, string) (Identity, error) {
@@ -277,7 +279,8 @@ func testWithoutRules(t *testing.T) {
 	require.Error(t, none.SetRules(rules))
 }
 
-// A password goes to the configured address, to this machine, or nowhere without TLS.
+// Without TLS, the token realm is the configured address or this machine, so
+// that passwords are never sent anywhere else.
 func TestRealm(t *testing.T) {
 	realm := func(host, prefix string, r *http.Request) string {
 		f := newFixture(t, func(o *Options) {
@@ -318,7 +321,7 @@ func TestRealm(t *testing.T) {
 		require.NoError(t, err)
 		switch header {
 		case "":
-		case "Connection": // as podman
+		case "Connection": // podman sends this header
 			r.Close = true
 		default:
 			r.Header.Set(header, "192.0.2.1")
@@ -332,19 +335,19 @@ func TestRealm(t *testing.T) {
 	}
 }
 
-// The audit log says who, from where, what and why, and has no secret in it.
+// The audit log records the user, address, action, and reason, but no secrets.
 func TestAuditLog(t *testing.T) { synctest.Test(t, testAuditLog) }
 
 func testAuditLog(t *testing.T) {
 	f := newFixture(t, nil)
-	f.status("", of("shop/app", "pull")) // asked to log in: nothing was denied
+	f.status("", of("shop/app", "pull")) // a login challenge is not a denial
 	for range 3 {
 		f.status("bob:bob", of("shop/app", "pull"))
 		f.token(t, "bob:bob")
 	}
 	f.status("bob:bob", of("shop/app", "push"))
 	f.status("bob:hunter2", nil)
-	f.status("hunter2:x", nil) // typed into the wrong field
+	f.status("hunter2:x", nil) // a password typed into the user name field
 	text, err := os.ReadFile(f.audit)
 	require.NoError(t, err)
 	require.NotContains(t, string(text), "hunter2")
@@ -364,7 +367,7 @@ func testAuditLog(t *testing.T) {
 	require.ErrorContains(t, err, "log.audit: ")
 }
 
-// limited lets a robot in whose token is for shop alone.
+// limited is a Source for a robot whose token covers only the repository shop.
 type limited struct{}
 
 func (limited) Login(context.Context, string, string) (Identity, error) {
@@ -372,7 +375,7 @@ func (limited) Login(context.Context, string, string) (Identity, error) {
 }
 func (limited) Check(context.Context, Identity) error { return nil }
 
-// Who reads of a denial looks for the cause where it is.
+// If a token's limits cause a denial, the message names the token as the cause.
 func TestDeniedByTheToken(t *testing.T) {
 	f := newFixture(t, func(o *Options) { o.Sources = []Source{limited{}} })
 	_, err := f.Authorize(request("ci:x"), of("public/app", "pull"))
@@ -405,8 +408,8 @@ func BenchmarkAuthorize(b *testing.B) {
 	})
 }
 
-// Without rules, a token of another server is for the name that an image has here: one
-// for team/app is not for the team/app of a mirrored registry.
+// Without rules, an external server's token applies to an image's full local
+// name. A token for team/app does not cover team/app of a mirrored registry.
 func TestExternalTokenForMirroredImage(t *testing.T) {
 	var asked []string
 	f := newFixture(t, func(o *Options) {

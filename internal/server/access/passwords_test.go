@@ -21,7 +21,7 @@ func hashed(t testing.TB, password string) string {
 	return string(hash)
 }
 
-// passwordFile is a file whose time of change differs with each write.
+// passwordFile is a file whose modification time changes with every write.
 type passwordFile struct {
 	path    string
 	written time.Time
@@ -41,7 +41,8 @@ func (f *passwordFile) write(t testing.TB, text string) {
 	require.NoError(t, os.Chtimes(f.path, f.written, f.written))
 }
 
-// A mistake in one line locks out one user, and the log names the line.
+// An invalid line locks out only its own user, and the log gives the line
+// number.
 func TestOneBadLineOfPasswords(t *testing.T) { synctest.Test(t, testOneBadLineOfPasswords) }
 
 func testOneBadLineOfPasswords(t *testing.T) {
@@ -81,7 +82,8 @@ func testOneBadLineOfPasswords(t *testing.T) {
 	require.ErrorContains(t, err, "has no user with a bcrypt password")
 }
 
-// What a client has logged in with ends with its password, not with those of others.
+// Changing a password invalidates that user's tokens, but not those of other
+// users.
 func TestChangedPassword(t *testing.T) { synctest.Test(t, testChangedPassword) }
 
 func testChangedPassword(t *testing.T) {
@@ -103,8 +105,8 @@ func testChangedPassword(t *testing.T) {
 	require.ErrorIs(t, p.Check(t.Context(), id), ErrUnknown)
 }
 
-// Only a file that was written since, by somebody who has finished, removes a user for
-// good.
+// A user counts as permanently removed only if the password file is newer than
+// the user's last appearance and is no longer being written.
 func TestRemovedUsers(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "htpasswd")
 	const alice = "alice:$2a$04$33A816fFnBJuFEjnhWvs6uzyP42onmjjJsFk4qqCXtF7XhXuHDnYm\n"
@@ -123,8 +125,8 @@ func TestRemovedUsers(t *testing.T) {
 		age  time.Duration
 		want bool
 	}{
-		{alice, 40 * time.Minute, false}, // this copy does not know bob yet
-		{alice, -time.Hour, false},       // it is being written
+		{alice, 40 * time.Minute, false}, // this copy of the file predates bob
+		{alice, -time.Hour, false},       // the file may still be being written
 		{"", 10 * time.Minute, false},
 		{alice, 10 * time.Minute, true},
 	} {

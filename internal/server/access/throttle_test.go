@@ -22,13 +22,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
-// behindProxy believes nobody, but hears what proxies say.
+// behindProxy makes the authorizer see X-Forwarded-For without trusting any
+// proxy.
 func behindProxy(o *Options) {
 	o.Forwarded = func(r *http.Request) string { return r.Header.Get("X-Forwarded-For") }
 }
 
-// try returns the status for a login from an address, which may say that it asks
-// for another one.
+// try returns the status of a login from an address, optionally with an
+// X-Forwarded-For header.
 func (f *fixture) try(t testing.TB, login, address string, forwarded ...string) int {
 	t.Helper()
 	r := request(login)
@@ -45,8 +46,8 @@ func (f *fixture) try(t testing.TB, login, address string, forwarded ...string) 
 	return http.StatusOK
 }
 
-// guess sends wrong passwords for a user until the client has to wait, and returns
-// their number.
+// verify sends wrong passwords for a user until the client is throttled, and
+// returns their number.
 func (f *fixture) verify(t testing.TB, user, address string, forwarded ...string) int {
 	t.Helper()
 	for n := range 1000 {
@@ -62,11 +63,11 @@ func (f *fixture) verify(t testing.TB, user, address string, forwarded ...string
 	return 0
 }
 
-// Whoever guesses is slowed down; the others are not.
+// A client that guesses passwords is throttled, and other clients are not.
 func TestGuesses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, nil)
-		for range 100 { // a program with an old password guesses nothing
+		for range 100 { // repeating one outdated password does not count as guessing
 			require.Equal(t, http.StatusUnauthorized, f.try(t, "alice:old", "192.0.2.1"))
 		}
 		require.Equal(t, http.StatusOK, f.try(t, "alice:ecila", "192.0.2.1"))
@@ -85,8 +86,8 @@ func TestGuesses(t *testing.T) {
 	})
 }
 
-// Clients of a proxy that is missing in the configuration do not pay for each other,
-// and the log says what is missing.
+// Clients behind a proxy that is not configured as trusted are throttled
+// separately, and the log names the missing setting.
 func TestGuessesThroughProxy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
@@ -101,7 +102,8 @@ func TestGuessesThroughProxy(t *testing.T) {
 		require.Contains(t, log.String(), proxy)
 		require.Equal(t, http.StatusOK, f.try(t, "bob:bob", proxy, "198.51.100.2"))
 
-		// Whoever makes up clients has more guesses, not any number.
+		// Forging client addresses gains more guesses, but only a limited
+		// number.
 		var checked atomic.Int64
 		var requests sync.WaitGroup
 		for i := range 500 {
@@ -116,7 +118,8 @@ func TestGuessesThroughProxy(t *testing.T) {
 	})
 }
 
-// Names that nobody has cost other users nothing, also those who have not logged in yet.
+// Guesses for nonexistent users do not affect real users, even those who have
+// not logged in yet.
 func TestMadeUpNames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, nil)
@@ -135,7 +138,7 @@ func TestMadeUpNames(t *testing.T) {
 	})
 }
 
-// One password for many users is guessing, too.
+// Trying one password for many users also counts as guessing.
 func TestOnePasswordForManyUsers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, nil)
@@ -156,7 +159,7 @@ func TestOnePasswordForManyUsers(t *testing.T) {
 	})
 }
 
-// tokenSource knows one token, and those that have expired.
+// tokenSource accepts one token, and recognizes expired ones.
 type tokenSource struct{}
 
 func (tokenSource) Login(_ context.Context, _, password string) (Identity, error) {
@@ -176,8 +179,8 @@ func (tokenSource) Check(_ context.Context, id Identity) error {
 	return ErrUnknown
 }
 
-// A token is good with any name, whatever others have tried with that, and a bad one
-// is no wrong password of the user with the name.
+// A valid token works with any user name, even a throttled one. An invalid
+// token does not count as a wrong password for that user.
 func TestTokensAreNoGuesses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, nil)
@@ -196,7 +199,8 @@ func TestTokensAreNoGuesses(t *testing.T) {
 	})
 }
 
-// Many requests at once, as after a restart, are neither more guesses nor refused.
+// A burst of concurrent logins, as after a restart, is not refused and does not
+// allow extra guesses.
 func TestLoginsAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, nil)
@@ -216,7 +220,7 @@ func TestLoginsAtOnce(t *testing.T) {
 	})
 }
 
-// Whatever is tried, the answers do not tell which users exist.
+// Responses never reveal which users exist.
 func TestRefusalsDoNotTellUsers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		random := rand.New(rand.NewPCG(1, 2))

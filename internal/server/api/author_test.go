@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// No user passes for this program in the history of a tag.
+// A user name cannot impersonate the registry itself in a tag's history.
 func TestAuthor(t *testing.T) {
 	for user, want := range map[string]string{"": "", "anna": "anna", "(review)": `"(review)"`, "a (b)": "a (b)"} {
 		require.Equal(t, want, Grant{User: user}.author())

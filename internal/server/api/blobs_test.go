@@ -62,7 +62,7 @@ func TestRangesOfBlobs(t *testing.T) {
 		header string
 		status int
 		from   int
-		to     int // behind the last
+		to     int // exclusive
 	}{
 		{"bytes=500-1499", 206, 500, 1500},
 		{"bytes=500-", 206, 500, 2000},
@@ -103,7 +103,7 @@ func TestRangesOfBlobs(t *testing.T) {
 		} else {
 			require.Empty(t, a.Header.Get("Content-Range"))
 		}
-		// RFC 9110, 14.2: a Range of a HEAD does not count.
+		// RFC 9110, 14.2: the Range header of a HEAD request is ignored.
 		head := g.do("HEAD", path, nil, "Range", test.header)
 		require.Equal(t, http.StatusOK, head.StatusCode)
 		require.EqualValues(t, 2000, head.ContentLength)
@@ -182,14 +182,14 @@ func TestContentThatCannotBeRead(t *testing.T) {
 	content := strings.Repeat("x", 300000)
 	path := "/v2/a/blobs/" + g.blob("a", content).String()
 
-	g.store.readErr = errAway // before the first byte: an error with a reason
+	g.store.readErr = errAway // a failure before the first byte gives an error response
 	a := g.do("GET", path, nil, "Range", "bytes=5-")
 	g.refuses(a, http.StatusServiceUnavailable, "UNAVAILABLE")
 	for _, key := range []string{"Content-Range", "ETag", "Cache-Control", "Accept-Ranges", "Docker-Content-Digest", "Content-Disposition"} {
 		require.Empty(t, a.Header.Get(key), key)
 	}
 	for _, header := range []string{"", "bytes=5-", "bytes=5-200000", "bytes=0-9,100-200000"} {
-		g.store.read, g.store.readMax = 0, 100000 // in the middle: the connection breaks
+		g.store.read, g.store.readMax = 0, 100000 // a failure in the middle closes the connection
 		r, err := http.NewRequest("GET", g.url+path, nil)
 		require.NoError(t, err)
 		if header != "" {

@@ -78,10 +78,11 @@ func TestRefusals(t *testing.T) {
 			}
 			require.NotContains(t, string(a.body), "file of passwords")
 		}
-		// Not even a bad digest is looked at before.
+		// Authorization comes before the digest is validated.
 		g.refuses(g.do("GET", "/v2/secret/blobs/sha256:x", nil), test.status, test.code)
 	}
-	// A mount from where one may not pull becomes an upload.
+	// A mount from a repository that the user may not pull from falls back to
+	// an upload.
 	refuse = func(access []Access) error {
 		if slices.Contains(access, Access{Type: "repository", Name: "secret", Action: "pull"}) || slices.Contains(access, PullAny) {
 			return &Refusal{}
@@ -91,7 +92,8 @@ func TestRefusals(t *testing.T) {
 	require.Equal(t, http.StatusAccepted, g.do("POST", "/v2/a/blobs/uploads/?mount="+d+"&from=secret", nil).StatusCode)
 	require.Equal(t, http.StatusAccepted, g.do("POST", "/v2/a/blobs/uploads/?mount="+d, nil).StatusCode)
 	g.refuses(g.do("GET", "/v2/a/blobs/"+d, nil), http.StatusNotFound, "BLOB_UNKNOWN")
-	// Who may not push is denied once, as the audit log has it.
+	// A user who may not push is denied only once, so that the audit log has
+	// one entry.
 	denied := 0
 	refuse = func([]Access) error {
 		denied++
@@ -150,17 +152,18 @@ func TestEvents(t *testing.T) {
 	expect(manifest)
 	g.do("GET", "/v2/a/blobs/"+config.String(), nil)
 	expect(Event{Action: ActionPull, Digest: config, Size: 2, Blob: true, MediaType: blobType, Location: g.url + "/v2/a/blobs/" + config.String()})
-	// Its receiver cannot resolve a path, as a client can.
+	// An event has an absolute URL, because its receiver cannot resolve a
+	// relative one.
 	g.do("GET", "/v2/a/blobs/"+config.String(), nil, "Host", "registry.lan:5603")
 	expect(Event{Action: ActionPull, Digest: config, Size: 2, Blob: true, MediaType: blobType, Location: "http://registry.lan:5603/v2/a/blobs/" + config.String()})
 	g.do("GET", "/v2/a/manifests/none", nil)
 	g.do("DELETE", "/v2/a/blobs/"+config.String(), nil)
-	expect() // refused
+	expect() // a refused request causes no event
 	g.do("DELETE", "/v2/a/manifests/v", nil)
 	expect(Event{Action: ActionDelete, Tags: []string{"v"}})
 	g.do("DELETE", "/v2/a/manifests/"+d.String(), nil)
 	expect(Event{Action: ActionDelete, Digest: d})
-	signature := "sha256-" + d.Encoded() + ".sig" // goes with its image
+	signature := "sha256-" + d.Encoded() + ".sig" // deleted together with its image
 	for _, tag := range []string{"w", "v", signature} {
 		g.push("a", tag, content, v1.MediaTypeImageManifest)
 	}
@@ -220,7 +223,7 @@ func TestPanicsAreLoggedWithTheirRequest(t *testing.T) {
 	for _, want := range []string{"a mistake", "level=ERROR", "path=/v2/a/blobs/uploads/", "hooks_test.go"} {
 		require.Contains(t, g.log.String(), want)
 	}
-	// When the response has begun, the connection breaks.
+	// If the response has already started, the connection is closed.
 	_, err := g.client.Get(g.url + "/v2/a/blobs/" + digest.FromString("x").String())
 	require.Error(t, err)
 }

@@ -28,7 +28,7 @@ func TestLocations(t *testing.T) {
 		name    string
 		options []func(*Options)
 		headers []string
-		want    string // before /v2/
+		want    string // the expected Location up to /v2/
 	}{
 		{"nothing is known", nil, nil, ""},
 		{"the address itself", nil, []string{"Host", "ADDRESS"}, "http://ADDRESS"},
@@ -113,8 +113,8 @@ func TestLocationsOverTLS(t *testing.T) {
 	}
 }
 
-// nginx speaks HTTP/1.0, or closes the connection, and names the address that it
-// reached, not the one that its client did, unless it is configured otherwise.
+// By default, nginx uses HTTP/1.0 or closes the connection, and sends the
+// backend's address as Host instead of the address that the client used.
 func TestLocationsBehindNginx(t *testing.T) {
 	g := newRegistry(t)
 	address := strings.TrimPrefix(g.url, "http://")

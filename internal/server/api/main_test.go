@@ -31,7 +31,7 @@ type registry struct {
 	client  *http.Client
 	log     *lockedBuffer
 
-	serving atomic.Int32 // requests
+	serving atomic.Int32 // the number of requests in progress
 
 	mu     sync.Mutex
 	events []Event
@@ -43,7 +43,7 @@ func (g *registry) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	g.handler.ServeHTTP(w, r)
 }
 
-// awaitEnd waits until no request is served any more.
+// awaitEnd waits until all requests have finished.
 func (g *registry) awaitEnd() {
 	g.t.Helper()
 	require.Eventually(g.t, func() bool { return g.serving.Load() == 0 }, 20*time.Second, time.Millisecond)
@@ -74,7 +74,7 @@ func newRegistry(t *testing.T, change ...func(*Options)) *registry {
 	return g
 }
 
-// unserved is a registry whose server is yet to come.
+// unserved returns a registry whose server has not been started yet.
 func unserved(t *testing.T, change ...func(*Options)) *registry {
 	g := &registry{t: t, store: newFaulty(t), log: &lockedBuffer{}}
 	opt := Options{
@@ -109,11 +109,11 @@ func (g *registry) serve(s *httptest.Server) {
 	g.http = s
 	g.t.Cleanup(s.Close)
 	g.url, g.client = g.http.URL, g.http.Client()
-	g.client.Transport.(*http.Transport).ExpectContinueTimeout = time.Minute // as curl: wait for 100
+	g.client.Transport.(*http.Transport).ExpectContinueTimeout = time.Minute // wait for 100 Continue, as curl does
 	g.client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 }
 
-// answer is a response that was read to its end.
+// answer is a response together with its complete body.
 type answer struct {
 	*http.Response
 	body []byte
@@ -146,7 +146,8 @@ func (g *registry) do(method, path string, body io.Reader, headers ...string) an
 	return g.send(r)
 }
 
-// refuses checks an error of the specification.
+// refuses checks that a response is an OCI error with the given status and
+// code.
 func (g *registry) refuses(a answer, status int, code string) map[string]any {
 	g.t.Helper()
 	require.Equal(g.t, status, a.StatusCode, string(a.body))
@@ -177,7 +178,7 @@ func (g *registry) blob(repository, content string) digest.Digest {
 	return d
 }
 
-// image makes a manifest whose config is there.
+// image stores a config blob, and returns a manifest that references it.
 func (g *registry) image(repository string, change ...func(*v1.Manifest)) []byte {
 	g.t.Helper()
 	m := v1.Manifest{MediaType: v1.MediaTypeImageManifest, Config: v1.Descriptor{MediaType: v1.MediaTypeImageConfig, Digest: g.blob(repository, "{}"), Size: 2}, Layers: []v1.Descriptor{}}
@@ -201,7 +202,7 @@ func (g *registry) push(repository, ref string, manifest []byte, mediaType strin
 	return digest.Digest(a.Header.Get("Docker-Content-Digest"))
 }
 
-// resolve makes an address of a Location.
+// resolve returns a response's Location as an absolute URL.
 func (g *registry) resolve(a answer) string {
 	g.t.Helper()
 	u, err := a.Location()

@@ -113,7 +113,7 @@ func TestAcceptOfManifests(t *testing.T) {
 	types := map[string]string{"oci": v1.MediaTypeImageManifest, "docker": typeSchema2, "index": v1.MediaTypeImageIndex, "list": typeManifestList, "noamd": v1.MediaTypeImageIndex}
 	for _, test := range []struct {
 		accept []string
-		other  map[string]string // where the type is not that of what the tag names
+		other  map[string]string // expected results that differ from the tagged manifest's own type
 	}{
 		{nil, nil},
 		{[]string{"*/*"}, nil},
@@ -150,7 +150,8 @@ func TestAcceptOfManifests(t *testing.T) {
 			}
 		}
 	}
-	// A digest is always what it says.
+	// A request by digest returns that manifest, whatever the Accept header
+	// says.
 	a := g.do("GET", "/v2/a/manifests/"+plainDigest.String(), nil, "Accept", typeSchema2)
 	require.Equal(t, plain, a.body)
 }
@@ -218,7 +219,7 @@ func TestConditionsOnManifests(t *testing.T) {
 	require.Equal(t, 201, put(digest.FromBytes(two).String(), two, "If-Match", `"`+digest.FromBytes(two).String()+`"`))
 }
 
-// A DELETE with a condition deletes what the client has seen, or nothing.
+// A conditional DELETE deletes only the version that the client has seen.
 func TestConditionsOnDeletion(t *testing.T) {
 	g := newRegistry(t)
 	d := g.push("a", "v", g.image("a"), v1.MediaTypeImageManifest)
@@ -267,7 +268,7 @@ func TestLargeManifests(t *testing.T) {
 		}
 		g.refuses(g.do("PUT", "/v2/a/manifests/v", bytes.NewReader(of(size)), "Expect", "100-continue"), http.StatusRequestEntityTooLarge, "MANIFEST_INVALID")
 	}
-	// Many at once share the memory, and all come through.
+	// Concurrent large manifests share the memory budget, and all succeed.
 	g.handler.large, g.handler.largeLimit, g.handler.reserveTimeout = semaphore.NewWeighted(2<<20), 2<<20, time.Hour
 	content := of(1 << 20)
 	path := "/v2/a/manifests/" + digest.FromBytes(content).String()
@@ -294,10 +295,10 @@ func TestLargeManifests(t *testing.T) {
 	}
 	wait.Wait()
 
-	// Where there is no share for it in time, a large one comes again later, and
-	// a small one does not wait.
+	// If memory cannot be reserved in time, a request for a large manifest is
+	// told to retry. Small manifests do not wait.
 	g.handler.reserveTimeout = time.Millisecond
-	require.NoError(t, g.handler.large.Acquire(t.Context(), 2<<20)) // the last answers give theirs back a moment later
+	require.NoError(t, g.handler.large.Acquire(t.Context(), 2<<20)) // blocks until the previous requests have released their memory
 	for _, method := range []string{"PUT", "GET"} {
 		a := g.do(method, path, bytes.NewReader(content))
 		g.refuses(a, http.StatusServiceUnavailable, "UNAVAILABLE")
@@ -327,7 +328,7 @@ func TestUserContentIsNeitherPageNorScript(t *testing.T) {
 	require.Equal(t, "nosniff", a.Header.Get("X-Content-Type-Options"))
 }
 
-// skopeo deletes a tag by its digest, which an index may need.
+// skopeo deletes a tag by deleting its digest, which an index may reference.
 func TestDeletionOfAPartOfAnIndexSaysWhatToDo(t *testing.T) {
 	g := newRegistry(t)
 	content := g.image("a")

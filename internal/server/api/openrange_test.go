@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// counted counts what a server sends.
+// counted counts the bytes that a server sends.
 type counted struct {
 	net.Listener
 	n atomic.Int64
@@ -39,11 +39,11 @@ func (c *countedConn) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// A client that asks for an open range, reads a part and closes, through a
-// whole blob, as containerd does.
+// Like containerd, the client reads a blob by repeatedly requesting an
+// open-ended range, reading a part, and closing the connection.
 func TestOpenRangesThatAreClosed(t *testing.T) {
 	g := newRegistry(t)
-	g.handler.openPause = time.Minute // however slow this machine is
+	g.handler.openPause = time.Minute // long enough for any machine
 	const size = 20 << 20
 	content := strings.Repeat("0123456789abcdef", size/16)
 	path := "/v2/a/blobs/" + g.blob("a", content).String()

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// next is where the Link of a page leads, or "".
+// next returns the target of a page's Link header, or "".
 func next(t *testing.T, a answer) string {
 	t.Helper()
 	link := a.Header.Get("Link")
@@ -39,7 +39,7 @@ func TestPagesOfTags(t *testing.T) {
 	for _, tag := range []string{"b", "B", "_", "a", "Z", "1.0", "1-0", "10"} {
 		g.push("a", tag, content, v1.MediaTypeImageManifest)
 	}
-	sorted := []string{"1-0", "1.0", "10", "B", "Z", "_", "a", "b"} // in the order of ASCII
+	sorted := []string{"1-0", "1.0", "10", "B", "Z", "_", "a", "b"} // ASCII order
 	list := func(query string) (tags []string, a answer) {
 		a = g.do("GET", "/v2/a/tags/list"+query, nil)
 		require.Equal(t, http.StatusOK, a.StatusCode, string(a.body))
@@ -91,7 +91,7 @@ func TestPagesAreAsLongAsAskedFor(t *testing.T) {
 	for i := range tags {
 		tags[i] = fmt.Sprintf("%04d", i)
 	}
-	for part := range slices.Chunk(tags, 100) { // each with a referrer
+	for part := range slices.Chunk(tags, 100) { // each image has a referrer
 		content := g.image("a", func(m *v1.Manifest) {
 			m.Subject = &v1.Descriptor{MediaType: v1.MediaTypeImageManifest, Digest: subject, Size: 1}
 			m.Annotations = map[string]string{"first": part[0]}
@@ -112,7 +112,7 @@ func TestPagesAreAsLongAsAskedFor(t *testing.T) {
 	require.Len(t, index.Manifests, 11)
 }
 
-// Distribution redirects these.
+// Distribution redirects paths with an extra slash.
 func TestASlashTooMany(t *testing.T) {
 	g := newRegistry(t, func(o *Options) { o.Prefix = "/registry/" })
 	d := digest.FromString("x").String()
@@ -257,7 +257,8 @@ func TestPagesOfReferrersAreBoundedInBytes(t *testing.T) {
 	require.Equal(t, 2, pages)
 }
 
-// Names are valid, and yet no entry of a list may break the document.
+// Lists are valid JSON even if a name contains characters that valid names
+// never have.
 func TestListsAreJSON(t *testing.T) {
 	for _, names := range [][]string{nil, {}, {"a"}, {"1.0_x-y/z", "b"}, {`a"b`, `c\\`, "\x00\n\t", "\xff", "é", "<&>", "\u2028"}} {
 		b := appendList(appendText([]byte(`{"name":`), "a\"b"), `,"tags":[`, names)

@@ -10,7 +10,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
 )
 
-// Clients keep working: no path and no method goes, and no field of an error.
+// For compatibility with clients, no path, method, or error field is removed.
 func TestRoutesStay(t *testing.T) {
 	paths := []string{
 		"/v2", "/v2/", "/v2/_catalog", "/v2/NAME/tags/list", "/v2/NAME/manifests/REFERENCE", "/v2/NAME/blobs/DIGEST",

@@ -19,8 +19,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// memory connects clients and a server in memory. Other connections would keep the clock
-// of synctest from going on.
+// memory connects clients and a server in memory, because real connections
+// would stop synctest's clock from advancing.
 type memory struct {
 	accepted chan net.Conn
 	open     context.Context
@@ -49,7 +49,7 @@ func (m *memory) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	}
 }
 
-// inMemory is newRegistry for synctest.
+// inMemory is like newRegistry, but works inside synctest.
 func inMemory(t *testing.T, stall time.Duration) *registry {
 	g := unserved(t, func(o *Options) { o.StallTimeout = stall })
 	m := &memory{accepted: make(chan net.Conn)}
@@ -59,7 +59,7 @@ func inMemory(t *testing.T, stall time.Duration) *registry {
 	return g
 }
 
-// dial opens a connection that no client library looks after.
+// dial opens a raw connection to the registry.
 func (g *registry) dial() net.Conn {
 	g.t.Helper()
 	dial := g.client.Transport.(*http.Transport).DialContext
@@ -73,7 +73,8 @@ func (g *registry) dial() net.Conn {
 	return c
 }
 
-// stored is blob without a request, which could stall on a busy machine.
+// stored is like blob, but writes directly to the store, because a request
+// could stall on a busy machine.
 func (g *registry) stored(repository, content string) digest.Digest {
 	g.t.Helper()
 	d := digest.FromString(content)
@@ -103,7 +104,7 @@ func TestABodyThatStallsEnds(t *testing.T) {
 	})
 }
 
-// A client that is slow, and goes on, is served.
+// A slow client is served as long as it makes progress.
 func TestASlowBodyIsServed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := inMemory(t, 3*time.Second)
@@ -112,7 +113,7 @@ func TestASlowBodyIsServed(t *testing.T) {
 		c := g.dial()
 		fmt.Fprintf(c, "PUT %s HTTP/1.1\r\nHost: x\r\nContent-Length: 20\r\n\r\n", strings.TrimPrefix(with(location, "digest", digest.FromString(content).String()), g.url))
 		for range content {
-			time.Sleep(160 * time.Millisecond) // in all longer than the stall timeout
+			time.Sleep(160 * time.Millisecond) // the pauses add up to more than the stall timeout
 			fmt.Fprint(c, "x")
 		}
 		resp, err := http.ReadResponse(bufio.NewReader(c), nil)
@@ -132,7 +133,7 @@ func TestAResponseThatStallsEnds(t *testing.T) {
 		resp, err := http.ReadResponse(r, nil)
 		require.NoError(t, err)
 		require.Equal(t, http.StatusOK, resp.StatusCode)
-		g.awaitEnd() // nothing is read meanwhile
+		g.awaitEnd() // the client reads nothing meanwhile
 		n, err := io.Copy(io.Discard, resp.Body)
 		require.Error(t, err, "the connection was cut")
 		require.Less(t, n, int64(len(content)))
@@ -188,15 +189,15 @@ func TestStallsOverHTTP2(t *testing.T) {
 	require.Equal(t, http.StatusRequestTimeout, resp.StatusCode)
 	resp.Body.Close()
 
-	// The connection serves others all the while.
+	// Other streams on the connection keep working.
 	resp, err = s.Client().Get(s.URL + "/v2/")
 	require.NoError(t, err)
 	require.Equal(t, http.StatusOK, resp.StatusCode)
 	resp.Body.Close()
 }
 
-// An upload that a stop cuts, or a client's reset, has no answer: the log and the
-// metrics must not speak of a bad request.
+// An upload cut off by a shutdown or a connection reset gets no response. The
+// log and the metrics must not report it as a bad request.
 func TestStatusOfAnUploadWithoutAConnection(t *testing.T) {
 	g := newRegistry(t)
 	location := g.start("a", "")
@@ -223,7 +224,7 @@ func TestWhatArrivedOfAnUploadIsStored(t *testing.T) {
 	require.Equal(t, http.StatusCreated, a.StatusCode, string(a.body))
 }
 
-// deadlines records the deadline for reading.
+// deadlines records the read deadline.
 type deadlines struct {
 	http.ResponseWriter
 	read time.Time
@@ -231,7 +232,8 @@ type deadlines struct {
 
 func (d *deadlines) SetReadDeadline(t time.Time) error { d.read = t; return nil }
 
-// A client that the registry has kept waiting has as much more time to go on.
+// Time that the registry makes a client wait does not count towards the
+// client's stall timeout.
 func TestAPauseOfTheRegistryIsNoStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := new(deadlines)
@@ -245,7 +247,7 @@ func TestAPauseOfTheRegistryIsNoStall(t *testing.T) {
 		}
 		read(0, 4*time.Second)
 		read(20*time.Second, 24*time.Second)
-		read(time.Second, 25*time.Second) // what had come before; the client still waits
+		read(time.Second, 25*time.Second) // reads buffered data, while the client is still blocked
 		read(time.Minute, 34*time.Second)
 	})
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// start begins an upload, and returns where it goes on.
+// start begins an upload and returns its location.
 func (g *registry) start(repository, query string) string {
 	g.t.Helper()
 	a := g.do("POST", "/v2/"+repository+"/blobs/uploads/"+query, nil)
@@ -116,7 +116,8 @@ func TestPartsAtAnotherOffset(t *testing.T) {
 	g.refuses(g.do("PATCH", location, strings.NewReader("56789"), "Content-Range", "5-9", "Content-Range", "5-9"), http.StatusBadRequest, "BLOB_UPLOAD_INVALID")
 	g.refuses(g.do("PATCH", location, strings.NewReader("56789"), "Content-Range", "5-8"), http.StatusBadRequest, "SIZE_INVALID")
 	require.Equal(t, "0-4", g.do("GET", location, nil).Header.Get("Range"))
-	// Without a length, what is too much or too little shows at the end.
+	// Without a Content-Length, a body that does not match its range is
+	// detected at its end.
 	g.refuses(g.do("PATCH", location, io.MultiReader(strings.NewReader("56789")), "Content-Range", "5-8"), http.StatusBadRequest, "SIZE_INVALID")
 	a = g.do("GET", location, nil)
 	require.Equal(t, "0-8", a.Header.Get("Range"))
@@ -148,7 +149,7 @@ func TestDigestsOfUploads(t *testing.T) {
 	require.Equal(t, wrong, detail["digest"])
 	g.refuses(g.do("POST", "/v2/a/blobs/uploads/?digest="+wrong, strings.NewReader("x")), http.StatusBadRequest, "DIGEST_INVALID")
 	g.refuses(g.do("POST", "/v2/a/blobs/uploads/?digest-algorithm=md5", nil), http.StatusBadRequest, "DIGEST_INVALID")
-	// The refused end leaves the upload as it was.
+	// A refused final PUT leaves the upload unchanged.
 	put := with(location, "digest", digest.FromString("x").String())
 	require.Equal(t, http.StatusCreated, g.do("PUT", put, strings.NewReader("x")).StatusCode)
 	require.Equal(t, http.StatusCreated, g.do("PUT", put, strings.NewReader("x")).StatusCode, "repeated")
@@ -157,7 +158,7 @@ func TestDigestsOfUploads(t *testing.T) {
 	put = with(location, "digest", digest.FromString("y").String())
 	require.Equal(t, http.StatusCreated, g.do("PUT", put, nil).StatusCode)
 	require.Equal(t, http.StatusCreated, g.do("PUT", put, nil).StatusCode, "repeated")
-	// It is buried after the answer.
+	// The upload's tombstone is written after the response.
 	require.Eventually(t, func() bool { return g.do("GET", location, nil).StatusCode == http.StatusNotFound }, 10*time.Second, time.Millisecond)
 	g.refuses(g.do("PATCH", location, strings.NewReader("x")), http.StatusNotFound, "BLOB_UPLOAD_UNKNOWN")
 }
@@ -192,10 +193,10 @@ func TestLocationsOfUploadsAreSigned(t *testing.T) {
 
 	later := g.start("a", "")
 	now = now.Add(8 * 24 * time.Hour)
-	unknown(later) // its time is over, and nothing was stored
+	unknown(later) // the token has expired, and the upload has no record
 	now = now.Add(-8 * 24 * time.Hour)
 
-	// What has a record needs no token.
+	// An upload that has a record needs no state token.
 	require.Equal(t, http.StatusAccepted, g.do("PATCH", location, strings.NewReader("x")).StatusCode)
 	require.Equal(t, http.StatusNoContent, g.do("GET", bare, nil).StatusCode)
 	now = now.Add(8 * 24 * time.Hour)
@@ -253,7 +254,7 @@ func TestMounts(t *testing.T) {
 		require.Equal(t, http.StatusAccepted, a.StatusCode, query)
 		require.Equal(t, http.StatusCreated, g.do("PUT", with(g.resolve(a), "digest", digest.FromString("x").String()), strings.NewReader("x")).StatusCode)
 	}
-	// A mount that fails takes the body, if there is one.
+	// A failed mount falls back to uploading the request body, if there is one.
 	d2 := digest.FromString("body").String()
 	a = g.do("POST", "/v2/third/blobs/uploads/?from=to&mount="+d2+"&digest="+d2, strings.NewReader("body"))
 	require.Equal(t, http.StatusCreated, a.StatusCode)

@@ -19,7 +19,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// collector understands one protocol, over TLS if it has a certificate.
+// collector is an OTLP collector for one protocol. It uses TLS if it has a
+// certificate.
 type collector struct {
 	*httptest.Server
 	grpc, tls bool
@@ -36,8 +37,8 @@ type request struct {
 	spans  *tracepb.TracesData
 }
 
-// answer is the result of a request: an HTTP status, or gRPC's status with
-// details. message is the body, or the message in it.
+// answer is the collector's response: an HTTP status, or a gRPC status with
+// details. message is the HTTP body or the gRPC message.
 type answer struct {
 	http         int
 	code, detail string
@@ -107,7 +108,7 @@ func (c *collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.Header().Set("Content-Type", "application/grpc")
-	if a.code != "0" { // no message: the status is in the header
+	if a.code != "0" { // without a message, the status goes into the header
 		w.Header().Set("Grpc-Status", a.code)
 		w.Header().Set("Grpc-Message", "50%25 full")
 		w.Header().Set("Grpc-Status-Details-Bin", a.detail)
@@ -123,7 +124,8 @@ func (c *collector) received() []request {
 	return c.requests
 }
 
-// use sets the variables that lead to c, with its certificate for both sides.
+// use sets the environment variables that point the exporter to c, with c's
+// certificate for both client and server.
 func (c *collector) use(t *testing.T) {
 	t.Helper()
 	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", c.URL)

@@ -80,7 +80,7 @@ func retryInfo(seconds, nanos uint64) string {
 	return base64.RawStdEncoding.EncodeToString(append(status, message(3, detail)...))
 }
 
-// Another attempt follows a failure that the specification calls retryable.
+// Failures that the specification calls retryable are retried.
 func TestRetries(t *testing.T) {
 	rejected := message(1, append(number(1, 2), message(2, []byte("too old"))...))
 	for name, c := range map[string]struct {
@@ -88,7 +88,7 @@ func TestRetries(t *testing.T) {
 		answers   []answer
 		impatient bool
 		attempts  int
-		err       string // of the last attempt
+		err       string // the error of the last attempt
 	}{
 		"HTTP retryable":        {answers: []answer{{http: 429}, {http: 502}, {http: 503}, {http: 504}}, attempts: 5},
 		"HTTP 500":              {answers: []answer{{http: 500, message: []byte("no\nroom")}}, attempts: 1, err: `500 Internal Server Error: "no\nroom"`},
@@ -135,7 +135,7 @@ func TestRetries(t *testing.T) {
 	}
 }
 
-// A stop does not wait for a collector that is down.
+// A shutdown does not wait for a collector that is down.
 func TestCollectorIsDown(t *testing.T) {
 	for _, grpc := range []bool{false, true} {
 		c := startCollector(t, grpc, false)
@@ -166,13 +166,13 @@ func TestRetryAfter(t *testing.T) {
 	require.LessOrEqual(t, in, time.Hour)
 	require.Equal(t, 1500*time.Millisecond, retryDelay(retryInfo(1, 5e8)))
 
-	// A collector cannot ask for a busy loop.
+	// A collector cannot cause a busy loop by requesting a tiny delay.
 	var wait *backoff.RetryAfterError
 	require.ErrorAs(t, (&client{pause: time.Second}).retryAfter(context.Canceled, 1), &wait)
 	require.Equal(t, time.Second, wait.Duration)
 }
 
-// Responses may hold anything.
+// Arbitrary responses must not cause a panic.
 func FuzzResponse(f *testing.F) {
 	status, _ := base64.RawStdEncoding.DecodeString(retryInfo(1, 5e8))
 	f.Add(status)

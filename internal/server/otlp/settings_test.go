@@ -14,7 +14,7 @@ import (
 
 const export = "/opentelemetry.proto.collector.trace.v1.TraceService/Export"
 
-// Names are without OTEL_EXPORTER_OTLP_.
+// The variable names in the table omit the prefix OTEL_EXPORTER_OTLP_.
 func TestSettings(t *testing.T) {
 	for name, c := range map[string]struct {
 		env     map[string]string
@@ -22,7 +22,7 @@ func TestSettings(t *testing.T) {
 		headers map[string]string
 		gzip    bool
 		timeout time.Duration // default 10 s
-		ignored string        // what is logged
+		ignored string        // the expected log message
 		err     string
 	}{
 		"default":            {},
@@ -90,7 +90,8 @@ func TestSettings(t *testing.T) {
 	}
 }
 
-// A certificate turns on TLS for gRPC, and contradicts http otherwise.
+// A certificate enables TLS for gRPC. For HTTP, it conflicts with an http://
+// endpoint.
 func TestCertificateNeedsTLS(t *testing.T) {
 	startCollector(t, false, true).use(t)
 	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", "http://c:1")
@@ -113,7 +114,7 @@ func TestCertificateNeedsTLS(t *testing.T) {
 	require.Contains(t, log(), "TRACES_CERTIFICATE")
 }
 
-// catchErrors returns what OpenTelemetry would log.
+// catchErrors captures the errors that OpenTelemetry would log.
 func catchErrors(t *testing.T) func() string {
 	var mu sync.Mutex
 	var b strings.Builder

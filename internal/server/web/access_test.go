@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// clerk has two tokens and an audit log.
+// clerk is a fake with two tokens and an audit log.
 type clerk struct{ revoked []string }
 
 func (*clerk) List(context.Context) ([]Token, error) {
@@ -56,7 +56,7 @@ func TestSearchAuditLog(t *testing.T) {
 	require.Equal(t, http.StatusBadRequest, status)
 }
 
-// A token is revoked after a question, which needs no script.
+// Revoking a token asks for confirmation, which works without JavaScript.
 func TestRevokeToken(t *testing.T) {
 	c := new(clerk)
 	s := newSite(t, func(o *Options) { o.Tokens = c })

@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// An image says in its configuration what it runs on, and an index in its entries, or
-// not at all.
+// An image's platform comes from its configuration. An index gives platforms in
+// its entries, which may omit them.
 func TestPlatforms(t *testing.T) {
 	s := newSite(t)
 	armv7 := v1.Platform{OS: "linux", Architecture: "arm", Variant: "v7"}
@@ -40,8 +40,8 @@ func TestPlatforms(t *testing.T) {
 	require.Contains(t, body, "<b>linux/arm/v7</b> <span>platform</span>")
 }
 
-// What BuildKit adds to an index is attached to the image that it is about, and an
-// artifact says its types, and what it belongs to.
+// BuildKit's attestations in an index are shown as attached to their image. An
+// artifact's page shows its types and its subject.
 func TestAttachedInIndex(t *testing.T) {
 	s := newSite(t)
 	image := s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("one")})
@@ -72,7 +72,7 @@ func TestAttachedInIndex(t *testing.T) {
 	require.Contains(t, body, `<a href="/ui/image/app@`+string(index.Digest)+`">`)
 }
 
-// The files of an artifact can be downloaded, and never run in the page.
+// An artifact's files can be downloaded, and are never executed by the browser.
 func TestDownload(t *testing.T) {
 	s := newSite(t)
 	image := s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("one")}, "1")
@@ -103,7 +103,7 @@ func TestDownload(t *testing.T) {
 	require.Equal(t, http.StatusNotFound, status)
 }
 
-// What is no image says what it is, and its files have their names.
+// An artifact that is not an image shows its kind and the names of its files.
 func TestKinds(t *testing.T) {
 	s := newSite(t)
 	for config, want := range map[string]string{
@@ -126,7 +126,8 @@ func TestKinds(t *testing.T) {
 	}
 }
 
-// The page of a model says what it needs to run. Both forms have it in the same place.
+// A model's page shows what is needed to run it, in the same place for both
+// model formats.
 func TestModel(t *testing.T) {
 	s := newSite(t)
 	for config, content := range map[string]string{
@@ -143,8 +144,8 @@ func TestModel(t *testing.T) {
 	}
 }
 
-// Builders that write the same bytes each time give no date, or one before there were
-// images.
+// Reproducible builds have no creation date, or a placeholder from long before
+// container images existed.
 func TestBuilt(t *testing.T) {
 	for _, created := range []time.Time{{}, time.Unix(0, 0), time.Date(1980, 1, 1, 0, 0, 1, 0, time.UTC)} {
 		require.Empty(t, fields(&v1.Image{Created: &created}))

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Two images are compared by what a developer can change: packages, layers, and
+// The comparison of two images covers their packages, layers, and
 // configuration.
 func TestCompare(t *testing.T) {
 	s := newSite(t)
@@ -43,7 +43,7 @@ func TestCompare(t *testing.T) {
 	require.Empty(t, v.Layers)
 	require.Equal(t, 3, v.SameLayers)
 
-	// The history of a tag leads here.
+	// A tag's history links to the comparison.
 	_, body = s.get("/ui/image/app:latest")
 	require.Contains(t, body, "/ui/compare?from=app@sha256%3a"+first.Digest.Encoded()+"&to=app%3alatest")
 

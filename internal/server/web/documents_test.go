@@ -15,7 +15,7 @@ import (
 const built = `{"buildDefinition":{"externalParameters":{"configSource":{"uri":"https://git.example.com/app.git#v1","digest":{"sha1":"4b220de5"}}}},
 	"runDetails":{"builder":{"id":"javascript:alert(1)"}}}`
 
-// The page of an image says where it was built, and which packages its platform has.
+// An image's page shows where it was built, and the packages of its platform.
 func TestDocumentsOfBuildKit(t *testing.T) {
 	s := newSite(t)
 	image := s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("one")})
@@ -63,7 +63,7 @@ func TestPackagesOfReferrers(t *testing.T) {
 		require.Contains(t, body, `href="/ui/packages/`+path+`"`)
 	}
 
-	// Others stay reachable beside one that cannot be read.
+	// An unreadable SBOM does not hide the other documents.
 	broken := s.refer("app", image, "application/spdx+json", "<rdf:RDF/>")
 	var v Packages
 	s.view("/ui/packages/app:1", &v)

@@ -14,7 +14,8 @@ import (
 func TestPullCommands(t *testing.T) {
 	d := "sha256:" + strings.Repeat("a", 64)
 	named := []v1.Descriptor{{Annotations: map[string]string{v1.AnnotationTitle: "a"}}}
-	// oras pull leaves out what has no name, and says so only in passing.
+	// oras pull skips layers without a name with barely a notice, so the page
+	// suggests oras copy.
 	const copied = "oras copy r/team/app:1_b --to-oci-layout app, oras copy r/team/app@D --to-oci-layout app"
 	for _, test := range []struct {
 		kind, config string
@@ -56,7 +57,7 @@ func TestPullCommands(t *testing.T) {
 	}
 }
 
-// Only addresses of web pages become links, and only where an annotation is one.
+// An annotation becomes a link only if its value is a web address.
 func TestPageLinks(t *testing.T) {
 	for value, linked := range map[string]bool{
 		"https://git.example.com/shop?a=b#c": true, "http://git.example.com": true, "HTTPS://git.example.com": true,

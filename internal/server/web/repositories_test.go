@@ -26,7 +26,7 @@ func TestPaging(t *testing.T) {
 	}
 }
 
-// One click leads to the names with a letter, on the page that has them.
+// A link for each letter leads to the page with the names that start with it.
 func TestLetters(t *testing.T) {
 	s := newSite(t)
 	for i := range pageSize + 10 {
@@ -47,7 +47,7 @@ func TestLetters(t *testing.T) {
 	require.NotContains(t, body, `aria-label="Letters"`)
 }
 
-// Tags of the same image are not three unrelated lines.
+// Tags that point to the same image are shown as related.
 func TestTagsOfOneImage(t *testing.T) {
 	s := newSite(t)
 	s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("1")}, "1.0", "latest", "stable")

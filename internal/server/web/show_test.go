@@ -15,7 +15,7 @@ import (
 
 var show = flag.String("show", "", "serve example pages on this `address` until the test is stopped, as in 127.0.0.1:8080")
 
-// TestShow serves the pages of an invented registry, for those who change them:
+// TestShow serves the pages of a sample registry, for working on their design:
 //
 //	go test ./internal/server/web -run TestShow -timeout 0 -show 127.0.0.1:8080
 func TestShow(t *testing.T) {
@@ -44,7 +44,7 @@ func TestShow(t *testing.T) {
 	require.NoError(t, (&http.Server{Handler: mux, ReadHeaderTimeout: time.Minute}).Serve(l))
 }
 
-// expiring has a rule of retention.
+// expiring is a fake collector with a retention rule.
 type expiring struct{ Collector }
 
 func (expiring) ApplyRetention(_ context.Context, _ bool, found func(gc.Expired)) error {

@@ -23,7 +23,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// Only what has the form of a signature is called one, and nothing is called verified.
+// Only attachments in a signature format are labeled as signatures, and none is
+// labeled as verified.
 func TestSignatures(t *testing.T) {
 	const jws = `{"payload":"e30","protected":"e30","header":{},"signature":"MEUC"}`
 	payload := `{"critical":{"identity":{"docker-reference":"app"},"image":{"docker-manifest-digest":"sha256:` + strings.Repeat("a", 64) + `"},"type":"cosign container image signature"},"optional":null}`
@@ -64,7 +65,7 @@ func TestSignatures(t *testing.T) {
 			s.put("app", m, "ci")
 			s.requireAttached("app", test.want)
 
-			// The same, as it was attached before there were referrers.
+			// Repeat with the tag scheme that predates referrers.
 			m.Subject, m.ArtifactType = nil, test.artifactType
 			s.image("old", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("layer")}, "1")
 			s.blob("old", []byte(test.content), test.layerType)
@@ -78,7 +79,8 @@ func TestSignatures(t *testing.T) {
 	}
 }
 
-// requireAttached checks what the pages call the only thing that is attached to tag 1.
+// requireAttached checks the kind that the pages show for the only attachment
+// of tag 1.
 func (s *site) requireAttached(repository, kind string) {
 	s.t.Helper()
 	var list RepositoryPage

@@ -9,7 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A page that follows a change shows it, whatever was being read meanwhile.
+// A page requested after a change shows that change, even if an older snapshot
+// was being read at the time.
 func TestSnapshotHasTheLastChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		value := 1
@@ -24,7 +25,7 @@ func TestSnapshotHasTheLastChange(t *testing.T) {
 		value = 2
 		s.changed()
 		go s.get(t.Context(), time.Minute)
-		synctest.Wait() // the other one's reading is under way
+		synctest.Wait() // wait until the other request is reading
 		require.Equal(t, 2, s.get(t.Context(), time.Minute).Value)
 
 		s.changed()

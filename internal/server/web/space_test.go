@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// What somebody may not pull changes no number: who guesses a layer could otherwise
-// learn that a hidden repository has it.
+// Hidden repositories affect none of the displayed sizes. Otherwise a user
+// could guess a layer and learn that a hidden repository has it.
 func TestSpaceTellsNothingHidden(t *testing.T) {
 	s := newSite(t)
 	layer := func(c string) [][]byte { return [][]byte{bytes.Repeat([]byte(c), 5000)} }

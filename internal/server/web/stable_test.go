@@ -15,7 +15,7 @@ var documentTypes = map[string]any{
 	"POST /ui/delete": DeleteResult{}, "POST /ui/undelete": RestoreResult{}, "POST /ui/tokens/create": NewToken{}, "POST /ui/tokens/revoke": RevokedToken{}, "POST /ui/login": Session{},
 }
 
-// Scripts that read the JSON of pages keep working: no field goes, and none changes
+// For compatibility with scripts, no JSON field of a page is removed or changes
 // its type.
 func TestDocumentsStay(t *testing.T) {
 	var lines []string

@@ -48,7 +48,8 @@ func (s *site) press(body, label string) (status int, next string) {
 	return 0, ""
 }
 
-// requireTag checks what a tag points to; "" for nothing.
+// requireTag checks the digest that a tag points to. An empty want means that
+// the tag must not exist.
 func (s *site) requireTag(repository, tag string, want digest.Digest) {
 	s.t.Helper()
 	now, err := s.images.Tag(s.t.Context(), repository, tag)
@@ -60,7 +61,7 @@ func (s *site) requireTag(repository, tag string, want digest.Digest) {
 	require.Equal(s.t, want, now.Digest)
 }
 
-// A tag goes back after a question, and returns with one click.
+// Moving a tag back asks for confirmation, and can be undone with one click.
 func TestMoveBack(t *testing.T) {
 	s := newSite(t)
 	first := s.image("app", "bob", amd64, []string{"RUN"}, [][]byte{[]byte("1")}, "latest", "1")
@@ -81,7 +82,7 @@ func TestMoveBack(t *testing.T) {
 	_, _ = s.press(again, "Undo")
 	s.requireTag("app", "latest", first.Digest)
 
-	// Whoever pushes in the meantime is not overruled.
+	// Neither action overwrites a concurrent push.
 	third := s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("3")}, "latest")
 	for body, button := range map[string]string{question: "Move back", page: "Undo"} {
 		status, body = s.press(body, button)
@@ -101,7 +102,7 @@ func TestMoveBack(t *testing.T) {
 	require.Equal(t, http.StatusForbidden, status)
 }
 
-// What a restoration brought back, and nothing else, goes again.
+// Undoing a restore deletes exactly what the restore brought back.
 func TestUndoRestoration(t *testing.T) {
 	s := newSite(t)
 	image := s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("1")}, "1", "latest")
@@ -123,7 +124,7 @@ func TestUndoRestoration(t *testing.T) {
 		require.False(t, there(image.Digest))
 	}
 
-	// An image that was there without its tag stays.
+	// If only the tag was restored, the image is kept.
 	require.NoError(t, s.images.DeleteTag(t.Context(), "app", "2", "bob"))
 	_, page = s.get("/ui/image/app:2")
 	_, page = s.press(page, "Restore")
@@ -133,7 +134,7 @@ func TestUndoRestoration(t *testing.T) {
 	s.requireTag("app", "2", "")
 	require.True(t, there(other.Digest))
 
-	// An image without tags.
+	// Repeat with an untagged image.
 	_, location, _ = s.post("/ui/delete", url.Values{"repository": {"app"}, "digest": {string(other.Digest)}})
 	_, page = s.get(location)
 	_, page = s.press(page, "Undo")
@@ -142,7 +143,8 @@ func TestUndoRestoration(t *testing.T) {
 	require.False(t, there(other.Digest))
 }
 
-// The page of what was deleted says so to those who may restore it, and to nobody else.
+// The page of a deleted image reports the deletion only to users who may
+// restore it.
 func TestGone(t *testing.T) {
 	s := newSite(t)
 	tagged := s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("1")}, "1", "latest")
@@ -156,11 +158,11 @@ func TestGone(t *testing.T) {
 			}
 		}
 		s.handler.deleted.changed()
-		s.view("/ui/deleted", new(Deleted)) // waits until it is read
+		s.view("/ui/deleted", new(Deleted)) // waits until the list of deleted images is loaded
 		status, page := s.get("/ui/image/" + path)
 		require.Equal(t, http.StatusNotFound, status)
 		require.Contains(t, page, "was deleted <time")
-		if !strings.HasSuffix(path, string(untagged.Digest)) { // nothing says who has deleted it
+		if !strings.HasSuffix(path, string(untagged.Digest)) { // an untagged image does not record who deleted it
 			require.Contains(t, page, "by <b>bob</b>")
 		}
 		require.Contains(t, page, "It can be restored for")
@@ -191,7 +193,8 @@ func TestGone(t *testing.T) {
 	}
 }
 
-// Nobody can make up a note with a link, and so have others change something.
+// Notices are signed, so that a forged link cannot trick a user into making a
+// change.
 func TestNotesAreSealed(t *testing.T) {
 	s := newSite(t)
 	s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("1")}, "1")

@@ -21,8 +21,8 @@ type roundTrip func(*http.Request) (*http.Response, error)
 
 func (f roundTrip) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
-// A request that was under way when the issuer got a new key may not know it: the token that
-// names it waits for another one.
+// A key request that was in flight when the issuer added a key may miss it. A
+// token signed with that key waits for a second request.
 func TestKeyAddedDuringRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		answers := make(chan string)
@@ -53,7 +53,7 @@ func TestKeyAddedDuringRequest(t *testing.T) {
 		require.True(t, <-knows)
 
 		now.advance(keysLifetime)
-		ask("one") // reads the keys again in the background
+		ask("one") // triggers a background refresh of the keys
 		require.True(t, <-knows)
 		now.advance(minRequestInterval)
 		go ask("two")

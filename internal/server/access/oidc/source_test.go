@@ -100,7 +100,7 @@ func TestGitHub(t *testing.T) {
 	}
 }
 
-// A clock that is a little ahead refuses nothing.
+// Tokens are accepted despite a small clock skew.
 func TestClockSkew(t *testing.T) {
 	server, now := oidctest.Start(t, github), new(clock)
 	s := source(t, server, now, acme)
@@ -116,8 +116,8 @@ func TestClockSkew(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// People and their groups, from claims at any depth. No issuer can make up a user or a
-// group of others.
+// User names and groups can come from nested claims. An issuer cannot
+// impersonate users or groups from another source.
 func TestIdentity(t *testing.T) {
 	server, now := oidctest.Start(t, "https://keycloak.example.com/realms/acme"), new(clock)
 	claims := oidctest.Claims{
@@ -159,7 +159,8 @@ func TestIdentity(t *testing.T) {
 	}
 }
 
-// Two entries for one issuer let in the jobs of two owners, under different names.
+// Two entries for the same issuer admit the jobs of two repository owners under
+// different names.
 func TestSameIssuerTwice(t *testing.T) {
 	server, now := oidctest.Start(t, github), new(clock)
 	partner := acme
@@ -174,7 +175,8 @@ func TestSameIssuerTwice(t *testing.T) {
 	require.ErrorIs(t, err, access.ErrRefused)
 }
 
-// Keys are rotated, and tokens that are good stay so while the issuer is down.
+// Key rotation works, and valid tokens are still accepted while the issuer is
+// down.
 func TestRotationAndOutage(t *testing.T) {
 	server, now := oidctest.Start(t, github), new(clock)
 	s := source(t, server, now, acme)
@@ -212,7 +214,7 @@ func TestRotationAndOutage(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// memory is a Memory of a test.
+// memory is an in-memory implementation of Memory.
 type memory struct {
 	mu    sync.Mutex
 	texts map[string][]byte
@@ -232,8 +234,8 @@ func (m *memory) Save(_ context.Context, issuer string, text []byte) error {
 	return nil
 }
 
-// A registry that starts while the issuer is down knows the keys that others have seen,
-// for a week.
+// A registry that starts while the issuer is down uses the keys that other
+// registries have stored, for up to a week.
 func TestStartDuringOutage(t *testing.T) {
 	server, now := oidctest.Start(t, github), new(clock)
 	m := &memory{texts: make(map[string][]byte)}
@@ -262,8 +264,8 @@ func TestStartDuringOutage(t *testing.T) {
 	require.Error(t, login(), "that belongs to another issuer")
 }
 
-// A key that the issuer has withdrawn is not trusted for long, even if no token names
-// another one.
+// A key that the issuer has withdrawn soon stops being trusted, even if no
+// token with a new key triggers a refresh.
 func TestWithdrawnKey(t *testing.T) {
 	server, now := oidctest.Start(t, github), new(clock)
 	s := source(t, server, now, acme)
@@ -278,8 +280,9 @@ func TestWithdrawnKey(t *testing.T) {
 	}, time.Minute, time.Millisecond)
 }
 
-// The issuer of a Kubernetes cluster has a name that exists only there. Its keys come from
-// another address, or from a file that is read again once they have changed.
+// A Kubernetes issuer has a name that resolves only inside its cluster. Its
+// keys can come from another address, or from a file that is reread when it
+// changes.
 func TestKeysFromElsewhere(t *testing.T) {
 	server, now := oidctest.Start(t, "https://kubernetes.default.svc.cluster.local"), new(clock)
 	transport := &http.Transport{DialContext: server.Dial, TLSClientConfig: &tls.Config{RootCAs: server.CAs}}
@@ -288,7 +291,7 @@ func TestKeysFromElsewhere(t *testing.T) {
 	export := func() {
 		text, err := get(t.Context(), &http.Client{Transport: transport}, server.URL+"/keys")
 		require.NoError(t, err)
-		require.NoError(t, os.WriteFile(keys, append([]byte("\ufeff"), text...), 0o600)) // as editors of Windows do
+		require.NoError(t, os.WriteFile(keys, append([]byte("\ufeff"), text...), 0o600)) // Windows editors add a byte-order mark
 	}
 	export()
 	require.NoError(t, CheckKeys(keys))
@@ -316,7 +319,7 @@ func TestKeysFromElsewhere(t *testing.T) {
 	require.ErrorContains(t, CheckKeys(keys), "keys.json: no key for signatures")
 }
 
-// Whoever sends made-up tokens does not make the registry flood the issuer.
+// Forged tokens cannot make the registry flood the issuer with requests.
 func TestForgedKeysAskSeldom(t *testing.T) {
 	server, now := oidctest.Start(t, github), new(clock)
 	s := source(t, server, now, acme)
@@ -334,8 +337,8 @@ func TestForgedKeysAskSeldom(t *testing.T) {
 	require.LessOrEqual(t, server.Requests(), 2, "its description, and its keys")
 }
 
-// An issuer that answers nonsense, too much, or with a way to elsewhere is an error that
-// says so, and no refusal.
+// An invalid, oversized, or redirected response from the issuer causes a
+// descriptive error, not an authentication failure.
 func TestBadIssuer(t *testing.T) {
 	for want, handler := range map[string]http.HandlerFunc{
 		"more than": func(w http.ResponseWriter, _ *http.Request) {

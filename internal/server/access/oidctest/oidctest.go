@@ -32,16 +32,17 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Issuer signs whatever a test claims.
+// Issuer is an OpenID Connect issuer that signs any claims that a test asks
+// for.
 type Issuer struct {
 	URL string
-	// CAs verify its certificate, which is PEM.
+	// CAs verifies the issuer's certificate, and PEM is that certificate.
 	CAs *x509.CertPool
 	PEM []byte
-	// Handler, if not nil, replaces the issuer's own.
+	// Handler, if not nil, replaces the issuer's default handler.
 	Handler http.Handler
-	// Person returns the claims of whoever signs in with a browser, besides those
-	// that belong to the protocol.
+	// Person returns the claims of the user who signs in with a browser,
+	// excluding the protocol's own claims.
 	Person func() Claims
 	// Info, if not nil, are the claims of the user info endpoint.
 	Info Claims
@@ -57,8 +58,8 @@ type Issuer struct {
 	codes    map[string]url.Values // authorization requests by code
 }
 
-// Start runs an issuer with an https address until the end of the test; by
-// default, the address at which it listens.
+// Start runs an issuer until the end of the test. address is its https URL, and
+// defaults to the address that it listens on.
 func Start(t testing.TB, address string) *Issuer {
 	t.Helper()
 	i := &Issuer{t: t, CAs: x509.NewCertPool()}
@@ -116,7 +117,7 @@ func (i *Issuer) serve(w http.ResponseWriter, r *http.Request) {
 
 const accessToken = "access"
 
-// describe adds the user info endpoint to the configuration.
+// describe adds the user info endpoint to the discovery document.
 func (i *Issuer) describe(w http.ResponseWriter, r *http.Request, document http.Handler) {
 	out := httptest.NewRecorder()
 	document.ServeHTTP(out, r)
@@ -181,7 +182,7 @@ func (i *Issuer) Rotate() {
 	i.document.PublicKeys = []oidctest.PublicKey{{PublicKey: key.Public(), KeyID: i.keyID, Algorithm: oidc.ES256}}
 }
 
-// SetDown makes the issuer drop all connections, or work again.
+// SetDown controls whether the issuer drops all connections.
 func (i *Issuer) SetDown(down bool) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -198,7 +199,7 @@ func (i *Issuer) Requests() int {
 // Claims are the claims of a token.
 type Claims map[string]any
 
-// With returns the claims with others added, or removed if their value is nil.
+// With returns a copy of c with more claims added. A nil value removes a claim.
 func (c Claims) With(more Claims) Claims {
 	all := maps.Clone(c)
 	maps.Copy(all, more)
@@ -229,8 +230,8 @@ func Sign(t testing.TB, key any, keyID, algorithm string, c Claims) string {
 	return oidctest.SignIDToken(key, keyID, algorithm, text.String())
 }
 
-// GitHub returns the claims of a token for a job of GitHub Actions, as
-// https://docs.github.com/actions/reference/security/oidc has them.
+// GitHub returns the claims of a GitHub Actions token, as documented at
+// https://docs.github.com/actions/reference/security/oidc.
 func GitHub(audience, repository string, ownerID int, now time.Time) Claims {
 	return Claims{
 		"iss": "https://token.actions.githubusercontent.com", "aud": audience, "sub": "repo:" + repository + ":ref:refs/heads/main",

@@ -8,7 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A sign-in leads back to a page of this registry, whatever a link says.
+// A sign-in always returns to a page of this registry, whatever the link
+// requests.
 func TestPageToReturnTo(t *testing.T) {
 	for _, prefix := range []string{"", "/registry"} {
 		h := &Handler{opt: Options{Host: &url.URL{Scheme: "https", Host: "registry.example.com", Path: prefix}}}
