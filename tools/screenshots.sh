@@ -1,0 +1,32 @@
+#!/bin/sh
+# Regenerates the screenshots in docs/images from the sample registry of TestShow.
+# Needs chromium and curl.
+set -eu
+cd "$(dirname "$0")/.."
+work=$(mktemp -d)
+server=
+trap '[ -z "$server" ] || kill "$server"; rm -rf "$work"' EXIT
+
+go test -c -o "$work/web.test" ./internal/server/web
+"$work/web.test" -test.v -test.run '^TestShow$' -show 127.0.0.1:0 >"$work/log" 2>&1 &
+server=$!
+seconds=0
+until address=$(grep -so '127\.0\.0\.1:[1-9][0-9]*' "$work/log"); do
+	if [ $((seconds += 1)) -gt 120 ]; then
+		echo "the sample registry did not start: $(cat "$work/log")" >&2
+		exit 1
+	fi
+	sleep 1
+done
+
+# shot NAME HEIGHT PATH
+shot() {
+	# The first request makes the server read the data that the page needs.
+	curl -sSf -o /dev/null --noproxy '*' -H 'Accept: application/json' "http://$address/ui/$3"
+	chromium --headless --no-sandbox --no-proxy-server --hide-scrollbars --log-level=3 \
+		--host-resolver-rules='MAP * ~NOTFOUND, EXCLUDE 127.0.0.1' --user-data-dir="$work/profile" \
+		--window-size="1100,$2" --screenshot="docs/images/$1.png" "http://$address/ui/$3"
+}
+shot repositories 620 ''
+shot image 790 image/shop/checkout-12:latest
+shot deleted 470 deleted
