@@ -19,6 +19,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/ocilayout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 )
 
 // capture is the first phase of an export: it writes all manifests and tags of a
@@ -62,7 +63,7 @@ func (ex *Exporter) capture(ctx context.Context, dir string, earlier []string) (
 
 // retry calls try again while the storage is unavailable.
 func (ex *Exporter) retry(ctx context.Context, try func() error) error {
-	return Retry(ctx, FirstPause, func(err error) bool { return !images.IsUnavailable(err) }, try)
+	return transfer.Retry(ctx, transfer.FirstPause, func(err error) bool { return !images.IsUnavailable(err) }, try)
 }
 
 func (ex *Exporter) captureOnce(ctx context.Context, dir string, earlier []string, busy []images.BusyTagError) (_ *capture, err error) {
@@ -244,7 +245,7 @@ func (r *repositoryCapture) manifest(ctx context.Context, d digest.Digest, child
 }
 
 func (r *repositoryCapture) write(ctx context.Context, d digest.Digest, content []byte) error {
-	free, err := r.transfers.lock(ctx, d)
+	free, err := r.transfers.Lock(ctx, d)
 	if err != nil {
 		return err
 	}
@@ -338,7 +339,7 @@ func (c *capture) blobs(ctx context.Context, name string, f func(ctx context.Con
 
 // copyBlob writes a blob to the layout of a repository, or links it there.
 func (c *capture) copyBlob(ctx context.Context, name string, b *images.Blob) error {
-	free, err := c.transfers.lock(ctx, b.Digest)
+	free, err := c.transfers.Lock(ctx, b.Digest)
 	if err != nil {
 		return err
 	}

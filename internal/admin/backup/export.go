@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/throttle"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/ocilayout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 )
 
 // ExportOptions configure an export.
@@ -53,7 +54,7 @@ type Exporter struct {
 
 	mu        sync.Mutex
 	report    ExportReport
-	transfers digestLocks
+	transfers transfer.Locks
 
 	afterMoment, afterBlob func() // for tests
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/throttle"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 )
 
 // ImportOptions configure an import.
@@ -68,7 +69,7 @@ type Importer struct {
 
 	mu        sync.Mutex
 	report    ImportReport
-	transfers digestLocks
+	transfers transfer.Locks
 	seen      map[digest.Digest]bool // blobs that a dry run has counted
 }
 
@@ -488,5 +489,5 @@ func (im *Importer) reason(ctx context.Context, err error) string {
 
 // retry calls try again after errors of the storage.
 func (im *Importer) retry(ctx context.Context, try func() error) error {
-	return Retry(ctx, FirstPause, func(err error) bool { return im.reason(ctx, err) != "" }, try)
+	return transfer.Retry(ctx, transfer.FirstPause, func(err error) bool { return im.reason(ctx, err) != "" }, try)
 }

@@ -19,7 +19,7 @@ func (r *repositoryImport) blob(ctx context.Context, ref images.Reference) (ok b
 	if err := ref.Digest.Validate(); err != nil {
 		return false, nil //nolint:nilerr // the caller reports that it is not there
 	}
-	free, err := r.transfers.lock(ctx, ref.Digest)
+	free, err := r.transfers.Lock(ctx, ref.Digest)
 	if err != nil {
 		return false, err
 	}

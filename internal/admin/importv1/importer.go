@@ -14,9 +14,9 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/admin/backup"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/throttle"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 	"github.com/elliptics-registry/elliptics-registry/v1"
 )
 
@@ -61,7 +61,7 @@ func New(source *v1.Store, target *Target, opt Options) *Importer {
 	if opt.Jobs <= 0 {
 		opt.Jobs = 4
 	}
-	im := &Importer{source: source, target: target, opt: opt, slots: make(chan struct{}, opt.Jobs), pause: backup.FirstPause}
+	im := &Importer{source: source, target: target, opt: opt, slots: make(chan struct{}, opt.Jobs), pause: transfer.FirstPause}
 	im.limit = throttle.New(opt.Rate, copyBuffer)
 	return im
 }
@@ -243,7 +243,7 @@ func (im *Importer) remember(ctx context.Context, repo, tag, image string, d dig
 
 // retry repeats try unless it fails permanently.
 func (im *Importer) retry(ctx context.Context, try func() error) error {
-	return backup.Retry(ctx, im.pause, permanent, try)
+	return transfer.Retry(ctx, im.pause, permanent, try)
 }
 
 // permanent reports whether a retry would fail with the same error.

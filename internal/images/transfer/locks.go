@@ -1,4 +1,4 @@
-package backup
+package transfer
 
 import (
 	"context"
@@ -7,15 +7,15 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-// digestLocks is a set of mutexes keyed by digest. It prevents several repositories from
+// Locks is a set of mutexes keyed by digest. It prevents several repositories from
 // transferring the same blob at once.
-type digestLocks struct {
+type Locks struct {
 	mu    sync.Mutex
 	blobs map[digest.Digest]chan struct{} // closed on unlock
 }
 
-// lock waits until it has the lock for d, or until ctx ends.
-func (m *digestLocks) lock(ctx context.Context, d digest.Digest) (free func(), err error) {
+// Lock waits until it has the lock for d, or until ctx ends.
+func (m *Locks) Lock(ctx context.Context, d digest.Digest) (free func(), err error) {
 	for {
 		m.mu.Lock()
 		other, busy := m.blobs[d]
