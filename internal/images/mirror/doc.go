@@ -18,6 +18,8 @@
 // that were cached for a single registry are reused after a switch to a cache of several
 // registries (legacy.go).
 //
+// A Client (client.go) reads from a registry without caching, to import or follow it.
+//
 // The package never writes to upstream, and deletes tags only if Options.FollowDeletions
 // is set. Package gc evicts images that are no longer pulled.
 package mirror

@@ -20,6 +20,9 @@ import (
 // errNotFound stands for status 404 from upstream.
 var errNotFound = errors.New("not found")
 
+// errManifestUnknown is a 404 with the code MANIFEST_UNKNOWN.
+var errManifestUnknown = fmt.Errorf("%w", errNotFound)
+
 // errProxyNotFound is a 404 whose body is not in a registry's error format. Reverse
 // proxies send it when the registry behind them is down.
 var errProxyNotFound = fmt.Errorf("%w, but the response is not from a registry", errNotFound)
@@ -142,15 +145,18 @@ func (u *upstream) failed(err error) *Error {
 		}
 		e.Status, e.Err = response.StatusCode, fmt.Errorf("its token server responds with %s: %w", http.StatusText(response.StatusCode), response.Errors)
 	case errors.Is(err, auth.ErrBasicCredentialNotFound):
-		e.Status, e.Err = http.StatusUnauthorized, errors.New("it requires a password: see username in the configuration")
+		e.Status, e.Err = http.StatusUnauthorized, errors.New("it requires a password: "+u.loginHint)
 	}
 	return e
 }
 
 // refused returns the error for an unexpected response.
 func (u *upstream) refused(resp *http.Response) error {
-	detail, known := errorMessage(resp)
+	code, detail, known := errorMessage(resp)
 	if resp.StatusCode == http.StatusNotFound {
+		if code == "MANIFEST_UNKNOWN" && !u.isRedirected(resp.Request) {
+			return errManifestUnknown
+		}
 		if known || resp.Request.Method == http.MethodHead {
 			return errNotFound
 		}

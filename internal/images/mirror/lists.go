@@ -19,6 +19,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/jsonlimit"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
@@ -26,6 +27,12 @@ const (
 	// maxList limits the size of a list in bytes, and maxPages the number of its pages.
 	maxList  = 8 << 20
 	maxPages = 1000
+	// maxNames limits the names in a list, and maxValues the JSON values in a manifest or
+	// a page of referrers. A few bytes of JSON can decode into a large struct.
+	maxNames  = 1_000_000
+	maxValues = 150_000
+	// maxListedReferrers limits the referrers of a manifest.
+	maxListedReferrers = 50_000
 	// listTTL is how long a list is cached, so that a client can page through it.
 	listTTL = 10 * time.Second
 )
@@ -151,7 +158,7 @@ func parseTagList(content []byte) (tags []string, err error) {
 	case err != nil:
 		return nil, err
 	case page.Tags != nil:
-		err = json.Unmarshal(page.Tags, &tags)
+		err = jsonlimit.Unmarshal(page.Tags, &tags, maxNames)
 		return tags, err
 	case page.Name == nil:
 		return nil, errors.New("it is not a list of tags")
@@ -250,7 +257,10 @@ func (u *upstream) referrers(ctx context.Context, repository string, d digest.Di
 	all := []v1.Descriptor{}
 	add := func(content []byte) error {
 		var page v1.Index
-		err := json.Unmarshal(content, &page)
+		err := jsonlimit.Unmarshal(content, &page, maxValues)
+		if len(all)+len(page.Manifests) > maxListedReferrers {
+			return jsonlimit.ErrTooManyValues
+		}
 		all = append(all, page.Manifests...)
 		return err
 	}
@@ -282,10 +292,11 @@ func (u *upstream) referrers(ctx context.Context, repository string, d digest.Di
 // nextPage finds the address of the next page in a Link (RFC 8288).
 var nextPage = regexp.MustCompile(`<([^>]+)>\s*;[^,]*rel="?next"?`)
 
-// pages calls add for each page of a list.
+// pages calls add for each page of a list. The repository is empty for the catalog.
 func (u *upstream) pages(ctx context.Context, repository, path string, add func(h http.Header, content []byte) error) error {
 	name := u.name(repository)
 	target, left := u.url.JoinPath("v2", name, path), int64(maxList)
+	list := strings.TrimSuffix(path+" of "+repository, " of ")
 	for range maxPages {
 		resp, err := u.send(ctx, http.MethodGet, name, target, http.Header{"Accept": append([]string{"application/json"}, manifestTypes...)})
 		if err != nil {
@@ -294,13 +305,13 @@ func (u *upstream) pages(ctx context.Context, repository, path string, add func(
 		content, err := io.ReadAll(io.LimitReader(resp.Body, left+1))
 		resp.Body.Close()
 		if left -= int64(len(content)); err == nil && left < 0 {
-			err = fmt.Errorf("%s of %s is longer than %d bytes", path, repository, maxList)
+			return &Error{Upstream: u.url.Host, sent: "too long a list", Err: fmt.Errorf("%s is longer than %d bytes", list, maxList)}
 		}
 		if err != nil {
 			return u.failed(err)
 		}
 		if err := add(resp.Header, content); err != nil {
-			e := u.failed(fmt.Errorf("%s of %s: %w", path, repository, err))
+			e := u.failed(fmt.Errorf("%s: %w", list, err))
 			e.sent = describeContent(content, "a list")
 			return e
 		}
@@ -321,5 +332,5 @@ func (u *upstream) pages(ctx context.Context, repository, path string, add func(
 		}
 		target = &at
 	}
-	return u.failed(fmt.Errorf("%s of %s has more than %d pages", path, repository, maxPages))
+	return &Error{Upstream: u.url.Host, sent: "too long a list", Err: fmt.Errorf("%s has more than %d pages", list, maxPages)}
 }

@@ -3,6 +3,7 @@ package mirror
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -54,6 +55,8 @@ type Options struct {
 	Space *gc.Cache
 	// Logger receives messages for the operator. If it is nil, they are discarded.
 	Logger *slog.Logger
+
+	rootCAs *x509.CertPool // see ClientOptions
 }
 
 const (

@@ -126,13 +126,18 @@ func (u *upstream) blob(ctx context.Context, repository string, d digest.Digest,
 		header.Set("Range", fmt.Sprintf("bytes=%d-", offset))
 	}
 	ctx, stop := context.WithCancelCause(ctx)
+	// The transport does not limit the body of an error, or the response of a token server.
+	opening := time.AfterFunc(requestTimeout, func() { stop(context.DeadlineExceeded) })
 	resp, err := u.do(ctx, http.MethodGet, repository, "blobs/"+d.String(), nil, header)
-	if err != nil {
+	if inTime := opening.Stop(); err != nil {
+		if !inTime {
+			err = u.failed(context.DeadlineExceeded)
+		}
 		stop(err)
 		return nil, err
 	}
 	b := &body{ctx: ctx, from: resp.Body, stop: stop, up: u}
-	b.timer = time.AfterFunc(u.stall, func() { stop(fmt.Errorf("it has sent nothing for %s", u.stall)) })
+	b.timer = time.AfterFunc(u.stall, func() { stop(fmt.Errorf("the transfer has stalled for %s", u.stall)) })
 	b.timer.Stop()
 	skip := offset
 	if resp.StatusCode == http.StatusPartialContent {
@@ -160,12 +165,20 @@ type body struct {
 	stop  context.CancelCauseFunc
 	timer *time.Timer // runs only during Read
 	up    *upstream
+	// waited and received count since the last upstream.minProgress bytes were complete.
+	waited   time.Duration
+	received int
 }
 
 func (b *body) Read(p []byte) (int, error) {
-	b.timer.Reset(b.up.stall)
+	began := time.Now()
+	b.timer.Reset(b.up.stall - b.waited)
 	n, err := b.from.Read(p)
 	b.timer.Stop()
+	b.waited += time.Since(began)
+	if b.received += n; b.received >= b.up.minProgress {
+		b.waited, b.received = 0, 0
+	}
 	if err != nil && !errors.Is(err, io.EOF) {
 		if b.ctx.Err() != nil {
 			err = context.Cause(b.ctx)

@@ -2,10 +2,12 @@ package mirror
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/netip"
@@ -49,7 +51,10 @@ type upstream struct {
 	http         *http.Client
 	credentials  func(ctx context.Context, refused bool) (user, password string, err error)
 	lookup       func(ctx context.Context, network, host string) ([]netip.Addr, error)
+	header       http.Header // added to every request
+	loginHint    string      // how to give a password
 	stall        time.Duration
+	minProgress  int                 // bytes of a blob that must arrive within stall
 	lastResponse atomic.Int64        // Unix time in ns of the last response
 	backoffs     expiringMap[bool]   // whether the last request failed, by key; see backOff
 	retryAfter   expiringMap[string] // the last Retry-After by URL; see retryAfterTransport
@@ -93,7 +98,11 @@ func newUpstream(opt Options) (*upstream, error) {
 	transport.MaxConnsPerHost = maxConnections
 	transport.DisableCompression = true // Content-Length must be the size of the content.
 	transport.HTTP2 = &http.HTTP2Config{SendPingTimeout: pingAfter, PingTimeout: pingTimeout}
+	if opt.rootCAs != nil {
+		transport.TLSClientConfig = &tls.Config{RootCAs: opt.rootCAs}
+	}
 	u := &upstream{url: address, names: namesOf(address, opt.Aliases), credentials: opt.Credentials, lookup: net.DefaultResolver.LookupNetIP, stall: stallTimeout}
+	u.loginHint = "see username in the configuration"
 	u.isHub = u.names[0] == dockerHub || hostName(opt.Name, "https") == dockerHub
 	dial := (&net.Dialer{Timeout: dialTimeout, KeepAlive: headerTimeout}).DialContext
 	if opt.Lookup != nil {
@@ -112,7 +121,7 @@ func (u *upstream) close() { u.http.CloseIdleConnections() }
 // name returns the canonical name of a repository. It adds library/ to Docker Hub's
 // official images.
 func (u *upstream) name(repository string) string {
-	if u.isHub && !strings.Contains(repository, "/") {
+	if u.isHub && repository != "" && !strings.Contains(repository, "/") {
 		return "library/" + repository
 	}
 	return repository
@@ -140,16 +149,19 @@ func (u *upstream) send(ctx context.Context, method, name string, target *url.UR
 	return resp, err
 }
 
-// sendNow is send without checking the rate limits.
+// sendNow is send without checking the rate limits. An empty name stands for the catalog.
 func (u *upstream) sendNow(ctx context.Context, method, name string, target *url.URL, header http.Header) (*http.Response, error) {
-	ctx = auth.AppendScopesForHost(ctx, u.url.Host, auth.ScopeRepository(name, auth.ActionPull))
+	scope := auth.ScopeRegistryCatalog
+	if name != "" {
+		scope = auth.ScopeRepository(name, auth.ActionPull)
+	}
+	ctx = auth.AppendScopesForHost(ctx, u.url.Host, scope)
 	req, err := http.NewRequestWithContext(ctx, method, target.String(), nil)
 	if err != nil {
 		return nil, err
 	}
-	for key, values := range header {
-		req.Header[key] = values
-	}
+	maps.Copy(req.Header, u.header)
+	maps.Copy(req.Header, header)
 	client, err := u.authorized(ctx, false)
 	if err != nil {
 		return nil, err
@@ -224,14 +236,16 @@ func (p *retryAfterTransport) RoundTrip(r *http.Request) (*http.Response, error)
 // maxErrorBody limits how much of an error response is read.
 const maxErrorBody = 16 << 10
 
-// errorMessage returns the first message of an error response; known reports
-// whether it has a registry's format.
-func errorMessage(resp *http.Response) (message string, known bool) {
-	var body struct{ Errors []struct{ Message string } }
+// errorMessage returns the code and the message of the first error in a response; known
+// reports whether it has a registry's format.
+func errorMessage(resp *http.Response) (code, message string, known bool) {
+	var body struct {
+		Errors []struct{ Code, Message string }
+	}
 	text, _ := io.ReadAll(io.LimitReader(resp.Body, maxErrorBody))
 	if json.Unmarshal(text, &body) != nil || len(body.Errors) == 0 {
-		return "", false
+		return "", "", false
 	}
 	detail := strings.Join(strings.Fields(body.Errors[0].Message), " ")
-	return detail[:min(len(detail), 200)], true
+	return body.Errors[0].Code, detail[:min(len(detail), 200)], true
 }

@@ -1,0 +1,362 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/jsonlimit"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+)
+
+const (
+	// requestTimeout limits a request except for the content of a blob, and the wait for
+	// a rate limit. listTimeout limits all pages of a catalog or a tag list.
+	requestTimeout = 2 * time.Minute
+	listTimeout    = 10 * time.Minute
+	// firstRetryPause is doubled for each further attempt of a request.
+	firstRetryPause = 250 * time.Millisecond
+	// minClientProgress is how many bytes of a blob must arrive within stallTimeout.
+	minClientProgress = 16 << 10
+	maxManifest       = 4 << 20
+)
+
+var (
+	// ErrNoCatalog means that a registry does not list its repositories, or not for this login.
+	ErrNoCatalog = errors.New("the registry does not list its repositories")
+	// ErrUnavailable is matched by an error of a Client if other requests would fail too.
+	ErrUnavailable = errors.New("the registry is unavailable")
+)
+
+// ClientOptions configure a Client. URL is required.
+type ClientOptions struct {
+	URL         string
+	Credentials func(ctx context.Context, refused bool) (user, password string, err error) // see Options
+	// LoginHint tells the user how to give a password, if the registry requires one.
+	LoginHint string
+	RootCAs   *x509.CertPool // nil for the system's
+	Header    http.Header    // added to every request
+	// Attempts is how often a request is sent if it fails temporarily; default 1.
+	Attempts int
+	// Dial replaces the dialer in tests.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+}
+
+// Client reads from any registry without caching, and implements transfer.Source. It has the
+// authentication, rate limits, and redirect guard of a Mirror, and it limits the duration and
+// the size of every response. It is safe for concurrent use.
+type Client struct {
+	up       *upstream
+	attempts int
+}
+
+// NewClient returns a Client. It does no I/O.
+func NewClient(opt ClientOptions) (*Client, error) {
+	up, err := newUpstream(Options{URL: opt.URL, Credentials: opt.Credentials, Dial: opt.Dial, rootCAs: opt.RootCAs})
+	if err != nil {
+		return nil, err
+	}
+	up.header, up.minProgress, up.loginHint = opt.Header, minClientProgress, cmp.Or(opt.LoginHint, up.loginHint)
+	return &Client{up: up, attempts: opt.Attempts}, nil
+}
+
+// Close closes idle connections.
+func (c *Client) Close() { c.up.close() }
+
+// Repositories returns the sorted catalog, whose names may be invalid. It fails with
+// ErrNoCatalog if there is none.
+func (c *Client) Repositories(ctx context.Context) ([]string, error) {
+	names, err := c.list(ctx, "", "_catalog", func(content []byte) ([]string, error) {
+		var page struct{ Repositories json.RawMessage }
+		var names []string
+		if err := json.Unmarshal(content, &page); err != nil || page.Repositories == nil {
+			return nil, errors.New("it is not a list of repositories")
+		}
+		err := jsonlimit.Unmarshal(page.Repositories, &names, maxNames)
+		return names, err
+	})
+	var refused *Error
+	if errors.Is(err, errNotFound) || errors.As(err, &refused) && refused.Status != 0 && !refused.isLimit() &&
+		(refused.Status < http.StatusInternalServerError || refused.Status == http.StatusNotImplemented) {
+		return nil, fmt.Errorf("%w: %w", ErrNoCatalog, err)
+	}
+	return names, err
+}
+
+// Tags returns the sorted tags of a repository, which may be invalid. It fails with
+// images.ErrNameUnknown if the registry does not have the repository.
+func (c *Client) Tags(ctx context.Context, repository string) ([]string, error) {
+	if err := images.CheckRepository(repository); err != nil {
+		return nil, err
+	}
+	tags, err := c.list(ctx, repository, "tags/list", parseTagList)
+	if errors.Is(err, errNotFound) {
+		return nil, fmt.Errorf("%w in %s", images.ErrNameUnknown, c.up.url.Host)
+	}
+	return tags, err
+}
+
+func (c *Client) list(ctx context.Context, repository, path string, parse func([]byte) ([]string, error)) (all []string, err error) {
+	err = c.call(ctx, listTimeout, func(ctx context.Context) error {
+		all = nil
+		pages := 0
+		err := c.up.pages(ctx, repository, path, func(_ http.Header, content []byte) error {
+			page, err := parse(content)
+			if all, pages = append(all, page...), pages+1; len(all) > maxNames {
+				return jsonlimit.ErrTooManyValues
+			}
+			return err
+		})
+		if pages > 0 && errors.Is(err, errNotFound) {
+			return c.up.failed(fmt.Errorf("page %d of %s is missing", pages+1, path))
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	slices.Sort(all)
+	return slices.Compact(all), nil
+}
+
+// Tag is a tag in another registry.
+type Tag struct {
+	Name   string
+	Digest digest.Digest
+	Pushed time.Time // zero if the registry does not reveal it
+}
+
+// Resolve looks up a tag or a digest. It fails with images.ErrManifestUnknown only if the
+// registry responds with the code MANIFEST_UNKNOWN, because a proxy may send status 404 for
+// other reasons.
+func (c *Client) Resolve(ctx context.Context, repository, name string) (Tag, error) {
+	invalid := images.CheckRepository(repository)
+	if invalid == nil && digest.Digest(name).Validate() != nil {
+		invalid = images.CheckTag(name)
+	}
+	if invalid != nil {
+		return Tag{}, invalid
+	}
+	tag := Tag{Name: name}
+	err := c.call(ctx, requestTimeout, func(ctx context.Context) error {
+		resp, err := c.up.do(ctx, http.MethodHead, repository, "manifests/"+name, nil, http.Header{"Accept": manifestTypes})
+		if err == nil {
+			resp.Body.Close()
+			tag.Pushed, _ = http.ParseTime(resp.Header.Get("Last-Modified"))
+			if tag.Digest = digest.Digest(resp.Header.Get("Docker-Content-Digest")); tag.Digest.Validate() == nil {
+				return nil
+			}
+		} else if !isInconclusive(err) {
+			return err
+		}
+		m, err := c.up.manifest(ctx, repository, name, maxManifest)
+		if err == nil {
+			tag.Digest = m.Digest
+		}
+		return err
+	})
+	switch {
+	case errors.Is(err, errManifestUnknown):
+		return Tag{}, fmt.Errorf("%w in %s", images.ErrManifestUnknown, c.up.url.Host)
+	case err != nil:
+		return Tag{}, c.unexplained(err)
+	}
+	return tag, nil
+}
+
+// Manifest reads a manifest of up to 4 MiB. It fails with fs.ErrNotExist if the registry
+// responds with the code MANIFEST_UNKNOWN.
+func (c *Client) Manifest(ctx context.Context, repository string, d digest.Digest) (content []byte, mediaType string, err error) {
+	var m *images.Manifest
+	err = c.call(ctx, requestTimeout, func(ctx context.Context) (err error) {
+		m, err = c.up.manifest(ctx, repository, d.String(), maxManifest)
+		return err
+	})
+	switch {
+	case errors.Is(err, errManifestUnknown):
+		return nil, "", fs.ErrNotExist
+	case err != nil:
+		return nil, "", c.unexplained(err)
+	}
+	if err := jsonlimit.Unmarshal(m.Content, &struct{}{}, maxValues); err != nil {
+		return nil, "", c.up.failed(fmt.Errorf("invalid manifest: %w", err))
+	}
+	return m.Content, m.MediaType, nil
+}
+
+// Referrers lists the referrers of a manifest, from the referrers API or the fallback tag.
+func (c *Client) Referrers(ctx context.Context, repository string, d digest.Digest) (all []v1.Descriptor, err error) {
+	err = c.call(ctx, requestTimeout, func(ctx context.Context) (err error) {
+		all, err = c.up.referrers(ctx, repository, d)
+		return err
+	})
+	return all, c.unexplained(err)
+}
+
+// Size returns the size of a blob in bytes. It fails with fs.ErrNotExist if there is none.
+func (c *Client) Size(ctx context.Context, repository string, blob images.Reference) (size int64, err error) {
+	err = c.call(ctx, requestTimeout, func(ctx context.Context) (err error) {
+		size, err = c.up.size(ctx, repository, blob.Digest)
+		return err
+	})
+	if size < 0 {
+		size = blob.Size
+	}
+	return size, c.blobError(err)
+}
+
+// Blob opens a blob at an offset, or fails with fs.ErrNotExist. The reader fails if the blob
+// arrives at less than 16 KiB in 30 seconds, or is longer than its reference states.
+func (c *Client) Blob(ctx context.Context, repository string, blob images.Reference, offset int64) (io.ReadCloser, error) {
+	var content io.ReadCloser
+	err := c.call(ctx, requestTimeout, func(context.Context) (err error) { // The content has its own deadlines.
+		content, err = c.up.blob(ctx, repository, blob.Digest, offset, 0)
+		return err
+	})
+	if err != nil {
+		return nil, c.blobError(err)
+	}
+	size := blob.Size
+	if size <= 0 { // Some old clients omitted the size of the configuration.
+		size = maxManifest
+	}
+	return &boundedBlob{content, size - offset}, nil
+}
+
+// boundedBlob fails instead of filling the disk if a registry keeps sending.
+type boundedBlob struct {
+	io.ReadCloser
+	left int64
+}
+
+func (b *boundedBlob) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if b.left -= int64(n); b.left < 0 {
+		return 0, errors.New("it is longer than its manifest states")
+	}
+	return n, err
+}
+
+func (c *Client) blobError(err error) error {
+	if errors.Is(err, errNotFound) && !errors.Is(err, errProxyNotFound) {
+		return fs.ErrNotExist
+	}
+	return c.unexplained(err)
+}
+
+// unexplained converts errors that could be mistaken for proof that content is missing.
+func (c *Client) unexplained(err error) error {
+	switch {
+	case errors.Is(err, errNotFound):
+		return &Error{Upstream: c.up.url.Host, Status: http.StatusNotFound, Err: fmt.Errorf("status 404: %w", err)}
+	case errors.Is(err, fs.ErrNotExist): // The password file is missing.
+		return errors.New(err.Error())
+	}
+	return err
+}
+
+// Get reads up to limit bytes from a path below the registry's URL, with the permission to
+// pull from a repository or, if that is empty, to list the catalog. For any status but 200, it
+// returns an *Error.
+func (c *Client) Get(ctx context.Context, repository, path string, query url.Values, header http.Header, limit int64) (content []byte, responseHeader http.Header, err error) {
+	target := c.up.url.JoinPath(path)
+	target.RawQuery = query.Encode()
+	err = c.call(ctx, requestTimeout, func(ctx context.Context) error {
+		resp, err := c.up.send(ctx, http.MethodGet, c.up.name(repository), target, header)
+		if err != nil {
+			return c.unexplained(err)
+		}
+		defer resp.Body.Close()
+		responseHeader = resp.Header
+		if content, err = io.ReadAll(io.LimitReader(resp.Body, limit+1)); err != nil {
+			return c.up.failed(err)
+		}
+		if int64(len(content)) > limit {
+			return &Error{Upstream: c.up.url.Host, sent: "too long a response", Err: fmt.Errorf("%s is longer than %d bytes", path, limit)}
+		}
+		return nil
+	})
+	return content, responseHeader, err
+}
+
+// call runs request with a deadline, and repeats it after temporary failures.
+func (c *Client) call(ctx context.Context, timeout time.Duration, request func(context.Context) error) error {
+	for attempt, pause := 1, firstRetryPause; ; attempt, pause = attempt+1, 2*pause {
+		limited, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("it sent no complete response within %s", timeout))
+		err := request(limited)
+		cancel()
+		var failed *Error
+		switch {
+		case err != nil && ctx.Err() != nil:
+			return context.Cause(ctx)
+		case !errors.As(err, &failed) || failed.sent != "" || !failed.isTransient() && failed.Status != http.StatusTooManyRequests:
+			return err
+		}
+		requested, _ := parseRetryAfter(failed.RetryAfter)
+		if attempt >= c.attempts || requested > requestTimeout {
+			if failed.isLimit() || c.isDown(ctx) {
+				return fmt.Errorf("%w: %w", ErrUnavailable, err)
+			}
+			return err
+		}
+		if err := sleep.For(ctx, max(pause, requested)); err != nil {
+			return err
+		}
+	}
+}
+
+// isDown reports whether the registry also fails on the root of its API.
+func (c *Client) isDown(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, headerTimeout)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.up.url.JoinPath("v2/").String(), nil)
+	if err != nil {
+		return true
+	}
+	resp, err := c.up.http.Do(req)
+	if err != nil {
+		return true
+	}
+	resp.Body.Close()
+	return resp.StatusCode >= http.StatusInternalServerError
+}
+
+// SortByPush sorts tags by the time of their push, the oldest first. Tags with the same or
+// an unknown time are in the natural order of their names, in which v9 precedes v10.
+func SortByPush(tags []Tag) {
+	slices.SortFunc(tags, func(a, b Tag) int {
+		return cmp.Or(a.Pushed.Compare(b.Pushed), compareNaturally(a.Name, b.Name), cmp.Compare(a.Name, b.Name))
+	})
+}
+
+// compareNaturally compares two names, and the sequences of digits in them as numbers.
+func compareNaturally(a, b string) int {
+	const digits = "0123456789"
+	for a != "" && b != "" {
+		restA, restB := strings.TrimLeft(a, digits), strings.TrimLeft(b, digits)
+		x, y := strings.TrimLeft(a[:len(a)-len(restA)], "0"), strings.TrimLeft(b[:len(b)-len(restB)], "0")
+		if restA == a || restB == b {
+			x, y, restA, restB = a[:1], b[:1], a[1:], b[1:]
+		}
+		if order := cmp.Or(cmp.Compare(len(x), len(y)), cmp.Compare(x, y)); order != 0 {
+			return order
+		}
+		a, b = restA, restB
+	}
+	return cmp.Compare(a, b)
+}
