@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 )
 
 // readState reads the state file of a backup to learn which manifests are mirrored, and
@@ -63,12 +64,12 @@ func (im *Importer) restoreState(ctx context.Context) error {
 			g.Go(func() error { return im.tagState(gctx, t) })
 		}
 		if b := l.Blocked; b != nil && within(b.repository(), im.opt.Repositories) {
-			return im.retry(gctx, func() error { return im.block(gctx, b) })
+			return transfer.RetryStorage(gctx, func() error { return im.block(gctx, b) })
 		}
 		if l.Token == nil || im.opt.Tokens == nil {
 			return nil
 		}
-		return im.retry(gctx, func() error {
+		return transfer.RetryStorage(gctx, func() error {
 			restored, err := im.opt.Tokens(gctx, l.Token)
 			if restored {
 				im.report.Tokens++
@@ -106,7 +107,7 @@ func (im *Importer) tagState(ctx context.Context, t *stateTag) error {
 		return err
 	}
 	if len(t.States) > 0 {
-		err := im.retry(ctx, func() error {
+		err := transfer.RetryStorage(ctx, func() error {
 			now, err := im.target.Tag(ctx, t.Repository, t.Name)
 			if errors.Is(err, images.ErrTagUnknown) || err == nil && (now.By != by || now.Digest != t.States[0].Digest) {
 				return nil // the tag was not set by this import
@@ -123,5 +124,5 @@ func (im *Importer) tagState(ctx context.Context, t *stateTag) error {
 	if t.Immutable.Validate() != nil {
 		return nil
 	}
-	return im.retry(ctx, func() error { return im.target.DecideTag(ctx, t.Repository, t.Name, t.Immutable) })
+	return transfer.RetryStorage(ctx, func() error { return im.target.DecideTag(ctx, t.Repository, t.Name, t.Immutable) })
 }

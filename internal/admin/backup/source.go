@@ -8,19 +8,19 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 
 	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/ocilayout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// Source provides the repositories that an Importer reads. It is safe for concurrent use.
-type Source interface {
+// catalog lists the images that an Importer copies. It is safe for concurrent use.
+type catalog interface {
 	// Repositories returns the sorted names of all repositories. A source that does not
 	// name its repository returns Unnamed.
 	Repositories(ctx context.Context) ([]string, error)
@@ -28,6 +28,11 @@ type Source interface {
 	// each manifest that no other manifest references. Digests and tags are not
 	// validated. The media type and the tag may be empty.
 	Entries(ctx context.Context, repository string, f func(d digest.Digest, mediaType, tag string) error) error
+}
+
+// Source provides repositories in files. It is safe for concurrent use.
+type Source interface {
+	catalog
 	// Open opens a manifest or a blob of a repository, and returns its size. It returns
 	// fs.ErrNotExist if there is none.
 	Open(ctx context.Context, repository string, d digest.Digest) (io.ReadCloser, int64, error)
@@ -93,34 +98,42 @@ func Open(ctx context.Context, name string) (Source, error) {
 // maxManifest bounds a manifest that is read, in bytes: what the registry accepts.
 const maxManifest = 4 << 20
 
-// readManifest reads and verifies a manifest.
-func readManifest(ctx context.Context, s Source, repository string, d digest.Digest) ([]byte, error) {
-	if err := d.Validate(); err != nil {
-		return nil, fmt.Errorf("%w: %q: %w", images.ErrDigestInvalid, string(d), err)
-	}
-	r, size, err := s.Open(ctx, repository, d)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, errMissing
-	}
+// fileContent adapts a Source to transfer.Source.
+type fileContent struct{ Source }
+
+func (f fileContent) Manifest(ctx context.Context, repository string, d digest.Digest) (content []byte, mediaType string, err error) {
+	r, size, err := f.Open(ctx, repository, d)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", errUnreadable, err)
+		return nil, "", err
 	}
 	defer func() { _ = r.Close() }()
 	if size > maxManifest {
-		return nil, fmt.Errorf("%w: it has %d bytes, but the limit is %d", images.ErrTooLarge, size, maxManifest)
+		return nil, "", fmt.Errorf("%w: it has %d bytes, but the limit is %d", images.ErrTooLarge, size, maxManifest)
 	}
-	content, err := io.ReadAll(io.LimitReader(r, maxManifest+1))
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", errUnreadable, err)
-	}
-	if got := d.Algorithm().FromBytes(content); got != d {
-		return nil, errDamaged
-	}
-	return content, nil
+	content, err = io.ReadAll(io.LimitReader(r, maxManifest+1))
+	return content, "", err
 }
 
-var (
-	errMissing    = errors.New("missing from the source")
-	errDamaged    = errors.New("the content is damaged: it does not match its digest")
-	errUnreadable = errors.New("cannot be read from the source")
-)
+func (f fileContent) Blob(ctx context.Context, repository string, blob images.Reference, offset int64) (io.ReadCloser, error) {
+	r, size, err := f.Open(ctx, repository, blob.Digest)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := io.CopyN(io.Discard, r, min(offset, size)); err != nil { // A file in a tar archive cannot seek.
+		return nil, errors.Join(err, r.Close())
+	}
+	return r, nil
+}
+
+func (f fileContent) Size(ctx context.Context, repository string, blob images.Reference) (int64, error) {
+	r, size, err := f.Open(ctx, repository, blob.Digest)
+	if err != nil {
+		return 0, err
+	}
+	return size, r.Close()
+}
+
+// Referrers returns nothing, because Entries lists the referrers too.
+func (fileContent) Referrers(context.Context, string, digest.Digest) ([]v1.Descriptor, error) {
+	return nil, nil
+}

@@ -117,7 +117,7 @@ type fileSource interface {
 
 // readState calls f for each line of a source's state file. It fails with errNoState if
 // there is none.
-func readState(ctx context.Context, source Source, f func(stateLine) error) error {
+func readState(ctx context.Context, source catalog, f func(stateLine) error) error {
 	files, ok := source.(fileSource)
 	if !ok {
 		return errNoState

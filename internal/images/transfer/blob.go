@@ -1,0 +1,234 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+)
+
+const (
+	// resumableSize is the size from which a blob is stored through an upload, which
+	// survives an interruption. Smaller blobs are not worth the additional writes.
+	resumableSize = 8 << 20
+	// maxInterruptions is how often a transfer may break before it fails. An attempt that
+	// has stored minProgress bytes does not count.
+	maxInterruptions = 3
+	minProgress      = 1 << 20
+	// uploadIDs is the number of IDs under which a blob's upload is looked for.
+	uploadIDs = 8
+)
+
+// blob adds a blob to the repository, unless an earlier call has already succeeded or failed.
+func (r *Repository) blob(ctx context.Context, ref images.Reference) error {
+	if ref.Digest.Validate() != nil {
+		return badBlob(ref.Digest)
+	}
+	unlock, err := r.copier.transfers.Lock(ctx, ref.Digest)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	if known, err := r.blobs.get(ref.Digest); known {
+		return err
+	}
+	err = RetryStorage(ctx, func() error {
+		there, err := r.mount(ctx, ref.Digest)
+		if err != nil || there && !r.copier.opt.Verify {
+			return err
+		}
+		if err := r.copier.slots.Acquire(ctx, 1); err != nil {
+			return err
+		}
+		defer r.copier.slots.Release(1)
+		switch {
+		case there:
+			return r.verify(ctx, ref)
+		case r.copier.opt.DryRun:
+			return r.plan(ctx, ref)
+		}
+		return r.download(ctx, ref)
+	})
+	if ctx.Err() == nil {
+		r.blobs.add(ref.Digest, err)
+	}
+	return err
+}
+
+func badBlob(d digest.Digest) error {
+	return fmt.Errorf("the referenced blob %s is %w", d, errBadBlob)
+}
+
+// sourceError converts an error of the source about a blob.
+func sourceError(d digest.Digest, err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return badBlob(d)
+	}
+	return fmt.Errorf("the referenced blob %s %w: %w", d, errUnreadable, err)
+}
+
+// mount reports whether the repository has a blob, after mounting it from another repository
+// if that is possible.
+func (r *Repository) mount(ctx context.Context, d digest.Digest) (there bool, err error) {
+	target, opt := r.copier.target, &r.copier.opt
+	_, err = target.Blob(ctx, r.to, d)
+	if errors.Is(err, images.ErrBlobUnknown) {
+		if opt.DryRun {
+			holder, err := target.Holder(ctx, d)
+			return holder != "", err
+		}
+		_, err = target.MountAny(ctx, r.to, opt.Reuse, d, opt.By)
+	}
+	if errors.Is(err, images.ErrBlobUnknown) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// verify reads a blob from the source, and checks its digest.
+func (r *Repository) verify(ctx context.Context, ref images.Reference) error {
+	verifier := ref.Digest.Verifier()
+	err := r.stream(ctx, ref, 0, func(content io.Reader) error {
+		_, err := io.Copy(verifier, content)
+		return err
+	})
+	if err == nil && !verifier.Verified() {
+		return badBlob(ref.Digest)
+	}
+	return err
+}
+
+// plan counts a blob that a real run would transfer.
+func (r *Repository) plan(ctx context.Context, ref images.Reference) error {
+	size, err := r.copier.source.Size(ctx, r.from, ref)
+	if err != nil {
+		return sourceError(ref.Digest, err)
+	}
+	if r.copier.planned.add(ref.Digest, nil) {
+		r.count(func(n *Counts) { n.Blobs++; n.Bytes += size })
+	}
+	if r.copier.opt.Verify {
+		return r.verify(ctx, ref)
+	}
+	return nil
+}
+
+// download transfers a blob, whose digest the target verifies.
+func (r *Repository) download(ctx context.Context, ref images.Reference) (err error) {
+	for interruptions := 0; interruptions < maxInterruptions; {
+		var b *images.Blob
+		var added int64
+		if ref.Size < resumableSize {
+			err = r.stream(ctx, ref, 0, func(content io.Reader) (err error) {
+				b, err = r.copier.target.PutBlob(ctx, r.to, content, ref.Digest, r.copier.opt.By)
+				return err
+			})
+		} else {
+			b, added, err = r.resume(ctx, ref)
+		}
+		var broken interruption
+		switch {
+		case err == nil:
+			r.count(func(n *Counts) { n.Blobs++; n.Bytes += b.Size })
+			return nil
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		case errors.Is(err, images.ErrDigestMismatch):
+			err = badBlob(ref.Digest)
+			if ref.Size < resumableSize || added >= ref.Size {
+				return err
+			}
+			interruptions++ // The damage may be in the part that an earlier attempt stored.
+		case !errors.As(err, &broken):
+			return err
+		case added < minProgress:
+			interruptions++
+		}
+	}
+	return err
+}
+
+// resume continues the upload of a blob, and returns how many bytes it has added to it.
+func (r *Repository) resume(ctx context.Context, ref images.Reference) (b *images.Blob, added int64, err error) {
+	target := r.copier.target
+	upload, err := r.upload(ctx, ref.Digest)
+	if err != nil {
+		return nil, 0, err
+	}
+	if upload.Size < ref.Size {
+		err = r.stream(ctx, ref, upload.Size, func(content io.Reader) error {
+			now, err := target.Append(ctx, r.to, upload.ID, upload.Size, ref.Digest.Algorithm(), content)
+			added = now.Size - upload.Size
+			return err
+		})
+		if err != nil {
+			return nil, added, err
+		}
+	}
+	b, err = target.Finish(ctx, r.to, upload.ID, -1, nil, ref.Digest, r.copier.opt.By)
+	if errors.Is(err, images.ErrDigestMismatch) {
+		if err := target.CancelUpload(ctx, r.to, upload.ID); err != nil {
+			return nil, added, err
+		}
+	}
+	return b, added, err
+}
+
+// upload returns the upload for a blob. Its ID is derived from the repository and the digest,
+// so that another process finds it. An ID cannot be used again after its upload has ended,
+// so there is a sequence of them.
+func (r *Repository) upload(ctx context.Context, d digest.Digest) (images.Upload, error) {
+	for i := range uploadIDs {
+		id := digest.FromString(fmt.Sprint("transfer ", r.to, "@", d, " ", i)).Encoded()[:32]
+		upload, err := r.copier.target.Upload(ctx, r.to, id)
+		if !errors.Is(err, images.ErrUploadUnknown) && upload.Digest == "" {
+			return upload, err
+		}
+	}
+	return images.Upload{ID: images.NewUploadID()}, nil
+}
+
+// interruption is an error of the source after it has begun to send a blob.
+type interruption struct{ error }
+
+func (e interruption) Unwrap() error { return e.error }
+
+// stream opens a blob of the source at an offset, and passes it to consume.
+func (r *Repository) stream(ctx context.Context, ref images.Reference, offset int64, consume func(io.Reader) error) error {
+	content, err := r.copier.source.Blob(ctx, r.from, ref, offset)
+	if err != nil {
+		return sourceError(ref.Digest, err)
+	}
+	defer func() { _ = content.Close() }()
+	metered := &reader{ctx: ctx, from: content, copier: r.copier}
+	if err = consume(metered); metered.err != nil {
+		return interruption{sourceError(ref.Digest, metered.err)}
+	}
+	return err
+}
+
+// reader counts and rate-limits the bytes of a blob. It records a read error, to distinguish
+// it from errors of the target.
+type reader struct {
+	ctx    context.Context //nolint:containedctx // Read has no context.
+	from   io.Reader
+	copier *Copier
+	err    error
+}
+
+func (r *reader) Read(b []byte) (int, error) {
+	n, err := r.from.Read(b)
+	r.copier.bytes.Add(int64(n))
+	if err := r.copier.limit.Wait(r.ctx, n); err != nil {
+		return n, err
+	}
+	if err != nil && err != io.EOF { //nolint:errorlint // A wrapped EOF is a broken connection.
+		r.err = err
+	}
+	return n, err
+}

@@ -1,0 +1,233 @@
+// Package transfer copies images from files or from another registry into an images.Store,
+// with unchanged digests. It stores an image completely before the caller sets a tag, and
+// it skips stored content, so that a repeated call resumes an interrupted one.
+package transfer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+	"golang.org/x/sync/semaphore"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/throttle"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+)
+
+// Source provides the content that a Copier reads. Its methods are called concurrently and
+// with valid digests, and fail with fs.ErrNotExist for missing content. The Copier verifies
+// all content, but the Source must limit the duration and the size of its responses.
+type Source interface {
+	// Manifest reads a manifest. Its media type may be empty.
+	Manifest(ctx context.Context, repository string, d digest.Digest) (content []byte, mediaType string, err error)
+	// Blob opens a blob at an offset.
+	Blob(ctx context.Context, repository string, blob images.Reference, offset int64) (io.ReadCloser, error)
+	// Size returns the size of a blob in bytes.
+	Size(ctx context.Context, repository string, blob images.Reference) (int64, error)
+	// Referrers lists the manifests whose subject is d.
+	Referrers(ctx context.Context, repository string, d digest.Digest) ([]v1.Descriptor, error)
+}
+
+// Options configure a Copier.
+type Options struct {
+	// By is the user that the records of the copied content show.
+	By string
+	// Jobs is how many blobs are transferred at once; default 4.
+	Jobs int
+	// Rate limits reads of blobs, in bytes per second; 0 means no limit.
+	Rate int64
+	// Sparse accepts an index with children that the source lacks.
+	Sparse bool
+	// DryRun only counts what would be copied.
+	DryRun bool
+	// Verify also reads and verifies the content that the target already has.
+	Verify bool
+	// Reuse selects the repositories of the target whose blobs are mounted instead of
+	// copied. If it is nil, all are, so a source that knows a digest can make any stored blob
+	// readable in the repositories that it is copied to.
+	Reuse func(repository string) bool
+	// Origin, if not nil, returns the upstream registry of a mirrored manifest, or "" for
+	// a pushed one. A mirrored manifest may lack blobs.
+	Origin func(repository string, d digest.Digest) string
+}
+
+// Copier copies images from one source. It is safe for concurrent use.
+type Copier struct {
+	source Source
+	target *images.Store
+	opt    Options
+
+	slots     *semaphore.Weighted // for blob transfers
+	limit     *throttle.Limiter
+	transfers Locks
+	planned   results // blobs that a dry run has counted
+
+	bytes, manifests atomic.Int64
+}
+
+// NewCopier returns a Copier. It does no I/O.
+func NewCopier(source Source, target *images.Store, opt Options) *Copier {
+	opt.Jobs = cmp.Or(opt.Jobs, 4)
+	return &Copier{
+		source: source, target: target, opt: opt,
+		slots: semaphore.NewWeighted(int64(opt.Jobs)), limit: throttle.New(opt.Rate, min(opt.Rate, 1<<20)),
+	}
+}
+
+// Bytes returns how many bytes of blobs have been read from the source.
+func (c *Copier) Bytes() int64 { return c.bytes.Load() }
+
+// Manifests returns how many manifests have been examined.
+func (c *Copier) Manifests() int64 { return c.manifests.Load() }
+
+// Counts describes what was added to a repository or, in a dry run, would be.
+type Counts struct {
+	Manifests int
+	Blobs     int   // blobs that were transferred, as opposed to mounted
+	Bytes     int64 // total size of these blobs
+	Sparse    int   // children of the added indexes that the source lacks
+}
+
+// Repository copies images from one repository to another. It remembers which blobs it has
+// copied or failed to copy, so each pass over a repository needs a new one. It is safe for
+// concurrent use.
+type Repository struct {
+	// Salvage, if not nil, is called for a child of an index that cannot be copied, and
+	// the index is stored without that child. Set it before the first call of Copy.
+	Salvage func(child digest.Digest, err error)
+
+	copier   *Copier
+	from, to string
+	storing  Locks   // manifests
+	blobs    results // blobs that need no further attempt
+	planned  results // manifests that a dry run has counted
+
+	mu     sync.Mutex
+	counts Counts
+}
+
+// Repository prepares to copy from a repository of the source to one of the target.
+func (c *Copier) Repository(from, to string) *Repository {
+	return &Repository{copier: c, from: from, to: to}
+}
+
+// Counts returns what has been added so far.
+func (r *Repository) Counts() Counts {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.counts
+}
+
+func (r *Repository) count(f func(*Counts)) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	f(&r.counts)
+}
+
+// SetTag points a tag to a stored manifest. It fails with images.ErrPrecondition unless the
+// tag points to old. An empty old means that the tag must not exist.
+func (r *Repository) SetTag(ctx context.Context, tag string, d, old digest.Digest) error {
+	m, err := r.stored(ctx, d)
+	if err != nil {
+		return err
+	}
+	if m == nil {
+		return errDeleted
+	}
+	p := images.PutManifest{Content: m.Content, MediaType: m.MediaType, Digest: d, Tags: []string{tag}}
+	if old == "" {
+		p.IfNoneMatch = []digest.Digest{"*"}
+	} else {
+		p.IfMatch = []digest.Digest{old}
+	}
+	return r.put(ctx, p)
+}
+
+// stored returns a manifest of the target, or nil if there is none.
+func (r *Repository) stored(ctx context.Context, d digest.Digest) (m *images.Manifest, err error) {
+	err = RetryStorage(ctx, func() (err error) {
+		m, err = r.copier.target.Manifest(ctx, r.to, d)
+		if errors.Is(err, images.ErrManifestUnknown) {
+			return nil
+		}
+		return err
+	})
+	return m, err
+}
+
+func (r *Repository) put(ctx context.Context, p images.PutManifest) error {
+	p.By, p.Imported, p.Origin = r.copier.opt.By, true, r.origin(p.Digest)
+	return RetryStorage(ctx, func() error {
+		_, err := r.copier.target.PutManifest(ctx, r.to, p)
+		return err
+	})
+}
+
+func (r *Repository) origin(d digest.Digest) string {
+	if r.copier.opt.Origin == nil {
+		return ""
+	}
+	return r.copier.opt.Origin(r.to, d)
+}
+
+var (
+	errMissing    = errors.New("missing from the source")
+	errDamaged    = errors.New("the content is damaged: it does not match its digest")
+	errBadBlob    = errors.New("missing or damaged")
+	errUnreadable = errors.New("cannot be read from the source")
+	errTooComplex = errors.New("the image is too complex")
+	errDeleted    = errors.New("it was deleted here while it was being copied")
+)
+
+var refusals = []error{
+	images.ErrManifestInvalid, images.ErrTooLarge, images.ErrDigestMismatch, images.ErrDigestInvalid, images.ErrTagInvalid,
+	images.ErrNameInvalid, images.ErrDenied, images.ErrPrecondition,
+	errMissing, errDamaged, errBadBlob, errUnreadable, errTooComplex, errDeleted,
+}
+
+// IsRefusal reports whether an error was caused by the source, the content, or a policy, as
+// opposed to the storage of the target. Other images can then still be copied.
+func IsRefusal(err error) bool {
+	var missing *images.MissingError
+	return errors.As(err, &missing) || slices.ContainsFunc(refusals, func(e error) bool { return errors.Is(err, e) })
+}
+
+// RetryStorage is Retry for all errors except refusals.
+func RetryStorage(ctx context.Context, try func() error) error {
+	return Retry(ctx, FirstPause, IsRefusal, try)
+}
+
+// maxResults limits the memory of a results cache to about 30 MiB.
+const maxResults = 1 << 18
+
+// results caches the outcomes of operations on digests. It is emptied when it is full, which
+// only causes operations to be repeated. The zero value is ready to use.
+type results struct {
+	mu  sync.Mutex
+	all map[digest.Digest]error
+}
+
+func (r *results) get(d digest.Digest) (known bool, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	err, known = r.all[d]
+	return known, err
+}
+
+// add records an outcome, and reports whether it is the first one for d.
+func (r *results) add(d digest.Digest, err error) (first bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	_, known := r.all[d]
+	if r.all == nil || len(r.all) == maxResults {
+		r.all = make(map[digest.Digest]error)
+	}
+	r.all[d] = err
+	return !known
+}

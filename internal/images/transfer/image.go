@@ -1,0 +1,174 @@
+package transfer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"github.com/opencontainers/go-digest"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+)
+
+// These limits end the copy of an image to which a source keeps adding manifests.
+const (
+	maxDepth     = 8      // nested indexes
+	maxManifests = 10_000 // including children and referrers
+)
+
+// Copy stores a manifest with its blobs, its children, and the referrers of all stored
+// manifests. It sets no tag. mediaType is a hint, or "". If the target has the manifest,
+// Copy only adds missing children and new referrers. See IsRefusal for its errors.
+func (r *Repository) Copy(ctx context.Context, d digest.Digest, mediaType string) error {
+	im := &image{Repository: r, visited: make(map[digest.Digest]error)}
+	if err := im.manifest(ctx, d, mediaType, 0); err != nil {
+		return err
+	}
+	for i := 0; i < len(im.subjects); i++ { // The list grows, because referrers can have referrers.
+		referrers, err := r.copier.source.Referrers(ctx, r.from, im.subjects[i])
+		if err != nil {
+			return fmt.Errorf("the referrers of %s %w: %w", im.subjects[i], errUnreadable, err)
+		}
+		for _, ref := range referrers {
+			err := im.manifest(ctx, ref.Digest, ref.MediaType, 0)
+			// The index under a fallback tag keeps listing referrers that were deleted.
+			if err != nil && !isMissing(err) {
+				return fmt.Errorf("referrer %s: %w", ref.Digest, err)
+			}
+		}
+	}
+	return nil
+}
+
+// isMissing reports whether a manifest itself is missing, as opposed to one of its children.
+func isMissing(err error) bool {
+	return err == errMissing //nolint:errorlint // The error of a child is wrapped.
+}
+
+// image is the state of one call of Copy.
+type image struct {
+	*Repository
+	visited  map[digest.Digest]error
+	subjects []digest.Digest // manifests that the target has now
+}
+
+// manifest copies a manifest and its references, unless it was visited before.
+func (im *image) manifest(ctx context.Context, d digest.Digest, mediaType string, depth int) error {
+	if err, visited := im.visited[d]; visited {
+		return err
+	}
+	switch {
+	case depth > maxDepth:
+		return fmt.Errorf("%w: it has more than %d levels of indexes", errTooComplex, maxDepth)
+	case len(im.visited) >= maxManifests:
+		return fmt.Errorf("%w: it has more than %d manifests and referrers", errTooComplex, maxManifests)
+	}
+	err := im.store(ctx, d, mediaType, depth)
+	im.copier.manifests.Add(1)
+	if im.visited[d] = err; err == nil {
+		im.subjects = append(im.subjects, d)
+	}
+	return err
+}
+
+func (im *image) store(ctx context.Context, d digest.Digest, mediaType string, depth int) error {
+	if err := images.CheckDigest(d); err != nil {
+		return err
+	}
+	// The lock is held while the children are copied. This cannot deadlock, because
+	// verified digests cannot form a cycle.
+	unlock, err := im.storing.Lock(ctx, d)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	m, err := im.stored(ctx, d)
+	if err != nil {
+		return err
+	}
+	opt, isNew := &im.copier.opt, m == nil
+	if isNew || opt.Verify {
+		if m, err = im.read(ctx, d, mediaType); err != nil {
+			return err
+		}
+	}
+	mediaType, references, err := im.copier.target.References(m.Content, m.MediaType)
+	if err != nil {
+		return err
+	}
+	if isNew || opt.Verify {
+		if err := im.copyBlobs(ctx, d, references); err != nil {
+			return err
+		}
+	}
+	absent, err := im.copyChildren(ctx, references, depth+1)
+	switch {
+	case err != nil || !isNew:
+		return err
+	case !opt.DryRun:
+		if err := im.put(ctx, images.PutManifest{Content: m.Content, MediaType: mediaType, Digest: d}); err != nil {
+			return err
+		}
+	case !im.planned.add(d, nil):
+		return nil
+	}
+	im.count(func(n *Counts) { n.Manifests++; n.Sparse += absent })
+	return nil
+}
+
+// read reads a manifest from the source, and verifies it.
+func (r *Repository) read(ctx context.Context, d digest.Digest, mediaType string) (*images.Manifest, error) {
+	content, stated, err := r.copier.source.Manifest(ctx, r.from, d)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, errMissing
+	case err != nil:
+		return nil, fmt.Errorf("%w: %w", errUnreadable, err)
+	case d.Algorithm().FromBytes(content) != d:
+		return nil, errDamaged
+	}
+	return &images.Manifest{Content: content, MediaType: cmp.Or(mediaType, stated)}, nil
+}
+
+// copyChildren copies the manifests in an index, and returns how many the source lacks.
+func (im *image) copyChildren(ctx context.Context, references []images.Reference, depth int) (absent int, err error) {
+	for _, ref := range references {
+		if !ref.Manifest {
+			continue
+		}
+		switch err := im.manifest(ctx, ref.Digest, ref.MediaType, depth); {
+		case err == nil:
+		case isMissing(err) && im.copier.opt.Sparse:
+			absent++
+		case im.Salvage != nil && IsRefusal(err) && ctx.Err() == nil:
+			im.Salvage(ref.Digest, err)
+		default:
+			return 0, fmt.Errorf("child %s: %w", ref.Digest, err)
+		}
+	}
+	return absent, nil
+}
+
+// copyBlobs copies the blobs of the manifest d. After a failure, it starts no more transfers
+// but lets the running ones finish, because other manifests may need their blobs too.
+func (r *Repository) copyBlobs(ctx context.Context, d digest.Digest, references []images.Reference) error {
+	g, failed := errgroup.WithContext(context.WithoutCancel(ctx))
+	g.SetLimit(r.copier.opt.Jobs)
+	mirrored := r.origin(d) != ""
+	for _, ref := range references {
+		if ref.Manifest || failed.Err() != nil {
+			continue
+		}
+		g.Go(func() error {
+			err := r.blob(ctx, ref)
+			if errors.Is(err, errBadBlob) && (ref.Optional || mirrored || ref.Child && r.copier.opt.Sparse) {
+				return nil
+			}
+			return err
+		})
+	}
+	return g.Wait()
+}
