@@ -29,7 +29,7 @@ import (
 type app struct {
 	t *testing.T
 	*httptest.Server
-	serving *atomic.Int32 // requests
+	serving *atomic.Int32 // the number of requests in progress
 }
 
 func serve(t *testing.T, c *ellipticstest.Cluster, parameters map[string]any) *app {
@@ -199,7 +199,8 @@ func TestResumeAfterHangUp(t *testing.T) {
 		require.Equal(t, http.StatusNoContent, resp.StatusCode)
 		return resp.Header.Get("Range") == fmt.Sprintf("0-%d", sent-1)
 	}, 20*time.Second, 5*time.Millisecond, "what the client sent is lost")
-	// Distribution lets both write to one upload, and the last to close it wins.
+	// Wait for the first PATCH, because Distribution lets both requests write
+	// to one upload, and the last to close it wins.
 	require.Eventually(t, func() bool { return first.serving.Load() == 0 }, 20*time.Second, time.Millisecond)
 	resp = second.do("PATCH", resp.Header.Get("Location"), bytes.NewReader(content[sent:]))
 	require.Equal(t, http.StatusAccepted, resp.StatusCode)

@@ -14,8 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
-// Distribution's program reads variables for storage.elliptics, whose names without
-// underscores are there for this.
+// Distribution's binary can set storage.elliptics through environment
+// variables. That is why the keys also have names without underscores.
 func TestParametersFromDistributionsEnvironment(t *testing.T) {
 	t.Setenv("REGISTRY_STORAGE_ELLIPTICS_NODES", "db1:1025:2 db2:1025:2")
 	t.Setenv("REGISTRY_STORAGE_ELLIPTICS_GROUPS", "[1, 2,3]")
@@ -33,8 +33,9 @@ func TestParametersFromDistributionsEnvironment(t *testing.T) {
 	require.Equal(t, []string{"mix_states"}, p.NodeFlags)
 }
 
-// distributionKeys adds each key that Distribution reads to a list. What hangs on a
-// driver, or on a kind of authentication, has no type there.
+// distributionKeys appends every configuration key that Distribution reads to
+// list. Keys specific to a driver or an authentication method are untyped
+// there, and so are not included.
 func distributionKeys(t reflect.Type, path string, list []string) []string {
 	for t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice {
 		t = t.Elem()
@@ -56,8 +57,8 @@ func distributionKeys(t reflect.Type, path string, list []string) []string {
 	return list
 }
 
-// The registry's own configuration is tested against a list of Distribution's keys:
-// it is complete.
+// The configuration package is tested against a list of Distribution's keys.
+// This test checks that the list is complete.
 func TestListOfDistributionsKeys(t *testing.T) {
 	text, err := os.ReadFile("../internal/config/testdata/distribution-keys.txt")
 	require.NoError(t, err)

@@ -77,7 +77,7 @@ func TestMissingPaths(t *testing.T) {
 	for name, file := range map[string]string{"Delete": "", "Move": "data", "Append": "data"} {
 		require.Equal(t, missing(upload(1, file)), ops[name](context.Background(), upload(1, file)), "%s %s", name, file)
 	}
-	// A directory has no content, a file no entries.
+	// A directory cannot be read, and a file cannot be listed.
 	for _, name := range []string{"GetContent", "Reader", "ReaderRange"} {
 		require.Equal(t, missing("/dir"), ops[name](context.Background(), "/dir"), name)
 	}
@@ -270,7 +270,7 @@ func TestHealthIsAQuorum(t *testing.T) {
 	require.Equal(t, "/f", string(get(t, d, "/f")))
 }
 
-func TestHealthObeysItsContext(t *testing.T) {
+func TestHealthHonorsContext(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)
 	d := open(t, c, map[string]any{"waittimeout": "1h"})

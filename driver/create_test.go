@@ -15,8 +15,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// The first thing that Distribution's garbage-collect does is to list a directory. It gives up
-// if that fails.
+// Distribution's garbage-collect lists a directory right away and exits if that
+// fails, so the driver must be connected when it is created.
 func TestCreateWaitsForTheCluster(t *testing.T) {
 	t.Parallel()
 	ctx := context.Background()
@@ -51,7 +51,8 @@ func TestCreateWaitsForAMajority(t *testing.T) {
 	require.NoError(t, d.PutContent(ctx, "/f", nil))
 }
 
-// A registry starts while its cluster is down, and works once it is back.
+// A registry starts while its cluster is down, and works once the cluster is
+// back.
 func TestCreateWithoutACluster(t *testing.T) {
 	t.Parallel()
 	ctx := context.Background()

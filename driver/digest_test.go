@@ -50,8 +50,8 @@ func TestMoveChecksTheDigest(t *testing.T) {
 	finish(2, "hello", []byte("no state"))
 	require.ErrorContains(t, d.Move(ctx, upload(2, "data"), blobPath("hello")), "hash state")
 
-	// Distribution has verified uploads without a state itself. States for
-	// other lengths are ignored.
+	// An upload without a hash state has been verified by Distribution itself.
+	// Hash states for other lengths are ignored.
 	finish(3, "other", nil)
 	require.NoError(t, d.Move(ctx, upload(3, "data"), blobPath("other")))
 }

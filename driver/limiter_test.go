@@ -24,7 +24,7 @@ func silence(c *ellipticstest.Cluster) (f *ellipticstest.Failure, stop func()) {
 
 // An operation that waits because of maxthreads fails when its context ends.
 // Name, which Distribution calls all the time, never waits.
-func TestWaitingForATurnObeysContexts(t *testing.T) {
+func TestMaxThreadsWaitHonorsContext(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)
 	d := open(t, c, map[string]any{"maxthreads": 1, "waittimeout": "1h"})
@@ -59,7 +59,7 @@ func TestWaitingForATurnObeysContexts(t *testing.T) {
 }
 
 // A walk must not block the operations of its callback.
-func TestWalkHoldsNoTurn(t *testing.T) {
+func TestWalkHoldsNoThreadSlot(t *testing.T) {
 	t.Parallel()
 	d := open(t, ellipticstest.Start(t), map[string]any{"maxthreads": 1})
 	put(t, d, "/r/a/1", "/r/b/1", "/r/c/1")

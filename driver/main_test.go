@@ -19,9 +19,10 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// Most tests wait. The command line takes precedence.
+	// Most tests mainly wait, so run several in parallel. A -parallel flag on
+	// the command line overrides this.
 	_ = flag.Set("test.parallel", "8")
-	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("github.com/docker/go-events.(*Broadcaster).run")) // of Distribution's app
+	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("github.com/docker/go-events.(*Broadcaster).run")) // leaked by Distribution's app
 }
 
 // open creates a driver on a test cluster from configuration parameters.

@@ -32,13 +32,13 @@ func TestSuite(t *testing.T) {
 // parallel ones, in each group.
 var big = flag.Bool("big", false, "run Distribution's suite in full size; it stores 20 GiB in the directory for temporary files")
 
-// suites is held while a suite runs: its runs share a buffer with what they expect,
-// and one of its tests writes to that.
+// suites serializes runs of the suite. They share a buffer of expected content,
+// which one of the suite's tests modifies.
 var suites sync.Mutex
 
-// runSuite runs Distribution's suite on d: without -big, in its short form, and
-// without TestStatCall, which sleeps for 15 seconds. The contract's tests and
-// TestRewriteIsNewer check the same.
+// runSuite runs Distribution's suite on d. Without -big, it runs the short form
+// and skips TestStatCall, which sleeps for 15 seconds; the contract tests and
+// TestRewriteIsNewer cover the same behavior.
 func runSuite(t *testing.T, d storagedriver.StorageDriver) {
 	t.Helper()
 	suites.Lock()
@@ -50,7 +50,8 @@ func runSuite(t *testing.T, d storagedriver.StorageDriver) {
 	testsuites.Driver(t, func() (storagedriver.StorageDriver, error) { return d, nil }, false)
 }
 
-// setFlag sets one of the flags that the suite reads, and returns what restores it.
+// setFlag sets a flag that the suite reads, and returns a function that
+// restores it.
 func setFlag(t *testing.T, name, value string) func() {
 	t.Helper()
 	was := flag.Lookup(name).Value.String()
@@ -58,14 +59,14 @@ func setFlag(t *testing.T, name, value string) func() {
 	return func() { _ = flag.Set(name, was) }
 }
 
-// suitePatience is long because the suite transfers gigabytes on machines that
+// suiteTimeout is long because the suite transfers gigabytes on machines that
 // may be busy. Stopped nodes refuse connections immediately.
-const suitePatience = "30s"
+const suiteTimeout = "30s"
 
 func suiteDriver(t *testing.T) *driver.Driver {
 	remotes, groups := ioservtest.Given(t)
 	if len(remotes) == 0 {
-		return open(t, ellipticstest.Start(t, 1), map[string]any{"waittimeout": suitePatience})
+		return open(t, ellipticstest.Start(t, 1), map[string]any{"waittimeout": suiteTimeout})
 	}
 	// The suite expects an empty storage, but servers may have files of an
 	// earlier run.
@@ -82,7 +83,7 @@ func suiteDriver(t *testing.T) *driver.Driver {
 func TestSuiteOnThreeGroupsOfThreeNodes(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 1, 1, 2, 2, 2, 3, 3, 3)
-	d := open(t, c, map[string]any{"groups": "1 2 3", "waittimeout": suitePatience})
+	d := open(t, c, map[string]any{"groups": "1 2 3", "waittimeout": suiteTimeout})
 	stopping := &stopsHalfway{StorageDriver: d, stop: func() { c.Stop(4) }}
 	runSuite(t, stopping)
 	require.Nil(t, c.Node(4), "no node was stopped")

@@ -101,8 +101,8 @@ func TestLateHashStatesAreDropped(t *testing.T) {
 			}
 			_ = w.Close() // may fail, because the upload no longer exists
 			for _, d := range []*driver.Driver{d, other} {
-				// A status request that has read startedat before the end of
-				// the upload.
+				// Simulate a status request that read startedat before the
+				// upload finished.
 				_, err := d.Writer(ctx, upload(1, "data"), true)
 				require.Equal(t, missing(upload(1, "data")), err)
 				list, err := d.List(ctx, uploadsOfHello)

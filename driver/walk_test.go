@@ -66,7 +66,7 @@ func TestWalkAfterHint(t *testing.T) {
 		for _, p := range rapid.SliceOfN(path, 1, 12).Draw(t, "files") {
 			err := d.PutContent(context.Background(), root+p, nil)
 			if err != nil && !strings.Contains(err.Error(), "directory") {
-				t.Fatal(err) // other than a file in place of a directory
+				t.Fatal(err) // only a file in place of a directory is an expected error
 			}
 		}
 		all, err := walk(d, root, "", nil)

@@ -15,7 +15,7 @@ import (
 
 // An invalid reply to a READ causes an error that names the problem, and the
 // connection stays open unless the stream is out of sync.
-func TestStrangeAnswers(t *testing.T) {
+func TestInvalidReplies(t *testing.T) {
 	t.Parallel()
 	attr := func(edit func(*wire.IOAttr), h wire.Header) []byte {
 		a := wire.IOAttr{ID: h.ID, Size: 4, TotalSize: 4}
@@ -24,7 +24,7 @@ func TestStrangeAnswers(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		answer func(h wire.Header) []byte
-		want   string // empty: data
+		want   string // the expected error, or empty for success
 		is     error
 	}{
 		"good":           {func(h wire.Header) []byte { return readAnswer(h, 0, "data") }, "", nil},
@@ -108,13 +108,13 @@ func TestStrangeAnswers(t *testing.T) {
 			require.Eventually(t, func() bool {
 				r, err := s.Read(t.Context(), id(3), 0, 0)
 				return err == nil && string(r.Data) == "next"
-			}, patience, instant)
+			}, waitTimeout, instant)
 		})
 	}
 }
 
 // Invalid FileInfo in replies to writes and lookups.
-func TestStrangeFileInfo(t *testing.T) {
+func TestInvalidFileInfo(t *testing.T) {
 	f := startFake(t, func(f *fake) {
 		f.handle = func(fc *fakeConn, h wire.Header, _ []byte) { fc.reply(h, 0, 0, make([]byte, 10)) }
 	})

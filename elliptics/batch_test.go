@@ -53,7 +53,7 @@ func TestBatch(t *testing.T) {
 	}
 }
 
-// Operations whose reply does not arrive fail on their own, in time.
+// Operations of a batch that get no reply time out individually.
 func TestBatchWithoutSomeReplies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := pipeFake(t, func(f *fake) {

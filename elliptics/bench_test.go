@@ -38,7 +38,7 @@ func benchServers(b *testing.B, run func(b *testing.B, s *elliptics.Session)) {
 
 func benchSession(b *testing.B, remotes []string, group uint32) *elliptics.Session {
 	n := connect(b, remotes, func(c *elliptics.Config) { c.Logger = slog.New(slog.DiscardHandler) })
-	require.Eventually(b, func() bool { return len(n.Backends(group)) > 0 }, patience, instant)
+	require.Eventually(b, func() bool { return len(n.Backends(group)) > 0 }, waitTimeout, instant)
 	return n.NewSession(group).WithNamespace(fmt.Sprintf("bench-%d-%d", os.Getpid(), time.Now().UnixNano()))
 }
 

@@ -27,7 +27,7 @@ func TestReconnect(t *testing.T) {
 	_, err := s.WriteData(t.Context(), key, []byte("before"))
 	require.NoError(t, err)
 	c.Stop(0)
-	require.Eventually(t, func() bool { return connected(n) == 0 }, patience, instant)
+	require.Eventually(t, func() bool { return connected(n) == 0 }, waitTimeout, instant)
 	_, err = s.Read(t.Context(), key, 0, 0)
 	require.ErrorIs(t, err, elliptics.ErrNoRoute)
 	require.ErrorContains(t, err, "no node is connected")
@@ -36,7 +36,7 @@ func TestReconnect(t *testing.T) {
 	require.Eventually(t, func() bool {
 		r, err := s.Read(t.Context(), key, 0, 0)
 		return err == nil && string(r.Data) == "before"
-	}, patience, instant)
+	}, waitTimeout, instant)
 	require.NoError(t, n.Remotes()[0].Err)
 }
 
@@ -141,7 +141,7 @@ func TestResetAndHalfAnAnswer(t *testing.T) {
 	require.NoError(t, err)
 	for _, f := range []node.Fault{{Reset: true}, {ResetAnswer: true}} {
 		c.Fail(0, wire.CmdRead, 1, f)
-		// A client of its own, since the one before may still be connecting again.
+		// Use a new client, because the previous one may still be reconnecting.
 		_, err = connect(t, c.Remotes()).NewSession(1).Read(t.Context(), key, 0, 0)
 		require.ErrorIs(t, err, elliptics.ErrConnectionReset)
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 )
 
-// Programs that were written for the former names build and work.
-func TestFormerNames(t *testing.T) {
+// Programs that use the deprecated names still build and work.
+func TestDeprecatedNames(t *testing.T) {
 	c := ellipticstest.Start(t, 1)
 	var n *elliptics.Node
 	n, err := elliptics.NewNode(elliptics.Config{Remotes: c.Remotes()})

@@ -21,15 +21,16 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// The tests keep little and throw away much, which need not be collected as often.
+// The tests create much garbage and keep little, so the garbage collector can
+// run less often.
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(400)
 	goleak.VerifyTestMain(m)
 }
 
 const (
-	patience = 20 * time.Second // bounds every wait of a test
-	instant  = 5 * time.Millisecond
+	waitTimeout = 20 * time.Second // the timeout for every wait in a test
+	instant     = 5 * time.Millisecond
 )
 
 // connect opens a client with short time-outs, applies edit to its
@@ -37,7 +38,7 @@ const (
 func connect(t testing.TB, remotes []string, edit ...func(*elliptics.Config)) *elliptics.Client {
 	t.Helper()
 	n := open(t, remotes, edit...)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	require.NoError(t, n.Wait(ctx))
 	return n
@@ -65,7 +66,7 @@ func cluster(t testing.TB, groups ...uint32) (*ellipticstest.Cluster, *elliptics
 	t.Helper()
 	c := ellipticstest.Start(t, groups...)
 	n := connect(t, c.Remotes())
-	require.Eventually(t, func() bool { return connected(n) == c.Len() }, patience, instant)
+	require.Eventually(t, func() bool { return connected(n) == c.Len() }, waitTimeout, instant)
 	return c, n
 }
 
@@ -99,7 +100,7 @@ type fake struct {
 	conns    map[*fakeConn]bool
 	asked    []wire.Version // versions requested in handshakes
 	backends []wire.BackendIDs
-	nodes    []wire.Addr // of ROUTE_LIST
+	nodes    []wire.Addr // the nodes returned by ROUTE_LIST
 }
 
 type fakeConn struct {

@@ -105,7 +105,7 @@ func TestGoldenHandshakes(t *testing.T) {
 			}
 			r, dialed := dialReplay(t, packets, hangUp)
 			n := connect(t, []string{c.remote}, oneConnection, dialed)
-			require.Eventually(t, func() bool { return connected(n) == len(c.nodes) }, patience, instant)
+			require.Eventually(t, func() bool { return connected(n) == len(c.nodes) }, waitTimeout, instant)
 			require.Len(t, n.Remotes(), len(c.nodes))
 			for _, remote := range n.Remotes() {
 				h, routes := announced(t, packets, c.nodes[remote.Address])
@@ -122,7 +122,7 @@ func TestGoldenHandshakes(t *testing.T) {
 				r.mu.Lock()
 				defer r.mu.Unlock()
 				return len(r.packets) == 0
-			}, patience, instant)
+			}, waitTimeout, instant)
 		})
 	}
 	// The rest of this capture is from clients with other versions.
@@ -146,7 +146,7 @@ func TestGoldenPush(t *testing.T) {
 			_, _ = c.Write(packets[i].Bytes)
 		}
 		f.mu.Unlock()
-		require.Eventually(t, func() bool { return len(n.Remotes()[0].Backends) == want }, patience, instant)
+		require.Eventually(t, func() bool { return len(n.Remotes()[0].Backends) == want }, waitTimeout, instant)
 	}
 	var u wire.UpdateIDs
 	require.NoError(t, u.Decode(packets[1].Payload()))

@@ -71,7 +71,7 @@ func TestOneGroupUnreachable(t *testing.T) {
 	s := n.NewSession(1, 2, 3)
 	key := s.Key("k")
 	servers.Stop(0)
-	require.Eventually(t, func() bool { return connected(n) == 2 }, patience, instant)
+	require.Eventually(t, func() bool { return connected(n) == 2 }, waitTimeout, instant)
 	results, err := s.WriteData(t.Context(), key, []byte("data"))
 	require.NoError(t, err)
 	require.ErrorIs(t, results[0].Err, elliptics.ErrNoRoute)
@@ -116,7 +116,7 @@ func TestReadFallsBack(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, "b", string(r.Data))
 		failure.Stop()
-		require.Eventually(t, func() bool { return connected(n) == 3 }, patience, instant)
+		require.Eventually(t, func() bool { return connected(n) == 3 }, waitTimeout, instant)
 	}
 	require.Eventually(t, func() bool { // the client may not know yet which connection was reset
 		for range 10 {
@@ -125,7 +125,7 @@ func TestReadFallsBack(t *testing.T) {
 			}
 		}
 		return true
-	}, patience, instant)
+	}, waitTimeout, instant)
 	for i := range 3 {
 		servers.Fail(i, wire.CmdRead, 1, node.Fault{Status: wire.Status(-22 - i)})
 	}

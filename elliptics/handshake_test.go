@@ -40,14 +40,14 @@ func TestHandshakeFallsBackAndRemembers(t *testing.T) {
 	require.Equal(t, wire.Version300, n.Remotes()[0].Version)
 	require.Equal(t, []wire.Version{wire.Version226, wire.Version300}, f.versions())
 	f.hangUp()
-	require.Eventually(t, func() bool { return len(f.versions()) == 3 }, patience, instant)
+	require.Eventually(t, func() bool { return len(f.versions()) == 3 }, waitTimeout, instant)
 	require.Equal(t, wire.Version300, f.versions()[2])
 	// A 2.26 server may replace it.
 	f.mu.Lock()
 	f.version = wire.Version226
 	f.mu.Unlock()
 	f.hangUp()
-	require.Eventually(t, func() bool { return n.Remotes()[0].Version == wire.Version226 }, patience, instant)
+	require.Eventually(t, func() bool { return n.Remotes()[0].Version == wire.Version226 }, waitTimeout, instant)
 	require.Equal(t, []wire.Version{wire.Version300, wire.Version226}, f.versions()[3:])
 }
 
@@ -98,7 +98,7 @@ func TestHandshakeRefused(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := startFake(t, func(f *fake) { f.shake = c.shake })
 			n := open(t, []string{f.remote()}, oneConnection)
-			require.Eventually(t, func() bool { return n.Remotes()[0].Err != nil }, patience, instant)
+			require.Eventually(t, func() bool { return n.Remotes()[0].Err != nil }, waitTimeout, instant)
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 			defer cancel()
 			err := n.Wait(ctx)
@@ -122,7 +122,7 @@ func TestHandshakeAnnouncesMuch(t *testing.T) {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	open(t, []string{f.remote()}, oneConnection)
-	require.Eventually(t, func() bool { return len(f.versions()) >= 3 }, patience, instant)
+	require.Eventually(t, func() bool { return len(f.versions()) >= 3 }, waitTimeout, instant)
 	runtime.ReadMemStats(&after)
 	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(60<<20), "bytes allocated by three handshakes")
 }

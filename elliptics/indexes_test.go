@@ -111,7 +111,7 @@ func TestFindOverGroups(t *testing.T) {
 				remotes = append(remotes, f.remote())
 			}
 			n := connect(t, remotes)
-			require.Eventually(t, func() bool { return connected(n) == len(remotes) }, patience, instant)
+			require.Eventually(t, func() bool { return connected(n) == len(remotes) }, waitTimeout, instant)
 			s := n.NewSession([]uint32{1, 2}[:len(remotes)]...)
 			for _, find := range []func() ([]elliptics.FoundObject, error){
 				func() ([]elliptics.FoundObject, error) { return s.FindAllIndexes(t.Context(), tags(s, "tag")) },
@@ -217,7 +217,7 @@ func TestNodesDisagreeAboutShards(t *testing.T) {
 	b := indexServer(t, 1, 3, nil, 0)
 	b.backends[0].IDs = []wire.ID{id(0x80)}
 	n := connect(t, []string{a.remote(), b.remote()})
-	require.Eventually(t, func() bool { return connected(n) == 2 }, patience, instant)
+	require.Eventually(t, func() bool { return connected(n) == 2 }, waitTimeout, instant)
 	s := n.NewSession(1)
 	_, err := s.UpdateIndexes(t.Context(), s.Key("k"), tagged(s, "a=1"))
 	require.ErrorContains(t, err, "disagree about the number of index shards: [2 3]")

@@ -260,7 +260,7 @@ func interopServers(t *testing.T, p *peer) {
 	got, err = control(wire.BackendDisable)
 	require.NoError(t, err)
 	require.Equal(t, wire.BackendDisabled, got.State)
-	require.Eventually(t, func() bool { return len(p.node.Backends(b.Group)) == 0 }, patience, instant, "the server announces it to its clients")
+	require.Eventually(t, func() bool { return len(p.node.Backends(b.Group)) == 0 }, waitTimeout, instant, "the server announces it to its clients")
 	_, err = one.WriteData(ctx, key, []byte("data"))
 	require.ErrorIs(t, err, elliptics.ErrNoRoute)
 	_, err = control(wire.BackendEnable)
@@ -268,5 +268,5 @@ func interopServers(t *testing.T, p *peer) {
 	require.Eventually(t, func() bool {
 		_, err := one.WithTimeout(time.Second).WriteData(ctx, key, []byte("data"))
 		return err == nil
-	}, patience, instant)
+	}, waitTimeout, instant)
 }

@@ -82,7 +82,7 @@ func interop(t testing.TB) *peer {
 		slices.Sort(groups)
 	}
 	for _, g := range groups {
-		require.Eventually(t, func() bool { return len(p.node.Backends(g)) > 0 }, patience, instant, "no backend of group %d", g)
+		require.Eventually(t, func() bool { return len(p.node.Backends(g)) > 0 }, waitTimeout, instant, "no backend of group %d", g)
 	}
 	for _, r := range p.node.Remotes() {
 		t.Logf("%s: protocol %v, %d index shards, %d backends, %v", r.Address, r.Version, r.IndexShards, len(r.Backends), r.Err)

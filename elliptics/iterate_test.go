@@ -108,7 +108,7 @@ func TestIterateGroup(t *testing.T) {
 		wire.BackendIDs{Backend: 3, Group: 1, IDs: []wire.ID{id(3)}}, wire.BackendIDs{Backend: 4, Group: 1, IDs: []wire.ID{id(4)}},
 		wire.BackendIDs{Backend: 5, Group: 1})) // without ids, but with records
 	n := connect(t, []string{a.remote(), b.remote()})
-	require.Eventually(t, func() bool { return connected(n) == 2 }, patience, instant)
+	require.Eventually(t, func() bool { return connected(n) == 2 }, waitTimeout, instant)
 	entries, errs := walk(t.Context(), n, elliptics.Iteration{Data: true})
 	var keys []elliptics.Key
 	for _, e := range entries {
@@ -131,7 +131,7 @@ func TestIterateGroup(t *testing.T) {
 	}
 }
 
-func TestStrangeIterators(t *testing.T) {
+func TestInvalidIteratorReplies(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		answer func(h wire.Header) []byte
@@ -224,7 +224,7 @@ func TestSlowIteration(t *testing.T) {
 			stuck := now == last
 			last = now
 			return stuck
-		}, patience, 50*time.Millisecond)
+		}, waitTimeout, 50*time.Millisecond)
 	}
 	require.Error(t, <-gone)
 	require.Less(t, sent.Load(), int64(64<<20/(32<<10)), "what sockets hold, not what there is")

@@ -54,19 +54,19 @@ func TestDiscovery(t *testing.T) {
 	}
 	know(a, b)
 	n := connect(t, []string{a.remote()})
-	require.Eventually(t, func() bool { return connected(n) == 2 }, patience, instant)
+	require.Eventually(t, func() bool { return connected(n) == 2 }, waitTimeout, instant)
 	require.Equal(t, "b", reads(n, 2, id(1)))
 	list := n.Remotes()
 	require.True(t, list[0].Configured)
 	require.False(t, list[1].Configured)
 	know(a, b, c)
-	require.Eventually(t, func() bool { return reads(n, 3, id(1)) == "c" }, patience, instant)
+	require.Eventually(t, func() bool { return reads(n, 3, id(1)) == "c" }, waitTimeout, instant)
 	// An unreachable node is removed once no other node lists it.
 	c.stop()
-	require.Eventually(t, func() bool { return connected(n) == 2 }, patience, instant)
+	require.Eventually(t, func() bool { return connected(n) == 2 }, waitTimeout, instant)
 	require.Len(t, n.Remotes(), 3)
 	know(a, b)
-	require.Eventually(t, func() bool { return len(n.Remotes()) == 2 }, patience, instant)
+	require.Eventually(t, func() bool { return len(n.Remotes()) == 2 }, waitTimeout, instant)
 	// A configured node is never removed. While it is unreachable, the client
 	// reads the route lists of the others.
 	d := startFake(t, func(f *fake) {
@@ -75,7 +75,7 @@ func TestDiscovery(t *testing.T) {
 	})
 	know(b, d)
 	a.stop()
-	require.Eventually(t, func() bool { return reads(n, 4, id(1)) == "d" }, patience, instant)
+	require.Eventually(t, func() bool { return reads(n, 4, id(1)) == "d" }, waitTimeout, instant)
 	require.Equal(t, a.remote(), n.Remotes()[0].Address)
 }
 
@@ -100,7 +100,7 @@ func TestConfiguredByName(t *testing.T) {
 	ap, _ := a.addr().AddrPort()
 	name := wire.Remote{Host: "localhost", Port: ap.Port(), Family: wire.FamilyIPv4}
 	n := connect(t, []string{b.remote(), name.String()})
-	require.Eventually(t, func() bool { return connected(n) == 2 }, patience, instant)
+	require.Eventually(t, func() bool { return connected(n) == 2 }, waitTimeout, instant)
 	time.Sleep(200 * time.Millisecond) // two rounds of discovery
 	require.Len(t, n.Remotes(), 2)
 }
@@ -116,7 +116,7 @@ func TestRouting(t *testing.T) {
 		f.backends = []wire.BackendIDs{{Backend: 1, Group: 1, IDs: []wire.ID{id(0x40), id(0xc0)}}}
 	})
 	n := connect(t, []string{low.remote(), high.remote()})
-	require.Eventually(t, func() bool { return connected(n) == 2 }, patience, instant)
+	require.Eventually(t, func() bool { return connected(n) == 2 }, waitTimeout, instant)
 	for key, want := range map[byte]string{
 		0x00: "high", 0x0f: "high", // wraps around the ring
 		0x10: "low", 0x3f: "low", 0x40: "high", 0x7f: "high", 0x80: "low", 0xbf: "low", 0xc0: "high", 0xff: "high",
@@ -125,7 +125,7 @@ func TestRouting(t *testing.T) {
 	}
 	// If one node is lost, the other owns the whole ring.
 	high.stop()
-	require.Eventually(t, func() bool { return reads(n, 1, id(0x40)) == "low" }, patience, instant)
+	require.Eventually(t, func() bool { return reads(n, 1, id(0x40)) == "low" }, waitTimeout, instant)
 }
 
 func TestPushes(t *testing.T) {
@@ -133,17 +133,17 @@ func TestPushes(t *testing.T) {
 	n := connect(t, []string{f.remote()})
 	require.Contains(t, reads(n, 2, id(1)), "the connected nodes have groups [1]")
 	f.push(wire.BackendIDs{Backend: 2, Group: 2, IDs: []wire.ID{id(0)}})
-	require.Eventually(t, func() bool { return reads(n, 2, id(1)) == "f" }, patience, instant)
+	require.Eventually(t, func() bool { return reads(n, 2, id(1)) == "f" }, waitTimeout, instant)
 	require.Len(t, n.Remotes()[0].Backends, 2)
 	f.push(wire.BackendIDs{Backend: 1, Disabled: true})
-	require.Eventually(t, func() bool { return reads(n, 1, id(1)) != "f" }, patience, instant)
+	require.Eventually(t, func() bool { return reads(n, 1, id(1)) != "f" }, waitTimeout, instant)
 	require.Equal(t, "f", reads(n, 2, id(1)))
 	// New ids replace the old ones.
 	f.push(wire.BackendIDs{Backend: 2, Group: 3, IDs: []wire.ID{id(0)}})
-	require.Eventually(t, func() bool { return reads(n, 3, id(1)) == "f" }, patience, instant)
+	require.Eventually(t, func() bool { return reads(n, 3, id(1)) == "f" }, waitTimeout, instant)
 	require.Contains(t, reads(n, 2, id(1)), "the connected nodes have groups [3]")
 	// A backend without ids owns no keys.
 	f.push(wire.BackendIDs{Backend: 2, Group: 3})
-	require.Eventually(t, func() bool { return reads(n, 3, id(1)) != "f" }, patience, instant)
+	require.Eventually(t, func() bool { return reads(n, 3, id(1)) != "f" }, waitTimeout, instant)
 	require.Contains(t, reads(n, 3, id(1)), "the connected nodes have no backends")
 }

@@ -51,7 +51,7 @@ func TestSoak(t *testing.T) {
 		c.WaitTimeout, c.CheckTimeout = 300*time.Millisecond, 300*time.Millisecond
 		c.Logger = slog.New(slog.DiscardHandler)
 	})
-	require.Eventually(t, func() bool { return connected(n) == 3 }, patience, instant)
+	require.Eventually(t, func() bool { return connected(n) == 3 }, waitTimeout, instant)
 	ctx, cancel := context.WithTimeout(t.Context(), *soakFor)
 	defer cancel()
 	var wg sync.WaitGroup
@@ -79,7 +79,7 @@ func TestSoak(t *testing.T) {
 		c.Restart(i)
 	}
 	patient := connect(t, c.Remotes())
-	require.Eventually(t, func() bool { return connected(patient) == 3 }, patience, instant)
+	require.Eventually(t, func() bool { return connected(patient) == 3 }, waitTimeout, instant)
 	for _, w := range workers {
 		w.check(patient)
 	}
@@ -138,7 +138,7 @@ type soaker struct {
 	acked     []uint64
 	written   []uint64
 	counter   elliptics.Key
-	added     int // acknowledged
+	added     int // the number of acknowledged increments
 	tried     int
 }
 

@@ -25,7 +25,7 @@ func count(old []byte) ([]byte, error) {
 }
 
 // No concurrent update is lost.
-func TestUpdateTogether(t *testing.T) {
+func TestConcurrentUpdates(t *testing.T) {
 	_, n := cluster(t, 1)
 	s := n.NewSession(1)
 	key := s.Key("counter")

@@ -18,7 +18,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-const patience = time.Minute // bounds every wait of a test
+const waitTimeout = time.Minute // the timeout for every wait in a test
 
 // connect opens a client and waits until all nodes are connected.
 func connect(t *testing.T, remotes []string, edit func(*elliptics.Config)) *elliptics.Client {
@@ -40,7 +40,7 @@ func connect(t *testing.T, remotes []string, edit func(*elliptics.Config)) *elli
 			}
 		}
 		return true
-	}, patience, 5*time.Millisecond, "the nodes cannot be reached")
+	}, waitTimeout, 5*time.Millisecond, "the nodes cannot be reached")
 	require.NoError(t, n.Settle(deadline(t))) // other groups may be on nodes from the route list
 	return n
 }
@@ -67,7 +67,7 @@ func servers(t *testing.T, groups ...uint32) (store *v1.Store, session *elliptic
 
 func deadline(t *testing.T) context.Context {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }

@@ -39,7 +39,7 @@ func TestUnreachableGroup(t *testing.T) {
 	require.Eventually(t, func() bool {
 		_, err := session.WithGroups(1).Lookup(ctx, session.Key("dir/changed"))
 		return err == nil
-	}, patience, 10*time.Millisecond, "group 1 was not taken back")
+	}, waitTimeout, 10*time.Millisecond, "group 1 was not taken back")
 
 	got, err := s.Get(ctx, "dir/changed")
 	require.NoError(t, err)

@@ -132,7 +132,7 @@ func TestDelay(t *testing.T) {
 	defer cancel()
 	_, err = s.Read(ctx, s.Key("a"), 0, 0)
 	require.ErrorIs(t, err, context.DeadlineExceeded)
-	c.Stop(0) // does not wait for it
+	c.Stop(0) // Stop does not wait for the delayed request
 }
 
 func TestStopAndRestart(t *testing.T) {
@@ -147,7 +147,7 @@ func TestStopAndRestart(t *testing.T) {
 	failure := c.Fail(0, wire.CmdLookup, -1, node.Fault{Status: wire.ErrIO})
 	requests := c.Requests(0, wire.CmdWrite)
 	c.Stop(0)
-	c.Stop(0) // again
+	c.Stop(0) // a second Stop does nothing
 	require.Nil(t, c.Node(0))
 	require.NotNil(t, c.Node(1))
 	require.Equal(t, remotes, c.Remotes())

@@ -15,10 +15,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// BenchmarkNode measures requests against a node that does not sync, in process
-// and over loopback TCP, with 1 and with 64 in flight on one connection (8 for
-// 4 MiB). The client does as little as possible: it sends prepared requests and
-// drops the answers.
+// BenchmarkNode measures requests to a node that does not sync, in process and
+// over loopback TCP, with 1 and with 64 in flight on one connection (8 for 4
+// MiB). To keep the client cheap, it sends prebuilt requests and discards the
+// replies.
 func BenchmarkNode(b *testing.B) {
 	small := make([]byte, 200)
 	large := make([]byte, 4<<20)
@@ -83,12 +83,12 @@ func BenchmarkNode(b *testing.B) {
 	}
 }
 
-// BenchmarkRawTCP is the yardstick for read4MiB/tcp: as many bytes in requests
-// and answers, of as many records, between a client and a server that do
-// nothing but copy memory over a loopback connection. The node reaches 0.74 of
-// it with one request in flight and 0.88 with eight, since it reads and verifies
-// a record before it sends the first byte. Two halves in parallel, verified
-// pieces, sendfile after verifying, and a mapped file were no faster.
+// BenchmarkRawTCP is the baseline for read4MiB/tcp: a client and a server that
+// only copy the same number of bytes over a loopback connection. The node
+// reaches 0.74 of this rate with one request in flight and 0.88 with eight,
+// because it reads and verifies a record before sending the first byte. Reading
+// two halves in parallel, verifying in pieces, sendfile, and mmap were no
+// faster.
 func BenchmarkRawTCP(b *testing.B) {
 	const size = 4 << 20
 	for _, flight := range []int{1, 8} {
@@ -136,7 +136,7 @@ func flood(b *testing.B, nc net.Conn, packets [][][]byte, flight int) {
 	slots := make(chan struct{}, flight)
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		// Requests that may go out at once go out with one call.
+		// Batch the requests that can be sent immediately into one write.
 		w := bufio.NewWriterSize(nc, 32<<10)
 		for i := range b.N {
 			select {

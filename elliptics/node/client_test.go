@@ -26,7 +26,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// testLog goes to the test's output.
+// testLog returns a logger that writes to the test's output.
 func testLog(t testing.TB) *slog.Logger {
 	return slog.New(slog.NewTextHandler(t.Output(), nil))
 }
@@ -81,7 +81,7 @@ func (noSync) SyncTo(int64) (bool, error) { return false, nil }
 
 func listening(cfg *Config) { cfg.Listen = "127.0.0.1:0" }
 
-// client speaks the protocol by hand.
+// client is a minimal protocol client that sends raw packets.
 type client struct {
 	t     testing.TB
 	nc    net.Conn
@@ -110,7 +110,7 @@ func dial(t testing.TB, n *Node) *client {
 // queuedWrites makes a pipe buffer writes and the final close, as a socket does.
 type queuedWrites struct {
 	net.Conn
-	queue chan []byte // nil: the end
+	queue chan []byte // a nil item closes the connection
 }
 
 func queueWrites(nc net.Conn) net.Conn {
@@ -136,11 +136,11 @@ func (q *queuedWrites) Write(b []byte) (int, error) {
 
 func (q *queuedWrites) Close() error {
 	q.queue <- nil
-	return q.SetWriteDeadline(time.Now().Add(time.Second)) // the other side may read no more
+	return q.SetWriteDeadline(time.Now().Add(time.Second)) // the peer may have stopped reading
 }
 
 func (q *queuedWrites) SetReadDeadline(t time.Time) error {
-	_ = q.Conn.SetReadDeadline(t) // fails when the other side has closed it
+	_ = q.Conn.SetReadDeadline(t) // fails if the peer has closed the pipe
 	return nil
 }
 
@@ -150,7 +150,7 @@ type reply struct {
 	payload []byte
 }
 
-// send sends a request and returns its transaction.
+// send sends a request and returns its transaction number.
 func (c *client) send(h wire.Header, payload ...[]byte) uint64 {
 	c.t.Helper()
 	c.trans++
@@ -166,7 +166,7 @@ func (c *client) sendRaw(h wire.Header, payload ...[]byte) {
 		h.Size += uint64(len(p))
 	}
 	packet := net.Buffers{h.Append(nil)}
-	if h.Size > 1<<20 { // not copied
+	if h.Size > 1<<20 { // avoid copying large payloads
 		packet = append(packet, payload...)
 	} else {
 		packet[0] = append(packet[0], bytes.Join(payload, nil)...)
@@ -256,7 +256,7 @@ func (c *client) del(name string) wire.Status {
 	return c.call(wire.Header{ID: id, Group: 1, Command: wire.CmdDel, Flags: wire.FlagNeedAck}, io.Append(nil)).Status
 }
 
-// assertEqual is for goroutines other than the test's own.
+// assertEqual is an assertion that is safe outside the test's own goroutine.
 func assertEqual[T comparable](t testing.TB, want, got T) bool {
 	t.Helper()
 	if want != got {

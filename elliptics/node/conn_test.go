@@ -49,7 +49,8 @@ func TestAcknowledges(t *testing.T) {
 		require.Equal(t, wire.ErrNotFound, r.Status, "%v fails without NEED_ACK", cmd)
 		require.Equal(t, wire.FlagReply, r.Flags)
 	}
-	// Flags are echoed, without NEED_ACK; MORE would make the answer endless.
+	// The reply echoes the flags except for NEED_ACK and MORE. With MORE, the
+	// client would wait for further packets forever.
 	r := c.call(wire.Header{ID: id, Group: 1, Command: wire.CmdLookup, TraceID: 7,
 		Flags: wire.FlagNeedAck | wire.FlagMore | wire.FlagNoLock | wire.FlagTrace})
 	require.Equal(t, wire.FlagNoLock|wire.FlagTrace|wire.FlagReply, r.Flags)
@@ -77,7 +78,7 @@ func TestAcknowledges(t *testing.T) {
 	}
 }
 
-// TestAnswersAreIgnored sends what looks like answers to the node.
+// The node ignores incoming packets that are marked as replies.
 func TestAnswersAreIgnored(t *testing.T) {
 	c := dial(t, startNode(t))
 	for range 3 {
@@ -126,7 +127,7 @@ func TestClientLeaves(t *testing.T) {
 			c := dial(t, n)
 			go c.nc.Write(packet[:cut])
 			if cut > 0 {
-				// Not before the node has seen something of it.
+				// Give the node time to read part of the request.
 				time.Sleep(time.Millisecond)
 			}
 			c.nc.Close()
@@ -136,7 +137,7 @@ func TestClientLeaves(t *testing.T) {
 			defer n.mu.Unlock()
 			return len(n.conns) == 1
 		}, 10*time.Second, time.Millisecond)
-		requireNothingLent(t, n)
+		requireBuffersReleased(t, n)
 		status, _ := probe.lookup("k", 0)
 		require.Equal(t, wire.ErrNotFound, status)
 		// A complete request is executed although no client waits for the reply.
@@ -151,8 +152,8 @@ func TestClientLeaves(t *testing.T) {
 	})
 }
 
-// requireNothingLent waits until all payload memory was given back.
-func requireNothingLent(t testing.TB, n *Node) {
+// requireBuffersReleased waits until all payload buffers have been released.
+func requireBuffersReleased(t testing.TB, n *Node) {
 	t.Helper()
 	for _, m := range []*memory{n.internal.requests, n.internal.replies, n.tables,
 		n.external.requests, n.external.replies, n.external.small, n.external.newRequests, n.external.huge, n.external.newReplies} {
@@ -163,8 +164,7 @@ func requireNothingLent(t testing.TB, n *Node) {
 	}
 }
 
-// requireBacklog waits until a connection has as much memory for answers as it
-// gets.
+// requireBacklog waits until a connection has used up its memory for replies.
 func requireBacklog(t testing.TB, n *Node) {
 	t.Helper()
 	require.Eventually(t, func() bool {
@@ -195,7 +195,8 @@ func TestSlowReader(t *testing.T) {
 		packet := attr.Append(h.Append(nil))
 		var asking sync.WaitGroup
 		asking.Go(func() {
-			// More than the node takes at one time; the rest stays in the socket.
+			// Send more requests than the node admits at once. The rest stay in
+			// the socket.
 			for range 4 * maxInflight {
 				if _, err := slow.nc.Write(packet); err != nil {
 					return
@@ -212,14 +213,14 @@ func TestSlowReader(t *testing.T) {
 		}
 		slow.nc.Close()
 		asking.Wait()
-		requireNothingLent(t, n)
+		requireBuffersReleased(t, n)
 		_, _, data := other.read("k", 0, 0, 0)
 		require.Len(t, data, 4<<20)
 	})
 }
 
-// TestManyInFlight pipelines more requests than the node takes at one time,
-// and reads all answers.
+// TestManyInFlight pipelines more requests than the node admits at once, and
+// reads all replies.
 func TestManyInFlight(t *testing.T) {
 	both(t, func(t *testing.T, transport func(*Config)) {
 		c := dial(t, startNode(t, transport))
@@ -246,14 +247,14 @@ func TestManyInFlight(t *testing.T) {
 // flight, and compares the bytes.
 func TestLargeAndSmall(t *testing.T) {
 	both(t, func(t *testing.T, transport func(*Config)) {
-		// Enough memory for all: on a slow machine some would be too slow to
-		// share it.
+		// Provide enough memory for all requests, because on a slow machine
+		// some would lose their buffers.
 		n := startNode(t, transport, func(cfg *Config) { cfg.MaxPeerMemory = 512 << 20 })
 		sizes := []int{1, inlinePayload, inlinePayload + 1, readBuffer, 1 << 20, 4<<20 + 17, maxBuffered + 1}
-		if n.listener == nil && n.socket == nil { // this limit is that of all transports
+		if n.listener == nil && n.socket == nil { // this size limit is the same for all transports
 			sizes = append(sizes, maxBuffered)
 		}
-		if testing.Short() { // the race detector looks at each byte
+		if testing.Short() { // large records are slow under the race detector
 			sizes = sizes[:5]
 		}
 		var wg sync.WaitGroup
@@ -284,7 +285,7 @@ func TestLargeAndSmall(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		requireNothingLent(t, n)
+		requireBuffersReleased(t, n)
 	})
 }
 

@@ -14,7 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// twoBackends has backend 1 in group 1 and backend 3 in group 2.
+// twoBackends configures backend 1 in group 1 and backend 3 in group 2.
 func twoBackends(t *testing.T) func(*Config) {
 	dir := t.TempDir()
 	return func(cfg *Config) {
@@ -105,7 +105,7 @@ func TestDisableAndEnable(t *testing.T) {
 		require.Equal(t, "kept", data)
 		status, _ = c.control(wire.BackendControl{Backend: 1, Command: wire.BackendEnable})
 		require.Equal(t, wire.ErrAlready, status)
-		// A client that never asked for the ids gets no changes.
+		// A client that never requested the IDs gets no updates.
 		stranger.lookup("k", 0)
 	})
 }
@@ -162,8 +162,8 @@ func TestControlSettings(t *testing.T) {
 	require.Equal(t, "x", data)
 }
 
-// TestNodeStatus sets a whole node read-only and back. A client can neither
-// end the process nor change what it logs.
+// TestNodeStatus makes a whole node read-only and writable again. A client can
+// neither stop the process nor change its log level.
 func TestNodeStatus(t *testing.T) {
 	c := dial(t, startNode(t, twoBackends(t)))
 	ask := func(s wire.NodeStatus) (wire.Status, wire.NodeStatus) {
@@ -246,7 +246,7 @@ func TestMonitor(t *testing.T) {
 		require.NoError(t, json.Unmarshal(told.JSON, &doc))
 		return doc
 	}
-	// A command is counted a moment after its answer.
+	// A command is counted shortly after its reply.
 	require.Eventually(t, func() bool {
 		doc := monitor(wire.MonitorAll)
 		return doc.Backends["1"].Backend.Summary.Records == 1 &&
@@ -293,7 +293,7 @@ func TestSwitchingOffIsLogged(t *testing.T) {
 	}
 }
 
-// syncBuffer takes a log.
+// syncBuffer is a log buffer that is safe for concurrent use.
 type syncBuffer struct {
 	mu sync.Mutex
 	b  strings.Builder

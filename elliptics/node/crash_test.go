@@ -26,12 +26,12 @@ func TestCrash(t *testing.T) {
 	}
 }
 
-// state is what a record is expected to be.
+// state is the expected state of a record.
 type state struct {
 	exists    bool
 	committed bool
 	data      []byte
-	reserved  int // while it is not committed
+	reserved  int // the reserved size of an uncommitted record
 }
 
 func (s state) String() string {
@@ -176,7 +176,8 @@ func crash(t *testing.T, seed uint64) {
 	}
 }
 
-// isOneOf reads a record, and removes it, to see what it is.
+// isOneOf checks that a record is in one of the given states, by reading and
+// then removing it.
 func (c *client) isOneOf(name string, states []state) error {
 	c.t.Helper()
 	status, _, data := c.read(name, 0, 0, 0)

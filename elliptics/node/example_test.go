@@ -9,8 +9,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 )
 
-// A program keeps its records in a directory of its own, without a server: the
-// node runs inside, and the client reaches it without a socket.
+// Store records in a local directory without a server. The node runs in the
+// same process, and the client reaches it without a socket.
 func Example() {
 	dir, err := os.MkdirTemp("", "node-example")
 	if err != nil {
@@ -45,7 +45,8 @@ func Example() {
 	// Output: hello
 }
 
-// One program uses a data directory at a time. Others talk to its node.
+// Only one process can open a data directory. Other processes connect to that
+// process's node.
 func ExampleRunning() {
 	dir, err := os.MkdirTemp("", "node-example")
 	if err != nil {

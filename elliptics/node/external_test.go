@@ -46,7 +46,7 @@ func TestSlowSenderYields(t *testing.T) {
 	status, _ := slow.lookup("slow", 0)
 	require.Equal(t, wire.ErrNotFound, status, "nothing of it was executed")
 	require.Equal(t, wire.OK, slow.write("slow", wire.IOAttr{}, strings.Repeat("x", size)).Status)
-	requireNothingLent(t, n)
+	requireBuffersReleased(t, n)
 }
 
 // An announced payload uses no memory until its bytes arrive.
@@ -58,7 +58,7 @@ func TestAnnouncementsCostNothing(t *testing.T) {
 	}
 	other := dial(t, n)
 	require.Equal(t, wire.OK, other.write("other", wire.IOAttr{}, "x").Status)
-	requireNothingLent(t, n)
+	requireBuffersReleased(t, n)
 }
 
 // The receive timeout applies to each part of a payload.
@@ -89,7 +89,7 @@ func TestReceiveTimeout(t *testing.T) {
 		c.requireClosed()
 	}
 	for _, n := range nodes {
-		requireNothingLent(t, n)
+		requireBuffersReleased(t, n)
 	}
 }
 
@@ -145,7 +145,7 @@ func TestEndlessRecord(t *testing.T) {
 			defer n.mu.Unlock()
 			return len(n.conns) == 0
 		}, 10*time.Second, time.Millisecond)
-		requireNothingLent(t, n)
+		requireBuffersReleased(t, n)
 		ask()
 		impatient, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		defer cancel()
@@ -204,7 +204,7 @@ func TestConnectionLimit(t *testing.T) {
 	n := startNode(t, listening, func(cfg *Config) { cfg.maxConnections = 4 })
 	var talking []*client
 	for range 4 {
-		dial(t, n) // says nothing
+		dial(t, n) // a silent connection
 	}
 	for range 4 {
 		c := dial(t, n)

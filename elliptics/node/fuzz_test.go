@@ -12,9 +12,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// FuzzConnection sends arbitrary bytes to a node. It must not panic, must let
-// go of the connection when the client leaves, must not keep memory lent, and
-// must answer in packets that can be decoded.
+// FuzzConnection sends arbitrary bytes to a node. The node must not panic, must
+// release the connection and its buffers when the client disconnects, and must
+// send only decodable packets.
 func FuzzConnection(f *testing.F) {
 	id := key("k")
 	seed := func(packets ...[]byte) {
@@ -76,7 +76,7 @@ func FuzzConnection(f *testing.F) {
 				head := make([]byte, wire.HeaderSize)
 				for {
 					if _, err := io.ReadFull(nc, head); err != nil {
-						return nil // the end; a cut header is an answer that was not finished
+						return nil // end of stream; a truncated header belongs to an interrupted reply
 					}
 					var h wire.Header
 					if err := h.Decode(head); err != nil {
@@ -100,7 +100,7 @@ func FuzzConnection(f *testing.F) {
 			defer n.mu.Unlock()
 			return len(n.conns) == 0
 		}, 20*time.Second, 100*time.Microsecond)
-		requireNothingLent(t, n)
+		requireBuffersReleased(t, n)
 		// Reset the node for the next input.
 		n.readOnly.Store(false)
 		b := n.backend(1)

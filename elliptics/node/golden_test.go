@@ -20,8 +20,8 @@ import (
 
 const captures = "../wire/testdata/vectors"
 
-// notAsCaptured are the captures that this node cannot or does not want to
-// answer the same way, and why. The README of the captures says the same.
+// notAsCaptured lists the captures that this node answers differently, with the
+// reason. The README of the captures has the same list.
 var notAsCaptured = map[string]string{
 	"address-two":                "a node has one address",
 	"raw-cache-lookup-unsynced":  "a node has no memory cache",
@@ -78,8 +78,8 @@ var scenes = []struct {
 	}},
 }
 
-// TestGolden sends the captured requests to nodes like the servers that were
-// captured, and compares the answers with the captured ones.
+// TestGolden sends the captured requests to nodes configured like the captured
+// servers, and compares the replies with the captured ones.
 func TestGolden(t *testing.T) {
 	t.Parallel()
 	done := make(map[string]bool)
@@ -102,8 +102,8 @@ func TestGolden(t *testing.T) {
 	}
 }
 
-// The README of the captures lists what this node replies in another way; what it
-// does not list is as captured.
+// The README of the captures must list exactly the captures that this node
+// answers differently.
 func TestCaptureDocument(t *testing.T) {
 	b, err := os.ReadFile(filepath.Join(captures, "README.md"))
 	require.NoError(t, err)
@@ -122,7 +122,8 @@ func TestCaptureDocument(t *testing.T) {
 	}
 }
 
-// before are the states that captures presuppose and no other capture makes.
+// before sets up the states that some captures require and no earlier capture
+// creates.
 var before = map[string]func(*testing.T, *cluster){
 	"raw-backend-disable": func(t *testing.T, c *cluster) {
 		c.subscriber = dial(t, c.nodes["127.0.0.1:1025"])
@@ -143,12 +144,12 @@ var before = map[string]func(*testing.T, *cluster){
 	},
 }
 
-// cluster is some nodes that do not know each other.
+// cluster is a set of independent nodes.
 type cluster struct {
-	t          *testing.T // of the whole scene
+	t          *testing.T // the test of the whole scene
 	nodes      map[string]*Node
 	conns      map[string]*client
-	subscriber *client // has greeted node 1025 and gets its pushes
+	subscriber *client // has completed a handshake with node 1025, and receives its pushes
 }
 
 // fullDisk is a file system without free space.
@@ -168,7 +169,7 @@ func newCluster(t *testing.T, servers ...string) *cluster {
 		address, alone := strings.CutSuffix(server, " alone")
 		type place struct {
 			backend, group uint32
-			first          byte // of its id
+			first          byte // the first byte of the backend's ID
 		}
 		var places []place
 		switch {
@@ -201,15 +202,15 @@ func newCluster(t *testing.T, servers ...string) *cluster {
 				}
 			}
 		})
-		// A node without a listener has the address that the test wants.
+		// The node has no listener, so the test can assign its address.
 		n.addr = wire.AddrFrom(netip.MustParseAddrPort(address))
 		c.nodes[address] = n
 	}
 	return c
 }
 
-// conn is the connection of a captured packet. Only captures of handshakes need
-// new ones.
+// conn returns the connection for a captured packet. Only handshake captures
+// need new connections.
 func (c *cluster) conn(t *testing.T, p *vectors.Packet, name string) *client {
 	key := p.Node
 	if strings.HasPrefix(name, "handshake") {
@@ -243,7 +244,7 @@ func (c *cluster) play(t *testing.T, name string) {
 			}
 		}
 		if len(want) == 0 && wire.HandshakeOf(p.Header.ID).Version.Same(wire.Version300) {
-			continue // a 2.26 server hangs up, a node does not
+			continue // a 2.26 server disconnects here, but this node does not
 		}
 		_, err := conn.nc.Write(p.Bytes)
 		require.NoError(t, err)
@@ -289,7 +290,7 @@ func masked(t *testing.T, h wire.Header, payload []byte) (wire.Header, any) {
 	case wire.CmdWrite, wire.CmdLookup:
 		var v wire.FileInfo
 		decode(&v)
-		v.Path, v.Offset = "", 0 // where the store has put the record
+		v.Path, v.Offset = "", 0 // depends on the storage layout
 		h.Size = 0               // depends on the length of the path
 		if v.RecordFlags&wire.RecordNoChecksum != 0 {
 			v.Timestamp = wire.Time{} // index table: the server's clock
@@ -313,12 +314,12 @@ func masked(t *testing.T, h wire.Header, payload []byte) (wire.Header, any) {
 	case wire.CmdRouteList:
 		var v wire.RouteList
 		decode(&v)
-		v.Addrs, h.Size = v.Addrs[:1], 0 // a node knows itself only
+		v.Addrs, h.Size = v.Addrs[:1], 0 // a node lists only itself
 		return h, v
 	case wire.CmdStatus:
 		var v wire.NodeStatus
 		decode(&v)
-		v.Flags = 0 // the servers' configuration
+		v.Flags = 0 // depends on the server's configuration
 		return h, v
 	case wire.CmdBackendStatus, wire.CmdBackendControl:
 		var v wire.BackendStatuses
@@ -332,7 +333,7 @@ func masked(t *testing.T, h wire.Header, payload []byte) (wire.Header, any) {
 		decode(&v)
 		var doc map[string]any
 		require.NoError(t, json.Unmarshal(v.JSON, &doc))
-		h.Size = 0 // compressed
+		h.Size = 0 // depends on the compressor
 		delete(doc, "timestamp")
 		delete(doc, "string_timestamp")
 		for _, b := range doc["backends"].(map[string]any) {
@@ -341,7 +342,7 @@ func masked(t *testing.T, h wire.Header, payload []byte) (wire.Header, any) {
 			delete(status, "string_last_time")
 		}
 		delete(doc["io"].(map[string]any), "states") // the clients' addresses
-		delete(doc["io"].(map[string]any), "output") // answers that are not given back yet, for a moment
+		delete(doc["io"].(map[string]any), "output") // briefly counts replies whose buffers are not yet released
 		return h, doc
 	}
 	return h, payload

@@ -20,8 +20,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// hostile is what one connection does to a node. It returns when the node has
-// cut it off, or when the connection is closed.
+// hostile describes how one connection misbehaves towards a node, until either
+// side closes it.
 type hostile struct {
 	name string
 	run  func(nc net.Conn) error
@@ -37,8 +37,7 @@ func sendTo(nc net.Conn, h wire.Header, size int, payload ...[]byte) error {
 	return err
 }
 
-// silence waits until the node cuts the connection off, and takes nothing that
-// it sends.
+// silence waits, without reading, until the node closes the connection.
 func silence(nc net.Conn) error {
 	raw, err := nc.(*net.TCPConn).SyscallConn()
 	if err != nil {
@@ -47,7 +46,7 @@ func silence(nc net.Conn) error {
 	for {
 		var info *unix.TCPInfo
 		if ctl := raw.Control(func(fd uintptr) { info, err = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO) }); ctl != nil || err != nil {
-			return errors.Join(ctl, err) // closed here
+			return errors.Join(ctl, err) // closed locally
 		}
 		if info.State != tcpEstablished {
 			return io.EOF
@@ -274,9 +273,9 @@ func TestHostileNeighbours(t *testing.T) {
 			require.Eventually(t, func() bool {
 				n.mu.Lock()
 				defer n.mu.Unlock()
-				return len(n.conns) <= 5 // those of the two clients, and that of startBesieged
+				return len(n.conns) <= 5 // the connections of the two clients and of startBesieged
 			}, 20*time.Second, 10*time.Millisecond, "hostile connections are still there")
-			requireNothingLent(t, n)
+			requireBuffersReleased(t, n)
 		})
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// A backend keeps its place on the ring, whatever happens to one of the two
-// files that hold it.
+// A backend keeps its position on the ring if either of the two files with its
+// IDs is damaged.
 func TestIDsAreKept(t *testing.T) {
 	dir := t.TempDir()
 	ids := []wire.ID{{1}, {2, 3}}
@@ -36,7 +36,7 @@ func TestIDsAreKept(t *testing.T) {
 		}
 	}
 
-	// Without the copy, as a real backend has it.
+	// Remove the copy, which backends of dnet_ioserv do not have.
 	require.NoError(t, os.Remove(filepath.Join(dir, idsCopy)))
 	require.NoError(t, os.WriteFile(filepath.Join(dir, idsFile), []byte("damaged"), 0o600))
 	_, err := loadIDs(dir, testLog(t))

@@ -17,7 +17,7 @@ const shards = 2
 
 func twoShards(cfg *Config) { cfg.IndexShards = shards }
 
-// answers are all packets of one answer.
+// answers sends a request and returns all packets of the reply.
 func (c *client) answers(h wire.Header, payload []byte) []reply {
 	c.t.Helper()
 	trans := c.send(h, payload)
@@ -30,7 +30,7 @@ func (c *client) answers(h wire.Header, payload []byte) []reply {
 	return all
 }
 
-// tagged are tags with data, in pairs.
+// tagged builds index entries from pairs of tag and data.
 func tagged(pairs ...string) []wire.IndexEntry {
 	var entries []wire.IndexEntry
 	for i := 0; i < len(pairs); i += 2 {
@@ -68,8 +68,8 @@ func (c *client) internal(object, tag string, e wire.IndexEntry) ([]wire.IndexRe
 	return told.Entries, all[1].Status
 }
 
-// find sends INDEXES_FIND for all shards and returns what each object has, as
-// `object: tag=data tag=data`, in the order of the answers.
+// find sends INDEXES_FIND for all shards, and returns each object as `object:
+// tag=data tag=data`, in reply order.
 func (c *client) find(flags wire.IndexFlags, names map[string]string, tags ...string) ([]string, wire.Status) {
 	c.t.Helper()
 	byID := make(map[wire.ID]string)
@@ -106,7 +106,7 @@ func (c *client) find(flags wire.IndexFlags, names map[string]string, tags ...st
 	return lines, all[len(all)-1].Status
 }
 
-// table reads an index table as any client can.
+// table reads an index table with an ordinary READ.
 func (c *client) table(id wire.ID) (wire.IndexTable, wire.Status) {
 	c.t.Helper()
 	io := wire.IOAttr{ID: id}
@@ -138,7 +138,7 @@ func TestSetIndexes(t *testing.T) {
 	_, status = c.find(wire.IndexIntersect, names, "red", "never used")
 	require.Equal(t, wire.ErrNotFound, status)
 
-	// The same again changes nothing; other data does.
+	// Repeating the request changes nothing, but different data does.
 	changed, _ = c.updateIndexes("a", 0, tagged("blue", "2", "red", "1"))
 	require.Empty(t, changed)
 	changed, _ = c.updateIndexes("a", 0, tagged("blue", "new", "blue", "newest"))
@@ -150,7 +150,7 @@ func TestSetIndexes(t *testing.T) {
 	require.EqualValues(t, shards, table.ShardCount)
 	require.Equal(t, key("a").ObjectTable().ShardOf(shards), table.Shard)
 
-	// An empty set of an object without tags leaves an empty table behind.
+	// Setting no tags on an object that has none leaves an empty table.
 	changed, status = c.updateIndexes("c", 0, nil)
 	require.Equal(t, wire.OK, status)
 	require.Empty(t, changed)
@@ -209,7 +209,7 @@ func TestUpdateAndRemoveIndexes(t *testing.T) {
 	}
 }
 
-// One request that removes a tag names all of its shards on a node.
+// A single request that removes a tag covers all of its shards on the node.
 func TestDropAllShards(t *testing.T) {
 	c := dial(t, startNode(t, twoShards))
 	var ask wire.IndexRequest
@@ -294,8 +294,7 @@ func TestConcurrentIndexChanges(t *testing.T) {
 	require.Len(t, table.Entries, objects)
 }
 
-// TestIndexesOfTwoBackends has one group on two backends: a set changes shards
-// in both.
+// If a group has two backends, setting indexes changes shards on both.
 func TestIndexesOfTwoBackends(t *testing.T) {
 	dir := t.TempDir()
 	n := startNode(t, func(cfg *Config) {
@@ -320,7 +319,8 @@ func TestIndexesOfTwoBackends(t *testing.T) {
 		total += len(table.Entries)
 	}
 	require.Equal(t, 20, total)
-	// A shard whose backend is disabled moves to the other one, as all keys do.
+	// The shards of a disabled backend move to the other backend, like all
+	// keys.
 	status, _ := c.control(wire.BackendControl{Backend: 1, Command: wire.BackendDisable})
 	require.Equal(t, wire.OK, status, "nothing holds it")
 	_, status = c.updateIndexes("another", 0, tagged("tag", "x", "other tag", "y"))
@@ -361,11 +361,11 @@ func TestIndexErrors(t *testing.T) {
 	require.Equal(t, wire.ErrReadOnly, s)
 	_, s = c.internal("a", "red", wire.IndexEntry{Flags: wire.EntryInsert})
 	require.Equal(t, wire.ErrReadOnly, s)
-	requireNothingLent(t, n)
+	requireBuffersReleased(t, n)
 }
 
-// TestDamagedTable: a table that cannot be read is an error, for finding as
-// for changing, and is left as it is.
+// An unreadable table makes both searches and updates fail, and is left
+// unchanged.
 func TestDamagedTable(t *testing.T) {
 	n := startNode(t, func(cfg *Config) { cfg.IndexShards = 1 })
 	c := dial(t, n)
@@ -387,8 +387,7 @@ func TestDamagedTable(t *testing.T) {
 	}
 }
 
-// TestTableTooLarge: what does not fit into the memory for answers is refused,
-// and nothing is lent afterwards.
+// A table that exceeds the reply memory is refused, and no buffers leak.
 func TestTableTooLarge(t *testing.T) {
 	n := startNode(t, func(cfg *Config) {
 		cfg.IndexShards = 1
@@ -405,5 +404,5 @@ func TestTableTooLarge(t *testing.T) {
 	require.Len(t, table.Entries, 5, "what fits into a quarter")
 	_, status = c.updateIndexes("a", 0, tagged("small", "x"))
 	require.Equal(t, wire.OK, status, "it can become smaller again")
-	requireNothingLent(t, n)
+	requireBuffersReleased(t, n)
 }

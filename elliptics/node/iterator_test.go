@@ -25,8 +25,8 @@ type found struct {
 	data string
 }
 
-// iterate starts an iterator and returns everything that it sends, and its last
-// status.
+// iterate starts an iterator, and returns all records that it sends and its
+// final status.
 func (c *client) iterate(ask wire.IteratorRequest) ([]found, wire.Status) {
 	c.t.Helper()
 	c.send(iteratorHeader(), ask.Append(nil))
@@ -100,7 +100,7 @@ func act(t *testing.T, n *Node, number uint64, action wire.IteratorAction) wire.
 	return dial(t, n).call(iteratorHeader(), ask.Append(nil)).Status
 }
 
-// start is a request for everything.
+// start returns a request that iterates over all records.
 func start(flags wire.IteratorFlags) wire.IteratorRequest {
 	return wire.IteratorRequest{Action: wire.IteratorStart, Type: wire.IteratorNetwork, Flags: flags, Begin: wire.EndOfTime, End: wire.EndOfTime}
 }
@@ -176,7 +176,7 @@ func TestIterate(t *testing.T) {
 			got = append(got, f.Key)
 		}
 		require.Equal(t, append(slices.Clone(sorted[3:10]), sorted[40:46]...), got, "ranges may overlap and come in any order")
-		requireNothingLent(t, n)
+		requireBuffersReleased(t, n)
 	})
 }
 
@@ -211,7 +211,8 @@ func TestIteratorErrors(t *testing.T) {
 	require.Empty(t, all, "an empty backend")
 }
 
-// manyRecords makes an iteration that cannot end before its client has read.
+// manyRecords stores enough data that an iteration cannot finish until its
+// client reads.
 func manyRecords(t *testing.T, c *client) int {
 	t.Helper()
 	const records = 64
@@ -233,7 +234,8 @@ func TestPauseAndContinue(t *testing.T) {
 		require.Zero(t, first.Number)
 		require.Equal(t, wire.OK, act(t, n, 0, wire.IteratorPause))
 		require.Equal(t, wire.OK, act(t, n, 0, wire.IteratorPause), "again")
-		// What is on its way arrives, then nothing until the iterator goes on.
+		// Records in flight still arrive, and then nothing until the iterator
+		// is resumed.
 		arrived := make(chan reply)
 		ended := make(chan reply, 1)
 		go func() {
@@ -259,7 +261,7 @@ func TestPauseAndContinue(t *testing.T) {
 			}
 		}
 		require.Less(t, seen, total)
-		// Another iterator has the next number and is not held up.
+		// A second iterator gets the next number and is not blocked.
 		second := dial(t, n)
 		keys, status := second.iterate(start(0))
 		require.Equal(t, wire.OK, status)
@@ -299,12 +301,12 @@ func TestCancelIterator(t *testing.T) {
 		}
 		require.Less(t, seen, total)
 	}
-	requireNothingLent(t, n)
+	requireBuffersReleased(t, n)
 }
 
-// TestIteratorEndsWith: an iterator, paused or waiting for its client to read,
-// ends with its connection, with its backend, and with the node.
-func TestIteratorEndsWith(t *testing.T) {
+// An iterator that is paused or waiting for its client stops when its
+// connection, its backend, or the node is closed.
+func TestIteratorStopsOnClose(t *testing.T) {
 	t.Parallel()
 	begin := func(t *testing.T, n *Node, pause bool) *client {
 		c := dial(t, n)
@@ -333,7 +335,7 @@ func TestIteratorEndsWith(t *testing.T) {
 		c := begin(t, n, pause)
 		c.nc.Close()
 		require.Eventually(t, func() bool { return act(t, n, 0, wire.IteratorContinue) == wire.ErrNotFound }, 10*time.Second, time.Millisecond)
-		requireNothingLent(t, n)
+		requireBuffersReleased(t, n)
 
 		c = begin(t, n, pause)
 		disabled := make(chan wire.Status)
@@ -368,8 +370,8 @@ func TestIteratorEndsWith(t *testing.T) {
 	}
 }
 
-// TestIterateDamaged: a damaged record is sent without its data and with a
-// status, and the others are sent as well.
+// A damaged record is sent with an error status and without data, and the
+// iteration continues.
 func TestIterateDamaged(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -407,7 +409,7 @@ func TestIterateDamaged(t *testing.T) {
 		require.Empty(t, f.data)
 		require.NotZero(t, f.Size, "of the record")
 	}
-	requireNothingLent(t, n)
+	requireBuffersReleased(t, n)
 }
 
 // TestManyBatches crosses the boundary at which an iterator reopens the engine's iterator.

@@ -100,7 +100,7 @@ func TestKeyQueue(t *testing.T) {
 }
 
 // TestRequestsForOneKeyAreInOrder pipelines appends and reads of one key over
-// two connections of which one sends first: every read sees exactly what was
+// two connections, one after the other. Every read must see exactly the appends
 // sent before it.
 func TestRequestsForOneKeyAreInOrder(t *testing.T) {
 	n := startNode(t)

@@ -87,9 +87,8 @@ func TestDial(t *testing.T) {
 	require.ErrorIs(t, err, net.ErrClosed)
 }
 
-// TestShutdown lets a node finish what it has read: a request that is being
-// executed and the one behind it are answered, one that has arrived only in
-// part is not, and the connection is closed after the answers.
+// During a shutdown, the node answers the running request and the one queued
+// after it, drops a partially received request, and then closes the connection.
 func TestShutdown(t *testing.T) {
 	both(t, func(t *testing.T, transport func(*Config)) {
 		executing := make(chan struct{})
@@ -137,7 +136,7 @@ func TestShutdown(t *testing.T) {
 	})
 }
 
-// TestShutdownTimesOut has a client that does not read its answers.
+// A shutdown times out if a client does not read its replies.
 func TestShutdownTimesOut(t *testing.T) {
 	t.Parallel()
 	both(t, func(t *testing.T, transport func(*Config)) {
@@ -213,7 +212,8 @@ func TestDataDirectory(t *testing.T) {
 		require.ErrorContains(t, err, "stop it, or talk to its node at "+remote)
 	}
 	requireInUse()
-	// The lock is the directory's, too: removing a file of it changes nothing.
+	// The directory itself is also locked, so removing the lock file changes
+	// nothing.
 	require.NoError(t, os.Remove(filepath.Join(dir, lockFile)))
 	for range 2 {
 		again, running, err := Running(dir)
@@ -275,7 +275,7 @@ func TestDeepDataDirectory(t *testing.T) {
 	require.Equal(t, wire.ErrNotFound, status)
 }
 
-// A data directory that cannot hold a socket: the node has one elsewhere.
+// If the data directory cannot hold a socket, the node creates it elsewhere.
 func TestSocketElsewhere(t *testing.T) {
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, socketFile), []byte("not a socket"), 0o600))
@@ -292,8 +292,7 @@ func TestSocketElsewhere(t *testing.T) {
 	require.ErrorIs(t, err, os.ErrNotExist)
 }
 
-// TestStatusOfErrors: an error of the store that has no status of its own is a
-// disk error.
+// A store error without a specific status is reported as a disk error.
 func TestStatusOfErrors(t *testing.T) {
 	n := startNode(t)
 	require.Equal(t, wire.ErrIO, n.statusOf(&request{}, errors.New("surprise")))

@@ -60,7 +60,7 @@ func TestDamagedIndexIsRebuilt(t *testing.T) {
 	require.Positive(t, damaged)
 }
 
-// A start that takes a while can be interrupted.
+// A slow startup can be canceled.
 func TestStartCanBeCanceled(t *testing.T) {
 	dir := t.TempDir()
 	n := startNode(t, func(cfg *Config) { cfg.Backends[0].Dir = dir })
@@ -70,7 +70,7 @@ func TestStartCanBeCanceled(t *testing.T) {
 	require.NoError(t, os.RemoveAll(filepath.Join(dir, "index")))
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	heard := func(_ Backend, opt *engine.Options) { // a start as short as this could be faster
+	heard := func(_ Backend, opt *engine.Options) { // otherwise this short startup could finish before the cancellation
 		select {
 		case <-opt.Starting.Done():
 		case <-time.After(10 * time.Second):

@@ -18,8 +18,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// WriteRecord leaves what a WRITE with the same attributes leaves, also on a real disk,
-// in parts of any length.
+// WriteRecord has the same result as a WRITE with the same attributes, on a
+// real disk and for parts of any length.
 func TestWriteRecord(t *testing.T) {
 	n := startNode(t)
 	c := dial(t, n)
@@ -36,7 +36,7 @@ func TestWriteRecord(t *testing.T) {
 		}
 		io := wire.IOAttr{Timestamp: wire.Time{Sec: uint64(i), Nsec: 5}, UserFlags: uint64(i), Flags: []wire.IOFlags{0, wire.IONoChecksum}[i%2]}
 		require.Equal(t, wire.OK, c.write("request", io, string(data)).Status)
-		io.ID = key("direct") // which it replaces
+		io.ID = key("direct") // WriteRecord replaces this ID
 		done := 0
 		wait, err := n.WriteRecord(t.Context(), 1, io, parts, func() { done++ })
 		require.NoError(t, err)
@@ -53,8 +53,8 @@ func TestWriteRecord(t *testing.T) {
 	}
 }
 
-// What WriteRecord cannot do, or explain, is left to a request. Other failures have the
-// status that a request gets.
+// For cases that WriteRecord cannot handle or diagnose, the caller must send a
+// request. Other failures have the same status as a request would.
 func TestFailedWrites(t *testing.T) {
 	write := func(n *Node, group uint32, io wire.IOAttr, data string) error {
 		io.ID = key("a")
@@ -80,7 +80,7 @@ func TestFailedWrites(t *testing.T) {
 	require.ErrorIs(t, write(n, 1, wire.IOAttr{}, "x"), ErrNeedsRequest, "faults are for requests")
 }
 
-// hangingFS is a disk that takes nothing while stuck is locked.
+// hangingFS is a disk whose writes block while stuck is locked.
 type hangingFS struct {
 	vfs.FS
 	stuck sync.RWMutex
@@ -102,7 +102,8 @@ func (f hangingFile) WriteAt(p []byte, at int64) (int, error) {
 	return f.File.WriteAt(p, at)
 }
 
-// A caller does not wait for a disk that hangs, but its memory stays in use.
+// A caller does not wait for a hanging disk, but the write's buffer stays in
+// use.
 func TestWriteRecordOnHangingDisk(t *testing.T) {
 	fs := &hangingFS{FS: vfs.NewMem()}
 	n := startNode(t, func(cfg *Config) {

@@ -12,7 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// almostFull is a file system with less room than the reserve should have.
+// almostFull is a file system with less free space than the reserve needs.
 type almostFull struct{ *vfs.MemFS }
 
 func (f almostFull) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
@@ -22,8 +22,8 @@ func (f almostFull) Create(name string, category vfs.DiskWriteCategory) (vfs.Fil
 	return f.MemFS.Create(name, category)
 }
 
-// A disk that is almost full takes small writes that free space, and no others.
-// Their mark leaves no trace in the record.
+// An almost full disk accepts only small writes that are flagged as freeing
+// space. The flag is not stored in the record.
 func TestWriteWithReserve(t *testing.T) {
 	const reserve = 800 << 10
 	fs := almostFull{vfs.NewMem()}

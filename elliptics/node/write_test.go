@@ -17,7 +17,7 @@ const (
 	oneShot = wire.IOPrepare | wire.IOCommit | wire.IOPlainWrite
 )
 
-// step is one request of a conversation about one key and what it does.
+// step is one write in a sequence for one key, with its expected results.
 type step struct {
 	flags  wire.IOFlags
 	offset uint64
@@ -25,11 +25,11 @@ type step struct {
 	data   string
 
 	status wire.Status
-	size   uint64 // in the answer to the write
-	record uint64 // record flags there
+	size   uint64 // the size in the write's reply
+	record uint64 // the record flags in the write's reply
 
 	reads wire.Status // status of a read afterwards
-	sees  string      // what it finds
+	sees  string      // the data that the read returns
 }
 
 const (
@@ -248,8 +248,8 @@ func TestCompareTimestamp(t *testing.T) {
 	require.Equal(t, wire.OK, c.write("k", wire.IOAttr{Timestamp: wire.Time{Sec: 1}}, "x").Status, "not compared unless asked")
 }
 
-// TestChecksumOfWrite asks for the checksum in the answer of every kind of
-// write: it is that of the whole record.
+// Every kind of write can request a checksum in its reply, which covers the
+// whole record.
 func TestChecksumOfWrite(t *testing.T) {
 	c := dial(t, startNode(t))
 	write := func(io wire.IOAttr, data string) [64]byte {

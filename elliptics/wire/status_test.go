@@ -23,9 +23,8 @@ func TestStatusIsAnError(t *testing.T) {
 	require.NotErrorIs(t, errors.Join(wire.ErrTimeout, wire.ErrNoSpace), wire.ErrNotFound)
 }
 
-// TestRetry: a request that was not executed can be sent again, one with an
-// unknown result only if it is idempotent, and one that the server rejected
-// never.
+// A request that was not executed can be retried. One with an unknown result
+// can be retried only if it is idempotent, and a rejected one never.
 func TestRetry(t *testing.T) {
 	for status := wire.Status(-200); status <= 0; status++ {
 		want := wire.RetryNever

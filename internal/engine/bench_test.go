@@ -21,7 +21,7 @@ type bench interface {
 	put(k Key, v []byte) error
 	get(k Key) (int, error)
 	remove(k Key) error
-	compact() error // gives back what it can
+	compact() error // reclaims as much space as possible
 	Close() error
 }
 
@@ -51,7 +51,7 @@ func (s benchStore) get(k Key) (int, error) {
 	return len(b), err
 }
 
-// pebbleStore is pebble with the values in it.
+// pebbleStore stores the values directly in Pebble.
 type pebbleStore struct{ *pebble.DB }
 
 func openPebble(t testing.TB, dir string, separated bool) bench {
@@ -60,7 +60,7 @@ func openPebble(t testing.TB, dir string, separated bool) bench {
 	opt := &pebble.Options{
 		Cache: cache, MemTableSize: 64 << 20, FormatMajorVersion: pebble.FormatNewest, Logger: pebbleLogger{log: quiet},
 	}
-	if separated { // values in files of their own
+	if separated { // store the values in separate blob files
 		opt.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy {
 			return pebble.ValueSeparationPolicy{Enabled: true, MinimumSize: 4 << 10, MaxBlobReferenceDepth: 10, TargetGarbageRatio: 0.2}
 		}
@@ -78,7 +78,7 @@ func (p pebbleStore) get(k Key) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	b := append([]byte(nil), v...) // as a reader needs it
+	b := append([]byte(nil), v...) // copy the value, as a real reader must
 	return len(b), closer.Close()
 }
 
@@ -89,8 +89,8 @@ func (p pebbleStore) compact() error {
 	return p.Compact(context.Background(), []byte{0}, []byte{0xff, 0xff}, true)
 }
 
-// BenchmarkEngine measures puts that are on stable storage when they return, by
-// one writer and by sixteen, and gets with a warm page cache.
+// BenchmarkEngine measures durable puts with one and with sixteen writers, and
+// gets with a warm page cache.
 func BenchmarkEngine(b *testing.B) {
 	for _, size := range []int{128, 64 << 10, 1 << 20} {
 		value := pattern(1, size)
@@ -145,8 +145,8 @@ func BenchmarkEngine(b *testing.B) {
 	}
 }
 
-// benchSpace stores 256 MiB, removes every other record, and reports how much
-// of the disk is left, and what was written for it, per byte stored.
+// benchSpace stores 256 MiB and removes every other record. It reports disk
+// usage and bytes written, both per byte stored.
 func benchSpace(b *testing.B, open func(testing.TB, string) bench) {
 	const size, records = 64 << 10, 4096
 	value := pattern(1, size)
@@ -161,7 +161,7 @@ func benchSpace(b *testing.B, open func(testing.TB, string) bench) {
 		}
 		require.NoError(b, s.compact())
 		require.NoError(b, s.Close())
-		// Files that are not needed any more are gone after the next start.
+		// Restart, so that obsolete files are deleted.
 		require.NoError(b, open(b, dir).Close())
 		b.ReportMetric(float64(diskBytes(b, dir))/(size*records), "disk/byte")
 		b.ReportMetric(float64(writtenBytes()-written)/(size*records), "written/byte")

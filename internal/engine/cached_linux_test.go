@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Cold data is read from the disk, and whole.
+// Cold data leaves the page cache, and is read back intact from the disk.
 func TestColdDataLeavesThePageCache(t *testing.T) {
 	dir := t.TempDir()
 	data := pattern(1, 8<<20)

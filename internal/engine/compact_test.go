@@ -85,7 +85,7 @@ func TestCompactionKeepsTombstones(t *testing.T) {
 	fs := vfs.NewMem()
 	opt := Options{FS: fs, SegmentSize: 32 << 10}
 	s := newStore(t, opt)
-	for i := range 6 { // the first segment, of which most stays
+	for i := range 6 { // fill the first segment, most of which stays live
 		require.NoError(t, set(s, key(i), pattern(i, 5000)))
 	}
 	require.NoError(t, set(s, key(99), pattern(99, 1500)))
@@ -147,7 +147,7 @@ func TestCrashAfterCompaction(t *testing.T) {
 	}
 }
 
-// What an append writes does not grow with the record.
+// The bytes written by an append do not depend on the record's size.
 func TestAppendsToLongRecords(t *testing.T) {
 	for _, long := range []uint64{1 << 20, 16 << 20, 64 << 20, 256 << 20} {
 		t.Run(fmt.Sprint(long>>20, " MiB"), func(t *testing.T) {
@@ -159,7 +159,7 @@ func TestAppendsToLongRecords(t *testing.T) {
 				extents = append(extents, extent{at: at, n: n, segment: 1})
 				longest = max(longest, len(extents))
 			}
-			for size < long { // as a copy or an upload leaves it
+			for size < long { // build the record in large parts, like a copy or an upload
 				push(size, 1<<20)
 				size += 1 << 20
 			}
@@ -220,7 +220,7 @@ func TestCompactionAndLostIndex(t *testing.T) {
 					size := rng.IntN(len(old) + 2000)
 					c = Change{Size: uint64(size)}
 					model[i] = append(append([]byte{}, old[:min(len(old), size)]...), make([]byte, max(size-len(old), 0))...)
-				case 4: // in the middle, or behind a gap
+				case 4: // write in the middle, or after a gap
 					at := rng.IntN(len(old) + 1000)
 					size := max(len(old), at+len(part))
 					c = Change{Data: [][]byte{part}, Offset: uint64(at), Size: uint64(size)}

@@ -12,12 +12,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// history is what one key went through: versions[i] is its content after
-// change i (nil: removed), of which the first acked were acknowledged.
+// history records the changes of one key. versions[i] is its content after
+// change i, or nil if it was removed.
 type history struct {
 	mu       sync.Mutex
 	versions [][]byte
-	acked    int // index of the newest acknowledged version, -1: none
+	acked    int // index of the newest acknowledged version, or -1
 }
 
 // check returns an error unless the content is valid after a crash: it must be the newest
@@ -130,7 +130,7 @@ func crash(t *testing.T, seed uint64) {
 	wg.Wait()
 	require.NotNil(t, clone)
 
-	for round := range 3 { // the recovery itself is recovered, then rebuilt
+	for round := range 3 { // recover, recover again, and then rebuild the index
 		if round == 2 {
 			require.NoError(t, clone.fs.RemoveAll(filepath.Join("store", "index")))
 		}
@@ -151,12 +151,12 @@ func crash(t *testing.T, seed uint64) {
 	}
 }
 
-// A crash in which a write is lost, but a later, unacknowledged one was not:
-// the later one must not damage what was acknowledged.
+// A crash loses one write, but keeps a later, unacknowledged one. The later
+// write must not corrupt acknowledged data.
 func TestCrashWithHole(t *testing.T) {
 	for i := range 4 {
 		rebuild := i%2 == 1
-		torn := []int64{20, headerSize + 100}[i/2] // the header, or the data
+		torn := []int64{20, headerSize + 100}[i/2] // tear either the header or the data
 		fs := vfs.NewMem()
 		s := newStore(t, Options{FS: fs})
 		require.NoError(t, set(s, key(1), []byte("acknowledged")))
@@ -164,7 +164,7 @@ func TestCrashWithHole(t *testing.T) {
 		name := filepath.Join("store", segmentFiles(t, fs)[0])
 		require.NoError(t, s.Close())
 
-		// Two appends that no sync came after, the first of which is torn.
+		// Make two unsynced appends, and tear the first.
 		s2, err := Open("store", Options{FS: fs, MinFree: 1, Logger: quiet, Sync: SyncNone})
 		require.NoError(t, err)
 		hole := s2.active.end
@@ -178,7 +178,7 @@ func TestCrashWithHole(t *testing.T) {
 			require.NoError(t, crashed.RemoveAll(filepath.Join("store", "index")))
 		}
 
-		for range 2 { // what was dropped stays so
+		for range 2 { // the dropped write must not reappear after a restart
 			r, err := Open("store", Options{FS: crashed, NoGaps: true, MinFree: 1, Logger: quiet})
 			require.NoError(t, err)
 			requireRecord(t, r, key(1), []byte("acknowledged"))

@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Any flipped byte of a segment leads to an error for the record that it
-// belongs to, never to wrong bytes, and leaves the others alone.
+// A flipped byte anywhere in a segment causes an error for its own record only,
+// and never wrong data.
 func TestFlippedBytes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -50,8 +50,8 @@ func TestFlippedBytes(t *testing.T) {
 		flip(t, fs, name, at)
 		require.LessOrEqual(t, check(s), 1, "byte %d", at)
 
-		// The same when the index is made anew from the damaged segments. The
-		// last frame is special: it looks like what a crash cuts off.
+		// The same holds if the index is rebuilt from the damaged segments,
+		// except that a damaged last frame looks like a crash.
 		damaged := copyFiles(t, fs, "store")
 		require.NoError(t, damaged.RemoveAll(filepath.Join("store", "index")))
 		r, err := Open("store", Options{FS: damaged, MinFree: 1, Logger: quiet})
@@ -73,7 +73,7 @@ func TestDamageIsNotACrash(t *testing.T) {
 	}
 	require.NoError(t, s.Close())
 	name := filepath.Join("store", segmentFiles(t, fs)[0])
-	flip(t, fs, name, 3*int64(frameSize(1000))+8) // the header of the fourth
+	flip(t, fs, name, 3*int64(frameSize(1000))+8) // the header of the fourth frame
 	require.NoError(t, fs.RemoveAll(filepath.Join("store", "index")))
 	s = newStore(t, Options{FS: fs})
 	requireMissing(t, s, key(3))
@@ -145,7 +145,7 @@ func TestIndexIsRebuilt(t *testing.T) {
 			require.NoError(t, s.Close())
 			damage(fs)
 			s = newStore(t, Options{FS: fs, SegmentSize: 1 << 20})
-			for i := range 200 { // damage may only show when it is met
+			for i := range 200 { // damage may be detected only when it is read
 				if _, err := get(s, key(i)); err != nil && !errors.Is(err, ErrNotFound) {
 					require.ErrorIs(t, err, ErrCorrupt)
 				}
@@ -193,7 +193,7 @@ func TestForgedFrames(t *testing.T) {
 	requireRecord(t, s, key(3), pattern(3, 100))
 }
 
-// With NoGaps, a store does not open without a change that was durable, wherever its frame is.
+// With NoGaps, a store refuses to open if any durable change is missing.
 func TestNoGaps(t *testing.T) {
 	const records = 12
 	for lost := range records - 1 { // the loss of the last one looks like a crash

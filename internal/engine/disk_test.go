@@ -13,9 +13,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// badDisk fails operations on segments while it is told to.
+// badDisk injects errors into operations on segments.
 type badDisk struct {
-	kind errorfs.OpKind // of the operations that fail
+	kind errorfs.OpKind // the kind of operation that fails
 	err  error
 	bad  atomic.Bool
 }
@@ -60,7 +60,7 @@ func TestDiskFails(t *testing.T) {
 				got, err := get(s, key(i))
 				require.NoError(t, err)
 				if i == 3 && string(got) == "never acknowledged" {
-					continue // it may have happened
+					continue // the failed change may have been applied
 				}
 				require.Equal(t, pattern(i, 5000), got)
 			}

@@ -21,10 +21,10 @@ type crowd struct {
 	fs   *faultFS
 	opt  Options
 	s    *Store
-	size int // of the content of an image, bytes
+	size int // the size of an image's content, in bytes
 
-	images []int          // by number
-	state  map[int][]byte // of the first record of each
+	images []int          // the numbers of the stored images
+	state  map[int][]byte // the content of each image's first record
 	log    []byte
 }
 
@@ -54,7 +54,7 @@ func (c *crowd) restart() {
 	c.open()
 }
 
-const crowdParts = 4 // records of an image
+const crowdParts = 4 // records per image
 
 func (c *crowd) key(image, part int) Key { return key(image*crowdParts + part) }
 
@@ -119,7 +119,8 @@ func (c *crowd) note(n int, reclaims bool) error {
 	return err
 }
 
-// reclaim removes what an image held, and leaves a short record of it.
+// reclaim simulates garbage collection: it removes an image's records and
+// leaves a short tombstone.
 func (c *crowd) reclaim(n int) error {
 	if err := c.note(n, true); err != nil {
 		return fmt.Errorf("note: %w", err)
@@ -164,7 +165,7 @@ func TestDiskFullOfSmallRecords(t *testing.T) {
 			first := c.fill()
 			c.restart()
 			removed, rounds := 0, 1
-			if size >= 20_000 { // smaller ones leave too much behind
+			if size >= 20_000 { // with smaller images, the tombstones take too much space
 				rounds = 4 // each change makes the index larger until it is compacted
 				c.fs.delayIndex(300 * time.Millisecond)
 			}

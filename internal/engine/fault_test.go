@@ -43,7 +43,7 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// restFault is damage to a file of a store that does not run.
+// restFault is damage to a file of a stopped store.
 type restFault struct {
 	name string
 	do   func(t *testing.T, fs vfs.FS, path string, size int64, rng *rand.Rand)
@@ -79,7 +79,7 @@ func overwrite(t *testing.T, fs vfs.FS, path string, at int64, n int, rng *rand.
 
 const (
 	faultWriters = 3
-	faultKeys    = 4 // of each
+	faultKeys    = 4 // keys per writer
 )
 
 type faultRound struct {
@@ -128,7 +128,7 @@ func (r *faultRound) run() {
 	r.reads(s, true)
 	requireNoSpin(t)
 
-	if r.rng.IntN(4) == 0 { // it is closed and opened while the disk fails
+	if r.rng.IntN(4) == 0 { // restart the store while the disk is failing
 		within(t, 10*time.Second, "a stop", func() { _ = s.Close() })
 		within(t, 10*time.Second, "a start", func() {
 			if again, err := Open("store", r.opt); err == nil {
@@ -141,7 +141,7 @@ func (r *faultRound) run() {
 	}
 	var disk *vfs.MemFS
 	durable := r.opt.Sync == SyncAlways
-	if r.rng.IntN(2) == 0 { // power fails
+	if r.rng.IntN(2) == 0 { // simulate a power loss
 		disk = base.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: r.rng.IntN(101), RNG: r.rng})
 		within(t, 10*time.Second, "a stop", func() { _ = s.Close() })
 	} else {
@@ -157,8 +157,8 @@ func (r *faultRound) run() {
 	r.again(disk)
 }
 
-// work has several clients change records. Where the disk fails, any change
-// may be refused; what is acknowledged counts.
+// work has several clients change records. While the disk is failing, any
+// change may be refused, but acknowledged changes must persist.
 func (r *faultRound) work(s *Store, changes int, failing bool) {
 	var wg sync.WaitGroup
 	for w := range faultWriters {
@@ -223,8 +223,8 @@ func (r *faultRound) change(s *Store, n int, rng *rand.Rand, failing bool) {
 	}
 }
 
-// reads reads all, and checks what it gets. On a disk that fails, or where
-// bytes may be lost, there may be an error instead.
+// reads reads and checks all records. Errors are allowed if the disk is failing
+// or data may have been lost.
 func (r *faultRound) reads(s *Store, failing bool) (bad []error) {
 	for n, h := range r.histories {
 		ctx, cancel := context.WithTimeout(r.t.Context(), 5*time.Second)
@@ -307,7 +307,7 @@ func (r *faultRound) again(disk *vfs.MemFS) {
 		require.Positive(t, s.Stats().Records+int64(len(r.reads(s, false))), "a silent empty start: %s", where)
 	}
 	bad := r.reads(s, false)
-	if len(bad) > 0 && !damaged { // of the index: made anew by the next start
+	if len(bad) > 0 && !damaged { // the index is damaged, and the next start rebuilds it
 		for _, err := range bad {
 			require.ErrorIs(t, err, errIndex, where)
 		}
@@ -347,7 +347,7 @@ func requireNoSpin(t testing.TB) {
 	var always map[string]string
 	for range 20 {
 		busy := make(map[string]string)
-		own := true // the first one is this one
+		own := true // the first stack is that of this goroutine
 		for _, stack := range strings.Split(allStacks(), "\n\n") {
 			head := goroutineHead.FindStringSubmatch(stack)
 			if !own && head != nil && (strings.Contains(stack, "internal/engine.") || strings.Contains(stack, "pebble")) {

@@ -21,24 +21,24 @@ type faultFS struct {
 	fault  fault
 	rng    *rand.Rand
 	after  int // operations that succeed before the fault begins
-	struck int // operations that were failed
+	struck int // the number of injected errors
 	room   int64
 	total  int64            // size of the disk
 	sizes  map[string]int64 // disk space used by each file
-	cache  *pageCache       // nil: a sync that failed can be repeated
+	cache  *pageCache       // if nil, a failed sync can be retried without data loss
 	delay  time.Duration    // see delayIndex
 }
 
 // fault describes which operations fail.
 type fault struct {
 	name  string
-	match func(path string) bool // of the files; nil: all
-	ops   string                 // of: create, write, sync, read, rename, remove, lock, list, stat, open, alloc
+	match func(path string) bool // selects the files; nil matches all
+	ops   string                 // any of: create, write, sync, read, rename, remove, lock, list, stat, open, alloc
 	err   error
-	short bool // a write writes a part of it first
+	short bool // a failing write first writes part of its data
 	share int  // percent of the operations that fail
 	once  bool
-	full  bool // there are only so many bytes left for everything
+	full  bool // the disk has only a limited amount of free space
 }
 
 func (f *faultFS) set(fl fault, after int) {
@@ -62,7 +62,8 @@ func (f *faultFS) strike(op, path string) error {
 	return fl.err
 }
 
-// take counts bytes (or, with n < 0, gives back a file's) on a full disk.
+// take allocates disk space for a file up to offset end, and fails if the disk
+// is full.
 func (f *faultFS) take(path string, end int64) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -95,14 +96,14 @@ func (f *faultFS) give(path string) {
 	}
 }
 
-// delayIndex sets how long each table takes that a compaction of the index writes.
+// delayIndex sets the delay for each table that an index compaction writes.
 func (f *faultFS) delayIndex(d time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.delay = d
 }
 
-// free sets how many bytes are left.
+// free sets the free space of the disk, in bytes.
 func (f *faultFS) free(n int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -303,7 +304,7 @@ func (f *faultFile) Preallocate(off, n int64) error {
 	return f.File.Preallocate(off, n)
 }
 
-// sync calls do unless it has to fail.
+// sync calls do, unless an error is injected.
 func (f *faultFile) sync(do func() error) error {
 	err := f.fs.strike("sync", f.path)
 	if f.fs.cache != nil {
@@ -330,7 +331,7 @@ func isManifest(path string) bool {
 }
 func isTable(path string) bool { return strings.HasSuffix(path, ".sst") }
 
-// liveFaults happen to a store that runs.
+// liveFaults are injected while a store is running.
 var liveFaults = []fault{
 	{name: "segment writes", match: inSegments, ops: "write", err: syscall.EIO},
 	{name: "segment writes, short", match: inSegments, ops: "write", err: syscall.EIO, short: true},

@@ -32,7 +32,8 @@ func (f tableFile) ReadAt(p []byte, off int64) (int, error) {
 	return f.File.ReadAt(p, off)
 }
 
-// A key that is not there costs no read of the index: its filters are in memory.
+// Looking up a missing key reads nothing from the disk, because the index's
+// Bloom filters are in memory.
 func TestMissingKeysAreNotRead(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -51,7 +52,7 @@ func TestMissingKeysAreNotRead(t *testing.T) {
 	require.Positive(t, db.Metrics().Levels[6].TablesCount)
 	before := fs.reads.Load()
 	for i := range 2000 {
-		r, err := s.index.read(key(2*(i*7919%records) + 1)) // in no order
+		r, err := s.index.read(key(2*(i*7919%records) + 1)) // visit the keys out of order
 		require.NoError(t, err)
 		require.Nil(t, r)
 	}

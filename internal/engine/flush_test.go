@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// slowFS holds up writes to segments, or syncs, until it is told to let them go.
+// slowFS blocks segment writes or syncs until they are released.
 type slowFS struct {
 	vfs.FS
 	hold, entered chan struct{}
@@ -58,7 +58,7 @@ func TestIterateDuringSync(t *testing.T) {
 				written := make(chan error, 1)
 				go func() { written <- set(s, key(2), pattern(2, 10)) }()
 				seen := make(chan int, 2)
-				for range cap(seen) { // the first one makes the syncer begin
+				for range cap(seen) { // the first iterator triggers the sync
 					synctest.Wait()
 					go func() {
 						n := 0

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// fullStore is a store on a disk with no byte left.
+// fullStore returns a store on a completely full disk.
 func fullStore(t *testing.T) (*Store, *faultFS, Options) {
 	t.Helper()
 	fs := newFaultFS(vfs.NewMem(), 1)
@@ -24,7 +24,7 @@ func fullStore(t *testing.T) (*Store, *faultFS, Options) {
 	fs.free(0)
 	fs.set(fault{full: true, err: syscall.ENOSPC, short: true}, 0)
 	var err error
-	for i := 0; err == nil && i < 100; i++ { // until what is allocated is used up
+	for i := 0; err == nil && i < 100; i++ { // until the preallocated space is used up
 		err = set(s, key(1000+i), pattern(i, 3000))
 	}
 	require.ErrorIs(t, err, ErrNoSpace)
@@ -32,8 +32,8 @@ func fullStore(t *testing.T) (*Store, *faultFS, Options) {
 	return s, fs, opt
 }
 
-// A disk that is full to its last byte: reads, deletions, stop and start work,
-// deletions give space back, and then everything works again.
+// On a completely full disk, reads, deletions, and restarts work. Deletions
+// free space, after which writes work again.
 func TestFullToTheLastByte(t *testing.T) {
 	s, fs, opt := fullStore(t)
 	within(t, 10*time.Second, "stopping", func() { _ = s.Close() })
@@ -66,8 +66,8 @@ func TestFullToTheLastByte(t *testing.T) {
 	}
 }
 
-// The same without a reserve, as when other programs have taken its space: nothing hangs
-// or panics, and no data is lost.
+// On a full disk whose reserve other programs have taken, nothing hangs or
+// panics, and no data is lost.
 func TestFullDiskWithoutReserve(t *testing.T) {
 	s, fs, opt := fullStore(t)
 	for s.diskReserve.releaseFile() {
@@ -98,8 +98,8 @@ func TestFullDiskWithoutReserve(t *testing.T) {
 	require.NoError(t, set(s, key(1), []byte("again")))
 }
 
-// A full disk that has room again needs no restart, also where the index had
-// to wait for it.
+// Once a full disk has space again, the store recovers without a restart, even
+// if the index was blocked.
 func TestIndexWaitsForRoom(t *testing.T) {
 	fs := newFaultFS(vfs.NewMem(), 1)
 	s := newStore(t, Options{FS: fs, SegmentSize: 64 << 10, Logger: quiet})
@@ -122,8 +122,8 @@ func TestIndexWaitsForRoom(t *testing.T) {
 	require.NoError(t, s.Stats().ReadOnly)
 }
 
-// No file can be made any more: nothing panics, reads and deletions go on, the
-// store stops and starts.
+// Without free inodes, nothing panics, and reads, deletions, and restarts still
+// work.
 func TestNoInodes(t *testing.T) {
 	fs := newFaultFS(vfs.NewMem(), 1)
 	opt := Options{FS: fs, SegmentSize: 64 << 10, Logger: quiet}
@@ -179,7 +179,7 @@ func TestIndexCannotBeWritten(t *testing.T) {
 				_ = s.index.flush(ctx)
 				cancel()
 				if f.name == "manifest created" {
-					break // only a start makes one
+					break // Pebble creates this file only at startup
 				}
 			}
 			if f.name != "manifest created" {
@@ -209,8 +209,8 @@ func setFreeing(s *Store, k Key, data []byte) error {
 	})
 }
 
-// Writes that free space get a part of the reserve, and leave the rest for
-// deletions and for compaction, which make room for them again.
+// Writes that free space may use part of the reserve. The rest is kept for
+// deletions and compaction, which make room for such writes again.
 func TestReserveServesWritesThatFreeSpace(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -219,7 +219,7 @@ func TestReserveServesWritesThatFreeSpace(t *testing.T) {
 	require.ErrorIs(t, set(s, key(1), pattern(1, 3000)), ErrNoSpace)
 	require.ErrorIs(t, setFreeing(s, key(1), pattern(1, maxReserveWrite+1)), ErrNoSpace, "that would be content")
 	require.Zero(t, s.diskReserve.missing())
-	for i := range 1000 { // replacing something takes no more space in the end
+	for i := range 1000 { // overwrites need no additional space after compaction
 		require.NoError(t, setFreeing(s, key(2000), pattern(i, 3000)))
 	}
 	written := 0
@@ -245,8 +245,8 @@ func TestReserveServesWritesThatFreeSpace(t *testing.T) {
 	requireRecord(t, s, key(95), pattern(95, 3000))
 }
 
-// A disk that is filled and emptied again and again takes as much each time, also
-// when a tenth of everything stays.
+// A disk that is repeatedly filled and emptied holds the same amount each time,
+// even if a tenth of the data is kept.
 func TestFullDiskIsEmptiedAndFilledAgain(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")

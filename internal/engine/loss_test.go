@@ -15,7 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// lossOptions are those of the stores of these tests: several segments.
+// lossOptions returns options that spread a test's records over several
+// segments.
 func lossOptions(fs vfs.FS) Options {
 	return Options{FS: fs, SegmentSize: 64 << 10, MinFree: 1, Logger: quiet}
 }
@@ -24,7 +25,8 @@ const lossRecords = 40
 
 func lossContent(i int) []byte { return pattern(i, 5000) }
 
-// threeSegments is a store that was closed, or copied while it ran.
+// threeSegments returns a store with three segments that was either closed
+// cleanly or copied while running.
 func threeSegments(t *testing.T, killed bool) vfs.FS {
 	t.Helper()
 	fs := vfs.FS(vfs.NewMem())
@@ -48,7 +50,7 @@ func within(t testing.TB, d time.Duration, what string, f func()) {
 	select {
 	case <-done:
 	case <-time.After(d):
-		panic(what + " hangs") // with all goroutines
+		panic(what + " hangs") // a panic prints all goroutines
 	}
 }
 
@@ -127,7 +129,7 @@ func TestSegmentIsMissing(t *testing.T) {
 			s = newStore(t, lossOptions(fs))
 			again, _, _ := survey(t, s)
 			require.Equal(t, right, again)
-			for i := range lossRecords { // what is damaged can be replaced, and removed
+			for i := range lossRecords { // damaged records can be overwritten and removed
 				if i%2 == 0 {
 					within(t, 10*time.Second, "a deletion", func() { require.NoError(t, remove(s, key(i))) })
 				}
@@ -139,7 +141,7 @@ func TestSegmentIsMissing(t *testing.T) {
 	}
 }
 
-// The end of the log is missing, and it is not known what was in it: the store
+// If the end of the log is missing, it is unknown what was lost, so the store
 // starts only with AcceptLoss.
 func TestEndOfTheLogIsMissing(t *testing.T) {
 	if testing.Short() {
@@ -179,7 +181,7 @@ func TestEndOfTheLogIsMissing(t *testing.T) {
 						require.ErrorContains(t, err, ".seg")
 					}
 				}
-				// The files are put back: nothing is lost.
+				// If the files are restored, nothing is lost.
 				back := copyFiles(t, fs, "store")
 				for _, n := range names {
 					_ = back.Remove(filepath.Join("store", n))
@@ -198,7 +200,7 @@ func TestEndOfTheLogIsMissing(t *testing.T) {
 				require.Less(t, right, lossRecords)
 				require.NoError(t, set(s, key(1000), []byte("later")))
 				within(t, 10*time.Second, "closing", func() { require.NoError(t, s.Close()) })
-				s = newStore(t, lossOptions(fs)) // accepted once is enough
+				s = newStore(t, lossOptions(fs)) // AcceptLoss is needed only once
 				again, damagedAgain, _ := survey(t, s)
 				require.Equal(t, []int{right, damaged}, []int{again, damagedAgain})
 				requireRecord(t, s, key(1000), []byte("later"))
@@ -207,7 +209,7 @@ func TestEndOfTheLogIsMissing(t *testing.T) {
 	}
 }
 
-// Whatever happens to the files of the index, the store starts, and has all.
+// After any damage to the index files, the store starts and has all records.
 func TestIndexIsDamaged(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -240,7 +242,7 @@ func TestIndexIsDamaged(t *testing.T) {
 					info, err := fs.Stat(path)
 					require.NoError(t, err)
 					damage(t, fs, path, info.Size())
-					for range 2 { // damage may only show when it is met
+					for range 2 { // damage may be detected only when it is read
 						s := newStore(t, lossOptions(fs))
 						for i := range lossRecords {
 							if got, err := get(s, key(i)); err == nil {
@@ -293,7 +295,7 @@ func TestIndexReplacementSurvivesCrash(t *testing.T) {
 	}
 }
 
-// What is written before the first start is complete does not count as a loss.
+// Files from an interrupted first start are not mistaken for data loss.
 func TestStoreThatWasNeverUsed(t *testing.T) {
 	fs := vfs.NewMem()
 	for range 2 {
@@ -305,7 +307,7 @@ func TestStoreThatWasNeverUsed(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// Only one process has a store.
+// Only one process can open a store.
 func TestStoreIsLocked(t *testing.T) {
 	fs := vfs.NewMem()
 	s := newStore(t, lossOptions(fs))
@@ -315,14 +317,14 @@ func TestStoreIsLocked(t *testing.T) {
 	newStore(t, lossOptions(fs))
 }
 
-// A segment whose creation failed can be there again after a power failure.
+// A segment whose creation failed may reappear after a power loss.
 func TestEmptySegmentReturns(t *testing.T) {
 	fs := vfs.NewMem()
 	s, err := Open("store", Options{FS: fs, MinFree: 1, Logger: quiet})
 	require.NoError(t, err)
 	require.NoError(t, set(s, key(1), []byte("data")))
 	require.NoError(t, s.Close())
-	for _, salt := range []uint32{1, 1<<32 - 1} { // listed before and after the segment
+	for _, salt := range []uint32{1, 1<<32 - 1} { // sort the stray file both before and after the real segment
 		empty := fs.PathJoin("store", segmentName(1, salt))
 		f, err := fs.Create(empty, diskCategory)
 		require.NoError(t, err)

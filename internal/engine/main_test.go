@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// The tests keep little and throw away much, which need not be collected as often.
+// The tests create much garbage and keep little, so the garbage collector can
+// run less often.
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(400)
 	os.Exit(m.Run())

@@ -15,8 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// With a named pipe in the place of any of its files, a store starts without
-// it, or says what is there. It does not wait for somebody to write into it.
+// If any of its files is replaced by a named pipe, a store either starts
+// without that file or reports it. It never blocks on the pipe.
 func TestNamedPipeInThePlaceOfAFile(t *testing.T) {
 	sound := filepath.Join(t.TempDir(), "store")
 	open := func(dir string) (*Store, error) { return Open(dir, Options{MinFree: 1, Logger: quiet}) }
@@ -51,7 +51,7 @@ func TestNamedPipeInThePlaceOfAFile(t *testing.T) {
 	}
 }
 
-// forbidden is a file system whose user may not do one thing below a path.
+// forbidden is a file system that denies one kind of operation under a path.
 type forbidden struct {
 	vfs.FS
 	path, what string
@@ -85,8 +85,8 @@ func (f forbidden) Create(name string, category vfs.DiskWriteCategory) (vfs.File
 	return f.FS.Create(name, category)
 }
 
-// An index that the user of the store may not read or change is one that is
-// lost: it is made anew, and the store takes changes.
+// An index that the store's user cannot read or write counts as lost. It is
+// rebuilt, and the store accepts changes.
 func TestIndexWithoutPermission(t *testing.T) {
 	for _, what := range []string{"list", "open", "create"} {
 		t.Run(what, func(t *testing.T) {
@@ -94,7 +94,8 @@ func TestIndexWithoutPermission(t *testing.T) {
 			s := newStore(t, Options{FS: mem})
 			require.NoError(t, set(s, key(1), pattern(1, 1000)))
 			require.NoError(t, s.Close())
-			// A new file in the old one's place has the permissions of this user.
+			// The replacement index is created by this user, so it is
+			// accessible.
 			old := &forbidden{mem, filepath.Join("store", indexDir), what}
 			s = newStore(t, Options{FS: unlocked{old}})
 			requireRecord(t, s, key(1), pattern(1, 1000))

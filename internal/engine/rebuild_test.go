@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// readFS tells which bytes of segments are read.
+// readFS records which bytes of the segments are read.
 type readFS struct {
 	vfs.FS
 	mu   sync.Mutex
@@ -53,7 +53,7 @@ func newReadFS(fs vfs.FS) *readFS { return &readFS{FS: fs, sum: make(map[string]
 
 const rebuildRecords = 300
 
-// withoutIndex is a store of many segments that has lost its index.
+// withoutIndex creates a store with many segments, and removes its index.
 func withoutIndex(t *testing.T, fs vfs.FS, compact bool) (names []string) {
 	t.Helper()
 	opt := lossOptions(fs)
@@ -85,8 +85,8 @@ func requireRebuilt(t *testing.T, s *Store) {
 	require.EqualValues(t, rebuildRecords*9/10, s.Stats().Records)
 }
 
-// The index is rebuilt from headers: of what is known to be durable, no content
-// is read.
+// A rebuild reads only the headers of frames that are known to be durable, not
+// their content.
 func TestRebuildReadsHeaders(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -101,7 +101,7 @@ func TestRebuildReadsHeaders(t *testing.T) {
 	requireRebuilt(t, s)
 }
 
-// A rebuild that is stopped goes on at the next start where it was.
+// An interrupted rebuild resumes at the next start.
 func TestRebuildResumes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -126,7 +126,7 @@ func TestRebuildResumes(t *testing.T) {
 
 		fs = newReadFS(mem)
 		opt = lossOptions(fs)
-		opt.Starting = ctx // ended: it reads no more than the end of the log
+		opt.Starting = ctx // already canceled, so only the end of the log is read
 		_, err = Open("store", opt)
 		require.ErrorIs(t, err, context.Canceled)
 		for _, name := range names[:stop-1] {
@@ -146,8 +146,8 @@ func TestRebuildResumes(t *testing.T) {
 	requireRebuilt(t, newStore(t, lossOptions(mem)))
 }
 
-// A process that is killed, or loses its power, at any moment of a rebuild leaves
-// an index with which the next one completes it.
+// After a kill or power loss at any point of a rebuild, the next start
+// completes the rebuild.
 func TestRebuildIsKilled(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -185,7 +185,7 @@ func TestRebuildIsKilled(t *testing.T) {
 	}
 }
 
-// A rebuild that was begun from other segments begins again.
+// A rebuild restarts from the beginning if the set of segments has changed.
 func TestRebuildAfterSegmentsChange(t *testing.T) {
 	mem := vfs.NewMem()
 	names := withoutIndex(t, mem, true)
@@ -196,7 +196,7 @@ func TestRebuildAfterSegmentsChange(t *testing.T) {
 			cancel()
 		}
 	}
-	// A file is away, and comes back while the rebuild is interrupted.
+	// A segment is missing, and reappears while the rebuild is interrupted.
 	away := filepath.Join("store", names[2])
 	require.NoError(t, mem.Rename(away, "away"))
 	opt := lossOptions(fs)
@@ -212,7 +212,7 @@ func TestRebuildAfterSegmentsChange(t *testing.T) {
 	requireRebuilt(t, s)
 }
 
-// A start that takes long tells how far it is.
+// A slow startup reports its progress.
 func TestProgress(t *testing.T) {
 	mem := vfs.NewMem()
 	withoutIndex(t, mem, true)

@@ -47,11 +47,11 @@ func TestChangesOfParts(t *testing.T) {
 	require.NoError(t, set(s, key(1), []byte("0123456789")))
 	change(Change{Data: [][]byte{[]byte("ab")}, Offset: 3, Size: 10}) // in the middle
 	requireRecord(t, s, key(1), []byte("012ab56789"))
-	change(Change{Data: [][]byte{[]byte("X")}, Offset: 12, Size: 13}) // behind a gap
+	change(Change{Data: [][]byte{[]byte("X")}, Offset: 12, Size: 13}) // after a gap
 	requireRecord(t, s, key(1), []byte("012ab56789\x00\x00X"))
-	change(Change{Size: 4}) // cut
+	change(Change{Size: 4}) // truncate
 	requireRecord(t, s, key(1), []byte("012a"))
-	change(Change{Size: 6}) // what was cut off does not come back
+	change(Change{Size: 6}) // truncated data does not reappear
 	requireRecord(t, s, key(1), []byte("012a\x00\x00"))
 	change(Change{Data: [][]byte{[]byte("new")}, Size: 3})
 	requireRecord(t, s, key(1), []byte("new"))
@@ -60,7 +60,7 @@ func TestChangesOfParts(t *testing.T) {
 func TestReadParts(t *testing.T) {
 	s := newStore(t, Options{})
 	want := pattern(2, 300_000)
-	for at := 0; at < len(want); at += 50_001 { // blocks do not end where extents do
+	for at := 0; at < len(want); at += 50_001 { // read boundaries do not align with extents
 		require.NoError(t, add(s, key(1), want[at:min(at+50_001, len(want))]))
 	}
 	snap, err := s.Get(context.Background(), key(1))
@@ -75,8 +75,8 @@ func TestReadParts(t *testing.T) {
 	require.ErrorIs(t, snap.ReadAt(make([]byte, 2), 299_999), io.ErrUnexpectedEOF)
 }
 
-// A record that grows by very many appends neither gets slow to read nor is it
-// rewritten again and again.
+// A record with very many appends stays fast to read, and is not rewritten
+// repeatedly.
 func TestManyAppends(t *testing.T) {
 	s := newStore(t, Options{Sync: SyncNone})
 	var want []byte
@@ -94,7 +94,7 @@ func TestManyAppends(t *testing.T) {
 	require.Less(t, s.Stats().FileBytes, int64(20*appends*(size+headerSize)))
 }
 
-// A snapshot shows the record as it was, whatever happens to it.
+// A snapshot is not affected by later changes to the record.
 func TestSnapshotIsolation(t *testing.T) {
 	s := newStore(t, Options{SegmentSize: 1 << 20})
 	old := pattern(1, 700_000)
@@ -102,7 +102,7 @@ func TestSnapshotIsolation(t *testing.T) {
 	snap, err := s.Get(context.Background(), key(1))
 	require.NoError(t, err)
 	require.NoError(t, set(s, key(1), []byte("new")))
-	for i := range 4 { // fill segments, so that the old one can be given back
+	for i := range 4 { // fill segments, so that the old one can be reclaimed
 		require.NoError(t, set(s, key(2), pattern(i, 700_000)))
 	}
 	require.NoError(t, s.Compact(context.Background()))
@@ -110,14 +110,14 @@ func TestSnapshotIsolation(t *testing.T) {
 	require.NoError(t, snap.ReadAt(got, 0))
 	require.True(t, bytes.Equal(old, got))
 	snap.Close()
-	snap.Close() // may be called again
+	snap.Close() // Close is idempotent
 	requireRecord(t, s, key(1), []byte("new"))
 }
 
 func TestUpdateSeesTheNewestState(t *testing.T) {
 	s := newStore(t, Options{})
 	require.NoError(t, set(s, key(1), []byte("one")))
-	// Compare and swap: the second one must see what the first left.
+	// The second compare-and-swap must see the result of the first.
 	swap := func(from, to string) bool {
 		swapped := false
 		require.NoError(t, update(s, key(1), func(old *Snapshot) *Change {
@@ -154,8 +154,8 @@ func TestIterateInOrder(t *testing.T) {
 	}
 }
 
-// TestIterateDoesNotWaitForTheInterval: what is asked for now is made durable
-// now, in every mode.
+// An iterator triggers a sync instead of waiting for the interval, in every
+// sync mode.
 func TestIterateDoesNotWaitForTheInterval(t *testing.T) {
 	for _, mode := range []SyncMode{SyncInterval, SyncNone} {
 		s := newStore(t, Options{Sync: mode, SyncInterval: time.Hour})

@@ -33,7 +33,7 @@ func (f interruptedFile) SyncData() error {
 	return f.File.SyncData()
 }
 
-// A signal that interrupts a sync is no fault of the disk.
+// A sync interrupted by a signal does not count as a disk failure.
 func TestInterruptedSync(t *testing.T) {
 	fs := vfs.NewMem()
 	s := newStore(t, Options{FS: interruptedFS{fs}})

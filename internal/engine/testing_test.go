@@ -17,7 +17,7 @@ import (
 
 var quiet = slog.New(slog.DiscardHandler)
 
-// newStore opens a store on a file system in memory, unless opt has another.
+// newStore opens a store, on an in-memory file system unless opt sets one.
 func newStore(t testing.TB, opt Options) *Store {
 	t.Helper()
 	if opt.FS == nil {
@@ -35,7 +35,8 @@ func newStore(t testing.TB, opt Options) *Store {
 	return s
 }
 
-// key spreads over the key locks as hashes do.
+// key returns the nth test key. The keys are spread over the key locks like
+// hashes.
 func key(n int) (k Key) {
 	copy(k[:], fmt.Sprintf("%c%c-key-%d", byte(n), byte(n>>8), n))
 	return k
@@ -69,8 +70,8 @@ func update(s *Store, k Key, fn func(*Snapshot) *Change) error {
 	return c.Wait(context.Background())
 }
 
-// get reads a record whole, with and without checksums: what is left of a damaged
-// one can be read, too.
+// get reads a whole record, both with and without checksum verification. The
+// remains of a damaged record must be readable without it.
 func get(s *Store, k Key) ([]byte, error) {
 	snap, err := s.Get(context.Background(), k)
 	if err != nil {
@@ -114,7 +115,7 @@ func firstDifference(a, b []byte) int {
 	return min(len(a), len(b))
 }
 
-// pattern is n bytes that differ from each other pattern's.
+// pattern returns n bytes that are unique to the seed.
 func pattern(seed, n int) []byte {
 	b := make([]byte, (n+3)&^3)
 	x := uint32(seed)*2654435761 + 1
@@ -127,7 +128,7 @@ func pattern(seed, n int) []byte {
 	return b[:n:n]
 }
 
-// segmentFiles are the names of the segments, in order.
+// segmentFiles returns the names of the segments in order.
 func segmentFiles(t testing.TB, fs vfs.FS) (names []string) {
 	t.Helper()
 	all, err := fs.List("store")

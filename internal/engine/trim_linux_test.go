@@ -9,13 +9,13 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Complete segments keep no space that they do not use.
+// Unused preallocated space is released when a segment is complete.
 func TestCompleteSegmentsAreTrimmed(t *testing.T) {
 	dir := t.TempDir()
 	const segment, chunk = 1 << 20, 900 << 10
 	s, err := Open(dir, Options{SegmentSize: segment, MinFree: 1, Logger: quiet})
 	require.NoError(t, err)
-	for n := range 10 { // a chunk fills a segment but for some small records
+	for n := range 10 { // one chunk and a few small records fill a segment
 		require.NoError(t, set(s, key(2*n), make([]byte, chunk)))
 		require.NoError(t, set(s, key(2*n+1), []byte("small")))
 	}

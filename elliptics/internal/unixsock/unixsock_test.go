@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// deep is a path of a socket that no address holds.
+// deep returns a socket path that is too long for a socket address.
 func deep(t *testing.T) string {
 	dir := filepath.Join(t.TempDir(), strings.Repeat("d", 200), strings.Repeat("e", 200))
 	require.NoError(t, os.MkdirAll(dir, 0o755))

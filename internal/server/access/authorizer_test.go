@@ -279,8 +279,8 @@ func testWithoutRules(t *testing.T) {
 	require.Error(t, none.SetRules(rules))
 }
 
-// Without TLS, the token realm is the configured address or this machine, so
-// that passwords are never sent anywhere else.
+// The token realm is the configured address, an address of this machine, or an
+// HTTPS URL, so that clients do not send passwords over the network in clear.
 func TestRealm(t *testing.T) {
 	realm := func(host, prefix string, r *http.Request) string {
 		f := newFixture(t, func(o *Options) {

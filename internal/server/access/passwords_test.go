@@ -106,7 +106,7 @@ func testChangedPassword(t *testing.T) {
 }
 
 // A user counts as permanently removed only if the password file is newer than
-// the user's last appearance and is no longer being written.
+// the user's token, and is no longer being written.
 func TestRemovedUsers(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "htpasswd")
 	const alice = "alice:$2a$04$33A816fFnBJuFEjnhWvs6uzyP42onmjjJsFk4qqCXtF7XhXuHDnYm\n"

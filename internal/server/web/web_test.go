@@ -23,7 +23,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 )
 
-// post sends a form as a browser does, and returns where it leads.
+// post submits a form as a browser does, and returns the response and its
+// redirect target.
 func (s *site) post(path string, form url.Values, header ...string) (status int, location, body string) {
 	r := httptest.NewRequest(http.MethodPost, path, strings.NewReader(form.Encode()))
 	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
@@ -56,7 +57,8 @@ func TestPages(t *testing.T) {
 	require.Empty(t, s.log.String())
 }
 
-// What was just deleted waits a day for its first check, and as long for each of three more.
+// A deleted image waits a day for its first review, and a day for each of three
+// more.
 func TestDeletedSpace(t *testing.T) {
 	s := newSite(t)
 	for _, tag := range []string{"1", "2"} {
@@ -71,8 +73,8 @@ func TestDeletedSpace(t *testing.T) {
 	require.Greater(t, time.Until(v.Total.FreeBy), 4*24*time.Hour)
 }
 
-// A program is answered when the space is added up, however long that takes a large
-// registry after its start.
+// A JSON request waits until the sizes are computed, however long that takes
+// after a large registry starts.
 func TestFirstAnswerForPrograms(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t)
@@ -96,7 +98,7 @@ func TestFirstAnswerForPrograms(t *testing.T) {
 	})
 }
 
-// What people type into names, labels and annotations is shown, and is no HTML.
+// Names, labels, and annotations are displayed as text, never as HTML.
 func TestTextStaysText(t *testing.T) {
 	s := newSite(t)
 	const evil = `"><script>alert(1)</script>'` + "\u202e\x1b[31m"
@@ -117,7 +119,7 @@ func TestTextStaysText(t *testing.T) {
 	require.Contains(t, body, "&lt;script&gt;alert(2)&lt;/script&gt;")
 }
 
-// Whoever may not pull from a repository finds nothing of it anywhere.
+// No page reveals a repository to a user who may not pull from it.
 func TestNothingIsRevealed(t *testing.T) {
 	s := newSite(t)
 	layer := [][]byte{[]byte("a layer that both have")}
@@ -156,7 +158,8 @@ func TestNothingIsRevealed(t *testing.T) {
 	require.Equal(t, http.StatusNotFound, status)
 }
 
-// What was pushed after somebody has looked at a deletion stays.
+// A deletion does not affect what was pushed after its confirmation page was
+// shown.
 func TestDeleteWhatWasShown(t *testing.T) {
 	s := newSite(t)
 	s.image("shop/app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("old")}, "1", "latest")
@@ -209,7 +212,7 @@ func TestDeleteAndRestore(t *testing.T) {
 	}
 }
 
-// A tag goes back to what it pointed to before.
+// A tag can be moved back to its previous image.
 func TestRestoreVersion(t *testing.T) {
 	s := newSite(t)
 	first := s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("1")}, "latest", "1")
@@ -253,7 +256,7 @@ func TestOnlyThoseWhoMay(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// A page of another site can change nothing, whoever is signed in.
+// Cross-site requests cannot change anything, whoever is signed in.
 func TestOtherSites(t *testing.T) {
 	s := newSite(t)
 	s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("1")}, "1")
@@ -291,7 +294,7 @@ func TestLogin(t *testing.T) {
 	}
 }
 
-// away is a storage that does not answer.
+// away is an unreachable storage.
 type away struct{ Images }
 
 func (away) Repositories(context.Context, string, int) ([]string, bool, error) {
@@ -355,7 +358,7 @@ func TestCluster(t *testing.T) {
 	require.NotContains(t, body, "a:1")
 }
 
-// restoreAll presses each button of the list of deleted images.
+// restoreAll presses every restore button in the list of deleted images.
 func (s *site) restoreAll() {
 	s.t.Helper()
 	_, body := s.get("/ui/deleted")
@@ -373,7 +376,7 @@ func (s *site) restoreAll() {
 	}
 }
 
-// Tags that were deleted one by one come back with their image.
+// Tags that were deleted separately are restored with their image.
 func TestRestoreTagsOfOneImage(t *testing.T) {
 	s := newSite(t)
 	image := s.image("shop/app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("layer")}, "1", "2", "latest")
@@ -394,7 +397,7 @@ func TestRestoreTagsOfOneImage(t *testing.T) {
 	}
 }
 
-// A tag that was pushed after its deletion stays what it is.
+// Restoring does not overwrite a tag that was pushed again after its deletion.
 func TestRestoreLeavesNewTags(t *testing.T) {
 	s := newSite(t)
 	old := s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("old")}, "1", "latest")
@@ -441,7 +444,7 @@ func TestHalfADeletion(t *testing.T) {
 	require.Equal(t, http.StatusServiceUnavailable, status, "nothing was deleted")
 }
 
-// unreadable has no blob that can be read.
+// unreadable is a storage whose blobs cannot be read.
 type unreadable struct{ Images }
 
 func (unreadable) Blob(context.Context, string, digest.Digest) (*images.Blob, error) {
