@@ -7,7 +7,7 @@ GO ?= go
 # is linked by the system's linker.
 export CGO_ENABLED ?= 0
 
-.PHONY: help build test test-elliptics race clocks e2e-clocks lint e2e fuzz whole soak bench bench-compare cover dist clean
+.PHONY: help build test test-elliptics race clocks e2e-clocks lint e2e fuzz chaos whole soak bench bench-compare cover dist clean
 
 help: ## say what there is
 	@sed -nE 's/^([a-z0-9-]+): ## (.*)/  make \1	\2/p' Makefile
@@ -61,7 +61,7 @@ e2e: ## run real clients against the program: wants root, docker.io, podman, bui
 	$(GO) test -tags e2e -timeout 30m -parallel 4 ./e2e
 	@dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && \
 	$(GO) build -o "$$dir/elliptics-registry" ./cmd/elliptics-registry && \
-	$(GO) test -tags e2e -timeout 20m -count 1 -run 'TestWhole(Formed)?$$' ./e2e -for 1m -seed 1 -program "$$dir/elliptics-registry"
+	$(GO) test -tags e2e -timeout 20m -count 1 -run 'TestChaos(Groups|Cluster)$$' ./e2e -for 1m -seed 1 -program "$$dir/elliptics-registry"
 
 # By count: a slow machine can run out of time in the middle of an input, which
 # fails. The fuzzer follows the coverage of this module alone; `go test -fuzz`
@@ -81,8 +81,11 @@ fuzz: ## run each fuzz target for FUZZTIME
 # PROGRAM is another one than this directory's, with its whole path.
 FOR ?= 5m
 SEED ?= 0
-whole: ## break a cluster of each kind in all ways while clients work, one after the other: FOR=1h SEED=N PROGRAM=FILE
-	$(GO) test -tags e2e -timeout 0 -count 1 -v -run 'TestWhole(Formed)?$$' ./e2e -for $(FOR) -seed $(SEED) -program "$(PROGRAM)"
+chaos: ## break a cluster of each kind in all ways while clients work, one after the other: FOR=1h SEED=N PROGRAM=FILE
+	$(GO) test -tags e2e -timeout 0 -count 1 -v -run 'TestChaos(Groups|Cluster)$$' ./e2e -for $(FOR) -seed $(SEED) -program "$(PROGRAM)"
+
+# whole is the previous name of chaos.
+whole: chaos
 
 SOAK ?= 10m
 soak: ## run chaos, damage, the models and all races for much longer than CI does: SOAK=1h

@@ -23,8 +23,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
 )
 
-// accessRules are the rules that every client is tried with. The user root puts in
-// place what the others look for.
+// accessRules are the rules that every client is tested against. The user root
+// pushes the images that the other users access.
 const accessRules = `
 policy:
   access:
@@ -34,12 +34,12 @@ policy:
     - {name: everything, repositories: ["**"], push: [root], delete: [root]}
 `
 
-// visitor is somebody with a login, or without one.
+// visitor is an anonymous or authenticated user.
 type visitor struct {
 	name           string
-	user, password string // "": no login
-	wrong          bool   // the password is
-	// may lists what the rules permit, as "pull private".
+	user, password string // empty for an anonymous user
+	wrong          bool   // whether the password is wrong
+	// may lists the permitted actions, such as "pull private".
 	may []string
 }
 
@@ -50,20 +50,20 @@ var visitors = []visitor{
 	{name: "writer", user: "writer", password: "writer", may: []string{
 		"pull public", "push public", "delete public", "pull private", "push private", "delete private", "pull own", "push own", "delete own",
 	}},
-	// The test makes the secrets of the others.
+	// The test creates the secrets for the following visitors.
 	{name: "robot", user: "robot:ci-1", may: []string{"pull public", "pull private", "push private"}},
 	{name: "OIDC token", user: "job", may: []string{"pull public", "pull private", "push private"}},
 }
 
-// accessTest is a registry with rules, for one client program and one visitor.
+// accessTest holds the state for testing one client program with one visitor.
 type accessTest struct {
 	t *testing.T
 	visitor
 	addr   string
-	dir    string   // for the client
-	config string   // a file with the login in Docker's form
-	image  string   // an archive with a small image
-	engine []string // how the client finds the engine of the test: arguments, or for docker the environment
+	dir    string   // the client's working directory
+	config string   // path of a Docker config.json with the credentials
+	image  string   // path of an archive with a small image
+	engine []string // arguments that select the test's engine, or for docker the environment
 }
 
 // tool runs the client.
@@ -76,24 +76,25 @@ func (a *accessTest) tool(name string, args ...string) error {
 	return err
 }
 
-// deed is what a client does with an image, "repository:tag". A mount takes it from
-// mountSource.
+// deed is a client's action on an image, given as "repository:tag". Mounts use
+// mountSource as their source.
 type deed func(a *accessTest, image string) error
 
 const mountSource = "public/base:1"
 
-// What root has put in place, and the test copies to where somebody looks for it.
+// These identify the images that root pushes, and that the test copies to where
+// a visitor needs them.
 const (
 	seedImage = "seed/image:1"
 	seedChart = "seed/chart:1.0.0"
 )
 
-// accessClient is a client program with what it can do.
+// accessClient is a client program and the actions that it supports.
 type accessClient struct {
 	name string
-	// prepare starts the client's engine, and puts the image of root's into it.
+	// prepare starts the client's engine, and loads root's image into it.
 	prepare func(root *accessTest)
-	login   deed // logs in with its own command, if it keeps the login elsewhere than Docker
+	login   deed // the client's own login command, if it does not use Docker's credentials file
 	deeds   map[string]deed
 }
 
@@ -110,7 +111,7 @@ func withTool(name string, args ...string) deed {
 	}
 }
 
-// inOrder does one after the other.
+// inOrder combines several actions into a sequence.
 func inOrder(deeds ...deed) deed {
 	return func(a *accessTest, image string) error {
 		for _, d := range deeds {
@@ -122,14 +123,14 @@ func inOrder(deeds ...deed) deed {
 	}
 }
 
-// podman runs with a store of the test.
+// podman runs podman with the test's own image store.
 func podman(args ...string) deed {
 	return func(a *accessTest, image string) error {
 		return withTool("podman", append(slices.Clone(a.engine), args...)...)(a, image)
 	}
 }
 
-// containerd gets a login with each command.
+// containerd runs ctr, passing the credentials with each command.
 func containerd(verb string, args ...string) deed {
 	return func(a *accessTest, image string) error {
 		all := append(slices.Clone(a.engine), "images", verb, "--plain-http")
@@ -140,7 +141,8 @@ func containerd(verb string, args ...string) deed {
 	}
 }
 
-// chart pushes or pulls a Helm chart, whose name is the end of the repository's.
+// chart pushes or pulls a Helm chart, which is named after the repository's
+// last component.
 func chart(verb string) deed {
 	return func(a *accessTest, image string) error {
 		repository, version, _ := strings.Cut(image, ":")
@@ -215,8 +217,9 @@ var accessClients = []accessClient{
 	}},
 }
 
-// accessRegistry runs a registry with accessRules, users whose passwords are their
-// names, and a CI system. It returns its configuration file, and the token of a job.
+// accessRegistry starts a registry with accessRules, users whose passwords are
+// their names, and an OIDC issuer for CI jobs. It also returns the
+// configuration file and a job's token.
 func accessRegistry(t *testing.T) (p *process, file, job string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -238,8 +241,9 @@ func accessRegistry(t *testing.T) (p *process, file, job string) {
 	return serve(t, "--config", file), file, issuer.Token(claims)
 }
 
-// TestAccess tries what each client does for each visitor in public, private and own
-// repositories. What the rules permit works, and nothing else.
+// TestAccess runs each client as each visitor against public, private, and
+// personal repositories. Exactly the actions that the rules permit must
+// succeed.
 func TestAccess(t *testing.T) {
 	t.Parallel()
 	p, file, job := accessRegistry(t)
@@ -291,8 +295,8 @@ func TestAccess(t *testing.T) {
 	}
 }
 
-// try does something and checks that it was done if the rules permit it, and not
-// otherwise.
+// try performs an action, and checks that it takes effect only if the rules
+// permit it.
 func (a *accessTest) try(p *process, do deed, name, kind, unique string) {
 	repository := kind
 	if kind == "own" {
@@ -304,7 +308,7 @@ func (a *accessTest) try(p *process, do deed, name, kind, unique string) {
 	image, source := fmt.Sprintf("%s/%s-%s:1.0.0", repository, name, unique), seedImage
 	if strings.HasPrefix(unique, "helm") {
 		source = seedChart
-		image = repository + "/chart:1.0.0" // a chart's name is a part of it
+		image = repository + "/chart:1.0.0" // the chart's name is part of the repository name
 		if name == "push" {
 			image = fmt.Sprintf("%s/%s-%s:1.0.0", repository, name, unique)
 		}
@@ -324,7 +328,7 @@ func (a *accessTest) try(p *process, do deed, name, kind, unique string) {
 	err := do(a, image)
 	what := fmt.Sprintf("%s %s of %s", a.name, name, image)
 	switch {
-	case a.wrong && kind == "public" && needs == "pull": // some clients then try without a login
+	case a.wrong && kind == "public" && needs == "pull": // some clients then retry anonymously
 	case allowed:
 		require.NoError(a.t, err, what)
 	default:
@@ -337,7 +341,7 @@ func (a *accessTest) try(p *process, do deed, name, kind, unique string) {
 	}
 }
 
-// loginFile is a file as docker login writes it.
+// loginFile writes a credentials file in the format of docker login.
 func loginFile(t *testing.T, addr, user, password string) string {
 	t.Helper()
 	logins := map[string]any{}
@@ -351,7 +355,7 @@ func loginFile(t *testing.T, addr, user, password string) string {
 	return file
 }
 
-// asRoot sends a request with a password, as scripts do.
+// asRoot sends a request with root's password in Basic authentication.
 func asRoot(t *testing.T, p *process, method, path string, body []byte, header ...string) (int, []byte, http.Header) {
 	t.Helper()
 	r, err := http.NewRequest(method, p.url(path), bytes.NewReader(body))
@@ -395,9 +399,9 @@ func seed(t *testing.T, p *process, from, to string) {
 	require.Equal(t, http.StatusCreated, status, "%s", b)
 }
 
-// TestLogins tries the login command of each client that has one: it tells a wrong
-// password at once. Docker keeps the password, not a token in its place, since
-// Kubernetes reads its file.
+// TestLogins checks that each client's login command rejects a wrong password
+// immediately. Docker must store the password rather than a token, because
+// Kubernetes reads that file.
 func TestLogins(t *testing.T) {
 	t.Parallel()
 	p, _, _ := accessRegistry(t)

@@ -46,7 +46,8 @@ func (w *watched) runNode(i int, listen string) {
 	w.nodes[i] = runNode(w.t, "--listen", listen, "--group", fmt.Sprint(i+1), "--data", w.dirs[i])
 }
 
-// restart brings nodes back at their addresses, and waits until all is well.
+// restart restarts nodes at their old addresses, and waits until the registry
+// is healthy.
 func (w *watched) restart(nodes ...int) {
 	w.t.Helper()
 	for _, i := range nodes {
@@ -55,16 +56,16 @@ func (w *watched) restart(nodes ...int) {
 	w.becomes(`"status":"ok"`)
 }
 
-// becomes waits until /readyz says something.
+// becomes waits until the response of /readyz contains text.
 func (w *watched) becomes(text string) {
 	w.t.Helper()
 	require.Eventually(w.t, func() bool {
 		_, body, _ := get(w.t, w.process, "/readyz")
 		return strings.Contains(body, text)
-	}, startPatience, 50*time.Millisecond, text)
+	}, startTimeout, 50*time.Millisecond, text)
 }
 
-// use pushes and pulls something small, and reports whether that went well.
+// use pushes and pulls a small blob, and reports whether both succeeded.
 func (w *watched) use() bool {
 	w.t.Helper()
 	w.pushes++
@@ -76,7 +77,7 @@ func (w *watched) use() bool {
 	return status == http.StatusOK
 }
 
-// film begins a film with ten steps in which all is well.
+// film starts a metrics recording with ten healthy steps.
 func (w *watched) film(t *testing.T, step time.Duration) *film {
 	t.Helper()
 	f := newFilm(t, w.metrics, step)
@@ -88,8 +89,8 @@ func (w *watched) film(t *testing.T, step time.Duration) *film {
 	return f
 }
 
-// collect has garbage collected, if it can be, and the registry learn of it,
-// which it does by itself within half an hour.
+// collect runs garbage collection and makes the registry read the result, which
+// it would otherwise do within half an hour.
 func (w *watched) collect() error {
 	w.t.Helper()
 	_, err := command(w.t, nil, "elliptics-registry", "garbage-collect", "--config", w.config)
@@ -97,7 +98,8 @@ func (w *watched) collect() error {
 	return err
 }
 
-// learn has the registry read what tools have left, as it does now and then.
+// learn restarts the registry, so that it reads the results of maintenance
+// commands immediately.
 func (w *watched) learn(t *testing.T) {
 	t.Helper()
 	w.stop()
@@ -111,11 +113,11 @@ func (w *watched) learn(t *testing.T) {
 			defer drain(resp.Body)
 			b, err := io.ReadAll(resp.Body)
 			return err == nil && strings.Contains(string(b), "\nelliptics_registry_"+known+" ")
-		}, startPatience, 50*time.Millisecond, known)
+		}, startTimeout, 50*time.Millisecond, known)
 	}
 }
 
-// damage writes other bytes over the content of a certain size, in all groups.
+// damage overwrites the content that has the given size, in all groups.
 func (w *watched) damage(t *testing.T, size int) {
 	t.Helper()
 	other := filepath.Join(t.TempDir(), "other")
@@ -140,7 +142,7 @@ func (w *watched) damage(t *testing.T, size int) {
 	require.Positive(t, damaged)
 }
 
-// Each alert of deploy/monitoring fires when what it watches is broken, and not
+// Each alert in deploy/monitoring fires when its condition occurs, and not
 // before.
 func TestAlerts(t *testing.T) {
 	t.Parallel()
@@ -260,13 +262,13 @@ func TestAlerts(t *testing.T) {
 	})
 }
 
-// The alerts on the disk of the embedded node.
+// The alerts about the embedded node's disk fire correctly.
 func TestAlertsOfEmbeddedNode(t *testing.T) {
 	t.Parallel()
 	outer, dir := smallDisk(t, 150<<20), t.TempDir()
 	image := filepath.Join(outer, "image")
 	require.NoError(t, os.WriteFile(image, nil, 0o600))
-	require.NoError(t, os.Truncate(image, 300<<20)) // more than there is: what is written too much fails later, as on a broken disk
+	require.NoError(t, os.Truncate(image, 300<<20)) // larger than the backing disk, so that writes fail late, as on a broken disk
 	must(t, nil, "mkfs.ext4", "-q", "-O", "^has_journal", image)
 	must(t, nil, "mount", "-o", "loop", image, dir)
 	t.Cleanup(func() { must(t, nil, "umount", "--lazy", dir) })
@@ -298,7 +300,8 @@ func TestAlertsOfEmbeddedNode(t *testing.T) {
 	f.play()
 }
 
-// smallDisk is a file system of its own.
+// smallDisk mounts a separate file system of the given size, and returns its
+// path.
 func smallDisk(t *testing.T, size int) string {
 	t.Helper()
 	dir := t.TempDir()

@@ -16,12 +16,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// content is size bytes that do not compress, the same for the same seed.
+// content returns size incompressible bytes that depend only on the seed.
 func content(seed byte, size int64) io.Reader {
 	return io.LimitReader(rand.NewChaCha8([32]byte{seed}), size)
 }
 
-// upload is a blob that is pushed as clients do it: POST, PATCH, PUT.
+// upload is a blob upload with the usual requests: POST, PATCH, PUT.
 type upload struct {
 	p        *process
 	repo     string
@@ -41,7 +41,7 @@ func beginUpload(p *process, repo string) (*upload, error) {
 	return &upload{p, repo, resp.Header.Get("Location")}, nil
 }
 
-// path is where the state of the upload can be asked for.
+// path returns the path for querying the upload's status.
 func (u *upload) path() string {
 	l, err := url.Parse(u.location)
 	if err != nil {
@@ -98,7 +98,8 @@ func pushBlob(p *process, repo string, r io.Reader) (string, error) {
 	return digest, u.put(digest)
 }
 
-// pullBlob reads a blob whole and returns the digest of what came.
+// pullBlob reads an entire blob, and returns the digest and size of the
+// received bytes.
 func pullBlob(p *process, repo, digest string) (got string, size int64, err error) {
 	resp, err := http.Get(p.url("/v2/" + repo + "/blobs/" + digest))
 	if err != nil {
@@ -121,7 +122,7 @@ func requireBlob(t *testing.T, p *process, repo, digest string, size int64) {
 	require.Equal(t, digest, got)
 }
 
-// get is a GET whose answer is small.
+// get sends a GET request whose response is small.
 func get(t *testing.T, p *process, path string) (status int, body string, h http.Header) {
 	t.Helper()
 	resp, err := http.Get(p.url(path))

@@ -19,14 +19,13 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// step is a request that BuildKit made while it was recorded, with what it was
-// answered.
+// step is a recorded BuildKit request with its response.
 type step struct {
 	Method, Path, Accept, Type string
-	Text, Base64               string // the body, as one of both
+	Text, Base64               string // the body, in one of the two encodings
 	Status                     int
-	// Answer names the location of an upload, which stands in the paths of the
-	// requests that go there.
+	// Answer is a placeholder for the location of an upload, which later
+	// requests use in their paths.
 	Answer string
 }
 
@@ -40,8 +39,8 @@ func (s step) body(t *testing.T) []byte {
 	return b
 }
 
-// replay makes recorded requests, and requires the same answers: the same
-// status, and content that matches its digest or an earlier step.
+// replay repeats recorded requests. Each must get the recorded status, and
+// content that matches its digest or an earlier step.
 type replay struct {
 	t       *testing.T
 	p       *process
@@ -100,10 +99,9 @@ func (r *replay) do(s step) {
 	}
 }
 
-// BuildKit's caches are an index whose entries are layers, or a manifest whose
-// configuration is of a type of its own. testdata/buildkit-cache.json is what
-// BuildKit 0.34 sent when it built from scratch and exported both, and when another
-// one without a state imported them.
+// A BuildKit cache is either an index whose entries are layers, or a manifest
+// with a custom config type. testdata/buildkit-cache.json records BuildKit 0.34
+// exporting both kinds after a build, and a fresh BuildKit importing them.
 func TestBuildKitCache(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile("testdata/buildkit-cache.json")

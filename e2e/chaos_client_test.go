@@ -18,26 +18,25 @@ import (
 	"time"
 )
 
-// chaosClient pushes, pulls, tags and deletes images in a repository of its
-// own, one after the other, and remembers what must be there. What was refused,
-// or was not answered, may have happened or not; the client remembers both.
+// chaosClient sequentially pushes, pulls, tags, and deletes images in its own
+// repository, and tracks the expected state. A failed or unanswered request may
+// or may not have taken effect, so the client tracks both outcomes.
 type chaosClient struct {
 	repo       string
 	registries []string
 	random     *rand.Rand
 	http       *http.Client
 	images     []*image
-	tags       map[string][]*image // what a tag may stand for; nil: nothing
+	tags       map[string][]*image // the possible images of each tag; a nil image means absent
 	begun      time.Time
 	sent       int64   // bytes
-	rate       float64 // bytes a second that it pushes at most
+	rate       float64 // the push rate limit, in bytes per second
 	tally      tally
-	fault      *atomic.Pointer[string] // what is broken now
-	marks      bool                    // its blobs can be found on a disk
+	fault      *atomic.Pointer[string] // the active fault
+	marks      bool                    // whether blobs contain markers that can be found on disk
 }
 
-// tally counts what was acknowledged and what was refused or broken off, of each
-// kind, and under each fault.
+// tally counts successful and failed operations by kind and by fault.
 type tally map[string]*outcome
 
 type outcome struct{ ok, refused int }
@@ -52,7 +51,7 @@ func (a tally) count(what string, ok, refused int) {
 	a[what].refused += refused
 }
 
-// count notes how an operation ended, and what was broken meanwhile.
+// count records the outcome of an operation, and the fault that was active.
 func (c *chaosClient) count(what string, ok bool) {
 	for _, w := range []string{what, "during: " + *c.fault.Load()} {
 		if ok {
@@ -61,21 +60,21 @@ func (c *chaosClient) count(what string, ok bool) {
 			c.tally.count(w, 0, 1)
 		}
 	}
-	if !ok { // as a client that tries again
+	if !ok { // back off before the next attempt
 		time.Sleep(100 * time.Millisecond)
 	}
 }
 
-// patience is longer than the registry's own: a request that a client gave up
-// could still change something, long after.
-const patience = 3 * time.Minute
+// chaosTimeout exceeds the registry's own timeouts, because a request that the
+// client has abandoned could still take effect much later.
+const chaosTimeout = 3 * time.Minute
 
 func newChaosClient(number int, seed uint64, registries []string, rate float64, fault *atomic.Pointer[string]) *chaosClient {
 	return &chaosClient{
 		repo:       fmt.Sprintf("chaos/client%d", number),
 		registries: registries,
 		random:     rand.New(rand.NewPCG(seed, uint64(number)+1)),
-		http:       &http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true}},
+		http:       &http.Client{Timeout: chaosTimeout, Transport: &http.Transport{DisableKeepAlives: true}},
 		tags:       make(map[string][]*image),
 		begun:      time.Now(),
 		rate:       rate,
@@ -84,14 +83,16 @@ func newChaosClient(number int, seed uint64, registries []string, rate float64, 
 	}
 }
 
-// on is the client with what it remembers, for another registry.
+// on returns a copy of the client, with the same expected state, that talks to
+// another registry.
 func (c *chaosClient) on(p *process) *chaosClient {
 	other := *c
 	other.registries = []string{p.addr}
 	return &other
 }
 
-// run works until stop is closed. An error is a broken promise.
+// run works until stop is closed. It returns an error if a guarantee is
+// violated.
 func (c *chaosClient) run(stop chan struct{}) error {
 	for {
 		select {
@@ -120,7 +121,7 @@ func (c *chaosClient) run(stop chan struct{}) error {
 	}
 }
 
-// answer is what a registry said.
+// answer is a registry's response.
 type answer struct {
 	status int
 	header http.Header
@@ -128,14 +129,14 @@ type answer struct {
 }
 
 var (
-	// errUnanswered: the request may have been executed, or may not.
+	// errUnanswered means that the request may or may not have been executed.
 	errUnanswered = errors.New("unanswered")
-	// errLost: what was acknowledged counts as never pushed.
+	// errLost means that an acknowledged push is missing.
 	errLost = errors.New("is lost")
 )
 
 func (c *chaosClient) do(method, path string, body io.Reader, contentType string) (answer, error) {
-	if !strings.HasPrefix(path, "/") { // a Location: any registry can go on with it
+	if !strings.HasPrefix(path, "/") { // an upload's Location, which any registry can continue
 		l, err := url.Parse(path)
 		if err != nil {
 			return answer{}, err
@@ -144,8 +145,8 @@ func (c *chaosClient) do(method, path string, body io.Reader, contentType string
 	}
 	var resp *http.Response
 	var err error
-	// One that does not take connections has done nothing: the next is asked,
-	// as a load balancer would.
+	// If a registry refuses the connection, the request had no effect. Try the
+	// next registry, as a load balancer would.
 	for _, i := range c.random.Perm(len(c.registries)) {
 		var req *http.Request
 		if req, err = http.NewRequest(method, "http://"+c.registries[i]+path, body); err != nil {
@@ -172,8 +173,7 @@ func (c *chaosClient) path(kind, name string) string {
 	return "/v2/" + c.repo + "/" + kind + "/" + name
 }
 
-// push pushes an image under a tag, in part to the one registry and in part to
-// the other.
+// push pushes and tags an image, spreading the requests over the registries.
 func (c *chaosClient) push() {
 	i := newImage(c.newBlobs(), nil)
 	for _, b := range i.blobs {
@@ -196,7 +196,7 @@ func (c *chaosClient) pushBlob(b blobSource) bool {
 	r := b.content()
 	for left := b.size; left > 0; {
 		n := left
-		if c.random.IntN(2) == 0 { // in several requests
+		if c.random.IntN(2) == 0 { // upload in several parts
 			n = min(left, 1+c.random.Int64N(5<<20))
 		}
 		a, err = c.do("PATCH", a.header.Get("Location"), io.LimitReader(r, n), "application/octet-stream")
@@ -226,7 +226,8 @@ func (c *chaosClient) putTag(tag string, i *image) bool {
 	return false
 }
 
-// may says that a tag stands for an image, or for what it stood for before.
+// may records that a tag points either to the image or to one of its previous
+// values.
 func (c *chaosClient) may(tag string, i *image) {
 	states, known := c.tags[tag]
 	if !known {
@@ -238,7 +239,7 @@ func (c *chaosClient) may(tag string, i *image) {
 	c.tags[tag] = states
 }
 
-// randomImage is one that is there.
+// randomImage returns a random existing image.
 func (c *chaosClient) randomImage() *image {
 	var list []*image
 	for _, i := range c.images {
@@ -307,8 +308,8 @@ func (c *chaosClient) delete(onlyTag bool) error {
 	return nil
 }
 
-// pull pulls what a tag stands for. The registry may refuse, or break off; what
-// it says must be true.
+// pull pulls a random tag. The registry may fail or abort the request, but must
+// not return wrong data.
 func (c *chaosClient) pull() error {
 	tag := c.randomTag()
 	if _, known := c.tags[tag]; !known {
@@ -319,7 +320,8 @@ func (c *chaosClient) pull() error {
 	return err
 }
 
-// pullTag reports false when the registry could not serve.
+// pullTag pulls and checks a tag. It reports false if the registry was
+// unavailable.
 func (c *chaosClient) pullTag(tag string) (ok bool, err error) {
 	a, err := c.do("GET", c.path("manifests", tag), nil, "")
 	if err != nil || a.status >= 500 {
@@ -360,8 +362,8 @@ func (c *chaosClient) pullBlobs(i *image) (ok bool, err error) {
 	return true, nil
 }
 
-// verify checks everything that the client remembers. By now the registry must
-// be able to serve.
+// verify checks the client's entire expected state. The registry must be
+// available by now.
 func (c *chaosClient) verify() error {
 	listed, err := c.listedTags()
 	if err != nil {
@@ -390,7 +392,7 @@ func (c *chaosClient) verify() error {
 			return fmt.Errorf("%s: image %s has another manifest: %s", c.repo, i.digest, a.body)
 		}
 		if ok, err := c.pullBlobs(i); err != nil || !ok {
-			return fmt.Errorf("%s: image %s cannot be pulled whole: %w", c.repo, i.digest, err)
+			return fmt.Errorf("%s: image %s cannot be pulled completely: %w", c.repo, i.digest, err)
 		}
 	}
 	return nil
@@ -399,7 +401,7 @@ func (c *chaosClient) verify() error {
 func (c *chaosClient) listedTags() ([]string, error) {
 	a, err := c.do("GET", c.path("tags", "list"), nil, "")
 	if err == nil && a.status == http.StatusNotFound {
-		return nil, nil // nothing was pushed, as on a slow machine
+		return nil, nil // nothing was pushed, which can happen on a slow machine
 	}
 	if err != nil || a.status != http.StatusOK {
 		return nil, fmt.Errorf("%s: tags cannot be listed: %w: status %d: %s", c.repo, err, a.status, a.body)

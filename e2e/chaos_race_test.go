@@ -21,25 +21,25 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// races are clients that set, delete and read the same tags at the same moment,
-// each at any registry. What they saw is judged as a whole: each tag must be a
-// register, whatever was broken meanwhile.
+// races records clients that concurrently set, delete, and read the same tags
+// through any registry. Each tag's history must be linearizable, whatever
+// faults occurred.
 type races struct {
 	mu      sync.Mutex
 	history map[string][]porcupine.Operation // by tag
-	serial  int                              // of manifests: no two are the same
+	serial  int                              // makes every manifest unique
 	refused int
 }
 
-// raceInput is what a client does with a tag: it sets it to a value, deletes it
-// (the empty value), or reads it.
+// raceInput is an operation on a tag: a write of a value, a deletion (the empty
+// value), or a read.
 type raceInput struct {
 	write bool
 	value string
 }
 
-// register is the model of a tag. What a read finds is its output. A deletion of
-// a tag that is not there changes nothing.
+// register is the sequential model of a tag. A read outputs the current value,
+// and deleting a missing tag changes nothing.
 var register = porcupine.Model{
 	Init: func() any { return "" },
 	Step: func(state, input, output any) (bool, any) {
@@ -52,22 +52,23 @@ var register = porcupine.Model{
 }
 
 const (
-	// racers is how many clients there are, and raceTime how long they are at the
-	// same two tags: the time to judge a history grows fast with its length.
+	// racers is the number of clients, and raceTime is how long they use the
+	// same two tags. It is short because the time to check a history grows
+	// quickly with its length.
 	racers   = 3
 	raceTime = 2 * time.Second
 	raceRepo = "chaos/race"
 )
 
-// newRacer is a client whose requests are none of those that are judged as
-// before: it has a repository with the others.
+// newRacer returns a client for the shared repository. Its requests are checked
+// through the history, not against its own expected state.
 func newRacer(number int, seed uint64, registries []string, fault *atomic.Pointer[string]) *chaosClient {
 	c := newChaosClient(number, seed, registries, math.Inf(1), fault)
 	c.repo = raceRepo
 	return c
 }
 
-// prepare pushes what all images have.
+// prepare pushes the blob that all images share.
 func (r *races) prepare(c *chaosClient) error {
 	if !c.pushBlob(raceConfig) {
 		return fmt.Errorf("%s: the first push is refused", c.repo)
@@ -123,7 +124,7 @@ func (r *races) step(c *chaosClient, began time.Time, tag string) error {
 	}
 	switch {
 	case op.Input.(raceInput).write:
-		op.Output = http.StatusText(a.status) // for a person who reads the history
+		op.Output = http.StatusText(a.status) // only for people who read the history
 	case a.status == http.StatusOK:
 		op.Output = string(a.body)
 	default:
@@ -136,7 +137,7 @@ func (r *races) step(c *chaosClient, began time.Time, tag string) error {
 		if !op.Input.(raceInput).write {
 			return nil
 		}
-		op.Return = math.MaxInt64 // it may happen at any time, or never
+		op.Return = math.MaxInt64 // the write may take effect at any time, or never
 	}
 	r.history[tag] = append(r.history[tag], op)
 	return nil
@@ -151,7 +152,7 @@ var raceConfig = func() blobSource {
 	return b
 }()
 
-// raceManifest is an image that differs from all others.
+// raceManifest returns a manifest that is unique for each serial number.
 func raceManifest(serial int) []byte {
 	m := map[string]any{
 		"schemaVersion": 2, "mediaType": manifestType, "layers": []any{}, "annotations": map[string]string{"serial": fmt.Sprint(serial)},
@@ -164,7 +165,8 @@ func raceManifest(serial int) []byte {
 	return b
 }
 
-// judge reports how many histories were judged, and what was wrong with one.
+// judge checks all histories for linearizability. It returns their counts, and
+// an error for the first violation.
 func (r *races) judge() (tags, operations, undecided int, err error) {
 	for tag, history := range r.history {
 		read := make(map[any]bool)
@@ -177,13 +179,13 @@ func (r *races) judge() (tags, operations, undecided int, err error) {
 		for _, op := range history {
 			in := op.Input.(raceInput)
 			if in.write && in.value != "" && op.Return == math.MaxInt64 && !read[in.value] {
-				continue // nothing was seen of it: it can always have happened last
+				continue // no read saw this write, so it can always be ordered last
 			}
 			kept = append(kept, op)
 		}
 		tags, operations = tags+1, operations+len(history)
-		const patience = 20 * time.Second
-		switch porcupine.CheckOperationsTimeout(register, kept, patience) {
+		const timeout = 20 * time.Second
+		switch porcupine.CheckOperationsTimeout(register, kept, timeout) {
 		case porcupine.Illegal:
 			var b strings.Builder
 			for _, op := range kept {
@@ -198,8 +200,8 @@ func (r *races) judge() (tags, operations, undecided int, err error) {
 	return tags, operations, undecided, nil
 }
 
-// The judge finds what it is there for.
-func TestRacesAreJudged(t *testing.T) {
+// The linearizability check detects invalid histories.
+func TestRaceChecker(t *testing.T) {
 	op := func(call, end int64, write bool, value string) porcupine.Operation {
 		o := porcupine.Operation{Call: call, Return: end, Input: raceInput{write: write}, Output: ""}
 		if write {

@@ -20,21 +20,22 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// chaosTime is how long faults go on, for the small size; E2E_CHAOS=10m is the
-// full one, with a plan of its own. E2E_CHAOS_SEED repeats that of an earlier run.
+// chaosTime is the default duration of the faults. E2E_CHAOS=10m selects a long
+// run with a random seed, and E2E_CHAOS_SEED repeats an earlier run.
 const chaosTime = 25 * time.Second
 
-// chaosBytes bounds what the clients push together, and chaosRate how much in a
-// second: the file systems that are to be filled up are in memory.
+// chaosBytes limits the total bytes that the clients push, and chaosRate the
+// bytes per second, because the nodes' file systems are in memory.
 const (
 	chaosBytes = 1 << 30
 	chaosRate  = 8 << 20
 )
 
-// Three nodes, one for each group, and two registries. Clients push, pull, tag
-// and delete, while nodes are killed, frozen, filled up and replaced by empty ones
-// that join, and registries are killed. Afterwards every acknowledged image pulls
-// byte for byte, and what was deleted is gone: from both registries, and from each of the groups alone.
+// TestChaos runs two registries on three single-node groups. Clients push,
+// pull, tag, and delete while nodes are killed, frozen, filled up, or replaced
+// by empty ones, and registries are killed. Afterwards every acknowledged image
+// must be intact and every deleted one absent, on both registries and on each
+// group alone.
 func TestChaos(t *testing.T) {
 	t.Parallel()
 	duration, seed := sizeOf(t, "E2E_CHAOS", chaosTime)
@@ -87,7 +88,7 @@ func TestChaos(t *testing.T) {
 		require.NoError(t, client.verify(), "seed %d", seed)
 	}
 	c.mend()
-	// Each group has all of it, by itself.
+	// Each group alone must have all the data.
 	for g := range c.nodes {
 		alone := serve(t, "--config", c.config([]int{g}))
 		for _, client := range clients {
@@ -97,8 +98,9 @@ func TestChaos(t *testing.T) {
 	}
 }
 
-// sizeOf reads how long a test goes on, and the seed of its plan, from a variable
-// and from the one that ends in _SEED. Without them, the plan is always the same.
+// sizeOf reads a test's duration from an environment variable, and its seed
+// from the same name with _SEED appended. Without them, the run is short and
+// uses a fixed seed.
 func sizeOf(t *testing.T, variable string, small time.Duration) (duration time.Duration, seed uint64) {
 	duration, seed = small, 1
 	var err error
@@ -115,30 +117,32 @@ func sizeOf(t *testing.T, variable string, small time.Duration) (duration time.D
 	return duration, seed
 }
 
-// chaos is the cluster under attack.
+// chaos is the cluster into which faults are injected.
 type chaos struct {
 	t       *testing.T
-	program string        // the registries are
-	env     []string      // of the registries
-	stop    chan struct{} // the clients may end
+	program string        // the registries' program
+	env     []string      // the registries' environment
+	stop    chan struct{} // closed to stop the clients
 	nodes   [3]*process
-	spare   [3]string // where a node of the group may join
-	dirs    [3]string // each a small file system of its own
+	spare   [3]string // for each group, the address at which a new node may join
+	dirs    [3]string // each node's own small file system
 	front   [2]*process
 	listen  [2]string
 	file    string // the configuration of both registries
 	faults  map[string]int
-	fault   atomic.Pointer[string] // the present one
+	fault   atomic.Pointer[string] // the active fault
 }
 
-// replaced is the fault for which registries must know where nodes may join.
+// replaced is the only fault that requires the registries to know the spare
+// addresses.
 const replaced = "node replaced"
 
-// startChaos makes room for bytes, and little more.
+// startChaos starts a cluster whose disks hold little more than the given
+// number of bytes.
 func startChaos(t *testing.T, bytes int64, joins bool, program string, env ...string) *chaos {
 	c := &chaos{t: t, program: program, env: env, stop: make(chan struct{}), faults: make(map[string]int)}
 	c.fault.Store(new(string))
-	size := fmt.Sprintf("size=%dm", 400+bytes*5/2>>20) // a node and its successor have everything twice
+	size := fmt.Sprintf("size=%dm", 400+bytes*5/2>>20) // a node and its replacement each hold a full copy
 	for i := range c.nodes {
 		c.dirs[i] = t.TempDir()
 		require.NoError(t, syscall.Mount("tmpfs", c.dirs[i], "tmpfs", 0, size), "this test needs to mount small file systems")
@@ -161,12 +165,13 @@ func (c *chaos) runNode(i int, listen string) *process {
 	return runNode(c.t, "--listen", listen, "--group", fmt.Sprint(i+1), "--data", c.data(i, listen))
 }
 
-// data is the data directory of the node of a group that has an address.
+// data returns the data directory of group i's node with the given address.
 func (c *chaos) data(i int, listen string) string {
 	return filepath.Join(c.dirs[i], strings.ReplaceAll(listen, ":", "-"))
 }
 
-// config is a configuration for some of the groups, and for nodes that may join.
+// config writes a configuration for the given groups, with additional remotes
+// for nodes that may join.
 func (c *chaos) config(nodes []int, remotes ...string) string {
 	var groups []string
 	for _, i := range nodes {
@@ -176,7 +181,8 @@ func (c *chaos) config(nodes []int, remotes ...string) string {
 	return writeConfig(c.t, fmt.Sprintf("nodes: [%s], groups: [%s], waittimeout: 2s, checktimeout: 1s", strings.Join(remotes, ", "), strings.Join(groups, ", ")))
 }
 
-// breakFor breaks things of some kinds for a while, or until a client ends.
+// breakFor injects faults of the given kinds for a duration, or until a client
+// fails.
 func (c *chaos) breakFor(duration time.Duration, plan *rand.Rand, done chan error, kinds ...string) {
 	for end := time.Now().Add(duration); time.Now().Before(end); {
 		c.breakSomething(plan, kinds)
@@ -189,13 +195,12 @@ func (c *chaos) breakFor(duration time.Duration, plan *rand.Rand, done chan erro
 	}
 }
 
-// breakSomething does one thing that goes wrong, and makes it good again. The other
-// nodes are well meanwhile, except in the last case: then nothing can be
-// acknowledged for a while.
+// breakSomething injects one fault and then repairs it. The other nodes stay
+// healthy, except in the last case, which loses the quorum for a while.
 func (c *chaos) breakSomething(plan *rand.Rand, kinds []string) {
 	i, j, pause := plan.IntN(len(c.nodes)), plan.IntN(len(c.front)), time.Duration(500+plan.IntN(3000))*time.Millisecond
 	kind := kinds[plan.IntN(len(kinds))]
-	if len(c.faults) == 0 && slices.Contains(kinds, replaced) { // a short run has one of these, too
+	if len(c.faults) == 0 && slices.Contains(kinds, replaced) { // ensure that even a short run replaces a node
 		kind = replaced
 	}
 	c.faults[kind]++
@@ -249,8 +254,8 @@ func (c *chaos) kill(pause time.Duration, nodes ...int) {
 	}
 }
 
-// replace lets an empty node join a group, moves to it what it owns then, and the
-// rest when the old one leaves for good.
+// replace adds an empty node to a group, moves its share of the keys to it, and
+// then moves the rest as the old node leaves.
 func (c *chaos) replace(pause time.Duration, i int) {
 	old, listen := c.nodes[i], strings.TrimSuffix(c.nodes[i].addr, ":2")
 	joined := c.runNode(i, c.spare[i])
@@ -270,7 +275,7 @@ func (c *chaos) signal(i int, s syscall.Signal) {
 	require.NoError(c.t, c.nodes[i].cmd.Process.Signal(s))
 }
 
-// fill takes all the space that is left.
+// fill uses up all free disk space.
 func (c *chaos) fill(path string) {
 	f, err := os.Create(path)
 	require.NoError(c.t, err)
@@ -299,12 +304,12 @@ func (c *chaos) requireRecovered() {
 	}
 }
 
-// mend does what an operator does afterwards: while the registries run, fsck
-// finds nothing wrong, and scrub makes the groups equal; without them, fsck
-// finds what was begun and never finished.
+// mend does what an operator does after an incident. While the registries run,
+// fsck must find no problems, and scrub makes the groups equal. With the
+// registries stopped, fsck finds the leftovers of interrupted operations.
 func (c *chaos) mend() {
 	c.t.Helper()
-	file := c.config([]int{0, 1, 2}) // without nodes that have left
+	file := c.config([]int{0, 1, 2}) // omits the nodes that have left
 	tool := func(args ...string) string {
 		out := must(c.t, nil, "elliptics-registry", append(args, "--config", file)...)
 		c.t.Logf("%v: %s", args, tail(strings.TrimSpace(out), 300))

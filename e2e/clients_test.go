@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// imageTar makes an image on disk without an engine: crane appends a layer to
-// nothing.
+// imageTar creates an image archive without an engine, by having crane append a
+// layer to an empty image.
 func imageTar(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -67,7 +67,7 @@ func TestOras(t *testing.T) {
 	require.NoError(t, os.WriteFile(file, b, 0o644))
 	name := p.addr + "/oras/artifact:1"
 	must(t, nil, "oras", "push", "--plain-http", "--disable-path-validation", name, file+":application/octet-stream")
-	require.NoError(t, os.Remove(file)) // it comes back to where it was
+	require.NoError(t, os.Remove(file)) // the pull restores the file to the same path
 	must(t, nil, "oras", "pull", "--plain-http", "--allow-path-traversal", name)
 	must(t, nil, "oras", "attach", "--plain-http", "--disable-path-validation", "--artifact-type", "test/signature", name, file)
 	require.Contains(t, must(t, nil, "oras", "discover", "--plain-http", name), "test/signature")
@@ -91,8 +91,9 @@ func TestRegctl(t *testing.T) {
 	require.Contains(t, must(t, env, "regctl", "manifest", "get", name), "sha256:")
 }
 
-// An index of several platforms goes through every client that can copy one, from
-// repository to repository, and is the same at the end, with all that it names.
+// A multi-platform index is copied from repository to repository by each client
+// that can copy one. At the end, the index and all of its references are
+// unchanged.
 func TestAnIndexThroughAllClients(t *testing.T) {
 	t.Parallel()
 	p := serve(t, "--data", t.TempDir())
@@ -120,7 +121,8 @@ func TestAnIndexThroughAllClients(t *testing.T) {
 		require.Contains(t, must(t, nil, "crane", "config", "--platform", platform, name("regctl")), `"for":"`+platform+`"`)
 	}
 
-	// A child that the index needs stays, and goes with it.
+	// A child cannot be deleted while the index references it, and is deleted
+	// with the index.
 	child := must(t, nil, "crane", "digest", "--platform", "linux/arm64", name("regctl"))
 	child = p.addr + "/index/regctl@" + strings.TrimSpace(child)
 	_, err := command(t, env, "regctl", "manifest", "delete", child)

@@ -34,7 +34,7 @@ type runbookHost struct {
 	dir, listen, peerAddress string
 	program                  string   // the installed version
 	serve                    []string // the arguments of the registry
-	*process                          // nil: the registry is stopped
+	*process                          // nil while the registry is stopped
 }
 
 func newRunbook(t *testing.T) *runbook {
@@ -278,7 +278,8 @@ func TestRejoinStoppedMachine(t *testing.T) {
 	r.requireHealthy(threeHosts...)
 }
 
-// Two machines are restored, and go on without a push that the third one has. That push can be saved and imported.
+// Two machines are restored from backups, and continue without a push that only
+// the third one has. That push can be exported and imported again.
 func TestRunbookRestore(t *testing.T) {
 	r := newRunbook(t)
 	r.form()
@@ -298,7 +299,7 @@ func TestRunbookRestore(t *testing.T) {
 		r.run(host, "systemctl restart elliptics-registry")
 	}
 	r.awaitAction("reg2", "start", 3)
-	require.Eventually(t, func() bool { return r.push("reg2", "after-the-restore") == nil }, startPatience, 100*time.Millisecond)
+	require.Eventually(t, func() bool { return r.push("reg2", "after-the-restore") == nil }, startTimeout, 100*time.Millisecond)
 	r.run("reg1", "systemctl restart elliptics-registry")
 	r.awaitAction("reg2", "rejoin", 3)
 	r.follow("Restore from snapshots")

@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// writeConfig makes a configuration file for a cluster, with lines of the test's
-// own below http.
+// writeConfig writes a configuration file for Elliptics servers, with
+// additional lines under http.
 func writeConfig(t *testing.T, elliptics string, http ...string) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "config.yml")
@@ -28,8 +28,8 @@ func writeConfig(t *testing.T, elliptics string, http ...string) string {
 	return file
 }
 
-// A registry on three nodes, one for each group: one may die during a push and
-// come back with nothing of what it missed, then another one may.
+// A registry runs on three single-node groups. One node dies during a push and
+// returns with stale data, and then another node dies.
 func TestClusterLosesNodes(t *testing.T) {
 	t.Parallel()
 	nodes, remotes, dirs := make([]*process, 3), make([]string, 3), make([]string, 3)
@@ -73,7 +73,7 @@ func TestClusterLosesNodes(t *testing.T) {
 	requireBlob(t, p, "cluster", second, size)
 	requireBlob(t, p, "cluster", third, 10<<20)
 
-	// Without a majority nothing is acknowledged, and the client learns why.
+	// Without a majority, pushes fail with an error that gives the reason.
 	nodes[1].kill()
 	_, err = pushBlob(p, "cluster", content(4, 1<<20))
 	require.ErrorContains(t, err, "503")
@@ -85,8 +85,8 @@ func TestClusterLosesNodes(t *testing.T) {
 	}, 30*time.Second, 100*time.Millisecond, "the registry did not recover")
 }
 
-// Storage that cannot be reached at the start: the registry runs, answers 503
-// with a reason, and recovers.
+// If the storage is unreachable at startup, the registry still starts, answers
+// 503 with a reason, and later recovers.
 func TestUnreachableAtStart(t *testing.T) {
 	t.Parallel()
 	address := "127.0.0.1:" + freePort(t)
@@ -131,8 +131,8 @@ func TestBadConfiguration(t *testing.T) {
 	}
 }
 
-// What Prometheus reads is at an address of its own, and the registry ends in
-// order with it.
+// Metrics are served on a separate address, and the registry still shuts down
+// cleanly.
 func TestMetrics(t *testing.T) {
 	t.Parallel()
 	node := runNode(t, "--listen", "127.0.0.1:0", "--data", t.TempDir())
@@ -145,7 +145,7 @@ func TestMetrics(t *testing.T) {
 	p.stop()
 }
 
-// A tool that runs while a registry does talks to the registry's node.
+// A command that runs alongside a registry connects to that registry's node.
 func TestGarbageCollectBesideServe(t *testing.T) {
 	t.Parallel()
 	data := t.TempDir()
@@ -166,7 +166,7 @@ func TestGarbageCollectBesideServe(t *testing.T) {
 	must(t, nil, "elliptics-registry", "garbage-collect", "--data", data)
 }
 
-// SIGTERM lets a push that is under way end.
+// SIGTERM lets a push in progress finish.
 func TestDrain(t *testing.T) {
 	t.Parallel()
 	data := t.TempDir()

@@ -11,8 +11,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The OCI conformance program: with its default switches for the version that
-// is released and for the next one, and with everything that it can ask for.
+// TestConformance runs the OCI conformance suite with its defaults for the
+// released and for the upcoming specification, and then with all options
+// enabled.
 func TestConformance(t *testing.T) {
 	t.Parallel()
 	conformance := func(t *testing.T, p *process, environment ...string) {

@@ -15,8 +15,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// The image is loaded, run with nothing but a port and a volume, found healthy,
-// pushed to and pulled from, stopped in order, and run again on the same volume.
+// The image runs with only a port and a volume, becomes healthy, serves a push
+// and a pull, stops cleanly, and restarts on the same volume.
 func TestContainerImage(t *testing.T) {
 	t.Parallel()
 	archive := distFile(t, "*_image_"+runtime.GOARCH+".tar")
@@ -62,7 +62,7 @@ func TestContainerImage(t *testing.T) {
 	require.Contains(t, must(t, env, "docker", "run", "--rm", "--network=none", name), helloText)
 	stop()
 
-	// The machine restarts without the disk whose mount point the container has.
+	// Simulate a reboot after which the container's disk is not mounted.
 	disk := filepath.Join(t.TempDir(), "disk")
 	empty := func() {
 		t.Helper()
@@ -79,7 +79,7 @@ func TestContainerImage(t *testing.T) {
 	require.Contains(t, must(t, env, "sh", "-c", "docker logs registry 2>&1"), "had a store and is empty now")
 }
 
-// The steps of the example work in an engine that has the image.
+// The steps of the CI example work with an engine that has the image.
 func TestExampleCIJob(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile("../examples/ci-job/test.yml")
@@ -110,7 +110,7 @@ func TestExampleCIJob(t *testing.T) {
 	require.Contains(t, out.String(), "path=/v2/app/manifests/test")
 }
 
-// skopeo takes the archives, in each of the forms that they have.
+// skopeo can read the image archives in each of their formats.
 func TestContainerImageForSkopeo(t *testing.T) {
 	t.Parallel()
 	archive := distFile(t, "*_image_"+runtime.GOARCH+".tar")

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The process is killed in the middle of a large layer. What was acknowledged
-// is still there, and pushing again works.
+// The process is killed in the middle of a large layer. Acknowledged data
+// survives, and pushing again works.
 func TestKilledDuringPush(t *testing.T) {
 	t.Parallel()
 	data := t.TempDir()
@@ -26,8 +26,8 @@ func TestKilledDuringPush(t *testing.T) {
 		acknowledged = append(acknowledged, digest)
 	}
 
-	// Three parts of an upload are acknowledged, one after the other; the kill
-	// comes in the middle of the fourth.
+	// Three parts of an upload are acknowledged, and the process is killed
+	// during the fourth.
 	const part, size = 48 << 20, 5 * 48 << 20
 	u, err := beginUpload(p, "large")
 	require.NoError(t, err)
@@ -49,7 +49,8 @@ func TestKilledDuringPush(t *testing.T) {
 	for i, digest := range acknowledged {
 		requireBlob(t, p, "kept", digest, 300_000+int64(i))
 	}
-	// The acknowledged parts are there, and may be more; the upload goes on where that ends.
+	// At least the acknowledged parts are stored, and the upload resumes from
+	// there.
 	n, location := stored(t, p, u.path())
 	require.GreaterOrEqual(t, n, int64(3*part), "the acknowledged parts of the upload")
 	u.p, u.location = p, location
@@ -64,7 +65,7 @@ func TestKilledDuringPush(t *testing.T) {
 	require.NoError(t, u.put(digest))
 	requireBlob(t, p, "large", digest, size)
 
-	// Pushing it anew, elsewhere, works as well.
+	// Pushing the blob from scratch to another repository also works.
 	again, err := pushBlob(p, "again", content(1, size))
 	require.NoError(t, err)
 	require.Equal(t, digest, again)

@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// stored is how many bytes of an upload a registry says that it has.
+// stored returns the size and location that a registry reports for an upload.
 func stored(t *testing.T, p *process, path string) (n int64, location string) {
 	t.Helper()
 	status, _, h := get(t, p, path)
@@ -31,9 +31,9 @@ func stored(t *testing.T, p *process, path string) (n int64, location string) {
 	return last, h.Get("Location")
 }
 
-// One long PATCH of a slow client is cut, by a kill or by an orderly stop. Most
-// of it is there after the restart, the upload goes on where that ends, and
-// nothing is left behind.
+// A slow client's long PATCH is interrupted by a kill or a clean shutdown.
+// After the restart, most of the data is stored, the upload resumes from there,
+// and nothing leaks.
 func TestCutInTheMiddleOfAPatch(t *testing.T) {
 	t.Parallel()
 	for _, how := range []os.Signal{syscall.SIGKILL, syscall.SIGTERM} {
@@ -44,7 +44,7 @@ func TestCutInTheMiddleOfAPatch(t *testing.T) {
 			p := startWith(t, env, registryLine, "serve", "--data", data, "--listen", "127.0.0.1:0")
 			u, err := beginUpload(p, "cut")
 			require.NoError(t, err)
-			const size, rate = 60 << 20, 3 << 20 // bytes, and bytes for each second
+			const size, rate = 60 << 20, 3 << 20 // in bytes, and in bytes per second
 			whole, sent := content(7, size), int64(0)
 			slow := readerFunc(func(b []byte) (int, error) {
 				time.Sleep(time.Second * time.Duration(len(b)) / rate)
@@ -58,7 +58,7 @@ func TestCutInTheMiddleOfAPatch(t *testing.T) {
 			require.Eventually(t, func() bool {
 				before, _ = stored(t, p, u.path())
 				return before > 0
-			}, startPatience, 50*time.Millisecond, "nothing is stored while the PATCH goes on")
+			}, startTimeout, 50*time.Millisecond, "nothing is stored while the PATCH goes on")
 			require.NoError(t, p.cmd.Process.Signal(how))
 			require.Error(t, <-ended)
 			err = <-p.done
@@ -82,7 +82,7 @@ func TestCutInTheMiddleOfAPatch(t *testing.T) {
 			check := func(args ...string) string {
 				return must(t, nil, "elliptics-registry", append([]string{"fsck", "--offline", "--data", data}, args...)...)
 			}
-			if how == syscall.SIGKILL { // the last piece, of which nothing says that it was there
+			if how == syscall.SIGKILL { // a kill loses the last piece, which no record refers to yet
 				check("--repair")
 			}
 			require.Contains(t, check("--digests"), "nothing found")

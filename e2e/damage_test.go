@@ -21,13 +21,15 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// damageRounds is how many files TestDamagedDataDirectory damages; E2E_DAMAGE=1000
-// is a long run, and E2E_DAMAGE_SEED another one.
+// damageRounds is the default number of files that TestDamagedDataDirectory
+// damages. E2E_DAMAGE=1000 selects a long run, and E2E_DAMAGE_SEED another
+// seed.
 const damageRounds = 12
 
-// A file or a folder of the data directory is damaged while nothing runs on it.
-// The next start serves all that is left, never a wrong byte, or names what is
-// missing and how to go on. It neither hangs nor panics, and never begins empty.
+// A file or directory in the data directory is damaged while the registry is
+// stopped. The next start either serves all remaining data, without any wrong
+// byte, or names what is missing and how to proceed. It never hangs, panics, or
+// starts empty.
 func TestDamagedDataDirectory(t *testing.T) {
 	t.Parallel()
 	rounds, seed := uint64(damageRounds), uint64(5)
@@ -64,17 +66,17 @@ func TestDamagedDataDirectory(t *testing.T) {
 	t.Logf("everything served %d, some of it lost %d, start refused %d", tally.whole.Load(), tally.lost.Load(), tally.refused.Load())
 }
 
-// damageOrigin is a data directory with images that are known.
+// damageOrigin is a data directory with known images.
 type damageOrigin struct {
 	name string
 	dir  string
-	old  string // the same, earlier
-	// client remembers the images.
+	old  string // an earlier copy of the directory
+	// client holds the expected images.
 	client *chaosClient
 }
 
-// damageOrigins are directories after a stop and after a kill, with one segment
-// and with two.
+// damageOrigins creates data directories after a clean stop and after a kill,
+// with one and with two segments.
 func damageOrigins(t *testing.T, seed uint64) (out []*damageOrigin) {
 	base := t.TempDir()
 	data, old := filepath.Join(base, "running"), filepath.Join(base, "old")
@@ -147,7 +149,7 @@ func (r *damageRound) run(t *testing.T) (refused bool, lost int) {
 		require.Contains(t, err.Error(), "elliptics-registry: ", "a reason")
 		require.Contains(t, err.Error(), r.data.dir, "what is wrong")
 		if !strings.Contains(err.Error(), "--accept-loss") {
-			return refused, 0 // a file that cannot be used at all, for a person to put right
+			return refused, 0 // the file is unusable, and the operator must fix it
 		}
 		p, err = r.start(t, "--accept-loss")
 		require.NoError(t, err)
@@ -159,7 +161,7 @@ func (r *damageRound) run(t *testing.T) (refused bool, lost int) {
 			return strings.HasSuffix(path, ".seg") || strings.HasSuffix(path, "group-1")
 		})
 		require.True(t, inSegments, "%d images are lost", lost)
-		restored := r.harm.name == asEarlier && !strings.HasSuffix(r.entry, ".seg") // a backup, which is whole
+		restored := r.harm.name == asEarlier && !strings.HasSuffix(r.entry, ".seg") // equivalent to restoring a consistent backup
 		require.True(t, restored || strings.Contains(p.output(), "level=error"), "%d images are lost in silence", lost)
 	}
 	fresh, err := pushBlob(p, "fresh", content(9, 300_000))
@@ -169,7 +171,7 @@ func (r *damageRound) run(t *testing.T) (refused bool, lost int) {
 		return refused, lost
 	}
 	require.NoError(t, err)
-	for range 5 { // that a layer is damaged shows when it is pulled
+	for range 5 { // a damaged layer is detected only when it is pulled
 		r.pushAgain(t, p, missing)
 		if missing = r.judge(t, p); len(missing) == 0 {
 			break
@@ -185,19 +187,20 @@ func (r *damageRound) run(t *testing.T) (refused bool, lost int) {
 	return refused, lost
 }
 
-// start starts the registry as a user that permissions hold for.
+// start starts the registry without the capabilities that let root bypass file
+// permissions.
 func (r *damageRound) start(t *testing.T, args ...string) (*process, error) {
 	args = append([]string{"--bounding-set=-dac_override,-dac_read_search", program(t, "elliptics-registry"), "serve", "--data", r.data.dir, "--listen", "127.0.0.1:0"}, args...)
 	return launch(t, registryLine, exec.Command("setpriv", args...))
 }
 
-// judge pulls every image, and returns the tags of those that are lost. What
-// cannot be had at the moment must be there, or be lost, soon.
+// judge pulls every image, and returns the tags of the lost ones. An image that
+// is temporarily unavailable must soon be either served or reported as missing.
 func (r *damageRound) judge(t *testing.T, p *process) (lost []string) {
 	t.Helper()
 	c := r.client(p)
 	for tag := range c.tags {
-		deadline := time.Now().Add(startPatience)
+		deadline := time.Now().Add(startTimeout)
 		for {
 			ok, err := c.pullTag(tag)
 			if errors.Is(err, errLost) {
@@ -215,14 +218,14 @@ func (r *damageRound) judge(t *testing.T, p *process) (lost []string) {
 	return lost
 }
 
-// client is that of the origin, which other rounds use as well.
+// client returns a copy of the origin's client, which other rounds also use.
 func (r *damageRound) client(p *process) *chaosClient {
 	c := r.origin.client.on(p)
 	c.random = r.rng
 	return c
 }
 
-// pushAgain pushes images that are lost.
+// pushAgain pushes the lost images again.
 func (r *damageRound) pushAgain(t *testing.T, p *process, tags []string) {
 	t.Helper()
 	c := r.client(p)

@@ -16,13 +16,13 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// damage is something that can happen to a file, or a folder, of a data
-// directory while nothing runs on it.
+// damage is one way to damage a file or directory in the data directory of a
+// stopped registry.
 type damage struct {
 	name string
-	// file does it, with what the file holds; nil: see entry.
+	// file transforms a file's content. If it is nil, entry is used.
 	file func(old []byte, rng *rand.Rand) []byte
-	// entry does it to a file or a folder as a whole.
+	// entry damages a file or directory as a whole.
 	entry func(t *testing.T, d *dataCopy, path string, rng *rand.Rand)
 }
 
@@ -33,8 +33,8 @@ const (
 	notToBeWritten = "not to be written"
 )
 
-// damages are faults of disks, of file systems and their repair, of backups
-// and of people.
+// damages lists faults caused by disks, file systems and their repair tools,
+// backups, and operators.
 var damages = []damage{
 	{name: "missing", entry: func(t *testing.T, _ *dataCopy, path string, _ *rand.Rand) {
 		require.NoError(t, os.RemoveAll(path))
@@ -122,7 +122,7 @@ func flip(b []byte, from, to int, rng *rand.Rand) []byte {
 	return b
 }
 
-// overwrite lays a block over one of the file's.
+// overwrite replaces a random block of b with block.
 func overwrite(b, block []byte, rng *rand.Rand) []byte {
 	copy(b[rng.IntN(len(b)/diskBlock+1)*diskBlock:], block)
 	return b
@@ -131,12 +131,13 @@ func overwrite(b, block []byte, rng *rand.Rand) []byte {
 // dataCopy is a copy of a data directory, to be damaged.
 type dataCopy struct {
 	dir       string
-	old       string // the directory as it was earlier
-	exchanged string // the file that was damaged together with an entry
+	old       string // an earlier copy of the directory
+	exchanged string // a second file that the damage affected
 }
 
-// copyData copies a data directory. What is large, and not written to any more,
-// it links: a damage replaces files, and does not change them.
+// copyData copies a data directory. It hard-links large files that are no
+// longer written, which is safe because damage replaces files instead of
+// modifying them.
 func copyData(t *testing.T, from, old string) *dataCopy {
 	t.Helper()
 	d := &dataCopy{dir: filepath.Join(t.TempDir(), "data"), old: old}
@@ -182,8 +183,8 @@ func copyFile(from, to string) error {
 	return err
 }
 
-// entriesOf returns the files of a data directory, and its folders if they are
-// asked for, as paths within it.
+// entriesOf returns the relative paths of the files in a data directory, and
+// optionally of its subdirectories.
 func entriesOf(t *testing.T, dir string, folders bool) (out []string) {
 	t.Helper()
 	require.NoError(t, filepath.WalkDir(dir, func(path string, e os.DirEntry, err error) error {
@@ -191,7 +192,7 @@ func entriesOf(t *testing.T, dir string, folders bool) (out []string) {
 			return err
 		}
 		rel, err := filepath.Rel(dir, path)
-		if !strings.Contains(rel, "reserve-") || strings.HasSuffix(rel, "-1") { // one of them is enough
+		if !strings.Contains(rel, "reserve-") || strings.HasSuffix(rel, "-1") { // one reserve file is enough
 			out = append(out, rel)
 		}
 		return err
@@ -206,7 +207,7 @@ func (d *dataCopy) earlier(t *testing.T, path string) string {
 	return filepath.Join(d.old, rel)
 }
 
-// neighbour is another entry of the same folder, if there is one.
+// neighbour returns another entry of the same directory, if there is one.
 func neighbour(t *testing.T, path string, rng *rand.Rand) string {
 	t.Helper()
 	all, err := os.ReadDir(filepath.Dir(path))
@@ -223,7 +224,7 @@ func (d *dataCopy) do(t *testing.T, harm damage, entry string, rng *rand.Rand) {
 	t.Helper()
 	path := filepath.Join(d.dir, entry)
 	if harm.entry != nil {
-		if info, err := os.Stat(path); err == nil && !info.IsDir() { // a link to a file of the origin
+		if info, err := os.Stat(path); err == nil && !info.IsDir() { // the file may be a hard link into the origin
 			replace(t, path, func(b []byte) []byte { return b })
 		}
 		harm.entry(t, d, path, rng)

@@ -21,25 +21,26 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// container is what a file below deploy/ says about one: a name that others
-// reach it by, and what it runs.
+// container is a container defined by a file under deploy/: its host name and
+// its command.
 type container struct {
 	host string
 	args []string
 }
 
-// deployment are the containers of a file and the registry's configuration.
+// deployment holds the containers of one file, and the registry's
+// configuration.
 type deployment struct {
 	nodes    []container
-	registry []container // several work on the same nodes
-	jobs     []container // what runs now and then
+	registry []container // several registries may share the same nodes
+	jobs     []container // periodic jobs
 	config   string
-	cluster  []string // the names of the registries, if they are a cluster
+	cluster  []string // the registries' names, if they form a Raft cluster
 }
 
-// What deploy/ holds works as it stands: its commands run as processes of this
-// machine, on other ports and directories. A node or a machine of a cluster is lost
-// while images are pushed and pulled.
+// The files in deploy/ work as written, with their commands run as local
+// processes on other ports and directories. A node or cluster machine is killed
+// during pushes and pulls.
 func TestDeploy(t *testing.T) {
 	t.Parallel()
 	for name, read := range map[string]func(*testing.T) deployment{
@@ -57,7 +58,7 @@ func TestDeploy(t *testing.T) {
 	}
 }
 
-const inImage = "/var/lib/elliptics-registry" // where the image keeps data
+const inImage = "/var/lib/elliptics-registry" // the data directory inside the image
 
 func (d deployment) run(t *testing.T) {
 	config := d.config
@@ -72,7 +73,7 @@ func (d deployment) run(t *testing.T) {
 	var registries []*process
 	var files, dirs []string
 	data, secret := t.TempDir(), filepath.Join(t.TempDir(), "secret")
-	names := make([]string, 0, 2*len(d.cluster)) // and where they are here
+	names := make([]string, 0, 2*len(d.cluster)) // pairs of a deployed name and its local address
 	for _, name := range d.cluster {
 		names = append(names, name, "127.0.0.1:"+freePort(t))
 	}
@@ -121,7 +122,7 @@ func (d deployment) run(t *testing.T) {
 	}
 }
 
-// here is a command of a container as it runs on this machine.
+// here rewrites a container's command to run on this machine.
 func here(args []string, data, from, to string) []string {
 	args = slices.Clone(args)
 	for i := range args {
@@ -195,8 +196,8 @@ func unpackChart(t *testing.T, rendered, dir, port string) {
 	}
 }
 
-// With the users and rules of the chart, anybody can pull if that is wanted, but
-// only the administrator deletes.
+// With the chart's users and rules, anonymous pulls can be enabled, and only
+// the administrator can delete.
 func TestChartLogins(t *testing.T) {
 	t.Parallel()
 	port, dir := freePort(t), t.TempDir()
@@ -286,11 +287,12 @@ func kubernetesDeployment(t *testing.T, file string) (d deployment) {
 	}
 }
 
-// The crontab has the commands of the timers, which the package's test runs.
+// The crontab has the same commands as the systemd timers, which the package
+// test runs.
 func TestCrontabIsThatOfTheTimers(t *testing.T) {
 	b, err := os.ReadFile("../deploy/cron/elliptics-registry")
 	require.NoError(t, err)
-	words := func(s string) []string { // in any order, and without what only keeps cron quiet
+	words := func(s string) []string { // ignores the order, and the arguments that only silence cron
 		list := slices.DeleteFunc(strings.Fields(s), func(w string) bool { return w == "--quiet" })
 		slices.Sort(list)
 		return list

@@ -15,19 +15,19 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// diskRounds is how many faults TestDiskThatFails goes through; E2E_DISK=200 is
-// a long run, and E2E_DISK_SEED another one.
+// diskRounds is the default number of faults in TestDiskThatFails. E2E_DISK=200
+// selects a long run, and E2E_DISK_SEED another seed.
 const diskRounds = 4
 
-// roundsOfADisk is after how many rounds a directory begins anew: everything in
-// it is pulled in each.
+// roundsOfADisk is the number of rounds after which the test starts with an
+// empty directory, because each round pulls everything.
 const roundsOfADisk = 8
 
-// Clients push, pull, tag and delete while the disk of the registry fails in one
-// of the ways of diskFaults. It never ends by itself. Then the disk is well
-// again, or the registry is stopped, killed, or loses its power together with
-// the disk. Everything acknowledged is served again, at once where nothing was
-// restarted, and the next start takes changes.
+// Clients push, pull, tag, and delete while the registry's disk has one of
+// diskFaults. The registry must not exit. Then the disk recovers, or the
+// registry is stopped, killed, or loses power together with the disk. All
+// acknowledged data must be served again, immediately if there was no restart,
+// and the next start must accept changes.
 func TestDiskThatFails(t *testing.T) {
 	t.Parallel()
 	rounds, seed := uint64(diskRounds), uint64(1)
@@ -70,7 +70,7 @@ type diskRound struct {
 	ending string
 }
 
-// run returns the clients with what they remember.
+// run executes one round, and returns the clients with their expected state.
 func (r *diskRound) run(t *testing.T, clients []*chaosClient) []*chaosClient {
 	disk := mountFaulty(t, r.dir)
 	p := serve(t, "--data", filepath.Join(disk.mount, "data"))
@@ -102,7 +102,7 @@ func (r *diskRound) run(t *testing.T, clients []*chaosClient) []*chaosClient {
 		disk.heal()
 		r.wait(t, p, stop, done, len(clients))
 		r.verify(t, clients)
-		_ = p.end() // with 1 if a sync has failed: what was written then may be lost
+		_ = p.end() // exits with status 1 after a failed sync, because data may be lost
 	case "stopped":
 		p.end()
 		r.wait(t, p, stop, done, len(clients))
@@ -131,7 +131,7 @@ func (r *diskRound) run(t *testing.T, clients []*chaosClient) []*chaosClient {
 	return clients
 }
 
-// wait ends the clients. Each of their requests is answered in time.
+// wait stops the clients, and requires their requests to finish in time.
 func (r *diskRound) wait(t *testing.T, p *process, stop chan struct{}, done chan error, n int) {
 	t.Helper()
 	close(stop)
@@ -148,7 +148,7 @@ func (r *diskRound) wait(t *testing.T, p *process, stop chan struct{}, done chan
 // verify requires that everything acknowledged is served again.
 func (r *diskRound) verify(t *testing.T, clients []*chaosClient) {
 	t.Helper()
-	deadline := time.Now().Add(startPatience)
+	deadline := time.Now().Add(startTimeout)
 	for _, c := range clients {
 		for {
 			err := c.verify()

@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// dist is the directory of what `make dist` builds for this machine, built
-// once, or that of ELLIPTICS_DIST.
+// dist returns the directory with the output of `make dist` for this platform.
+// It is built once, unless ELLIPTICS_DIST names an existing one.
 func dist(t *testing.T) string {
 	t.Helper()
 	if dir := os.Getenv("ELLIPTICS_DIST"); dir != "" {
@@ -27,17 +27,17 @@ func dist(t *testing.T) string {
 }
 
 var builtDist = sync.OnceValues(func() (string, error) {
-	dir := filepath.Join(bin, "dist") // removed with the programs
+	dir := filepath.Join(bin, "dist") // removed together with the built programs
 	return dir, buildDist("..", dir)
 })
 
-// buildDist builds what is released from the repository at dir.
+// buildDist builds the release artifacts from the repository at dir.
 func buildDist(dir, out string) error {
 	_, err := output("go", "-C", filepath.Join(dir, "tools/dist"), "run", ".", "-targets", "linux/"+runtime.GOARCH, "-out", out)
 	return err
 }
 
-// distFile is the one file of dist with such a name.
+// distFile returns the only release artifact that matches a pattern.
 func distFile(t *testing.T, pattern string) string {
 	t.Helper()
 	found, err := filepath.Glob(filepath.Join(dist(t), pattern))
@@ -46,7 +46,7 @@ func distFile(t *testing.T, pattern string) string {
 	return found[0]
 }
 
-// The same commit gives the same bytes, wherever it is checked out.
+// The same commit builds identical artifacts, wherever it is checked out.
 func TestDistIsReproducible(t *testing.T) {
 	t.Parallel()
 	if status := must(t, nil, "git", "status", "--porcelain", "--untracked-files=no"); status != "" {

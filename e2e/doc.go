@@ -1,22 +1,22 @@
-// Package e2e runs real clients against the real binary: Docker, podman,
-// buildah, containerd, skopeo, crane, oras, regctl, helm, notation, the OCI
-// conformance program, and what can go wrong around a registry: killed
-// processes, lost nodes, full disks. It has no code but the tests, which need
-// the build tag e2e, root, and dockerd, docker, podman, buildah, containerd,
-// ctr and skopeo on the PATH:
+// Package e2e tests the real binary with real clients: Docker, podman, buildah,
+// containerd, skopeo, crane, oras, regctl, helm, notation, and the OCI
+// conformance suite. It also injects faults: killed processes, lost nodes, and
+// full disks. The package contains only tests. They need the build tag e2e, root,
+// and dockerd, docker, podman, buildah, containerd, ctr, and skopeo on the PATH:
 //
 //	go test -tags e2e ./e2e
 //
-// A test that cannot run here fails. TestChaos is small by default; this is its
-// full size, with a plan of faults that a seed repeats:
+// A test whose requirements are missing fails. The randomized tests are short by
+// default. This is a long run of TestChaos, whose faults a seed reproduces:
 //
-//	E2E_CHAOS=10m go test -tags e2e -timeout 30m -v -run TestChaos ./e2e
+//	E2E_CHAOS=10m go test -tags e2e -timeout 30m -v -run 'TestChaos$' ./e2e
 //
-// So are TestDamagedDataDirectory and TestDiskThatFails, which mounts a FUSE file
-// system that fails as it is told to (tools/faultfs):
+// These are long runs of TestDamagedDataDirectory and of TestDiskThatFails, which
+// injects errors through a FUSE file system (tools/faultfs):
 //
 //	E2E_DAMAGE=1000 E2E_DISK=200 go test -tags e2e -timeout 2h -v -run 'DamagedData|DiskThatFails' ./e2e
 //
-// So is TestLife, with E2E_LIFE and E2E_LIFE_SEED. TestWhole runs alone, see make whole;
-// -program lets any test use a program that exists.
+// TestLife takes E2E_LIFE and E2E_LIFE_SEED in the same way. TestChaosGroups and
+// TestChaosCluster run separately, through "make chaos". The flag -program makes
+// any test use an existing binary.
 package e2e

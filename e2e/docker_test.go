@@ -17,8 +17,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// startDocker runs an engine of its own, which touches nothing of another one,
-// and returns the environment for its client.
+// startDocker runs an isolated Docker engine, and returns the environment for
+// its client.
 func startDocker(t *testing.T, more ...string) []string {
 	t.Helper()
 	dir := t.TempDir()
@@ -42,7 +42,7 @@ func startDocker(t *testing.T, more ...string) []string {
 		case <-time.After(30 * time.Second):
 			_ = cmd.Process.Kill()
 			<-ended
-			// The engine had no time to end its containerd.
+			// The engine may have exited without stopping its containerd.
 			if b, err := os.ReadFile(in("exec/containerd/containerd.pid")); err == nil {
 				if pid, err := strconv.Atoi(strings.TrimSpace(string(b))); err == nil {
 					_ = syscall.Kill(pid, syscall.SIGKILL)
@@ -71,7 +71,7 @@ func startDocker(t *testing.T, more ...string) []string {
 // helloText is what the test image prints.
 const helloText = "hello from elliptics-registry"
 
-// helloProgram is a program that prints it, and needs nothing else to run.
+// helloProgram builds a static program that prints helloText.
 func helloProgram(t *testing.T) []byte {
 	t.Helper()
 	dir := t.TempDir()
@@ -83,9 +83,8 @@ func helloProgram(t *testing.T) []byte {
 	return b
 }
 
-// helloRoot is the root of a file system as a tar archive: a program and some
-// layers' worth of data. It cannot be built on another image, since none can be
-// had here.
+// helloRoot creates a tar archive of a root file system with the program and
+// size bytes of data. There is no base image, because the tests run offline.
 func helloRoot(t *testing.T, size int64) string {
 	t.Helper()
 	root := filepath.Join(t.TempDir(), "root.tar")
@@ -104,14 +103,14 @@ func helloRoot(t *testing.T, size int64) string {
 	return root
 }
 
-// helloImage makes an image of it in the engine.
+// helloImage imports that root file system into the engine as an image.
 func helloImage(t *testing.T, env []string, name string, size int64) {
 	t.Helper()
 	must(t, env, "docker", "import", "-c", `CMD ["/hello"]`, helloRoot(t, size), name)
 }
 
-// What a newcomer does: serve without a word of configuration, docker push,
-// docker pull, docker run.
+// TestDocker follows a new user's first steps: serve without any configuration,
+// docker push, docker pull, and docker run.
 func TestDocker(t *testing.T) {
 	t.Parallel()
 	env := startDocker(t)
@@ -127,7 +126,7 @@ func TestDocker(t *testing.T) {
 	require.Equal(t, id, must(t, env, "docker", "image", "inspect", "-f", "{{.Id}}", image))
 	require.Contains(t, must(t, env, "docker", "run", "--rm", "--network=none", image), helloText)
 
-	// The same after a restart: the images are in the directory.
+	// The images survive a restart.
 	p.stop()
 	must(t, env, "docker", "rmi", image)
 	serve(t, "--data", data, "--listen", strings.Replace(p.addr, "localhost", "127.0.0.1", 1))

@@ -15,8 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// containersStore is what keeps podman and buildah from a store that is there
-// already.
+// containersStore returns the arguments that give podman and buildah an
+// isolated image store.
 func containersStore(t *testing.T) []string {
 	t.Helper()
 	dir := t.TempDir()
@@ -38,7 +38,7 @@ func TestPodman(t *testing.T) {
 	require.Equal(t, id, podman("image", "inspect", "--format", "{{.Id}}", image))
 	require.Contains(t, podman("search", "--tls-verify=false", "--list-tags", p.addr+"/podman/hello"), "zstd")
 
-	// A manifest list of what is there already.
+	// Push a manifest list of the existing image.
 	podman("manifest", "create", "all", "containers-storage:"+image)
 	podman("manifest", "push", "--all", "--tls-verify=false", "all", "docker://"+p.addr+"/podman/all:1")
 	podman("rmi", image)
@@ -57,7 +57,7 @@ func TestBuildah(t *testing.T) {
 	must(t, nil, "buildah", append(store, "build", "--isolation", "chroot", "-t", image, dir)...)
 	must(t, nil, "buildah", append(store, "push", "--tls-verify=false", image)...)
 
-	// Another machine builds on it.
+	// Build on the image with an empty store, like another machine.
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "Containerfile"), []byte("FROM "+image+"\nLABEL built=again\n"), 0o644))
 	must(t, nil, "buildah", append(other, "build", "--isolation", "chroot", "--tls-verify=false", "-t", p.addr+"/buildah/again:1", dir)...)
 	must(t, nil, "buildah", append(other, "push", "--tls-verify=false", p.addr+"/buildah/again:1")...)
@@ -65,8 +65,8 @@ func TestBuildah(t *testing.T) {
 	require.Contains(t, must(t, nil, "buildah", append(store, "inspect", "--type", "image", p.addr+"/buildah/again:1")...), `"built": "again"`)
 }
 
-// startContainerd runs containerd with nothing but what pulls and pushes need,
-// and returns the first arguments of ctr.
+// startContainerd runs containerd with only the plugins for pulls and pushes,
+// and returns the leading arguments for ctr.
 func startContainerd(t *testing.T) []string {
 	t.Helper()
 	dir := t.TempDir()
@@ -87,13 +87,13 @@ func startContainerd(t *testing.T) []string {
 		_ = cmd.Process.Signal(syscall.SIGTERM)
 		select {
 		case <-ended:
-		case <-time.After(startPatience):
+		case <-time.After(startTimeout):
 			_ = cmd.Process.Kill()
 			<-ended
 		}
 	})
 	ctr := []string{"--address", in("sock")}
-	for end := time.Now().Add(startPatience); ; time.Sleep(100 * time.Millisecond) {
+	for end := time.Now().Add(startTimeout); ; time.Sleep(100 * time.Millisecond) {
 		if _, err := command(t, nil, "ctr", append(ctr, "version")...); err == nil {
 			return ctr
 		}
@@ -116,7 +116,7 @@ func TestContainerd(t *testing.T) {
 	ctr("images", "push", "--plain-http", name)
 	require.Equal(t, must(t, nil, "crane", "digest", p.addr+"/ctr/source:1"), must(t, nil, "crane", "digest", name))
 
-	// All platforms of an index, from a store that has nothing.
+	// Pull all platforms of an index into an empty store.
 	must(t, nil, "crane", "index", "append", "-m", name, "-t", p.addr+"/ctr/index:1")
 	ctr("images", "rm", "--sync", name, p.addr+"/ctr/source:1")
 	ctr("images", "pull", "--plain-http", "--all-platforms", "--snapshotter", "native", p.addr+"/ctr/index:1")
@@ -128,7 +128,8 @@ func TestContainerd(t *testing.T) {
 	require.Contains(t, has, must(t, nil, "crane", "digest", p.addr+"/ctr/index:1"))
 }
 
-// containerd takes the section of docs/nodes.md without which it ignores certs.d.
+// containerd accepts the configuration from docs/nodes.md, without which it
+// ignores certs.d.
 func TestContainerdConfigPath(t *testing.T) {
 	text, err := os.ReadFile("../docs/nodes.md")
 	require.NoError(t, err)

@@ -36,11 +36,11 @@ func TestExampleNginxForACluster(t *testing.T) {
 	}
 	e := newExample(t, replace...)
 	e.nginx(t, front, "nginx/cluster.conf", "nginx/nginx.conf")
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: e.pool}}, Timeout: startPatience}
+	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: e.pool}}, Timeout: startTimeout}
 	defer client.CloseIdleConnections()
 	requireAnswers := func(method string, status int, body string) {
 		t.Helper()
-		for range 6 { // twice as many as there are machines
+		for range 6 { // twice the number of machines
 			r, err := http.NewRequestWithContext(t.Context(), method, "https://127.0.0.1:"+front+"/v2/app/blobs/uploads/", nil)
 			require.NoError(t, err)
 			resp, err := client.Do(r)

@@ -28,15 +28,15 @@ import (
 	"golang.org/x/crypto/bcrypt"
 )
 
-// example is one of the folders of examples/, with the paths and ports of this
-// test in place of those that it names.
+// example is a directory under examples/, with its paths and ports replaced by
+// those of the test.
 type example struct {
 	dir     string
 	replace *strings.Replacer
 	pool    *x509.CertPool
 }
 
-// newExample makes what the files of an example name: a certificate for
+// newExample creates what the examples refer to: a certificate for
 // registry.example.com and 127.0.0.1, and the user alice.
 func newExample(t *testing.T, replace ...string) *example {
 	dir := t.TempDir()
@@ -83,7 +83,8 @@ func (e *example) serve(t *testing.T, path string) *process {
 	return start(t, registryLine, "serve", "--config", config)
 }
 
-// pushAndPull moves an image through the registry at a host of its own name.
+// pushAndPull pushes and pulls an image through the registry at address,
+// trusting the example's certificate.
 func (e *example) pushAndPull(t *testing.T, address, credentials string, flags ...string) {
 	dir := filepath.Join(e.dir, "certs")
 	require.NoError(t, os.MkdirAll(dir, 0o700))
@@ -131,8 +132,9 @@ func TestExampleTLS(t *testing.T) {
 	require.ErrorContains(t, err, "unauthorized")
 }
 
-// The guide for a team works as it stands on a new server with the package, which is
-// also the client. podman takes docker's place, and passwords are passed in.
+// The team guide works as written on a fresh server with the package installed.
+// The server is also the client, podman replaces docker, and passwords are
+// supplied non-interactively.
 func TestExampleTeam(t *testing.T) {
 	t.Parallel()
 	page := readManualPage(t, "examples/team/README.md")
@@ -192,14 +194,14 @@ cd /etc/elliptics-registry
 	step() // a colleague
 	require.Eventually(t, func() bool {
 		return strings.Contains(push("carol:secret of carol", "team/app:2"), "succeeded")
-	}, startPatience, time.Second, "carol can push after the reload")
+	}, startTimeout, time.Second, "carol can push after the reload")
 
 	step() // a robot
 	robot := "robot:" + strings.TrimSpace(run("cat /root/ci-token"))
 	require.Contains(t, push(robot, "team/app:nightly-1"), "succeeded")
 	require.Contains(t, push(robot, "public/app:1"), "denied")
 
-	step() // someone who leaves
+	step() // a colleague who leaves
 	require.NotContains(t, push("bob:secret of bob", "home/bob/app:1"), "succeeded")
 
 	h.run("sh", "-ec", `printf %s "$0" | sed -i '/^policy:/r /dev/stdin' /etc/elliptics-registry/config.yml`, page.next("yaml"))
@@ -208,13 +210,13 @@ cd /etc/elliptics-registry
 	require.Empty(t, page.blocks)
 }
 
-// A client is sent to the token server.
+// The registry directs clients to the token server.
 func TestExampleToken(t *testing.T) {
 	t.Parallel()
 	port := freePort(t)
 	e := newExample(t, "addr: :443", "addr: 127.0.0.1:"+port)
 	e.serve(t, "token/config.yml")
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: e.pool}}, Timeout: commandPatience}
+	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: e.pool}}, Timeout: commandTimeout}
 	defer client.CloseIdleConnections()
 	resp, err := client.Get("https://127.0.0.1:" + port + "/v2/team/image/manifests/1")
 	require.NoError(t, err)
@@ -223,8 +225,7 @@ func TestExampleToken(t *testing.T) {
 	require.Equal(t, `Bearer realm="https://auth.example.com/token",service="registry.example.com",scope="repository:team/image:pull"`, resp.Header.Get("WWW-Authenticate"))
 }
 
-// background starts a program that does not end by itself, and waits for its
-// port.
+// background starts a long-running program, and waits until its port is open.
 func background(t *testing.T, port, name string, args ...string) {
 	cmd := exec.Command(program(t, name), args...)
 	var out bytes.Buffer
@@ -244,13 +245,13 @@ func background(t *testing.T, port, name string, args ...string) {
 			conn.Close()
 		}
 		return err == nil
-	}, startPatience, 20*time.Millisecond, "%s listens", name)
+	}, startTimeout, 20*time.Millisecond, "%s listens", name)
 }
 
-// takesLongPasswords checks that a token of OpenID Connect reaches the registry, which
-// refuses this one itself.
+// takesLongPasswords checks that a long OpenID Connect token passes the proxy
+// and reaches the registry, which then rejects it.
 func (e *example) takesLongPasswords(t *testing.T, address string) {
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: e.pool}}, Timeout: commandPatience}
+	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: e.pool}}, Timeout: commandTimeout}
 	defer client.CloseIdleConnections()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://"+address+"/v2/", http.NoBody)
 	require.NoError(t, err)
@@ -261,7 +262,8 @@ func (e *example) takesLongPasswords(t *testing.T, address string) {
 	require.Equal(t, http.StatusUnauthorized, resp.StatusCode)
 }
 
-// nginx runs nginx with files of the example, which make it listen on a port.
+// nginx runs nginx with the example's files, and waits until it listens on
+// port.
 func (e *example) nginx(t *testing.T, port string, paths ...string) {
 	var includes strings.Builder
 	for _, path := range paths {
@@ -286,14 +288,14 @@ func TestExampleNginx(t *testing.T) {
 func TestExampleCaddy(t *testing.T) {
 	t.Parallel()
 	front, back := freePort(t), freePort(t)
-	// A test can get no certificate: it brings one.
+	// Caddy cannot obtain a certificate in a test, so supply one.
 	e := newExample(t, "127.0.0.1:5000", "127.0.0.1:"+back, "registry.example.com {", "https://127.0.0.1:"+front+" {\n\ttls /etc/elliptics-registry/cert.pem /etc/elliptics-registry/key.pem",
 		"# /etc/caddy/Caddyfile", "{\n\tadmin off\n\tauto_https disable_redirects\n}")
 	e.serve(t, "caddy/config.yml")
 	file := e.file(t, "caddy/Caddyfile")
 	text, err := os.ReadFile(file)
 	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(file, []byte(e.replace.Replace(string(text))), 0o600)) // the paths within the replacements
+	require.NoError(t, os.WriteFile(file, []byte(e.replace.Replace(string(text))), 0o600)) // a second pass replaces the paths inside the replacements
 	background(t, front, "caddy", "run", "--adapter", "caddyfile", "--config", file)
 	e.pushAndPull(t, "127.0.0.1:"+front, "alice:secret")
 	e.takesLongPasswords(t, "127.0.0.1:"+front)
@@ -314,7 +316,7 @@ func TestExampleThreeNodes(t *testing.T) {
 	e.pushAndPull(t, p.addr, "", "tls-verify=false")
 }
 
-// A mirror of another registry of ours, which stands for Docker Hub.
+// A second registry stands in for Docker Hub as the upstream.
 func TestExamplePullThrough(t *testing.T) {
 	t.Parallel()
 	hub := serve(t, "--data", t.TempDir())
@@ -334,8 +336,8 @@ func TestExamplePullThrough(t *testing.T) {
 	pull("started while it is away")
 }
 
-// Nodes pull through the cache with the file that its guide gives them, also while the
-// images' own registry is down.
+// Kubernetes nodes pull through the cache with the file from the guide, even
+// while upstream is down.
 func TestExampleKubernetesCache(t *testing.T) {
 	t.Parallel()
 	const guide = "../examples/kubernetes-cache/"

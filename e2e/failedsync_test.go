@@ -16,8 +16,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// After a failed sync the kernel shows what the disk does not have, until it needs
-// the memory. What a restarted node serves must not go with it.
+// After a failed sync, the page cache holds data that is not on the disk. What
+// a restarted node serves must survive the eviction of that cache.
 func TestFailedSync(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -59,8 +59,8 @@ func TestFailedSync(t *testing.T) {
 	disk.unmount()
 }
 
-// A start that takes long because the index is gone answers health checks, tells
-// the service manager that it advances, and then serves.
+// During a slow startup that rebuilds the index, the registry answers health
+// checks and reports progress to the service manager.
 func TestLongStart(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -24,20 +24,20 @@ type faultyDisk struct {
 	in    io.WriteCloser
 	out   *bufio.Reader
 	cmd   *exec.Cmd
-	said  strings.Builder // errors
+	said  strings.Builder // the file system's error output
 	ended bool
 }
 
-// diskFault is what tools/faultfs reads.
+// diskFault is a fault in the JSON format of tools/faultfs.
 type diskFault struct {
 	name  string
-	Ops   string        // of: create open read write alloc sync rename remove
-	Match string        `json:",omitempty"` // a regular expression of the paths
-	Errno syscall.Errno // 0: it only takes longer
-	Share int           `json:",omitempty"` // percent of the operations; 0: all
+	Ops   string        // any of: create open read write alloc sync rename remove
+	Match string        `json:",omitempty"` // a regular expression for the affected paths
+	Errno syscall.Errno // 0 only delays the operation
+	Share int           `json:",omitempty"` // percentage of operations that fail; 0 means all
 	Once  bool          `json:",omitempty"`
-	Short bool          `json:",omitempty"` // a write writes a part of it first
-	Delay time.Duration `json:",omitempty"` // that each takes
+	Short bool          `json:",omitempty"` // a failing write first writes part of its data
+	Delay time.Duration `json:",omitempty"` // added to each operation
 	Below int64         `json:",omitempty"` // only reads that start below this offset fail; 0: all
 }
 
@@ -66,8 +66,8 @@ var diskFaults = []diskFault{
 	{name: "the disk hangs for seconds", Ops: "sync", Delay: 4 * time.Second},
 }
 
-// mountFaulty mounts a disk that has no fault yet, with the files of an earlier
-// one of the same directory.
+// mountFaulty mounts a disk without any active fault. It keeps the files from
+// an earlier mount of the same directory.
 func mountFaulty(t *testing.T, dir string) *faultyDisk {
 	t.Helper()
 	d := &faultyDisk{t: t, mount: filepath.Join(dir, "mounted")}
@@ -113,10 +113,10 @@ func (d *faultyDisk) fail(f diskFault) {
 
 func (d *faultyDisk) heal() { d.t.Helper(); d.tell("heal") }
 
-// unmount ends it, and leaves all that was written.
+// unmount unmounts the disk, keeping all written data.
 func (d *faultyDisk) unmount() { d.t.Helper(); d.end("unmount") }
 
-// losePower ends it. Of what was not synced any part is gone, or torn.
+// losePower unmounts the disk. Any part of the unsynced data is lost or torn.
 func (d *faultyDisk) losePower(seed uint64) { d.t.Helper(); d.end(fmt.Sprint("power ", seed)) }
 
 func (d *faultyDisk) end(how string) {

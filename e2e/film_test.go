@@ -20,21 +20,21 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// film is what Prometheus would have read from a registry, one step after the
-// other. They pass as fast as the test likes: the alerts of deploy/monitoring are
-// evaluated on them afterwards.
+// film is a recording of a registry's metrics, as Prometheus would have scraped
+// them. Its time is simulated, and the alerts of deploy/monitoring are
+// evaluated on it afterwards.
 type film struct {
 	t       *testing.T
-	address string // of the metrics
+	address string // the metrics endpoint
 	step    time.Duration
 	steps   int
-	lasting bool              // a group that answers late now does so until the next scrape
-	series  map[string]string // the values of each series so far, as promtool writes them
+	lasting bool              // assume that a group that is slow now stays slow until the next scrape
+	series  map[string]string // the values of each series so far, in promtool's notation
 	moments map[string]moment
 	checks  []map[string]any
 }
 
-// moment is a point in time that a series holds, and when it is in the film.
+// moment maps a real timestamp in a series to the recording's simulated time.
 type moment struct{ real, played float64 }
 
 var (
@@ -47,7 +47,8 @@ func newFilm(t *testing.T, address string, step time.Duration) *film {
 	return &film{t: t, address: address, step: step, series: map[string]string{}, moments: map[string]moment{}}
 }
 
-// take reads the metrics; for so many steps they stay like that.
+// take scrapes the metrics, and repeats their values for the given number of
+// steps.
 func (f *film) take(steps int) {
 	f.t.Helper()
 	text, err := os.ReadFile(alerts)
@@ -82,8 +83,8 @@ func (f *film) take(steps int) {
 	f.steps += steps
 }
 
-// value is what a series shows in the film, with points in time as they are
-// there.
+// value returns a series' value for the recording, with timestamps converted to
+// simulated time.
 func (f *film) value(metric, series, text string) string {
 	v, err := strconv.ParseFloat(text, 64)
 	require.NoError(f.t, err, series)
@@ -101,10 +102,10 @@ func (f *film) value(metric, series, text string) string {
 	return strconv.FormatFloat(v, 'f', -1, 64)
 }
 
-// now is the time of the next step.
+// now returns the simulated time of the next step.
 func (f *film) now() time.Duration { return time.Duration(f.steps) * f.step }
 
-// fires expects that exactly these alerts fire at the last step so far.
+// fires expects exactly these alerts to fire at the latest step.
 func (f *film) fires(names ...string) {
 	samples := []map[string]any{}
 	for _, name := range names {
@@ -116,7 +117,7 @@ func (f *film) fires(names ...string) {
 	})
 }
 
-// play has Prometheus' own tool evaluate the alerts.
+// play evaluates the alerts with promtool.
 func (f *film) play() {
 	f.t.Helper()
 	rules, err := filepath.Abs(alerts)

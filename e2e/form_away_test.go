@@ -16,14 +16,15 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// awayTime is how long clients work while a machine is away: with hours of a second, for
-// longer than anything deleted is kept.
+// awayTime is how long clients work while a machine is down. With one-second
+// hours, this exceeds all grace periods.
 const awayTime = 12 * time.Second
 
-// One of three machines is away for long. The others take everything: pushes, deletions, the
-// first push of an immutable tag, undelete, retention, garbage collection, and exports. It
-// returns by the same command, has everything soon, and brings back nothing that was deleted.
-func TestMachineAwayForLong(t *testing.T) {
+// One of three machines is down for a long time. The other two handle pushes,
+// deletions, a new immutable tag, undelete, retention, garbage collection, and
+// exports. The machine restarts with the same command, catches up quickly, and
+// resurrects no deleted data.
+func TestMachineDownForLong(t *testing.T) {
 	t.Parallel()
 	w := newFormed(t, hasty, 1)
 	w.env = []string{"REGISTRY_STORAGE_ELLIPTICS_KEEPDELETED=4s", "REGISTRY_STORAGE_MAINTENANCE_UPLOADPURGING_AGE=5s"}
@@ -47,7 +48,8 @@ func TestMachineAwayForLong(t *testing.T) {
 		return out, nil
 	}}
 	c.shared = []blobSource{c.newBlob(100 << 10), c.newBlob(1000)}
-	// work lets the client work for a while, and until something of each kind was done.
+	// work runs the client for d, and until every kind of operation has
+	// succeeded.
 	work := func(d time.Duration) {
 		t.Helper()
 		c.tally = make(tally)

@@ -15,7 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// flip changes a byte in the middle of some content in the files of a machine.
+// flip finds data in a machine's segment files, and changes a byte in its
+// middle.
 func (m *machine) flip(t *testing.T, data []byte) {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(m.data, "*", "*.seg"))
@@ -37,12 +38,13 @@ func (m *machine) flip(t *testing.T, data []byte) {
 	require.Positive(t, found, m.name)
 }
 
-// A pull and scrub repair a machine's disk with the copy of another one, as long as one of the three is good.
+// Pulls and scrub repair a machine's data from another machine, as long as one
+// of the three copies is intact.
 func TestDamageOnMachines(t *testing.T) {
 	t.Parallel()
 	w := startFormed(t, "elliptics-registry", 1)
 	one, two, three := w.registries[0], w.registries[1], w.registries[2]
-	for i, size := range []int64{20_000, 3 << 20} { // in a record, and in a chunk
+	for i, size := range []int64{20_000, 3 << 20} { // inline in a record, and in a chunk
 		data, err := io.ReadAll(content(byte(i+1), size))
 		require.NoError(t, err)
 		digest, err := pushBlob(one.process, "app", content(byte(i+1), size))
@@ -53,14 +55,15 @@ func TestDamageOnMachines(t *testing.T) {
 		two.flip(t, data)
 		requireBlob(t, one.process, "app", digest, size)
 		w.mustToolOn(1, "scrub")
-		one.flip(t, data) // so only what scrub has repaired is left
+		one.flip(t, data) // now only the copies that scrub repaired are intact
 		three.flip(t, data)
 		w.requireEverywhere(digest, size)
 	}
 }
 
-// A machine that cannot tell which record it has lost does not start: it would show clients, and garbage
-// collection, another registry than the others do.
+// A machine that cannot tell which record it has lost refuses to start, because
+// clients and garbage collection would see a different state on it than on the
+// other machines.
 func TestUnknownLossOnAMachine(t *testing.T) {
 	t.Parallel()
 	w := startFormed(t, "elliptics-registry", 1)
@@ -85,7 +88,7 @@ func TestUnknownLossOnAMachine(t *testing.T) {
 }
 
 // startOnFaultyDisk starts a cluster whose first machine has a disk that can fail.
-func startOnFaultyDisk(t *testing.T) (*whole, *machine, *faultyDisk) {
+func startOnFaultyDisk(t *testing.T) (*testbed, *machine, *faultyDisk) {
 	w := newFormed(t, "elliptics-registry", 1)
 	m := w.registries[0]
 	disk := mountFaulty(t, t.TempDir())
@@ -111,7 +114,7 @@ func (m *machine) dropCache(t *testing.T) {
 }
 
 // requireStatus calls work until the second machine's status has all the texts.
-func (w *whole) requireStatus(work func(), texts ...string) {
+func (w *testbed) requireStatus(work func(), texts ...string) {
 	w.t.Helper()
 	require.EventuallyWithT(w.t, func(t *assert.CollectT) {
 		work()
@@ -122,12 +125,13 @@ func (w *whole) requireStatus(work func(), texts ...string) {
 	}, 2*time.Minute, 500*time.Millisecond)
 }
 
-// Bad sectors return an error instead of wrong bytes. A machine gets what they hold from the others.
+// Bad sectors return an error instead of wrong bytes. A machine fetches their
+// data from its peers.
 func TestBadSectorsOnAMachine(t *testing.T) {
 	t.Parallel()
 	w, m, disk := startOnFaultyDisk(t)
 	sizes := map[string]int64{}
-	for i, size := range []int64{20_000, 3 << 20} { // in a record, and in a chunk
+	for i, size := range []int64{20_000, 3 << 20} { // inline in a record, and in a chunk
 		digest, err := pushBlob(m.process, "app", content(byte(i+1), size))
 		require.NoError(t, err)
 		w.requireEverywhere(digest, size)
@@ -160,7 +164,8 @@ func TestBadSectorsOnAMachine(t *testing.T) {
 	disk.unmount()
 }
 
-// The status names a machine whose disk hangs. The machine continues when the disk does.
+// The status names a machine whose disk hangs. The machine recovers when the
+// disk does.
 func TestHungDiskOnAMachine(t *testing.T) {
 	t.Parallel()
 	for _, op := range []string{"sync", "read"} {
@@ -170,7 +175,7 @@ func TestHungDiskOnAMachine(t *testing.T) {
 			digest, err := pushBlob(m.process, "app", content(1, 100_000))
 			require.NoError(t, err)
 			work := func() { _, _ = pushBlob(w.registries[1].process, "app", content(2, 100_000)) }
-			if op == "read" { // without any write that would show the hang
+			if op == "read" { // the hang must be detected without any write
 				w.requireEverywhere(digest, 100_000)
 				m.dropCache(t)
 				work = func() { _, _, _ = pullBlob(m.process, "app", digest) }
@@ -196,7 +201,7 @@ func TestHungSectorsOnAMachine(t *testing.T) {
 	require.NoError(t, err)
 	w.requireEverywhere(digest, size)
 	m.dropCache(t)
-	disk.fail(diskFault{Ops: "read", Match: segments, Below: size, Delay: 5 * time.Minute}) // its records follow the chunk
+	disk.fail(diskFault{Ops: "read", Match: segments, Below: size, Delay: 5 * time.Minute}) // the records come after the chunk, and stay readable
 	requireBlob(t, m.process, "app", digest, size)
 	disk.heal()
 	m.stop()

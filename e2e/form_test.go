@@ -17,13 +17,13 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// with sets flags of a machine before its others.
+// with inserts flags before a machine's existing flags.
 func (m *machine) with(flags ...string) {
 	m.args = slices.Concat(m.args[:1:1], flags, m.args[1:])
 }
 
-// clusterOf returns the ID of a machine's cluster; "": it has none.
-func (w *whole) clusterOf(m *machine) string {
+// clusterOf returns the ID of a machine's cluster, or "" if it has none.
+func (w *testbed) clusterOf(m *machine) string {
 	b, err := os.ReadFile(filepath.Join(m.data, "cluster.json"))
 	require.NoError(w.t, err)
 	var id struct{ Cluster string }
@@ -31,7 +31,7 @@ func (w *whole) clusterOf(m *machine) string {
 	return id.Cluster
 }
 
-func (w *whole) requireOneCluster() {
+func (w *testbed) requireOneCluster() {
 	w.t.Helper()
 	w.awaitComplete()
 	for _, m := range w.registries {
@@ -40,15 +40,16 @@ func (w *whole) requireOneCluster() {
 }
 
 // requireEverywhere pulls a layer from each machine.
-func (w *whole) requireEverywhere(digest string, size int64) {
+func (w *testbed) requireEverywhere(digest string, size int64) {
 	w.t.Helper()
 	for _, m := range w.registries {
 		requireBlob(w.t, m.process, "app", digest, size)
 	}
 }
 
-// alone starts a machine as a registry of its own, pushes a layer, and stops it.
-func (w *whole) alone(m *machine, seed byte) (digest string) {
+// alone starts a machine as a standalone registry, pushes a layer, and stops
+// it.
+func (w *testbed) alone(m *machine, seed byte) (digest string) {
 	w.t.Helper()
 	p := serve(w.t, "--data", m.data)
 	digest, err := pushBlob(p, "app", content(seed, 100_000))
@@ -57,8 +58,9 @@ func (w *whole) alone(m *machine, seed byte) (digest string) {
 	return digest
 }
 
-// Machines that start late, in any order, with a list that differs, and with a name that leads nowhere,
-// say for whom they wait. They serve once all are there.
+// Machines start late, in any order, with different seed lists and an
+// unreachable name. They report which machines they are waiting for, and serve
+// once all have started.
 func TestFormLate(t *testing.T) {
 	t.Parallel()
 	w := newFormed(t, "elliptics-registry", 1)
@@ -68,7 +70,7 @@ func TestFormLate(t *testing.T) {
 		require.Eventually(t, func() bool {
 			out, _ := w.tool(machine, "cluster", "status")
 			return strings.Contains(out, text)
-		}, startPatience, 100*time.Millisecond, "%q in the status", text)
+		}, startTimeout, 100*time.Millisecond, "%q in the status", text)
 	}
 	w.begin(three)
 	requireLog(t, three.process, w.names[0]+`\" (`)
@@ -87,7 +89,7 @@ func TestFormLate(t *testing.T) {
 	}
 	w.requireOneCluster()
 
-	// The same command again on a machine that runs changes nothing.
+	// Running the same command again on a running machine changes nothing.
 	again := &machine{name: "again", args: slices.Clone(two.args)}
 	again.args[2] = "127.0.0.1:" + freePort(t)
 	w.begin(again)
@@ -97,7 +99,8 @@ func TestFormLate(t *testing.T) {
 	w.requireEverywhere(digest, 100_000)
 }
 
-// While a cluster forms, links break, and processes are killed. There is never more than one.
+// Links break and processes are killed while a cluster forms. At most one
+// cluster is ever formed.
 func TestFormWhileLinksBreak(t *testing.T) {
 	t.Parallel()
 	w := newFormed(t, "elliptics-registry", 1)
@@ -131,7 +134,7 @@ func TestFormWhileLinksBreak(t *testing.T) {
 	w.requireOneCluster()
 }
 
-// A machine with a registry of its own is joined by empty ones, which serve its images.
+// Empty machines join a standalone registry, and then serve its images.
 func TestFormAroundRegistry(t *testing.T) {
 	t.Parallel()
 	w := newFormed(t, "elliptics-registry", 1)
@@ -145,7 +148,8 @@ func TestFormAroundRegistry(t *testing.T) {
 	w.requireEverywhere(digest, 100_000)
 }
 
-// Two registries are never merged, and none is emptied: the machines say why they do not start.
+// Two registries with data are never merged, and neither is wiped. The machines
+// refuse to start and give the reason.
 func TestFormRefuses(t *testing.T) {
 	t.Parallel()
 	w := newFormed(t, "elliptics-registry", 1)
@@ -153,9 +157,9 @@ func TestFormRefuses(t *testing.T) {
 	first, second := w.alone(one, 1), w.alone(two, 2)
 	w.begin(one)
 	w.begin(two)
-	require.Eventually(t, func() bool { // the other one waits for it then
+	require.Eventually(t, func() bool { // the other machine then waits for it
 		return strings.Contains(one.output()+two.output(), "have images of their own")
-	}, startPatience, 10*time.Millisecond)
+	}, startTimeout, 10*time.Millisecond)
 	one.kill()
 	two.kill()
 	for m, digest := range map[*machine]string{one: first, two: second} {
@@ -164,7 +168,8 @@ func TestFormRefuses(t *testing.T) {
 		p.stop()
 	}
 
-	// Nor does one with images of its own join a cluster, or one that belongs to another cluster.
+	// A machine cannot join if it has its own images, or belongs to another
+	// cluster.
 	one.with("--cluster", w.names[0])
 	w.start(one)
 	w.begin(two)
@@ -178,7 +183,8 @@ func TestFormRefuses(t *testing.T) {
 	requireBlob(t, one.process, "app", first, 100_000)
 }
 
-// What a command stores on a machine that still waits for the others is not lost when it joins them.
+// Data that a command stores on a machine that is still waiting for its peers
+// survives when it joins them.
 func TestFormDuringImport(t *testing.T) {
 	t.Parallel()
 	w := newFormed(t, "elliptics-registry", 1)
@@ -213,7 +219,8 @@ func TestFormDuringImport(t *testing.T) {
 	}
 }
 
-// A command does not take the place of a registry that is stopped: that could not start meanwhile.
+// A command does not lock the directory of a stopped member, which would
+// prevent the registry from starting.
 func TestCommandOnStoppedMachine(t *testing.T) {
 	t.Parallel()
 	w := startFormed(t, "elliptics-registry", 1)

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The images of three static groups move into a cluster that forms itself: the data directory of one node
-// becomes its first replica, after scrub has brought it up to date.
+// Three static groups are migrated to a Raft cluster. After scrub has brought
+// one node up to date, its data directory becomes the first member.
 func TestGroupsBecomeACluster(t *testing.T) {
 	t.Parallel()
 	nodes, remotes, dirs := make([]*process, 3), make([]string, 3), make([]string, 3)

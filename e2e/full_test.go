@@ -32,12 +32,12 @@ func TestDiskFull(t *testing.T) {
 	_, body, _ := get(t, p, "/v2/_catalog")
 	require.NotContains(t, body, "large", "a repository without a manifest")
 
-	// The same after a restart with the full disk.
+	// Repeat after a restart with the full disk.
 	p.stop()
 	p = serve(t, "--data", filepath.Join(dir, "data"))
 	requireBlob(t, p, "kept", kept, 20<<20)
 
-	// More space, by whatever means, and pushes work again.
+	// Once the disk has more space, pushes work again.
 	require.NoError(t, syscall.Mount("tmpfs", dir, "tmpfs", syscall.MS_REMOUNT, "size=1g"))
 	digest, err := pushBlob(p, "large", content(2, 200<<20))
 	require.NoError(t, err)
@@ -47,12 +47,12 @@ func TestDiskFull(t *testing.T) {
 // filler fills a disk with images of one layer.
 type filler struct {
 	t       *testing.T
-	config  string // of the registry
+	config  string // the registry's configuration file
 	p       *process
-	program string // for tools; default elliptics-registry
-	layer   int64  // bytes; default fillerLayer
+	program string // runs the maintenance commands; default elliptics-registry
+	layer   int64  // layer size in bytes; default fillerLayer
 	seed    int
-	pushed  []string // digests
+	pushed  []string // the digests of the pushed images
 }
 
 const (
@@ -96,14 +96,14 @@ func (f *filler) push() error {
 	return nil
 }
 
-// fill pushes until that is refused, and returns how many images there are.
+// fill pushes until a push is refused, and returns the number of images.
 func (f *filler) fill() int {
 	f.t.Helper()
 	f.pushed = nil
 	return f.fillUp()
 }
 
-// fillUp goes on with fill.
+// fillUp is like fill, but adds to the images that were already pushed.
 func (f *filler) fillUp() int {
 	f.t.Helper()
 	for {
@@ -132,8 +132,8 @@ func (f *filler) tool(args ...string) string {
 	return must(f.t, nil, cmp.Or(f.program, "elliptics-registry"), append(args, "--config", f.config)...)
 }
 
-// removeAll removes the repository, in several steps if the disk is too full for one: small
-// images leave almost as much behind as they free at first.
+// removeAll removes the repository. A very full disk needs several steps,
+// because deleting small images at first writes almost as much as it frees.
 func (f *filler) removeAll() {
 	f.t.Helper()
 	for range 10 {
@@ -161,7 +161,7 @@ var waysToEmpty = map[string]func(f *filler){
 			f.tool("purge", "--yes", fillerRepo+"@"+d)
 		}
 	},
-	"garbage-collect": func(f *filler) { // by a rule of retention
+	"garbage-collect": func(f *filler) { // through a retention rule
 		b, err := os.ReadFile(f.config)
 		require.NoError(f.t, err)
 		rule := "policy: {retention: [{name: newest, repositories: ['**'], tags: ['*'], newest: 1}]}\n"
@@ -170,8 +170,8 @@ var waysToEmpty = map[string]func(f *filler){
 	},
 }
 
-// refill requires that almost as much fits again, as soon as the space is back: the
-// nodes give it back one after the other.
+// refill requires that almost as many images fit as the first time. It retries,
+// because the nodes release space gradually.
 func (f *filler) refill(first int) {
 	f.t.Helper()
 	f.pushed = nil
@@ -182,7 +182,7 @@ func (f *filler) refill(first int) {
 	}, 2*time.Minute, 500*time.Millisecond, "no room was made for %d images", first*3/4-1)
 }
 
-// A disk that pushes have filled can be emptied in every way, after a restart, and
+// After a restart, a disk filled by pushes can be emptied by each method, and
 // filled again.
 func TestFullDiskIsEmptied(t *testing.T) {
 	t.Parallel()
@@ -203,10 +203,11 @@ func TestFullDiskIsEmptied(t *testing.T) {
 	}
 }
 
-// A small disk that is full of small images, of which each leaves more behind than
-// it frees at first, can be emptied as well, before and after a restart: in each way, and
-// on three nodes, which takes a quarter of an hour. Without E2E_FULL=1,
-// engine.TestDiskFullOfSmallRecords and gc.TestFullDiskCanBeEmptied show it.
+// A small disk full of small images, whose deletion at first takes more space
+// than it frees, can also be emptied: by each method, before and after a
+// restart, and on three nodes. This takes 15 minutes and needs E2E_FULL=1.
+// engine.TestDiskFullOfSmallRecords and gc.TestFullDiskCanBeEmptied cover it
+// otherwise.
 func TestFullDiskOfSmallImages(t *testing.T) {
 	t.Parallel()
 	if os.Getenv("E2E_FULL") == "" {
@@ -243,8 +244,9 @@ func TestFullDiskOfSmallImages(t *testing.T) {
 						}
 						f.p = serve(t, "--config", f.config)
 					}
-					if name == "purge" { // one takes as long as the start of a program
-						// What is dead in segments that mostly live is not given back yet.
+					if name == "purge" { // each purge starts a process, so purge only some images
+						// Dead records in mostly live segments are not reclaimed
+						// yet.
 						f.pushed, first = f.pushed[:purged], purged/2
 					}
 					empty(f)
@@ -257,10 +259,11 @@ func TestFullDiskOfSmallImages(t *testing.T) {
 	}
 }
 
-// A full disk empties itself: deleted images are removed after their time, and
-// unfinished uploads before theirs. The hours of this program are seconds. Without
-// E2E_FULL=1, gc.TestFullDiskCanBeEmptied and TestUnfinishedUploadsMakeRoom show it
-// with a simulated clock, and engine.TestFullDiskIsEmptiedAndFilledAgain on a disk.
+// A full disk frees itself: deleted images are removed after their grace
+// period, and unfinished uploads even earlier. The program under test has
+// one-second hours. The test needs E2E_FULL=1; otherwise
+// gc.TestFullDiskCanBeEmptied, gc.TestUnfinishedUploadsMakeRoom, and
+// engine.TestFullDiskIsEmptiedAndFilledAgain cover this.
 func TestFullDiskEmptiesItself(t *testing.T) {
 	t.Parallel()
 	if os.Getenv("E2E_FULL") == "" {
@@ -271,10 +274,10 @@ func TestFullDiskEmptiesItself(t *testing.T) {
 	f.p = startProgram(t, hasty, nil, registryLine, "serve", "--listen", "127.0.0.1:0", "--config", f.config)
 	first := f.fill()
 	f.delete()
-	// A manifest, a membership and a blob take a day each, or more.
+	// A manifest, a link, and a blob take at least a day each to be collected.
 	require.Eventually(t, func() bool { return f.push() == nil }, 5*time.Minute, 5*time.Second, "what was deleted stays")
 	f.refill(first * 2 / 3)
-	f.program = hasty // tools and the registry must agree on how long an hour is
+	f.program = hasty // the commands and the registry must use the same time scale
 	f.tool("repository", "rm", fillerRepo)
 	f.tool("garbage-collect", "--now")
 
@@ -289,8 +292,8 @@ func TestFullDiskEmptiesItself(t *testing.T) {
 	f.p.stop()
 }
 
-// One of three nodes, or all of them, have a full disk. With E2E_FULL=1 each is emptied in
-// every way, as one node alone always is in TestFullDiskIsEmptied.
+// One or all of three nodes have a full disk. With E2E_FULL=1, every method of
+// emptying is tried, as TestFullDiskIsEmptied always does for a single node.
 func TestFullDisksOfACluster(t *testing.T) {
 	t.Parallel()
 	for name, empty := range waysToEmpty {
@@ -314,7 +317,7 @@ func TestFullDisksOfACluster(t *testing.T) {
 				if full == 3 {
 					first = f.fill()
 				} else {
-					for range 33 { // a majority takes more than fits on the small disk
+					for range 33 { // the other two nodes accept more than fits on the small disk
 						require.NoError(t, f.push())
 					}
 				}

@@ -31,7 +31,7 @@ func TestHelm(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, want, got)
 
-	// The newest of several is found in the list of tags.
+	// Helm finds the newest version through the tag list.
 	must(t, env, "helm", "package", chart, "--version", "1.10.0", "--destination", dir)
 	must(t, env, "helm", "push", "--plain-http", filepath.Join(dir, "web-1.10.0.tgz"), repo)
 	require.Contains(t, must(t, env, "helm", "show", "chart", "--plain-http", repo+"/web"), "version: 1.10.0")

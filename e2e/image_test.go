@@ -16,7 +16,7 @@ type image struct {
 	blobs    []blobSource // the first is the configuration
 	state    imageState
 	deleting bool     // a deletion was not acknowledged, and may still be completed
-	attached []*image // that refer to it
+	attached []*image // the image's referrers
 }
 
 type imageState int
@@ -24,13 +24,13 @@ type imageState int
 const (
 	there imageState = iota
 	gone
-	perhaps // not known
+	perhaps // unknown after a failed request
 )
 
-// blobSource makes the same bytes again.
+// blobSource generates the same blob content each time.
 type blobSource struct {
 	seed   [32]byte
-	mark   string // if it is not empty, this is all that the blob has, again and again
+	mark   string // if not empty, the blob consists of this text repeated
 	size   int64
 	digest string
 }
@@ -42,7 +42,7 @@ func (b blobSource) content() io.Reader {
 	return io.LimitReader(rand.NewChaCha8(b.seed), b.size)
 }
 
-// repeated is a text without an end.
+// repeated is a reader that repeats a text forever.
 type repeated struct {
 	text string
 	at   int
@@ -57,7 +57,7 @@ func (r *repeated) Read(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// sum sets the digest.
+// sum returns b with its digest computed.
 func (b blobSource) sum() blobSource {
 	h := sha256.New()
 	_, _ = io.Copy(h, b.content())
@@ -78,8 +78,8 @@ func (c *chaosClient) newBlob(size int64) blobSource {
 	return b.sum()
 }
 
-// newBlobs are a configuration and a layer or two: small ones, as large as an
-// inline record at most, and now and then one of several chunks.
+// newBlobs returns a configuration and one or two layers. Most are small enough
+// to be stored inline, and some span several chunks.
 func (c *chaosClient) newBlobs() []blobSource {
 	blobs := []blobSource{c.newBlob(200 + c.random.Int64N(3000))}
 	for range 1 + c.random.IntN(2) {
@@ -95,7 +95,8 @@ func (c *chaosClient) newBlobs() []blobSource {
 	return blobs
 }
 
-// newImage makes an image of blobs; subject is what it refers to, or nil.
+// newImage builds an image from blobs. subject is nil unless the image is a
+// referrer.
 func newImage(blobs []blobSource, subject *image) *image {
 	i := &image{blobs: blobs}
 	type descriptor struct {

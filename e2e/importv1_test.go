@@ -27,18 +27,18 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/v1"
 )
 
-// oldRegistry is the storage of an old registry, and the configuration of a new
-// one in the same place.
+// oldRegistry holds the storage of a v1 registry, and the configuration of a
+// new registry on the same servers.
 type oldRegistry struct {
-	remotes, groups, namespace string // as in a configuration
+	remotes, groups, namespace string // in the syntax of the configuration
 
 	session *elliptics.Session
 	store   *v1.Store
 	config  string
 }
 
-// startOldRegistry uses the servers of ELLIPTICS_TEST_REMOTES and the groups of
-// ELLIPTICS_TEST_GROUPS (default 1), or without them a node of its own.
+// startOldRegistry uses the servers in ELLIPTICS_TEST_REMOTES and the groups in
+// ELLIPTICS_TEST_GROUPS (default 1). Without them, it starts its own node.
 func startOldRegistry(t *testing.T) *oldRegistry {
 	t.Helper()
 	remotes, groups := ioservtest.Given(t)
@@ -46,7 +46,7 @@ func startOldRegistry(t *testing.T) *oldRegistry {
 	if len(remotes) == 0 {
 		remotes, groups = []string{runNode(t, "--listen", "127.0.0.1:0", "--data", t.TempDir()).addr}, []uint32{1}
 	} else {
-		// Real servers keep what an earlier test left.
+		// Real servers may still have records of earlier tests.
 		namespace = fmt.Sprintf("DOCKER-%d", time.Now().UnixNano())
 		if len(groups) == 0 {
 			groups = []uint32{1}
@@ -55,7 +55,7 @@ func startOldRegistry(t *testing.T) *oldRegistry {
 	client, err := elliptics.New(elliptics.Config{Remotes: remotes})
 	require.NoError(t, err)
 	t.Cleanup(func() { client.Close() })
-	ctx, cancel := context.WithTimeout(t.Context(), startPatience)
+	ctx, cancel := context.WithTimeout(t.Context(), startTimeout)
 	defer cancel()
 	require.NoError(t, client.Wait(ctx, groups...))
 	o := &oldRegistry{
@@ -80,9 +80,9 @@ func importV1(t *testing.T, args ...string) (importv1.Report, error) {
 	return r, err
 }
 
-// The images of an old registry, with everything that can be wrong with some of
-// them, are imported while a registry is serving, and pulled with Docker
-// and skopeo: the files are the source's.
+// The images of a v1 registry, some with every kind of defect, are imported
+// while the new registry is running. Docker and skopeo then pull the same files
+// as the source had.
 func TestImportV1(t *testing.T) {
 	t.Parallel()
 	o, ctx := startOldRegistry(t), t.Context()
@@ -146,7 +146,7 @@ func TestImportV1(t *testing.T) {
 	must(t, engine, "docker", "pull", p.addr+"/team/app:1.0")
 	require.Contains(t, must(t, engine, "docker", "history", "--no-trunc", p.addr+"/team/app:1.0"), "ADD <files> in / && true")
 
-	// The other format, and what changed meanwhile.
+	// Import in the other format, including a tag that was added meanwhile.
 	v1test.Push(ctx, t, o.store, "team/app", "2.0", tool)
 	r, err = importV1(t, "--config", o.config, "--format", "oci", "team/app:1.0", "team/app:2.0")
 	require.NoError(t, err)
@@ -158,8 +158,8 @@ func TestImportV1(t *testing.T) {
 	require.Contains(t, must(t, nil, "crane", "manifest", p.addr+"/team/app:1.0"), "application/vnd.oci.image.manifest.v1+json")
 }
 
-// The other way to say where the old registry is: its own file, or flags; the
-// target is the embedded node.
+// The old registry can also be specified by its own configuration file or by
+// flags. The target is the embedded node.
 func TestImportV1FromElsewhere(t *testing.T) {
 	t.Parallel()
 	o, ctx := startOldRegistry(t), t.Context()
@@ -211,8 +211,8 @@ func skopeoFiles(t *testing.T, image string) map[string]string {
 	return files
 }
 
-// requireContainer pulls an image with Docker, looks at the files of a container
-// of it, and runs it.
+// requireContainer pulls an image with Docker, checks the files in a container,
+// and runs it.
 func requireContainer(t *testing.T, engine []string, image string, img *v1test.Image) {
 	t.Helper()
 	must(t, engine, "docker", "pull", image)
@@ -234,8 +234,9 @@ func requireContainer(t *testing.T, engine []string, image string, img *v1test.I
 	require.Contains(t, must(t, engine, "docker", "run", "--rm", "--network=none", image), helloText)
 }
 
-// An import stays below 300 MiB whatever the size of the layers: four at once of
-// ELLIPTICS_IMPORT_MIB MiB each (default 96), gzip'd and plain.
+// An import uses less than 300 MiB, regardless of the layer size. The test
+// imports four layers concurrently, compressed and uncompressed, of
+// ELLIPTICS_IMPORT_MIB MiB each (default 96).
 func TestImportV1Memory(t *testing.T) {
 	t.Parallel()
 	const limit = 300 << 20
@@ -246,7 +247,7 @@ func TestImportV1Memory(t *testing.T) {
 		dir := "images/" + id
 		require.NoError(t, o.store.PutJSON(ctx, dir+"/json", map[string]any{"id": id, "Size": size}))
 		require.NoError(t, o.store.PutJSON(ctx, dir+"/ancestry", []string{id}))
-		require.NoError(t, o.store.Put(ctx, dir+"/layer", []byte("announced"))) // its tags
+		require.NoError(t, o.store.Put(ctx, dir+"/layer", []byte("announced"))) // creates the record's index tags
 		o.writeLayer(t, dir+"/layer", size, i%2 == 0)
 		v1test.Tag(ctx, t, o.store, "large/layer", fmt.Sprint(i), id)
 	}
@@ -257,7 +258,7 @@ func TestImportV1Memory(t *testing.T) {
 	require.NoError(t, cmd.Start())
 	done := make(chan error, 1)
 	go func() { done <- cmd.Wait() }()
-	var peak int64 // what the system says at the end counts the memory of this test, too
+	var peak int64 // sampled, because the final rusage includes this test's own memory
 	for running := true; running; {
 		select {
 		case err := <-done:
@@ -272,7 +273,8 @@ func TestImportV1Memory(t *testing.T) {
 	require.Less(t, peak, int64(limit))
 }
 
-// writeLayer writes a layer of any length as one record, faster than by appends.
+// writeLayer writes a layer of any size as a single record, which is faster
+// than appending.
 func (o *oldRegistry) writeLayer(t *testing.T, key string, size int64, zipped bool) {
 	t.Helper()
 	r, w := io.Pipe()

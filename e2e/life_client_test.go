@@ -12,21 +12,22 @@ import (
 	"time"
 )
 
-// markPattern finds the marks of blobs in what is stored.
+// markPattern matches the markers that identify blobs in stored data.
 var markPattern = regexp.MustCompile(`\[blob [0-9a-f]{16}\]`)
 
 func markOf(seed [32]byte) string { return fmt.Sprintf("[blob %x]", seed[:8]) }
 
-// lifeClient is a chaosClient that shares layers with others, attaches referrers
-// to its images, and brings back what it has deleted.
+// lifeClient is a chaosClient that also shares layers with other clients,
+// attaches referrers, and undeletes images.
 type lifeClient struct {
 	*chaosClient
-	shared   []blobSource // that all clients push, or mount from each other
-	others   []string     // repositories
+	shared   []blobSource // layers that all clients push or mount from each other
+	others   []string     // the other clients' repositories
 	undelete func(reference string) (string, error)
 }
 
-// run works until stop is closed. An error is a broken promise.
+// run works until stop is closed. It returns an error if a guarantee is
+// violated.
 func (c *lifeClient) run(stop chan struct{}) error {
 	for {
 		select {
@@ -91,7 +92,7 @@ func (c *lifeClient) pushBlobs(i *image) bool {
 	return true
 }
 
-// mount asks for a blob of another repository, which may have it or not.
+// mount tries to mount a blob from another repository, which may not have it.
 func (c *lifeClient) mount(b blobSource) bool {
 	from := c.others[c.random.IntN(len(c.others))]
 	a, err := c.do("POST", c.path("blobs", "uploads/?mount="+b.digest+"&from="+from), nil, "")
@@ -102,7 +103,7 @@ func (c *lifeClient) mount(b blobSource) bool {
 	return mounted
 }
 
-// attach pushes something that refers to an image.
+// attach pushes a referrer to an image.
 func (c *lifeClient) attach() {
 	subject := c.randomImage()
 	if subject == nil {
@@ -139,7 +140,7 @@ func (c *lifeClient) bringBack() {
 	if err == nil {
 		err = json.Unmarshal([]byte(out), &done)
 	}
-	if err != nil { // it may have come far
+	if err != nil { // the undelete may have partly succeeded
 		i.state = perhaps
 		for tag := range c.tags {
 			c.may(tag, i)
@@ -154,7 +155,7 @@ func (c *lifeClient) bringBack() {
 	c.count("undelete", true)
 }
 
-// pullReferrers pulls what refers to an image that is there.
+// pullReferrers pulls the referrers of an existing image.
 func (c *lifeClient) pullReferrers() error {
 	i := c.randomImage()
 	if i == nil {
@@ -178,8 +179,8 @@ func (c *lifeClient) pullReferrers() error {
 	return nil
 }
 
-// decide finds out what has become of every request that was not acknowledged.
-// By now the registry must be able to serve.
+// decide resolves the outcome of every unacknowledged request. The registry
+// must be available by now.
 func (c *lifeClient) decide() error {
 	ask := func(i *image) error {
 		if i.state != perhaps {
@@ -188,7 +189,8 @@ func (c *lifeClient) decide() error {
 		a, err := c.do("GET", c.path("manifests", i.digest), nil, "")
 		switch {
 		case err == nil && a.status == http.StatusOK && i.deleting:
-			// Garbage collection completes a deletion that had begun with the tags.
+			// Garbage collection completes a deletion that had started removing
+			// the tags.
 		case err == nil && a.status == http.StatusOK:
 			i.state = there
 		case err == nil && a.status == http.StatusNotFound:
@@ -203,7 +205,7 @@ func (c *lifeClient) decide() error {
 			return err
 		}
 		for _, r := range i.attached {
-			if i.state == gone { // then it goes, too
+			if i.state == gone { // a deleted image's referrers are removed too
 				r.state = gone
 			} else if err := ask(r); err != nil {
 				return err
@@ -213,7 +215,7 @@ func (c *lifeClient) decide() error {
 	return nil
 }
 
-// needed adds the marks of all blobs that the client's images have, or may have.
+// needed adds the markers of all blobs that the client's images may reference.
 func (c *lifeClient) needed(marks map[string]bool) {
 	for _, i := range c.images {
 		for _, o := range append([]*image{i}, i.attached...) {
@@ -226,7 +228,7 @@ func (c *lifeClient) needed(marks map[string]bool) {
 	}
 }
 
-// verifyAll is verify, with referrers.
+// verifyAll is like verify, but also checks referrers.
 func (c *lifeClient) verifyAll() error {
 	if err := c.verify(); err != nil {
 		return err
@@ -244,7 +246,7 @@ func (c *lifeClient) verifyAll() error {
 				return fmt.Errorf("%s: referrer %s of %s cannot be pulled: %w: status %d: %s", c.repo, r.digest, i.digest, err, a.status, a.body)
 			}
 			if ok, err := c.pullBlobs(r); err != nil || !ok {
-				return fmt.Errorf("%s: referrer %s of %s cannot be pulled whole: %w", c.repo, r.digest, i.digest, err)
+				return fmt.Errorf("%s: referrer %s of %s cannot be pulled completely: %w", c.repo, r.digest, i.digest, err)
 			}
 		}
 	}

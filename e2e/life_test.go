@@ -19,23 +19,22 @@ import (
 )
 
 const (
-	// lifeTime is how long clients work, for the small size; E2E_LIFE=10m is a
-	// long run, and E2E_LIFE_SEED repeats the plan of an earlier one.
+	// lifeTime is the default duration of the test. E2E_LIFE=10m selects a long
+	// run, and E2E_LIFE_SEED repeats an earlier one.
 	lifeTime = 20 * time.Second
-	// lifeRate is how many bytes a second all clients push, and lifeBytes how many
-	// at most.
+	// lifeRate is the clients' total push rate in bytes per second, and
+	// lifeBytes limits the total bytes.
 	lifeRate  = 3 << 20
 	lifeBytes = 1 << 30
-	// goneTime bounds how long garbage may take: a manifest, a membership and a
-	// blob wait for two grace periods each.
+	// goneTime limits how long garbage collection may take. A manifest, a link,
+	// and a blob wait two grace periods each.
 	goneTime = 5 * time.Minute
 )
 
-// Two registries on three groups, with a grace period of seconds, so that
-// garbage goes while clients push, mount, tag, attach, delete and undelete, and
-// while nodes and registries are killed. In the end every image that should be
-// there pulls byte for byte, and no group has a byte of a blob that nothing
-// needs.
+// Two registries run on three groups with a grace period of seconds. Garbage is
+// collected while clients push, mount, tag, attach, delete, and undelete, and
+// while nodes and registries are killed. At the end, every expected image must
+// be intact, and no group may hold data of an unreferenced blob.
 func TestLife(t *testing.T) {
 	t.Parallel()
 	duration, seed := sizeOf(t, "E2E_LIFE", lifeTime)
@@ -121,8 +120,8 @@ func TestLife(t *testing.T) {
 	}
 }
 
-// marksOf finds the blobs of which the group of a node has bytes, and how a record with
-// such bytes begins.
+// marksOf returns the markers of the blobs that a group holds data of, each
+// with the beginning of a record that contains it.
 func marksOf(node string, group int) (map[string]string, error) {
 	client, err := elliptics.New(elliptics.Config{Remotes: []string{node}, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
@@ -139,7 +138,7 @@ func marksOf(node string, group int) (map[string]string, error) {
 		if err != nil {
 			return nil, err
 		}
-		if e.UserFlags == 0 { // an entry in the log of a cluster, which is replaced by later ones
+		if e.UserFlags == 0 { // a Raft log entry, which later entries will overwrite
 			continue
 		}
 		if mark := markPattern.Find(e.Data); mark != nil {

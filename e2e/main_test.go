@@ -17,10 +17,11 @@ import (
 	"time"
 )
 
-// given is a program that is tested instead of the one that is built from this directory.
-var given = flag.String("program", "", "the program to test, with its whole path (default: build it)")
+// given names an existing binary to test instead of building one.
+var given = flag.String("program", "", "the program to test, with its absolute path (default: build it)")
 
-// bin holds the programs that the tests build: the registry and clients.
+// bin is the directory for the programs that the tests build: the registry and
+// the clients.
 var bin string
 
 func TestMain(m *testing.M) {
@@ -51,7 +52,8 @@ func run(m *testing.M) int {
 	return m.Run()
 }
 
-// hasty is the registry with hours of a second, see internal/store/timescale.
+// hasty is a build of the registry in which an hour lasts one second. See
+// internal/store/timescale.
 const hasty = "elliptics-registry-hasty"
 
 // firstWithClusters is the oldest version that a cluster can be upgraded from.
@@ -69,15 +71,15 @@ func buildCommit(commit, name string) error {
 	return build(source, "./cmd/elliptics-registry", "-buildvcs=false", "-o", filepath.Join(bin, name))
 }
 
-// take puts a program that exists into bin.
+// take makes an existing program available in bin.
 func take(path string) error {
 	if _, err := os.Stat(path); err != nil || !filepath.IsAbs(path) {
-		return errors.Join(fmt.Errorf("-program %s: give the whole path of a program", path), err)
+		return errors.Join(fmt.Errorf("-program %s: give the absolute path of a program", path), err)
 	}
 	return errors.Join(os.Symlink(path, filepath.Join(bin, "elliptics-registry")), os.Symlink(path, filepath.Join(bin, clocked)))
 }
 
-// build puts a program of a module into bin.
+// build builds a module's program into bin.
 func build(module, path string, flags ...string) error {
 	args := append(append([]string{"-C", module, "build", "-o", bin + "/"}, flags...), path)
 	if out, err := exec.Command("go", args...).CombinedOutput(); err != nil {
@@ -86,8 +88,8 @@ func build(module, path string, flags ...string) error {
 	return nil
 }
 
-// tools are clients that no distribution has, or none that is new enough. Each is
-// built when a test first asks for it.
+// tools are programs that distributions do not package in a recent enough
+// version. Each is built on first use.
 var tools = map[string]func() error{
 	hasty: sync.OnceValue(func() error {
 		return build("..", "./cmd/elliptics-registry", "-tags", "shorthours", "-o", filepath.Join(bin, hasty))
@@ -119,7 +121,8 @@ func tool(module, path string) func() error {
 	return sync.OnceValue(func() error { return build(module, path) })
 }
 
-// program is the path of one of our programs, of a tool, or of one on the PATH.
+// program returns the path of a built program or tool, or of a program on the
+// PATH.
 func program(t testing.TB, name string) string {
 	t.Helper()
 	if build := tools[name]; build != nil {
@@ -138,7 +141,7 @@ func program(t testing.TB, name string) string {
 	return path
 }
 
-// output runs a program that takes its time, in the environment as it is.
+// output runs a program without a timeout, in the test's own environment.
 func output(name string, args ...string) (string, error) {
 	out, err := exec.Command(name, args...).CombinedOutput()
 	if err != nil {
@@ -147,14 +150,14 @@ func output(name string, args ...string) (string, error) {
 	return string(out), err
 }
 
-// commandPatience bounds every client.
-const commandPatience = 3 * time.Minute
+// commandTimeout limits the run time of every client command.
+const commandTimeout = 3 * time.Minute
 
-// command runs a program to its end, in an environment of its own.
+// command runs a program to completion in an isolated environment.
 func command(t testing.TB, env []string, name string, args ...string) (string, error) {
 	t.Helper()
-	path := program(t, name) // may have to be built first
-	ctx, cancel := context.WithTimeout(context.Background(), commandPatience)
+	path := program(t, name) // may build the program first
+	ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, path, args...)
 	cmd.Env = append(os.Environ(), env...)

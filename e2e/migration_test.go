@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// regsync copies everything with the files of the manual, while the old registry serves,
-// and what is new at the next run.
+// With the files from the manual, regsync copies everything from a running
+// registry, and picks up new images on its next run.
 func TestMoveFromRunningRegistry(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile("../docs/migration.md")

@@ -29,7 +29,8 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// slowRegistry has one image, and sends each blob at 50 MiB a second at most.
+// slowRegistry is an upstream with one image, which sends each blob at up to 50
+// MiB/s.
 type slowRegistry struct {
 	*httptest.Server
 	manifest []byte
@@ -37,7 +38,7 @@ type slowRegistry struct {
 
 	mu       sync.Mutex
 	requests map[string]int // by method and digest
-	sent     int64          // bytes of blobs
+	sent     int64          // blob bytes sent
 }
 
 func newSlowRegistry(t *testing.T, layers int, size int64) *slowRegistry {
@@ -91,9 +92,10 @@ func (s *slowRegistry) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// A hundred clients pull the same image at once: a slow upstream registry sends each blob
-// once, and the memory of this one stays below 400 MiB. E2E_MIRROR=1024 is the size of the
-// image in MiB, and -v shows what others waited for small images in the meantime.
+// A hundred clients pull the same image concurrently. The slow upstream sends
+// each blob once, and the mirror's memory stays below 400 MiB. E2E_MIRROR=1024
+// sets the image size in MiB, and -v shows the latency of small pulls during
+// the test.
 func TestMirrorManyClients(t *testing.T) {
 	t.Parallel()
 	const clients, layers, limit = 100, 8, 400 << 20
@@ -136,8 +138,8 @@ func TestMirrorManyClients(t *testing.T) {
 	require.Less(t, p.peakMemory(), int64(limit))
 }
 
-// pullLayer reads a layer of the mirrored image. Not every client compares the digest, as
-// that would take most of the machine.
+// pullLayer reads a layer of the mirrored image. Only some clients verify the
+// digest, because hashing would use most of the CPU.
 func pullLayer(p *process, l v1.Descriptor, compare bool) error {
 	if compare {
 		got, n, err := pullBlob(p, "docker.io/library/app", l.Digest.String())
@@ -162,9 +164,9 @@ func pullLayer(p *process, l v1.Descriptor, compare bool) error {
 // the digest of a blob. If it is set, this program only runs timePulls.
 const timedPullsEnv = "E2E_TIMED_PULLS"
 
-// startTimedPulls pulls a blob again and again in a process of its own, where it waits for the
-// registry and not for the other clients of a test. The function that it returns ends that,
-// and returns how long the pulls took, in order.
+// startTimedPulls pulls a blob repeatedly from a separate process, so that the
+// test's other clients do not distort the timing. The returned function stops
+// the process and returns the sorted durations.
 func startTimedPulls(t *testing.T, p *process, repository, digest string) func() []time.Duration {
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), timedPullsEnv+"="+strings.Join([]string{p.addr, repository, digest}, " "))

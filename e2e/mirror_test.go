@@ -17,7 +17,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// mirrorGuide is docs/mirror.md, with the addresses of a test in place of its own.
+// mirrorGuide is the text of docs/mirror.md, with its addresses replaced by
+// those of the test.
 type mirrorGuide struct {
 	text    string
 	replace *strings.Replacer
@@ -29,7 +30,8 @@ func readMirrorGuide(t *testing.T, replace ...string) *mirrorGuide {
 	return &mirrorGuide{string(text), strings.NewReplacer(replace...)}
 }
 
-// configuration returns the registry's configuration with a section.
+// configuration returns a registry configuration with the given section from
+// the guide.
 func (g *mirrorGuide) configuration(t *testing.T, section string) string {
 	_, text, ok := strings.Cut(g.text, "```yaml\n"+section+":\n")
 	require.True(t, ok, section)
@@ -39,8 +41,8 @@ func (g *mirrorGuide) configuration(t *testing.T, section string) string {
 
 var codeSpan = regexp.MustCompile("`([^`]+)`")
 
-// client writes the file that the guide wants for a client below a new directory, and
-// returns its path.
+// client writes the guide's configuration file for a client into a new
+// directory, and returns its path.
 func (g *mirrorGuide) client(t *testing.T, name string) string {
 	_, row, ok := strings.Cut(g.text, "\n| "+name)
 	require.True(t, ok, name)
@@ -59,7 +61,7 @@ func (g *mirrorGuide) client(t *testing.T, name string) string {
 	return ""
 }
 
-// staysHere sends all requests of programs that go beyond this machine to a server that
+// staysHere routes every non-local request of child processes to a server that
 // fails the test.
 func staysHere(t *testing.T) {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -83,8 +85,8 @@ func dockerTakesPaths(t *testing.T) bool {
 	return major > 24 || major == 24 && (minor > 0 || patch >= 8)
 }
 
-// One registry has its own images and those of three others. Each client uses it as the
-// guide says, also while all of the others are down.
+// One registry holds its own images and mirrors three upstreams. Each client,
+// configured as in the guide, can use it even while all upstreams are down.
 func TestMirrorClients(t *testing.T) {
 	port, single := freePort(t), freePort(t)
 	address := "127.0.0.1:" + port
@@ -140,11 +142,13 @@ func TestMirrorClients(t *testing.T) {
 		must(t, nil, "podman", append(store, registries, "pull", "docker.io/library/app:1")...)
 		must(t, nil, "podman", append(store, "rmi", "docker.io/library/app:1")...)
 		must(t, nil, "skopeo", registries, "copy", "docker://docker.io/library/app:1", "dir:"+t.TempDir())
-		// skopeo never asks a mirror for the list of tags, unless it is named.
+		// skopeo lists tags through a mirror only if the image name includes
+		// the mirror.
 		must(t, nil, "skopeo", "inspect", "docker://"+address+"/docker.io/library/app:1")
 	}
 	t.Run("cold", pull)
-	// What is not mirrored is no business of the registry: containerd goes on.
+	// For a registry that is not mirrored, containerd falls back to the
+	// original.
 	must(t, nil, "ctr", append(containerd, "images", "pull", "--plain-http", "--hosts-dir", hosts, "--snapshotter", "native", other.addr+"/other/app:1")...)
 	found := must(t, nil, "elliptics-registry", "mirror", "check", "--hosts-dir", hosts, "ghcr.io/fluxcd/app:1")
 	require.Contains(t, found, "has ghcr.io/fluxcd/app:1")
@@ -162,8 +166,9 @@ func TestMirrorClients(t *testing.T) {
 	t.Run("all upstream registries are down", pull)
 }
 
-// BuildKit builds on an image of the mirror, configured as the guide says, also while Docker
-// Hub is down. It has to be on the PATH, since to build it takes longer than all tests.
+// BuildKit, configured as in the guide, builds on an image from the mirror,
+// even while Docker Hub is down. BuildKit must be on the PATH, because building
+// it takes longer than all tests.
 func TestMirrorBuildKit(t *testing.T) {
 	for _, name := range []string{"buildkitd", "buildctl", "runc"} {
 		if _, err := exec.LookPath(name); err != nil {
@@ -175,7 +180,7 @@ func TestMirrorBuildKit(t *testing.T) {
 	staysHere(t)
 	config := filepath.Join(t.TempDir(), "config.yml")
 	require.NoError(t, os.WriteFile(config, fmt.Appendf(nil, "version: 0.1\nstorage: {elliptics: {embedded: %s}}\nmirror: {registries: [{name: docker.io, url: 'http://%s'}]}\n", t.TempDir(), hub.addr), 0o600))
-	cache := serve(t, "--config", config) // BuildKit speaks HTTP with this machine
+	cache := serve(t, "--config", config) // BuildKit uses plain HTTP for localhost
 
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "Dockerfile"), []byte("FROM app:1\nCOPY Dockerfile /\n"), 0o600))
@@ -191,13 +196,13 @@ func TestMirrorBuildKit(t *testing.T) {
 			must(t, nil, "buildctl", "--addr", address, "build", "--frontend", "dockerfile.v0", "--local", "context="+dir, "--local", "dockerfile="+dir,
 				"--output", "type=tar,dest="+built)
 			require.Regexp(t, `(?m)^data$`, must(t, nil, "tar", "-tf", built), "from the layer of the image")
-			_ = daemon.end() // its status is 1 after every signal
+			_ = daemon.end() // buildkitd exits with status 1 after any signal
 		})
 		hub.kill()
 	}
 }
 
-// dockerHubLogin is the configuration of a client that is logged in to Docker Hub.
+// dockerHubLogin writes a client configuration with credentials for Docker Hub.
 func dockerHubLogin(t *testing.T) string {
 	dir := t.TempDir()
 	login := base64.StdEncoding.EncodeToString([]byte("alice:a password for Docker Hub"))

@@ -19,15 +19,15 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// host is this machine's files with a layer above them that holds all changes,
-// in namespaces of its own: packages can be installed there, and nothing is left.
+// host is a disposable overlay of this machine's file system, in separate
+// namespaces. Packages can be installed there without leaving any trace.
 type host struct {
 	t  *testing.T
-	in []string // the words that run a command there
+	in []string // the command prefix that runs a program on the host
 }
 
-// newHost makes a host that shares everything but its mounts with this machine, and the
-// namespaces that flags of unshare name.
+// newHost creates a host with its own mount namespace, and any further
+// namespaces selected by the unshare flags.
 func newHost(t *testing.T, flags ...string) *host {
 	t.Helper()
 	dir := t.TempDir()
@@ -41,7 +41,7 @@ mount --rbind /dev "$0/root/dev"
 mount -t tmpfs tmpfs "$0/root/run"
 echo ready
 exec cat`, dir)...)
-	stdin, err := cmd.StdinPipe() // its end, with this process at the latest, ends the namespace
+	stdin, err := cmd.StdinPipe() // closing stdin, at the latest when the test exits, destroys the namespace
 	require.NoError(t, err)
 	stdout, err := cmd.StdoutPipe()
 	require.NoError(t, err)
@@ -65,13 +65,13 @@ func (h *host) run(args ...string) string {
 	return must(h.t, nil, words[0], words[1:]...)
 }
 
-// as are the words that run a command as a user of the host.
+// as returns the command prefix that runs a program as a user of the host.
 func (h *host) as(user string) []string {
 	n := len(h.in) - 1
 	return append(append([]string{}, h.in[:n]...), "--userspec="+user+":"+user, h.in[n])
 }
 
-// execStart are the words of a unit's ExecStart, as it was installed.
+// execStart returns the arguments of an installed unit's ExecStart.
 func (h *host) execStart(unit string) []string {
 	h.t.Helper()
 	m := regexp.MustCompile(`(?m)^ExecStart=(.*)$`).FindStringSubmatch(h.run("cat", "/usr/lib/systemd/system/"+unit))
@@ -79,7 +79,7 @@ func (h *host) execStart(unit string) []string {
 	return strings.Fields(m[1])
 }
 
-// serveUnit starts the registry as its unit and its socket do.
+// serveUnit starts the registry as its systemd service and socket units would.
 func (h *host) serveUnit(m *manager) (*exec.Cmd, string) {
 	h.t.Helper()
 	ln, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
@@ -90,13 +90,13 @@ func (h *host) serveUnit(m *manager) (*exec.Cmd, string) {
 	return cmd, ln.Addr().String()
 }
 
-// The package is installed, started as its unit does, pushed to and pulled from,
-// looked after as its timers do, upgraded, removed and purged.
+// The package is installed, started as by its unit, used for a push and a pull,
+// maintained as by its timers, upgraded, removed, and purged.
 func TestDebianPackage(t *testing.T) {
 	t.Parallel()
 	deb := distFile(t, "*_"+runtime.GOARCH+".deb")
 	h := newHost(t)
-	// Whatever this machine's dpkg.cfg says: nothing asks.
+	// Override this machine's dpkg.cfg, so that any prompt would show up.
 	install := []string{"dpkg", "--no-force-confold", "--no-force-confdef", "-i", "/package.deb"}
 	copyInto(t, h, deb, "/package.deb")
 	h.run(install...)
@@ -123,8 +123,8 @@ func TestDebianPackage(t *testing.T) {
 	require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
 	require.NoError(t, cmd.Wait())
 
-	// An upgrade keeps the configuration as its owner has made it, and the images. It
-	// restarts what runs, and the nodes one by one.
+	// An upgrade keeps the edited configuration and the images. It restarts the
+	// running services, and the nodes one at a time.
 	h.run("sh", "-ec", `
 echo '# mine' >> /etc/elliptics-registry/config.yml
 mkdir -p /run/systemd/system
@@ -144,7 +144,7 @@ chmod +x /usr/local/bin/systemctl`)
 	require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
 	require.NoError(t, cmd.Wait())
 
-	// Without the disk of its images it does not start.
+	// The service refuses to start if its data disk is missing.
 	h.run("sh", "-ec", "mkdir /disk; mv /var/lib/elliptics-registry/* /disk")
 	words := append(h.as("elliptics-registry"), h.execStart("elliptics-registry.service")...)
 	_, err := command(t, nil, words[0], words[1:]...)
@@ -170,10 +170,10 @@ echo '# mine' >> /etc/elliptics-registry/config.yml`)
 	h.run("sh", "-c", "! test -e /etc/elliptics-registry")
 }
 
-// rpmArch has RPM's names of processors.
+// rpmArch maps Go's architecture names to RPM's.
 var rpmArch = map[string]string{"amd64": "x86_64", "arm64": "aarch64"}
 
-// The package for RPM holds the same, and is installed by rpm itself.
+// The RPM package has the same contents, and rpm can install it.
 func TestRPMPackage(t *testing.T) {
 	t.Parallel()
 	pkg := distFile(t, "*."+rpmArch[runtime.GOARCH]+".rpm")

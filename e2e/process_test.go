@@ -30,17 +30,17 @@ type process struct {
 	addr string // host:port of a registry, host:port:family of a node
 	done chan error
 
-	ready    chan string // gets the address
-	replaced atomic.Bool // by one that says more about a failed test
+	ready    chan string // receives the address once the process is ready
+	replaced atomic.Bool // a later process has better diagnostics for a failed test
 
 	mu  sync.Mutex
 	out bytes.Buffer
 }
 
 const (
-	startPatience = 30 * time.Second
-	// stopPatience is what a stop may take, whatever the disk does.
-	stopPatience = 10 * time.Second
+	startTimeout = 30 * time.Second
+	// stopTimeout limits the duration of a shutdown, even with a failing disk.
+	stopTimeout = 10 * time.Second
 )
 
 var (
@@ -48,7 +48,7 @@ var (
 	nodeLine     = regexp.MustCompile(`elliptics node of groups \S+ at (\S+),`)
 )
 
-// serve starts a registry on a free port, unless args say where.
+// serve starts a registry, on a free port unless args include --listen.
 func serve(t *testing.T, args ...string) *process {
 	t.Helper()
 	if !strings.Contains(strings.Join(args, " "), "--listen") {
@@ -57,7 +57,7 @@ func serve(t *testing.T, args ...string) *process {
 	return start(t, registryLine, append([]string{"serve"}, args...)...)
 }
 
-// runNode starts a node alone.
+// runNode starts a standalone node.
 func runNode(t *testing.T, args ...string) *process {
 	t.Helper()
 	return start(t, nodeLine, append([]string{"node"}, args...)...)
@@ -68,18 +68,18 @@ func start(t *testing.T, ready *regexp.Regexp, args ...string) *process {
 	return startWith(t, nil, ready, args...)
 }
 
-// startWith is start with more in the environment.
+// startWith is like start, with additional environment variables.
 func startWith(t *testing.T, env []string, ready *regexp.Regexp, args ...string) *process {
 	t.Helper()
 	return startProgram(t, "elliptics-registry", env, ready, args...)
 }
 
-// startProgram is startWith for one of our other programs.
+// startProgram is like startWith, but runs another build of the program.
 func startProgram(t *testing.T, name string, env []string, ready *regexp.Regexp, args ...string) *process {
 	t.Helper()
 	if i := slices.Index(args, "127.0.0.1:0"); i >= 0 {
 		args = slices.Clone(args)
-		args[i] = "127.0.0.1:" + freePort(t) // a test may start it there again
+		args[i] = "127.0.0.1:" + freePort(t) // a fixed port lets the test restart it at the same address
 	}
 	cmd := exec.Command(program(t, name), args...)
 	cmd.Env = append(os.Environ(), env...)
@@ -88,15 +88,15 @@ func startProgram(t *testing.T, name string, env []string, ready *regexp.Regexp,
 	return p
 }
 
-// launch starts a process and waits until it says where it can be reached. An
-// error is what it has said when it ended instead.
+// launch starts a process and waits until it prints its address. If the process
+// exits first, the error contains its output.
 func launch(t *testing.T, ready *regexp.Regexp, cmd *exec.Cmd) (*process, error) {
 	t.Helper()
 	p := begin(t, ready, cmd)
 	return p, p.await()
 }
 
-// begin is launch without the wait.
+// begin is like launch, but does not wait.
 func begin(t *testing.T, ready *regexp.Regexp, cmd *exec.Cmd) *process {
 	t.Helper()
 	p := &process{t: t, cmd: cmd, done: make(chan error, 1), ready: make(chan string, 1)}
@@ -134,7 +134,7 @@ func begin(t *testing.T, ready *regexp.Regexp, cmd *exec.Cmd) *process {
 	return p
 }
 
-// await waits until the process says where it can be reached.
+// await waits until the process prints its address.
 func (p *process) await() error {
 	p.t.Helper()
 	select {
@@ -142,8 +142,8 @@ func (p *process) await() error {
 	case err := <-p.done:
 		p.done <- err
 		return fmt.Errorf("%v ended: %w\n%s", p.cmd.Args[1:], err, p.output())
-	case <-time.After(startPatience):
-		p.t.Fatalf("%v did not start in %v:\n%s", p.cmd.Args[1:], startPatience, p.stacks())
+	case <-time.After(startTimeout):
+		p.t.Fatalf("%v did not start in %v:\n%s", p.cmd.Args[1:], startTimeout, p.stacks())
 	}
 	return nil
 }
@@ -156,26 +156,27 @@ func (p *process) output() string {
 	return p.out.String()
 }
 
-// requireLog waits for a text in the log, which may come after the answer.
+// requireLog waits for text to appear in the log, which may be written after
+// the response.
 func requireLog(t *testing.T, p *process, text string) {
 	t.Helper()
-	require.Eventually(t, func() bool { return strings.Contains(p.output(), text) }, startPatience, 10*time.Millisecond, "%q in the log", text)
+	require.Eventually(t, func() bool { return strings.Contains(p.output(), text) }, startTimeout, 10*time.Millisecond, "%q in the log", text)
 }
 
-// kill ends the process without a chance to put things in order.
+// kill sends SIGKILL, so the process cannot clean up.
 func (p *process) kill() {
 	_ = p.cmd.Process.Signal(syscall.SIGKILL)
 	err := <-p.done
 	p.done <- err
 }
 
-// stop ends the process in order; it must succeed.
+// stop shuts the process down, and requires a successful exit.
 func (p *process) stop() {
 	p.t.Helper()
 	require.NoError(p.t, p.end(), "%s", p.output())
 }
 
-// end ends the process in order, and returns how it has ended.
+// end shuts the process down, and returns its exit error.
 func (p *process) end() error {
 	p.t.Helper()
 	require.NoError(p.t, p.cmd.Process.Signal(syscall.SIGTERM))
@@ -183,24 +184,24 @@ func (p *process) end() error {
 	case err := <-p.done:
 		p.done <- err
 		return err
-	case <-time.After(stopPatience):
-		p.t.Fatalf("SIGTERM did not end the process in %v:\n%s", stopPatience, p.stacks())
+	case <-time.After(stopTimeout):
+		p.t.Fatalf("SIGTERM did not end the process in %v:\n%s", stopTimeout, p.stacks())
 		return nil
 	}
 }
 
-// stacks ends a process that hangs, and returns what its goroutines did.
+// stacks kills a hanging process, and returns its goroutine stacks.
 func (p *process) stacks() string {
 	_ = p.cmd.Process.Signal(syscall.SIGQUIT)
 	select {
 	case err := <-p.done:
 		p.done <- err
-	case <-time.After(stopPatience):
+	case <-time.After(stopTimeout):
 	}
 	return p.output()
 }
 
-// peakMemory is the largest resident size that the process has had, in bytes.
+// peakMemory returns the process's peak resident size in bytes.
 func (p *process) peakMemory() int64 {
 	p.t.Helper()
 	peak := peakMemory(p.cmd.Process.Pid)
@@ -208,8 +209,8 @@ func (p *process) peakMemory() int64 {
 	return peak
 }
 
-// peakMemory is the largest resident size that a process has had, in bytes; 0 if
-// it has ended.
+// peakMemory returns a process's peak resident size in bytes, or 0 if it has
+// exited.
 func peakMemory(pid int) int64 {
 	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	for line := range strings.Lines(string(b)) {
@@ -223,11 +224,11 @@ func peakMemory(pid int) int64 {
 
 func (p *process) url(path string) string { return "http://" + p.addr + path }
 
-// lastPort is the last one that freePort has tried.
+// lastPort is the last port that freePort has tried.
 var lastPort atomic.Int64
 
-// freePort is a port of this machine that stays free until a test uses it, also between a
-// kill and a restart: it is below those that the system gives to other programs.
+// freePort returns a free port below the ephemeral range, so that it stays free
+// even between a kill and a restart.
 func freePort(t *testing.T) string {
 	t.Helper()
 	for {

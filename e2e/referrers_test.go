@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// spec11 makes oras ask for referrers, and for nothing that stands in for them.
+// spec11 makes oras use the referrers API without falling back to tags.
 var spec11 = []string{"--plain-http", "--distribution-spec", "v1.1-referrers-api"}
 
 func oras(t *testing.T, words string, args ...string) string {
@@ -26,8 +26,8 @@ func oras(t *testing.T, words string, args ...string) string {
 	return must(t, nil, "oras", append(append(strings.Fields(words), spec11...), args...)...)
 }
 
-// Eight clients that sign, scan or describe an image at the same moment are all
-// found: none replaces the list that another has read.
+// Eight clients attach referrers to an image concurrently, and none of the
+// referrers is lost.
 func TestReferrersByEightAtOnce(t *testing.T) {
 	t.Parallel()
 	const attached = 8
@@ -35,7 +35,7 @@ func TestReferrersByEightAtOnce(t *testing.T) {
 	name := p.addr + "/referrers/image:1"
 	must(t, nil, "crane", "push", imageTar(t), name)
 	dir := t.TempDir()
-	program(t, "oras") // is built once
+	program(t, "oras") // build it before the concurrent calls
 	var g errgroup.Group
 	for i := range attached {
 		file := filepath.Join(dir, fmt.Sprint("report-", i))
@@ -60,14 +60,14 @@ func TestReferrersByEightAtOnce(t *testing.T) {
 	must(t, env, "regctl", "registry", "set", "--tls", "disabled", p.addr)
 	require.Equal(t, attached, strings.Count(must(t, env, "regctl", "artifact", "list", "--format", "raw-body", name), "test/report."))
 
-	// A copy takes them along.
+	// A recursive copy includes the referrers.
 	must(t, nil, "oras", "cp", "-r", "--from-plain-http", "--to-plain-http", "--from-distribution-spec", "v1.1-referrers-api",
 		"--to-distribution-spec", "v1.1-referrers-api", name, p.addr+"/referrers/copy:1")
 	require.Equal(t, attached, strings.Count(oras(t, "discover --format json", p.addr+"/referrers/copy:1"), `"artifactType"`))
 }
 
-// putManifest puts a manifest of a media type under its digest, and returns
-// that.
+// putManifest pushes a manifest by digest, and returns the digest and the
+// response headers.
 func putManifest(t *testing.T, p *process, repo, mediaType string, manifest []byte) (digest string, h http.Header) {
 	t.Helper()
 	digest = fmt.Sprintf("sha256:%x", sha256.Sum256(manifest))
@@ -87,7 +87,7 @@ const (
 	ociEmpty    = "application/vnd.oci.empty.v1+json"
 )
 
-// A signature may come before what it signs, as when both are copied.
+// A signature may be pushed before its subject, as happens during a copy.
 func TestReferrersBeforeTheirSubject(t *testing.T) {
 	t.Parallel()
 	p := serve(t, "--data", t.TempDir())

@@ -18,7 +18,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A service manager's side of a program: the socket for notices.
+// manager simulates a service manager, which receives sd_notify messages on a
+// socket.
 type manager struct {
 	t    *testing.T
 	name string
@@ -27,32 +28,32 @@ type manager struct {
 
 func newManager(t *testing.T) *manager {
 	t.Helper()
-	name := fmt.Sprintf("@elliptics-registry-e2e-%d-%d", os.Getpid(), time.Now().UnixNano()) // reached from any root
+	name := fmt.Sprintf("@elliptics-registry-e2e-%d-%d", os.Getpid(), time.Now().UnixNano()) // an abstract socket, reachable from inside a chroot
 	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: name, Net: "unixgram"})
 	require.NoError(t, err)
 	t.Cleanup(func() { conn.Close() })
 	return &manager{t, name, conn}
 }
 
-// notice is the next one, which must come.
+// notice waits for the next notification and returns it.
 func (m *manager) notice() string {
 	m.t.Helper()
 	b := make([]byte, 4096)
-	require.NoError(m.t, m.conn.SetReadDeadline(time.Now().Add(startPatience)))
+	require.NoError(m.t, m.conn.SetReadDeadline(time.Now().Add(startTimeout)))
 	n, err := m.conn.Read(b)
 	require.NoError(m.t, err)
 	return string(b[:n])
 }
 
-// start runs the program as a unit of Type=notify does. With a listener, its
-// socket is handed over.
+// start runs the program like a unit of Type=notify. If ln is not nil, it is
+// passed by socket activation.
 func (m *manager) start(ln *net.TCPListener, args ...string) *exec.Cmd {
 	m.t.Helper()
 	return m.startIn(nil, ln, append([]string{program(m.t, "elliptics-registry")}, args...)...)
 }
 
-// startIn is start with the words of a command that runs the rest, as chroot
-// does, before those of the program.
+// startIn is like start, but runs the program through a wrapper command such as
+// chroot.
 func (m *manager) startIn(before []string, ln *net.TCPListener, args ...string) *exec.Cmd {
 	m.t.Helper()
 	words := append(slices.Clone(before), "/bin/sh", "-c", `LISTEN_PID=$$ exec "$0" "$@"`)
@@ -82,9 +83,9 @@ func (m *manager) startIn(before []string, ln *net.TCPListener, args ...string) 
 	return cmd
 }
 
-// The life of a service: a request that came before the program is answered by
-// it, SIGHUP reloads, SIGTERM ends it in order, and the service manager hears of
-// all of it.
+// TestService follows the life cycle of a service: a request sent before
+// startup is answered, SIGHUP reloads, SIGTERM shuts down cleanly, and the
+// service manager is notified of each step.
 func TestService(t *testing.T) {
 	t.Parallel()
 	ln, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
@@ -100,7 +101,7 @@ func TestService(t *testing.T) {
 	}()
 
 	m := newManager(t)
-	cmd := m.start(ln, "serve", "--data", t.TempDir(), "--listen", "192.0.2.1:1") // the socket counts
+	cmd := m.start(ln, "serve", "--data", t.TempDir(), "--listen", "192.0.2.1:1") // the activated socket overrides --listen
 	require.Equal(t, "READY=1\nSTATUS=serving on "+ln.Addr().String(), m.notice())
 	require.NoError(t, <-answered)
 
@@ -117,7 +118,7 @@ func TestService(t *testing.T) {
 	require.NoError(t, cmd.Wait())
 }
 
-// A node that runs alone is a service, too, and a hangup does not end it.
+// A standalone node also works as a service, and SIGHUP does not stop it.
 func TestNodeAsAService(t *testing.T) {
 	t.Parallel()
 	m := newManager(t)
@@ -129,7 +130,7 @@ func TestNodeAsAService(t *testing.T) {
 	require.NoError(t, cmd.Wait())
 }
 
-// The health check of the container asks where the configuration says.
+// The container's health check uses the address from the configuration.
 func TestHealthCommand(t *testing.T) {
 	t.Parallel()
 	p := serve(t, "--data", t.TempDir())

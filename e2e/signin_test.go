@@ -67,7 +67,8 @@ func jobToken(t *testing.T, issuer string) string {
 	return answer.Token
 }
 
-// The steps of the workflow push an image, with a server of this test in GitHub's place.
+// The workflow's steps push an image, with a local server standing in for
+// GitHub.
 func TestExampleGitHubActions(t *testing.T) {
 	t.Parallel()
 	github := oidctest.Start(t, "https://token.actions.githubusercontent.com")
@@ -80,7 +81,7 @@ func TestExampleGitHubActions(t *testing.T) {
 	env := []string{"HTTPS_PROXY=" + tunnel(t, github), "SSL_CERT_FILE=" + authorities}
 	startWith(t, env, registryLine, "serve", "--config", config)
 
-	// What GitHub gives to a job.
+	// Simulate the token endpoint that GitHub provides to a job.
 	repository := "acme/shop"
 	tokens := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Authorization") != "bearer of the job" {
@@ -124,7 +125,8 @@ func TestExampleGitHubActions(t *testing.T) {
 	require.ErrorContains(t, publish(), "denied", "the rules name acme/shop")
 }
 
-// tunnel is a proxy for https which leads every address to an issuer of this test.
+// tunnel starts an HTTPS proxy that connects every address to the test's
+// issuer.
 func tunnel(t *testing.T, to *oidctest.Issuer) string {
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		server, err := to.Dial(r.Context(), "tcp", r.Host)

@@ -44,8 +44,8 @@ func TestSignatures(t *testing.T) {
 	require.Equal(t, "1\n", must(t, nil, "crane", "ls", name), "no tag stands for a signature")
 }
 
-// cosign signs an image as the program of that name does: with a manifest whose tag has
-// the digest of the image, and whose layer is the signed text.
+// cosign signs an image the way cosign does: with a manifest that is tagged
+// with the image's digest, and whose layer is the signed payload.
 func cosign(t *testing.T, key *ecdsa.PrivateKey, repository, digest string) {
 	payload := fmt.Sprintf(`{"critical":{"identity":{"docker-reference":""},"image":{"docker-manifest-digest":%q},"type":"cosign container image signature"},"optional":null}`, digest)
 	sum := sha256.Sum256([]byte(payload))
@@ -62,7 +62,7 @@ func cosign(t *testing.T, key *ecdsa.PrivateKey, repository, digest string) {
 
 func cosignTag(digest string) string { return strings.Replace(digest, ":", "-", 1) + ".sig" }
 
-// cosignVerify checks such a signature.
+// cosignVerify verifies a signature created by cosign.
 func cosignVerify(t *testing.T, key *ecdsa.PublicKey, repository, digest string) bool {
 	var m v1.Manifest
 	require.NoError(t, json.Unmarshal([]byte(must(t, nil, "crane", "manifest", repository+":"+cosignTag(digest))), &m))
@@ -93,7 +93,7 @@ func TestMirroredSignatures(t *testing.T) {
 	p := serve(t, "--config", config)
 	name := p.addr + "/docker.io/library/app"
 	must(t, nil, "crane", "pull", name+":1", filepath.Join(t.TempDir(), "image.tar"))
-	requireLog(t, hub, ".sbom") // is the last thing that it looks for
+	requireLog(t, hub, ".sbom") // the last attachment that the cache requests
 	hub.kill()
 
 	require.Contains(t, must(t, nil, "notation", "verify", keys, name+"@"+digest), "verified "+digest)

@@ -13,9 +13,10 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// barrier stops what a registry sends to nodes from where all of some texts are in it.
+// barrier blocks a registry's traffic to nodes, starting at the first data that
+// contains all of a set of strings.
 type barrier struct {
-	reached chan struct{} // closed when each link has something to stop
+	reached chan struct{} // closed once every link is blocked
 	open    func()
 }
 
@@ -43,13 +44,13 @@ func stopAt(texts []string, links ...*link) barrier {
 	return barrier{reached, sync.OnceFunc(func() { close(opened) })}
 }
 
-// hex is how a digest looks wherever it is stored as text.
+// hex returns the image's digest as it appears in stored text.
 func (i raceImage) hex() string { return strings.TrimPrefix(i.digest, "sha256:") }
 
 // startRace starts a cluster with a tag that has moved from a first image to a second one.
-func startRace(t *testing.T) (w *whole, a *arena, tag *contest, first, second raceImage) {
+func startRace(t *testing.T) (w *testbed, a *arena, tag *contest, first, second raceImage) {
 	t.Helper()
-	w = startWhole(t, "elliptics-registry", 1)
+	w = startTestbed(t, "elliptics-registry", 1)
 	a = newArena(w.addresses(), w.tool, "app", 1)
 	require.NoError(t, a.prepare())
 	tag, first, second = &contest{tag: "latest"}, a.newImage(), a.newImage()
@@ -61,11 +62,12 @@ func startRace(t *testing.T) (w *whole, a *arena, tag *contest, first, second ra
 
 func (a *arena) patient(number int) *racer {
 	c := a.racer(number)
-	c.patience = startPatience
+	c.timeout = startTimeout
 	return c
 }
 
-// requireRight asks all registries for everything, and judges what clients saw.
+// requireRight reads everything through every registry, and checks the clients'
+// histories.
 func (a *arena) requireRight(t *testing.T) {
 	t.Helper()
 	for i := range a.registries {
@@ -75,8 +77,8 @@ func (a *arena) requireRight(t *testing.T) {
 	require.Empty(t, a.broken)
 }
 
-// A tag moves to a new image through one registry, while an image that it pointed to once
-// is deleted through another one. The tag must not go back.
+// One registry moves a tag to a new image while another deletes an image that
+// the tag once pointed to. The tag must not revert.
 func TestOldImageIsDeletedElsewhere(t *testing.T) {
 	t.Parallel()
 	w, a, tag, first, second := startRace(t)
@@ -122,8 +124,9 @@ func TestOldImageIsDeletedElsewhere(t *testing.T) {
 	a.requireRight(t)
 }
 
-// A registry freezes in a push, whose client gives up. A newer build is pushed through
-// another registry. When the first one goes on, the older build must not come back.
+// A registry freezes during a push, and its client times out. A newer build is
+// pushed through another registry. When the first registry resumes, the older
+// build must not reappear.
 func TestRegistryWakesUp(t *testing.T) {
 	t.Parallel()
 	w, a, tag, _, _ := startRace(t)
@@ -135,7 +138,7 @@ func TestRegistryWakesUp(t *testing.T) {
 	defer push.open()
 	client.Go(func() {
 		c := a.racer(1)
-		c.patience = time.Second
+		c.timeout = time.Second
 		c.push(tag, request{registry: 1}, older)
 	})
 	await(t, push.reached)
@@ -146,7 +149,7 @@ func TestRegistryWakesUp(t *testing.T) {
 	require.Equal(t, done, a.patient(2).push(tag, request{}, a.newImage()))
 	a.patient(2).get(tag, request{registry: 2})
 	require.NoError(t, sleeper.cmd.Process.Signal(syscall.SIGCONT))
-	sleeper.stop() // when its requests have ended
+	sleeper.stop() // waits for its requests to finish
 	w.start(sleeper)
 	w.heal()
 	a.requireRight(t)
@@ -156,7 +159,7 @@ func await(t *testing.T, c chan struct{}) {
 	t.Helper()
 	select {
 	case <-c:
-	case <-time.After(startPatience):
+	case <-time.After(startTimeout):
 		t.Fatal("the registry has not sent what this test waits for")
 	}
 }

@@ -28,7 +28,7 @@ type placement int
 
 const (
 	asUsual      placement = iota // where the verifier of its format looks
-	onChildOnly                   // as usual, but an unsigned index is verified
+	onChildOnly                   // attached as usual, but the image's unsigned index is verified
 	inWrongPlace                  // under a tag in which the verifier expects no such signature
 )
 

@@ -25,10 +25,10 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// arena is a repository in which clients change the same tags at the same moment, each
+// arena is a repository in which clients concurrently change the same tags
 // through any registry.
 type arena struct {
-	registries []string // their addresses
+	registries []string // the registries' addresses
 	tool       runTool
 	repo       string
 	seed       uint64
@@ -39,15 +39,15 @@ type arena struct {
 	mu      sync.Mutex
 	mutable []*contest
 	once    []*contest // immutable tags
-	broken  []string   // answers that no request should get
+	broken  []string   // responses that are never valid
 }
 
-// contest is a tag that clients change. A new one follows after as many requests as
-// the checker can judge, or too many whose outcome is unknown.
+// contest is a tag that clients compete for. It is replaced by a new tag before
+// its history gets too long to check, or has too many unknown outcomes.
 type contest struct {
 	tag     string
-	images  []raceImage // that somebody has pushed, or tried to
-	now     string      // the image that was last known to be there
+	images  []raceImage // the images that clients have tried to push
+	now     string      // the last known image of the tag
 	left    int
 	unknown int
 }
@@ -74,7 +74,7 @@ func newArena(registries []string, tool runTool, repo string, seed uint64) *aren
 	}
 }
 
-// newImage differs from all others by its manifest.
+// newImage returns an image with a unique manifest.
 func (a *arena) newImage() raceImage {
 	i := newImage([]blobSource{raceConfig, a.layer}, nil)
 	m := fmt.Appendf(i.manifest[:len(i.manifest)-1:len(i.manifest)-1], `,"annotations":{"serial":"%d"}}`, a.serial.Add(1))
@@ -83,7 +83,7 @@ func (a *arena) newImage() raceImage {
 
 func digestOf(b []byte) string { return fmt.Sprintf("sha256:%x", sha256.Sum256(b)) }
 
-// pick returns a tag with one of its last images, and with what it may point to now.
+// pick returns a tag, one of its recent images, and its probable current image.
 func (a *arena) pick(list []*contest, random *rand.Rand, prefix string) (c *contest, old *raceImage, now string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -101,9 +101,9 @@ func (a *arena) pick(list []*contest, random *rand.Rand, prefix string) (c *cont
 // racer is one client of an arena.
 type racer struct {
 	*arena
-	random   *rand.Rand
-	http     *http.Client
-	patience time.Duration // for an answer; 0: another one each time
+	random  *rand.Rand
+	http    *http.Client
+	timeout time.Duration // the request timeout, or 0 for a random one each time
 }
 
 func (a *arena) racer(number int) *racer {
@@ -160,8 +160,8 @@ func (c *racer) run(stop chan struct{}) {
 	}
 }
 
-// build does what CI does all day, until stop is closed: it pushes the next build, while a
-// job elsewhere deletes an old one, and others pull.
+// build simulates CI until stop is closed: it pushes new builds while another
+// job deletes old ones and further clients pull.
 func (c *racer) build(stop chan struct{}) {
 	for {
 		select {
@@ -180,8 +180,8 @@ func (c *racer) build(stop chan struct{}) {
 	}
 }
 
-// next pushes the next build through one registry, after a pause, while an old one is deleted
-// through another, which others use to pull.
+// next pushes a build through one registry after a pause. Meanwhile an old
+// build is deleted, and the tag is pulled, through another registry.
 func (c *racer) next(t *contest, old raceImage, here, elsewhere int, pause time.Duration) {
 	one, other, third := c.fork(), c.fork(), c.fork()
 	var changes, pulls sync.WaitGroup
@@ -206,7 +206,7 @@ func (c *racer) next(t *contest, old raceImage, here, elsewhere int, pause time.
 	pulls.Wait()
 }
 
-// fork is another client, that works at the same time.
+// fork returns a copy of the client for concurrent use.
 func (c *racer) fork() *racer {
 	other := *c
 	other.random = rand.New(rand.NewPCG(c.random.Uint64(), 0))
@@ -272,8 +272,9 @@ func (c *racer) undelete(t *contest, r request) {
 	c.record(t, r)
 }
 
-// refusals are the statuses that say why nothing has changed, or that there is nothing to
-// delete, maybe because the registry had to try twice.
+// refusals lists, for each action, the statuses that mean that nothing changed
+// or that there was nothing to delete, possibly because the registry retried
+// internally.
 var refusals = map[action][]int{
 	push:        {http.StatusForbidden},
 	pushIf:      {http.StatusPreconditionFailed},
@@ -284,8 +285,8 @@ var refusals = map[action][]int{
 
 // send sends a request for a manifest, and records how it ended.
 func (c *racer) send(t *contest, r request, method, reference string, header http.Header, body []byte) result {
-	patience := cmp.Or(c.patience, []time.Duration{time.Second, 5 * time.Second, 10 * time.Second}[c.random.IntN(3)])
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	timeout := cmp.Or(c.timeout, []time.Duration{time.Second, 5 * time.Second, 10 * time.Second}[c.random.IntN(3)])
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, method, "http://"+c.registries[r.registry]+"/v2/"+c.repo+"/manifests/"+reference, bytes.NewReader(body))
 	if err != nil {
@@ -300,7 +301,7 @@ func (c *racer) send(t *contest, r request, method, reference string, header htt
 	resp, err := c.http.Do(req)
 	if errors.Is(err, syscall.ECONNREFUSED) {
 		time.Sleep(50 * time.Millisecond)
-		return refused // it was never sent
+		return refused // the request was never sent
 	}
 	var answer []byte
 	if err == nil {
@@ -310,7 +311,7 @@ func (c *racer) send(t *contest, r request, method, reference string, header htt
 	r.end = c.history.now()
 	if err == nil {
 		r.status = resp.StatusCode
-		if resp.Header.Get("Warning") != "" { // A machine without a quorum promises nothing about the order.
+		if resp.Header.Get("Warning") != "" { // A machine without a quorum gives no ordering guarantees.
 			r.status = http.StatusServiceUnavailable
 		}
 		switch found := r.status == http.StatusOK; {
@@ -341,18 +342,18 @@ func (c *racer) record(t *contest, r request) {
 	}
 	c.mu.Unlock()
 	if r.result == open {
-		time.Sleep(300 * time.Millisecond) // as a client that tries again
+		time.Sleep(300 * time.Millisecond) // back off before the next attempt
 	}
 }
 
-// complain remembers an answer that no request should get.
+// complain records a response that is never valid.
 func (a *arena) complain(format string, args ...any) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.broken = append(a.broken, fmt.Sprintf(format, args...))
 }
 
-// prepare pushes the layers that all images have.
+// prepare pushes the blobs that all images share.
 func (a *arena) prepare() error {
 	for _, b := range []blobSource{raceConfig, a.layer} {
 		if d, err := pushBlob(&process{addr: a.registries[0]}, a.repo, b.content()); err != nil || d != b.digest {
@@ -362,15 +363,16 @@ func (a *arena) prepare() error {
 	return nil
 }
 
-// patient asks again for what it does not get whole: the machine may be busy.
+// patient retries requests that fail or are truncated, because the machine may
+// be busy.
 type patient struct{ http.RoundTripper }
 
 func newPatientClient() *http.Client {
-	return &http.Client{Timeout: 2 * startPatience, Transport: patient{&http.Transport{MaxIdleConnsPerHost: pullers, IdleConnTimeout: time.Second}}}
+	return &http.Client{Timeout: 2 * startTimeout, Transport: patient{&http.Transport{MaxIdleConnsPerHost: pullers, IdleConnTimeout: time.Second}}}
 }
 
 func (p patient) RoundTrip(req *http.Request) (*http.Response, error) {
-	for end := time.Now().Add(startPatience); ; time.Sleep(100 * time.Millisecond) {
+	for end := time.Now().Add(startTimeout); ; time.Sleep(100 * time.Millisecond) {
 		resp, err := p.whole(req)
 		if err == nil && resp.StatusCode < http.StatusInternalServerError || time.Now().After(end) {
 			return resp, err
@@ -392,11 +394,11 @@ func (p patient) whole(req *http.Request) (*http.Response, error) {
 	return resp, nil
 }
 
-// pullAll asks a registry for every tag and image that there ever was, and for their
-// layers, while no client changes anything. The answers become part of the history.
+// pullAll pulls every tag and image that ever existed, with their layers, while
+// no client makes changes. The responses are added to the history.
 func (a *arena) pullAll(registry int) error {
 	client := newPatientClient()
-	// pull returns nil for what is not there.
+	// pull returns nil if the object does not exist.
 	pull := func(path string) ([]byte, error) {
 		req, err := http.NewRequest(http.MethodGet, "http://"+a.registries[registry]+"/v2/"+a.repo+"/"+path, nil)
 		if err != nil {

@@ -22,59 +22,60 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// whole is a cluster as it is deployed: a node for each of three groups, and three
-// registries, each with a network of its own to the nodes. In a cluster that forms itself,
-// a registry is also a node.
-type whole struct {
+// testbed is a complete deployment: three single-node groups and three
+// registries, each with its own simulated network link to each node. In a Raft
+// cluster, each registry is also a node.
+type testbed struct {
 	t          *testing.T
 	program    string
-	env        []string // more than the test's
+	env        []string // additional environment variables
 	began      time.Time
 	nodes      [3]*machine
 	registries [3]*machine
-	links      [3][3]*link   // of each registry, to each node
-	names      []string      // with which a cluster forms itself; none: it does not
-	clocks     bool          // whether the program can have another clock
-	skew       time.Duration // of a clock, at most
+	links      [3][3]*link   // indexed by registry and node
+	names      []string      // the member names of a Raft cluster; empty for static groups
+	clocks     bool          // whether the program supports a clock offset
+	skew       time.Duration // the maximum clock offset
 	days       time.Duration
 	seed       uint64
-	deck       []string // of faults
-	broken     int      // how often something was
+	deck       []string // the kinds of faults to draw from
+	broken     int      // the number of faults injected so far
 	faults     map[string]int
-	fault      atomic.Pointer[string] // the present one
+	fault      atomic.Pointer[string] // the active fault
 
-	collections sync.WaitGroup // of garbage
+	collections sync.WaitGroup // running garbage collections
 }
 
-// log is a line of the test's log, with the time since it began.
-func (w *whole) log(format string, args ...any) {
+// log writes a line to the test's log, with the elapsed time.
+func (w *testbed) log(format string, args ...any) {
 	w.t.Logf("%8.3f  %s", time.Since(w.began).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// machine is where one process runs.
+// machine is a simulated host that runs one process.
 type machine struct {
 	*process
 	name   string
 	listen string
 	args   []string
-	data   string        // its directory; "": none
-	skew   time.Duration // of its clock
+	data   string        // the data directory, or "" if it has none
+	skew   time.Duration // the clock offset
 }
 
 const (
-	// clocked is the program with a clock that can be set, see tools/clock.
+	// clocked is a build of the program with an adjustable clock. See
+	// tools/clock.
 	clocked         = "elliptics-registry-clocked"
 	clockOffset     = "CLOCK_OFFSET"
-	maximumSkew     = 4 * time.Minute // two clocks may differ by ten
+	maximumSkew     = 4 * time.Minute // so two clocks stay within the allowed ten minutes
 	immutablePrefix = "v"
 
-	// unanswered is the status of a command when a group did not answer.
+	// unanswered is a command's exit status when a group did not respond.
 	unanswered = 3
 )
 
-func newWhole(t *testing.T, name string, seed uint64) *whole {
+func newTestbed(t *testing.T, name string, seed uint64) *testbed {
 	t.Helper()
-	w := &whole{t: t, program: name, began: time.Now(), seed: seed, deck: deck, skew: maximumSkew, faults: make(map[string]int)}
+	w := &testbed{t: t, program: name, began: time.Now(), seed: seed, deck: deck, skew: maximumSkew, faults: make(map[string]int)}
 	w.fault.Store(new(string))
 	binary, err := os.ReadFile(program(t, name))
 	require.NoError(t, err)
@@ -82,9 +83,9 @@ func newWhole(t *testing.T, name string, seed uint64) *whole {
 	return w
 }
 
-func startWhole(t *testing.T, name string, seed uint64) *whole {
+func startTestbed(t *testing.T, name string, seed uint64) *testbed {
 	t.Helper()
-	w := newWhole(t, name, seed)
+	w := newTestbed(t, name, seed)
 	w.deck = append(slices.Clone(deck), "a node loses its records")
 	for i := range w.nodes {
 		m := &machine{name: fmt.Sprintf("node %d", i+1), listen: "127.0.0.1:" + freePort(t), data: filepath.Join(t.TempDir(), "data")}
@@ -106,8 +107,8 @@ func startWhole(t *testing.T, name string, seed uint64) *whole {
 	return w
 }
 
-// addresses are those of the registries.
-func (w *whole) addresses() (list []string) {
+// addresses returns the registries' addresses.
+func (w *testbed) addresses() (list []string) {
 	for _, r := range w.registries {
 		list = append(list, r.listen)
 	}
@@ -115,7 +116,7 @@ func (w *whole) addresses() (list []string) {
 }
 
 // config writes a configuration for some groups.
-func (w *whole) config(nodes []string, groups ...int) string {
+func (w *testbed) config(nodes []string, groups ...int) string {
 	return withReleases(w.t, writeConfig(w.t, fmt.Sprintf("nodes: [%s], groups: [%s], waittimeout: 2s, checktimeout: 1s",
 		strings.Join(nodes, ", "), strings.Trim(strings.ReplaceAll(fmt.Sprint(groups), " ", ", "), "[]"))))
 }
@@ -131,15 +132,15 @@ func withReleases(t *testing.T, file string) string {
 	return file
 }
 
-// environment is that of a machine, with its clock.
-func (w *whole) environment(m *machine) []string {
+// environment returns a machine's environment, including its clock offset.
+func (w *testbed) environment(m *machine) []string {
 	if !w.clocks {
 		return w.env
 	}
 	return append(slices.Clip(w.env), clockOffset+"="+(w.days+m.skew).String())
 }
 
-func (w *whole) start(machines ...*machine) {
+func (w *testbed) start(machines ...*machine) {
 	w.t.Helper()
 	for _, m := range machines {
 		w.begin(m)
@@ -150,7 +151,7 @@ func (w *whole) start(machines ...*machine) {
 }
 
 // begin starts the process of a machine, and does not wait for it.
-func (w *whole) begin(m *machine) {
+func (w *testbed) begin(m *machine) {
 	w.t.Helper()
 	ready := registryLine
 	if m.args[0] == "node" {
@@ -164,7 +165,7 @@ func (w *whole) begin(m *machine) {
 	m.process = begin(w.t, ready, cmd)
 }
 
-func (w *whole) await(m *machine) {
+func (w *testbed) await(m *machine) {
 	w.t.Helper()
 	require.NoError(w.t, m.await())
 	if w.clocks && m.args[0] == "serve" {
@@ -176,11 +177,11 @@ func (w *whole) await(m *machine) {
 }
 
 // tool runs a command with the configuration and the clock of a registry.
-func (w *whole) tool(registry int, args ...string) (out string, status int) {
+func (w *testbed) tool(registry int, args ...string) (out string, status int) {
 	m := w.registries[registry]
 	out, err := command(w.t, w.environment(m), w.program, append(args, "--config", m.args[len(m.args)-1])...)
 	if i := strings.IndexByte(out, '{'); i > 0 && slices.Contains(args, "--json") {
-		out = out[i:] // a slow command says before how far it is
+		out = out[i:] // skip the progress lines of a slow command
 	}
 	if err != nil {
 		out += err.Error()
@@ -188,7 +189,8 @@ func (w *whole) tool(registry int, args ...string) (out string, status int) {
 	return out, exitStatus(err)
 }
 
-// exitStatus is how a command has ended; -1 if it has not, or did not start.
+// exitStatus returns a command's exit status, or -1 if it did not start or
+// exit.
 func exitStatus(err error) int {
 	if err == nil {
 		return 0
@@ -200,7 +202,8 @@ func exitStatus(err error) int {
 	return -1
 }
 
-// deck has every kind of fault, those more often that need luck to show something.
+// deck lists every kind of fault. Those that expose bugs only with lucky timing
+// appear several times.
 var deck = []string{
 	"a registry is killed", "a registry is frozen", "a registry is frozen", "a registry is frozen",
 	"a node is killed", "a node is frozen", "two nodes are killed", "all is killed",
@@ -208,9 +211,9 @@ var deck = []string{
 	"a disk is replaced", "a clock is set", "a clock is set", "garbage is collected", "garbage is collected",
 }
 
-// breakFor does one thing after the other that goes wrong. The seed and the number of a fault
-// say all about it.
-func (w *whole) breakFor(duration time.Duration) {
+// breakFor injects faults one after another. Each fault is fully determined by
+// the seed and its number.
+func (w *testbed) breakFor(duration time.Duration) {
 	for end := time.Now().Add(duration); time.Now().Before(end); w.broken++ {
 		cards := slices.Clone(w.deck)
 		shuffle := rand.New(rand.NewPCG(w.seed, uint64(w.broken/len(cards))))
@@ -221,9 +224,9 @@ func (w *whole) breakFor(duration time.Duration) {
 	}
 }
 
-// breakSomething does one thing that goes wrong, and makes it good again.
-func (w *whole) breakSomething(kind string, plan *rand.Rand) {
-	// Each time, other registries and nodes are in the same zone.
+// breakSomething injects one fault and then repairs it.
+func (w *testbed) breakSomething(kind string, plan *rand.Rand) {
+	// Reassign the registries and nodes to zones each time.
 	for i := range w.links {
 		for j := range w.links[i] {
 			w.links[i][j].set(linkState{delay: time.Duration(plan.IntN(2)*(3+plan.IntN(5))) * time.Millisecond})
@@ -266,7 +269,7 @@ func (w *whole) breakSomething(kind string, plan *rand.Rand) {
 		m := w.all()[plan.IntN(len(w.all()))]
 		m.skew = time.Duration(plan.Int64N(int64(2*w.skew))) - w.skew
 		w.kill(0, m)
-	case "garbage is collected": // which takes a while
+	case "garbage is collected": // runs in the background, because it takes a while
 		w.collections.Go(func() {
 			if out, status := w.tool(r, "garbage-collect"); status != 0 && status != unanswered {
 				w.t.Errorf("garbage-collect: status %d: %s", status, out)
@@ -277,14 +280,14 @@ func (w *whole) breakSomething(kind string, plan *rand.Rand) {
 	}
 }
 
-func (w *whole) all() []*machine {
+func (w *testbed) all() []*machine {
 	if w.names != nil {
 		return w.nodes[:]
 	}
 	return append(w.nodes[:], w.registries[:]...)
 }
 
-func (w *whole) kill(pause time.Duration, machines ...*machine) {
+func (w *testbed) kill(pause time.Duration, machines ...*machine) {
 	for _, m := range machines {
 		m.kill()
 	}
@@ -292,13 +295,13 @@ func (w *whole) kill(pause time.Duration, machines ...*machine) {
 	w.start(machines...)
 }
 
-func (w *whole) freeze(pause time.Duration, m *machine) {
+func (w *testbed) freeze(pause time.Duration, m *machine) {
 	require.NoError(w.t, m.cmd.Process.Signal(syscall.SIGSTOP))
 	time.Sleep(pause)
 	require.NoError(w.t, m.cmd.Process.Signal(syscall.SIGCONT))
 }
 
-func (w *whole) disturb(pause time.Duration, s linkState, links ...*link) {
+func (w *testbed) disturb(pause time.Duration, s linkState, links ...*link) {
 	before := make([]linkState, len(links))
 	for i, l := range links {
 		before[i], _ = l.now()
@@ -310,8 +313,8 @@ func (w *whole) disturb(pause time.Duration, s linkState, links ...*link) {
 	}
 }
 
-// replaceDisk gives a node an empty disk, and waits until registries have filled it.
-func (w *whole) replaceDisk(pause time.Duration, node *machine) {
+// replaceDisk gives a node an empty disk, and waits until it is backfilled.
+func (w *testbed) replaceDisk(pause time.Duration, node *machine) {
 	node.kill()
 	require.NoError(w.t, os.RemoveAll(node.data))
 	time.Sleep(pause)
@@ -328,7 +331,7 @@ func (w *whole) replaceDisk(pause time.Duration, node *machine) {
 // wipeRecords makes a node lose its records, keep its ids, and return at once. Another node has
 // missed the latest writes, and the only node that has them is down for a while, so a registry
 // that counts the wiped node returns stale data.
-func (w *whole) wipeRecords(node, stale, current *machine, pause time.Duration) {
+func (w *testbed) wipeRecords(node, stale, current *machine, pause time.Duration) {
 	files, err := filepath.Glob(filepath.Join(node.data, "group-*", "ids"))
 	require.NoError(w.t, err)
 	require.Len(w.t, files, 1)
@@ -350,28 +353,28 @@ func (w *whole) wipeRecords(node, stale, current *machine, pause time.Duration) 
 }
 
 // backfills counts the backfills that the running registries have completed.
-func (w *whole) backfills() (n int) {
+func (w *testbed) backfills() (n int) {
 	for _, r := range w.registries {
 		n += strings.Count(r.output(), "everything was copied to the new disks")
 	}
 	return n
 }
 
-func (w *whole) awaitBackfill(before int) {
+func (w *testbed) awaitBackfill(before int) {
 	require.Eventually(w.t, func() bool { return w.backfills() > before }, 5*time.Minute, 100*time.Millisecond, "the node was not backfilled")
 }
 
-// mustTool runs a command that must succeed within a while: registries and nodes may just
-// have found each other, and a busy machine may need more than one run.
-func (w *whole) mustTool(args ...string) string {
+// mustTool runs a command until it succeeds, within a time limit. The nodes may
+// still be reconnecting, and a busy machine may need several attempts.
+func (w *testbed) mustTool(args ...string) string {
 	w.t.Helper()
 	return w.mustToolOn(0, args...)
 }
 
-// mustToolOn is mustTool with the configuration of another registry.
-func (w *whole) mustToolOn(registry int, args ...string) string {
+// mustToolOn is like mustTool, but uses the given registry's configuration.
+func (w *testbed) mustToolOn(registry int, args ...string) string {
 	w.t.Helper()
-	for end := time.Now().Add(startPatience + commandPatience); ; time.Sleep(time.Second) {
+	for end := time.Now().Add(startTimeout + commandTimeout); ; time.Sleep(time.Second) {
 		out, status := w.tool(registry, args...)
 		if status == 0 {
 			w.log("%v: %s", args, tail(strings.TrimSpace(out), 300))
@@ -383,8 +386,8 @@ func (w *whole) mustToolOn(registry int, args ...string) string {
 	}
 }
 
-// heal waits until all registries take pushes, with nothing broken.
-func (w *whole) heal() {
+// heal ends all faults, and waits until all registries accept pushes.
+func (w *testbed) heal() {
 	w.t.Helper()
 	defer w.collections.Wait()
 	for i := range w.links {
@@ -394,13 +397,13 @@ func (w *whole) heal() {
 		require.Eventually(w.t, func() bool {
 			_, err := pushBlob(w.registries[i].process, "healed", content(1, 100_000))
 			return err == nil
-		}, startPatience, 100*time.Millisecond, "%s did not recover", w.registries[i].name)
+		}, startTimeout, 100*time.Millisecond, "%s did not recover", w.registries[i].name)
 	}
 }
 
-// passDay stops everything, as a power failure would, until a day later, and collects the
-// garbage.
-func (w *whole) passDay() {
+// passDay kills all processes, as a power failure would, restarts them a
+// simulated day later, and collects garbage.
+func (w *testbed) passDay() {
 	w.t.Helper()
 	if !w.clocks {
 		return

@@ -17,14 +17,15 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// formedDeck has what goes wrong only in a cluster that forms itself.
+// formedDeck lists the faults that apply only to a Raft cluster.
 var formedDeck = []string{
 	"the leader is killed", "the leader is killed", "the leader is frozen", "a machine is cut off", "a clock is wrong",
 	"a machine leaves and returns", "all but one machine leave and return",
 }
 
-// startFormed starts the same command on three machines.
-func startFormed(t *testing.T, name string, seed uint64) *whole {
+// startFormed starts a Raft cluster by running the same command on three
+// machines.
+func startFormed(t *testing.T, name string, seed uint64) *testbed {
 	t.Helper()
 	w := newFormed(t, name, seed)
 	w.start(w.registries[:]...)
@@ -32,11 +33,11 @@ func startFormed(t *testing.T, name string, seed uint64) *whole {
 	return w
 }
 
-// newFormed returns three machines that startFormed would start.
-func newFormed(t *testing.T, name string, seed uint64) *whole {
+// newFormed is like startFormed, but does not start the machines.
+func newFormed(t *testing.T, name string, seed uint64) *testbed {
 	t.Helper()
-	w := newWhole(t, name, seed)
-	w.deck, w.skew = slices.Concat(deck, formedDeck), 25*time.Second // two may differ by a minute
+	w := newTestbed(t, name, seed)
+	w.deck, w.skew = slices.Concat(deck, formedDeck), 25*time.Second // so two clocks stay within the allowed minute
 	secret := filepath.Join(t.TempDir(), "secret")
 	require.NoError(t, os.WriteFile(secret, []byte(must(t, nil, name, "cluster", "secret")), 0o600))
 	listen := make([]string, len(w.registries))
@@ -61,9 +62,10 @@ func newFormed(t *testing.T, name string, seed uint64) *whole {
 	return w
 }
 
-// caller returns the machine that has made a connection; -1 if it is gone. All of them have the
-// same address, so the kernel is asked whose the other end is.
-func (w *whole) caller(c net.Conn) int {
+// caller returns the machine that opened a connection, or -1 if it has exited.
+// All machines share one IP address, so it asks the kernel which process owns
+// the other end.
+func (w *testbed) caller(c net.Conn) int {
 	hex := func(a net.Addr) string {
 		ip := a.(*net.TCPAddr).IP.To4()
 		return fmt.Sprintf("%02X%02X%02X%02X:%04X", ip[3], ip[2], ip[1], ip[0], a.(*net.TCPAddr).Port)
@@ -84,7 +86,7 @@ func (w *whole) caller(c net.Conn) int {
 	return -1
 }
 
-// member is what cluster status says of a machine.
+// member is a machine's entry in the output of cluster status.
 type member struct {
 	Name                   string
 	Leads, Votes, Complete bool
@@ -92,8 +94,9 @@ type member struct {
 	Error                  string
 }
 
-// members asks a machine who is in the cluster; none if it does not know.
-func (w *whole) members(of int) []member {
+// members returns the cluster's members as seen by one machine, or nil if it
+// cannot tell.
+func (w *testbed) members(of int) []member {
 	out, status := w.tool(of, "cluster", "status", "--json")
 	var s struct {
 		Formed   bool
@@ -105,8 +108,8 @@ func (w *whole) members(of int) []member {
 	return s.Machines
 }
 
-// awaitComplete waits until each machine is a member that has everything.
-func (w *whole) awaitComplete() {
+// awaitComplete waits until every machine is a member and in sync.
+func (w *testbed) awaitComplete() {
 	w.t.Helper()
 	var last string
 	require.Eventually(w.t, func() bool {
@@ -116,8 +119,8 @@ func (w *whole) awaitComplete() {
 	}, 5*time.Minute, 100*time.Millisecond, "the machines do not become complete: %v", &last)
 }
 
-// leader returns the machine that leads.
-func (w *whole) leader() int {
+// leader returns the index of the leader.
+func (w *testbed) leader() int {
 	for range 100 {
 		for i := range w.names {
 			for _, m := range w.members(i) {
@@ -132,8 +135,8 @@ func (w *whole) leader() int {
 	return 0
 }
 
-// breakFormed is breakSomething for what is in formedDeck.
-func (w *whole) breakFormed(kind string, plan *rand.Rand, pause time.Duration) {
+// breakFormed is like breakSomething, for the faults in formedDeck.
+func (w *testbed) breakFormed(kind string, plan *rand.Rand, pause time.Duration) {
 	n := plan.IntN(len(w.names))
 	switch kind {
 	case "the leader is killed":
@@ -143,14 +146,14 @@ func (w *whole) breakFormed(kind string, plan *rand.Rand, pause time.Duration) {
 		require.Eventually(w.t, func() bool {
 			_, err := pushBlob(w.registries[(n+1)%len(w.names)].process, "after/leader", content(1, 1000))
 			return err == nil
-		}, startPatience, 20*time.Millisecond, "no pushes after the leader was killed")
+		}, startTimeout, 20*time.Millisecond, "no pushes after the leader was killed")
 		w.log("the leader was machine %d, and the next push was done after %v", n+1, time.Since(began))
 		w.start(w.registries[n])
 	case "the leader is frozen":
 		w.freeze(pause, w.registries[w.leader()])
 	case "a machine is cut off":
 		w.disturb(pause, linkState{cut: true}, w.links[n][(n+1)%3], w.links[n][(n+2)%3], w.links[(n+1)%3][n], w.links[(n+2)%3][n])
-	case "a clock is wrong": // the machine takes no changes then
+	case "a clock is wrong": // the machine then refuses changes
 		m := w.registries[n]
 		before := m.skew
 		m.skew = 10 * time.Minute
@@ -167,8 +170,9 @@ func (w *whole) breakFormed(kind string, plan *rand.Rand, pause time.Duration) {
 	}
 }
 
-// leave takes machines out of the cluster. Later they join with empty disks, as new ones.
-func (w *whole) leave(pause time.Duration, machines ...int) {
+// leave removes machines from the cluster. They later rejoin as new members
+// with empty disks.
+func (w *testbed) leave(pause time.Duration, machines ...int) {
 	stays := slices.IndexFunc(w.names, func(name string) bool {
 		return !slices.ContainsFunc(machines, func(i int) bool { return w.names[i] == name })
 	})
@@ -177,7 +181,7 @@ func (w *whole) leave(pause time.Duration, machines ...int) {
 		require.Eventually(w.t, func() bool {
 			out, status = w.tool(stays, "cluster", "remove", w.names[i])
 			return status == 0
-		}, startPatience, 100*time.Millisecond, "%s cannot leave: %v", w.names[i], &out)
+		}, startTimeout, 100*time.Millisecond, "%s cannot leave: %v", w.names[i], &out)
 	}
 	require.Eventually(w.t, func() bool { return len(w.members(stays)) == len(w.names)-len(machines) }, 5*time.Minute, 100*time.Millisecond, "machines do not leave")
 	time.Sleep(pause)
@@ -192,8 +196,8 @@ func (w *whole) leave(pause time.Duration, machines ...int) {
 	w.awaitComplete()
 }
 
-// separate makes a cluster of its own of what a stopped machine has.
-func (w *whole) separate(i int) {
+// separate turns a stopped machine's data into a new single-member cluster.
+func (w *testbed) separate(i int) {
 	m := w.registries[i]
 	out, status := w.tool(i, "cluster", "recover")
 	require.Zero(w.t, status, out)

@@ -19,24 +19,24 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// request is what a client asked for, and what it was told. Times are since the
-// history began.
+// request records a client's request and its outcome. Times are relative to the
+// start of the history.
 type request struct {
 	do       action
 	registry int
 	tag      string   // repository:tag
-	image    string   // the digest that is pushed, deleted, restored, or was found; "": no such tag
-	match    string   // of a condition: what the tag must point to; "": there must be no such tag
-	tags     []string // that an undelete restored
-	restored bool     // whether the tag is one of them
+	image    string   // the digest that was pushed, deleted, restored, or read; "" if the tag was absent
+	match    string   // the digest that a condition expects; "" if the tag must be absent
+	tags     []string // the tags that an undelete restored
+	restored bool     // whether tags includes this tag
 	call     time.Duration
-	end      time.Duration // when the client had its answer, or gave up
+	end      time.Duration // when the response arrived or the client timed out
 	result   result
 	status   int
 
-	// Set by expire.
-	passed int // how many deadlines had passed when it was sent
-	late   int // without effect once that many have; 0: never
+	// expire sets the following fields.
+	passed int // the number of deadlines that had passed when the request was sent
+	late   int // the request has no effect once this many deadlines have passed; 0 means no limit
 }
 
 type action int
@@ -47,8 +47,8 @@ const (
 	pushIf
 	untag
 	untagIf
-	deleteImage // with all tags that point to it
-	undelete    // an image, with the tags that were deleted with it
+	deleteImage // deletes an image with all of its tags
+	undelete    // restores an image with the tags that were deleted with it
 )
 
 type result int
@@ -56,14 +56,14 @@ type result int
 const (
 	done    result = iota
 	refused        // the condition failed, or there was nothing to delete
-	open           // nobody knows: it was executed, or not, or will be
+	open           // unknown outcome: the request may take effect at any time, or never
 )
 
 func (a action) String() string {
 	return [...]string{"finds", "pushes", "pushes", "deletes the tag", "deletes the tag", "deletes image", "restores image"}[a]
 }
 
-// names are the actions in a summary.
+// names holds the display name of each action.
 var names = [...]string{"pull", "push", "push under a condition", "delete a tag", "delete a tag under a condition", "delete an image", "undelete"}
 
 func (r request) String() string {
@@ -80,21 +80,21 @@ func (r request) String() string {
 	return s + map[result]string{done: "", refused: ": refused", open: ": unknown"}[r.result] + fmt.Sprintf(" (%d)", r.status)
 }
 
-// short is a digest as a person reads it.
+// short abbreviates a digest for display.
 func short(digest string) string {
 	_, hex, _ := strings.Cut(digest, ":")
 	return cmp.Or(hex[:min(len(hex), 8)], "nothing")
 }
 
-// tagState is a tag as its users see it, if one request happens after the other.
+// tagState is the state of a tag in the sequential model.
 type tagState struct {
 	image  string
 	with   string // the image with which the tag was deleted
-	passed int    // deadlines
+	passed int    // the number of deadlines that have passed
 }
 
-// tagModel is the model of a tag. Requests whose outcome nobody knows may be executed at
-// any time, or never.
+// tagModel is the sequential model of a tag. Requests with an unknown outcome
+// may take effect at any time, or never.
 var tagModel = porcupine.Model{
 	Init: func() any { return tagState{} },
 	Step: func(state, input, _ any) (bool, any) { return change(state.(tagState), input.(request)) },
@@ -110,7 +110,7 @@ func change(s tagState, r request) (bool, tagState) {
 	}
 	next := tagState{passed: s.passed}
 	holds := s.image == r.match
-	// Of a tag that is deleted with its image, a condition may still see the image.
+	// A condition may still match the image that the tag is being deleted with.
 	holdsLate := holds || s.image == "" && r.match != "" && s.with == r.match
 	switch r.do {
 	case push:
@@ -126,7 +126,7 @@ func change(s tagState, r request) (bool, tagState) {
 		case holds:
 			return true, next
 		}
-	case untag: // afterwards there is no tag, whether it was this request or another that deleted it
+	case untag: // the tag is absent afterwards, whichever request deleted it
 		if s.image != "" {
 			return true, next
 		}
@@ -147,7 +147,7 @@ func change(s tagState, r request) (bool, tagState) {
 	case undelete:
 		next.image = r.image
 		switch gone := s.image == "" && s.with == r.image; {
-		case r.restored: // two at the same moment may both say so
+		case r.restored: // two concurrent undeletes may both report the tag as restored
 			return gone || s.image == r.image, next
 		case gone && r.result == open:
 			return true, next
@@ -156,8 +156,8 @@ func change(s tagState, r request) (bool, tagState) {
 	return true, s
 }
 
-// expire sets a deadline for each request that its client has given up: it has no effect
-// any more once a change that began later was acknowledged.
+// expire gives each timed-out request a deadline: it cannot take effect after a
+// change that started later has been acknowledged.
 func expire(list []request) []request {
 	list = slices.Clone(list)
 	deadline := func(r request) (first time.Duration) {
@@ -188,14 +188,15 @@ func expire(list []request) []request {
 	return list
 }
 
-// onceState is an immutable tag: what it will be for ever, and whether that was seen.
+// onceState is the state of an immutable tag: its permanent value, and whether
+// that has been observed.
 type onceState struct {
 	image string
 	shown bool
 }
 
-// once is the model of an immutable tag. A push that broke may have decided what
-// the tag is, without setting it: then the next one does.
+// once is the model of an immutable tag. A failed push may have decided the
+// value without setting the tag, in which case the next push sets it.
 var once = porcupine.Model{
 	Init: func() any { return onceState{} },
 	Step: func(state, input, _ any) (bool, any) {
@@ -218,8 +219,8 @@ var once = porcupine.Model{
 	},
 }
 
-// presence is the model of an image, asked for by its digest: it is there, or
-// not, or only the next request finds out.
+// presence models an image requested by digest. It is present, absent, or
+// undetermined until the next request.
 var presence = porcupine.Model{
 	Init: func() any { return gone },
 	Step: func(state, input, _ any) (bool, any) {
@@ -233,14 +234,14 @@ var presence = porcupine.Model{
 			return true, gone
 		case r.do == deleteImage, r.do == undelete && r.result == refused:
 			return true, s
-		case r.result == refused && s == gone: // a push, which may leave its image
+		case r.result == refused && s == gone: // a refused push may still store its image
 			return true, perhaps
 		}
 		return true, there
 	},
 }
 
-// history is what all clients saw.
+// history records the requests of all clients.
 type history struct {
 	began time.Time
 
@@ -255,7 +256,7 @@ func newHistory() *history {
 	return &history{began: time.Now(), tags: make(map[string][]request), images: make(map[string][]request)}
 }
 
-// add records a request for a tag. A read that was not answered says nothing.
+// add records a request for a tag. Unanswered reads are ignored.
 func (h *history) add(r request) {
 	if r.do == read && r.result == open {
 		return
@@ -277,7 +278,8 @@ func (h *history) look(image string, r request) {
 	h.images[image] = append(h.images[image], r)
 }
 
-// certain returns all tags, and whether each request for them was answered.
+// certain returns all tags, and for each whether all of its requests were
+// answered.
 func (h *history) certain() map[string]bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -318,7 +320,7 @@ func (h *history) tally() map[string][3]int {
 	return count
 }
 
-// ofTag returns the requests that may have changed a tag, or found what it was.
+// ofTag returns the requests that may have changed or read a tag.
 func (h *history) ofTag(tag string) []request {
 	list := slices.Clone(h.tags[tag])
 	repository, _, _ := strings.Cut(tag, ":")
@@ -339,10 +341,10 @@ func (h *history) ofTag(tag string) []request {
 	return list
 }
 
-// judgePatience bounds the judgement of one history, which is short.
-const judgePatience = 30 * time.Second
+// judgeTimeout limits the time to check one history.
+const judgeTimeout = 30 * time.Second
 
-// judge reports whether some order of the requests explains all answers.
+// judge checks whether the requests are linearizable.
 func judge(model porcupine.Model, list []request) porcupine.CheckResult {
 	found := make(map[string]bool)
 	for _, r := range list {
@@ -362,17 +364,17 @@ func judge(model porcupine.Model, list []request) porcupine.CheckResult {
 			}
 			operations = append(operations, o)
 		}
-		return porcupine.CheckOperationsTimeout(model, operations, judgePatience)
+		return porcupine.CheckOperationsTimeout(model, operations, judgeTimeout)
 	}
-	// Each request that may be executed at any time doubles the work. Mostly, those of
-	// which nobody has seen anything are not needed to explain the rest.
+	// Each request with an unknown outcome doubles the work. First try without
+	// those whose effect was never observed, which usually suffices.
 	if check(false) == porcupine.Ok {
 		return porcupine.Ok
 	}
 	return check(true)
 }
 
-// effect is what a client finds afterwards.
+// effect returns the tag's value after the request.
 func (r request) effect() string {
 	if r.do == untag || r.do == untagIf || r.do == deleteImage {
 		return ""
@@ -380,7 +382,8 @@ func (r request) effect() string {
 	return r.image
 }
 
-// explain shows what led to the first answer that no order of the requests explains.
+// explain describes the requests that led to the first non-linearizable
+// response.
 func explain(model porcupine.Model, list []request) string {
 	ends := slices.Clone(list)
 	slices.SortFunc(ends, func(a, b request) int { return cmp.Compare(a.end, b.end) })
@@ -409,13 +412,14 @@ func explain(model porcupine.Model, list []request) string {
 	return b.String()
 }
 
-// verdict is what clients did, and what was wrong with it.
+// verdict summarizes the checked histories and their violations.
 type verdict struct {
 	histories int
 	faults    []string
 }
 
-// judgeOne returns what is wrong with a tag, or with an image.
+// judgeOne describes the violation in the history of one tag or image, or
+// returns "".
 func judgeOne(name string, list []request, immutable bool) string {
 	model, broken, mutable := tagModel, "no order of the requests explains this", false
 	switch {
@@ -436,12 +440,12 @@ func judgeOne(name string, list []request, immutable bool) string {
 	case porcupine.Illegal:
 		return fmt.Sprintf("%s: %s:%s", name, broken, explain(model, list))
 	case porcupine.Unknown:
-		return fmt.Sprintf("%s: the judge has not decided on %d requests in %v", name, len(list), judgePatience)
+		return fmt.Sprintf("%s: the judge has not decided on %d requests in %v", name, len(list), judgeTimeout)
 	}
 	return ""
 }
 
-// judge judges all histories, on all processors.
+// judge checks all histories in parallel.
 func (h *history) judge() verdict {
 	h.mu.Lock()
 	defer h.mu.Unlock()

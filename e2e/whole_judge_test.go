@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The judge finds what it is there for, and nothing else.
-func TestHistoriesAreJudged(t *testing.T) {
+// The checker rejects invalid histories and accepts valid ones.
+func TestHistoryChecker(t *testing.T) {
 	t.Parallel()
 	const (
 		fine     = ""
@@ -23,7 +23,7 @@ func TestHistoriesAreJudged(t *testing.T) {
 		changed  = "an immutable tag has changed"
 		presence = "no order of the requests explains when this image was there"
 	)
-	// Requests follow each other, but for neighbours that happen at once.
+	// Requests are sequential, except that atOnce makes neighbors concurrent.
 	const atOnce = -1
 	for _, c := range []struct {
 		name, tag, verdict string
@@ -124,14 +124,14 @@ func TestHistoriesAreJudged(t *testing.T) {
 	}
 }
 
-// simulate lets clients race for a tag that is what it should be, so that the history is
-// right, with requests that overlap, and some whose outcome nobody knows.
+// simulate generates a valid history of clients racing for a tag, with
+// overlapping requests and some unknown outcomes.
 func simulate(random *rand.Rand, requests int) []request {
 	var state tagState
 	var list []request
 	var images []string
 	for i := range requests {
-		at := time.Duration(100 * (i + 1)) // when it is executed
+		at := time.Duration(100 * (i + 1)) // the linearization point
 		r := request{call: at - time.Duration(random.IntN(250)), end: at + time.Duration(random.IntN(250)), do: []action{read, read, push, pushIf, untag, deleteImage}[random.IntN(6)]}
 		switch r.do {
 		case read:
@@ -159,8 +159,9 @@ func simulate(random *rand.Rand, requests int) []request {
 	return list
 }
 
-// Right histories are right. If a last push is acknowledged, and then lost, they are not.
-func TestPlantedMistakesAreFound(t *testing.T) {
+// Generated histories pass the check, and fail it if the last acknowledged push
+// is lost.
+func TestCheckerFindsLostPush(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 1))
 	verdicts := make(map[string]int)

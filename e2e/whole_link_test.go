@@ -12,12 +12,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// link is the network between a registry and a node. It can be slow, cut, or silent, and
-// mended again.
+// link simulates the network between a registry and a node. It can be made
+// slow, disconnected, or unresponsive, and then restored.
 type link struct {
 	addr   string
 	target string
-	tap    atomic.Pointer[func(data []byte)] // sees what the registry sends before the node gets it
+	tap    atomic.Pointer[func(data []byte)] // sees the registry's data before the node receives it
 
 	mu      sync.Mutex
 	state   linkState
@@ -27,8 +27,8 @@ type link struct {
 
 type linkState struct {
 	delay  time.Duration // in each direction
-	cut    bool          // connections break, and none is made
-	silent bool          // nothing arrives before this has ended
+	cut    bool          // existing connections are closed, and new ones refused
+	silent bool          // all data is held back until this is cleared
 }
 
 func newLink(t *testing.T, target string) *link {
@@ -38,15 +38,17 @@ func newLink(t *testing.T, target string) *link {
 	return l
 }
 
-// listen gives the link an address. That is another loopback address than the node's, so
-// that the registry takes the node for another machine, whose files it cannot read.
+// listen gives the link an address. It uses a different loopback address than
+// the node, so that the registry treats the node as remote and does not read
+// its files directly.
 func (l *link) listen(t *testing.T) *link {
 	t.Helper()
 	l.addr = accept(t, func(net.Conn) *link { return l })
 	return l
 }
 
-// accept listens on an address, and leads each connection to a link; nil refuses it.
+// accept listens on a new address, and routes each connection to the link that
+// choose returns. A nil link refuses the connection.
 func accept(t *testing.T, choose func(net.Conn) *link) (addr string) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.2:0")
@@ -112,13 +114,13 @@ func (l *link) connect(client net.Conn) {
 	l.mu.Unlock()
 }
 
-// packet is what was sent at once.
+// packet is the data from one read of a connection.
 type packet struct {
 	data []byte
 	due  time.Time
 }
 
-// carry takes what one end sends to the other, until one of them closes.
+// carry forwards data from one end to the other, until either closes.
 func (l *link) carry(to, from net.Conn, tap *atomic.Pointer[func([]byte)]) {
 	packets := make(chan packet, 256)
 	go func() {
@@ -147,6 +149,6 @@ func (l *link) carry(to, from net.Conn, tap *atomic.Pointer[func([]byte)]) {
 	}
 	to.Close()
 	from.Close()
-	for range packets { // lets the reader end
+	for range packets { // drain, so that the reader can exit
 	}
 }

@@ -16,39 +16,42 @@ import (
 )
 
 var (
-	wholeTime = flag.Duration("for", 0, "how long TestWhole breaks things")
-	wholeSeed = flag.Uint64("seed", 0, "repeats the plan of an earlier TestWhole (default: a new one)")
+	testbedTime = flag.Duration("for", 0, "how long TestChaosGroups and TestChaosCluster inject faults")
+	testbedSeed = flag.Uint64("seed", 0, "repeat the faults of an earlier run (default: a random seed)")
 )
 
 const (
-	// roundTime is how long clients work until everything is verified, and a day passes.
-	roundTime     = 40 * time.Second
-	wholeRacers   = 6
-	wholeBuilders = 3
-	// wholeRate is how many bytes a second the clients with layers of their own push, and
-	// wholeBytes how many at most: all of them are pulled after each round.
-	wholeRate  = 1 << 20
-	wholeBytes = 256 << 20
+	// roundTime is how long clients work before everything is verified and a
+	// simulated day passes.
+	roundTime       = 40 * time.Second
+	testbedRacers   = 6
+	testbedBuilders = 3
+	// testbedRate is the push rate, in bytes per second, of the clients with
+	// their own layers. testbedBytes limits their total, because everything is
+	// pulled after each round.
+	testbedRate  = 1 << 20
+	testbedBytes = 256 << 20
 )
 
-// A cluster of three nodes and three registries, with slow and broken links, killed and
-// frozen processes, replaced disks and wrong clocks, while clients do everything that
-// clients do. See docs/reliability.md.
-func TestWhole(t *testing.T) { testWhole(t, startWhole) }
+// TestChaosGroups runs three nodes and three registries with slow and broken
+// links, killed and frozen processes, replaced disks, and wrong clocks, while
+// clients perform every kind of operation. See docs/reliability.md.
+func TestChaosGroups(t *testing.T) { testChaosRounds(t, startTestbed) }
 
-// TestWhole with a cluster that forms itself, whose machines also leave, return, and lose the leader.
-func TestWholeFormed(t *testing.T) { testWhole(t, startFormed) }
+// TestChaosCluster is like TestChaosGroups, but on a Raft cluster, whose
+// machines also leave, return, and lose their leader.
+func TestChaosCluster(t *testing.T) { testChaosRounds(t, startFormed) }
 
-func testWhole(t *testing.T, start func(t *testing.T, program string, seed uint64) *whole) {
+func testChaosRounds(t *testing.T, start func(t *testing.T, program string, seed uint64) *testbed) {
 	t.Helper()
-	if *wholeTime == 0 {
+	if *testbedTime == 0 {
 		t.Skip("it takes minutes: -for 5m")
 	}
-	seed := *wholeSeed
+	seed := *testbedSeed
 	if seed == 0 {
 		seed = rand.Uint64()
 	}
-	t.Logf("to repeat this plan: -seed %d -for %v", seed, *wholeTime)
+	t.Logf("to repeat this plan: -seed %d -for %v", seed, *testbedTime)
 	w := start(t, clocked, seed)
 	if !w.clocks {
 		t.Log("the program has only the machine's clock, so clocks do not differ and no day passes: see tools/clock")
@@ -56,7 +59,7 @@ func testWhole(t *testing.T, start func(t *testing.T, program string, seed uint6
 	owners := w.owners()
 	var arenas []*arena
 	var seen []string
-	for end, n := time.Now().Add(*wholeTime), 1; time.Now().Before(end) && len(seen) == 0; n++ {
+	for end, n := time.Now().Add(*testbedTime), 1; time.Now().Before(end) && len(seen) == 0; n++ {
 		a := newArena(w.addresses(), w.tool, fmt.Sprintf("whole/round%d", n), seed+uint64(n))
 		arenas = append(arenas, a)
 		seen = w.round(a, owners, min(roundTime, time.Until(end)))
@@ -73,12 +76,13 @@ func testWhole(t *testing.T, start func(t *testing.T, program string, seed uint6
 		}
 		t.Error(s)
 	}
-	require.False(t, t.Failed(), "to repeat this plan: -seed %d -for %v", seed, *wholeTime)
+	require.False(t, t.Failed(), "to repeat this plan: -seed %d -for %v", seed, *testbedTime)
 	w.requireMended(owners, arenas)
 }
 
-// summarize shows what has been tried. Of everything, something must have worked.
-func (w *whole) summarize(owners []*lifeClient, arenas []*arena) {
+// summarize logs the faults and operations of the run, and requires every kind
+// of operation to have succeeded at least once.
+func (w *testbed) summarize(owners []*lifeClient, arenas []*arena) {
 	for kind, n := range w.faults {
 		w.t.Logf("%4d times %s", n, kind)
 	}
@@ -95,7 +99,7 @@ func (w *whole) summarize(owners []*lifeClient, arenas []*arena) {
 	for _, what := range names {
 		n := total[what]
 		w.t.Logf("%s: %d done, %d refused, %d unknown", what, n[done], n[refused], n[open])
-		if n[done] == 0 && *wholeTime >= roundTime {
+		if n[done] == 0 && *testbedTime >= roundTime {
 			w.t.Errorf("no %s was done: this has shown nothing", what)
 		}
 	}
@@ -110,9 +114,10 @@ func (w *whole) summarize(owners []*lifeClient, arenas []*arena) {
 	w.t.Logf("clients with repositories of their own: %v", own)
 }
 
-// owners are clients with repositories of their own, who know what must be there.
-func (w *whole) owners() []*lifeClient {
-	rate := min(wholeRate, wholeBytes/wholeTime.Seconds())
+// owners returns clients that have their own repositories and track their
+// expected contents.
+func (w *testbed) owners() []*lifeClient {
+	rate := min(testbedRate, testbedBytes/testbedTime.Seconds())
 	owners, shared := make([]*lifeClient, 2), []blobSource(nil)
 	for i := range owners {
 		c := newChaosClient(i, w.seed, w.addresses(), rate/float64(len(owners)), &w.fault)
@@ -131,15 +136,15 @@ func (w *whole) owners() []*lifeClient {
 	return owners
 }
 
-// round lets all clients work while things break, and returns what was wrong.
-func (w *whole) round(a *arena, owners []*lifeClient, duration time.Duration) (seen []string) {
+// round runs all clients while faults are injected, and returns the violations.
+func (w *testbed) round(a *arena, owners []*lifeClient, duration time.Duration) (seen []string) {
 	require.NoError(w.t, a.prepare())
 	stop := make(chan struct{})
 	var all errgroup.Group
-	for i := range wholeRacers + wholeBuilders {
+	for i := range testbedRacers + testbedBuilders {
 		r := a.racer(i)
 		all.Go(func() error {
-			if i < wholeRacers {
+			if i < testbedRacers {
 				r.run(stop)
 			} else {
 				r.build(stop)
@@ -169,9 +174,9 @@ func (w *whole) round(a *arena, owners []*lifeClient, duration time.Duration) (s
 	return append(seen, w.verify(owners, a)...)
 }
 
-// verify pulls everything through every registry, and judges what all clients of the
-// arenas have seen.
-func (w *whole) verify(owners []*lifeClient, arenas ...*arena) (seen []string) {
+// verify pulls everything through every registry, and checks the histories of
+// the arenas.
+func (w *testbed) verify(owners []*lifeClient, arenas ...*arena) (seen []string) {
 	var mu sync.Mutex
 	note := func(err error) {
 		if err != nil {
@@ -200,10 +205,11 @@ func (w *whole) verify(owners []*lifeClient, arenas ...*arena) (seen []string) {
 	return seen
 }
 
-// requireMended does what an operator does afterwards, and pulls everything from each group alone.
-func (w *whole) requireMended(owners []*lifeClient, arenas []*arena) {
+// requireMended runs scrub and fsck, as an operator would, and then pulls
+// everything from each group alone.
+func (w *testbed) requireMended(owners []*lifeClient, arenas []*arena) {
 	w.mustTool("scrub")
-	w.mustTool("fsck", "--repair") // what was begun a day ago, and never finished
+	w.mustTool("fsck", "--repair") // removes the leftovers of operations interrupted a day ago
 	require.Contains(w.t, w.mustTool("fsck", "--digests"), "nothing found")
 	for _, m := range w.registries {
 		m.stop()
