@@ -93,7 +93,7 @@ soak: ## run chaos, damage, the models and all races for much longer than CI doe
 	$(GO) test -timeout 0 ./driver -run Suite -big
 	$(GO) test -timeout 0 ./internal/images -run 'TestModel$$|TestModelUndeletes' -model.runs=20000 -undelete.runs=5000
 	$(GO) test -timeout 0 ./internal/distribution/driverfs -run 'TestModel$$' -model.runs=20000
-	$(GO) test -timeout 0 ./internal/images/model -run MadeUp -registers.walks=1000000
+	$(GO) test -timeout 0 ./internal/images/model -run RandomScenarios -registers.walks=1000000
 	$(GO) test -timeout 0 ./internal/backend/cluster -run TestSimulation -sim.seeds=1000 -sim.planted
 	$(RACE) -timeout 0 ./elliptics -run TestSoak -soak $(SOAK)
 	E2E_CHAOS=$(SOAK) E2E_LIFE=$(SOAK) E2E_DAMAGE=250 E2E_DISK=50 E2E_FULL=1 E2E_MEMORY=1024 $(GO) test -tags e2e -timeout 0 -parallel 1 -v -run 'Chaos|Life|DamagedData|DiskThatFails|FullDisk|TestMemory' ./e2e
