@@ -22,11 +22,12 @@ import (
 
 var update = flag.Bool("update", false, "write testdata/api anew")
 
-// public are the packages that programs of others may build on.
+// public lists the packages that other modules may import.
 var public = []string{"driver", "elliptics", "elliptics/ellipticstest", "elliptics/node", "elliptics/wire", "v1"}
 
-// What the public packages export is in testdata/api, so that a change of it is
-// seen, and meant. After a change: go test . -run TestPublicAPI -update
+// The exported API of the public packages is recorded in testdata/api, so that
+// every change to it is deliberate. After a change, run: go test . -run
+// TestPublicAPI -update
 func TestPublicAPI(t *testing.T) {
 	for _, dir := range public {
 		t.Run(dir, func(t *testing.T) {
@@ -46,7 +47,7 @@ func TestPublicAPI(t *testing.T) {
 	}
 }
 
-// changed lists the lines that only one of two texts has.
+// changed returns the lines that appear in only one of two texts.
 func changed(before, after string) (lines []string) {
 	old, now := strings.Split(before, "\n"), strings.Split(after, "\n")
 	for _, l := range old {
@@ -65,13 +66,13 @@ func changed(before, after string) (lines []string) {
 	return lines
 }
 
-// A program of others cannot import what is internal, so that nothing of it may
-// stand in what is public.
+// Other modules cannot import internal packages, so no internal type may appear
+// in the public API.
 func TestPublicAPIHasNoInternalTypes(t *testing.T) {
 	for _, dir := range public {
 		set, files := parsePublic(t, dir)
 		for _, f := range files {
-			internal := make(map[string]string) // packages, by the names that f has for them
+			internal := make(map[string]string) // internal packages, by their import name in f
 			for _, i := range f.Imports {
 				path, err := strconv.Unquote(i.Path.Value)
 				require.NoError(t, err)
@@ -99,7 +100,7 @@ func TestPublicAPIHasNoInternalTypes(t *testing.T) {
 	}
 }
 
-// signatures are the types that a declaration exports.
+// signatures returns the types that a declaration exports.
 func signatures(d ast.Decl) (types []ast.Node) {
 	switch d := d.(type) {
 	case *ast.FuncDecl:
@@ -132,7 +133,7 @@ func signatures(d ast.Decl) (types []ast.Node) {
 	return types
 }
 
-// receiver is the name of the type that a method belongs to.
+// receiver returns the name of a method's receiver type.
 func receiver(d *ast.FuncDecl) string {
 	t := d.Recv.List[0].Type
 	for {
@@ -149,7 +150,7 @@ func receiver(d *ast.FuncDecl) string {
 	}
 }
 
-// parsePublic reads the files of a package that Linux has.
+// parsePublic parses the files of a package that are built on Linux.
 func parsePublic(t *testing.T, dir string) (*token.FileSet, []*ast.File) {
 	t.Helper()
 	ctx := build.Default
@@ -167,8 +168,8 @@ func parsePublic(t *testing.T, dir string) (*token.FileSet, []*ast.File) {
 	return set, files
 }
 
-// exported are the exported declarations of a package, without comments and
-// bodies, in the order of their names.
+// exported returns a package's exported declarations, sorted by name, without
+// comments and bodies.
 func exported(t *testing.T, set *token.FileSet, dir string, files []*ast.File) []byte {
 	t.Helper()
 	p, err := doc.NewFromFiles(set, files, module+dir)

@@ -12,8 +12,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
 )
 
-// Scripts and unit files keep working: no variable of the environment goes that
-// the program reads. Those that override a key have their names from the keys.
+// For compatibility with scripts and unit files, no environment variable that
+// the program reads is removed. Variables that override a configuration key are
+// derived from the keys.
 func TestVariablesStay(t *testing.T) {
 	variable := regexp.MustCompile(`^[A-Z][A-Z0-9]*(_[A-Z0-9]+)*$`)
 	text := func(e ast.Expr) string {
@@ -57,8 +58,8 @@ func TestVariablesStay(t *testing.T) {
 	stabletest.Check(t, "environment", lines)
 }
 
-// readsVariable reports whether a function looks a variable of the environment
-// up, by its name: os.Getenv, os.LookupEnv, or one that a test can replace.
+// readsVariable reports whether a function's name marks it as reading an
+// environment variable: os.Getenv, os.LookupEnv, or a replaceable equivalent.
 func readsVariable(function ast.Expr) bool {
 	name := ""
 	switch f := function.(type) {

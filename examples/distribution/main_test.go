@@ -44,7 +44,7 @@ func TestServesFromElliptics(t *testing.T) {
 		require.NoError(t, cmd.Start())
 		t.Cleanup(func() {
 			require.NoError(t, cmd.Process.Kill())
-			_ = cmd.Wait() // killed
+			_ = cmd.Wait() // returns an error, because the process was killed
 			if t.Failed() {
 				t.Log(log.String())
 			}

@@ -25,7 +25,7 @@ func TestStageInWords(t *testing.T) {
 	}
 }
 
-// lockedBuffer may be written to by several goroutines.
+// lockedBuffer is a buffer that is safe for concurrent writes.
 type lockedBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -43,7 +43,8 @@ func (l *lockedBuffer) String() string {
 	return l.b.String()
 }
 
-// Without a terminal there is a line now and then, and none after the end.
+// Without a terminal, progress is printed as periodic lines, and stops when the
+// work ends.
 func TestProgressInLines(t *testing.T) {
 	var out, errOut lockedBuffer
 	p := newProgress("scrub", &out, &errOut, false, time.Millisecond)

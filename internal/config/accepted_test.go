@@ -15,7 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
-// value returns what a key was read as, in the form of fmt.Sprint.
+// value returns the parsed value of a key, formatted with fmt.Sprint.
 func value(t *testing.T, s *config.Settings, key string) string {
 	t.Helper()
 	v := reflect.ValueOf(s.Config)
@@ -37,7 +37,7 @@ func value(t *testing.T, s *config.Settings, key string) string {
 	return fmt.Sprint(v.Interface())
 }
 
-// withStorage completes a section to a configuration.
+// withStorage adds what a section needs to be a complete configuration.
 func withStorage(section string) string {
 	if !strings.HasPrefix(section, "storage:") {
 		section += "\nstorage: {elliptics: {embedded: /data}}"
@@ -45,7 +45,8 @@ func withStorage(section string) string {
 	return "version: 0.1\n" + section + "\n"
 }
 
-// What a configuration could say once, it can say for ever, with the same meaning.
+// Every syntax that a configuration once accepted is still accepted, with the
+// same meaning.
 func TestAcceptedForms(t *testing.T) {
 	text, err := os.ReadFile("testdata/accepted.txt")
 	require.NoError(t, err)
@@ -73,8 +74,8 @@ func assertNoError(t *testing.T, err error, text string) bool {
 	return err == nil
 }
 
-// All files that come with the registry are right, also the ones within files for
-// other programs.
+// All configurations in the repository are valid, including those embedded in
+// files for other programs.
 func TestFilesOfTheProject(t *testing.T) {
 	certificate, key := keyPair(t)
 	root := filepath.Join("..", "..")
@@ -87,7 +88,7 @@ func TestFilesOfTheProject(t *testing.T) {
 	require.Greater(t, len(files), 8)
 	for _, path := range files {
 		if filepath.Base(filepath.Dir(path)) == "distribution" {
-			continue // for another program
+			continue // the file belongs to another program
 		}
 		text, err := os.ReadFile(path)
 		require.NoError(t, err)

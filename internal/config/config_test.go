@@ -20,7 +20,7 @@ import (
 // embedded is a configuration to which sections can be added.
 const embedded = "version: 0.1\nstorage: {elliptics: {embedded: /data}}\n"
 
-// inStorage is one with more sections below storage.
+// inStorage returns a configuration with additional sections under storage.
 func inStorage(sections string) string {
 	return "version: 0.1\nstorage:\n  elliptics: {embedded: /data}\n" + sections
 }
@@ -40,8 +40,8 @@ func keyPair(t *testing.T) (certificate, key string) {
 	return block("CERTIFICATE", der), block("PRIVATE KEY", pkcs8)
 }
 
-// Every mistake is refused before anything starts, with the name of the key and
-// what was expected.
+// Every mistake is rejected before startup, with the key's name and what was
+// expected.
 func TestBadConfigurations(t *testing.T) {
 	exists := file(t, "x")
 	certificate, key := keyPair(t)
@@ -168,7 +168,7 @@ func TestSecretsAreNotShown(t *testing.T) {
 	}
 }
 
-// What Distribution documents is taken.
+// The settings that Distribution documents are accepted.
 func TestGoodConfiguration(t *testing.T) {
 	certificate, key := keyPair(t)
 	exists := file(t, "x")

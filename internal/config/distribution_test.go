@@ -12,7 +12,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
-// isKnown reports whether the schema has a key, or lets anything be there.
+// isKnown reports whether the schema has a key, or allows arbitrary keys at
+// that path.
 func isKnown(schema map[string]any, path []string) bool {
 	for _, name := range path {
 		if items, ok := schema["items"].(map[string]any); ok {
@@ -29,8 +30,8 @@ func isKnown(schema map[string]any, path []string) bool {
 	return true
 }
 
-// The documentation says of every key of Distribution what it does here, and
-// what it calls refused is refused.
+// The documentation describes the effect of every Distribution key, and the
+// keys that it lists as refused are refused.
 func TestDifferencesFromDistribution(t *testing.T) {
 	text, err := os.ReadFile("../../docs/configuration.md")
 	require.NoError(t, err)
@@ -53,7 +54,7 @@ func TestDifferencesFromDistribution(t *testing.T) {
 				break
 			}
 		}
-		if key != "storage" && key != "auth" && key != "policy" { // of which the parts are said
+		if key != "storage" && key != "auth" && key != "policy" { // these are documented by subsection
 			t.Errorf("docs/configuration.md does not say what %s does here", key)
 		}
 	}
@@ -71,7 +72,7 @@ func TestDifferencesFromDistribution(t *testing.T) {
 		"storage.delete.enabled", "storage.maintenance.readonly.enabled", "storage.cache.blobdescriptor", "storage.redirect.disable", "storage.tag.concurrencylimit",
 		"storage.maintenance.uploadpurging.enabled", "storage.maintenance.uploadpurging.age",
 		"storage.maintenance.uploadpurging.interval", "storage.maintenance.uploadpurging.dryrun",
-		"compatibility", "reporting", // of registry:2
+		"compatibility", "reporting", // keys of registry:2
 	} {
 		said(key)
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The environment overrides what the file says of storage.maintenance, whether
-// the file has the section or not.
+// Environment variables override storage.maintenance, whether or not the file
+// has that section.
 func TestMaintenanceFromEnvironment(t *testing.T) {
 	for _, maintenance := range []string{"", ", maintenance: {readonly: {enabled: false}}", ", maintenance: {uploadpurging: {enabled: false}}"} {
 		file := filepath.Join(t.TempDir(), "config.yml")
@@ -28,7 +28,7 @@ func TestMaintenanceFromEnvironment(t *testing.T) {
 	require.ErrorContains(t, err, "REGISTRY_STORAGE_MAINTENANCE_READONLY_ENABLD: unknown variable; did you mean REGISTRY_STORAGE_MAINTENANCE_READONLY_ENABLED?")
 }
 
-// Variables reach each kind of place as they do in Distribution.
+// Environment variables override every kind of key, as in Distribution.
 func TestEnvironmentOverrides(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "config.yml")
 	require.NoError(t, os.WriteFile(path, []byte(`version: 0.1
@@ -40,7 +40,7 @@ notifications: {endpoints: [{name: first, url: "http://a.example/", timeout: 1s}
 	require.NoError(t, os.WriteFile(password, nil, 0o600))
 	for name, value := range map[string]string{
 		"REGISTRY_HTTP_ADDR":                              "127.0.0.1:5001",
-		"REGISTRY_HTTP_SECRET":                            "007", // a text, though it looks like a number
+		"REGISTRY_HTTP_SECRET":                            "007", // a string, although it looks like a number
 		"REGISTRY_HTTP_HEADERS_X-NAME":                    "[b, c]",
 		"REGISTRY_HTTP_DRAINTIMEOUT":                      "3s",
 		"REGISTRY_HTTP_TLS_CLIENTCAS":                     "[]",
@@ -53,14 +53,14 @@ notifications: {endpoints: [{name: first, url: "http://a.example/", timeout: 1s}
 		"REGISTRY_NOTIFICATIONS_ENDPOINTS_1_URL":          "http://b.example/",
 		"REGISTRY_STORAGE_DELETE_ENABLED":                 "true",
 		"REGISTRY_LOG_FIELDS_SERVICE":                     "registry",
-		"REGISTRY_REDIS_ADDRS":                            "[a:1]", // in a section that is inlined
+		"REGISTRY_REDIS_ADDRS":                            "[a:1]", // a key in an inlined section
 		"REGISTRY_HEALTH_STORAGEDRIVER_THRESHOLD":         "4",
 		"REGISTRY_VALIDATION_MANIFESTS_INDEXES_PLATFORMS": "none",
 
-		// Scripts have variables of their own.
+		// Variables that users' scripts commonly set are ignored.
 		"REGISTRY_TAG": "1", "REGISTRY_HTTPS": "true", "REGISTRY_HOST": "a", "REGISTRY_URL": "b", "REGISTRY_USER": "c", "REGISTRIES_HTTP": "d",
 
-		// Those of Kubernetes, podman and skopeo.
+		// So are the variables of Kubernetes, podman, and skopeo.
 		"REGISTRY_PORT": "tcp://10.0.0.1:5000", "REGISTRY_SERVICE_HOST": "10.0.0.1", "REGISTRY_SERVICE_PORT_HTTP": "5000",
 		"REGISTRY_PORT_5000_TCP_ADDR": "10.0.0.1", "REGISTRY_UI_PORT_80_TCP": "tcp://10.0.0.2:80", "REGISTRY_AUTH_FILE": "/a/auth.json",
 	} {
@@ -84,8 +84,8 @@ notifications: {endpoints: [{name: first, url: "http://a.example/", timeout: 1s}
 	require.Equal(t, 4, c.Health.StorageDriver.Threshold)
 }
 
-// A variable that means nothing stops the start: what it should have done was
-// perhaps to ask for passwords.
+// An unknown variable prevents startup, because it may have been meant to
+// enable authentication.
 func TestUnknownVariables(t *testing.T) {
 	for name, want := range map[string]string{
 		"REGISTRY_AUHT_HTPASSWD_PATH":              "did you mean REGISTRY_AUTH_HTPASSWD_PATH?",
@@ -116,8 +116,8 @@ func TestUnknownVariables(t *testing.T) {
 	}
 }
 
-// A variable that was to be filled in and is empty would otherwise take away what
-// the file says: here the passwords.
+// An accidentally empty variable is an error, because it would otherwise erase
+// a setting from the file, here the passwords.
 func TestEmptyVariables(t *testing.T) {
 	password := filepath.Join(t.TempDir(), "htpasswd")
 	require.NoError(t, os.WriteFile(password, nil, 0o600))
@@ -141,7 +141,8 @@ func TestEmptyVariables(t *testing.T) {
 	require.Empty(t, s.Config.Auth)
 }
 
-// What a variable has set is not sought in the file.
+// An error about a value from the environment names the variable, not a line of
+// the file.
 func TestErrorsNameTheVariable(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "config.yml")
 	require.NoError(t, os.WriteFile(file, []byte("version: 0.1\nhttp: {addr: nowhere}\nstorage: {elliptics: {embedded: /data}}\n"), 0o600))

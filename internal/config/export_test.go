@@ -1,6 +1,6 @@
 package config
 
-// What the tests look at beyond the package's API.
+// These variables are exported for tests.
 var (
 	OldNames = oldNames
 	Unset    = func(name string, v any) bool { return unset(name, toNode(v)) }

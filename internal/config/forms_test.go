@@ -12,13 +12,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
-// typed has forms in which people write the values of keys, one key for each kind
-// of value: what it is read as, or, after "error: ", a part of the refusal.
+// typed lists ways to write each kind of value, with one key per kind. Each
+// maps to the parsed value, or to "error: " and a part of the expected message.
 var typed = []struct {
 	kind, key string
 	section   string // with %s for the value
 	forms     map[string]string
-	variable  map[string]string // where the environment differs: it has no YAML quotes and tags
+	variable  map[string]string // results that differ for environment variables, which have no YAML quotes or tags
 }{
 	{
 		"text", "proxy.password", "proxy: {remoteurl: 'https://r', password: %s}",
@@ -130,7 +130,8 @@ var typed = []struct {
 	},
 }
 
-// variableOf returns the variable that sets a key, and the configuration without it.
+// variableOf returns the environment variable for a key, and a configuration
+// that omits the key.
 func variableOf(key string) string {
 	key = strings.Replace(key, "elliptics.", "storage.elliptics.", 1)
 	key = strings.NewReplacer(".", "_", "[", "_", "]", "").Replace(key)
@@ -158,7 +159,7 @@ func TestTypedForms(t *testing.T) {
 				check(t, k.key, withStorage(strings.Replace(k.section, "%s", form, 1)), form, want)
 			}
 			if k.key == "log.fields" {
-				return // a map, whose names are in the variables
+				return // for a map, the entries' names are part of the variable names
 			}
 			inEnvironment := make(map[string]string)
 			for form, want := range k.forms {
@@ -177,7 +178,8 @@ func TestTypedForms(t *testing.T) {
 	}
 }
 
-// Several files may be given as one text, and a file may have a space in its name.
+// Several files can be given in one string, and a file name may contain a
+// space.
 func TestListsOfFiles(t *testing.T) {
 	certificate, key := keyPair(t)
 	second, _ := keyPair(t)
@@ -203,7 +205,7 @@ func TestListsOfFiles(t *testing.T) {
 	}
 }
 
-// null removes what was set, wherever that is.
+// null unsets a key, wherever it was set.
 func TestNull(t *testing.T) {
 	set := "version: 0.1\nstorage: {elliptics: {embedded: /data, groups: [3], namespace: N, waittimeout: 7s}}\n"
 	for _, key := range []string{"GROUPS", "NAMESPACE", "WAITTIMEOUT"} {
@@ -228,7 +230,7 @@ func TestNull(t *testing.T) {
 	require.Equal(t, []string{"db1:1025"}, s.Storage.Nodes)
 }
 
-// What the YAML parser refuses has the line of the mistake, and its cause.
+// YAML syntax errors give the line and the cause.
 func TestMistakesInYAML(t *testing.T) {
 	for text, want := range map[string]string{
 		"http:\n  addr: :5000\n   secret: x\n":                 "5: wrong indentation: it begins in column 4, and line 4 in column 3",
@@ -275,8 +277,8 @@ func TestMistakesInYAML(t *testing.T) {
 	}
 }
 
-// A file is read in every encoding that it names, and otherwise refused with the
-// line, the cause and the way out.
+// Files are accepted in any encoding that they declare. Others are rejected
+// with the line, the cause, and the remedy.
 func TestDocuments(t *testing.T) {
 	const good = "version: 0.1\nhttp:\n  secret: grün\nstorage: {elliptics: {embedded: /data}}\n"
 	wide := func(high, low int) string {
@@ -319,7 +321,8 @@ func TestDocuments(t *testing.T) {
 	}
 }
 
-// Many keys take no longer than they must, and not each of them is named.
+// A file with very many keys is parsed quickly, and the error does not list
+// them all.
 func TestManyKeys(t *testing.T) {
 	var text strings.Builder
 	text.WriteString("version: 0.1\n")
@@ -333,8 +336,8 @@ func TestManyKeys(t *testing.T) {
 	}
 }
 
-// Mistakes have the line of their key, of its section where the key is missing, or
-// the variable.
+// An error gives the line of its key, the line of the section if the key is
+// missing, or the environment variable.
 func TestPlacesOfMistakes(t *testing.T) {
 	path := file(t, `version: 0.1
 storage: {elliptics: {embedded: /data}}
@@ -353,7 +356,7 @@ notifications:
 		path+":9: notifications.endpoints[1].name: missing")
 }
 
-// What has another effect than one may think, or none, is said and not refused.
+// Settings with a surprising effect, or none, cause a warning but are accepted.
 func TestWarnings(t *testing.T) {
 	path := file(t, embedded+`proxy: {remoteurl: "https://r", ttl: 604800000000000}
 log: {hooks: [{type: mail, levels: [error]}]}
@@ -376,7 +379,8 @@ middleware: {storage: [{name: redirect, options: {baseurl: "https://cdn"}}]}
 	}, s.Warnings)
 }
 
-// Without a file, the environment may say where the data is, unless a flag does.
+// Without a configuration file, an environment variable can set the data
+// directory, and a flag overrides it.
 func TestDefaultDirectory(t *testing.T) {
 	for _, c := range []struct{ variable, flag, want string }{
 		{"", "", config.DefaultData}, {"", "/flag", "/flag"}, {"/data", "", "/data"}, {"/data", "/flag", "/flag"}, {"null", "", config.DefaultData},
@@ -390,8 +394,8 @@ func TestDefaultDirectory(t *testing.T) {
 	}
 }
 
-// A directory that is called ~ was made by versions that did not replace it, and
-// may hold images.
+// Versions that did not expand ~ created a directory with that name, which may
+// hold images.
 func TestDirectoryCalledTilde(t *testing.T) {
 	t.Chdir(t.TempDir())
 	t.Setenv("HOME", "/home/alice")

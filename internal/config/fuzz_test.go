@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Whatever a configuration file holds, it is taken or refused, in lines that
-// each say something; and what an old one is converted to is taken.
+// Any configuration file is either accepted or rejected with meaningful error
+// lines, and a converted old file is always accepted.
 func FuzzConfiguration(f *testing.F) {
 	old, err := filepath.Glob("testdata/old/*.yml")
 	require.NoError(f, err)
@@ -25,7 +25,7 @@ func FuzzConfiguration(f *testing.F) {
 	f.Add([]byte("a: &a [*a]\n<<: {b: 1}\n"), "")
 	f.Fuzz(func(t *testing.T, text []byte, flavor string) {
 		if strings.ContainsRune(flavor, 0) {
-			return // cannot be in an environment
+			return // not a valid environment variable value
 		}
 		t.Setenv(flavorVariable, flavor)
 		isOld, _ := IsOld(text)

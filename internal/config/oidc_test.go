@@ -32,7 +32,7 @@ auth:
 	}, s.Config.Auth.OIDC)
 }
 
-// An issuer that lets in anybody is a mistake, as one that lets in nobody.
+// An issuer that admits everyone is rejected, as is one that admits no one.
 func TestBadOIDC(t *testing.T) {
 	const good = "name: a, issuer: 'https://i.example', audience: r"
 	for text, want := range map[string]string{

@@ -15,7 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
-// environment sets variables, and sees to it that no others are set.
+// environment sets the given variables, and unsets other relevant ones.
 func environment(t *testing.T, env ...string) {
 	t.Helper()
 	for _, unset := range []string{"SETTINGS_FLAVOR", "LOGLEVEL", "ELLIPTICS_NODES", "ELLIPTICS_GROUPS", "REGISTRY_HOST", "REGISTRY_PORT"} {
@@ -43,7 +43,7 @@ func TestOldConfigurations(t *testing.T) {
 		level   string
 		address string
 		secret  string
-		ignored []string // keys
+		ignored []string // the keys reported as ignored
 	}{
 		"merged flavors": {
 			file: "flavors.yml", env: []string{"SETTINGS_FLAVOR", "prod"},
@@ -129,8 +129,8 @@ func TestOldConfigurations(t *testing.T) {
 			}
 			require.Equal(t, c.ignored, keys)
 
-			// What convert-config prints means the same, without the old
-			// environment.
+			// The output of convert-config has the same meaning, without the
+			// old environment variables.
 			text, err := os.ReadFile(path)
 			require.NoError(t, err)
 			converted, err := config.ConvertOld(text)
@@ -173,7 +173,7 @@ storage:
 #   bugsnag: watch the log instead
 `, string(c.Text))
 
-	// The environment of this registry counts in old files as well.
+	// This registry's environment variables also apply to old files.
 	t.Setenv("REGISTRY_STORAGE_ELLIPTICS_NODES", "db9:1025:2")
 	s, err := config.Load(file(t, "storage: elliptics\nelliptics_nodes: db1:1025:2\n"))
 	require.NoError(t, err)
@@ -184,7 +184,7 @@ func TestOldConfigurationsThatAreRefused(t *testing.T) {
 	const old = "testdata/old/"
 	endless := "dev: {storage: elliptics, include: [f0, f0]}\n"
 	endless += "f60: {loglevel: info}\n"
-	for i := range 60 { // each doubles the one before
+	for i := range 60 { // each entry doubles the size of the previous one
 		endless += fmt.Sprintf("f%d: {include: [f%d, f%d]}\n", i, i+1, i+1)
 	}
 	for name, c := range map[string]struct {

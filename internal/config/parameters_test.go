@@ -17,11 +17,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
-// list is a YAML list as Distribution hands it over.
+// list returns a YAML list in the form that Distribution passes to a driver.
 func list(v ...any) []any { return v }
 
-// forms are the ways to write the value of each key, by what they mean, and
-// values that are none.
+// forms lists, for each key, the valid ways to write its value with their
+// meanings, and invalid values.
 var forms = map[string]struct {
 	good []form
 	bad  []any
@@ -208,7 +208,7 @@ var logLevels = func() (f struct {
 	return f
 }()
 
-// minimal is a configuration to which one key can be added.
+// minimal returns a configuration to which the given key can be added.
 func minimal(key string) map[string]any {
 	switch key {
 	case "nodes", "elliptics_nodes", "embedded":
@@ -247,7 +247,7 @@ func TestValues(t *testing.T) {
 				m[key] = bad
 				_, err := config.ParseParameters(m)
 				if key != name && config.Unset(name, bad) {
-					continue // meant the default
+					continue // this form selects the default
 				}
 				require.ErrorContains(t, err, "storage.elliptics."+key+":", "%s: %#v", key, bad)
 				require.NotContains(t, err.Error(), "\n", "one line for each key")
@@ -262,7 +262,7 @@ func TestOldDefaults(t *testing.T) {
 	m := map[string]any{"elliptics_nodes": "a:1:2"}
 	for old := range config.OldNames {
 		if old != "elliptics_nodes" {
-			m[old] = nil // an unset variable of the environment
+			m[old] = nil // as from an unset environment variable
 		}
 	}
 	got, err := config.ParseParameters(m)
@@ -302,7 +302,7 @@ func TestBothNames(t *testing.T) {
 	contradict(map[string]any{"nodes": "a:1:2", "waittimeout": "5s", "elliptics_wait_timeout": 60}, "elliptics_wait_timeout", "waittimeout")
 	contradict(map[string]any{"nodes": "a:1:2", "verbosity": "debug", "elliptics_verbosity": 1}, "elliptics_verbosity", "verbosity")
 
-	p, err := config.ParseParameters(map[string]any{ // the same by two names is no contradiction
+	p, err := config.ParseParameters(map[string]any{ // the same value under both names is not a conflict
 		"nodes": list("a:1:2", "b:1:2"), "elliptics_nodes": "a:1:2 b:1:2",
 		"groups": list(1, 2), "elliptics_groups": "[1, 2]",
 		"elliptics_wait_timeout": 60, "waittimeout": "1m",
@@ -325,7 +325,7 @@ func TestWhatDoesNotGoTogether(t *testing.T) {
 	}
 }
 
-// A window may reach over midnight.
+// A window may span midnight.
 func TestWindow(t *testing.T) {
 	at := func(hour, minute int) time.Time { return time.Date(2026, 1, 2, hour, minute, 0, 0, time.Local) }
 	night := config.Window{From: 22 * time.Hour, To: 6 * time.Hour}

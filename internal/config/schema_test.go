@@ -36,8 +36,8 @@ func parseYAML(t *testing.T, text []byte) any {
 	return document
 }
 
-// The schema takes every configuration that comes with the registry, but none
-// with a misspelt key.
+// The schema accepts every configuration in the repository, but none with a
+// misspelled key.
 func TestSchema(t *testing.T) {
 	schema := compileSchema(t)
 	for _, pattern := range []string{"deploy/*/config.yml", "examples/*/config.yml", "examples/*/registry.yml"} {
@@ -45,7 +45,7 @@ func TestSchema(t *testing.T) {
 		require.NoError(t, err)
 		for _, path := range paths {
 			if filepath.Base(filepath.Dir(path)) == "distribution" {
-				continue // for another program
+				continue // the file belongs to another program
 			}
 			text, err := os.ReadFile(path)
 			require.NoError(t, err)
@@ -77,8 +77,7 @@ func TestSchema(t *testing.T) {
 	}
 }
 
-// The complete example has every key there is, commented out or not, and what
-// stands in it is accepted.
+// The complete example is valid and mentions every key, at least in a comment.
 func TestCompleteExample(t *testing.T) {
 	path := filepath.Join("..", "..", "examples", "complete", "config.yml")
 	text, err := os.ReadFile(path)
@@ -93,7 +92,7 @@ func TestCompleteExample(t *testing.T) {
 		properties, _ := schema["properties"].(map[string]any)
 		for name, below := range properties {
 			switch {
-			case where == "" && (name == "redis" || name == "loglevel"): // of Distribution's cache; an old name
+			case where == "" && (name == "redis" || name == "loglevel"): // redis is for Distribution's cache, and loglevel is an old name
 			case strings.HasPrefix(name, "elliptics_"): // an old name
 			default:
 				require.Regexp(t, `[\s{#]`+name+`:`, string(text), "%s%s stands in no line of %s", where, name, path)
@@ -107,9 +106,8 @@ func TestCompleteExample(t *testing.T) {
 	require.Equal(t, "/var/lib/elliptics-registry", s.Storage.Embedded)
 }
 
-// What is commented out in the complete example is right as well: each section of
-// it is accepted when the marks are removed, but for what cannot stand beside the
-// rest.
+// Each commented-out section of the complete example is valid when uncommented,
+// unless it conflicts with the rest of the file.
 func TestCompleteExampleUncommented(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join("..", "..", "examples", "complete", "config.yml"))
 	require.NoError(t, err)
@@ -139,7 +137,7 @@ func TestCompleteExampleUncommented(t *testing.T) {
 		}
 		changed := slices.Clone(lines)
 		if i > 0 {
-			changed[i-1] = strings.Replace(lines[i-1], ": []", ":", 1) // the list begins here
+			changed[i-1] = strings.Replace(lines[i-1], ": []", ":", 1) // replace the empty list with the entries that follow
 		}
 		for from := i; ; i++ {
 			m := commented.FindStringSubmatch(lines[i])

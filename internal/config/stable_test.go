@@ -14,14 +14,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
 )
 
-// Configurations that are in use keep working: no key goes, and none takes less.
-// The variables that begin with REGISTRY_ have their names from the keys.
+// For compatibility, no key is removed or accepts fewer values. The names of
+// the REGISTRY_ variables are derived from the keys.
 func TestKeysStay(t *testing.T) {
 	var schema map[string]any
 	require.NoError(t, json.Unmarshal(config.Schema(), &schema))
 	lines := keys(nil, schema, "")
 	require.Greater(t, len(lines), 100)
-	// What has no effect may hold anything, and so what it could hold before.
+	// An ignored key accepts any value, including all that it accepted before.
 	listed, err := os.ReadFile("../../testdata/stable/configuration.txt")
 	require.NoError(t, err)
 	for _, line := range strings.Split(strings.TrimSpace(string(listed)), "\n") {
@@ -32,8 +32,8 @@ func TestKeysStay(t *testing.T) {
 	stabletest.Check(t, "configuration", lines)
 }
 
-// isIgnored reports whether a line of the list is about a place that may hold
-// anything, or about something below one.
+// isIgnored reports whether a line of the list refers to a key that accepts any
+// value, or to something under such a key.
 func isIgnored(schema map[string]any, line string) bool {
 	for _, name := range strings.Split(strings.ReplaceAll(strings.Fields(line)[0], "[]", ""), ".") {
 		properties, _ := schema["properties"].(map[string]any)
@@ -48,8 +48,8 @@ func isIgnored(schema map[string]any, line string) bool {
 	return false
 }
 
-// keys lists the keys below a part of the schema, a line for each type or value
-// that one may have.
+// keys lists the keys under a part of the schema, with one line for each
+// allowed type or value.
 func keys(list []string, schema map[string]any, path string) []string {
 	if path != "" {
 		list = append(list, path)
@@ -70,8 +70,8 @@ func keys(list []string, schema map[string]any, path string) []string {
 	return list
 }
 
-// values are the types or the values of a key. Text may look like something else
-// in YAML, and a section may be empty.
+// values returns the allowed types or values of a key. A string may look like
+// another type in YAML, and a section may be empty.
 func values(schema map[string]any) (words []string) {
 	for _, of := range []string{"type", "enum"} {
 		switch v := schema[of].(type) {

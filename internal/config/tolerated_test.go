@@ -19,8 +19,8 @@ auth:
     - {name: github, issuer: "https://ci.example.com", audience: r}
 `
 
-// What cannot mean what it seems to is named, with its line, and a registry that has
-// started with it goes on to do so.
+// Probable mistakes are reported with their line, but do not prevent a registry
+// that started with them before from starting.
 func TestTolerated(t *testing.T) {
 	passwords := filepath.Join(t.TempDir(), "htpasswd")
 	require.NoError(t, os.WriteFile(passwords, []byte("alice:$2y$05$J5LyGbPHCTtFt8oSRsnWYOcGf1LBHfJD7OJMdTjnCSdvZTZX1Cu1i\n"), 0o600))
@@ -94,7 +94,7 @@ func TestTolerated(t *testing.T) {
 	}
 }
 
-// What is valid and has no effect is named, too.
+// Valid settings that have no effect cause a warning.
 func TestWarningsOfWhatHasNoEffect(t *testing.T) {
 	for text, want := range map[string]string{
 		"policy: {retention: [{name: a, repositories: ['**'], tags: ['nightly-*'], newest: 1, except: ['*-1', Nightly-base]}]}":                           "except: Nightly-base has no effect, since tags does not match it",
@@ -119,7 +119,7 @@ policy: {immutable: [{name: a, repositories: ['**'], tags: ['v*'], except: ['*-d
 	require.Empty(t, s.Warnings)
 }
 
-// Names that are right, or may be soon, are no mistakes.
+// Names of users that exist, or may exist soon, are not reported as mistakes.
 func TestClientsThatExist(t *testing.T) {
 	passwords := filepath.Join(t.TempDir(), "htpasswd")
 	const hash = ":$2y$05$J5LyGbPHCTtFt8oSRsnWYOcGf1LBHfJD7OJMdTjnCSdvZTZX1Cu1i\n"
@@ -140,7 +140,7 @@ func TestClientsThatExist(t *testing.T) {
 	require.Len(t, s.Warnings, 1)
 	require.Contains(t, s.Warnings[0], "policy.access[0].push: alise: no user in "+passwords+" has this name yet; did you mean alice?")
 
-	// A token server has users that only it knows.
+	// A token server has users that the registry does not know.
 	certificate, _ := keyPair(t)
 	s, err := config.Load(file(t, embedded+"auth: {token: {realm: 'https://a', issuer: b, service: c, rootcertbundle: "+certificate+"}}\npolicy: {access: [{name: a, repositories: [b], push: [everyone, bob]}]}\n"))
 	require.NoError(t, err)
@@ -148,7 +148,8 @@ func TestClientsThatExist(t *testing.T) {
 	require.Empty(t, s.Warnings)
 }
 
-// With the list as it is read, bob could do what the exclusion was to prevent.
+// Exclusions in a list are refused, because the list would be read as allowing
+// bob what the exclusion was meant to prevent.
 func TestExclusionsAreRefused(t *testing.T) {
 	for _, text := range []string{
 		"access: [{name: a, repositories: [b], push: [users, '!bob']}]",
@@ -160,7 +161,8 @@ func TestExclusionsAreRefused(t *testing.T) {
 	}
 }
 
-// A rule whose exceptions match nothing would delete what they were to keep.
+// A rule whose exceptions can match nothing would delete the tags that they
+// were meant to keep.
 func TestRetentionWithDoubtfulExceptions(t *testing.T) {
 	for except, rules := range map[string]int{"release-*": 1, "{v*, release-*}": 1, "release-.*": 0} {
 		s, err := config.Load(file(t, embedded+"policy: {retention: [{name: a, repositories: ['**'], tags: ['*'], newest: 1, except: ['"+except+"']}]}\n"))
@@ -170,7 +172,8 @@ func TestRetentionWithDoubtfulExceptions(t *testing.T) {
 	}
 }
 
-// Names that others have given stay whole: who is in Admins is not in Domain Admins.
+// Names from an identity provider are not split at spaces, so a member of
+// "Admins" is not in "Domain Admins".
 func TestNamesWithSpaces(t *testing.T) {
 	for claim, want := range map[string][]string{
 		"['Domain Admins']":  {"Domain Admins"},
@@ -207,7 +210,7 @@ func TestNamesWithSpaces(t *testing.T) {
 	require.True(t, ok)
 }
 
-// Keys in the wrong section are sent to the right one.
+// The error for a key in the wrong section names the right section.
 func TestKeysInTheWrongSection(t *testing.T) {
 	for text, want := range map[string]string{
 		"tls: {certificate: a}":  ":3: tls: unknown key; did you mean http.tls?",

@@ -1,6 +1,6 @@
-// Command stores writes the archives of this directory: a store that a program
-// of an earlier version has filled, and what that program answered. README.md
-// says how to run it.
+// Command stores writes the archives in this directory. Each holds a store
+// filled by an earlier version, with that version's responses. README.md
+// explains how to run it.
 package main
 
 import (
@@ -26,40 +26,41 @@ import (
 	"time"
 )
 
-// Contents is NAME.json: what the earlier program said of the store in
-// NAME.tar.gz.
+// Contents is the format of NAME.json: the earlier version's responses for the
+// store in NAME.tar.gz.
 type Contents struct {
-	// Answers are those of the registry, to be repeated byte for byte.
+	// Answers are the registry's responses, which later versions must reproduce
+	// byte for byte.
 	Answers []Answer `json:"answers"`
-	// Deleted are the answers about an image that was deleted after them.
+	// Deleted holds the responses for an image from before it was deleted.
 	Deleted []Answer `json:"deleted"`
-	// Undelete brings that image back.
+	// Undelete is the reference that restores that image.
 	Undelete string `json:"undelete"`
-	// Histories are what the command history prints, by tag.
+	// Histories holds the output of the history command, by tag.
 	Histories map[string]json.RawMessage `json:"histories,omitempty"`
 	Upload    Upload                     `json:"upload"`
 	// Tokens are accepted as passwords.
 	Tokens []Token `json:"tokens,omitempty"`
 }
 
-// Token is one that may only pull from some repositories.
+// Token is an access token that may only pull from some repositories.
 type Token struct {
 	Secret    string `json:"secret"`
-	Allowed   string `json:"allowed"`   // a path that it may read
-	Forbidden string `json:"forbidden"` // one that it may not
+	Allowed   string `json:"allowed"`   // a path that the token may read
+	Forbidden string `json:"forbidden"` // a path that the token may not read
 }
 
-// Answer is the answer to a GET.
+// Answer is a recorded response to a GET.
 type Answer struct {
 	Path   string `json:"path"`
 	Type   string `json:"type"`
 	Digest string `json:"digest,omitempty"` // Docker-Content-Digest
 	Size   int    `json:"size"`
-	SHA256 string `json:"sha256"`         // of the body
-	Body   string `json:"body,omitempty"` // of all but blobs
+	SHA256 string `json:"sha256"`         // the hash of the body
+	Body   string `json:"body,omitempty"` // omitted for blobs
 }
 
-// Upload is one in progress: Rest completes it.
+// Upload is an unfinished upload. Sending Rest completes it.
 type Upload struct {
 	Repository string `json:"repository"`
 	Location   string `json:"location"` // without scheme and host
@@ -80,7 +81,7 @@ storage:
   delete: {enabled: true}
   maintenance: {uploadpurging: {enabled: false}}
 `
-	// The first version has no rules.
+	// The first version does not support policies.
 	configFirst = common + `  elliptics: {embedded: data, namespace: FIXTURE}
 `
 	config = common + `  elliptics: {embedded: data, namespace: FIXTURE}
@@ -93,7 +94,7 @@ mirror:
   registries:
     - {name: upstream.example.com, url: "` + nobody + `", username: ` + user + `, password: ` + password + `, private: ["**"]}
 `
-	nobody = "http://127.0.0.1:1" // where no registry listens: upstream is down
+	nobody = "http://127.0.0.1:1" // nothing listens here, which simulates an upstream that is down
 )
 
 func main() {
@@ -213,7 +214,7 @@ func (w *writer) start(program, dir string) (stop func()) {
 	}
 }
 
-// mirrored runs a registry with an image until stop is called.
+// mirrored runs an upstream registry with one image until stop is called.
 func mirrored(program string) (address string, stop func()) {
 	dir, err := os.MkdirTemp("", "upstream-")
 	check(err)
@@ -227,13 +228,13 @@ func mirrored(program string) (address string, stop func()) {
 	}
 }
 
-// token makes a token that may pull from some repositories.
+// token creates a token that may pull from the given repositories.
 func (w *writer) token(program, dir, owner, repositories, allowed, forbidden string) {
 	secret := output(program, dir, "token", "create", "--config", "registry.yml", "--for", owner, "--repositories", repositories, "--actions", "pull")
 	w.found.Tokens = append(w.found.Tokens, Token{Secret: strings.TrimSpace(string(secret)), Allowed: allowed, Forbidden: forbidden})
 }
 
-// push fills the registry, and records what it answers.
+// push fills the registry, and records its responses.
 func (w *writer) push() {
 	w.image("library/hello", "1.0", "hello")
 	w.image("library/hello", "latest", "hello")
@@ -243,7 +244,8 @@ func (w *writer) push() {
 	w.image("library/hello", "moved", "hello")
 	w.image("library/hello", "", "without a tag")
 
-	// Several chunks, which differ, and shrink in the archive.
+	// Build a layer of several distinct chunks that compress well in the
+	// archive.
 	var large bytes.Buffer
 	for i := range 9 << 8 {
 		fmt.Fprintf(&large, "%04x%s", i, strings.Repeat("-", 4092))
@@ -283,7 +285,7 @@ func (w *writer) push() {
 		w.answer(name+"blobs/"+digestOf([]byte(imageConfig)), false)
 	}
 
-	// An image that is deleted, with a signature.
+	// Push a signed image, and delete it.
 	before := len(w.found.Answers)
 	gone := w.image("library/deleted", "1.0", "deleted")
 	w.manifest("library/deleted", "", manifest{
@@ -337,8 +339,8 @@ type manifest struct {
 	Subject   *descriptor  `json:"subject,omitempty"`
 }
 
-// image pushes an image with one layer, which is text and no archive: no client
-// runs it.
+// image pushes an image with one layer. The layer is plain text rather than a
+// tar archive, because no client runs it.
 func (w *writer) image(repository, tag, layer string) descriptor {
 	return w.manifest(repository, tag, manifest{
 		Version: 2, Type: typeImage, Config: w.config(repository), Layers: []descriptor{w.blob(repository, layer, typeLayer)},
@@ -375,7 +377,7 @@ func (w *writer) upload(repository, content, digest string) {
 	w.must(http.StatusCreated, http.MethodPut, withDigest(h.Get("Location"), digest), "application/octet-stream", []byte(content))
 }
 
-// begin leaves an upload in progress.
+// begin starts an upload and leaves it unfinished.
 func (w *writer) begin() {
 	part, rest := strings.Repeat("an upload in progress\n", 10_000), "and its end"
 	_, h := w.must(http.StatusAccepted, http.MethodPost, "/v2/library/hello/blobs/uploads/", "", nil)
@@ -396,7 +398,7 @@ func withDigest(location, digest string) string {
 
 func digestOf(b []byte) string { return fmt.Sprintf("sha256:%x", sha256.Sum256(b)) }
 
-// answer records the answer to a GET, once.
+// answer records the response to a GET, unless it is already recorded.
 func (w *writer) answer(path string, withBody bool) {
 	for _, a := range w.found.Answers {
 		if a.Path == path {
@@ -414,7 +416,7 @@ func (w *writer) answer(path string, withBody bool) {
 	w.found.Answers = append(w.found.Answers, a)
 }
 
-// must sends a request, and ends the program when the status is another one.
+// must sends a request, and exits if the response has a different status.
 func (w *writer) must(status int, method, target, contentType string, body []byte) ([]byte, http.Header) {
 	if strings.HasPrefix(target, "/") {
 		target = w.base + target
@@ -439,7 +441,7 @@ func (w *writer) must(status int, method, target, contentType string, body []byt
 	return content, answer.Header
 }
 
-// pack writes the files of a directory to an archive; sockets are left out.
+// pack writes the files of a directory to an archive, skipping sockets.
 func pack(dir, name string) error {
 	file, err := os.Create(name)
 	if err != nil {

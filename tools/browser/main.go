@@ -1,10 +1,10 @@
-// Command browser has headless Chromium do what a person does. It is for tests only, and
-// reaches this machine alone.
+// Command browser drives headless Chromium through a sequence of user actions. It
+// is for tests only, and connects only to this machine.
 //
 //	browser ADDRESS STEP...
 //
-// A step is click=SELECTOR, type=SELECTOR=TEXT, shot=FILE (a picture in PNG), or
-// text=SELECTOR, which prints the text of an element. Each waits for its element.
+// A step is click=SELECTOR, type=SELECTOR=TEXT, shot=FILE (a PNG screenshot), or
+// text=SELECTOR, which prints an element's text. Each step waits for its element.
 package main
 
 import (
@@ -54,7 +54,8 @@ func run(address string, steps []string) error {
 	return nil
 }
 
-// stepTime bounds a step: a page without its element is the wrong one.
+// stepTime limits how long a step waits for its element. If the element does
+// not appear, the browser is on the wrong page.
 const stepTime = 30 * time.Second
 
 func do(ctx context.Context, step string) error {

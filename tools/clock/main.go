@@ -1,17 +1,17 @@
-// Command clock lets programs run with another clock than the machine's. It writes an
-// overlay of Go's package time to a directory, and prints the name of the file for
+// Command clock lets programs run with a shifted wall clock. It writes an overlay
+// of Go's package time to a directory, and prints the file name to pass to
 // -overlay:
 //
 //	go build -overlay "$(go -C tools/clock run . "$PWD/clock")" ./cmd/elliptics-registry
 //	CLOCK_OFFSET=-5m ./elliptics-registry serve
 //
-// This runs tests, and the programs that they build, in twelve years:
+// This runs the tests, and the programs that they build, twelve years ahead:
 //
 //	export GOFLAGS="-overlay=$(go -C tools/clock run . "$PWD/clock")"
 //	CLOCK_OFFSET=105192h go test -count 1 ./...
 //
-// CLOCK_OFFSET is a duration, as "8760h". What a program measures, as in timeouts, stays
-// as it is, and so do the times of files.
+// CLOCK_OFFSET is a duration, such as "8760h". The monotonic clock, and so all
+// timeouts, are unaffected, as are file times.
 package main
 
 import (
@@ -23,10 +23,10 @@ import (
 	"strings"
 )
 
-// reading is where package time reads the clock for Now.
+// reading is the line in package time where Now reads the clock.
 const reading = "\tsec, nsec, mono := runtimeNow()\n"
 
-// offset is what the overlay adds to package time.
+// offset is the source file that the overlay adds to package time.
 const offset = `package time
 
 import "syscall"
@@ -69,7 +69,7 @@ func main() {
 	fmt.Println(overlay)
 }
 
-// write returns the name of the file for -overlay.
+// write writes the overlay to dir, and returns the file name for -overlay.
 func write(dir string) (string, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {

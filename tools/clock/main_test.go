@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// What is printed is the date there, and how long a second of sleep took.
+// program prints the current date, and how long a one-second sleep took.
 const program = `package main
 
 import (

@@ -39,7 +39,7 @@ type manifest struct {
 	budgets      []policyv1.PodDisruptionBudget
 	sets         []appsv1.StatefulSet
 	pods         []corev1.PodTemplateSpec // of all objects that run pods
-	volumeClaims map[string]bool          // of pod templates, by app name and volume name
+	volumeClaims map[string]bool          // the claims of pod templates, by app name and volume name
 }
 
 // read decodes a file. Unknown fields and values of the wrong type fail the
@@ -200,7 +200,7 @@ var variable = regexp.MustCompile(`^\$\((.*)\)$`)
 
 func checkPod(t *testing.T, m manifest, configs map[string]bool, pod corev1.PodTemplateSpec) {
 	t.Helper()
-	volumes, stays := map[string]bool{}, map[string]bool{} // while the pod does
+	volumes, stays := map[string]bool{}, map[string]bool{} // stays marks the volumes that last as long as the pod
 	for name := range m.volumeClaims {
 		volumes[name] = true
 	}

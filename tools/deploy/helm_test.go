@@ -28,8 +28,8 @@ import (
 	sigsyaml "sigs.k8s.io/yaml"
 )
 
-// installed is a Kubernetes cluster that has these objects, for the function lookup
-// of templates.
+// installed simulates a Kubernetes cluster with these objects, for the
+// templates' lookup function.
 type installed []runtime.Object
 
 func (objects installed) GetClientFor(apiVersion, kind string) (dynamic.NamespaceableResourceInterface, bool, error) {
@@ -79,7 +79,7 @@ func render(t *testing.T, values string, cluster ...runtime.Object) manifest {
 	return m
 }
 
-// config is what the tests read of a registry's configuration.
+// config is the part of a registry's configuration that the tests read.
 type config struct {
 	HTTP struct {
 		Host string
@@ -101,7 +101,7 @@ func (m manifest) config(t *testing.T) (c config) {
 	return c
 }
 
-// pod returns the pods whose first container has this name.
+// pod returns the pod template whose first container has the given name.
 func (m manifest) pod(t *testing.T, container string) corev1.PodTemplateSpec {
 	t.Helper()
 	for _, p := range m.pods {
@@ -113,8 +113,8 @@ func (m manifest) pod(t *testing.T, container string) corev1.PodTemplateSpec {
 	return corev1.PodTemplateSpec{}
 }
 
-// files returns the Secrets of the files below /etc/elliptics-registry. A whole
-// Secret is the file "*".
+// files maps each file under /etc/elliptics-registry to the Secret that
+// provides it. A Secret that is mounted entirely has the key "*".
 func files(t *testing.T, p corev1.PodTemplateSpec) map[string]string {
 	t.Helper()
 	found := map[string]string{}
@@ -186,8 +186,9 @@ func TestChart(t *testing.T) {
 	}
 }
 
-// The registries of a cluster find each other by names that lead to pods which are not ready, and keep
-// their volumes and their secret when the number grows.
+// The members of a cluster find each other through DNS names that resolve
+// before the pods are ready. They keep their volumes and their secret when the
+// cluster grows.
 func TestChartCluster(t *testing.T) {
 	first := render(t, "cluster: {replicas: 1}")
 	secret := first.secrets[0]
@@ -234,8 +235,8 @@ func TestChartCluster(t *testing.T) {
 	}
 }
 
-// A registry with an address of its own has an administrator, whose password
-// survives upgrades, and nobody else can do anything.
+// A registry with a url gets an administrator, whose password survives
+// upgrades. No one else has any access.
 func TestChartAdministrator(t *testing.T) {
 	values := "url: https://registry.example.com"
 	m := render(t, values)
@@ -267,7 +268,7 @@ func TestChartAdministrator(t *testing.T) {
 		t.Error("two installations have the same password")
 	}
 	users.Namespace = "registry"
-	users.Data["htpasswd"] = append(users.Data["htpasswd"], "\nbob:…"...) // by kubectl edit
+	users.Data["htpasswd"] = append(users.Data["htpasswd"], "\nbob:…"...) // simulate kubectl edit
 	upgraded := render(t, values, &users).secrets[0]
 	for key, want := range users.Data {
 		if string(upgraded.Data[key]) != string(want) {
@@ -276,7 +277,8 @@ func TestChartAdministrator(t *testing.T) {
 	}
 }
 
-// Whoever installs the chart learns how to log in, or that nobody has to.
+// The installation notes explain how to log in, or warn that no login is
+// required.
 func TestChartNotes(t *testing.T) {
 	const open, password = "Everybody who can connect can push and delete", "get secret images-elliptics-registry-users"
 	for values, want := range map[string]string{
@@ -306,7 +308,7 @@ func TestChartAnonymousPulls(t *testing.T) {
 	}
 }
 
-// The chart leaves the section auth to those who had written one.
+// The chart does not override an auth section in the user's configuration.
 func TestChartKeepsOwnLogins(t *testing.T) {
 	for _, values := range []string{
 		"", "{url: 'https://registry.example.com', auth: {enabled: false}}",
@@ -340,7 +342,7 @@ func TestChartExistingSecrets(t *testing.T) {
 	}
 }
 
-// Layers take as long, and are as large, as they are.
+// The ingress limits neither the size nor the duration of a layer transfer.
 func TestChartPublic(t *testing.T) {
 	m := render(t, `{url: "https://registry.example.com", ingress: {enabled: true, className: nginx, tlsSecret: cert, annotations: {cert-manager.io/cluster-issuer: acme}},
 	  httpRoute: {enabled: true, parentRefs: [{name: public, namespace: gateways}]}}`)
@@ -402,7 +404,8 @@ func TestChartMonitoring(t *testing.T) {
 	}
 }
 
-// A backup reads the volume of a single registry, and asks the nodes of a cluster.
+// A backup job reads a single registry's volume directly, and connects to
+// standalone nodes over the network.
 func TestChartBackup(t *testing.T) {
 	for values, want := range map[string]map[string]string{
 		"{backup: {enabled: true}}":                                         {"backup": "images-elliptics-registry-backup", "data": "data-images-elliptics-registry-0"},
@@ -446,7 +449,7 @@ func TestChartScheduling(t *testing.T) {
 	}
 }
 
-// Values that cannot work together say what is missing.
+// Inconsistent values are rejected with a message that names what is missing.
 func TestChartRefuses(t *testing.T) {
 	for values, want := range map[string]string{
 		"{auth: {existingSecret: people}}":                            "set url to the address where clients log in, such as http://images-elliptics-registry.registry:5000",

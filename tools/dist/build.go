@@ -35,8 +35,8 @@ func (r *release) build(t target) error {
 	return runIn(env, "go", "build", "-trimpath", "-buildvcs=false", "-ldflags", ldflags, "-o", r.binary(t), "./cmd/"+name)
 }
 
-// forEach does something for all targets at the same time: while one is linked, which takes
-// one processor, another is compiled.
+// forEach calls do for all targets concurrently, so that one can compile while
+// another is in the single-threaded link step.
 func forEach(targets []target, do func(target) error) error {
 	failed := make([]error, len(targets))
 	var wg sync.WaitGroup

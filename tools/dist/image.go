@@ -21,10 +21,10 @@ import (
 )
 
 const (
-	imageUser   = 65532 // the usual user of images without a shell
+	imageUser   = 65532 // the conventional non-root user of distroless images
 	imageConfig = "/etc/elliptics-registry/config.yml"
 	imageData   = "/var/lib/elliptics-registry"
-	imageMemory = "/var/lib/elliptics-registry-known/registry" // in the layer of a container
+	imageMemory = "/var/lib/elliptics-registry-known/registry" // in the container's writable layer
 )
 
 // image creates the container image for the Linux targets: one archive per

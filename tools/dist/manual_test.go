@@ -11,7 +11,7 @@ import (
 
 var link = regexp.MustCompile(`\]\(([^)#:]+)(?:#[^)]*)?\)`)
 
-// What the installed documents link to is installed, too.
+// Every file that the installed documents link to is also installed.
 func TestLinksOfTheManual(t *testing.T) {
 	t.Chdir("../..")
 	files, err := manual()

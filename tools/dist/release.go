@@ -14,12 +14,12 @@ import (
 
 // release has the common properties of all artifacts.
 type release struct {
-	root    string    // of the repository
+	root    string    // the repository's root directory
 	out     string    // directory for the artifacts
 	work    string    // directory for intermediate files
 	version string    // as the program reports it: v1.2.3, or a Go pseudo-version
 	commit  string    // the full hash
-	date    time.Time // of the commit, and of all files
+	date    time.Time // the commit's date, used for all files
 
 }
 

@@ -18,31 +18,31 @@ const (
 	sector = 512
 )
 
-// disk knows what of its files is not on stable storage. POSIX promises only
-// what was synced: of a file its bytes, of a folder its names.
+// disk tracks which changes are not yet on stable storage. POSIX guarantees
+// only what was synced: a file's content, or a directory's entries.
 type disk struct {
 	faults
 	files string
-	lost  string // holds what was removed, while the removal is not synced
+	lost  string // a directory that keeps removed files until their removal is synced
 
 	mu      sync.Mutex
-	old     map[uint64]*contents        // of files that were changed since their last sync, by inode
-	dropped map[uint64]map[int64][]byte // blocks that a failed sync did not write, by inode: what the disk has instead
-	changes []change                    // of folders, in order
+	old     map[uint64]*contents        // the synced contents of modified files, by inode
+	dropped map[uint64]map[int64][]byte // the on-disk content of blocks that a failed sync did not write, by inode
+	changes []change                    // unsynced directory changes, in order
 	kept    int                         // number of the next file in lost
 }
 
-// contents are what a loss of power may bring back.
+// contents is the synced state of a file, which a power loss may restore.
 type contents struct {
 	size   int64
-	blocks map[int64][]byte // those that were overwritten
+	blocks map[int64][]byte // the old content of overwritten blocks
 }
 
-// change is one of the names in a folder.
+// change is an unsynced change to a directory entry.
 type change struct {
 	dir        string
 	made, gone string
-	kept       string // what was replaced or removed; empty: nothing, or a folder
+	kept       string // the saved copy of a replaced or removed file; empty if there was none, or it was a directory
 }
 
 func newDisk(files, lost string) *disk {
@@ -72,8 +72,8 @@ func (d *disk) inode(path string) uint64 {
 	return info.Sys().(*syscall.Stat_t).Ino
 }
 
-// before is called before n bytes of a file are written, or, with n < 0, before
-// all behind off goes. A file that has been removed has nothing to lose.
+// before saves the old content before n bytes are written at off or, if n < 0,
+// before the file is truncated at off. It ignores removed files.
 func (d *disk) before(ino uint64, path string, off, n int64) {
 	f, err := os.Open(d.real(path))
 	if err != nil {
@@ -93,7 +93,7 @@ func (d *disk) before(ino uint64, path string, off, n int64) {
 	if n < 0 {
 		end = c.size
 	}
-	for at := off / block * block; at < end; at += block { // they are written again
+	for at := off / block * block; at < end; at += block { // these blocks are dirty again
 		if b := d.dropped[ino][at]; b != nil {
 			c.blocks[at] = b
 			delete(d.dropped[ino], at)
@@ -111,9 +111,9 @@ func (d *disk) before(ino uint64, path string, off, n int64) {
 // forget is called when a file is synced.
 func (d *disk) forget(ino uint64) { delete(d.old, ino) }
 
-// drop is called when a sync of a file fails. As Linux does, it marks what was not
-// written as clean: reads show it as long as it is in memory, which is until the file
-// system is unmounted, and no later sync writes it.
+// drop is called when a sync fails. Like Linux, it marks the unwritten blocks
+// as clean: they stay readable until the file system is unmounted, but no later
+// sync writes them.
 func (d *disk) drop(ino uint64, size int64) {
 	c := d.old[ino]
 	if c == nil {
@@ -132,7 +132,8 @@ func (d *disk) drop(ino uint64, size int64) {
 	}
 }
 
-// evict makes files what the disk has of them.
+// evict simulates dropping the page cache: blocks lost to a failed sync revert
+// to their on-disk content.
 func (d *disk) evict() error {
 	return d.eachFile(func(path string, ino uint64, size int64) error {
 		if len(d.dropped[ino]) == 0 {
@@ -167,19 +168,19 @@ func (d *disk) eachFile(do func(path string, ino uint64, size int64) error) erro
 	})
 }
 
-// keep gives a file that is about to go a second name.
+// keep saves a hard link to a file that is about to be removed.
 func (d *disk) keep(path string) string {
 	d.kept++
 	kept := filepath.Join(d.lost, fmt.Sprint(d.kept))
 	if os.Link(d.real(path), kept) != nil {
-		return "" // a folder
+		return "" // directories cannot be linked
 	}
 	return kept
 }
 
 func (d *disk) note(c change) { d.changes = append(d.changes, c) }
 
-// moved is called when a file or a folder has another path.
+// moved is called when a file or directory is renamed.
 func (d *disk) moved(from, to string) {
 	for i := range d.changes {
 		if c := &d.changes[i]; c.dir == from || strings.HasPrefix(c.dir, from+"/") {
@@ -199,10 +200,10 @@ func (d *disk) syncFolder(path string) {
 	})
 }
 
-// losePower takes away any part of what is not synced: of the names in each
-// folder the latest changes, of the files any blocks, or sectors of them.
+// losePower discards a random part of the unsynced changes: a suffix of each
+// directory's changes, and any blocks or sectors of the files.
 func (d *disk) losePower(rng *rand.Rand) error {
-	share := []int{0, 100, rng.IntN(101)}[rng.IntN(3)] // percent that survives
+	share := []int{0, 100, rng.IntN(101)}[rng.IntN(3)] // the percentage of changes that survive
 	survives := func() bool { return rng.IntN(100) < share }
 	undone := make(map[string]bool)
 	for i := len(d.changes) - 1; i >= 0; i-- {
@@ -224,7 +225,7 @@ func (d *disk) losePower(rng *rand.Rand) error {
 }
 
 func (d *disk) undo(c change) error {
-	if !d.exists(c.dir) { // its removal has survived
+	if !d.exists(c.dir) { // the directory's removal has survived
 		return nil
 	}
 	made, gone := d.real(filepath.Join(c.dir, c.made)), d.real(filepath.Join(c.dir, c.gone))
@@ -248,7 +249,7 @@ func (d *disk) undo(c change) error {
 	return os.Rename(c.kept, made)
 }
 
-// comeBack makes a file what a disk may have of it.
+// comeBack reverts a random part of a file's unsynced changes.
 func (c *contents) comeBack(path string, size int64, survives func() bool, rng *rand.Rand) error {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
@@ -258,15 +259,15 @@ func (c *contents) comeBack(path string, size int64, survives func() bool, rng *
 	for at := int64(0); at < max(size, c.size); at += block {
 		old := c.blocks[at]
 		if old == nil && at+block <= c.size || survives() {
-			continue // not changed, or written by chance
+			continue // the block is unchanged, or happened to reach the disk
 		}
 		if old == nil {
-			if old = make([]byte, block); at < c.size { // the end of the old contents has changed its block
+			if old = make([]byte, block); at < c.size { // the block that held the old end of the file was modified
 				continue
 			}
 		}
 		from := 0
-		if rng.IntN(4) == 0 { // torn
+		if rng.IntN(4) == 0 { // a torn write
 			from = min(rng.IntN(block/sector)*sector, len(old))
 		}
 		if _, err := f.WriteAt(old[from:], at+int64(from)); err != nil {

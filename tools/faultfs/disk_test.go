@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// What a failed sync has not written shows until the file system is unmounted,
-// also after a sync that succeeds. What is written again stays.
+// Data that a failed sync did not write stays visible only until the unmount,
+// even after a later successful sync. Data that is written again persists.
 func TestFailedSync(t *testing.T) {
 	dir := t.TempDir()
 	d := newDisk(filepath.Join(dir, "files"), filepath.Join(dir, "lost"))
@@ -32,7 +32,7 @@ func TestFailedSync(t *testing.T) {
 	d.forget(ino)
 	write('b', block, 3*block)
 	d.drop(ino, 4*block)
-	write('b', 3*block, block) // again, and this time it is synced
+	write('b', 3*block, block) // rewrite this block, and sync it successfully
 	d.forget(ino)
 	if err := d.evict(); err != nil {
 		t.Fatal(err)

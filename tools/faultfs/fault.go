@@ -9,19 +9,19 @@ import (
 	"time"
 )
 
-// fault says what fails.
+// fault describes which operations fail, and how.
 type fault struct {
-	Ops   string        // of: create open read write alloc sync rename remove
-	Match string        // a regular expression of the paths; empty: all
-	Errno syscall.Errno // 0: it only takes longer
-	Share int           // percent of the operations; 0: all
+	Ops   string        // any of: create open read write alloc sync rename remove
+	Match string        // a regular expression for the affected paths; empty matches all
+	Errno syscall.Errno // 0 only delays the operation
+	Share int           // percentage of operations that fail; 0 means all
 	Once  bool
-	Short bool          // a write writes a part of it first
-	Delay time.Duration // that each takes, unless the fault ends first
+	Short bool          // a failing write first writes part of its data
+	Delay time.Duration // added to each operation, unless the fault ends first
 	Below int64         // only reads that start below this offset fail, as with bad sectors; 0: all
 }
 
-// faults strikes operations.
+// faults injects the active fault into operations.
 type faults struct {
 	mu     sync.Mutex
 	now    fault
@@ -39,12 +39,13 @@ func (f *faults) set(now fault) {
 	f.now, f.match, f.struck, f.ended = now, regexp.MustCompile(now.Match), 0, make(chan struct{})
 }
 
-// strike returns how an operation fails, and whether it does a part first.
+// strike returns the error to inject into an operation, and whether the
+// operation should partly succeed first.
 func (f *faults) strike(op, path string) (errno syscall.Errno, short bool) {
 	return f.strikeAt(op, path, 0)
 }
 
-// strikeAt is strike for an operation at an offset.
+// strikeAt is like strike, for an operation at an offset.
 func (f *faults) strikeAt(op, path string, offset int64) (errno syscall.Errno, short bool) {
 	f.mu.Lock()
 	now, ended := f.now, f.ended

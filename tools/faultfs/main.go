@@ -1,16 +1,16 @@
-// Command faultfs is a disk that fails as it is told to, for the end-to-end
-// tests: a FUSE file system that keeps its files in a directory.
+// Command faultfs is a FUSE file system that injects disk faults for the
+// end-to-end tests. It keeps its files in a directory.
 //
 //	faultfs DIRECTORY MOUNTPOINT
 //
-// It reads commands, a line each, and answers each with a line:
+// It reads one command per line, and answers each with a line:
 //
-//	fault JSON   from now on the disk has a fault
-//	heal         it has none any more
-//	unmount      ends it; everything that was written is there, but for what a failed sync did not write
-//	power SEED   ends it as a loss of power does: of what was not synced, any part is gone or torn
+//	fault JSON   activate a fault
+//	heal         deactivate the fault
+//	unmount      exit, keeping all data except what a failed sync did not write
+//	power SEED   exit as in a power loss: any unsynced data may be lost or torn
 //
-// What uses the file system must have ended before the last two.
+// All users of the file system must have exited before unmount or power.
 package main
 
 import (
@@ -91,8 +91,8 @@ func run(dir, mountpoint string, in io.Reader, out io.Writer) error {
 	return errors.Join(lines.Err(), unmount(server))
 }
 
-// unmount waits for the kernel, which closes the files of a killed process a
-// moment after its end.
+// unmount retries, because the kernel closes the files of a killed process
+// shortly after it exits.
 func unmount(server *fuse.Server) (err error) {
 	for range 100 {
 		if err = server.Unmount(); err == nil {

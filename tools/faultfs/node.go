@@ -9,7 +9,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// node is a file or a folder.
+// node is a file or a directory.
 type node struct {
 	*fs.LoopbackNode
 	disk *disk
@@ -19,7 +19,7 @@ func (n *node) WrapChild(_ context.Context, ops fs.InodeEmbedder) fs.InodeEmbedd
 	return &node{LoopbackNode: ops.(*fs.LoopbackNode), disk: n.disk}
 }
 
-// path is where the node is, from the root on.
+// path returns the node's path relative to the root.
 func (n *node) path() string { return n.Path(n.Root()) }
 
 func (n *node) at(name string) string { return filepath.Join(n.path(), name) }
@@ -159,7 +159,7 @@ func (n *node) OpendirHandle(ctx context.Context, flags uint32) (fs.FileHandle, 
 	return &folder{h.(fs.FileReaddirenter), h.(fs.FileReleasedirer), h.(fs.FileSeekdirer), n}, fuseFlags, 0
 }
 
-// folder is an open folder.
+// folder is an open directory.
 type folder struct {
 	fs.FileReaddirenter
 	fs.FileReleasedirer
@@ -180,7 +180,7 @@ type file struct {
 	*fs.LoopbackFile
 	disk *disk
 	ino  uint64
-	path string // when it was opened
+	path string // the path at the time the file was opened
 }
 
 func (n *node) file(h fs.FileHandle, ino uint64, path string) *file {
@@ -233,5 +233,5 @@ func (f *file) Fsync(ctx context.Context, _ uint32) syscall.Errno {
 	return 0
 }
 
-// PassthroughFd keeps the kernel from reading and writing past the faults.
+// PassthroughFd disables FUSE passthrough, which would bypass the faults.
 func (f *file) PassthroughFd() (int, bool) { return 0, false }

@@ -1,7 +1,6 @@
-// Command notation signs images and verifies their signatures with the library
-// of the Notary Project, whose own command cannot be built as a module from
-// here. It is for tests only: it creates a key on demand, and trusts it for all
-// images.
+// Command notation signs images and verifies their signatures with the Notary
+// Project's library, in place of the official command. It is for tests only: it
+// creates a key on demand, and trusts that key for all images.
 //
 //	notation sign|verify DIR HOST/REPOSITORY@DIGEST
 package main

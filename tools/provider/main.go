@@ -1,12 +1,13 @@
-// Command provider is a certified OpenID Connect provider, with one person and one job:
-// that of github.com/zitadel/oidc, whose own command has fixed clients and no groups. It
-// is for tests only.
+// Command provider runs the certified OpenID Connect provider of
+// github.com/zitadel/oidc with one user and one CI job. That project's own
+// command has fixed clients and no groups. It is for tests only.
 //
 //	provider ADDRESS ISSUER CALLBACK
 //
-// It listens on ADDRESS, and signs people in for the client "registry" (secret
-// "registry-secret"), who come from CALLBACK. The password of ann is "anns-secret". The
-// client "ci" (secret "builds-secret") gets a token of its own, as CI jobs do.
+// It listens on ADDRESS, and signs users in for the client "registry" (secret
+// "registry-secret"), whose redirect URI is CALLBACK. The password of ann is
+// "anns-secret". The client "ci" (secret "builds-secret") gets its own token, as
+// CI jobs do.
 package main
 
 import (
@@ -48,7 +49,7 @@ func serve(address, issuer, callback string) error {
 	return server.ListenAndServe()
 }
 
-// people are those who can sign in.
+// people is the store of users who can sign in.
 type people struct{}
 
 var ann = &storage.User{ID: "1", Username: "ann", Password: "anns-secret", FirstName: "Ann", LastName: "Smith", Email: "ann@example.com", EmailVerified: true}
@@ -69,7 +70,7 @@ func (people) GetUserByUsername(name string) *storage.User {
 
 func (people) ExampleClientID() string { return "" }
 
-// provider knows groups in addition to what the example does, and a job.
+// provider extends the library's example storage with groups and a job client.
 type provider struct {
 	*storage.Storage
 	build *storage.Client
@@ -80,7 +81,7 @@ func (p *provider) SetUserinfoFromToken(ctx context.Context, info *oidc.UserInfo
 	return p.Storage.SetUserinfoFromToken(ctx, info, tokenID, subject, origin)
 }
 
-// job is a client whose tokens can be verified by others.
+// job is a client that gets JWT access tokens, which other services can verify.
 type job struct{ *storage.Client }
 
 func (job) AccessTokenType() op.AccessTokenType { return op.AccessTokenTypeJWT }

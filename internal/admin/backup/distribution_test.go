@@ -86,7 +86,7 @@ func (d *distribution) blob(repository, content string, algorithm digest.Algorit
 // manifest pushes a manifest under a tag or, if that is empty, its digest.
 func (d *distribution) manifest(repository, tag, mediaType string, m any) v1.Descriptor {
 	d.t.Helper()
-	content, err := json.MarshalIndent(m, "", "   ") // as Docker writes them
+	content, err := json.MarshalIndent(m, "", "   ") // indented, as Docker writes manifests
 	require.NoError(d.t, err)
 	x := v1.Descriptor{MediaType: mediaType, Digest: digest.FromBytes(content), Size: int64(len(content))}
 	if tag == "" {
@@ -142,8 +142,8 @@ func TestImportDistribution(t *testing.T) {
 	}
 }
 
-// What registry:2 may have left behind is listed: images of schema 1, files that a
-// crash has left empty, tags of deleted manifests, lost layers.
+// The import reports the defects that registry:2 may leave: schema 1 images,
+// files emptied by a crash, tags of deleted manifests, and lost layers.
 func TestImportDamagedDistribution(t *testing.T) {
 	d := startDistribution(t)
 	config := d.blob("app", "{}", digest.SHA256)

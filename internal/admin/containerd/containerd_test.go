@@ -88,8 +88,8 @@ func TestParseDump(t *testing.T) {
 	}
 }
 
-// The mirror has docker.io/library/app:1, after a login also docker.io/team/app:1, and
-// nothing of other registries.
+// startMirror starts a mirror that has only docker.io/library/app:1 and, after
+// a login, docker.io/team/app:1.
 func startMirror(t *testing.T) (server *httptest.Server, certificate string) {
 	server = httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", manifestTypes[0])
@@ -121,10 +121,10 @@ func TestResolve(t *testing.T) {
 	trusted := fmt.Sprintf("[host.%q]\ncapabilities = [\"pull\", \"resolve\"]\nca = %q\n", server.URL, certificate)
 	for _, test := range []struct {
 		name  string
-		dir   string // of hosts.toml
+		dir   string // the directory of hosts.toml
 		hosts string
 		image string // default: docker.io/library/app:1
-		want  string // answers of the mirrors, or an error; "" if the last has the image
+		want  string // the mirrors' responses or an error; "" if the last mirror has the image
 	}{
 		{name: "for all registries", dir: "_default", hosts: trusted},
 		{name: "for one registry", dir: "docker.io", hosts: trusted},

@@ -16,10 +16,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups/ioservtest"
 )
 
-// On the servers of ELLIPTICS_TEST_REMOTES, in a namespace of its own, or on
-// those of ELLIPTICS_TEST_IOSERV: a node of a group gives up its ids, nothing is
-// repaired meanwhile, its records are moved to the others, and come back when it
-// has its ids again. Its ids are those of before in the end.
+// A node gives up its IDs, and its records move to the group's other nodes,
+// with no repairs in the meantime. They move back when its original IDs are
+// restored. The test uses its own namespace on the servers in
+// ELLIPTICS_TEST_REMOTES, or starts ELLIPTICS_TEST_IOSERV.
 func TestMergeOnServers(t *testing.T) {
 	remotes, groups := ioservtest.Given(t)
 	if len(remotes) == 0 {
@@ -76,7 +76,7 @@ func TestMergeOnServers(t *testing.T) {
 		}
 	}
 	whole("pushed")
-	placer := d.storage.Client.NewSession(group) // what the node has of this test
+	placer := d.storage.Client.NewSession(group) // used to find this test's records on the node
 	has := func() (n int) {
 		ref := elliptics.BackendRef{Group: group, Remote: node.Address, Backend: backend.Backend}
 		for e, err := range placer.IterateBackend(t.Context(), ref, elliptics.Iteration{}) {

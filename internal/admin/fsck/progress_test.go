@@ -11,7 +11,7 @@ import (
 func TestTimeLeft(t *testing.T) {
 	now := time.Now()
 	w := work{all: 1000}
-	w.begin(200, 400) // after an interruption
+	w.begin(200, 400) // resume after an interruption
 	w.begun = now
 	at := func(done, total int64, after time.Duration) time.Duration {
 		return w.left(&Progress{Done: done, Total: total}, now.Add(after))

@@ -45,9 +45,9 @@ type fixture struct {
 	testing.TB
 	ctx     context.Context
 	nodes   *ellipticstest.Cluster // nodes of both registries
-	session *elliptics.Session     // of the old registry
+	session *elliptics.Session     // the old registry's session
 	store   *v1.Store
-	client  *elliptics.Client // of the target
+	client  *elliptics.Client // the target's client
 	groups  []uint32
 	images  *images.Store
 	target  *Target
@@ -175,7 +175,7 @@ type pulled struct {
 	manifest  schema2.Manifest // an OCI manifest has the same fields
 	config    []byte
 	image     ocispec.Image
-	blobs     [][]byte // of the layers
+	blobs     [][]byte // the layers' contents
 	files     map[string]string
 }
 

@@ -39,7 +39,8 @@ func matchesText(pattern, text string) bool {
 
 func path(s string) []string { return strings.Split(s, "/") }
 
-// naive decides as docs/access.md says it, for patterns that have nothing but stars.
+// naive is a simple reference implementation of docs/access.md, for patterns
+// whose only wildcards are stars.
 func naive(a *Access, u User, repository string, action Action) bool {
 	var listed func(list []string) bool
 	listed = func(list []string) bool {
@@ -92,7 +93,7 @@ func naive(a *Access, u User, repository string, action Action) bool {
 	return false
 }
 
-// The decision is the one that a simpler program comes to, for random rules.
+// For random rules, the decision matches the reference implementation.
 func FuzzAccess(f *testing.F) {
 	for seed := range uint64(200) {
 		f.Add(seed)

@@ -25,7 +25,7 @@ func TestAccess(t *testing.T) {
 		user       User
 		repository string
 		action     Action
-		rule       string // "": denied
+		rule       string // the rule that allows it, or "" if denied
 	}{
 		{nobody, "public/app", Pull, "public images"},
 		{nobody, "public", Pull, "public images"},
@@ -102,8 +102,8 @@ func TestAccessChecks(t *testing.T) {
 	}
 }
 
-// What is valid but cannot mean what it seems to is a Doubt, and no error for rules that
-// exist.
+// A valid pattern that is probably a mistake is a Doubt, not an error, so that
+// existing rules keep working.
 func TestDoubts(t *testing.T) {
 	for _, good := range []string{"v1.*", "v*-rc.*", "1.0-beta.*", "v[0-9].*", "{v1,v2}.*", "release-*", "{,x}a", "v{1,3}"} {
 		require.NoError(t, CheckTags(good), good)

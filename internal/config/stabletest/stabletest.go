@@ -1,6 +1,6 @@
-// Package stabletest compares what programs and scripts of users rely on, such as
-// flags, metrics and JSON fields, with the lists in testdata/stable. A name may
-// join such a list, and none may leave it or change its type. It is for tests.
+// Package stabletest checks the interfaces that users' scripts rely on, such as
+// flags, metrics, and JSON fields, against the lists in testdata/stable. Names
+// can be added to these lists, but never removed or given another type.
 package stabletest
 
 import (
@@ -21,9 +21,9 @@ import (
 
 var update = flag.Bool("stable.update", false, "add what is new to testdata/stable")
 
-// Check compares lines with the list of the given name. It fails for each line
-// that the list has and the program no longer has, whatever the flags say, and
-// without -stable.update for each new one.
+// Check compares lines with the named list. A listed line that the program no
+// longer has always fails the test. A new line fails it unless -stable.update
+// is set.
 func Check(t *testing.T, name string, lines []string) {
 	t.Helper()
 	file := filepath.Join(moduleRoot(t), "testdata", "stable", name+".txt")
@@ -121,8 +121,8 @@ func fields(list []string, t reflect.Type, path string) []string {
 	return append(list, path+" number")
 }
 
-// hidden reports whether a field of an embedded struct is not promoted: one on
-// the way to it has a name in JSON.
+// hidden reports whether encoding/json does not promote a field of an embedded
+// struct, because an enclosing field has its own JSON name.
 func hidden(t reflect.Type, f reflect.StructField) bool {
 	for _, i := range f.Index[:len(f.Index)-1] {
 		for t.Kind() == reflect.Pointer {
@@ -136,8 +136,7 @@ func hidden(t reflect.Type, f reflect.StructField) bool {
 	return false
 }
 
-// marshaled returns the JSON type of a Go type that says itself how it is
-// written.
+// marshaled returns the JSON type of a Go type that has a custom marshaler.
 func marshaled(t reflect.Type) (string, bool) {
 	switch {
 	case t == reflect.TypeFor[json.RawMessage]():

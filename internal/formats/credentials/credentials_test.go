@@ -23,7 +23,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 )
 
-// encodings are the ways in which editors save a text.
+// encodings are the text encodings in which editors save files.
 var encodings = map[string]func(text string) []byte{
 	"UTF-8":             func(s string) []byte { return []byte(s) },
 	"UTF-8 with a mark": func(s string) []byte { return []byte("\ufeff" + s) },
@@ -148,7 +148,7 @@ func TestReadCertificates(t *testing.T) {
 	}
 }
 
-// FuzzPlain shows that no text breaks the decoding.
+// FuzzPlain checks that no input makes the decoder panic.
 func FuzzPlain(f *testing.F) {
 	for _, encode := range encodings {
 		f.Add(encode("text \U0001F600"))

@@ -1,6 +1,5 @@
-// Package v1test makes the images of an old registry for tests and pushes them
-// as docker-registry 0.9 did, file by file. It shares no code with the packages
-// that read them.
+// Package v1test builds v1 images for tests, and pushes them file by file as
+// docker-registry 0.9 did. It shares no code with the packages that read them.
 package v1test
 
 import (
@@ -32,14 +31,14 @@ type File struct {
 	Name    string
 	Body    string
 	Mode    int64  // default 0644
-	Symlink string // its target: the file is a symbolic link
-	Link    string // another file: this is a hard link to it
+	Symlink string // if set, the file is a symbolic link to this target
+	Link    string // if set, the file is a hard link to this file
 }
 
-// Compression of a layer, as it is stored.
+// Compression is the format in which a layer is stored.
 type Compression string
 
-// The compressions.
+// These are the supported compressions.
 const (
 	Plain Compression = ""
 	Gzip  Compression = "gzip"
@@ -49,14 +48,15 @@ const (
 // Image is an image of the old registry: a layer on top of a parent.
 type Image struct {
 	Parent      *Image
-	Files       []File // none: an empty layer
+	Files       []File // no files make an empty layer
 	Compression Compression
-	JSON        map[string]any // in addition to what every image has
+	JSON        map[string]any // additional fields for the image's json file
 
 	id string
 }
 
-// ID returns the image's id, which is made of its contents at the first call.
+// ID returns the image's ID, which is derived from its contents on the first
+// call.
 func (i *Image) ID() string {
 	if i.id == "" {
 		h := sha256.New()
@@ -154,8 +154,9 @@ func (i *Image) Layer(t testing.TB) []byte {
 	return b.Bytes()
 }
 
-// Merged returns what a container of the image sees: names and contents, with
-// an arrow before the target of a symbolic link.
+// Merged returns the files that a container of the image sees, as a map from
+// name to content. A symbolic link's content is an arrow followed by its
+// target.
 func (i *Image) Merged() map[string]string {
 	if i == nil {
 		return make(map[string]string)
@@ -208,7 +209,7 @@ func Unpack(t testing.TB, r io.Reader, files map[string]string) {
 	}
 }
 
-// Checksum returns what the registry computed over an image.
+// Checksum returns the checksum that the v1 registry computed for an image.
 func Checksum(description, layer []byte) string {
 	h := sha256.New()
 	h.Write(description)
@@ -238,7 +239,7 @@ func Tag(ctx context.Context, t testing.TB, s *v1.Store, repo, tag, id string) {
 	require.NoError(t, s.Put(ctx, "repositories/"+repo+"/tag_"+tag, []byte(id)))
 }
 
-// PushImage stores an image and those of its ancestors that are not there.
+// PushImage stores an image and any of its ancestors that are missing.
 func PushImage(ctx context.Context, t testing.TB, s *v1.Store, i *Image) {
 	t.Helper()
 	if i.Parent != nil {

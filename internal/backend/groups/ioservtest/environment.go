@@ -8,9 +8,10 @@ import (
 	"testing"
 )
 
-// Given returns the servers of ELLIPTICS_TEST_REMOTES (host:port:family) and the
-// groups of ELLIPTICS_TEST_GROUPS (numbers), on which tests shall run; nil for
-// what is not set. Both are separated by spaces or commas.
+// Given returns the servers and groups that tests should use:
+// ELLIPTICS_TEST_REMOTES (host:port:family) and ELLIPTICS_TEST_GROUPS
+// (numbers), each separated by spaces or commas. It returns nil for an unset
+// variable.
 func Given(t testing.TB) (remotes []string, groups []uint32) {
 	t.Helper()
 	groups, err := parseGroups(os.Getenv("ELLIPTICS_TEST_GROUPS"))

@@ -42,7 +42,7 @@ type Signed struct {
 	Key, TrustedRoot, CA, TSA string
 	// Logged and Timestamped report whether the signature has a log entry or a timestamp.
 	Logged, Timestamped bool
-	Hash                crypto.Hash // of the signature
+	Hash                crypto.Hash // the signature's hash algorithm
 }
 
 // recipe describes a signature. A case changes the recipe of a valid one.
@@ -61,7 +61,7 @@ type recipe struct {
 	certificate *x509.Certificate // a template
 	certified   crypto.Signer     // the key in the certificate; default: key
 
-	log, tsa        *pki // nil: there is no log entry, or no timestamp
+	log, tsa        *pki // nil omits the log entry or the timestamp
 	signedAt        time.Time
 	datesOther      bool // the log entry or timestamp is about another signature
 	logsOtherSigner bool // the log entry has another certificate
