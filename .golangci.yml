@@ -7,7 +7,7 @@ linters:
     - govet
     - ineffassign
     - misspell
-    - nolintlint # an exception says what it is and why
+    - nolintlint # every nolint directive names its linter and gives a reason
     - staticcheck
     - unconvert
     - unused

@@ -1,15 +1,15 @@
-# The verbs that people try first. .ci/run does all of it, in the order that a
-# change must pass.
+# The common development tasks. .ci/run runs all checks that a change must
+# pass.
 
 GO ?= go
 
-# Everything is pure Go. With cgo, Pebble compiles a library in C, and each test
-# is linked by the system's linker.
+# The project is pure Go. With cgo, Pebble would compile a C library, and every
+# test would use the system's linker.
 export CGO_ENABLED ?= 0
 
 .PHONY: help build test test-elliptics race clocks e2e-clocks lint e2e fuzz chaos whole soak bench bench-compare cover dist clean
 
-help: ## say what there is
+help: ## list the targets
 	@sed -nE 's/^([a-z0-9-]+): ## (.*)/  make \1	\2/p' Makefile
 
 build: ## build ./elliptics-registry
@@ -21,20 +21,21 @@ test: ## run the tests: four minutes; they need only Go
 test-elliptics: ## test the client and the driver on three local groups, or on ELLIPTICS_TEST_REMOTES
 	GO="$(GO)" tools/test-elliptics.sh
 
-# The race detector needs cgo; pebble's tag keeps it from compiling Zstandard in C.
-# Each program would sleep for a second before it ends.
+# The race detector needs cgo. The build tag keeps Pebble from compiling
+# Zstandard in C, and GORACE shortens the one-second sleep at the exit of each
+# test binary.
 RACE = GORACE=atexit_sleep_ms=50 CGO_ENABLED=1 $(GO) test -race -tags pebblegozstd -timeout 30m
 
-# Commands are processes that mostly do one thing after the other, with packages that have
-# tests of their own: make soak runs all of theirs.
+# Commands are mostly sequential, and their packages have their own tests, so
+# only the concurrent command tests run here. make soak runs them all.
 race: ## run the tests with the race detector
 	$(RACE) -short ./driver/... ./elliptics/... ./internal/... ./v1/...
 	$(RACE) -short -run 'Progress|Interrupted|WhileClientsPush' ./cmd/...
 
-# Packages that wait for days, or keep what has a date. What a program measures, as in
-# timeouts, is not affected.
+# These packages depend on the date, or on grace periods of days. The offset
+# does not affect timeouts.
 DAYS ?= 2 40 400 4383
-clocks: ## run the tests that depend on the date with clocks that are ahead: DAYS="2 400"
+clocks: ## run the date-dependent tests with the clock set ahead: DAYS="2 400"
 	@dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && \
 	export GOFLAGS="$$GOFLAGS -overlay=$$($(GO) -C tools/clock run . "$$dir")" && \
 	for days in $(DAYS); do \
@@ -42,30 +43,32 @@ clocks: ## run the tests that depend on the date with clocks that are ahead: DAY
 		CLOCK_OFFSET=$$((days * 24))h $(GO) test -short -count 1 ./internal/server/access/... ./internal/images/gc ./internal/store || exit 1; \
 	done
 
-# The clients have the same clock, except those that the system has.
-e2e-clocks: ## push and pull with real clients by a clock that is 40 days ahead
+# Clients that the tests build get the same clock offset; those installed on
+# the system do not.
+e2e-clocks: ## push and pull with real clients, with the clock 40 days ahead
 	@dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && \
 	export GOFLAGS="$$GOFLAGS -overlay=$$($(GO) -C tools/clock run . "$$dir")" && \
 	CLOCK_OFFSET=960h $(GO) test -tags e2e -count 1 -parallel 4 -run '^Test(Docker|Podman|Buildah|Containerd|Skopeo|Crane|Oras|Regctl|Conformance)$$' ./e2e
 
-lint: ## check the form: gofmt, golangci-lint with vet, go.mod
+lint: ## run the linters: gofmt, golangci-lint with vet, go.mod
 	@unformatted=$$(gofmt -l $$(git ls-files '*.go')); [ -z "$$unformatted" ] || { echo "not formatted: $$unformatted" >&2; exit 1; }
 	@lint=$$($(GO) -C tools/lint tool -n golangci-lint) && set -x && \
 		"$$lint" run --allow-parallel-runners --build-tags e2e ./... && \
 		for mod in benchmarks/http tools/notation tools/provider tools/browser tools/faultfs tools/clock; do (cd $$mod && "$$lint" run --allow-parallel-runners ./...) || exit 1; done
 	for mod in $$(git ls-files go.mod "*/go.mod"); do $(GO) -C "$$(dirname "$$mod")" mod tidy -diff || exit 1; done
 
-# The clients mostly wait. Then a minute of make whole for each kind of cluster, always with the same faults, and
-# without the other clock, for which everything would be compiled again.
-e2e: ## run real clients against the program: wants root, docker.io, podman, buildah, skopeo, rpm and cosign
+# The client tests mostly wait, so they run in parallel. Then the chaos test
+# runs for a minute on each kind of cluster, with a fixed seed and without
+# clock offsets, which would require a full rebuild.
+e2e: ## run real clients against the program; needs root, docker.io, podman, buildah, skopeo, rpm and cosign
 	$(GO) test -tags e2e -timeout 30m -parallel 4 ./e2e
 	@dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && \
 	$(GO) build -o "$$dir/elliptics-registry" ./cmd/elliptics-registry && \
 	$(GO) test -tags e2e -timeout 20m -count 1 -run 'TestChaos(Groups|Cluster)$$' ./e2e -for 1m -seed 1 -program "$$dir/elliptics-registry"
 
-# By count: a slow machine can run out of time in the middle of an input, which
-# fails. The fuzzer follows the coverage of this module alone; `go test -fuzz`
-# would compile all others again to follow theirs.
+# FUZZTIME is a count, because with a duration a slow machine can time out in
+# the middle of an input and fail. Only this module is instrumented; `go test
+# -fuzz` would also recompile all dependencies.
 FUZZTIME ?= 5000x
 fuzz: ## run each fuzz target for FUZZTIME
 	@dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && \
@@ -78,10 +81,10 @@ fuzz: ## run each fuzz target for FUZZTIME
 		done; \
 	done
 
-# PROGRAM is another one than this directory's, with its whole path.
+# PROGRAM is the absolute path of a binary to test instead of building one.
 FOR ?= 5m
 SEED ?= 0
-chaos: ## break a cluster of each kind in all ways while clients work, one after the other: FOR=1h SEED=N PROGRAM=FILE
+chaos: ## inject faults into each kind of cluster while clients work: FOR=1h SEED=N PROGRAM=FILE
 	$(GO) test -tags e2e -timeout 0 -count 1 -v -run 'TestChaos(Groups|Cluster)$$' ./e2e -for $(FOR) -seed $(SEED) -program "$(PROGRAM)"
 
 # whole is the previous name of chaos.
@@ -101,16 +104,16 @@ soak: ## run chaos, damage, the models and all races for much longer than CI doe
 bench: ## run the benchmarks, see docs/performance.md
 	$(GO) test -run '^$$' -bench . -short ./...
 
-bench-compare: ## say within ten minutes whether anything is slower than in an older program: OLD=PROGRAM
+bench-compare: ## check for performance regressions against an older binary, in ten minutes: OLD=PROGRAM
 	@[ -n "$(OLD)" ] || { echo "add OLD=PROGRAM: an elliptics-registry that was built before the change" >&2; exit 1; }
 	$(GO) -C benchmarks/http run . -old "$(abspath $(OLD))" -size 128MiB -counts 0.1
 
-cover: ## write cover.html: what the tests reach
+cover: ## write a coverage report to cover.html
 	$(GO) test -coverpkg=./... -coverprofile=cover.out ./...
 	$(GO) tool cover -html=cover.out -o cover.html
 
-dist: ## build what is released into dist/, see docs/install.md
+dist: ## build the release artifacts in dist/, see docs/install.md
 	$(GO) -C tools/dist run .
 
-clean: ## remove what the others have built
+clean: ## remove the build output
 	rm -rf elliptics-registry cover.out cover.html dist

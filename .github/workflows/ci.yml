@@ -25,8 +25,8 @@ jobs:
       - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
           go-version-file: go.mod
-      # .ci/run installs the distribution's Docker, which excludes the one that the
-      # runner has.
+      # .ci/run installs the distribution's Docker, which conflicts with the
+      # runner's.
       - name: Remove the runner's Docker
         run: |
           dpkg-query -W -f '${Package}\n' 'docker-ce*' 'docker-*-plugin' 'containerd.io' 'moby-*' 2>/dev/null |

@@ -16,9 +16,9 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     permissions:
-      contents: write # the release
-      packages: write # the image and the chart
-      id-token: write # signs the provenance
+      contents: write # to create the release
+      packages: write # to publish the image and the chart
+      id-token: write # to sign the provenance
       attestations: write
     env:
       TAG: ${{ github.ref_name }}
@@ -33,7 +33,7 @@ jobs:
       - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
           go-version-file: go.mod
-          cache: false # nothing that another run has left gets into a release
+          cache: false # keep the output of other runs out of a release
       - name: Build programs, packages, images, chart, SBOMs and checksums
         run: make dist
       - name: Attest the provenance of all files

@@ -1,20 +1,21 @@
-# A machine of a cluster: run this on each, here one, two, and three. Any one of
-# them may fail (docs/clusters.md).
+# One machine of a three-machine cluster, which survives the loss of any one
+# (docs/clusters.md). Run this on each of reg1, reg2, and reg3:
 #
 #   docker load -i elliptics-registry_V_image_amd64.tar
-#   docker run --rm elliptics-registry:V cluster secret > cluster.secret    # once: copy the file to the others
+#   docker run --rm elliptics-registry:V cluster secret > cluster.secret    # once; copy the file to the other machines
 #   chown 65532 cluster.secret && chmod 600 cluster.secret
-#   IMAGE=elliptics-registry:V MACHINES=one,two,three docker compose up -d
+#   IMAGE=elliptics-registry:V MACHINES=reg1,reg2,reg3 docker compose up -d
 #   docker push localhost:5000/hello:1
 services:
   registry:
     image: ${IMAGE:-elliptics-registry:latest}
-    command: [serve, --config, /etc/elliptics-registry/config.yml, --cluster, "${MACHINES:?name all machines, as in one,two,three}", --secret, /run/secrets/cluster]
+    command: [serve, --config, /etc/elliptics-registry/config.yml, --cluster, "${MACHINES:?name all machines, as in reg1,reg2,reg3}", --secret, /run/secrets/cluster]
     restart: unless-stopped
     read_only: true
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
-    # The names have to lead to the machines, and their port 5010 here.
+    # Host networking lets the machines reach each other's containers by host
+    # name, on port 5010.
     network_mode: host
     environment:
       # Configure TLS and authentication before other machines can reach it.

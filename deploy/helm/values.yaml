@@ -6,15 +6,17 @@ imagePullSecrets: []
 
 # By default, one registry stores all images on one volume.
 cluster:
-  # Registries that each have all images on a volume of their own: with 3, any
-  # one may fail. Increase the number at any time. Before you decrease it, take out
-  # the last one: kubectl exec NAME-0 -- elliptics-registry cluster remove NAME-2.
-  # Go on when cluster status does not list it any more, and then delete its claim.
-  # To replace a lost volume, delete its claim and its pod.
+  # The number of registries in a cluster, each with all images on its own
+  # volume. With 3, the cluster survives the loss of any one. You can increase
+  # the number at any time. Before you decrease it, remove the last registry:
+  # kubectl exec NAME-0 -- elliptics-registry cluster remove NAME-2. Wait until
+  # cluster status no longer lists it, and then delete its claim. To replace a
+  # lost volume, delete its claim and its pod.
   replicas: 0
-  existingSecret: "" # its key cluster.secret is a secret of elliptics-registry cluster secret; default: a new one
+  existingSecret: "" # a Secret whose key cluster.secret holds the output of "elliptics-registry cluster secret"; default: generated
 
-# Or standalone nodes, each with a full replica: docs/groups.md.
+# Alternatively, the number of standalone nodes, each with a full replica:
+# docs/groups.md.
 nodes: 0
 replicas: 2 # stateless registries for these nodes
 
@@ -24,14 +26,15 @@ persistence:
   storageClassName: "" # default: the default class of the Kubernetes cluster
   existingClaim: "" # a claim for the single registry, instead of a new one
 
-# Where clients find the registry, such as https://registry.example.com. Logins, ingress, and httpRoute need it.
+# The URL that clients use, such as https://registry.example.com. Logins,
+# ingress, and httpRoute need it.
 url: ""
 
-# Who may use the registry once it has a url or a certificate. Without both, and
-# with a section auth in config, only config decides.
+# Authentication, which applies once the registry has a url or a certificate.
+# If it has neither, or if config has an auth section, only config applies.
 auth:
-  enabled: true # false: everybody may do everything, such as behind a proxy that asks for passwords
-  existingSecret: "" # its key htpasswd has the users, with bcrypt hashes; default: a new one with "admin" and a random password
+  enabled: true # false: no login is required, for example behind an authenticating proxy
+  existingSecret: "" # a Secret whose key htpasswd holds the users, with bcrypt hashes; default: "admin" with a random password
   admins: [admin] # users who may delete images and manage the registry; all others can pull and push
   anonymousPull: false # true: pulls need no login
 
@@ -41,7 +44,7 @@ tls:
 # Keys of the registry's configuration that override those of the chart:
 # docs/configuration.md. Do not put passwords here.
 config: {}
-configSecret: "" # an existing Secret with a whole config.yml instead, and other files for /etc/elliptics-registry
+configSecret: "" # an existing Secret with a complete config.yml to use instead, and other files for /etc/elliptics-registry
 # Secrets and ConfigMaps with environment variables for the registries, such as
 # REGISTRY_HTTP_SECRET: [{secretRef: {name: registry}}].
 envFrom: []
@@ -56,7 +59,7 @@ ingress:
   enabled: false
   className: "" # default: the default class of the Kubernetes cluster
   tlsSecret: "" # the certificate for url, which cert-manager can create; default: that of the controller
-  annotations: # for layers of any size; the registry itself ends transfers that stall for a minute
+  annotations: # allow layers of any size; the registry itself aborts transfers that stall for a minute
     nginx.ingress.kubernetes.io/proxy-body-size: "0"
     nginx.ingress.kubernetes.io/proxy-request-buffering: "off"
     nginx.ingress.kubernetes.io/proxy-buffering: "off"
@@ -70,16 +73,16 @@ ingress:
 httpRoute:
   enabled: false
   parentRefs: [] # gateways, such as [{name: public, namespace: gateways}]
-  timeout: 0s # for a whole request; 0s: no limit, "": that of the gateway
+  timeout: 0s # for an entire request; 0s: no limit, "": the gateway's default
   annotations: {}
 
 # For Prometheus Operator and Grafana: docs/monitoring.md.
 metrics:
-  enabled: false # metrics and profiles on port 5001, for all pods of the Kubernetes cluster
-  serviceMonitor: false # have them scraped
+  enabled: false # serve metrics and profiles on port 5001, reachable from all pods of the Kubernetes cluster
+  serviceMonitor: false # a ServiceMonitor that scrapes the metrics
   alerts: false # a PrometheusRule
   dashboard: false # a ConfigMap for Grafana's sidecar
-  labels: {} # by which Prometheus selects the first two, such as {release: prometheus}
+  labels: {} # labels by which Prometheus selects the ServiceMonitor and the PrometheusRule, such as {release: prometheus}
 
 # Schedules of the cluster checks. Each job reads at most rate bytes per second.
 maintenance:
@@ -87,14 +90,15 @@ maintenance:
   scrub: "0 5 15 * *"
   rate: 50MiB
 
-# Snapshots on a volume of their own, which stays when the chart is uninstalled: docs/backup.md.
+# Snapshots on a separate volume, which is kept when the chart is uninstalled:
+# docs/backup.md.
 backup:
   enabled: false
   schedule: "0 3 * * *"
-  keep: 14 # snapshots
+  keep: 14 # the number of snapshots to keep
   size: 200Gi
   storageClassName: "" # default: the default class of the Kubernetes cluster
-  existingClaim: "" # instead of a new one
+  existingClaim: "" # a claim to use instead of creating one
 
 resources:
   requests: {cpu: 100m, memory: 128Mi}
@@ -103,6 +107,6 @@ nodeSelector: {}
 tolerations: []
 affinity: {} # added to the rules that spread nodes and registries over machines
 priorityClassName: ""
-podAnnotations: {} # of registries and nodes
+podAnnotations: {} # for the pods of registries and nodes
 extraVolumes: [] # for the registries and jobs, such as [{name: ca, secret: {secretName: ca}}]
-extraVolumeMounts: [] # where, such as [{name: ca, mountPath: /etc/ca}]
+extraVolumeMounts: [] # mounts for extraVolumes, such as [{name: ca, mountPath: /etc/ca}]

@@ -1,5 +1,5 @@
-# A cluster: three registries, each with all images on its own volume and
-# machine. Any one may fail. Requires Kubernetes 1.31 or later.
+# A cluster of three registries, each with all images on its own volume and
+# machine. It survives the loss of any one. Requires Kubernetes 1.31 or later.
 #
 #   kubectl create namespace registry
 #   elliptics-registry cluster secret > cluster.secret
@@ -42,7 +42,8 @@ spec:
   ports:
     - {name: registry, port: 5000, targetPort: registry}
 ---
-# Gives each registry a name, by which the others find it before it is ready.
+# Gives each registry a DNS name, which its peers can resolve before it is
+# ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -73,8 +74,8 @@ metadata:
 spec:
   serviceName: machines
   replicas: 3
-  podManagementPolicy: Parallel # none is ready before the others have started
-  minReadySeconds: 10 # time to get a vote before the next one restarts
+  podManagementPolicy: Parallel # no pod becomes ready until its peers have started
+  minReadySeconds: 10 # time to become a voter before the next pod restarts
   selector:
     matchLabels: {app.kubernetes.io/name: elliptics-registry, app.kubernetes.io/component: registry}
   template:
@@ -104,7 +105,7 @@ spec:
             - {name: registry, containerPort: 5000}
             - {name: cluster, containerPort: 5010}
           lifecycle:
-            preStop: {sleep: {seconds: 5}} # until the Service has stopped sending requests to this pod
+            preStop: {sleep: {seconds: 5}} # wait until the Service stops sending requests to this pod
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -128,7 +129,7 @@ spec:
             - {name: data, mountPath: /var/lib/elliptics-registry}
             - {name: known, mountPath: /var/lib/elliptics-registry-known}
       volumes:
-        - {name: known, emptyDir: {}} # stays when the machine restarts, perhaps without the disk of a local volume
+        - {name: known, emptyDir: {}} # survives a reboot, so that a missing local volume is detected
         - name: config
           projected:
             sources:
@@ -170,7 +171,7 @@ spec:
         spec:
           restartPolicy: Never
           automountServiceAccountToken: false
-          affinity: # it reads the volume of the first registry, on its machine
+          affinity: # run on the first registry's machine, to read its volume
             podAffinity:
               requiredDuringSchedulingIgnoredDuringExecution:
                 - topologyKey: kubernetes.io/hostname

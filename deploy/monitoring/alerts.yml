@@ -142,7 +142,7 @@ groups:
           summary: "More than 5% of the requests to {{ $labels.instance }} fail."
           description: "See the log."
       - alert: RegistryGarbageStays
-        expr: time() - max(elliptics_registry_review_last_success_timestamp_seconds) > 36 * 3600 # reviewwindow may allow it once a day
+        expr: time() - max(elliptics_registry_review_last_success_timestamp_seconds) > 36 * 3600 # reviewwindow may limit collection to once a day
         labels: {severity: warning}
         annotations:
           summary: "No garbage has been collected for 36 hours: a group may be unreachable."

@@ -50,7 +50,8 @@ storage:
     # One machine: an embedded node stores all data here.
     embedded: /var/lib/elliptics-registry
 
-    # A cluster: the same two lines on each machine, and the same file, which
-    # elliptics-registry cluster secret makes. Its group must be elliptics-registry.
-    #cluster: [one, two, three]
+    # For a cluster, use the same two lines and the same secret file on each
+    # machine. "elliptics-registry cluster secret" generates the secret. The
+    # file's group must be elliptics-registry.
+    #cluster: [reg1, reg2, reg3]
     #secret: /etc/elliptics-registry/cluster.secret

@@ -30,8 +30,9 @@ rpm:
   compression: gzip
 contents:
   - {src: "${PROGRAM}", dst: /usr/bin/elliptics-registry, file_info: {mode: 0755}}
-  # dpkg would ask about each change here once the administrator has changed the
-  # file, so postinstall.sh copies it at the first installation.
+  # As a conffile, dpkg would prompt on every upgrade that changes this file
+  # after the administrator has edited it. postinstall.sh copies it on first
+  # installation instead.
   - {src: deploy/packages/config.yml, dst: /usr/share/elliptics-registry/config.yml, packager: deb, file_info: {mode: 0644}}
   - {src: deploy/packages/config.yml, dst: /etc/elliptics-registry/config.yml, type: config|noreplace, packager: rpm, file_info: {mode: 0640}}
   - {src: deploy/systemd/*.service, dst: /usr/lib/systemd/system/, file_info: {mode: 0644}}
@@ -43,7 +44,7 @@ contents:
   - {src: "${DIST}/completions/zsh", dst: /usr/share/zsh/vendor-completions/_elliptics-registry, packager: deb, file_info: {mode: 0644}}
   - {src: "${DIST}/completions/zsh", dst: /usr/share/zsh/site-functions/_elliptics-registry, packager: rpm, file_info: {mode: 0644}}
   - {src: "${DIST}/completions/fish", dst: /usr/share/fish/vendor_completions.d/elliptics-registry.fish, file_info: {mode: 0644}}
-  # Where the comments of earlier configurations look for it.
+  # The comments in earlier configurations refer to this path.
   - {src: docs/configuration.md, dst: /usr/share/doc/elliptics-registry/configuration.md, type: symlink, file_info: {mode: 0777}}
   - {src: LICENSE, dst: /usr/share/doc/elliptics-registry/copyright, file_info: {mode: 0644}}
   - {src: "${DIST}/THIRD-PARTY-LICENSES", dst: /usr/share/doc/elliptics-registry/THIRD-PARTY-LICENSES, file_info: {mode: 0644}}

@@ -30,7 +30,7 @@ configure:)
 1:) systemctl preset elliptics-registry.service ;;
 *)
 	systemctl try-restart elliptics-registry.service || :
-	# Each is ready before the next one stops.
+	# Restart the nodes one at a time, waiting until each is ready.
 	for node in $(systemctl list-units --plain --no-legend 'elliptics-registry-node@*' | cut -d ' ' -f 1); do
 		systemctl try-restart "$node" || :
 	done

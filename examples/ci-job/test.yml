@@ -1,6 +1,6 @@
-# .github/workflows/test.yml. A registry that lives as long as the job, for images that are
-# not published yet: signatures, several platforms, and test clusters need one. Other CI
-# systems run the same commands.
+# .github/workflows/test.yml. Runs a registry for the duration of a job, for
+# images that are not published yet. Signing, multi-platform builds, and test
+# clusters need one. The same commands work in other CI systems.
 name: test
 on: push
 permissions:

@@ -54,8 +54,8 @@ http:
   #    enabled: true
   #    path: /metrics
 
-# Without authentication, every client has full access. htpasswd and token exclude
-# each other; oidc can stand beside them.
+# Without authentication, every client has full access. htpasswd and token are
+# mutually exclusive; oidc can be combined with either.
 #auth:
 #  htpasswd:
 #    realm: registry.example.com
@@ -72,14 +72,14 @@ http:
 #    autoredirectpath: /auth/token/
 #auth:
 #  oidc:                   # OpenID Connect: see docs/access.md
-#    - name: github        # begins the names of its users: github:acme/shop
+#    - name: github        # prefix of its user names: github:acme/shop
 #      issuer: https://token.actions.githubusercontent.com
 #      audience: registry.example.com
 #      claims: {repository_owner_id: 1234567}   # required in each token
-#      ca: /etc/elliptics-registry/ca.pem       # if the issuer has a certificate of your own
-#      jwks: /etc/elliptics-registry/github.json  # file or address of its signing keys; discovered
-#      user: repository    # the claim with the user's name; sub
-#      groups: teams       # the claim with the user's groups; none
+#      ca: /etc/elliptics-registry/ca.pem       # if the issuer uses a private CA
+#      jwks: /etc/elliptics-registry/github.json  # file or URL of its signing keys; default: discovery
+#      user: repository    # the claim with the user's name; default: sub
+#      groups: teams       # the claim with the user's groups; default: none
 #      signin: false       # true: people sign in at /login, which needs http.host
 #      clientsecret: secret
 #      scopes: [groups]    # in addition to openid, profile, email
@@ -100,20 +100,20 @@ storage:
     embedded: /var/lib/elliptics-registry
     sync: always          # or interval (each second), none
     #listen: 127.0.0.1:1025   # also serve the node over TCP, without authentication
-    #cluster: [one, two, three]            # replicate the embedded node on these machines
+    #cluster: [reg1, reg2, reg3]            # replicate the embedded node on these machines
     #secret: /etc/elliptics-registry/cluster.secret
-    #clusterlisten: 10.0.0.1:5010          # for the other machines; default: every address
+    #clusterlisten: 10.0.0.1:5010          # the address for other cluster machines; default: all interfaces
     #stalereads: all                       # serve tags and accept tokens without a quorum; default: digests
 
-    # A cluster instead of embedded, sync and listen.
+    # Elliptics servers, instead of embedded, sync, and listen.
     #nodes: [db1:1025, db2:1025, db3:1025]   # or host:port:family, 2 for IPv4 and 10 for IPv6
     groups: [1]           # for example [1, 2, 3]: each holds a full replica
 
-    namespace: DOCKER     # of all keys
+    namespace: DOCKER     # the namespace of all keys
     chunksize: 4MiB
-    waittimeout: 5s       # for a reply from a node
-    checktimeout: 20s     # between checks of connections and routes
-    stalltimeout: 1m      # for a push or pull without progress
+    waittimeout: 5s       # timeout for a node's reply
+    checktimeout: 20s     # interval between checks of connections and routes
+    stalltimeout: 1m      # timeout for a push or pull that makes no progress
     writememory: 128MiB   # buffer limit of all pushes
     readmemory: 128MiB    # read-ahead limit of all pulls
     keepdeleted: 24h      # how long deleted images can be restored
@@ -125,7 +125,7 @@ storage:
     nonblockingiothreadnum: 256   # parallel small requests
     maxthreads: 100       # parallel operations; used by the storage driver in other registries only
     #nodeflags: [mix_states]      # no_csum, no_route_list, randomize_states
-    #loglevel: warning    # of the Elliptics client
+    #loglevel: warning    # the Elliptics client's log level
     #verbosity: 1         # the same as loglevel; takes precedence
     #logfile: /var/log/elliptics-client.log
   # Distribution's keys, ignored:
@@ -137,7 +137,7 @@ validation:
   disabled: false         # true: manifests may refer to missing blobs
   #enabled: true          # an older name
   manifests:
-    urls:                 # of layers that are stored elsewhere
+    urls:                 # rules for the URLs of foreign layers
       allow: []
       deny: []
     indexes:
@@ -215,28 +215,28 @@ health:
 #  followdeletions: false
 #  exec: {command: docker-credential-helper, lifetime: 24h}
 #  cachewritetimeout: 5m  # ignored
-#mirror:                  # other registries, beside this one's own images
+#mirror:                  # mirror other registries, alongside this registry's own images
 #  images: [docker.io/library/alpine:3]    # fetched in advance
-#  platforms: [linux/amd64, linux/arm64]   # of images; default: all
+#  platforms: [linux/amd64, linux/arm64]   # platforms to fetch in advance; default: all
 #  space: 500GiB            # for all mirrored images; default: no limit
 #  registries:
 #    - name: docker.io      # images are called docker.io/library/alpine
 #      username: alice
 #      password: secret             # or passwordfile: /run/secrets/docker-hub
 #      exec: {command: docker-credential-helper, lifetime: 24h}
-#      private: ["alice/**"]        # served although the registry hides them from others
+#      private: ["alice/**"]        # private repositories that the cache may serve
 #    - name: registry.example.org
 #      url: https://registry.example.org:5000
 #      repositories: ["team/**"]    # default: all
 #      check: 1m                    # between two checks of a tag with upstream
 #      keep: 90d                    # after the last pull; default: as long as there is space
 #      followdeletions: false
-#signatures:              # whose signatures the web page calls verified
+#signatures:              # the signers whose signatures the web page shows as verified
 #  - file: /etc/elliptics-registry/cosign.pub        # a public key, or certificates of an authority
-#  - file: /etc/elliptics-registry/trusted_root.json # of Sigstore, with issuer and identities
+#  - file: /etc/elliptics-registry/trusted_root.json # a Sigstore trusted root, with issuer and identities
 #    issuer: https://token.actions.githubusercontent.com   # where signers log in
 #    identities: ["https://github.com/acme/**"]
 #    timestamps: /etc/elliptics-registry/tsa.pem     # certificates of timestamp authorities
 #middleware: {}           # refused unless it is empty
-#compatibility: {}        # of registry:2, ignored
-#reporting: {}            # likewise
+#compatibility: {}        # registry:2's key, ignored
+#reporting: {}            # registry:2's key, ignored

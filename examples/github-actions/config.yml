@@ -1,4 +1,4 @@
-# Jobs of GitHub Actions push without a stored secret: GitHub vouches for them.
+# GitHub Actions jobs push without a stored secret, using GitHub's OIDC tokens.
 version: 0.1
 http:
   addr: :443
@@ -13,7 +13,7 @@ auth:
   oidc:
     - name: github
       issuer: https://token.actions.githubusercontent.com
-      audience: registry.example.com   # what the workflow asks for
+      audience: registry.example.com   # the audience that the workflow requests
       claims:
         repository_owner_id: 1234567   # the "id" in https://api.github.com/users/acme
       user: repository                 # jobs of acme/shop are github:acme/shop

@@ -1,6 +1,6 @@
 # A registry for a team, with TLS and passwords.
 #
-#   certificate   from your own authority or from one like Let's Encrypt; a renewed file is used by itself
+#   certificate   from your own CA or a public one; a renewed file is reloaded automatically
 #   passwords     htpasswd -B -c /etc/elliptics-registry/htpasswd alice   (Debian: apache2-utils)
 #   users         docker login registry.example.com
 version: 0.1

@@ -2,7 +2,7 @@ export default [
   {
     rules: {
       eqeqeq: "error",
-      "no-undef": "off", // the compiler knows better
+      "no-undef": "off", // TypeScript checks this more precisely
       "no-unused-vars": "error",
       "no-var": "error",
       "no-implicit-globals": "off",

@@ -32,7 +32,7 @@ after(async () => {
   await registry?.stop();
 });
 
-/** Opens a page, and fails the test for every message of the browser's.
+/** Opens a page, and fails the test on any browser console message.
  * @param {import("node:test").TestContext} t
  * @param {string} path
  * @param {import("playwright-core").BrowserContextOptions} [options] */
@@ -42,7 +42,7 @@ async function open(t, path, options) {
   const page = await context.newPage();
   /** @type {string[]} */
   const messages = [];
-  // A page that does not exist, or wants a login, is an error to the browser, too.
+  // The browser also logs an error for a missing page or a required login.
   page.on("console", (m) => { if (m.type() === "error" && !/\/ui\/(nothing|access|image\/shop\/gone:1)$/.test(m.location().url)) messages.push(m.text()); });
   page.on("pageerror", (e) => messages.push(String(e)));
   t.after(() => assert.deepEqual(messages, []));
@@ -52,7 +52,7 @@ async function open(t, path, options) {
 
 /** @param {import("playwright-core").Page} page */
 async function accessible(page) {
-  await page.evaluate(axe); // a script of the page would break its own policy
+  await page.evaluate(axe); // a script tag would violate the page's Content Security Policy
   const found = await page.evaluate(() => /** @type {any} */ (window).axe.run());
   const violations = found.violations.map((/** @type {any} */ v) => `${v.id}: ${v.nodes.map((/** @type {any} */ n) => n.html).join(" ").slice(0, 300)}`);
   assert.deepEqual(violations, [], page.url());

@@ -6,7 +6,7 @@
 {app.kubernetes.io/name: {{ .Chart.Name }}, app.kubernetes.io/instance: {{ .Release.Name }}, app.kubernetes.io/managed-by: {{ .Release.Service }}}
 {{- end -}}
 
-{{/* What selects the pods of a component: (list . "node"). */}}
+{{/* The labels that select a component's pods: (list . "node"). */}}
 {{- define "registry.selector" -}}
 {{- $root := index . 0 -}}
 {app.kubernetes.io/name: {{ $root.Chart.Name }}, app.kubernetes.io/instance: {{ $root.Release.Name }}, app.kubernetes.io/component: {{ index . 1 }}}
@@ -30,7 +30,7 @@
 {{- end -}}
 {{- end -}}
 
-{{/* The Secret of a cluster. */}}
+{{/* The Secret with the cluster secret. */}}
 {{- define "registry.secret" -}}
 {{ .Values.cluster.existingSecret | default (printf "%s-cluster" (include "registry.name" .)) }}
 {{- end -}}
@@ -126,14 +126,14 @@
 {{- required "ingress and httpRoute need url, such as https://registry.example.com" $host -}}
 {{- end -}}
 
-{{/* Rules of the chart with those of the values: (list . $rules). */}}
+{{/* The chart's affinity rules, merged with those from the values: (list . $rules). */}}
 {{- define "registry.affinity" -}}
 {{- with mustMergeOverwrite (index . 1) (deepCopy (index . 0).Values.affinity) -}}
 affinity: {{ toJson . }}
 {{- end -}}
 {{- end -}}
 
-{{/* A term that means the machine of a component's pods: (list . "node"). */}}
+{{/* An affinity term for the machines that run a component's pods: (list . "node"). */}}
 {{- define "registry.machine" -}}
 {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {{ include "registry.selector" . }}}}
 {{- end -}}

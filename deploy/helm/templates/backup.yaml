@@ -39,7 +39,7 @@ spec:
           {{- if .Values.cluster.replicas }}
           {{- $_ := set $machine.labelSelector.matchLabels "statefulset.kubernetes.io/pod-name" (printf "%s-0" $name) }}
           {{- end }}
-          affinity: # the data is on a volume of the registry's machine
+          affinity: # run on the registry's machine, to read its volume
             podAffinity:
               requiredDuringSchedulingIgnoredDuringExecution:
                 - {{ toJson $machine }}

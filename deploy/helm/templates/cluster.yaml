@@ -12,7 +12,7 @@
 {{- end }}
 {{- end }}
 {{- if not .Values.cluster.existingSecret }}
-# Upgrades keep it. To replace it, see docs/clusters.md.
+# Upgrades keep this secret. To rotate it, see docs/clusters.md.
 apiVersion: v1
 kind: Secret
 metadata:
@@ -21,7 +21,8 @@ metadata:
 data: {{ (lookup "v1" "Secret" .Release.Namespace (include "registry.secret" .)).data | default (dict "cluster.secret" (randAlphaNum 64 | b64enc)) | toJson }}
 ---
 {{- end }}
-# Gives each registry a name, by which the others find it before it is ready.
+# Gives each registry a DNS name, which its peers can resolve before it is
+# ready.
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,7 +1,8 @@
 {{- $name := include "registry.name" . }}
 {{- $selected := merge (include "registry.labels" . | fromYaml) .Values.metrics.labels | toJson }}
 {{- if include "registry.metrics" . }}
-# Apart from the registry's Service, which may be open to other machines.
+# Metrics have their own Service, because the registry's Service may be exposed
+# to other machines.
 apiVersion: v1
 kind: Service
 metadata:

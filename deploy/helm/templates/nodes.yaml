@@ -88,7 +88,7 @@ spec:
             - {name: data, mountPath: /var/lib/elliptics-registry}
             - {name: known, mountPath: /var/lib/elliptics-registry-known}
       volumes:
-        - {name: known, emptyDir: {}} # stays when the machine restarts, perhaps without the disk of a local volume
+        - {name: known, emptyDir: {}} # survives a reboot, so that a missing local volume is detected
 {{- range $job, $args := dict "fsck" (list "fsck" "--repair") "scrub" (list "scrub") }}
 ---
 apiVersion: batch/v1

@@ -45,8 +45,8 @@ spec:
   {{- else if .Values.cluster.replicas }}
   serviceName: {{ $name }}-cluster
   replicas: {{ .Values.cluster.replicas }}
-  podManagementPolicy: Parallel # none is ready before the others have started
-  minReadySeconds: 10 # time to get a vote before the next one restarts
+  podManagementPolicy: Parallel # no pod becomes ready until its peers have started
+  minReadySeconds: 10 # time to become a voter before the next pod restarts
   {{- else }}
   serviceName: {{ $name }}
   replicas: 1 # do not increase: each replica would have separate images
@@ -96,7 +96,7 @@ spec:
             {{- end }}
           {{- if or .Values.nodes .Values.cluster.replicas }}
           lifecycle:
-            preStop: {sleep: {seconds: 5}} # until the Service has stopped sending requests to this pod
+            preStop: {sleep: {seconds: 5}} # wait until the Service stops sending requests to this pod
           {{- end }}
           startupProbe:
             httpGet: {path: /startupz, port: registry, scheme: {{ $scheme }}}
@@ -108,7 +108,7 @@ spec:
             failureThreshold: 6
           readinessProbe:
             httpGet: {path: /readyz, port: registry, scheme: {{ $scheme }}}
-            periodSeconds: 5 # after this fails, a machine that leaves a cluster still serves for 30 seconds
+            periodSeconds: 5 # a machine that leaves a cluster keeps serving for 30 seconds after this probe fails
             timeoutSeconds: 10
           volumeMounts:
             {{- include "registry.mounts" . | nindent 12 }}
@@ -119,7 +119,7 @@ spec:
       volumes:
         {{- include "registry.volumes" . | nindent 8 }}
         {{- if not .Values.nodes }}
-        - {name: known, emptyDir: {}} # stays when the machine restarts, perhaps without the disk of a local volume
+        - {name: known, emptyDir: {}} # survives a reboot, so that a missing local volume is detected
         {{- end }}
         {{- with .Values.persistence.existingClaim }}
         - name: data

@@ -2,7 +2,7 @@
 {{- $name := include "registry.users" . }}
 {{- $password := randAlphaNum 24 }}
 {{- $new := dict "password" (b64enc $password) "htpasswd" (htpasswd "admin" $password | b64enc) }}
-# Upgrades keep the password, and users who were added.
+# Upgrades keep the password, and any users who were added.
 apiVersion: v1
 kind: Secret
 metadata:

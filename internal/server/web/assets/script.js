@@ -1,8 +1,8 @@
 // @ts-check
-// Search while one types, copying, and selecting. Every page works without it.
+// Live search, copy buttons, and tag selection. Every page also works without this script.
 "use strict";
 
-/** Waits for a pause in typing, then replaces the results by those of the server.
+/** Waits for a pause in typing, then replaces the results with the server's.
  * @param {HTMLFormElement} form */
 function searchLive(form) {
   /** @type {ReturnType<typeof setTimeout> | undefined} */
@@ -26,7 +26,7 @@ function searchLive(form) {
       now.replaceWith(next);
       const count = document.querySelector("main > .sub");
       const newCount = page.querySelector("main > .sub");
-      if (count && newCount) count.textContent = newCount.textContent; // which screen readers announce
+      if (count && newCount) count.textContent = newCount.textContent; // screen readers announce the count
       history.replaceState(null, "", url);
       prepare(next);
     } catch (error) {
@@ -45,11 +45,11 @@ function searchLive(form) {
   });
 }
 
-/** Makes a part of the page work that has just come.
+/** Attaches the event handlers to a newly loaded part of the page.
  * @param {ParentNode} root */
 function prepare(root) {
   for (const button of /** @type {NodeListOf<HTMLButtonElement>} */ (root.querySelectorAll("[data-copy]"))) {
-    if (!navigator.clipboard) break; // over plain HTTP there is none
+    if (!navigator.clipboard) break; // the clipboard API needs HTTPS
     button.hidden = false;
     button.addEventListener("click", async () => {
       await navigator.clipboard.writeText(button.dataset.copy ?? "");
@@ -81,7 +81,7 @@ function prepare(root) {
 for (const form of /** @type {NodeListOf<HTMLFormElement>} */ (document.querySelectorAll("form[data-live]"))) searchLive(form);
 prepare(document);
 
-if (document.querySelector("[data-reload]")) setTimeout(() => location.reload(), 2000); // something is being read
+if (document.querySelector("[data-reload]")) setTimeout(() => location.reload(), 2000); // the server is still loading data
 
 document.addEventListener("keydown", (event) => {
   const search = /** @type {HTMLInputElement | null} */ (document.querySelector("input[type=search]"));
