@@ -37,7 +37,7 @@ func voterCount(n int) int { return max(0, n-(1-n%2)) }
 // planChange returns the next configuration. It never lowers the fault tolerance below that of the final
 // configuration, and it keeps a running member that is leaving until all staying members are usable.
 func planChange(members []candidate) plan {
-	var current, pool []candidate
+	current, pool := make([]candidate, 0, 8), make([]candidate, 0, 8)
 	staying, allUsable, anyLeavingRuns := 0, true, false
 	for _, m := range members {
 		if m.voter {

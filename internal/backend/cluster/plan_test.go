@@ -29,7 +29,7 @@ func eachCluster(size int, f func([]candidate)) {
 	}
 	var extend func(members []candidate, first int)
 	extend = func(members []candidate, first int) {
-		if tolerance(votersAmong(members)) >= 0 && slices.ContainsFunc(members, func(m candidate) bool { return !m.leaving }) {
+		if toleranceOf(members) >= 0 && slices.ContainsFunc(members, func(m candidate) bool { return !m.leaving }) {
 			f(members)
 		}
 		for i := first; i < len(kinds) && len(members) < size; i++ {
@@ -46,12 +46,16 @@ func eachCluster(size int, f func([]candidate)) {
 	}
 }
 
-func votersAmong(members []candidate) []candidate {
-	return slices.DeleteFunc(slices.Clone(members), func(m candidate) bool { return !m.voter })
+func isVoter(m candidate) bool { return m.voter }
+
+// toleranceOf returns how many more voters among the members can fail.
+func toleranceOf(members []candidate) int {
+	return count(members, func(m candidate) bool { return m.voter && m.running }) - count(members, isVoter)/2 - 1
 }
 
-// apply returns the members after a plan was carried out, and whether anything has changed.
+// apply carries out a plan in place. It returns the remaining members, and whether anything has changed.
 func (p plan) apply(members []candidate) (next []candidate, changed bool) {
+	next = members[:0]
 	for _, m := range members {
 		voter := slices.Contains(p.voters, m.id)
 		changed = changed || voter != m.voter || slices.Contains(p.remove, m.id)
@@ -65,13 +69,16 @@ func (p plan) apply(members []candidate) (next []candidate, changed bool) {
 // In every cluster of up to seven members, the plans converge, never lower the fault tolerance below both its
 // initial and its final value, and finish the change if all staying members are usable.
 func TestPlansAreSafeAndConverge(t *testing.T) {
+	t.Parallel()
 	size, clusters := 7, 0
 	if testing.Short() {
 		size = 5
 	}
+	var members []candidate
+	var tolerances []int
 	eachCluster(size, func(initial []candidate) {
 		clusters++
-		members, tolerances := initial, []int{tolerance(votersAmong(initial))}
+		members, tolerances = append(members[:0], initial...), append(tolerances[:0], toleranceOf(initial))
 		for changed := true; changed; {
 			p := planChange(members)
 			for _, m := range members {
@@ -80,7 +87,7 @@ func TestPlansAreSafeAndConverge(t *testing.T) {
 				}
 			}
 			members, changed = p.apply(members)
-			if tolerances = append(tolerances, tolerance(votersAmong(members))); len(tolerances) > 5 {
+			if tolerances = append(tolerances, toleranceOf(members)); len(tolerances) > 5 {
 				t.Fatalf("the plans for %+v do not converge", initial)
 			}
 		}
@@ -93,7 +100,7 @@ func TestPlansAreSafeAndConverge(t *testing.T) {
 			if count(members, leavesAndRuns) != count(initial, leavesAndRuns) {
 				t.Fatalf("a running member of %+v is removed before all staying members are usable", initial)
 			}
-		} else if slices.ContainsFunc(members, leaves) || len(votersAmong(members)) != voterCount(len(members)) {
+		} else if slices.ContainsFunc(members, leaves) || count(members, isVoter) != voterCount(len(members)) {
 			t.Fatalf("the change of %+v ends at %+v", initial, members)
 		}
 	})

@@ -40,10 +40,16 @@ func TestSimulation(t *testing.T) {
 	if testing.Short() {
 		seeds = min(seeds, 2)
 	}
+	// Seeds run in parallel, so -failfast alone would not stop them.
+	failFast, hasFailed := flag.Lookup("test.failfast").Value.String() == "true", t.Failed
+	t.Parallel()
 	for seed := *simFirst; seed < *simFirst+seeds; seed++ {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(uint64(seed), 0))
 			simulate(t, []int{2, 3, 3, 3, 3, 4, 5}[rng.IntN(7)], func(t *testing.T, s *site) {
+				if failFast && hasFailed() {
+					t.Skip("another seed has failed")
+				}
 				w := newWorld(s, rng)
 				defer w.end()
 				for round := range incidentsPerSeed {

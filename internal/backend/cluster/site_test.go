@@ -1,3 +1,6 @@
+// The post-quantum key exchange would take a tenth of the time of these tests. Package peers tests it.
+//go:debug tlsmlkem=0
+
 package cluster
 
 import (
@@ -8,6 +11,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -25,7 +29,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(400)
+	goleak.VerifyTestMain(m)
+}
 
 // site is a set of machines in one process. Each runs the real member, Raft, TLS, and storage engine.
 type site struct {
@@ -43,6 +50,7 @@ type site struct {
 
 // newSite returns machines on loopback, for tests of commands, which open real sockets.
 func newSite(t *testing.T, machines int) *site {
+	t.Parallel()
 	s := emptySite(t)
 	for range machines {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -55,6 +63,7 @@ func newSite(t *testing.T, machines int) *site {
 
 // simulate runs a test with the machines reg1, reg2, and so on, on a network in memory and with a simulated clock.
 func simulate(t *testing.T, machines int, test func(*testing.T, *site)) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := emptySite(t)
 		s.net = newMemNet()
@@ -108,12 +117,15 @@ func (s *site) copyDir(name string) string {
 	return dir
 }
 
+// noReserve spares the tests the allocation of 128 MiB for each data directory.
+const noReserve = 1
+
 func (s *site) openNode(dir string) (*node.Node, error) {
 	if s.net == nil {
-		return node.OpenDir(dir, []uint32{1}, node.Config{})
+		return node.OpenDir(dir, []uint32{1}, node.Config{Sync: node.SyncNone, MinFree: noReserve})
 	}
 	// A data directory would have a socket, which keeps the simulated clock from advancing.
-	return node.Open(node.Config{Sync: node.SyncNone, Backends: []node.Backend{{ID: 1, Group: 1, Dir: filepath.Join(dir, "group-1")}}})
+	return node.Open(node.Config{Sync: node.SyncNone, MinFree: noReserve, Backends: []node.Backend{{ID: 1, Group: 1, Dir: filepath.Join(dir, "group-1")}}})
 }
 
 // start starts the machine with a name, and returns when its cluster has formed.
@@ -288,12 +300,16 @@ func (s *site) requireWritten(at string, n int) {
 // await waits until the status of a machine meets a condition, and returns it.
 func (s *site) await(at, what string, condition func(*Status) bool) Status {
 	s.t.Helper()
-	for deadline := time.Now().Add(5 * time.Minute); ; time.Sleep(100 * time.Millisecond) {
+	deadline := time.Now().Add(5 * time.Minute)
+	for pause := 100 * time.Millisecond; ; pause = min(pause+100*time.Millisecond, time.Second) {
 		status := s.at(at).Status(s.t.Context())
 		if condition(&status) {
 			return status
 		}
-		require.True(s.t, time.Now().Before(deadline), "timeout at %s while waiting until %s: %s", at, what, describe(&status))
+		if time.Now().After(deadline) {
+			s.t.Fatalf("timeout at %s while waiting until %s: %s", at, what, describe(&status))
+		}
+		time.Sleep(pause)
 	}
 }
 

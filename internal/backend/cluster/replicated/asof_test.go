@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -36,6 +37,7 @@ func readNumber(ctx context.Context, s replica.Store, key string) (int, error) {
 // Operations on different members each announce something, and then read what the others have announced.
 // Of any two, at least one sees the other; and each sees all that had ended before it began.
 func TestAnnounceThenRead(t *testing.T) {
+	t.Parallel()
 	ms := newMachines(t, 3)
 	for round := 1; round <= 200; round++ {
 		var seen [3][3]int
@@ -67,44 +69,48 @@ func TestAnnounceThenRead(t *testing.T) {
 
 // A member without a majority answers no operation from what an earlier one has confirmed.
 func TestNoReadsWithoutAMajority(t *testing.T) {
-	ms := newMachines(t, 3)
-	s := ms.store(1)
-	require.NoError(t, writeNumber(t.Context(), s, "file:x", 1))
-	ms.stop(2)
-	ms.stop(3)
-	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-	defer cancel()
-	_, err := readNumber(replica.AsOf(ctx, time.Now()), s, "file:x")
-	require.Error(t, err)
+	synctest.Test(t, func(t *testing.T) {
+		ms := newMachines(t, 3)
+		s := ms.store(1)
+		require.NoError(t, writeNumber(t.Context(), s, "file:x", 1))
+		ms.stop(2)
+		ms.stop(3)
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		defer cancel()
+		_, err := readNumber(replica.AsOf(ctx, time.Now()), s, "file:x")
+		require.Error(t, err)
+	})
 }
 
 // The records and the lists of a step are one entry of the log.
 func TestStepIsOneEntry(t *testing.T) {
-	ms := newMachines(t, 3)
-	records, err := store.New(ms.store(1), store.Options{})
-	require.NoError(t, err)
-	defer records.Close()
-	var mu sync.Mutex
-	entries := map[string]bool{}
-	ms.beforeSend.Store(new(func(msg *pb.Message) {
+	synctest.Test(t, func(t *testing.T) {
+		ms := newMachines(t, 3)
+		records, err := store.New(ms.store(1), store.Options{})
+		require.NoError(t, err)
+		defer records.Close()
+		var mu sync.Mutex
+		entries := map[string]bool{}
+		ms.beforeSend.Store(new(func(msg *pb.Message) {
+			mu.Lock()
+			defer mu.Unlock()
+			for _, e := range msg.GetEntries() {
+				if msg.GetType() == pb.MsgApp && len(e.GetData()) > 8 { // A leader's first entry holds only an ID.
+					entries[string(e.GetData())] = true
+				}
+			}
+		}))
+		ts := records.Now()
+		step := []*format.Record{{State: format.StateFile, Timestamp: ts, Name: "a"}, {State: format.StateFile, Timestamp: ts, Name: "b"}}
+		require.NoError(t, records.WriteAll(t.Context(), step, store.Entries{List: "dir:names", Entries: []format.ListEntry{format.Add("a", ts)}}))
+		found, err := records.ReadAll(t.Context(), "a", "b")
+		require.NoError(t, err)
+		require.NotContains(t, found, (*format.Record)(nil))
+		list, err := records.List(t.Context(), "dir:names")
+		require.NoError(t, err)
+		require.True(t, list.Has("a"))
 		mu.Lock()
 		defer mu.Unlock()
-		for _, e := range msg.GetEntries() {
-			if msg.GetType() == pb.MsgApp && len(e.GetData()) > 8 { // A leader's first entry holds only an ID.
-				entries[string(e.GetData())] = true
-			}
-		}
-	}))
-	ts := records.Now()
-	step := []*format.Record{{State: format.StateFile, Timestamp: ts, Name: "a"}, {State: format.StateFile, Timestamp: ts, Name: "b"}}
-	require.NoError(t, records.WriteAll(t.Context(), step, store.Entries{List: "dir:names", Entries: []format.ListEntry{format.Add("a", ts)}}))
-	found, err := records.ReadAll(t.Context(), "a", "b")
-	require.NoError(t, err)
-	require.NotContains(t, found, (*format.Record)(nil))
-	list, err := records.List(t.Context(), "dir:names")
-	require.NoError(t, err)
-	require.True(t, list.Has("a"))
-	mu.Lock()
-	defer mu.Unlock()
-	require.Len(t, entries, 1)
+		require.Len(t, entries, 1)
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -12,34 +13,36 @@ import (
 
 // A slow member does not keep the writer's memory, and gets the content nevertheless.
 func TestSlowMachineKeepsNoMemory(t *testing.T) {
-	ms := newMachines(t, 3)
-	require.NoError(t, ms.store(1).Member().ReadBarrier(t.Context()))
-	slow := make(chan struct{})
-	resume := sync.OnceFunc(func() { close(slow) })
-	defer resume()
-	ms.beforeSendChunk.Store(new(func(to uint64) {
-		if to == 3 {
-			<-slow
+	synctest.Test(t, func(t *testing.T) {
+		ms := newMachines(t, 3)
+		require.NoError(t, ms.store(1).Member().ReadBarrier(t.Context()))
+		slow := make(chan struct{})
+		resume := sync.OnceFunc(func() { close(slow) })
+		defer resume()
+		ms.beforeSendChunk.Store(new(func(to uint64) {
+			if to == 3 {
+				<-slow
+			}
+		}))
+		key, w := chunk(7)
+		want := bytes.Clone(w.Data[0])
+		w.Data = [][]byte{w.Data[0][:10], nil, w.Data[0][10:]}
+		free := make(chan struct{})
+		_, err := ms.store(1).WriteLocal(t.Context(), 1, key, w, func() { close(free) })
+		require.NoError(t, err)
+		<-free
+		for _, part := range w.Data {
+			clear(part)
 		}
-	}))
-	key, w := chunk(7)
-	want := bytes.Clone(w.Data[0])
-	w.Data = [][]byte{w.Data[0][:10], nil, w.Data[0][10:]}
-	free := make(chan struct{})
-	_, err := ms.store(1).WriteLocal(t.Context(), 1, key, w, func() { close(free) })
-	require.NoError(t, err)
-	<-free
-	for _, part := range w.Data {
-		clear(part)
-	}
-	resume()
-	for _, id := range ms.ids() {
-		s := ms.store(id)
-		require.Eventually(t, func() bool {
-			c, err := s.LocalChunk(t.Context(), s.ID(key))
-			return err == nil && bytes.Equal(want, c.Data)
-		}, time.Minute, time.Millisecond, "machine %d", id)
-	}
+		resume()
+		for _, id := range ms.ids() {
+			s := ms.store(id)
+			require.Eventually(t, func() bool {
+				c, err := s.LocalChunk(t.Context(), s.ID(key))
+				return err == nil && bytes.Equal(want, c.Data)
+			}, time.Minute, time.Millisecond, "machine %d", id)
+		}
+	})
 }
 
 // A member whose write of a chunk has failed fetches it, also if it is the writer's own, and if the others
@@ -47,22 +50,24 @@ func TestSlowMachineKeepsNoMemory(t *testing.T) {
 func TestFailedWriteIsMadeUpFor(t *testing.T) {
 	for name, failing := range map[string]uint64{"own": 1, "other": 3} {
 		t.Run(name, func(t *testing.T) {
-			disks := fullDisks(t)
-			ms := newMachines(t, 3)
-			quiet := func() bool {
-				return !slices.ContainsFunc(ms.ids(), func(id uint64) bool { return len(ms.store(id).Missed()) > 0 || !ms.store(id).InSync() })
-			}
-			require.Eventually(t, quiet, time.Minute, time.Millisecond)
-			disks[ms.all[failing].node].noContent.Store(1)
-			disks[ms.all[2].node].delay.Store(int64(time.Second))
-			disks[ms.all[4-failing].node].delay.Store(int64(time.Second))
-			key, w := chunk(7)
-			require.NoError(t, ms.store(1).Write(t.Context(), 1, key, w))
-			s := ms.store(failing)
-			require.Eventually(t, func() bool {
-				_, err := s.LocalChunk(t.Context(), s.ID(key))
-				return err == nil
-			}, 20*time.Second, time.Millisecond)
+			synctest.Test(t, func(t *testing.T) {
+				disks := fullDisks(t)
+				ms := newMachines(t, 3)
+				quiet := func() bool {
+					return !slices.ContainsFunc(ms.ids(), func(id uint64) bool { return len(ms.store(id).Missed()) > 0 || !ms.store(id).InSync() })
+				}
+				require.Eventually(t, quiet, time.Minute, time.Millisecond)
+				disks[ms.all[failing].node].noContent.Store(1)
+				disks[ms.all[2].node].delay.Store(int64(time.Second))
+				disks[ms.all[4-failing].node].delay.Store(int64(time.Second))
+				key, w := chunk(7)
+				require.NoError(t, ms.store(1).Write(t.Context(), 1, key, w))
+				s := ms.store(failing)
+				require.Eventually(t, func() bool {
+					_, err := s.LocalChunk(t.Context(), s.ID(key))
+					return err == nil
+				}, 20*time.Second, time.Millisecond)
+			})
 		})
 	}
 }

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
@@ -45,7 +45,7 @@ func compareAll(t *testing.T, s *replicated.Store, enforce bool) (pass replicate
 // writeOutsideLog adds a record to a member's directory, and starts the member again.
 func (ms *machines) writeOutsideLog(id uint64) *replicated.Store {
 	dir := ms.stop(id)
-	n, err := node.OpenDir(dir, []uint32{1}, node.Config{})
+	n, err := openNode(dir)
 	require.NoError(ms.t, err)
 	require.NoError(ms.t, local.New(n, 1, local.Options{Namespace: "TEST"}).Write(ms.t.Context(), 1, "file:outside", replica.Write{Data: [][]byte{{1}}, Flags: format.FlagsFile}))
 	require.NoError(ms.t, n.Close())
@@ -56,6 +56,7 @@ func (ms *machines) writeOutsideLog(id uint64) *replicated.Store {
 
 // Writes, appends, and removals during a comparison of several ranges cause no false alarm.
 func TestCompareUnderLoad(t *testing.T) {
+	t.Parallel()
 	ms := newMachines(t, 3)
 	const stable = 5000
 	parts := make([]replica.Part, stable)
@@ -92,42 +93,46 @@ func TestCompareUnderLoad(t *testing.T) {
 }
 
 func TestDivergedMemberStaysStopped(t *testing.T) {
-	ms := newMachines(t, 3)
-	v := ms.storeEverywhere(1, false)
-	wrong := ms.writeOutsideLog(3)
+	synctest.Test(t, func(t *testing.T) {
+		ms := newMachines(t, 3)
+		v := ms.storeEverywhere(1, false)
+		wrong := ms.writeOutsideLog(3)
 
-	// Two members that differ cannot tell who is right.
-	dir := ms.stop(2)
-	require.NoError(t, wrong.Member().ReadBarrier(t.Context()))
-	pass := compareAll(t, ms.store(1), true)
-	require.Equal(t, []uint64{3}, pass.Differing)
-	require.Equal(t, []uint64{2}, pass.NotCompared)
-	require.Empty(t, pass.Diverged)
-	require.NoError(t, ms.start(2, dir).store.Member().ReadBarrier(t.Context()))
+		// Two members that differ cannot tell who is right.
+		dir := ms.stop(2)
+		require.NoError(t, wrong.Member().ReadBarrier(t.Context()))
+		pass := compareAll(t, ms.store(1), true)
+		require.Equal(t, []uint64{3}, pass.Differing)
+		require.Equal(t, []uint64{2}, pass.NotCompared)
+		require.Empty(t, pass.Diverged)
+		require.NoError(t, ms.start(2, dir).store.Member().ReadBarrier(t.Context()))
 
-	require.Equal(t, []uint64{3}, compareAll(t, ms.store(1), false).Diverged)
-	require.NoError(t, wrong.Member().Err(), "a dry run stops no member")
-	require.Equal(t, []uint64{3}, compareAll(t, ms.store(1), true).Diverged)
-	require.ErrorIs(t, wrong.Member().Err(), consensus.ErrDiverged)
+		require.Equal(t, []uint64{3}, compareAll(t, ms.store(1), false).Diverged)
+		require.NoError(t, wrong.Member().Err(), "a dry run stops no member")
+		require.Equal(t, []uint64{3}, compareAll(t, ms.store(1), true).Diverged)
+		require.ErrorIs(t, wrong.Member().Err(), consensus.ErrDiverged)
 
-	wrong = ms.start(3, ms.stop(3)).store
-	require.ErrorIs(t, wrong.Member().Err(), consensus.ErrDiverged)
-	ctx, _ := permitStale(t.Context())
-	err := v.read(ctx, wrong)
-	require.Error(t, err)
-	require.False(t, replica.IsLost(err), err)
-	kept, err := wrong.ReadLocal(t.Context(), "file:outside", 0, 0)
-	require.NoError(t, err, "its data can still be exported")
-	kept.Release()
-	require.NoError(t, v.read(t.Context(), ms.store(1)))
+		wrong = ms.start(3, ms.stop(3)).store
+		require.ErrorIs(t, wrong.Member().Err(), consensus.ErrDiverged)
+		ctx, _ := permitStale(t.Context())
+		err := v.read(ctx, wrong)
+		require.Error(t, err)
+		require.False(t, replica.IsLost(err), err)
+		kept, err := wrong.ReadLocal(t.Context(), "file:outside", 0, 0)
+		require.NoError(t, err, "its data can still be exported")
+		kept.Release()
+		require.NoError(t, v.read(t.Context(), ms.store(1)))
+	})
 }
 
 func TestCompareInBackground(t *testing.T) {
-	ms := newMachines(t, 3)
-	ms.storeEverywhere(1, false)
-	ms.writeOutsideLog(3)
-	ms.config.CompareInterval = time.Millisecond
-	wrong := ms.start(3, ms.stop(3)).store
-	require.Eventually(t, func() bool { return errors.Is(wrong.Member().Err(), consensus.ErrDiverged) }, time.Minute, 10*time.Millisecond)
-	require.Equal(t, []uint64{3}, wrong.LastComparison().Diverged)
+	synctest.Test(t, func(t *testing.T) {
+		ms := newMachines(t, 3)
+		ms.storeEverywhere(1, false)
+		ms.writeOutsideLog(3)
+		ms.config.CompareInterval = time.Millisecond
+		wrong := ms.start(3, ms.stop(3)).store
+		require.Eventually(t, func() bool { return errors.Is(wrong.Member().Err(), consensus.ErrDiverged) }, time.Minute, 10*time.Millisecond)
+		require.Equal(t, []uint64{3}, wrong.LastComparison().Diverged)
+	})
 }

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -82,126 +83,138 @@ func (ms *machines) readers(id uint64) []replica.Store {
 // What is damaged on one member is read from another one, and repaired. It counts as lost only if it is
 // on all of them: then a registry hides the blob from the whole cluster.
 func TestDamage(t *testing.T) {
-	ms := newMachines(t, 3)
-	ctx := t.Context()
-	seed := byte(0)
-	each := func(f func(v stored, reader replica.Store)) {
-		for _, isChunk := range []bool{true, false} {
-			for _, reader := range ms.readers(1) {
-				seed++
-				f(ms.storeEverywhere(seed, isChunk), reader)
+	synctest.Test(t, func(t *testing.T) {
+		ms := newMachines(t, 3)
+		ctx := t.Context()
+		seed := byte(0)
+		each := func(f func(v stored, reader replica.Store)) {
+			for _, isChunk := range []bool{true, false} {
+				for _, reader := range ms.readers(1) {
+					seed++
+					f(ms.storeEverywhere(seed, isChunk), reader)
+				}
 			}
 		}
-	}
-	each(func(v stored, reader replica.Store) {
-		ms.damage(1, v)
-		ms.damage(2, v)
-		require.NoError(t, v.read(ctx, reader), v.key)
-		ms.damage(3, v)
-		require.NoError(t, v.read(ctx, reader), "%s was not repaired", v.key)
-	})
-	each(func(v stored, reader replica.Store) {
-		for _, id := range ms.ids() {
-			ms.damage(id, v)
+		each(func(v stored, reader replica.Store) {
+			ms.damage(1, v)
+			ms.damage(2, v)
+			require.NoError(t, v.read(ctx, reader), v.key)
+			ms.damage(3, v)
+			require.NoError(t, v.read(ctx, reader), "%s was not repaired", v.key)
+		})
+		each(func(v stored, reader replica.Store) {
+			for _, id := range ms.ids() {
+				ms.damage(id, v)
+			}
+			err := v.read(ctx, reader)
+			require.True(t, replica.IsDamage(err), "%s: %v", v.key, err)
+		})
+		var values []stored
+		each(func(v stored, _ replica.Store) { values = append(values, v) })
+		ms.stop(3)
+		require.NoError(t, ms.store(1).Member().ReadBarrier(ctx))
+		for i, v := range values {
+			ms.damage(1, v)
+			ms.damage(2, v)
+			err := v.read(ctx, ms.readers(1)[i%2])
+			require.Error(t, err, v.key)
+			require.False(t, replica.IsLost(err), "%s may be on the machine that is away: %v", v.key, err)
 		}
-		err := v.read(ctx, reader)
-		require.True(t, replica.IsDamage(err), "%s: %v", v.key, err)
-	})
-	var values []stored
-	each(func(v stored, _ replica.Store) { values = append(values, v) })
-	ms.stop(3)
-	require.NoError(t, ms.store(1).Member().ReadBarrier(ctx))
-	for i, v := range values {
-		ms.damage(1, v)
-		ms.damage(2, v)
-		err := v.read(ctx, ms.readers(1)[i%2])
-		require.Error(t, err, v.key)
-		require.False(t, replica.IsLost(err), "%s may be on the machine that is away: %v", v.key, err)
-	}
-	for _, reader := range ms.readers(1) {
-		for _, key := range []string{"file:none", format.ChunkKey(format.ContentID{99}, 0)} {
-			require.True(t, replica.IsNotFound(stored{key: key}.read(ctx, reader)), key)
+		for _, reader := range ms.readers(1) {
+			for _, key := range []string{"file:none", format.ChunkKey(format.ContentID{99}, 0)} {
+				require.True(t, replica.IsNotFound(stored{key: key}.read(ctx, reader)), key)
+			}
 		}
-	}
+	})
 }
 
 // A member finds and repairs damage in unread data, and the metrics count the repairs.
 func TestVerify(t *testing.T) {
-	ms := newMachines(t, 3)
-	values := []stored{ms.storeEverywhere(1, false), ms.storeEverywhere(2, true), ms.storeEverywhere(3, true)}
-	lost := ms.storeEverywhere(4, true)
-	ms.config.VerifyInterval = time.Microsecond
-	store := ms.start(1, ms.stop(1)).store
-	groups, err := replica.New(store, replica.Options{})
-	require.NoError(t, err)
-	defer groups.Life.Close()
-	for _, id := range []uint64{3, 2, 1} {
-		require.Eventually(t, ms.store(id).InSync, time.Minute, 10*time.Millisecond)
-		ms.damage(id, lost)
-	}
-	for _, v := range values {
-		ms.damage(1, v)
-	}
-	require.EventuallyWithT(t, func(t *assert.CollectT) {
-		assert.Equal(t, map[string]uint64{"record": 1, "content": 2, "list": 0}, groups.Stats().Groups[0].Repaired)
-	}, 3*time.Minute, 10*time.Millisecond)
-	for _, v := range values {
-		ms.damage(2, v)
-		ms.damage(3, v)
-		require.NoError(t, v.read(t.Context(), store), v.key)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		ms := newMachines(t, 3)
+		values := []stored{ms.storeEverywhere(1, false), ms.storeEverywhere(2, true), ms.storeEverywhere(3, true)}
+		lost := ms.storeEverywhere(4, true)
+		ms.config.VerifyInterval = time.Microsecond
+		store := ms.start(1, ms.stop(1)).store
+		groups, err := replica.New(store, replica.Options{})
+		require.NoError(t, err)
+		defer groups.Life.Close()
+		for _, id := range []uint64{3, 2, 1} {
+			require.Eventually(t, ms.store(id).InSync, time.Minute, 10*time.Millisecond)
+			ms.damage(id, lost)
+		}
+		for _, v := range values {
+			ms.damage(1, v)
+		}
+		require.EventuallyWithT(t, func(t *assert.CollectT) {
+			assert.Equal(t, map[string]uint64{"record": 1, "content": 2, "list": 0}, groups.Stats().Groups[0].Repaired)
+		}, 3*time.Minute, 10*time.Millisecond)
+		for _, v := range values {
+			ms.damage(2, v)
+			ms.damage(3, v)
+			require.NoError(t, v.read(t.Context(), store), v.key)
+		}
+	})
 }
 
 // A member that hangs does not keep another from getting a good copy from the third.
 func TestRepairPastAHungMachine(t *testing.T) {
-	ms := newMachines(t, 3)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	for seed := range byte(6) { // members are asked for chunks in random order
-		v := ms.storeEverywhere(seed, seed > 0)
-		ms.damage(1, v)
-		ms.hung.Store(2)
-		require.NoError(t, v.read(ctx, ms.store(1)), v.key)
-		ms.hung.Store(0)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		ms := newMachines(t, 3)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		for seed := range byte(6) { // members are asked for chunks in random order
+			v := ms.storeEverywhere(seed, seed > 0)
+			ms.damage(1, v)
+			ms.hung.Store(2)
+			require.NoError(t, v.read(ctx, ms.store(1)), v.key)
+			ms.hung.Store(0)
+		}
+	})
 }
 
 // A member without room for a chunk serves it from the others, and tells no tool that it is lost.
 func TestReadWithoutSpace(t *testing.T) {
-	disks := fullDisks(t)
-	ms := newMachines(t, 3)
-	disks[ms.all[3].node].noContent.Store(1 << 30)
-	v := ms.storeEverywhere(1, true)
-	require.True(t, replica.IsNoSpace(v.read(t.Context(), ms.all[3].outside)))
-	_, err := ms.all[3].outside.Read(t.Context(), 1, v.key, 0, 0)
-	require.True(t, replica.IsNoSpace(err), err)
+	synctest.Test(t, func(t *testing.T) {
+		disks := fullDisks(t)
+		ms := newMachines(t, 3)
+		disks[ms.all[3].node].noContent.Store(1 << 30)
+		v := ms.storeEverywhere(1, true)
+		require.True(t, replica.IsNoSpace(v.read(t.Context(), ms.all[3].outside)))
+		_, err := ms.all[3].outside.Read(t.Context(), 1, v.key, 0, 0)
+		require.True(t, replica.IsNoSpace(err), err)
+	})
 }
 
 // Damage in entries that were applied long ago does not keep a member from starting.
 func TestDamagedOldEntry(t *testing.T) {
-	ms := newMachinesWith(t, 3, replicated.Config{LogCapacity: 64})
-	v := ms.storeEverywhere(1, false)
-	for i := range 20 {
-		require.NoError(t, writeNumber(t.Context(), ms.store(3), "file:later", i))
-	}
-	ms.damage(3, v)
-	back := ms.start(3, ms.stop(3))
-	require.Eventually(t, func() bool { return v.read(t.Context(), back.store) == nil }, time.Minute, 10*time.Millisecond)
+	synctest.Test(t, func(t *testing.T) {
+		ms := newMachinesWith(t, 3, replicated.Config{LogCapacity: 64})
+		v := ms.storeEverywhere(1, false)
+		for i := range 20 {
+			require.NoError(t, writeNumber(t.Context(), ms.store(3), "file:later", i))
+		}
+		ms.damage(3, v)
+		back := ms.start(3, ms.stop(3))
+		require.Eventually(t, func() bool { return v.read(t.Context(), back.store) == nil }, time.Minute, 10*time.Millisecond)
+	})
 }
 
 // Damage in a record, and in the log, does not keep a member from copying everything to one that is far behind.
 func TestCopyOfDamagedRecords(t *testing.T) {
-	const places = 64
-	ms := newMachinesWith(t, 3, replicated.Config{LogCapacity: places})
-	dir := ms.stop(3)
-	for i := range 2 * places {
-		require.NoError(t, writeNumber(t.Context(), ms.store(1), "file:earlier", i))
-	}
-	v := ms.storeEverywhere(1, false)
-	for i := range places / 2 {
-		require.NoError(t, writeNumber(t.Context(), ms.store(1), "file:later", i))
-	}
-	ms.damage(ms.store(1).Member().Status().Leader, v)
-	back := ms.start(3, dir)
-	require.NoError(t, v.read(t.Context(), back.store))
+	synctest.Test(t, func(t *testing.T) {
+		const places = 64
+		ms := newMachinesWith(t, 3, replicated.Config{LogCapacity: places})
+		dir := ms.stop(3)
+		for i := range 2 * places {
+			require.NoError(t, writeNumber(t.Context(), ms.store(1), "file:earlier", i))
+		}
+		v := ms.storeEverywhere(1, false)
+		for i := range places / 2 {
+			require.NoError(t, writeNumber(t.Context(), ms.store(1), "file:later", i))
+		}
+		ms.damage(ms.store(1).Member().Status().Leader, v)
+		back := ms.start(3, dir)
+		require.NoError(t, v.read(t.Context(), back.store))
+	})
 }

@@ -2,6 +2,7 @@ package replicated_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -11,28 +12,30 @@ import (
 
 // A member whose syncs hang reports it, and lets no more work pile up. It recovers with its disk.
 func TestHungDisk(t *testing.T) {
-	disks := fullDisks(t)
-	ms := newMachines(t, 3)
-	ctx := t.Context()
-	ms.config.FailFastAfter = 3 * time.Second
-	m := ms.start(3, ms.stop(3))
-	hang := make(chan struct{})
-	disks[m.node].hang.Store(&hang)
-	require.NoError(t, writeNumber(ctx, ms.store(1), "file:number", 1))
-	require.Eventually(t, func() bool { return m.store.Failure() != nil }, time.Minute, 10*time.Millisecond)
-	require.ErrorContains(t, m.store.Failure(), "the disk does not answer")
+	synctest.Test(t, func(t *testing.T) {
+		disks := fullDisks(t)
+		ms := newMachines(t, 3)
+		ctx := t.Context()
+		ms.config.FailFastAfter = 3 * time.Second
+		m := ms.start(3, ms.stop(3))
+		hang := make(chan struct{})
+		disks[m.node].hang.Store(&hang)
+		require.NoError(t, writeNumber(ctx, ms.store(1), "file:number", 1))
+		require.Eventually(t, func() bool { return m.store.Failure() != nil }, time.Minute, 10*time.Millisecond)
+		require.ErrorContains(t, m.store.Failure(), "the disk does not answer")
 
-	_, err := m.store.Admit(ctx)
-	require.ErrorContains(t, err, "the disk does not answer")
-	_, _, err = m.store.List(ctx, wire.ID{})
-	require.ErrorContains(t, err, "the disk does not answer")
-	require.ErrorContains(t, writeNumber(ctx, m.store, "file:number", 2), "the disk does not answer")
-	require.ErrorContains(t, stored{key: "file:number"}.read(ctx, m.store), "the disk does not answer")
-	key, w := chunk(1)
-	require.ErrorContains(t, m.store.Write(ctx, 1, key, w), "the disk does not answer")
+		_, err := m.store.Admit(ctx)
+		require.ErrorContains(t, err, "the disk does not answer")
+		_, _, err = m.store.List(ctx, wire.ID{})
+		require.ErrorContains(t, err, "the disk does not answer")
+		require.ErrorContains(t, writeNumber(ctx, m.store, "file:number", 2), "the disk does not answer")
+		require.ErrorContains(t, stored{key: "file:number"}.read(ctx, m.store), "the disk does not answer")
+		key, w := chunk(1)
+		require.ErrorContains(t, m.store.Write(ctx, 1, key, w), "the disk does not answer")
 
-	close(hang)
-	require.Eventually(t, func() bool {
-		return m.store.Failure() == nil && writeNumber(ctx, m.store, "file:number", 3) == nil
-	}, time.Minute, 10*time.Millisecond)
+		close(hang)
+		require.Eventually(t, func() bool {
+			return m.store.Failure() == nil && writeNumber(ctx, m.store, "file:number", 3) == nil
+		}, time.Minute, 10*time.Millisecond)
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -15,25 +16,27 @@ import (
 // A member that has been without a majority for a while refuses requests without waiting. They have no
 // effect, and it serves again when another member returns.
 func TestRefusalWithoutMajority(t *testing.T) {
-	ms := newMachines(t, 3)
-	v := ms.storeEverywhere(1, false)
-	dirs := []string{ms.stop(1), ms.stop(2), ms.stop(3)}
-	ms.config.FailFastAfter = 2 * time.Second
-	s := ms.start(1, dirs[0]).store
-	require.Eventually(t, func() bool {
-		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
-		defer cancel()
-		return errors.Is(v.read(ctx, s), replica.ErrNoMajority)
-	}, time.Minute, 10*time.Millisecond)
-	write := replica.Write{Data: [][]byte{[]byte("refused")}, Flags: format.FlagsFile, Timestamp: 6}
-	require.ErrorIs(t, s.Write(t.Context(), 1, v.key, write), replica.ErrNoMajority)
-	require.ErrorIs(t, s.Remove(t.Context(), 1, v.key), replica.ErrNoMajority)
-	parts := []replica.Part{{Key: v.key, Write: &write}}
-	s.Batch(t.Context(), 1, parts)
-	require.ErrorIs(t, parts[0].Err, replica.ErrNoMajority)
+	synctest.Test(t, func(t *testing.T) {
+		ms := newMachines(t, 3)
+		v := ms.storeEverywhere(1, false)
+		dirs := []string{ms.stop(1), ms.stop(2), ms.stop(3)}
+		ms.config.FailFastAfter = 2 * time.Second
+		s := ms.start(1, dirs[0]).store
+		require.Eventually(t, func() bool {
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+			defer cancel()
+			return errors.Is(v.read(ctx, s), replica.ErrNoMajority)
+		}, time.Minute, 10*time.Millisecond)
+		write := replica.Write{Data: [][]byte{[]byte("refused")}, Flags: format.FlagsFile, Timestamp: 6}
+		require.ErrorIs(t, s.Write(t.Context(), 1, v.key, write), replica.ErrNoMajority)
+		require.ErrorIs(t, s.Remove(t.Context(), 1, v.key), replica.ErrNoMajority)
+		parts := []replica.Part{{Key: v.key, Write: &write}}
+		s.Batch(t.Context(), 1, parts)
+		require.ErrorIs(t, parts[0].Err, replica.ErrNoMajority)
 
-	ms.start(2, dirs[1])
-	for _, id := range ms.ids() {
-		require.Eventually(t, func() bool { return v.read(t.Context(), ms.store(id)) == nil }, time.Minute, 10*time.Millisecond)
-	}
+		ms.start(2, dirs[1])
+		for _, id := range ms.ids() {
+			require.Eventually(t, func() bool { return v.read(t.Context(), ms.store(id)) == nil }, time.Minute, 10*time.Millisecond)
+		}
+	})
 }

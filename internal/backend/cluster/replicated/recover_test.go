@@ -5,11 +5,11 @@ import (
 	"context"
 	"log/slog"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/local"
@@ -21,63 +21,71 @@ func onlyMember() bool { return true }
 
 // The damage hits a record and its log entry. The only member loses that record, and nothing else.
 func TestOnlyMemberSurvivesDamagedLog(t *testing.T) {
-	ms := newMachinesWith(t, 1, replicated.Config{OnlyMember: onlyMember})
-	before, broken, after := ms.storeEverywhere(1, false), ms.storeEverywhere(2, false), ms.storeEverywhere(3, false)
-	ms.damage(1, broken)
-	s := ms.start(1, ms.stop(1)).store
-	require.NoError(t, before.read(t.Context(), s))
-	require.NoError(t, after.read(t.Context(), s))
-	require.True(t, replica.IsDamage(broken.read(t.Context(), s)))
-	ms.storeEverywhere(2, false)
+	synctest.Test(t, func(t *testing.T) {
+		ms := newMachinesWith(t, 1, replicated.Config{OnlyMember: onlyMember})
+		before, broken, after := ms.storeEverywhere(1, false), ms.storeEverywhere(2, false), ms.storeEverywhere(3, false)
+		ms.damage(1, broken)
+		s := ms.start(1, ms.stop(1)).store
+		require.NoError(t, before.read(t.Context(), s))
+		require.NoError(t, after.read(t.Context(), s))
+		require.True(t, replica.IsDamage(broken.read(t.Context(), s)))
+		ms.storeEverywhere(2, false)
+	})
 }
 
 // A member with peers must not decide alone what is lost. The advice keeps its data.
 func TestDamagedLogWithPeers(t *testing.T) {
-	ms := newMachines(t, 3)
-	ms.damage(3, ms.storeEverywhere(1, false))
-	n, err := node.OpenDir(ms.stop(3), []uint32{1}, node.Config{})
-	require.NoError(t, err)
-	defer n.Close()
-	s, err := replicated.New(n, 1, local.Options{})
-	require.NoError(t, err)
-	defer s.Close()
-	err = s.Start(replicated.Config{ID: 3, Peers: ms, Logger: slog.New(slog.DiscardHandler)})
-	require.ErrorContains(t, err, "keep this data directory")
+	synctest.Test(t, func(t *testing.T) {
+		ms := newMachines(t, 3)
+		ms.damage(3, ms.storeEverywhere(1, false))
+		n, err := openNode(ms.stop(3))
+		require.NoError(t, err)
+		defer n.Close()
+		s, err := replicated.New(n, 1, local.Options{})
+		require.NoError(t, err)
+		defer s.Close()
+		err = s.Start(replicated.Config{ID: 3, Peers: ms, Logger: slog.New(slog.DiscardHandler)})
+		require.ErrorContains(t, err, "keep this data directory")
+	})
 }
 
 // A conditional write needs the data of its record. Without a good copy, the member must go on anyway.
 func TestConditionalWriteOfLostRecord(t *testing.T) {
-	ms := newMachinesWith(t, 1, replicated.Config{OnlyMember: onlyMember})
-	intact, broken := ms.storeEverywhere(1, false), ms.storeEverywhere(2, false)
-	for i := range 3 { // Raft reads recent entries from memory.
-		require.NoError(t, writeNumber(t.Context(), ms.store(1), "file:later", i))
-	}
-	ms.damage(1, broken)
-	s := ms.store(1)
-	require.Error(t, s.Write(t.Context(), 1, broken.key, replica.Write{Data: [][]byte{{1}}, Flags: format.FlagsFile, Timestamp: 6, IfSum: new([64]byte)}))
-	require.Eventually(t, func() bool { return intact.read(t.Context(), s) == nil }, time.Minute, 10*time.Millisecond)
+	synctest.Test(t, func(t *testing.T) {
+		ms := newMachinesWith(t, 1, replicated.Config{OnlyMember: onlyMember})
+		intact, broken := ms.storeEverywhere(1, false), ms.storeEverywhere(2, false)
+		for i := range 3 { // Raft reads recent entries from memory.
+			require.NoError(t, writeNumber(t.Context(), ms.store(1), "file:later", i))
+		}
+		ms.damage(1, broken)
+		s := ms.store(1)
+		require.Error(t, s.Write(t.Context(), 1, broken.key, replica.Write{Data: [][]byte{{1}}, Flags: format.FlagsFile, Timestamp: 6, IfSum: new([64]byte)}))
+		require.Eventually(t, func() bool { return intact.read(t.Context(), s) == nil }, time.Minute, 10*time.Millisecond)
+	})
 }
 
 // A record that is damaged on the only voter does not block the snapshot for a new member.
 func TestGrowWithLostRecord(t *testing.T) {
-	ms := newMachinesWith(t, 1, replicated.Config{LogCapacity: 16})
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
-	intact, broken := ms.storeEverywhere(1, false), ms.storeEverywhere(2, false)
-	for i := range 40 {
-		require.NoError(t, writeNumber(ctx, ms.store(1), "file:later", i))
-	}
-	ms.damage(1, broken)
-	ms.voters = nil
-	added := ms.start(2, t.TempDir()).store
-	require.NoError(t, ms.store(1).Member().Do(ctx, func(m *consensus.Member) error { return m.AddLearner(2) }))
-	require.Eventually(t, func() bool { return intact.read(ctx, added) == nil }, time.Minute, 10*time.Millisecond)
+	synctest.Test(t, func(t *testing.T) {
+		ms := newMachinesWith(t, 1, replicated.Config{LogCapacity: 16})
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		defer cancel()
+		intact, broken := ms.storeEverywhere(1, false), ms.storeEverywhere(2, false)
+		for i := range 40 {
+			require.NoError(t, writeNumber(ctx, ms.store(1), "file:later", i))
+		}
+		ms.damage(1, broken)
+		ms.voters = nil
+		added := ms.start(2, t.TempDir()).store
+		require.NoError(t, ms.store(1).Member().Do(ctx, func(m *consensus.Member) error { return m.AddLearner(2) }))
+		require.Eventually(t, func() bool { return intact.read(ctx, added) == nil }, time.Minute, 10*time.Millisecond)
 
-	// The damage is kept, so that the checksum of the record itself reveals it.
-	v, err := added.Read(ctx, 1, broken.key, 0, 0)
-	require.NoError(t, err)
-	defer v.Release()
-	want := bytes.Clone(broken.data)
-	want[200]++
-	require.True(t, bytes.Equal(want, v.Data))
+		// The damage is kept, so that the checksum of the record itself reveals it.
+		v, err := added.Read(ctx, 1, broken.key, 0, 0)
+		require.NoError(t, err)
+		defer v.Release()
+		want := bytes.Clone(broken.data)
+		want[200]++
+		require.True(t, bytes.Equal(want, v.Data))
+	})
 }

@@ -3,6 +3,7 @@ package replicated_test
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -15,32 +16,34 @@ import (
 // The reason why a member stopped is about another record. It must not be mistaken for the status of the
 // record that a client, a tool, or a peer asked for.
 func TestStoppedMemberReportsNothingAsLost(t *testing.T) {
-	ms := newMachines(t, 3)
-	ctx := t.Context()
-	intact, broken := ms.storeEverywhere(1, false), ms.storeEverywhere(2, false)
-	stopped := ms.store(3)
-	ms.damage(3, broken)
-	ms.stop(2)
-	ms.hung.Store(1) // keeps member 3 from repairing the record
-	conditional := replica.Write{Data: [][]byte{{1}}, Flags: format.FlagsFile, Timestamp: 6, IfSum: new([64]byte)}
-	require.Eventually(t, func() bool {
-		_ = ms.store(1).Write(ctx, 1, broken.key, conditional)
-		return stopped.Member().Err() != nil
-	}, time.Minute, 10*time.Millisecond)
-	require.ErrorIs(t, stopped.Member().Err(), consensus.ErrStopped)
+	synctest.Test(t, func(t *testing.T) {
+		ms := newMachines(t, 3)
+		ctx := t.Context()
+		intact, broken := ms.storeEverywhere(1, false), ms.storeEverywhere(2, false)
+		stopped := ms.store(3)
+		ms.damage(3, broken)
+		ms.stop(2)
+		ms.hung.Store(1) // keeps member 3 from repairing the record
+		conditional := replica.Write{Data: [][]byte{{1}}, Flags: format.FlagsFile, Timestamp: 6, IfSum: new([64]byte)}
+		require.Eventually(t, func() bool {
+			_ = ms.store(1).Write(ctx, 1, broken.key, conditional)
+			return stopped.Member().Err() != nil
+		}, time.Minute, 10*time.Millisecond)
+		require.ErrorIs(t, stopped.Member().Err(), consensus.ErrStopped)
 
-	errs := map[string]error{"remove": stopped.Remove(ctx, 1, intact.key)}
-	for i, reader := range ms.readers(3) {
-		errs[fmt.Sprint("reader ", i)] = intact.read(ctx, reader)
-	}
-	parts := []replica.Part{{Key: intact.key, Write: &conditional}, {Key: "file:other"}}
-	stopped.Batch(ctx, 1, parts)
-	errs["batch write"], errs["batch read"] = parts[0].Err, parts[1].Err
-	_, _, errs["peer"] = stopped.Record(ctx, stopped.ID(intact.key))
-	for name, err := range errs {
-		require.Error(t, err, name)
-		require.False(t, replica.IsLost(err), "%s: %v", name, err)
-	}
-	_, _, err := stopped.Record(ctx, stopped.ID(broken.key))
-	require.True(t, replica.IsDamage(err), "a peer must learn that this copy is damaged: %v", err)
+		errs := map[string]error{"remove": stopped.Remove(ctx, 1, intact.key)}
+		for i, reader := range ms.readers(3) {
+			errs[fmt.Sprint("reader ", i)] = intact.read(ctx, reader)
+		}
+		parts := []replica.Part{{Key: intact.key, Write: &conditional}, {Key: "file:other"}}
+		stopped.Batch(ctx, 1, parts)
+		errs["batch write"], errs["batch read"] = parts[0].Err, parts[1].Err
+		_, _, errs["peer"] = stopped.Record(ctx, stopped.ID(intact.key))
+		for name, err := range errs {
+			require.Error(t, err, name)
+			require.False(t, replica.IsLost(err), "%s: %v", name, err)
+		}
+		_, _, err := stopped.Record(ctx, stopped.ID(broken.key))
+		require.True(t, replica.IsDamage(err), "a peer must learn that this copy is damaged: %v", err)
+	})
 }

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -82,17 +83,23 @@ func (ms *machines) ids() (ids []uint64) {
 	return ids
 }
 
+// openNode opens a node without a socket, which would keep a simulated clock from advancing. It does not sync, and
+// reserves no disk space.
+func openNode(dir string) (*node.Node, error) {
+	return node.Open(node.Config{Sync: node.SyncNone, MinFree: 1, Backends: []node.Backend{{ID: 1, Group: 1, Dir: dir}}})
+}
+
 func (ms *machines) start(id uint64, dir string) *machine {
 	m := &machine{dir: dir}
 	var err error
-	m.node, err = node.OpenDir(dir, []uint32{1}, node.Config{})
+	m.node, err = openNode(dir)
 	require.NoError(ms.t, err)
 	m.store, err = replicated.New(m.node, 1, local.Options{Namespace: "TEST", Timeout: 20 * time.Second})
 	require.NoError(ms.t, err)
 	cfg := ms.config
 	cfg.ID, cfg.Voters, cfg.Peers, cfg.Logger = id, ms.voters, ms, slog.New(slog.DiscardHandler)
 	require.NoError(ms.t, m.store.Start(cfg))
-	m.client, err = elliptics.New(elliptics.Config{Remotes: []string{m.node.Remote()}, KnownOnly: true, Logger: slog.New(slog.DiscardHandler), WaitTimeout: 20 * time.Second})
+	m.client, err = elliptics.New(elliptics.Config{Remotes: []string{m.node.Remote()}, Dial: m.node.Dial, KnownOnly: true, Logger: slog.New(slog.DiscardHandler), WaitTimeout: 20 * time.Second})
 	require.NoError(ms.t, err)
 	m.outside = groups.New(m.client, groups.Options{Groups: []uint32{1}, Namespace: "TEST", ContentRequests: 64, OtherRequests: 256})
 	require.NoError(ms.t, m.client.Wait(ms.t.Context(), 1))
@@ -192,6 +199,7 @@ func (ms *machines) Missed(_ context.Context, to uint64) error {
 
 // Users of all members, and tools that connect to their nodes, see one order of all changes.
 func TestOneOrderOnAllMachines(t *testing.T) {
+	t.Parallel()
 	ms := newMachines(t, 3)
 	var stores []replica.Store
 	for _, id := range ms.ids() {
@@ -203,11 +211,13 @@ func TestOneOrderOnAllMachines(t *testing.T) {
 // A client's note of the nodes that it knows is about one member. On another one, it would name a node that
 // is unreachable there, and nothing would be removed any more.
 func TestNotesOfNodesStay(t *testing.T) {
-	ms := newMachines(t, 3)
-	id := wire.ID{1}
-	require.NoError(t, ms.store(1).StoreChunk(t.Context(), id, replicated.Chunk{Attributes: replicated.Attributes{Flags: format.FlagsRoutes}, Data: []byte("node 1")}))
-	_, err := ms.store(1).LocalChunk(t.Context(), id)
-	require.ErrorIs(t, err, wire.ErrNotFound)
+	synctest.Test(t, func(t *testing.T) {
+		ms := newMachines(t, 3)
+		id := wire.ID{1}
+		require.NoError(t, ms.store(1).StoreChunk(t.Context(), id, replicated.Chunk{Attributes: replicated.Attributes{Flags: format.FlagsRoutes}, Data: []byte("node 1")}))
+		_, err := ms.store(1).LocalChunk(t.Context(), id)
+		require.ErrorIs(t, err, wire.ErrNotFound)
+	})
 }
 
 func chunk(i int) (key string, w replica.Write) {
@@ -226,43 +236,45 @@ func requireChunk(t *testing.T, s replica.Store, i int) {
 
 // A member that was away has everything afterwards, and nothing that was removed meanwhile.
 func TestMachineReturns(t *testing.T) {
-	ms := newMachines(t, 3)
-	ctx := t.Context()
-	write := func(id uint64, i int) {
-		key, w := chunk(i)
-		require.NoError(t, ms.store(id).Write(ctx, 1, key, w))
-		require.NoError(t, ms.store(id).Write(ctx, 1, fmt.Sprint("file:", i), replica.Write{Data: w.Data, Timestamp: 5, Flags: format.FlagsFile}))
-	}
-	const chunks = 40
-	for i := range chunks {
-		write(uint64(i%3+1), i)
-	}
-	dir := ms.stop(3)
-	for i := chunks; i < 2*chunks; i++ {
-		write(uint64(i%2+1), i)
-	}
-	for i := range chunks / 2 {
-		key, _ := chunk(i)
-		require.NoError(t, ms.store(1).Remove(ctx, 1, key))
-	}
-	back := ms.start(3, dir)
-	requireChunk(t, back.store, chunks) // at once
-	require.Eventually(t, back.store.InSync, time.Minute, 10*time.Millisecond)
-	ms.stop(1)
-	ms.stop(2)
-	ids, _, err := back.store.List(ctx, wire.ID{})
-	require.NoError(t, err)
-	require.Len(t, ids, 2*chunks-chunks/2)
-	for i := range 2 * chunks {
-		key, w := chunk(i)
-		c, err := back.store.LocalChunk(ctx, back.store.ID(key))
-		if i < chunks/2 {
-			require.ErrorIs(t, err, wire.ErrNotFound)
-			continue
+	synctest.Test(t, func(t *testing.T) {
+		ms := newMachines(t, 3)
+		ctx := t.Context()
+		write := func(id uint64, i int) {
+			key, w := chunk(i)
+			require.NoError(t, ms.store(id).Write(ctx, 1, key, w))
+			require.NoError(t, ms.store(id).Write(ctx, 1, fmt.Sprint("file:", i), replica.Write{Data: w.Data, Timestamp: 5, Flags: format.FlagsFile}))
 		}
+		const chunks = 40
+		for i := range chunks {
+			write(uint64(i%3+1), i)
+		}
+		dir := ms.stop(3)
+		for i := chunks; i < 2*chunks; i++ {
+			write(uint64(i%2+1), i)
+		}
+		for i := range chunks / 2 {
+			key, _ := chunk(i)
+			require.NoError(t, ms.store(1).Remove(ctx, 1, key))
+		}
+		back := ms.start(3, dir)
+		requireChunk(t, back.store, chunks) // at once
+		require.Eventually(t, back.store.InSync, time.Minute, 10*time.Millisecond)
+		ms.stop(1)
+		ms.stop(2)
+		ids, _, err := back.store.List(ctx, wire.ID{})
 		require.NoError(t, err)
-		require.True(t, bytes.Equal(w.Data[0], c.Data), "chunk %d", i)
-	}
+		require.Len(t, ids, 2*chunks-chunks/2)
+		for i := range 2 * chunks {
+			key, w := chunk(i)
+			c, err := back.store.LocalChunk(ctx, back.store.ID(key))
+			if i < chunks/2 {
+				require.ErrorIs(t, err, wire.ErrNotFound)
+				continue
+			}
+			require.NoError(t, err)
+			require.True(t, bytes.Equal(w.Data[0], c.Data), "chunk %d", i)
+		}
+	})
 }
 
 // current is the store of a member that may be away, or come back as another one.
@@ -297,6 +309,7 @@ func (c current) Remove(ctx context.Context, group uint32, key string) error {
 
 // One member after the other stops and starts, also the leader.
 func TestOneOrderWhileMachinesRestart(t *testing.T) {
+	t.Parallel()
 	ms := newMachines(t, 3)
 	over := make(chan struct{})
 	var restarts sync.WaitGroup
@@ -366,26 +379,28 @@ func fullDisks(t *testing.T) map[*node.Node]*fullDisk {
 
 // A member that cannot store what the others have decided stops, and goes on later with everything.
 func TestMachineWithoutSpace(t *testing.T) {
-	disks := fullDisks(t)
-	ms := newMachines(t, 3)
-	write := func(id uint64, i int) error {
-		return ms.store(id).Write(t.Context(), 1, fmt.Sprint("file:", i), replica.Write{Data: [][]byte{[]byte(fmt.Sprint(i))}, Flags: format.FlagsFile})
-	}
-	require.NoError(t, write(3, 0))
-	disk := disks[ms.all[3].node]
-	disk.full.Store(true)
-	for i := 1; i < 20; i++ {
-		require.NoError(t, write(uint64(i%2+1), i))
-	}
-	require.Eventually(t, func() bool { return ms.store(3).Member().Err() != nil }, time.Minute, time.Millisecond)
-	disk.full.Store(false)
-	require.Eventually(t, func() bool { return write(3, 20) == nil }, time.Minute, 10*time.Millisecond)
-	for i := range 21 {
-		v, err := ms.store(3).Read(t.Context(), 1, fmt.Sprint("file:", i), 0, 0)
-		require.NoError(t, err)
-		require.Equal(t, fmt.Sprint(i), string(v.Data))
-		v.Release()
-	}
+	synctest.Test(t, func(t *testing.T) {
+		disks := fullDisks(t)
+		ms := newMachines(t, 3)
+		write := func(id uint64, i int) error {
+			return ms.store(id).Write(t.Context(), 1, fmt.Sprint("file:", i), replica.Write{Data: [][]byte{[]byte(fmt.Sprint(i))}, Flags: format.FlagsFile})
+		}
+		require.NoError(t, write(3, 0))
+		disk := disks[ms.all[3].node]
+		disk.full.Store(true)
+		for i := 1; i < 20; i++ {
+			require.NoError(t, write(uint64(i%2+1), i))
+		}
+		require.Eventually(t, func() bool { return ms.store(3).Member().Err() != nil }, time.Minute, time.Millisecond)
+		disk.full.Store(false)
+		require.Eventually(t, func() bool { return write(3, 20) == nil }, time.Minute, 10*time.Millisecond)
+		for i := range 21 {
+			v, err := ms.store(3).Read(t.Context(), 1, fmt.Sprint("file:", i), 0, 0)
+			require.NoError(t, err)
+			require.Equal(t, fmt.Sprint(i), string(v.Data))
+			v.Release()
+		}
+	})
 }
 
 // damaged makes some records of a group unreadable until they are replaced.
@@ -413,67 +428,71 @@ func (d *damaged) Put(ctx context.Context, id wire.ID, s nodelink.State, more, l
 
 // A member decides a condition on a damaged record like the others, with the copy of one of them.
 func TestConditionOnADamagedRecord(t *testing.T) {
-	disks := map[*node.Node]*damaged{}
-	replicate := nodelink.Replicate
-	t.Cleanup(func() { nodelink.Replicate = replicate })
-	nodelink.Replicate = func(n any, group uint32, r nodelink.Replicator) (nodelink.Records, error) {
-		records, err := replicate(n, group, r)
-		disks[n.(*node.Node)] = &damaged{Records: records, ids: map[wire.ID]bool{}}
-		return disks[n.(*node.Node)], err
-	}
-	ms := newMachines(t, 3)
-	ctx := t.Context()
-	old := []byte("old")
-	require.NoError(t, ms.store(1).Write(ctx, 1, "file:x", replica.Write{Data: [][]byte{old}}))
-	require.NoError(t, ms.store(3).Member().ReadBarrier(ctx))
-	disk := disks[ms.all[3].node]
-	disk.mu.Lock()
-	disk.ids[ms.store(3).ID("file:x")] = true
-	disk.mu.Unlock()
-	sum := sha512.Sum512(old)
-	require.NoError(t, ms.store(1).Write(ctx, 1, "file:x", replica.Write{Data: [][]byte{[]byte("new")}, IfSum: &sum}))
-	require.Eventually(t, func() bool {
-		v, err := ms.store(3).Read(ctx, 1, "file:x", 0, 0)
-		return err == nil && string(v.Data) == "new"
-	}, time.Minute, 10*time.Millisecond)
+	synctest.Test(t, func(t *testing.T) {
+		disks := map[*node.Node]*damaged{}
+		replicate := nodelink.Replicate
+		t.Cleanup(func() { nodelink.Replicate = replicate })
+		nodelink.Replicate = func(n any, group uint32, r nodelink.Replicator) (nodelink.Records, error) {
+			records, err := replicate(n, group, r)
+			disks[n.(*node.Node)] = &damaged{Records: records, ids: map[wire.ID]bool{}}
+			return disks[n.(*node.Node)], err
+		}
+		ms := newMachines(t, 3)
+		ctx := t.Context()
+		old := []byte("old")
+		require.NoError(t, ms.store(1).Write(ctx, 1, "file:x", replica.Write{Data: [][]byte{old}}))
+		require.NoError(t, ms.store(3).Member().ReadBarrier(ctx))
+		disk := disks[ms.all[3].node]
+		disk.mu.Lock()
+		disk.ids[ms.store(3).ID("file:x")] = true
+		disk.mu.Unlock()
+		sum := sha512.Sum512(old)
+		require.NoError(t, ms.store(1).Write(ctx, 1, "file:x", replica.Write{Data: [][]byte{[]byte("new")}, IfSum: &sum}))
+		require.Eventually(t, func() bool {
+			v, err := ms.store(3).Read(ctx, 1, "file:x", 0, 0)
+			return err == nil && string(v.Data) == "new"
+		}, time.Minute, 10*time.Millisecond)
+	})
 }
 
 // A member that was away for very long gets a copy of all records, and gives up content that was removed
 // meanwhile. It does not return elsewhere, either.
 func TestRemovedContentDoesNotReturn(t *testing.T) {
-	ms := newMachinesWith(t, 3, replicated.Config{LogCapacity: 64})
-	ctx := t.Context()
-	const chunks = 20
-	for i := range chunks {
-		key, w := chunk(i)
-		require.NoError(t, ms.store(1).Write(ctx, 1, key, w))
-	}
-	for _, id := range ms.ids() {
-		require.Eventually(t, func() bool {
-			ids, _, err := ms.store(id).List(ctx, wire.ID{})
-			return err == nil && len(ids) == chunks && ms.store(id).InSync()
-		}, time.Minute, 10*time.Millisecond)
-	}
-	dir := ms.stop(3)
-	for i := range chunks / 2 {
-		key, _ := chunk(i)
-		require.NoError(t, ms.store(1).Remove(ctx, 1, key))
-	}
-	for i := range 200 {
-		require.NoError(t, ms.store(2).Write(ctx, 1, fmt.Sprint("file:", i), replica.Write{Data: [][]byte{{1}}}))
-	}
-	for _, id := range ms.ids() {
-		require.NoError(t, ms.store(id).SweepAll(ctx))
-	}
-	ms.start(3, dir)
-	for _, id := range ms.ids() {
-		ms.store(id).Backfill()
-		require.Eventually(t, func() bool {
-			ids, _, err := ms.store(id).List(ctx, wire.ID{})
-			return err == nil && len(ids) == chunks-chunks/2 && ms.store(id).InSync()
-		}, time.Minute, 10*time.Millisecond, "machine %d", id)
-	}
-	for i := chunks / 2; i < chunks; i++ {
-		requireChunk(t, ms.store(3), i)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		ms := newMachinesWith(t, 3, replicated.Config{LogCapacity: 64})
+		ctx := t.Context()
+		const chunks = 20
+		for i := range chunks {
+			key, w := chunk(i)
+			require.NoError(t, ms.store(1).Write(ctx, 1, key, w))
+		}
+		for _, id := range ms.ids() {
+			require.Eventually(t, func() bool {
+				ids, _, err := ms.store(id).List(ctx, wire.ID{})
+				return err == nil && len(ids) == chunks && ms.store(id).InSync()
+			}, time.Minute, 10*time.Millisecond)
+		}
+		dir := ms.stop(3)
+		for i := range chunks / 2 {
+			key, _ := chunk(i)
+			require.NoError(t, ms.store(1).Remove(ctx, 1, key))
+		}
+		for i := range 200 {
+			require.NoError(t, ms.store(2).Write(ctx, 1, fmt.Sprint("file:", i), replica.Write{Data: [][]byte{{1}}}))
+		}
+		for _, id := range ms.ids() {
+			require.NoError(t, ms.store(id).SweepAll(ctx))
+		}
+		ms.start(3, dir)
+		for _, id := range ms.ids() {
+			ms.store(id).Backfill()
+			require.Eventually(t, func() bool {
+				ids, _, err := ms.store(id).List(ctx, wire.ID{})
+				return err == nil && len(ids) == chunks-chunks/2 && ms.store(id).InSync()
+			}, time.Minute, 10*time.Millisecond, "machine %d", id)
+		}
+		for i := chunks / 2; i < chunks; i++ {
+			requireChunk(t, ms.store(3), i)
+		}
+	})
 }
