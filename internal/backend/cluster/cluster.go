@@ -85,6 +85,8 @@ type Cluster struct {
 	latency   map[ID]*latency
 	waiting   waiting
 	clockSkew time.Duration // how far the clock is ahead of the majority; 0 within maxSkew
+
+	reconnected time.Time // when reconnect last closed the idle connections
 }
 
 var errStarting = errors.New("the registry is still starting")

@@ -300,7 +300,7 @@ func (c *Cluster) stateOf(ctx context.Context, id ID) State {
 	case err != nil:
 		return State{Error: reason(err)}
 	case r.ID != id && r.Replaces != id:
-		c.client.Close() // the name may resolve to the right machine by the next call
+		c.reconnect()
 		// Another member that answers there has merely moved, and this one may have moved too.
 		if ms := c.membership(); ms.find(r.ID) != nil && ms.find(r.ID).Name != address {
 			return State{Error: "another member answers at its address"}
@@ -316,6 +316,19 @@ func (c *Cluster) stateOf(ctx context.Context, id ID) State {
 		c.witness(id, r.Applied)
 	}
 	return r.State
+}
+
+// reconnectInterval limits how often a member closes its idle connections, each of which costs a TLS handshake.
+const reconnectInterval = 10 * time.Second
+
+// reconnect closes the idle connections, because a name may resolve to the right machine by the next call.
+func (c *Cluster) reconnect() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if time.Since(c.reconnected) >= reconnectInterval {
+		c.reconnected = time.Now()
+		c.client.Close()
+	}
 }
 
 // appliedEarlier returns the index that this member had applied in its last status, about watchInterval ago.

@@ -96,7 +96,9 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 		err = s.Admit(peer)
 	}
 	if err != nil {
-		w.Header().Set("Connection", "close") // Do not drain the body.
+		if r.ContentLength != 0 {
+			w.Header().Set("Connection", "close") // Do not drain the body.
+		}
 		http.Error(w, err.Error(), http.StatusForbidden)
 		return
 	}
