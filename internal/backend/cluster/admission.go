@@ -21,7 +21,7 @@ var (
 // greeting identifies this process in each request and response.
 func (c *Cluster) greeting() peers.Greeting {
 	id := c.identity()
-	return peers.Greeting{Format: 1, Cluster: uint64(id.Cluster), Member: uint64(id.Member), Start: id.Starts, Process: c.process}
+	return peers.Greeting{Format: peers.CurrentFormat, Cluster: uint64(id.Cluster), Member: uint64(id.Member), Start: id.Starts, Process: c.process}
 }
 
 // admit refuses requests from other clusters, from removed members, and from clones of running members.

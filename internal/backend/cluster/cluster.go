@@ -176,7 +176,7 @@ func (c *Cluster) listen() error {
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.client = peers.NewClient(c.secrets, c.greeting)
-	c.prober = peers.NewClient(c.secrets, func() peers.Greeting { return peers.Greeting{Format: c.greeting().Format} })
+	c.prober = peers.NewClient(c.secrets, func() peers.Greeting { return peers.Greeting{Format: peers.CurrentFormat} })
 	c.client.Dial, c.prober.Dial = c.cfg.dial, c.cfg.dial
 	c.network = peers.NewNetwork(c.client)
 	mux := http.NewServeMux()

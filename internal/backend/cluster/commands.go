@@ -133,7 +133,7 @@ func (c Control) connect() (client *peers.Client, address string, err error) {
 	if ip := net.ParseIP(host); ip == nil || ip.IsUnspecified() {
 		host = "localhost"
 	}
-	greeting := func() peers.Greeting { return peers.Greeting{Format: 1, Cluster: uint64(id.Cluster)} }
+	greeting := func() peers.Greeting { return peers.Greeting{Format: peers.CurrentFormat, Cluster: uint64(id.Cluster)} }
 	return peers.NewClient(secrets, greeting), net.JoinHostPort(host, port), nil
 }
 

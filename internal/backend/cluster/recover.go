@@ -123,7 +123,7 @@ func alive(ctx context.Context, id *identity) (names []string) {
 	if err != nil {
 		return nil // they cannot be asked
 	}
-	client := peers.NewClient(keys, func() peers.Greeting { return peers.Greeting{Format: 1, Cluster: uint64(id.Cluster)} })
+	client := peers.NewClient(keys, func() peers.Greeting { return peers.Greeting{Format: peers.CurrentFormat, Cluster: uint64(id.Cluster)} })
 	defer client.Close()
 	for _, name := range id.Others {
 		var h hello

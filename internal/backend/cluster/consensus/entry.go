@@ -45,9 +45,14 @@ const (
 	knownBits = hasRemove | hasAppend | hasIfNotNewer | hasIfSum
 )
 
-// MaxEntrySize bounds the encoded changes of one proposal, in bytes. It leaves room for the framing within the 64 MiB
-// that every version accepts in a message. A record can grow larger through appends.
-const MaxEntrySize = 62 << 20
+// Limits for the EntrySize of a proposal, in bytes.
+const (
+	// MaxEntrySize leaves room for the framing within the 2 GiB of a protobuf message.
+	MaxEntrySize = 2000 << 20
+	// MaxPortableEntrySize leaves room for the framing within the 64 MiB that every version accepts in a message. A
+	// caller may exceed it only if all members can receive larger messages.
+	MaxPortableEntrySize = 62 << 20
+)
 
 // changeSize is the length of an encoded change without its data and its sum: the key, the flag bits, the timestamp,
 // the flags, and the length of the data.
@@ -59,9 +64,17 @@ var (
 	errMalformed    = errors.New("malformed Raft data")
 )
 
+// EntrySize returns an upper bound for the size of the entry that holds some changes, in bytes.
+func EntrySize(changes ...Change) int64 {
+	size := int64(8)
+	for i := range changes {
+		size += changeSize + 64 + int64(len(changes[i].Data))
+	}
+	return size
+}
+
 // encode returns the data of an entry: the proposal's ID, followed by its changes. Each must have a different key.
 func encode(id uint64, changes []Change) ([]byte, error) {
-	size := 8
 	keys := make(map[Key]bool, len(changes))
 	for _, c := range changes {
 		if keys[c.Key] {
@@ -71,8 +84,8 @@ func encode(id uint64, changes []Change) ([]byte, error) {
 			return nil, errReserved
 		}
 		keys[c.Key] = true
-		size += changeSize + len(c.Data) + 64
 	}
+	size := EntrySize(changes...)
 	if size > MaxEntrySize {
 		return nil, fmt.Errorf("%w: it has %d bytes, and the limit is %d", ErrTooLarge, size, MaxEntrySize)
 	}

@@ -46,6 +46,10 @@ func FuzzDecode(f *testing.F) {
 }
 
 func TestEntryTooLarge(t *testing.T) {
-	_, err := encode(1, []Change{{Key: Key{1}, Data: make([]byte, MaxEntrySize)}})
+	data, changes := make([]byte, 1<<20), make([]Change, MaxEntrySize>>20)
+	for i := range changes {
+		changes[i] = Change{Key: numbered(i), Data: data}
+	}
+	_, err := encode(1, changes)
 	require.ErrorIs(t, err, ErrTooLarge)
 }

@@ -83,7 +83,7 @@ type Result struct {
 const (
 	electionTicks      = 10
 	maxMessage         = 1 << 20  // bytes of entries in a message, unless a single entry is larger
-	maxUncommitted     = 16 << 20 // bytes of entries
+	maxUncommitted     = 16 << 20 // bytes of entries at which a leader accepts no more proposals
 	maxInflight        = 256      // unacknowledged messages per follower
 	defaultLogCapacity = 8192     // entries
 )
@@ -107,7 +107,7 @@ func Open(cfg Config) (*Member, error) {
 		m.raft, err = raft.NewRawNode(&raft.Config{
 			ID: cfg.ID, Storage: l, Applied: l.applied.index, AsyncStorageWrites: true,
 			ElectionTick: electionTicks, HeartbeatTick: 1, CheckQuorum: true, PreVote: true,
-			MaxSizePerMsg: maxMessage, MaxUncommittedEntriesSize: maxUncommitted, MaxInflightMsgs: maxInflight,
+			MaxSizePerMsg: maxMessage, MaxInflightMsgs: maxInflight,
 			StepDownOnRemoval: true, DisableProposalForwarding: true, Logger: logger{},
 		})
 		return err
@@ -162,6 +162,9 @@ func (m *Member) step(msg *pb.Message) error {
 			return nil // The sender repeats the proposal after it has caught up, unless it finds it in the log.
 		}
 		for _, e := range msg.GetEntries() {
+			if m.peer(msg.GetFrom()).legacy && len(e.GetData()) > MaxPortableEntrySize {
+				continue // Its sender might not be able to receive the entry.
+			}
 			if err := m.accept(msg.GetTerm(), e.GetData()); err != nil {
 				return err
 			}
@@ -376,6 +379,9 @@ func (m *Member) applyChanges(e *pb.Entry) error {
 	}
 	for i := range changes {
 		m.noteChanged(changes[i].Key)
+	}
+	if m.requests.term == e.GetTerm() {
+		m.requests.uncommitted -= int64(len(e.GetData()))
 	}
 	if m.requests.finishProposal(id) {
 		m.work.Results = append(m.work.Results, Result{id, outcomes})

@@ -53,6 +53,7 @@ type requests struct {
 	rotated       int    // the tick at which accepted last became old
 	oldEnd        uint64 // no proposal in old has a higher log index
 	forgotten     uint64 // no expired proposal has a higher log index
+	uncommitted   int64  // bytes of the accepted proposals that are not applied yet
 }
 
 // Propose proposes changes to different records as one entry. The ID must be unique; it appears later in Work.Results
@@ -118,7 +119,11 @@ func (m *Member) accept(term uint64, data []byte) error {
 	}
 	if r.term != term {
 		r.term, r.accepted, r.old = term, map[uint64]struct{}{}, nil
-		r.oldEnd, r.forgotten = 0, 0
+		r.oldEnd, r.forgotten, r.uncommitted = 0, 0, 0
+	}
+	// Raft's own limit would admit a large entry only when no other is uncommitted, which steady writes can prevent.
+	if r.uncommitted >= maxUncommitted {
+		return nil
 	}
 	id, _, err := decode(data)
 	if err != nil || len(data) > MaxEntrySize {
@@ -130,6 +135,7 @@ func (m *Member) accept(term uint64, data []byte) error {
 	}
 	if err = m.raft.Propose(data); err == nil {
 		r.accepted[id] = struct{}{}
+		r.uncommitted += int64(len(data))
 	}
 	return ignoreBenign(err)
 }

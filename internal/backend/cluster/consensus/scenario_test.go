@@ -253,3 +253,22 @@ func TestProposalOfSuspendedMemberIsAppliedOnce(t *testing.T) {
 	g.tick(3*retryTicks, 1, 2, 3)
 	require.Equal(t, "xy", string(g.disks[1].now[keys[0]].Data))
 }
+
+// A leader limits its uncommitted entries, but a large entry does not have to wait until there are none.
+func TestLargeProposalFollowsUncommittedEntries(t *testing.T) {
+	g := newGroup(t, 1, 2, 3)
+	g.elect(1)
+	leader := g.members[1]
+	g.connect()
+	before := leader.log.last()
+	for i, size := range []int{1, maxUncommitted, 1} {
+		require.NoError(t, leader.Propose(uint64(i+1), Change{Key: keys[i], Data: make([]byte, size)}))
+	}
+	g.run()
+	require.Equal(t, before+2, leader.log.last(), "the third proposal exceeds the limit")
+
+	g.connect(nil)
+	g.tick(2*retryTicks, 1, 2, 3)
+	require.Len(t, g.results, 3)
+	require.Zero(t, leader.requests.uncommitted)
+}

@@ -60,7 +60,7 @@ func TestRecordLargerThanAMessage(t *testing.T) {
 	n := NewNetwork(newClient(t, secretsOf(t, secret), 1))
 	defer n.Close()
 	n.SetAddress(2, to.address)
-	key, record := consensus.Key{1}, consensus.Record{Index: 5, Data: make([]byte, maxMessage+1)}
+	key, record := consensus.Key{1}, consensus.Record{Index: 5, Data: make([]byte, 65<<20)}
 	require.NoError(t, n.SendSnapshotPart(t.Context(), 2, consensus.SnapshotPart{Last: true, Index: 5, Keys: []consensus.Key{key}, Records: []consensus.Record{record}}))
 	got, err := to.records.Get(key)
 	require.NoError(t, err)

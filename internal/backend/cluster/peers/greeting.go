@@ -6,9 +6,21 @@ import (
 	"net/http"
 )
 
+// Format is a version of the protocol between members. A process understands all formats up to its own.
+type Format uint64
+
+const (
+	// FormatInitial limits a message to 64 MiB.
+	FormatInitial Format = 1
+	// FormatLargeMessages raises that limit, so that a message can hold any log entry.
+	FormatLargeMessages Format = 2
+	// CurrentFormat is the newest format that this version understands.
+	CurrentFormat = FormatLargeMessages
+)
+
 // Greeting identifies the sending process in every request and response. Later versions may add fields.
 type Greeting struct {
-	Format  uint64 // the newest protocol version that the process understands
+	Format  Format // the newest format that the process understands
 	Cluster uint64 // the cluster's ID, or 0 before the process has joined one
 	Member  uint64 // the member's ID, or 0 if it has none
 	Start   uint64 // the number of times that the member has been started

@@ -25,9 +25,13 @@ const (
 	// contextParameter carries SnapshotPart.Context in the query, where older versions ignore it.
 	contextParameter = "context"
 
-	maxQueue      = 4096     // messages queued for one member
-	maxQueueBytes = 32 << 20 // bytes queued for one member, unless a single message is larger
-	maxMessage    = 64 << 20 // bytes
+	// A stream drops messages when its queue has reached one of these limits.
+	maxQueue      = 4096 // messages
+	maxQueueBytes = 32 << 20
+	// maxMessage is the size of the largest entry with its framing, in bytes.
+	maxMessage = consensus.MaxEntrySize + 2<<20
+	// largeMessage is the size in bytes above which a message would delay heartbeats on a slow link.
+	largeMessage = 2 << 20
 
 	// A message stream sends a keepalive every second, and is closed if the peer does not acknowledge anything for
 	// five seconds. TCP alone would take minutes to notice a partition, or its end.
@@ -60,14 +64,24 @@ func NewNetwork(c *Client) *Network {
 	return &Network{calls: c, streams: streams, members: map[uint64]*member{}}
 }
 
-// member is the outgoing message stream to another member.
+// member holds the outgoing message streams to another member.
 type member struct {
+	ctx    context.Context // ends when the member is removed or its address changes
+	cancel context.CancelFunc
+	main   *stream
+	// bulk is opened for the first large message, and carries all log entries from then on. Heartbeats therefore do
+	// not wait behind a large entry, and entries stay in order.
+	bulk atomic.Pointer[stream]
+}
+
+// stream is a queue of messages with the connection that drains it.
+type stream struct {
 	id      uint64
 	address string
-	cancel  context.CancelFunc
 	queue   chan []byte // length-prefixed messages
 	queued  atomic.Int64
 	failure atomic.Pointer[error] // nil while connected, and during the first attempt
+	format  atomic.Uint64         // the peer's Format when the stream last connected
 }
 
 // SetAddress sets or changes the address of a member. An empty address removes the member.
@@ -75,7 +89,7 @@ func (n *Network) SetAddress(id uint64, address string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	old := n.members[id]
-	if n.closed || old != nil && old.address == address {
+	if n.closed || old != nil && old.main.address == address {
 		return
 	}
 	if old != nil {
@@ -83,11 +97,20 @@ func (n *Network) SetAddress(id uint64, address string) {
 		delete(n.members, id)
 	}
 	if address != "" {
-		ctx, end := context.WithCancel(context.Background())
-		m := &member{id: id, address: address, cancel: end, queue: make(chan []byte, maxQueue)}
+		m := &member{}
+		m.ctx, m.cancel = context.WithCancel(context.Background())
+		m.main = n.openStream(m.ctx, id, address)
 		n.members[id] = m
-		n.all.Go(func() { n.connect(ctx, m) })
 	}
+}
+
+// openStream returns a stream that stays connected until ctx ends. The caller holds n.mu.
+func (n *Network) openStream(ctx context.Context, id uint64, address string) *stream {
+	s := &stream{id: id, address: address, queue: make(chan []byte, maxQueue)}
+	if !n.closed {
+		n.all.Go(func() { n.connect(ctx, s) })
+	}
+	return s
 }
 
 // Close closes all message streams. It does not interrupt calls.
@@ -114,10 +137,23 @@ func (n *Network) Err(id uint64) error {
 	if m == nil {
 		return errNoAddress
 	}
-	if err := m.failure.Load(); err != nil {
-		return *err
+	for _, s := range []*stream{m.main, m.bulk.Load()} {
+		if s == nil {
+			break
+		}
+		if err := s.failure.Load(); err != nil {
+			return *err
+		}
 	}
 	return nil
+}
+
+// Format returns the format that a member advertised when it was last reached, or 0 if it has not been reached.
+func (n *Network) Format(id uint64) Format {
+	if m := n.member(id); m != nil {
+		return Format(m.main.format.Load())
+	}
+	return 0
 }
 
 // Call is like Client.Call for the member with an ID. A different member at the same address refuses the request.
@@ -126,7 +162,7 @@ func (n *Network) Call(ctx context.Context, id uint64, path string, body io.Read
 	if m == nil {
 		return nil, errNoAddress
 	}
-	return n.calls.call(ctx, id, m.address, path, body)
+	return n.calls.call(ctx, id, m.main.address, path, body)
 }
 
 // SendSnapshotPart implements consensus.Network.
@@ -145,35 +181,51 @@ func (n *Network) SendSnapshotPart(ctx context.Context, to uint64, p consensus.S
 // Send implements consensus.Network. It drops the message if the recipient is unreachable or its queue is full.
 func (n *Network) Send(msg *pb.Message) {
 	m := n.member(msg.GetTo())
-	if m == nil || m.failure.Load() != nil {
+	if m == nil {
 		return
 	}
 	size := proto.Size(msg)
-	if queued := m.queued.Load(); size > maxMessage || queued > 0 && queued+int64(size) > maxQueueBytes {
+	s := n.streamFor(m, msg.GetType(), size)
+	if s.failure.Load() != nil || size > maxMessage || s.queued.Load() >= maxQueueBytes {
 		return
 	}
 	b, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(binary.LittleEndian.AppendUint32(make([]byte, 0, 4+size), uint32(size)), msg)
 	if err != nil {
 		return
 	}
-	m.queued.Add(int64(len(b)))
+	s.queued.Add(int64(len(b)))
 	select {
-	case m.queue <- b:
+	case s.queue <- b:
 	default:
-		m.queued.Add(-int64(len(b)))
+		s.queued.Add(-int64(len(b)))
 	}
 }
 
+// streamFor returns the stream for a message of a type and a size in bytes.
+func (n *Network) streamFor(m *member, kind pb.MessageType, size int) *stream {
+	if size > largeMessage {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		if m.bulk.Load() == nil {
+			m.bulk.Store(n.openStream(m.ctx, m.main.id, m.main.address))
+		}
+	}
+	if bulk := m.bulk.Load(); bulk != nil && (size > largeMessage || kind == pb.MsgApp) {
+		return bulk
+	}
+	return m.main
+}
+
 // connect keeps a message stream to a member open until ctx ends.
-func (n *Network) connect(ctx context.Context, m *member) {
+func (n *Network) connect(ctx context.Context, s *stream) {
 	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
 		began := time.Now()
-		err := m.stream(ctx, n.streams)
-		if m.failure.Swap(&err) == nil {
+		err := s.run(ctx, n.streams)
+		if s.failure.Swap(&err) == nil {
 			n.calls.Close() // The idle connections are probably dead too.
 		}
-		for len(m.queue) > 0 {
-			m.queued.Add(-int64(len(<-m.queue)))
+		for len(s.queue) > 0 {
+			s.queued.Add(-int64(len(<-s.queue)))
 		}
 		if time.Since(began) > maxBackoff {
 			backoff = minBackoff
@@ -186,22 +238,24 @@ func (n *Network) connect(ctx context.Context, m *member) {
 	}
 }
 
-// stream sends messages in the body of one request, until the request fails.
-func (m *member) stream(ctx context.Context, c *Client) error {
+// run sends messages in the body of one request, until the request fails.
+func (s *stream) run(ctx context.Context, c *Client) error {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
-	lost := time.AfterFunc(3*connectTimeout, func() { end(fmt.Errorf("%s: no response", m.address)) })
+	lost := time.AfterFunc(3*connectTimeout, func() { end(fmt.Errorf("%s: no response", s.address)) })
 	defer lost.Stop()
 	ticks := time.NewTicker(keepaliveInterval)
 	defer ticks.Stop()
-	resp, err := c.call(ctx, m.id, m.address, messagesPath, &outbox{member: m, ctx: ctx, replaced: c.secrets.creds.Load().replaced, ticks: ticks.C, rest: make([]byte, 4)})
+	resp, err := c.call(ctx, s.id, s.address, messagesPath, &outbox{stream: s, ctx: ctx, replaced: c.secrets.creds.Load().replaced, ticks: ticks.C, rest: make([]byte, 4)})
 	if err == nil {
 		defer resp.Body.Close()
-		m.failure.Store(nil)
+		greeting, _ := GreetingOf(resp.Header) // Without a greeting, the format is unknown.
+		s.format.Store(uint64(greeting.Format))
+		s.failure.Store(nil)
 		for b := make([]byte, 16); err == nil; _, err = resp.Body.Read(b) {
 			lost.Reset(streamTimeout)
 		}
-		err = fmt.Errorf("%s: %w", m.address, errClosed)
+		err = fmt.Errorf("%s: %w", s.address, errClosed)
 	}
 	if cause := context.Cause(ctx); cause != nil {
 		return cause
@@ -211,7 +265,7 @@ func (m *member) stream(ctx context.Context, c *Client) error {
 
 // outbox is the endless request body of a message stream.
 type outbox struct {
-	*member
+	*stream
 	ctx      context.Context
 	replaced <-chan struct{}
 	ticks    <-chan time.Time

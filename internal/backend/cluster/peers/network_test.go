@@ -258,3 +258,27 @@ func TestRemovedSecret(t *testing.T) {
 	_, err = removed.Call(t.Context(), address, "/", nil)
 	require.ErrorContains(t, err, "different cluster secret")
 }
+
+// Heartbeats overtake a large entry, but later entries do not.
+func TestLargeEntryDelaysNoHeartbeat(t *testing.T) {
+	secret := NewSecret()
+	received, release := make(chan uint64, 3), make(chan struct{})
+	address := listen(t, secret, 2, func(m *pb.Message) {
+		if len(m.GetEntries()) > 0 {
+			<-release // stands for a slow link
+		}
+		received <- m.GetIndex()
+	})
+	resume := sync.OnceFunc(func() { close(release) })
+	defer resume()
+	n := NewNetwork(newClient(t, secretsOf(t, secret), 1))
+	defer n.Close()
+	n.SetAddress(2, address)
+	to := new(uint64(2))
+	n.Send(&pb.Message{Type: pb.MsgApp.Enum(), To: to, Index: new(uint64(1)), Entries: []*pb.Entry{{Data: make([]byte, largeMessage)}}})
+	n.Send(&pb.Message{Type: pb.MsgApp.Enum(), To: to, Index: new(uint64(2))})
+	n.Send(&pb.Message{Type: pb.MsgHeartbeat.Enum(), To: to, Index: new(uint64(3))})
+	require.EqualValues(t, 3, <-received)
+	resume()
+	require.Equal(t, []uint64{1, 2}, []uint64{<-received, <-received})
+}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"time"
 
 	pb "go.etcd.io/raft/v3/raftpb"
@@ -81,7 +82,7 @@ func (c *acknowledger) Read(b []byte) (int, error) {
 
 // readMessages calls receive for each length-prefixed message until the stream ends.
 func readMessages(r io.Reader, receive func(*pb.Message)) error {
-	var b []byte
+	var buffer []byte
 	for {
 		var length [4]byte
 		if _, err := io.ReadFull(r, length[:]); err == io.EOF {
@@ -96,16 +97,32 @@ func readMessages(r io.Reader, receive func(*pb.Message)) error {
 		if size > maxMessage {
 			return fmt.Errorf("a message has %d bytes, and the limit is %d", size, maxMessage)
 		}
-		if int(size) > cap(b) || cap(b) > maxBuffer {
-			b = make([]byte, size)
-		}
-		if _, err := io.ReadFull(r, b[:size]); err != nil {
+		b, err := readExactly(r, int(size), buffer)
+		if err != nil {
 			return err
 		}
+		if cap(b) <= maxBuffer {
+			buffer = b
+		}
 		msg := &pb.Message{}
-		if err := proto.Unmarshal(b[:size], msg); err != nil {
+		if err := proto.Unmarshal(b, msg); err != nil {
 			return err
 		}
 		receive(msg)
 	}
+}
+
+// readExactly reads size bytes, into buffer if they fit. For a large message, it allocates memory only as the data
+// arrives.
+func readExactly(r io.Reader, size int, buffer []byte) ([]byte, error) {
+	if size <= maxBuffer {
+		b := slices.Grow(buffer[:0], size)[:size]
+		_, err := io.ReadFull(r, b)
+		return b, err
+	}
+	b, err := io.ReadAll(io.LimitReader(r, int64(size)))
+	if err == nil && len(b) < size {
+		err = io.ErrUnexpectedEOF
+	}
+	return b, err
 }

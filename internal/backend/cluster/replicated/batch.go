@@ -13,7 +13,7 @@ import (
 
 var _ replica.Batcher = (*Store)(nil)
 
-// Batch implements replica.Batcher. All writes share one log entry, and all reads share one read barrier.
+// Batch implements replica.Batcher. The writes share one log entry unless they are large, and the reads share one read barrier.
 func (s *Store) Batch(ctx context.Context, group uint32, parts []replica.Part) {
 	var changes []consensus.Change
 	keys := make(map[string]bool, len(parts))
@@ -59,10 +59,10 @@ func (s *Store) changeOf(key string, w *replica.Write) consensus.Change {
 	}
 }
 
-// changeAll proposes changes of different records as one entry, and returns an error for each.
+// changeAll proposes changes of different records together, and returns an error for each.
 func (s *Store) changeAll(ctx context.Context, key string, changes []consensus.Change) []error {
-	errs := make([]error, len(changes))
-	err := s.own.Do(ctx, "write", key, func(ctx context.Context) error {
+	var outcomes []consensus.Outcome
+	err := s.own.Do(ctx, "write", key, func(ctx context.Context) (err error) {
 		size := 0
 		for i := range changes {
 			size += len(changes[i].Data)
@@ -70,16 +70,12 @@ func (s *Store) changeAll(ctx context.Context, key string, changes []consensus.C
 		if err := cmp.Or(s.checkAvailable(), refuseAfterStaleRead(ctx), s.checkWritable(ctx, size)); err != nil {
 			return s.explain(err)
 		}
-		outcomes, err := s.Member().Change(ctx, changes...)
-		for i, o := range outcomes {
-			errs[i] = errorOf(o)
-		}
+		outcomes, err = s.propose(ctx, changes...)
 		return s.explain(statusOf(err))
 	})
-	for i := range errs {
-		if err != nil {
-			errs[i] = err
-		}
+	errs := slices.Repeat([]error{err}, len(changes))
+	for i, o := range outcomes {
+		errs[i] = errorOf(o)
 	}
 	return errs
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -30,6 +31,8 @@ type Attributes struct {
 // Peers calls the stores of the other members. Transport implements it.
 type Peers interface {
 	consensus.Network
+	// Format returns the format that another member has advertised, or 0 if it is unknown.
+	Format(member uint64) peers.Format
 	// SendChunk calls Store.StoreChunk on another member, with size bytes from data.
 	SendChunk(ctx context.Context, to uint64, id wire.ID, a Attributes, data io.Reader, size int64) error
 	// FetchChunk calls Store.LocalChunk on another member. It preserves wire.ErrNotFound and wire.ErrChecksum.

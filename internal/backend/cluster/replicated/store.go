@@ -342,7 +342,7 @@ func (s *Store) change(ctx context.Context, c consensus.Change) error {
 	if err := cmp.Or(s.checkAvailable(), refuseAfterStaleRead(ctx)); err != nil {
 		return err
 	}
-	outcomes, err := s.Member().Change(ctx, c)
+	outcomes, err := s.propose(ctx, c)
 	if err != nil {
 		return s.explain(statusOf(err))
 	}

@@ -1,0 +1,31 @@
+package cluster
+
+import (
+	"bytes"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+)
+
+// The compaction of a list replaces it in one change, whatever its size. Such a record passes from a follower to the
+// leader, from the leader to the followers, and in a snapshot to a new member.
+func TestRecordLargerThan64MiB(t *testing.T) {
+	simulate(t, 4, func(t *testing.T, s *site) {
+		s.form(s.names[:3]...)
+		writer, added := s.withRole(RoleVoter)[0], s.names[3]
+		list := bytes.Repeat([]byte("0123456789abcdef"), 65<<20/16)
+		require.NoError(t, s.at(writer).Store().Write(t.Context(), 1, "dir:large", replica.Write{Data: [][]byte{list}, Flags: format.FlagsList}))
+		s.write(writer, 0)
+		s.restart(added, s.names...)
+		s.requireComplete(s.names...)
+		for _, name := range s.names {
+			v, err := s.disk(name).Read(t.Context(), 1, "dir:large", 0, 0)
+			require.NoError(t, err)
+			require.True(t, bytes.Equal(list, v.Data), name)
+			v.Release()
+		}
+	})
+}

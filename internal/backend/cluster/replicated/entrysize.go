@@ -1,0 +1,50 @@
+package replicated
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
+)
+
+// Most records are small, but a list has no size limit, and its compaction or repair replaces it in one change.
+// Such a change must stay atomic, so it becomes one large log entry.
+
+// maxBatchSize is the size in bytes at which a batch continues in another log entry.
+const maxBatchSize = 8 << 20
+
+// propose commits changes of different records, in as few entries as their size allows. After an error, it returns the
+// outcomes of the leading changes that were committed.
+func (s *Store) propose(ctx context.Context, changes ...consensus.Change) (outcomes []consensus.Outcome, err error) {
+	for len(changes) > 0 {
+		n, size := 1, consensus.EntrySize(changes[0])
+		for ; n < len(changes) && size+consensus.EntrySize(changes[n]) <= maxBatchSize; n++ {
+			size += consensus.EntrySize(changes[n])
+		}
+		if err := s.checkReceivable(size); err != nil {
+			return outcomes, err
+		}
+		done, err := s.Member().Change(ctx, changes[:n]...)
+		if err != nil {
+			return outcomes, err
+		}
+		outcomes, changes = append(outcomes, done...), changes[n:]
+	}
+	return outcomes, nil
+}
+
+// checkReceivable returns an error unless every member can receive an entry of a size in bytes. An entry that a
+// majority cannot receive would block all later ones.
+func (s *Store) checkReceivable(size int64) error {
+	if size <= consensus.MaxPortableEntrySize {
+		return nil
+	}
+	for _, member := range s.others() {
+		if s.peers.Format(member) < peers.FormatLargeMessages {
+			return fmt.Errorf("%w: it has %d bytes, and a machine is unreachable or runs a version that accepts only %d; start and upgrade all machines",
+				consensus.ErrTooLarge, size, consensus.MaxPortableEntrySize)
+		}
+	}
+	return nil
+}
