@@ -87,7 +87,7 @@ var libraries = map[string][]string{
 	"internal/distribution/driverfs":      {"golang.org/x/sync"},
 	"internal/store":                      {"github.com/tidwall/btree", "golang.org/x/sync"},
 	"internal/store/check":                {"golang.org/x/sync"},
-	"internal/store/replica":              {"golang.org/x/sync"},
+	"internal/store/quorum":               {"golang.org/x/sync"},
 	"internal/config":                     {"github.com/dustin/go-humanize", "go.yaml.in/yaml"},
 	"internal/distribution/distlog":       {"github.com/sirupsen/logrus"},
 	"internal/server/otlp":                {"github.com/cenkalti/backoff/v5", "go.opentelemetry.io/otel", "go.opentelemetry.io/proto/otlp", "google.golang.org/protobuf"},
@@ -109,7 +109,7 @@ var libraries = map[string][]string{
 	"elliptics/internal/vectors":          {"github.com/stretchr/testify"},
 	"examples/distribution":               {"github.com/distribution/distribution/v3"},
 
-	"internal/store/replica/replicatest": {"github.com/anishathalye/porcupine", "github.com/stretchr/testify"}, // for tests
+	"internal/store/kv/kvtest": {"github.com/anishathalye/porcupine", "github.com/stretchr/testify"}, // for tests
 
 	"internal/formats/signature/signaturetest": {"github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "github.com/stretchr/testify"}, // for tests
 }
@@ -123,9 +123,10 @@ var without = map[string]struct {
 	"internal/images":                {[]string{"net"}, "it keeps what a registry keeps; protocols are above, servers below"},
 	"internal/config/policy":         {[]string{"net", "os", "context"}, "it decides from its arguments alone"},
 	"internal/distribution/driverfs": {[]string{"net"}, "it knows a store.Store, no network"},
-	"internal/store":                 {[]string{"net"}, "it knows a replica.Store, no network"},
+	"internal/store":                 {[]string{"net"}, "it knows a kv.Store, no network"},
 	"internal/store/check":           {[]string{"net"}, "it knows a store.Store, no network"},
-	"internal/store/replica":         {[]string{"net"}, "it knows a Store, no network"},
+	"internal/store/quorum":          {[]string{"net"}, "it knows a Store, no network"},
+	"internal/store/kv":              {[]string{"net"}, "it defines interfaces, and has no network"},
 	"internal/store/format":          {[]string{"net", "os", "context"}, "it is bytes and timestamps"},
 	"elliptics/wire":                 {[]string{"net", "os", "sync"}, "it does no I/O and keeps no state"},
 	"internal/engine":                {[]string{"net"}, "it knows files only"},

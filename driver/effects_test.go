@@ -24,7 +24,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // effects has a test for each key that its value affects the driver.
@@ -170,7 +170,7 @@ func waitForTurns(t *testing.T, key, limited, other string) {
 	n, p := client(t, c, map[string]any{key: 3, "waittimeout": "1h", "groups": "1 2"}, nil)
 	s := groups.New(n, groups.OptionsFor(p.Driver))
 	for _, g := range p.Groups { // the first write stores the routes
-		require.NoError(t, s.Write(context.Background(), g, other, replica.Write{Data: [][]byte{{1}}}))
+		require.NoError(t, s.Write(context.Background(), g, other, kv.Write{Data: [][]byte{{1}}}))
 	}
 	frozen := c.FailIf(0, -1, node.Fault{Drop: true}, func(h wire.Header) bool {
 		return h.Command == wire.CmdRead || h.Command == wire.CmdWrite || h.Command == wire.CmdDel
@@ -185,7 +185,7 @@ func waitForTurns(t *testing.T, key, limited, other string) {
 			_, err := s.Read(ctx, group, key, 0, 0)
 			return err
 		case 1:
-			return s.Write(ctx, group, key, replica.Write{Data: [][]byte{{1}}})
+			return s.Write(ctx, group, key, kv.Write{Data: [][]byte{{1}}})
 		}
 		return s.Remove(ctx, group, key)
 	}

@@ -26,7 +26,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 var (
@@ -286,7 +286,7 @@ func openRunning(t *testing.T, dir string) *images.Store {
 func restored(t *testing.T, path string) map[string]digest.Digest {
 	t.Helper()
 	values := make(map[string]digest.Digest)
-	records, err := store.New(replicatest.NewMem(1), store.Options{Logger: slog.New(slog.DiscardHandler)})
+	records, err := store.New(kvtest.NewMem(1), store.Options{Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, records.Close()) }()
 	s, err := images.New(records, images.Options{})

@@ -19,12 +19,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // upstream starts an upstream registry and fills it by calling push.
 func upstream(t *testing.T, push func(p *pusher)) (address string) {
-	records, err := store.New(replicatest.NewMem(1), store.Options{})
+	records, err := store.New(kvtest.NewMem(1), store.Options{})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, records.Close()) })
 	s, err := images.New(records, images.Options{})

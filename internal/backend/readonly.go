@@ -7,7 +7,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // ReadOnly returns a second store on the same groups that discards all writes, including read
@@ -40,11 +40,11 @@ type (
 	readOnlyLocal  struct{ *local.Store }
 )
 
-func (readOnlyGroups) Write(context.Context, uint32, string, replica.Write) error { return nil }
-func (readOnlyGroups) Remove(context.Context, uint32, string) error               { return nil }
+func (readOnlyGroups) Write(context.Context, uint32, string, kv.Write) error { return nil }
+func (readOnlyGroups) Remove(context.Context, uint32, string) error          { return nil }
 
-func (readOnlyLocal) Write(context.Context, uint32, string, replica.Write) error { return nil }
-func (readOnlyLocal) Remove(context.Context, uint32, string) error               { return nil }
-func (readOnlyLocal) WriteLocal(context.Context, uint32, string, replica.Write, func()) (func(context.Context) error, error) {
-	return nil, replica.ErrNotLocal
+func (readOnlyLocal) Write(context.Context, uint32, string, kv.Write) error { return nil }
+func (readOnlyLocal) Remove(context.Context, uint32, string) error          { return nil }
+func (readOnlyLocal) WriteLocal(context.Context, uint32, string, kv.Write, func()) (func(context.Context) error, error) {
+	return nil, kv.ErrNotLocal
 }

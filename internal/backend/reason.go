@@ -9,7 +9,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 const seeClusterStatus = "; see 'elliptics-registry cluster status'"
@@ -17,29 +18,29 @@ const seeClusterStatus = "; see 'elliptics-registry cluster status'"
 // Reason returns a message for clients that says why the storage is unavailable. The message contains
 // no addresses. It is empty if err is not about unavailable storage.
 func Reason(err error) string {
-	if clock, ok := errors.AsType[*replica.ClockError](err); ok {
+	if clock, ok := errors.AsType[*quorum.ClockError](err); ok {
 		return fmt.Sprintf("%s was written %s ahead of this registry's clock, which says %s: a clock was wrong. If it is this one, it has to be set; "+
 			"if it was another, 'elliptics-registry fsck --rewrite-future' is the way out", clock.Record, roughDuration(clock.Ahead()), clock.Now.UTC().Format(time.RFC3339))
 	}
-	if noQuorum, ok := errors.AsType[*replica.NoQuorumError](err); ok {
+	if noQuorum, ok := errors.AsType[*kv.NoQuorumError](err); ok {
 		return noQuorum.Error()
 	}
 	switch {
 	case errors.Is(err, store.ErrBusy):
 		return "the registry is busy: the memory for uploads is in use by others"
-	case errors.Is(err, replica.ErrNoMajority):
+	case errors.Is(err, kv.ErrNoMajority):
 		return "no quorum" + seeClusterStatus
 	}
-	q, ok := errors.AsType[*replica.QuorumError](err)
+	q, ok := errors.AsType[*quorum.QuorumError](err)
 	switch {
 	case ok:
-	case errors.Is(err, replica.ErrNotEverywhere):
+	case errors.Is(err, quorum.ErrNotEverywhere):
 		return "a group does not answer, and this needs all of them"
 	default:
 		return ""
 	}
 	details := fmt.Sprintf(" (%d of %d groups answered, %d needed)", q.OK, len(q.Groups), q.Need)
-	if i := slices.IndexFunc(q.Errs, func(err error) bool { return errors.Is(err, replica.ErrBackfilling) }); i >= 0 {
+	if i := slices.IndexFunc(q.Errs, func(err error) bool { return errors.Is(err, quorum.ErrBackfilling) }); i >= 0 {
 		return fmt.Sprintf("group %d has a new or wiped disk that is not backfilled yet, and too few other groups are reachable and in sync%s", q.Groups[i], details)
 	}
 	if replicated.IsClusterError(err) { // Cluster operators deal with machines, not groups.

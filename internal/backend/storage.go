@@ -19,7 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Storage holds the images of a registry. It consists of an Elliptics client and, if one runs in this
@@ -42,10 +42,10 @@ type Storage struct {
 
 // replicas is implemented by local.Store, replicated.Store, and groups.Store.
 type replicas interface {
-	replica.Scanner
-	replica.Salvager
-	replica.LocalStore
-	Trace(replica.Tracer)
+	kv.Scanner
+	kv.Salvager
+	kv.LocalStore
+	Trace(kv.Tracer)
 	Full() []uint32
 	ReadOnly() []uint32
 	LastRefusal() time.Time
@@ -217,7 +217,7 @@ func (s *Storage) Nodes() []elliptics.RemoteStatus {
 func (s *Storage) Store() *store.Store { return s.store }
 
 // Trace sets the tracer for requests to the groups. It must be called before the first request.
-func (s *Storage) Trace(t replica.Tracer) { s.groups.Trace(t) }
+func (s *Storage) Trace(t kv.Tracer) { s.groups.Trace(t) }
 
 // Full lists the groups that have no space for writes.
 func (s *Storage) Full() []uint32 { return s.groups.Full() }

@@ -21,7 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 var log = slog.New(slog.DiscardHandler)
@@ -124,7 +124,7 @@ func TestMissingGroups(t *testing.T) {
 func TestReasonOfAClock(t *testing.T) {
 	now := time.Date(2026, 11, 28, 1, 2, 3, 0, time.UTC)
 	for ahead, words := range map[time.Duration]string{365 * 24 * time.Hour: "365 days", 3 * time.Hour: "3 hours", 11 * time.Minute: "11 minutes"} {
-		err := &replica.ClockError{Record: "tag:r:v", Timestamp: format.Timestamp(now.Add(ahead).UnixNano()), Now: now}
+		err := &quorum.ClockError{Record: "tag:r:v", Timestamp: format.Timestamp(now.Add(ahead).UnixNano()), Now: now}
 		reason := Reason(fmt.Errorf("wrapped: %w", err))
 		require.Contains(t, reason, "tag:r:v was written "+words+" ahead of this registry's clock, which says 2026-11-28T01:02:03Z")
 		require.Contains(t, reason, "fsck --rewrite-future")
@@ -134,7 +134,7 @@ func TestReasonOfAClock(t *testing.T) {
 // A request for which every group must answer gets 503 while one is away, as
 // others do without a majority.
 func TestReasonOfOneGroupAway(t *testing.T) {
-	err := fmt.Errorf("decide ballot:r:v1: %w", replica.ErrNotEverywhere)
+	err := fmt.Errorf("decide ballot:r:v1: %w", quorum.ErrNotEverywhere)
 	require.Equal(t, "a group does not answer, and this needs all of them", Reason(err))
 	require.Empty(t, Reason(io.ErrUnexpectedEOF))
 }

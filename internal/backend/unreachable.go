@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // UnreachableError names the nodes that a tool cannot connect to.
@@ -61,8 +61,8 @@ func (s *Storage) Unreachable() error {
 // nodes, the result names those nodes instead. Errors about an unbalanced or backfilling group are
 // kept, because they name their own remedy, and a node that is down may have left permanently.
 func (s *Storage) Explain(err error) error {
-	var quorum *replica.QuorumError
-	if !errors.As(err, &quorum) && !errors.Is(err, replica.ErrNotEverywhere) && !errors.Is(err, elliptics.ErrNoRoute) && !errors.Is(err, elliptics.ErrConnectionReset) {
+	var quorum *quorum.QuorumError
+	if !errors.As(err, &quorum) && !errors.Is(err, quorum.ErrNotEverywhere) && !errors.Is(err, elliptics.ErrNoRoute) && !errors.Is(err, elliptics.ErrConnectionReset) {
 		return err
 	}
 	if down := s.Unreachable(); down != nil {

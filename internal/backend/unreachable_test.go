@@ -9,7 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 func TestExplainKeepsTheRemedy(t *testing.T) {
@@ -20,7 +21,7 @@ func TestExplainKeepsTheRemedy(t *testing.T) {
 	c.Stop(1)
 	require.Eventually(t, func() bool { return s.Unreachable() != nil }, 30*time.Second, 10*time.Millisecond)
 
-	require.ErrorContains(t, s.Explain(replica.ErrNotEverywhere), "start the nodes that are down")
-	unbalanced := fmt.Errorf("run elliptics-registry merge --gone: %w", replica.ErrUnsettled)
+	require.ErrorContains(t, s.Explain(quorum.ErrNotEverywhere), "start the nodes that are down")
+	unbalanced := fmt.Errorf("run elliptics-registry merge --gone: %w", kv.ErrUnsettled)
 	require.Equal(t, unbalanced, s.Explain(unbalanced))
 }

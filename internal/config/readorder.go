@@ -1,14 +1,14 @@
 package config
 
-import "github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+import "github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 
 // ReadOrder returns the order in which groups are tried when content is read.
-func (d Driver) ReadOrder() replica.ReadOrder {
+func (d Driver) ReadOrder() quorum.ReadOrder {
 	switch {
 	case d.Flag(FlagRandomizeStates):
-		return replica.AtRandom
+		return quorum.AtRandom
 	case d.Flag(FlagMixStates):
-		return replica.BySpeed
+		return quorum.BySpeed
 	}
-	return replica.InTurn
+	return quorum.InTurn
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // roundTime is the duration of a synced write in a meter. The fake clock does
@@ -31,14 +31,14 @@ type meter struct {
 	reads, records int
 }
 
-func (m *meter) Read(ctx context.Context, group uint32, key string, offset, size uint64) (replica.Value, error) {
+func (m *meter) Read(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
 	m.Mu.Lock()
 	m.reads++
 	m.Mu.Unlock()
 	return m.MemStore.Read(ctx, group, key, offset, size)
 }
 
-func (m *meter) Write(ctx context.Context, group uint32, key string, w replica.Write) error {
+func (m *meter) Write(ctx context.Context, group uint32, key string, w kv.Write) error {
 	if strings.HasPrefix(key, "chunk:") {
 		return m.MemStore.Write(ctx, group, key, w)
 	}
@@ -231,7 +231,7 @@ func TestCostsOfPushes(t *testing.T) {
 // distant makes each read take one round trip.
 type distant struct{ *imagestest.MemStore }
 
-func (d distant) Read(ctx context.Context, group uint32, key string, offset, size uint64) (replica.Value, error) {
+func (d distant) Read(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
 	time.Sleep(roundTime)
 	return d.MemStore.Read(ctx, group, key, offset, size)
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 var errKilled = errors.New("the process was killed")
@@ -25,14 +25,14 @@ type mortal struct {
 	left atomic.Int64 // writes remaining until the crash
 }
 
-func (m *mortal) Read(ctx context.Context, group uint32, key string, offset, size uint64) (replica.Value, error) {
+func (m *mortal) Read(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
 	if m.left.Load() < 0 {
-		return replica.Value{}, errKilled
+		return kv.Value{}, errKilled
 	}
 	return m.MemStore.Read(ctx, group, key, offset, size)
 }
 
-func (m *mortal) Write(ctx context.Context, group uint32, key string, w replica.Write) error {
+func (m *mortal) Write(ctx context.Context, group uint32, key string, w kv.Write) error {
 	if m.left.Add(-1) < 0 {
 		return errKilled
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // DeleteManifest deletes a manifest and every tag that points to it. It fails
@@ -267,7 +267,7 @@ func (s *Store) unlist(ctx context.Context, repository string, d digest.Digest, 
 // referenceReviews returns reviews of everything that a manifest refers to.
 func (s *Store) referenceReviews(ctx context.Context, repository string, rec *format.Record, mediaType string) (reviews []db.Review, err error) {
 	content, err := s.db.Content(ctx, rec)
-	if replica.LostEverywhere(err) { // fsck finds its references
+	if quorum.LostEverywhere(err) { // fsck finds its references
 		return nil, nil
 	}
 	if err != nil {

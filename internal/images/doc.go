@@ -64,7 +64,7 @@
 // if one group was replaced while another is down.
 //
 // The target of an immutable tag (rules.go, db/rules.go) is chosen with Paxos,
-// in which each group is an acceptor (replica.Groups.Decide). The vote takes
+// in which each group is an acceptor (quorum.Groups.Decide). The vote takes
 // place after the manifest is written and before the tag is set. Votes are
 // never copied between groups, and a group that has no vote counts only when
 // all groups answer.
@@ -110,7 +110,7 @@
 //   - A write that restores a version, or sets a tag conditionally, has the
 //     next timestamp after that version (format.Timestamp.Next), so it cannot
 //     hide a push that it has not seen. A vote allows only one of several
-//     conditional changes of a version (replica.Groups.Replace).
+//     conditional changes of a version (quorum.Groups.Replace).
 //   - A list entry has the timestamp of the version that it names, so that only
 //     the deletion of that version removes it.
 //

@@ -10,7 +10,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // These functions name the variables of the history. A tag's value is the
@@ -20,9 +20,9 @@ func tagPath(repo, tag string) string              { return "tag " + repo + ":" 
 func manifestPath(repo string, a *artifact) string { return "manifest " + repo + "@" + a.name }
 func blobPath(repo string, l *layer) string        { return "blob " + repo + "@" + l.name }
 
-func value(a *artifact) replicatest.Value { return artifactOf(a.digest) + 1 }
+func value(a *artifact) kvtest.Value { return artifactOf(a.digest) + 1 }
 
-func (m *model) access(c *call, path string, a replicatest.Access) {
+func (m *model) access(c *call, path string, a kvtest.Access) {
 	a.What, a.Call, a.Answer = c.String(), c.begin, c.end
 	m.hist.Add(path, a)
 }
@@ -41,7 +41,7 @@ func (m *model) found(c *call, path string, v replicatest.Value) {
 func (m *model) lacked(c *call, path string, excused func() bool) {
 	m.judged = append(m.judged, func() string {
 		if !excused() {
-			m.access(c, path, replicatest.Access{Values: []replicatest.Value{0}})
+			m.access(c, path, kvtest.Access{Values: []kvtest.Value{0}})
 		}
 		return ""
 	})
@@ -213,9 +213,9 @@ func enterPutManifest(m *model, c *call) {
 				return o.kind == deleteManifest && o.repo == c.repo && o.artifact == c.artifact
 			})
 			if deleted {
-				m.access(c, manifestPath(c.repo, c.artifact), replicatest.Access{Write: true, Optional: true, Values: []replicatest.Value{1}})
+				m.access(c, manifestPath(c.repo, c.artifact), kvtest.Access{Write: true, Optional: true, Values: []kvtest.Value{1}})
 				for _, t := range c.tags {
-					m.access(c, tagPath(c.repo, t), replicatest.Access{Write: true, Optional: true, Values: []replicatest.Value{value(c.artifact)}})
+					m.access(c, tagPath(c.repo, t), kvtest.Access{Write: true, Optional: true, Values: []kvtest.Value{value(c.artifact)}})
 				}
 			}
 			return ""
@@ -302,11 +302,11 @@ func enterDeleteManifest(m *model, c *call) {
 	case isInUse(c.err):
 		m.judgeInUse(c, c.artifact.digest)
 	case !refused:
-		m.access(c, manifestPath(c.repo, c.artifact), replicatest.Access{Write: true, Values: []replicatest.Value{0}, Unknown: c.unknown()})
+		m.access(c, manifestPath(c.repo, c.artifact), kvtest.Access{Write: true, Values: []kvtest.Value{0}, Unknown: c.unknown()})
 	}
 	for _, t := range m.tags {
-		m.access(c, tagPath(c.repo, t), replicatest.Access{
-			Write: true, Values: []replicatest.Value{0}, Replace: []replicatest.Value{value(c.artifact)}, Unknown: c.unknown(), Optional: refused,
+		m.access(c, tagPath(c.repo, t), kvtest.Access{
+			Write: true, Values: []kvtest.Value{0}, Replace: []kvtest.Value{value(c.artifact)}, Unknown: c.unknown(), Optional: refused,
 		})
 	}
 }
@@ -329,7 +329,7 @@ func (m *model) listed(c *call, path string, is bool, hidden func() bool) {
 	}
 	m.judged = append(m.judged, func() string {
 		if !m.hist.Linked(path, c.begin, c.end) {
-			m.access(c, path, replicatest.Access{Not: true, Values: []replicatest.Value{0}})
+			m.access(c, path, kvtest.Access{Not: true, Values: []kvtest.Value{0}})
 		}
 		return ""
 	})

@@ -3,7 +3,7 @@ package images_test
 import (
 	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // finish ends all faults, and checks the whole state once for each group that
@@ -12,7 +12,7 @@ func (m *model) finish() {
 	s := m.sim
 	m.settle()
 	bad := s.Faults.Bad
-	s.Faults = replicatest.Faults{Bad: -1}
+	s.Faults = kvtest.Faults{Bad: -1}
 	for _, g := range s.Groups {
 		g.Down = false
 	}

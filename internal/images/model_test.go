@@ -20,8 +20,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // model is one run of the deterministic simulation: clients of two registries
@@ -55,7 +55,7 @@ type model struct {
 }
 
 type registry struct {
-	client *replicatest.Client
+	client *kvtest.Client
 	fs     *store.Store
 	store  *images.Store
 	skew   time.Duration
@@ -94,7 +94,7 @@ func newModel(seed uint64) *model {
 	time.Sleep(30 * time.Minute) // keep the skewed clocks within the same hour
 	rng := rand.New(rand.NewPCG(seed, 1))
 	groups := []int{1, 2, 3, 3, 3}[rng.IntN(5)]
-	f := replicatest.Faults{Bad: -1}
+	f := kvtest.Faults{Bad: -1}
 	switch rng.IntN(4) {
 	case 0: // no faults, only concurrency
 		f.Pass = 0.01
@@ -111,7 +111,7 @@ func newModel(seed uint64) *model {
 		}
 	}
 	m := &model{
-		sim: replicatest.NewSim(seed, groups, f), rng: rng, hist: replicatest.NewHistory(),
+		sim: kvtest.NewSim(seed, groups, f), rng: rng, hist: kvtest.NewHistory(),
 		grace: 3 * time.Hour, hours: []float64{0, 0.003, 0.01}[rng.IntN(3)],
 	}
 	m.reviews = m.hours > 0 && rng.IntN(2) == 0
@@ -123,8 +123,8 @@ func newModel(seed uint64) *model {
 		begun := format.Timestamp(1)
 		hour := db.HourOf(time.Now())
 		cursor := format.Record{State: format.StateFile, Timestamp: begun, Name: db.CollectorCursorKey, Inline: fmt.Appendf(nil, "%d %d", hour, hour)}
-		g.Values[db.CollectorCursorKey] = replicatest.Stored{Data: cursor.Encode(), Timestamp: begun, Flags: format.RecordFlags(db.CollectorCursorKey)}
-		g.Values[format.CursorKey] = replicatest.Stored{Data: format.EncodeCursor(time.Now().Unix() / 3600), Timestamp: 1}
+		g.Values[db.CollectorCursorKey] = kvtest.Stored{Data: cursor.Encode(), Timestamp: begun, Flags: format.RecordFlags(db.CollectorCursorKey)}
+		g.Values[format.CursorKey] = kvtest.Stored{Data: format.EncodeCursor(time.Now().Unix() / 3600), Timestamp: 1}
 	}
 	users := 2 + rng.IntN(2)
 	if rng.IntN(2) == 0 {
@@ -169,7 +169,7 @@ func (m *model) open(i int) {
 	}
 	m.opened++
 	r.client = m.sim.Client(len(m.users)+i, nil)
-	var groups replica.Store = r.client
+	var groups kv.Store = r.client
 	if m.plant != nil {
 		groups = m.plant(groups)
 	}
@@ -251,7 +251,7 @@ func (m *model) run() {
 // stock pushes the initial images, before faults are enabled.
 func (m *model) stock() {
 	faults := m.sim.Faults
-	m.sim.Faults = replicatest.Faults{Bad: -1}
+	m.sim.Faults = kvtest.Faults{Bad: -1}
 	for _, q := range m.stocked {
 		m.only(q)
 	}
@@ -285,7 +285,7 @@ func (m *model) start(u *user, c *call) {
 	u.running = c
 	m.calls = append(m.calls, c)
 	m.sim.Note("user %d: %s begins at registry %d", u.id, c.request, c.registry.client.ID)
-	ctx := replicatest.WithUser(context.Background(), u.id)
+	ctx := kvtest.WithUser(context.Background(), u.id)
 	store, fs := c.registry.store, c.registry.fs
 	m.working.Go(func() {
 		result, err := c.kind.do(ctx, m, store, fs, c)
@@ -330,9 +330,9 @@ func (m *model) end(u *user, a outcome) {
 		switch {
 		case c.must || !m.faulty():
 			m.fail("%s fails although nothing is wrong: %v", c.request, c.err)
-		case errors.Is(c.err, db.ErrConflict), errors.Is(c.err, replica.ErrStale):
+		case errors.Is(c.err, db.ErrConflict), errors.Is(c.err, kv.ErrStale):
 			m.fail("%s fails because another request was faster: %v", c.request, c.err)
-		case errors.Is(c.err, replica.ErrCorrupt) && m.sim.Faults.Bad < 0:
+		case errors.Is(c.err, kv.ErrCorrupt) && m.sim.Faults.Bad < 0:
 			m.fail("%s: %v", c.request, c.err)
 		}
 	}
@@ -345,7 +345,7 @@ func (m *model) crash(i int) {
 	m.sim.Kill(r.client)
 	for _, u := range m.users {
 		if u.running != nil && u.running.registry == r {
-			m.end(u, outcome{err: replicatest.ErrKilled})
+			m.end(u, outcome{err: kvtest.ErrKilled})
 		}
 	}
 	m.open(i)
@@ -390,7 +390,7 @@ func (m *model) fail(format string, args ...any) {
 func play(t *testing.T, seed uint64, plant func(m *model, s replica.Store) replica.Store, trace func(string, ...any)) (wrong string, m *model) {
 	return playWith(t, seed, trace, func(m *model) {
 		if plant != nil {
-			m.plant = func(s replica.Store) replica.Store { return plant(m, s) }
+			m.plant = func(s kv.Store) kv.Store { return plant(m, s) }
 		}
 	})
 }

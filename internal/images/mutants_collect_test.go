@@ -8,7 +8,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // These mutants plant bugs in deletion and garbage collection.
@@ -43,7 +43,7 @@ func (m oldUses) Read(ctx context.Context, g uint32, key string, offset, size ui
 	return v, err
 }
 
-func (m memberFirst) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+func (m memberFirst) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	if w.Append && strings.HasPrefix(key, "users:@") {
 		return m.hold(g, key, w)
 	}
@@ -54,7 +54,7 @@ func (m memberFirst) Write(ctx context.Context, g uint32, key string, w replica.
 	return err
 }
 
-func (m freshCondemned) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+func (m freshCondemned) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	if rec := written("", key, w); rec != nil && rec.State == format.StateCondemned {
 		rec.Timestamp = format.Timestamp(time.Now().UnixMicro())*format.Tags + format.Tags - format.Stamps + db.StepCondemned
 		w = instead(rec, w)
@@ -74,24 +74,24 @@ func (m notesLate) Write(ctx context.Context, g uint32, key string, w replica.Wr
 	return err
 }
 
-func (m noNewNotes) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+func (m noNewNotes) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	if w.Append && strings.HasPrefix(key, "review:") && reviewing(ctx) {
 		return nil
 	}
 	return m.Store.Write(ctx, g, key, w)
 }
 
-func (m awayIsNothing) Read(ctx context.Context, g uint32, key string, offset, size uint64) (replica.Value, error) {
+func (m awayIsNothing) Read(ctx context.Context, g uint32, key string, offset, size uint64) (kv.Value, error) {
 	v, err := m.Store.Read(ctx, g, key, offset, size)
-	if err != nil && reviewing(ctx) && !replica.IsBehindEnd(err) {
+	if err != nil && reviewing(ctx) && !kv.IsBehindEnd(err) {
 		err = wire.ErrNotFound
 	}
 	return v, err
 }
 
-func (m noMembers) Read(ctx context.Context, g uint32, key string, offset, size uint64) (replica.Value, error) {
+func (m noMembers) Read(ctx context.Context, g uint32, key string, offset, size uint64) (kv.Value, error) {
 	if strings.HasPrefix(key, "users:@") && reviewing(ctx) {
-		return replica.Value{}, wire.ErrNotFound
+		return kv.Value{}, wire.ErrNotFound
 	}
 	return m.Store.Read(ctx, g, key, offset, size)
 }

@@ -11,14 +11,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // mutant wraps a store so that a registry on it behaves as if its own code had
 // a bug. This plants bugs for the model to find without changing production
 // code.
 type mutant struct {
-	replica.Store
+	kv.Store
 	model  *model
 	faulty bool // replies may be lost
 
@@ -29,10 +29,10 @@ type mutant struct {
 
 type heldWrite struct {
 	key   string
-	write replica.Write
+	write kv.Write
 }
 
-func newMutant(m *model, s replica.Store) *mutant {
+func newMutant(m *model, s kv.Store) *mutant {
 	return &mutant{Store: s, model: m, faulty: m.faulty(), held: make(map[string][]heldWrite)}
 }
 
@@ -62,7 +62,7 @@ func (m *mutant) release(ctx context.Context, g uint32) error {
 
 // stored returns a group's copy of a record.
 func (m *mutant) stored(ctx context.Context, g uint32, key string) *format.Record {
-	v, err := m.Read(ctx, g, key, 0, replica.MaxRecord)
+	v, err := m.Read(ctx, g, key, 0, kv.MaxRecord)
 	if err != nil {
 		return nil
 	}
@@ -133,7 +133,7 @@ type (
 	oneGroupWritten struct{ *mutant }
 )
 
-func (m usersLate) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+func (m usersLate) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	if announces(key, w) {
 		return m.hold(g, key, w)
 	}
@@ -144,7 +144,7 @@ func (m usersLate) Write(ctx context.Context, g uint32, key string, w replica.Wr
 	return err
 }
 
-func (m readFirst) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+func (m readFirst) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	if announces(key, w) {
 		return m.hold(g, key, w)
 	}
@@ -156,7 +156,7 @@ func (m readFirst) Write(ctx context.Context, g uint32, key string, w replica.Wr
 	return m.Store.Write(ctx, g, key, w)
 }
 
-func (m tagFirst) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+func (m tagFirst) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	if rec := written("manifest:", key, w); db.Visible(rec) {
 		m.mu.Lock()
 		_, held := m.held[strconv.Itoa(int(g))]
@@ -184,7 +184,7 @@ func (m lastLookMissing) Write(ctx context.Context, g uint32, key string, w repl
 	return m.Store.Write(ctx, g, key, w)
 }
 
-func (m lastLookMissing) Read(ctx context.Context, g uint32, key string, offset, size uint64) (replica.Value, error) {
+func (m lastLookMissing) Read(ctx context.Context, g uint32, key string, offset, size uint64) (kv.Value, error) {
 	v, err := m.Store.Read(ctx, g, key, offset, size)
 	m.mu.Lock()
 	looked := m.looked
@@ -238,7 +238,7 @@ func (m oldRevival) Write(ctx context.Context, g uint32, key string, w replica.W
 	return m.Store.Write(ctx, g, key, w)
 }
 
-func (m linksFirst) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+func (m linksFirst) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	if announces(key, w) {
 		repository, _, _ := strings.Cut(strings.TrimPrefix(key, "users:"), "@")
 		link := w
@@ -258,9 +258,9 @@ func (m linksFirst) Write(ctx context.Context, g uint32, key string, w replica.W
 	return m.Store.Write(ctx, g, key, w)
 }
 
-func (m noOwners) Read(ctx context.Context, g uint32, key string, offset, size uint64) (replica.Value, error) {
+func (m noOwners) Read(ctx context.Context, g uint32, key string, offset, size uint64) (kv.Value, error) {
 	if strings.HasPrefix(key, "owner:") {
-		return replica.Value{}, wire.ErrNotFound
+		return kv.Value{}, wire.ErrNotFound
 	}
 	return m.Store.Read(ctx, g, key, offset, size)
 }
@@ -284,7 +284,7 @@ func (m oneGroupRead) Read(ctx context.Context, _ uint32, key string, offset, si
 	return v, err
 }
 
-func (m oneGroupWritten) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+func (m oneGroupWritten) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	if g != m.Groups()[0] {
 		return nil
 	}
@@ -320,34 +320,34 @@ func TestModelFindsPlantedBugs(t *testing.T) {
 		first uint64 // a seed that once found the bug; the search starts there
 		plant func(*mutant) replica.Store
 	}{
-		{"users are written after the record", 59, func(m *mutant) replica.Store { return usersLate{m} }},
-		{"what is named is read before its user is written", 59, func(m *mutant) replica.Store { return readFirst{m} }},
-		{"a tag is set before its manifest is there", 7, func(m *mutant) replica.Store { return tagFirst{m} }},
-		{"a push does not look at the manifest again", 11, func(m *mutant) replica.Store { return lastLookMissing{m} }},
-		{"a manifest's tags are deleted with new timestamps", 521, func(m *mutant) replica.Store { return newTombstones{m} }},
-		{"a manifest is deleted before its tags", 185, func(m *mutant) replica.Store { return deletedFirst{m} }},
-		{"a tag that has not changed is not written", 59, func(m *mutant) replica.Store { return noRepetition{m} }},
-		{"a revival has an old timestamp", 122, func(m *mutant) replica.Store { return oldRevival{m} }},
-		{"names are listed before the checks", 29, func(m *mutant) replica.Store { return linksFirst{m} }},
-		{"an upload's content is removed without asking the blob", 465, func(m *mutant) replica.Store { return noOwners{m} }},
-		{"a young use is ignored", 6663, func(m *mutant) replica.Store { return oldUses{m} }},
-		{"a membership comes before its entry", 1802, func(m *mutant) replica.Store { return memberFirst{m} }},
-		{"condemning has a timestamp of now", 1524, func(m *mutant) replica.Store { return freshCondemned{m} }},
-		{"notes are written after what they concern", 721, func(m *mutant) replica.Store { return notesLate{m} }},
-		{"a review writes no notes of what follows", 9, func(m *mutant) replica.Store { return noNewNotes{m} }},
-		{"a review takes a group that is away for an empty one", 3256, func(m *mutant) replica.Store { return awayIsNothing{m} }},
-		{"a review does not ask who has a blob", 62, func(m *mutant) replica.Store { return noMembers{m} }},
-		{"content is discarded because somebody else has announced it", 65, func(m *mutant) replica.Store { return announcedIsIn{m} }},
-		{"content is sent before the trash knows of it", 1018, func(m *mutant) replica.Store { return notSentYet{m} }},
-		{"one group is read", 18, func(m *mutant) replica.Store { return oneGroupRead{m} }},
-		{"one group is written", 5, func(m *mutant) replica.Store { return oneGroupWritten{m} }},
+		{"users are written after the record", 59, func(m *mutant) kv.Store { return usersLate{m} }},
+		{"what is named is read before its user is written", 59, func(m *mutant) kv.Store { return readFirst{m} }},
+		{"a tag is set before its manifest is there", 7, func(m *mutant) kv.Store { return tagFirst{m} }},
+		{"a push does not look at the manifest again", 11, func(m *mutant) kv.Store { return lastLookMissing{m} }},
+		{"a manifest's tags are deleted with new timestamps", 521, func(m *mutant) kv.Store { return newTombstones{m} }},
+		{"a manifest is deleted before its tags", 185, func(m *mutant) kv.Store { return deletedFirst{m} }},
+		{"a tag that has not changed is not written", 59, func(m *mutant) kv.Store { return noRepetition{m} }},
+		{"a revival has an old timestamp", 122, func(m *mutant) kv.Store { return oldRevival{m} }},
+		{"names are listed before the checks", 29, func(m *mutant) kv.Store { return linksFirst{m} }},
+		{"an upload's content is removed without asking the blob", 465, func(m *mutant) kv.Store { return noOwners{m} }},
+		{"a young use is ignored", 6663, func(m *mutant) kv.Store { return oldUses{m} }},
+		{"a membership comes before its entry", 1802, func(m *mutant) kv.Store { return memberFirst{m} }},
+		{"condemning has a timestamp of now", 1524, func(m *mutant) kv.Store { return freshCondemned{m} }},
+		{"notes are written after what they concern", 721, func(m *mutant) kv.Store { return notesLate{m} }},
+		{"a review writes no notes of what follows", 9, func(m *mutant) kv.Store { return noNewNotes{m} }},
+		{"a review takes a group that is away for an empty one", 3256, func(m *mutant) kv.Store { return awayIsNothing{m} }},
+		{"a review does not ask who has a blob", 62, func(m *mutant) kv.Store { return noMembers{m} }},
+		{"content is discarded because somebody else has announced it", 65, func(m *mutant) kv.Store { return announcedIsIn{m} }},
+		{"content is sent before the trash knows of it", 1018, func(m *mutant) kv.Store { return notSentYet{m} }},
+		{"one group is read", 18, func(m *mutant) kv.Store { return oneGroupRead{m} }},
+		{"one group is written", 5, func(m *mutant) kv.Store { return oneGroupWritten{m} }},
 	}
 	if testing.Short() {
 		bugs = bugs[:3]
 	}
 	for _, bug := range bugs {
 		t.Run(bug.name, func(t *testing.T) {
-			plant := func(m *model, s replica.Store) replica.Store {
+			plant := func(m *model, s kv.Store) kv.Store {
 				return bug.plant(newMutant(m, s))
 			}
 			for seed := bug.first; seed < bug.first+5000; seed++ {

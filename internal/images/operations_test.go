@@ -16,7 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // A run may focus half of its requests on one of these topics.
@@ -265,7 +265,7 @@ func refused(err error) bool {
 		missing *images.MissingError
 		offset  *images.OffsetError
 		used    *images.InUseError
-		quorum  *replica.QuorumError
+		quorum  *quorum.QuorumError
 	)
 	if errors.As(err, &quorum) { // the request's writes may have been applied
 		return false

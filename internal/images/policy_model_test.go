@@ -14,7 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // auditQuota reconciles a ledger with the records, as a refused push does, and
@@ -138,7 +138,7 @@ func playRules(t *testing.T, seed uint64, plant func(*mutant) replica.Store, tra
 			m.operate(seed)
 		}
 		if plant != nil {
-			m.plant = func(s replica.Store) replica.Store { return plant(newMutant(m, s)) }
+			m.plant = func(s kv.Store) kv.Store { return plant(newMutant(m, s)) }
 		}
 		m.judge = m.judgeRules
 	})
@@ -168,7 +168,7 @@ func (m noClaims) Write(ctx context.Context, g uint32, key string, w replica.Wri
 
 func TestModelFindsUnclaimedQuota(t *testing.T) {
 	for seed := uint64(1); seed < 1000; seed++ {
-		if wrong, _ := playRules(t, seed, func(m *mutant) replica.Store { return noClaims{m} }, nil); wrong != "" {
+		if wrong, _ := playRules(t, seed, func(m *mutant) kv.Store { return noClaims{m} }, nil); wrong != "" {
 			t.Logf("seed %d: %s", seed, wrong)
 			return
 		}
@@ -198,7 +198,7 @@ func playRace(t *testing.T, seed uint64, plant func(*mutant) replica.Store) (wro
 			}
 		}
 		if plant != nil {
-			m.plant = func(s replica.Store) replica.Store { return plant(newMutant(m, s)) }
+			m.plant = func(s kv.Store) kv.Store { return plant(newMutant(m, s)) }
 		}
 		m.judge = func() { m.judgeImmutable("a", "t") }
 	})

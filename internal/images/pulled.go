@@ -10,7 +10,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // maxPulled limits the manifests whose pulls are held in memory.
@@ -57,7 +57,7 @@ func (s *Store) Pulled(repository string, d digest.Digest) {
 
 // StorePulls stores the recorded pulls, once a day for each manifest.
 func (s *Store) StorePulls(ctx context.Context) error {
-	ctx = replica.UseReserve(ctx) // retention rules also run on a full disk
+	ctx = kv.UseReserve(ctx) // retention rules also run on a full disk
 	p := &s.pulls
 	p.mu.Lock()
 	waiting := p.waiting

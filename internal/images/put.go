@@ -15,7 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // PutManifest is a request to store a manifest.
@@ -80,7 +80,7 @@ type put struct {
 //  4. It reads the manifest again, and restores it if a deletion missed the
 //     tags.
 func (s *Store) PutManifest(ctx context.Context, repository string, request PutManifest) (*db.Manifest, error) {
-	ctx = replica.AsOf(ctx, time.Now()) // the body may have arrived long after the request began
+	ctx = kv.AsOf(ctx, time.Now()) // the body may have arrived long after the request began
 	if err := CheckRepository(repository); err != nil {
 		return nil, err
 	}
@@ -158,7 +158,7 @@ func (p *put) runLocked(ctx context.Context) (*db.Manifest, error) {
 }
 
 // attempt executes the request with one timestamp. It fails with db.ErrConflict
-// if the stored manifest has a newer timestamp, and with replica.ErrStale if
+// if the stored manifest has a newer timestamp, and with kv.ErrStale if
 // another request has changed a tag that is set conditionally.
 func (p *put) attempt(ctx context.Context, ts format.Timestamp) (*format.Record, error) {
 	if err := p.refuse(ctx); err != nil {

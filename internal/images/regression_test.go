@@ -21,7 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // This file has minimal reproductions of the bugs that the model has found.
@@ -206,25 +206,25 @@ func TestPushOfDisconnectedClient(t *testing.T) {
 
 // unread wraps a store so that reads from one group fail.
 type unread struct {
-	replica.Store
+	kv.Store
 	group uint32
 }
 
-func (s unread) Read(ctx context.Context, group uint32, key string, offset, size uint64) (replica.Value, error) {
+func (s unread) Read(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
 	if group == s.group {
-		return replica.Value{}, imagestest.ErrDown
+		return kv.Value{}, imagestest.ErrDown
 	}
 	return s.Store.Read(ctx, group, key, offset, size)
 }
 
 // hookedStore calls hooks before and after each write.
 type hookedStore struct {
-	replica.Store
+	kv.Store
 	before func(group uint32, key string)
 	after  func(group uint32, key string)
 }
 
-func (s *hookedStore) Write(ctx context.Context, group uint32, key string, w replica.Write) error {
+func (s *hookedStore) Write(ctx context.Context, group uint32, key string, w kv.Write) error {
 	s.before(group, key)
 	err := s.Store.Write(ctx, group, key, w)
 	s.after(group, key)

@@ -14,7 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // RemoveRepository is a request to remove a repository.
@@ -80,7 +80,7 @@ func (s *Store) RemoveRepository(ctx context.Context, request RemoveRepository) 
 	if err := CheckRepository(request.Repository); err != nil {
 		return removed, err
 	}
-	ctx = replica.UseReserve(ctx)
+	ctx = kv.UseReserve(ctx)
 	r := &remover{Store: s, RemoveRepository: request, countedAttached: make(map[string]bool)}
 	manifests, tags, err := s.db.Lists(ctx, r.Repository)
 	if err != nil {

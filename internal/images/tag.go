@@ -10,7 +10,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Tag returns a tag. It fails with ErrTagUnknown.
@@ -95,23 +95,23 @@ func (s *Store) untag(ctx context.Context, repository string, t *db.Tag, c db.Ta
 }
 
 // replaceTag writes a conditional change of a tag whose list entry has already been added. It fails with
-// replica.ErrStale if the tag has changed since it was read.
+// kv.ErrStale if the tag has changed since it was read.
 //
 // If a deletion won the race, its timestamp may be older than that entry, which would leave a deleted tag in
 // the list. So replaceTag advances the tombstone to the entry's timestamp and drops the entry. Advancing it is
 // conditional, because a concurrent undelete would use the same timestamp.
 func (s *Store) replaceTag(ctx context.Context, repository string, c tagChange) error {
-	if err := s.records.Replace(ctx, c.rec, c.tag.Record); !errors.Is(err, replica.ErrStale) {
+	if err := s.records.Replace(ctx, c.rec, c.tag.Record); !errors.Is(err, kv.ErrStale) {
 		return err
 	}
 	now, err := s.records.Read(ctx, c.rec.Name)
 	if err != nil || now == nil || now.State != format.StateTombstone || now.Timestamp >= c.rec.Timestamp {
-		return cmp.Or(err, replica.ErrStale)
+		return cmp.Or(err, kv.ErrStale)
 	}
 	if err := s.records.Replace(ctx, now, now); err != nil {
 		return err
 	}
-	return cmp.Or(s.records.Append(ctx, db.TagsList(repository), format.Drop(c.tag.Name, c.rec.Timestamp)), replica.ErrStale)
+	return cmp.Or(s.records.Append(ctx, db.TagsList(repository), format.Drop(c.tag.Name, c.rec.Timestamp)), kv.ErrStale)
 }
 
 // unlistTag removes a tag that was deleted with the timestamp ts from the tag

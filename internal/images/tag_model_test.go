@@ -11,7 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // deleteAnyTag deletes a tag under the condition that it exists.
@@ -49,7 +49,7 @@ func playTag(t *testing.T, seed uint64, plant func(*mutant) replica.Store) (wron
 			}
 		}
 		if plant != nil {
-			m.plant = func(s replica.Store) replica.Store { return plant(newMutant(m, s)) }
+			m.plant = func(s kv.Store) kv.Store { return plant(newMutant(m, s)) }
 		}
 	})
 }
@@ -57,7 +57,7 @@ func playTag(t *testing.T, seed uint64, plant func(*mutant) replica.Store) (wron
 // deletesTwice makes a deletion that has succeeded start again, which finds no tag.
 type deletesTwice struct{ *mutant }
 
-func (m deletesTwice) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+func (m deletesTwice) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	err := m.Store.Write(ctx, g, key, w)
 	if rec := written("tag:", key, w); err == nil && rec != nil && w.IfSum != nil && rec.State == format.StateTombstone {
 		return wire.ErrConflict
@@ -74,7 +74,7 @@ func TestModelOfOneTag(t *testing.T) {
 		}
 	}
 	for seed := uint64(1); seed <= 1000; seed++ {
-		if wrong, _ := playTag(t, seed, func(m *mutant) replica.Store { return deletesTwice{m} }); wrong != "" {
+		if wrong, _ := playTag(t, seed, func(m *mutant) kv.Store { return deletesTwice{m} }); wrong != "" {
 			t.Logf("a deletion that tries twice is found with seed %d", seed)
 			return
 		}

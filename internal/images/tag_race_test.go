@@ -18,7 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // Conditional changes of a tag race with the deletion and the undelete of its image, each on
@@ -34,7 +34,7 @@ func TestTagIsListedAfterARace(t *testing.T) {
 }
 
 func raceForTag(t *testing.T, seed uint64) {
-	sim := replicatest.NewSim(seed, []int{1, 1, 3}[seed%3], replicatest.Faults{Bad: -1})
+	sim := kvtest.NewSim(seed, []int{1, 1, 3}[seed%3], kvtest.Faults{Bad: -1})
 	var registries []*images.Store
 	for i := range 4 {
 		records, err := store.New(sim.Client(i, nil), store.Options{Logger: slog.New(slog.DiscardHandler), Clock: format.NewClockOf(time.Now, i)})

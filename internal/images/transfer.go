@@ -8,7 +8,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // Reference is a blob or manifest that a manifest refers to.
@@ -48,12 +48,12 @@ func (s *Store) MarkPulled(ctx context.Context, repository string, manifests ...
 
 // IsLost reports whether an error means that no group has an intact copy of the
 // content.
-func IsLost(err error) bool { return replica.LostEverywhere(err) }
+func IsLost(err error) bool { return quorum.LostEverywhere(err) }
 
 // IsUnavailable reports whether an error means that too few groups answered or
 // accepted a write. A retry may help.
 func IsUnavailable(err error) bool {
-	var q *replica.QuorumError
+	var q *quorum.QuorumError
 	return errors.As(err, &q) && !IsLost(err)
 }
 

@@ -14,8 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // These are operator requests. TestModel does not use them; they have their own
@@ -135,11 +135,11 @@ func enterUndelete(m *model, c *call) {
 	// Record one access per variable, because many unacknowledged writes make
 	// the linearizability check very slow.
 	done := c.err == nil
-	var values []replicatest.Value
+	var values []kvtest.Value
 	var layers []*layer
 	for _, a := range all {
 		sure := done && a == c.artifact
-		m.access(c, manifestPath(c.repo, a), replicatest.Access{Write: true, Values: []replicatest.Value{1}, Unknown: c.unknown(), Optional: !sure})
+		m.access(c, manifestPath(c.repo, a), kvtest.Access{Write: true, Values: []kvtest.Value{1}, Unknown: c.unknown(), Optional: !sure})
 		m.asIf(c, request{kind: putManifest, repo: c.repo, artifact: a}, !sure)
 		values = append(values, value(a))
 		for _, l := range a.layers {
@@ -149,15 +149,15 @@ func enterUndelete(m *model, c *call) {
 		}
 	}
 	for _, l := range layers {
-		m.access(c, blobPath(c.repo, l), replicatest.Access{Write: true, Values: []replicatest.Value{1}, Unknown: c.unknown(), Optional: true})
+		m.access(c, blobPath(c.repo, l), kvtest.Access{Write: true, Values: []kvtest.Value{1}, Unknown: c.unknown(), Optional: true})
 		m.asIf(c, request{kind: mountBlob, repo: c.repo, layer: l}, true)
 	}
 	for _, t := range m.tags {
-		write := replicatest.Access{Write: true, Values: values, Unknown: c.unknown(), Optional: true}
+		write := kvtest.Access{Write: true, Values: values, Unknown: c.unknown(), Optional: true}
 		if c.tags != nil && c.tags[0] == t {
 			write.Optional = !done
 		} else {
-			write.Replace = []replicatest.Value{0}
+			write.Replace = []kvtest.Value{0}
 		}
 		m.access(c, tagPath(c.repo, t), write)
 	}
@@ -189,11 +189,11 @@ func enterRemoveAll(m *model, c *call) {
 	}
 	done := c.err == nil
 	for _, a := range m.pushed {
-		m.access(c, manifestPath(c.repo, a), replicatest.Access{Write: true, Values: []replicatest.Value{0}, Unknown: c.unknown(), Optional: !done})
+		m.access(c, manifestPath(c.repo, a), kvtest.Access{Write: true, Values: []kvtest.Value{0}, Unknown: c.unknown(), Optional: !done})
 		m.asIf(c, request{kind: deleteManifest, repo: c.repo, artifact: a}, !done)
 	}
 	for _, t := range m.tags {
-		m.access(c, tagPath(c.repo, t), replicatest.Access{Write: true, Values: []replicatest.Value{0}, Unknown: c.unknown(), Optional: !done})
+		m.access(c, tagPath(c.repo, t), kvtest.Access{Write: true, Values: []kvtest.Value{0}, Unknown: c.unknown(), Optional: !done})
 		m.asIf(c, request{kind: deleteTag, repo: c.repo, tags: []string{t}}, !done)
 	}
 }
@@ -207,18 +207,18 @@ func enterPurge(m *model, c *call) {
 	if c.layer != nil {
 		layers = []*layer{c.layer}
 	} else {
-		m.access(c, manifestPath(c.repo, c.artifact), replicatest.Access{Write: true, Values: []replicatest.Value{0}, Unknown: c.unknown(), Optional: !done})
+		m.access(c, manifestPath(c.repo, c.artifact), kvtest.Access{Write: true, Values: []kvtest.Value{0}, Unknown: c.unknown(), Optional: !done})
 		m.asIf(c, request{kind: deleteManifest, repo: c.repo, artifact: c.artifact}, !done)
 		for _, t := range m.tags {
-			m.access(c, tagPath(c.repo, t), replicatest.Access{
-				Write: true, Values: []replicatest.Value{0}, Replace: []replicatest.Value{value(c.artifact)}, Unknown: c.unknown(), Optional: !done,
+			m.access(c, tagPath(c.repo, t), kvtest.Access{
+				Write: true, Values: []kvtest.Value{0}, Replace: []kvtest.Value{value(c.artifact)}, Unknown: c.unknown(), Optional: !done,
 			})
 		}
 		layers = c.artifact.layers
 	}
 	for _, l := range layers {
 		sure := done && c.layer != nil
-		m.access(c, blobPath(c.repo, l), replicatest.Access{Write: true, Values: []replicatest.Value{0}, Unknown: c.unknown(), Optional: !sure})
+		m.access(c, blobPath(c.repo, l), kvtest.Access{Write: true, Values: []kvtest.Value{0}, Unknown: c.unknown(), Optional: !sure})
 		m.asIf(c, request{kind: deleteBlob, repo: c.repo, layer: l}, !sure)
 	}
 }
@@ -229,13 +229,13 @@ func enterPurge(m *model, c *call) {
 func enterReviewNow(m *model, c *call) {
 	for _, repo := range m.repos {
 		for _, l := range m.layers {
-			m.access(c, blobPath(repo, l), replicatest.Access{Write: true, Values: []replicatest.Value{0}, Unknown: c.unknown(), Optional: true})
+			m.access(c, blobPath(repo, l), kvtest.Access{Write: true, Values: []kvtest.Value{0}, Unknown: c.unknown(), Optional: true})
 			m.asIf(c, request{kind: deleteBlob, repo: repo, layer: l}, true)
 		}
 		for _, a := range m.pushed {
 			part := func(o *artifact) bool { return slices.Contains(o.children, a) }
 			if a.subject != nil || slices.ContainsFunc(m.pushed, part) {
-				m.access(c, manifestPath(repo, a), replicatest.Access{Write: true, Values: []replicatest.Value{0}, Unknown: c.unknown(), Optional: true})
+				m.access(c, manifestPath(repo, a), kvtest.Access{Write: true, Values: []kvtest.Value{0}, Unknown: c.unknown(), Optional: true})
 				m.asIf(c, request{kind: deleteManifest, repo: repo, artifact: a}, true)
 			}
 		}
@@ -247,7 +247,7 @@ func playUndelete(t *testing.T, seed uint64, plant func(*mutant) replica.Store, 
 	return playWith(t, seed, trace, func(m *model) {
 		m.operate(seed)
 		if plant != nil {
-			m.plant = func(s replica.Store) replica.Store { return plant(newMutant(m, s)) }
+			m.plant = func(s kv.Store) kv.Store { return plant(newMutant(m, s)) }
 		}
 	})
 }
@@ -293,10 +293,10 @@ func TestModelFindsBugsOfUndelete(t *testing.T) {
 	bugs := []struct {
 		name  string
 		first uint64
-		plant func(*mutant) replica.Store
+		plant func(*mutant) kv.Store
 	}{
-		{"the bytes of a deleted manifest are not kept", 4, func(m *mutant) replica.Store { return forgotten{m} }},
-		{"tags stay when their manifest goes", 15, func(m *mutant) replica.Store { return noTombstones{m} }},
+		{"the bytes of a deleted manifest are not kept", 4, func(m *mutant) kv.Store { return forgotten{m} }},
+		{"tags stay when their manifest goes", 15, func(m *mutant) kv.Store { return noTombstones{m} }},
 	}
 	for _, bug := range bugs {
 		t.Run(bug.name, func(t *testing.T) {

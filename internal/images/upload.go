@@ -18,7 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
@@ -86,7 +86,7 @@ func (s *Store) renewUpload(ctx context.Context, rec *format.Record) (*format.Re
 	renewed := *rec
 	renewed.Timestamp, renewed.Mtime = rec.Timestamp+format.Stamps, s.records.Now()
 	err := s.records.Revive(ctx, &renewed, rec)
-	if !errors.Is(err, replica.ErrStale) {
+	if !errors.Is(err, kv.ErrStale) {
 		return &renewed, err
 	}
 	now, err := s.records.Read(ctx, rec.Name)
@@ -467,7 +467,7 @@ func (s *Store) Finish(ctx context.Context, repository, id string, offset int64,
 // endUpload replaces the record of a completed upload with a tombstone. It is
 // best effort: if it fails, garbage collection removes the upload.
 func (s *Store) endUpload(ctx context.Context, rec *format.Record, b *Blob) {
-	ctx = replica.UseReserve(ctx)
+	ctx = kv.UseReserve(ctx)
 	if lost := rec.Without(&b.record.Content); !lost.Empty() { // the blob already existed
 		if err := s.records.Discard(ctx, lost, rec.Name, db.BlobKey(b.Digest)); err != nil {
 			return

@@ -10,7 +10,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // exchange records a request and the progress of its response.
@@ -62,7 +62,7 @@ func observe(next http.Handler, prefix string, proxies trustedProxies, observers
 			x.route = ownRoute(r.URL.Path)
 		}
 		body := &countingBody{ReadCloser: r.Body}
-		r = r.WithContext(context.WithValue(replica.AsOf(r.Context(), x.began), exchangeKey{}, x))
+		r = r.WithContext(context.WithValue(kv.AsOf(r.Context(), x.began), exchangeKey{}, x))
 		if r.Body != nil && r.Body != http.NoBody {
 			r.Body = body
 		}

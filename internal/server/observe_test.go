@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // All reads of a request share one confirmation by a cluster, which is no older than the request.
@@ -19,7 +19,7 @@ func TestReadsAreAsOfTheirRequest(t *testing.T) {
 		var asOf time.Time
 		handler := observe(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 			time.Sleep(time.Millisecond)
-			asOf = replica.ReadTime(r.Context())
+			asOf = kv.ReadTime(r.Context())
 		}), "", trustedProxies{}, nil)
 		for range 2 {
 			began, w := time.Now(), httptest.NewRecorder()

@@ -17,7 +17,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/metrics"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // The states of a registry.
@@ -77,7 +78,7 @@ type writable interface {
 
 // readiness determines whether the registry can serve.
 type readiness struct {
-	probe    func(context.Context) []replica.Probe
+	probe    func(context.Context) []quorum.Probe
 	storage  writable
 	nodes    func() []elliptics.RemoteStatus
 	checks   *health.Registry // the checks in the health section
@@ -88,11 +89,11 @@ type readiness struct {
 
 	mu     sync.Mutex // held during a probe, so that concurrent callers share its result
 	asked  time.Time
-	probes []replica.Probe
+	probes []quorum.Probe
 }
 
 // groups returns the state of the groups, which may be up to probeInterval old.
-func (r *readiness) groups() []replica.Probe {
+func (r *readiness) groups() []quorum.Probe {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.probes == nil || time.Since(r.asked) >= probeInterval {
@@ -106,14 +107,14 @@ func (r *readiness) groups() []replica.Probe {
 }
 
 // staleProbe is the result of a probe that a cluster member could answer only from its local state.
-type staleProbe struct{ *replica.NoQuorumError }
+type staleProbe struct{ *kv.NoQuorumError }
 
-func (r *readiness) probeGroups(ctx context.Context) []replica.Probe {
+func (r *readiness) probeGroups(ctx context.Context) []quorum.Probe {
 	if !r.servesStale {
 		return r.probe(ctx)
 	}
-	var reads replica.StaleReads
-	probes := r.probe(replica.WithStaleReads(ctx, &reads))
+	var reads kv.StaleReads
+	probes := r.probe(kv.WithStaleReads(ctx, &reads))
 	if cause := reads.Used(); cause != nil && probes[0].Err == nil { // A cluster has one group.
 		probes[0].Err = staleProbe{cause}
 	}
@@ -125,7 +126,7 @@ func clusterUnreadable(probe error) (status, reason string) {
 	if stale, ok := errors.AsType[staleProbe](probe); ok {
 		return statusDegraded, stale.Error() + "; only pulls of this machine's data work"
 	}
-	if noQuorum, ok := errors.AsType[*replica.NoQuorumError](probe); ok {
+	if noQuorum, ok := errors.AsType[*kv.NoQuorumError](probe); ok {
 		return statusUnavailable, noQuorum.Error()
 	}
 	return statusUnavailable, "this machine cannot confirm that its data is up to date"
@@ -166,7 +167,7 @@ func (r *readiness) condition(ctx context.Context) Condition {
 		}
 		c.Groups = append(c.Groups, g)
 	}
-	canRead := replica.CanRead(probes)
+	canRead := quorum.CanRead(probes)
 	nodesAway := 0
 	for _, n := range r.nodes() {
 		if n.Connections == 0 {

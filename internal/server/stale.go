@@ -9,7 +9,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // staleWarning is the Warning header of a response that a member gave without a quorum. The OCI
@@ -26,7 +26,7 @@ func tolerateStale(ctx context.Context, p *config.Parameters) context.Context {
 	if !servesStale(p) {
 		return ctx
 	}
-	return replica.WithStaleReads(ctx, &replica.StaleReads{})
+	return kv.WithStaleReads(ctx, &kv.StaleReads{})
 }
 
 // withStaleReads lets a cluster member answer pulls from its local state while it has no quorum.
@@ -42,7 +42,7 @@ func withStaleReads(next http.Handler, p *config.Parameters) http.Handler {
 		}
 		response := &staleResponse{ResponseWriter: w, request: r}
 		response.reads.Credentials = all
-		next.ServeHTTP(response, r.WithContext(replica.WithStaleReads(r.Context(), &response.reads)))
+		next.ServeHTTP(response, r.WithContext(kv.WithStaleReads(r.Context(), &response.reads)))
 	})
 }
 
@@ -71,7 +71,7 @@ func mayBeStale(r *http.Request, all bool) bool {
 type staleResponse struct {
 	http.ResponseWriter
 	request  *http.Request
-	reads    replica.StaleReads
+	reads    kv.StaleReads
 	started  bool
 	replaced bool // the handler's body is discarded
 }

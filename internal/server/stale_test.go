@@ -9,7 +9,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 func TestRequestsThatMayBeStale(t *testing.T) {
@@ -44,8 +44,8 @@ func TestStaleResponse(t *testing.T) {
 	respond := func(mode config.StaleReads, quorum bool, status int) *httptest.ResponseRecorder {
 		w := httptest.NewRecorder()
 		withStaleReads(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if reads := replica.StaleReadsOf(r.Context()); reads != nil && !quorum {
-				reads.Use(&replica.NoQuorumError{Reachable: 2, Voters: 5})
+			if reads := kv.StaleReadsOf(r.Context()); reads != nil && !quorum {
+				reads.Use(&kv.NoQuorumError{Reachable: 2, Voters: 5})
 			}
 			http.Error(w, "the body", status)
 		}), &config.Parameters{Cluster: []string{"reg1"}, StaleReads: mode}).ServeHTTP(w, httptest.NewRequest("GET", "/v2/app/blobs/sha256:00", nil))

@@ -20,7 +20,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/otlp"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // tracesTimeout limits how long a shutdown waits for the collector.
@@ -103,7 +103,7 @@ func newExporter(ctx context.Context) (exporter sdktrace.SpanExporter, err error
 const tracerName = "github.com/elliptics-registry/elliptics-registry"
 
 // traceGroups creates a span for each request to a group.
-func traceGroups() replica.Tracer {
+func traceGroups() kv.Tracer {
 	tracer := otel.Tracer(tracerName)
 	return func(ctx context.Context, op string, group uint32, kind string) (context.Context, func(error)) {
 		ctx, span := tracer.Start(ctx, "elliptics "+op, trace.WithSpanKind(trace.SpanKindClient),

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
@@ -458,7 +458,7 @@ func (w *ContentWriter) Abandon() {
 	if len(w.extents) == 0 {
 		return
 	}
-	ctx, cancel := w.store.Detach(replica.UseReserve(context.Background()))
+	ctx, cancel := w.store.Detach(kv.UseReserve(context.Background()))
 	defer cancel()
 	lost := format.Content{ID: w.base.ID, Extents: w.extents}
 	err := w.store.AddTrash(ctx, format.TrashEntry{Timestamp: w.store.clock.Next(), Content: lost, Paths: []string{w.name}})

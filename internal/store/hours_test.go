@@ -7,19 +7,19 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // Hours yields exactly the hours for which any group has a key.
 func TestHours(t *testing.T) {
 	list := func(hour int64, shard int) string { return fmt.Sprintf("hour:%d:%d", hour, shard) }
 	keys := func(hour int64) []string { return []string{list(hour, 0), list(hour, 1)} }
-	mem := replicatest.NewMem(1, 2, 3)
+	mem := kvtest.NewMem(1, 2, 3)
 	entry := format.Add("x", 1)
 	want := []int64{1000, 1127, 1128, 1500, 1999, 2000}
 	for i, hour := range want {
-		mem.Values[uint32(1+i%3)][list(hour, i%2)] = replicatest.Stored{Data: entry.Append(nil)}
+		mem.Values[uint32(1+i%3)][list(hour, i%2)] = kvtest.Stored{Data: entry.Append(nil)}
 	}
 	s := newTestStore(t, mem, Options{})
 	found := func(groups int, from, to int64) (hours []int64, err error) {
@@ -43,7 +43,7 @@ func TestHours(t *testing.T) {
 
 	mem.SetDown(3, true)
 	_, err = found(3, 1000, 2000)
-	require.ErrorIs(t, err, replica.ErrNotEverywhere)
+	require.ErrorIs(t, err, quorum.ErrNotEverywhere)
 	got, err = found(2, 1000, 2000)
 	require.NoError(t, err)
 	require.Equal(t, []int64{1000, 1127, 1500, 1999}, got)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 var MaxID = wire.ID(slices.Repeat([]byte{0xff}, wire.IDSize))
@@ -30,10 +30,10 @@ type Name struct {
 
 // Identify reads enough of a record to reconstruct its key. It returns ErrForeign if the
 // key does not hash to the record's ID, and format.ErrDamaged if the key is unreadable.
-func Identify(ctx context.Context, s replica.Scanner, group uint32, f replica.Found) (n Name, err error) {
+func Identify(ctx context.Context, s kv.Scanner, group uint32, f kv.Found) (n Name, err error) {
 	switch f.Kind() {
 	case format.RecordFile, format.RecordUnlisted:
-		err = ReadID(ctx, s, group, f.ID, replica.MaxRecord, func(b []byte) error {
+		err = ReadID(ctx, s, group, f.ID, kv.MaxRecord, func(b []byte) error {
 			r, err := format.DecodeRecord("", b)
 			if err == nil {
 				n.Key, n.Path = format.RecordKey(r.Name), r.Name
@@ -78,7 +78,7 @@ func Identify(ctx context.Context, s replica.Scanner, group uint32, f replica.Fo
 			err = fmt.Errorf("%w: no valid entry", format.ErrDamaged)
 		}
 	case format.RecordOwner:
-		err = ReadID(ctx, s, group, f.ID, replica.MaxRecord, func(b []byte) error {
+		err = ReadID(ctx, s, group, f.ID, kv.MaxRecord, func(b []byte) error {
 			o, err := format.DecodeOwners(b)
 			if err == nil {
 				n.Key, n.Content = format.OwnerKey(o.ID), o.ID
@@ -88,7 +88,7 @@ func Identify(ctx context.Context, s replica.Scanner, group uint32, f replica.Fo
 	case format.RecordCursor:
 		n.Key = format.CursorKey
 	case format.RecordBallot:
-		err = ReadID(ctx, s, group, f.ID, replica.MaxRecord, func(b []byte) error {
+		err = ReadID(ctx, s, group, f.ID, kv.MaxRecord, func(b []byte) error {
 			var err error
 			n.Key, err = format.BallotName(b)
 			return err
@@ -106,7 +106,7 @@ func Identify(ctx context.Context, s replica.Scanner, group uint32, f replica.Fo
 }
 
 // ReadID reads up to size bytes of a record and passes them to f. A size of 0 reads everything.
-func ReadID(ctx context.Context, s replica.Scanner, group uint32, id wire.ID, size uint64, f func([]byte) error) error {
+func ReadID(ctx context.Context, s kv.Scanner, group uint32, id wire.ID, size uint64, f func([]byte) error) error {
 	v, err := s.ReadID(ctx, group, id, 0, size)
 	if err != nil {
 		return err
@@ -115,7 +115,7 @@ func ReadID(ctx context.Context, s replica.Scanner, group uint32, id wire.ID, si
 	return f(v.Data)
 }
 
-func identifyChunk(ctx context.Context, s replica.Scanner, group uint32, f replica.Found) (n Name, err error) {
+func identifyChunk(ctx context.Context, s kv.Scanner, group uint32, f kv.Found) (n Name, err error) {
 	pathLen := 0
 	err = ReadID(ctx, s, group, f.ID, format.ChunkHeader, func(h []byte) error {
 		c, err := format.ParseChunkName(h)
@@ -142,7 +142,7 @@ func identifyChunk(ctx context.Context, s replica.Scanner, group uint32, f repli
 	return n, nil
 }
 
-func foreignOrDamaged(ctx context.Context, s replica.Scanner, group uint32, id wire.ID, n Name) error {
+func foreignOrDamaged(ctx context.Context, s kv.Scanner, group uint32, id wire.ID, n Name) error {
 	if n.Size > format.MaxChunkSize {
 		return fmt.Errorf("%w: invalid chunk header", format.ErrDamaged)
 	}
@@ -160,15 +160,15 @@ const maxPath = 64 << 10
 // Settle verifies that every group is balanced: each record is on the node that owns its
 // ID, so "not found" can be trusted. If nodes have joined or left since the last
 // verification, it scans for misplaced records of this store. If it finds one, the error
-// wraps replica.ErrUnsettled and names the remedy.
+// wraps kv.ErrUnsettled and names the remedy.
 func (s *Store) Settle(ctx context.Context) error {
-	p, ok := s.groups.Store.(replica.Placer)
+	p, ok := s.groups.Store.(kv.Placer)
 	if !ok {
 		return nil
 	}
 	for _, g := range s.groups.IDs {
 		err := p.Settled(ctx, g)
-		if errors.Is(err, replica.ErrUnsettled) {
+		if errors.Is(err, kv.ErrUnsettled) {
 			err = s.searchGroup(ctx, p, g)
 		}
 		if err != nil {
@@ -179,17 +179,17 @@ func (s *Store) Settle(ctx context.Context) error {
 }
 
 // allIDs is the entire ID range.
-var allIDs = replica.Range{First: wire.ID{}, Last: MaxID}
+var allIDs = kv.Range{First: wire.ID{}, Last: MaxID}
 
-func (s *Store) searchGroup(ctx context.Context, p replica.Placer, g uint32) error {
+func (s *Store) searchGroup(ctx context.Context, p kv.Placer, g uint32) error {
 	scan, err := p.BeginScan(ctx, g)
 	if err != nil {
 		return err
 	}
-	err = p.Strays(ctx, g, allIDs, nil, func(stray replica.Stray) error {
+	err = p.Strays(ctx, g, allIDs, nil, func(stray kv.Stray) error {
 		ours, err := Ours(ctx, p, stray)
 		if err == nil && ours {
-			err = fmt.Errorf("%s holds a record that now belongs to another node; run elliptics-registry merge: %w", stray.Remote, replica.ErrUnsettled)
+			err = fmt.Errorf("%s holds a record that now belongs to another node; run elliptics-registry merge: %w", stray.Remote, kv.ErrUnsettled)
 		}
 		return err
 	})
@@ -204,17 +204,17 @@ func (s *Store) Settled(ctx context.Context) error { return s.groups.Settled(ctx
 
 // strayReader reads a misplaced record from the node that holds it.
 type strayReader struct {
-	replica.Placer
-	stray replica.Stray
+	kv.Placer
+	stray kv.Stray
 }
 
-func (r strayReader) ReadID(ctx context.Context, _ uint32, _ wire.ID, offset, size uint64) (replica.Value, error) {
+func (r strayReader) ReadID(ctx context.Context, _ uint32, _ wire.ID, offset, size uint64) (kv.Value, error) {
 	return r.ReadStray(ctx, r.stray, offset, size)
 }
 
 // Ours reports whether a misplaced record belongs to this store. A record that is too
 // corrupted to tell is assumed to.
-func Ours(ctx context.Context, p replica.Placer, s replica.Stray) (bool, error) {
+func Ours(ctx context.Context, p kv.Placer, s kv.Stray) (bool, error) {
 	if s.Kind() == format.RecordForeign {
 		return false, nil
 	}
@@ -222,9 +222,9 @@ func Ours(ctx context.Context, p replica.Placer, s replica.Stray) (bool, error) 
 	switch {
 	case errors.Is(err, ErrForeign):
 		return false, nil
-	case err == nil || replica.IsDamage(err):
+	case err == nil || kv.IsDamage(err):
 		return true, nil
-	case replica.IsLost(err): // removed or moved concurrently
+	case kv.IsLost(err): // removed or moved concurrently
 		return false, nil
 	}
 	return false, err

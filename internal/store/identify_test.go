@@ -13,15 +13,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/driverfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 var lastID = wire.ID(slices.Repeat([]byte{0xff}, wire.IDSize))
 
 // A record holds its own key, so a record of another namespace can be told from a corrupted one.
 func TestIdentifyRecords(t *testing.T) {
-	s := replicatest.NewMem(1)
+	s := kvtest.NewMem(1)
 	kept, err := store.New(s, store.Options{ChunkSize: 128 << 10})
 	require.NoError(t, err)
 	fs := driverfs.New(kept)
@@ -33,10 +33,10 @@ func TestIdentifyRecords(t *testing.T) {
 	require.NoError(t, fs.Put(ctx, "/c/replaced", nil))
 	require.NoError(t, fs.SetAttrs(ctx, "/u/session", map[string][]byte{"startedat": {1}}, true))
 	require.NoError(t, fs.Delete(ctx, "/u/session"))
-	require.NoError(t, s.Write(ctx, 1, format.CursorKey, replica.Write{Data: [][]byte{format.EncodeCursor(1)}, Timestamp: 1, Flags: format.FlagsCursor}))
+	require.NoError(t, s.Write(ctx, 1, format.CursorKey, kv.Write{Data: [][]byte{format.EncodeCursor(1)}, Timestamp: 1, Flags: format.FlagsCursor}))
 	kept.Close() // ends what runs in the background
 	kinds := make(map[format.RecordKind]int)
-	require.NoError(t, s.Scan(ctx, 1, wire.ID{}, lastID, func(f replica.Found) error {
+	require.NoError(t, s.Scan(ctx, 1, wire.ID{}, lastID, func(f kv.Found) error {
 		kinds[f.Kind()]++
 		n, err := store.Identify(ctx, s, 1, f)
 		require.NoError(t, err)
@@ -62,11 +62,11 @@ func TestIdentifyRecords(t *testing.T) {
 
 // renamed answers reads of one id with the record of another.
 type renamed struct {
-	*replicatest.Mem
+	*kvtest.Mem
 	from, to wire.ID
 }
 
-func (r renamed) ReadID(ctx context.Context, group uint32, id wire.ID, offset, size uint64) (replica.Value, error) {
+func (r renamed) ReadID(ctx context.Context, group uint32, id wire.ID, offset, size uint64) (kv.Value, error) {
 	if id == r.from {
 		id = r.to
 	}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // State is the result of applying the entries of a log. It must be the same for any order
@@ -55,7 +55,7 @@ func NewJournals[S State[S]](s *Store, flags uint64, empty func(key string) S) *
 type Journal[S State[S]] struct {
 	key   string
 	all   *Journals[S]
-	reads replica.SharedReads
+	reads quorum.SharedReads
 
 	mu              sync.Mutex
 	state           S
@@ -70,7 +70,7 @@ type Journal[S State[S]] struct {
 
 // logCopy is the read position in one group's replica.
 type logCopy struct {
-	replica.Mark
+	quorum.Mark
 	fresh bool // the group answered the last read
 }
 
@@ -178,7 +178,7 @@ func (j *Journal[S]) fetch(ctx context.Context, want int) error {
 	if err == nil && isRewritten(known, tails) {
 		// Compaction may have removed entries that are in the cached state, so read all
 		// replicas from the beginning.
-		known = make([]replica.Mark, len(known))
+		known = make([]quorum.Mark, len(known))
 		tails, err = gs.ReadTails(ctx, j.key, known, want)
 	}
 	if err != nil {
@@ -198,10 +198,10 @@ func (j *Journal[S]) fetch(ctx context.Context, want int) error {
 const maxUnread = 12 * time.Hour
 
 // marks returns the position in each replica at which to continue reading.
-func (j *Journal[S]) marks(now time.Time) []replica.Mark {
+func (j *Journal[S]) marks(now time.Time) []quorum.Mark {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	known := make([]replica.Mark, len(j.copies))
+	known := make([]quorum.Mark, len(j.copies))
 	if len(known) > 1 && now.Sub(j.read) > maxUnread {
 		return known
 	}
@@ -212,16 +212,16 @@ func (j *Journal[S]) marks(now time.Time) []replica.Mark {
 }
 
 // isRewritten reports whether any replica was rewritten since it was last read.
-func isRewritten(known []replica.Mark, tails []replica.Answer[replica.Tail]) bool {
-	return slices.ContainsFunc(tails, func(t replica.Answer[replica.Tail]) bool { return t.Value.Void && known[t.Index].Used > 0 })
+func isRewritten(known []quorum.Mark, tails []quorum.Answer[quorum.Tail]) bool {
+	return slices.ContainsFunc(tails, func(t quorum.Answer[quorum.Tail]) bool { return t.Value.Void && known[t.Index].Used > 0 })
 }
 
 // apply adds the tails that were read from the known positions. If all replicas were read
 // from the beginning, it replaces the cached state.
-func (j *Journal[S]) apply(known []replica.Mark, tails []replica.Answer[replica.Tail], begun time.Time) {
+func (j *Journal[S]) apply(known []quorum.Mark, tails []quorum.Answer[quorum.Tail], begun time.Time) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if !slices.ContainsFunc(known, func(m replica.Mark) bool { return m.Used > 0 }) {
+	if !slices.ContainsFunc(known, func(m quorum.Mark) bool { return m.Used > 0 }) {
 		clear(j.copies)
 		j.state, j.damaged = j.all.empty(j.key), false
 	}

@@ -8,7 +8,8 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // compactLater starts a background job if the replicas of the log differ, or if the log
@@ -25,7 +26,7 @@ func (j *Journal[S]) compactLater() {
 	}
 	names, bytes := j.state.Size()
 	live := uint64(16*names + bytes)
-	wanted := !j.compacting && (differ && length != j.compactedLength || longest > replica.CompactMin && longest > 2*live && length > j.compactedLength+j.compactedLength/4)
+	wanted := !j.compacting && (differ && length != j.compactedLength || longest > quorum.CompactMin && longest > 2*live && length > j.compactedLength+j.compactedLength/4)
 	j.compacting = j.compacting || wanted
 	j.mu.Unlock()
 	if !wanted {
@@ -40,7 +41,7 @@ func (j *Journal[S]) compactLater() {
 		j.mu.Unlock()
 		s.compactions.Add(-1)
 	}
-	if s.compactions.Add(1) > replica.MaxTidying || s.groups.Life.Closed() {
+	if s.compactions.Add(1) > quorum.MaxTidying || s.groups.Life.Closed() {
 		done(0)
 		return
 	}
@@ -59,7 +60,7 @@ func (j *Journal[S]) compactLater() {
 }
 
 func worthCompacting(before, after int) bool {
-	return before >= replica.CompactMin && after <= before/2
+	return before >= quorum.CompactMin && after <= before/2
 }
 
 // Tidy repairs and compacts the log. It appends to each replica the entries that the
@@ -89,13 +90,13 @@ func (j *Journal[S]) Tidy(ctx context.Context, worth func(before, after int) boo
 	}
 	for i, log := range logs {
 		group := gs.IDs[log.Index]
-		w := replica.Write{Timestamp: gs.Clock.Next(), Flags: j.all.flags}
+		w := kv.Write{Timestamp: gs.Clock.Next(), Flags: j.all.flags}
 		if lacks := states[i].Lacks(merged); len(lacks) > 0 {
 			w.Data, w.Append = [][]byte{lacks}, true
 			if err := gs.Store.Write(ctx, group, j.key, w); err != nil {
 				gs.Failed(group, err)
 			} else {
-				gs.Repaired(group, replica.RepairedList)
+				gs.Repaired(group, quorum.RepairedList)
 			}
 			length += uint64(len(log.Value) + len(lacks))
 			continue // the next run compacts this replica
@@ -107,7 +108,7 @@ func (j *Journal[S]) Tidy(ctx context.Context, worth func(before, after int) boo
 		}
 		sum := sha512.Sum512(log.Value)
 		w.Data, w.IfSum = [][]byte{kept}, &sum
-		if err := gs.Store.Write(ctx, group, j.key, w); err != nil && !replica.IsConflict(err) {
+		if err := gs.Store.Write(ctx, group, j.key, w); err != nil && !kv.IsConflict(err) {
 			return 0, err
 		}
 		length += uint64(len(kept))

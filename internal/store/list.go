@@ -8,7 +8,8 @@ import (
 	"slices"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // List is a sorted set of names, each with a small value (its note). A List returned by a
@@ -219,7 +220,7 @@ func (s *Store) AppendAll(ctx context.Context, appends ...Entries) error {
 // WriteAll writes several records and appends to several lists in one batch, which a
 // cluster commits as one Raft entry. The batch is neither atomic nor ordered.
 func (s *Store) WriteAll(ctx context.Context, records []*format.Record, appends ...Entries) error {
-	writes := make([]replica.Part, 0, len(appends))
+	writes := make([]kv.Part, 0, len(appends))
 	lists := make([]*Journal[*List], 0, len(appends))
 	for _, a := range appends {
 		if len(a.Entries) == 0 {
@@ -230,7 +231,7 @@ func (s *Store) WriteAll(ctx context.Context, records []*format.Record, appends 
 		if err != nil {
 			return pathError("append to", a.List, err)
 		}
-		writes, lists = append(writes, replica.Part{Key: a.List, Write: w}), append(lists, j)
+		writes, lists = append(writes, kv.Part{Key: a.List, Write: w}), append(lists, j)
 	}
 	if len(records)+len(writes) == 0 {
 		return nil
@@ -254,7 +255,7 @@ func (s *Store) WriteAll(ctx context.Context, records []*format.Record, appends 
 }
 
 // appendTo returns the write that appends entries.
-func appendTo(j *Journal[*List], entries []format.ListEntry) (*replica.Write, error) {
+func appendTo(j *Journal[*List], entries []format.ListEntry) (*kv.Write, error) {
 	ts := entries[0].Timestamp
 	var named bool
 	j.View(func(l *List) { named = l.named })
@@ -269,7 +270,7 @@ func appendTo(j *Journal[*List], entries []format.ListEntry) (*replica.Write, er
 		}
 		b = entries[i].Append(b)
 	}
-	return &replica.Write{Data: [][]byte{b}, Timestamp: ts, Flags: format.FlagsList, Append: true}, nil
+	return &kv.Write{Data: [][]byte{b}, Timestamp: ts, Flags: format.FlagsList, Append: true}, nil
 }
 
 // maxListName bounds a name in a list, in bytes.
@@ -298,14 +299,14 @@ func (s *Store) ListEverywhere(ctx context.Context, name string) (*List, error) 
 	j := s.lists.uncached(name)
 	err := j.fetch(ctx, len(s.groups.IDs))
 	if err == nil && !j.isEverywhere(0) {
-		err = replica.ErrNotEverywhere
+		err = quorum.ErrNotEverywhere
 	}
 	if err != nil {
 		return nil, pathError("list", name, err)
 	}
 	list := s.snapshot(j)
 	if list.damaged {
-		return nil, pathError("list", name, replica.ErrCorrupt)
+		return nil, pathError("list", name, kv.ErrCorrupt)
 	}
 	return list, nil
 }

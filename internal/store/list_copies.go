@@ -7,7 +7,8 @@ import (
 	"fmt"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // ListHead is the number of bytes that are read from a list to find its name.
@@ -27,7 +28,7 @@ func (s *Store) EachEntry(ctx context.Context, name string, f func(format.ListEn
 }
 
 // ListStart holds the beginning of a list from each group, as read by ReadStarts.
-type ListStart []replica.Part
+type ListStart []kv.Part
 
 // shortList is the length up to which ReadStarts reads the whole list, in bytes. Nearly all
 // lists of a registry are shorter.
@@ -38,9 +39,9 @@ const shortList = 16 << 10
 func (s *Store) ReadStarts(ctx context.Context, lists ...string) []ListStart {
 	starts := make([]ListStart, len(lists))
 	for _, g := range s.groups.IDs {
-		parts := make([]replica.Part, len(lists))
+		parts := make([]kv.Part, len(lists))
 		for i, name := range lists {
-			parts[i] = replica.Part{Key: name, Size: shortList}
+			parts[i] = kv.Part{Key: name, Size: shortList}
 		}
 		if len(parts) > 0 {
 			s.groups.Send(ctx, g, parts)
@@ -56,7 +57,7 @@ func (s *Store) ReadStarts(ctx context.Context, lists ...string) []ListStart {
 // prefetched. start may be nil, and can be used only once.
 func (s *Store) EachEntryFrom(ctx context.Context, start ListStart, name string, f func(format.ListEntry)) (n int, damaged bool, err error) {
 	for i, g := range s.groups.IDs {
-		first := replica.Part{Err: errNotRead}
+		first := kv.Part{Err: errNotRead}
 		if start != nil {
 			first = start[i]
 		}
@@ -74,10 +75,10 @@ var errNotRead = errors.New("not read yet")
 
 // eachEntryOf streams one group's replica of a list. It does no I/O if first holds the
 // entire replica.
-func (s *Store) eachEntryOf(ctx context.Context, group uint32, name string, first replica.Part, f func(format.ListEntry)) (n int, damaged bool, err error) {
+func (s *Store) eachEntryOf(ctx context.Context, group uint32, name string, first kv.Part, f func(format.ListEntry)) (n int, damaged bool, err error) {
 	read := s.groups.Store.Read
-	if replica.IsNotFound(first.Err) || first.Err == nil && first.Value.Size == uint64(len(first.Value.Data)) {
-		read = func(context.Context, uint32, string, uint64, uint64) (replica.Value, error) {
+	if kv.IsNotFound(first.Err) || first.Err == nil && first.Value.Size == uint64(len(first.Value.Data)) {
+		read = func(context.Context, uint32, string, uint64, uint64) (kv.Value, error) {
 			return first.Value, first.Err
 		}
 	} else {
@@ -87,14 +88,14 @@ func (s *Store) eachEntryOf(ctx context.Context, group uint32, name string, firs
 	for {
 		from := used - uint64(len(last))
 		v, err := read(ctx, group, name, from, listWindow)
-		if s, ok := s.groups.Store.(replica.Salvager); ok && !damaged && replica.IsDamage(err) {
+		if s, ok := s.groups.Store.(kv.Salvager); ok && !damaged && kv.IsDamage(err) {
 			read, damaged = s.ReadLeft, true
 			continue
 		}
 		switch {
-		case replica.IsNotFound(err), replica.IsBehindEnd(err) && used == 0:
+		case kv.IsNotFound(err), kv.IsBehindEnd(err) && used == 0:
 			return n, damaged, nil
-		case replica.IsBehindEnd(err):
+		case kv.IsBehindEnd(err):
 			used, last = 0, nil
 			continue
 		case err != nil:
@@ -139,7 +140,7 @@ func (s *Store) Renew(ctx context.Context, name string) error {
 		var damaged []uint32
 		for _, g := range gs.IDs {
 			b, err := gs.ReadLogOf(ctx, g, name)
-			if replica.IsDamage(err) {
+			if kv.IsDamage(err) {
 				damaged = append(damaged, g)
 				b, err = gs.ReadLeftOf(ctx, g, name)
 			}
@@ -150,10 +151,10 @@ func (s *Store) Renew(ctx context.Context, name string) error {
 		}
 		changed := false
 		for _, g := range damaged {
-			err := gs.Store.Write(ctx, g, name, replica.Write{
+			err := gs.Store.Write(ctx, g, name, kv.Write{
 				Data: [][]byte{Joined(name, NewList, copies...)}, Timestamp: before, Flags: format.FlagsList, IfNotNewer: true,
 			})
-			if changed = changed || replica.IsConflict(err); err != nil && !replica.IsConflict(err) {
+			if changed = changed || kv.IsConflict(err); err != nil && !kv.IsConflict(err) {
 				return pathError("renew", name, fmt.Errorf("group %d: %w", g, err))
 			}
 		}
@@ -161,5 +162,5 @@ func (s *Store) Renew(ctx context.Context, name string) error {
 			return nil
 		}
 	}
-	return pathError("renew", name, replica.ErrConcurrent)
+	return pathError("renew", name, quorum.ErrConcurrent)
 }

@@ -12,8 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 func namesIn(t testing.TB, r *Store, name string) (names []string) {
@@ -42,7 +43,7 @@ func appendAll(t testing.TB, r *Store, list string, entries []format.ListEntry) 
 
 func TestListsOfTwoRegistries(t *testing.T) {
 	for _, groups := range [][]uint32{{1}, {1, 2, 3}} {
-		store := replicatest.NewMem(groups...)
+		store := kvtest.NewMem(groups...)
 		a, b := newTestStore(t, store, Options{}), newTestStore(t, store, Options{})
 		require.Empty(t, namesIn(t, a, "l"))
 		var wg sync.WaitGroup
@@ -80,7 +81,7 @@ func TestListsOfTwoRegistries(t *testing.T) {
 
 // The first entry of a list in each group holds its name, whichever write arrives there first.
 func TestListStoresItsName(t *testing.T) {
-	store := replicatest.NewMem(1, 2, 3)
+	store := kvtest.NewMem(1, 2, 3)
 	r := newTestStore(t, store, Options{})
 	store.SetDown(3, true)
 	require.NoError(t, r.Append(t.Context(), "l", format.Add("a", r.Now())))
@@ -93,7 +94,7 @@ func TestListStoresItsName(t *testing.T) {
 }
 
 func TestListReplicasAreRepaired(t *testing.T) {
-	store := replicatest.NewMem(1, 2, 3)
+	store := kvtest.NewMem(1, 2, 3)
 	r := newTestStore(t, store, Options{})
 	store.SetDown(3, true)
 	require.NoError(t, r.Append(t.Context(), "l", format.Add("a", r.Now()), format.Add("b", r.Now())))
@@ -111,7 +112,7 @@ func TestCompactedListIsReloaded(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
-	store := replicatest.NewMem(1)
+	store := kvtest.NewMem(1)
 	now := time.Now()
 	r := newTestStore(t, store, Options{Now: func() time.Time { return now }})
 	other := newTestStore(t, store, Options{})
@@ -139,11 +140,11 @@ func TestCompactedListIsReloaded(t *testing.T) {
 
 // observed is a store that calls a function before each read from the beginning of a log.
 type observed struct {
-	*replicatest.Mem
+	*kvtest.Mem
 	begins func()
 }
 
-func (s *observed) Read(ctx context.Context, group uint32, key string, offset, size uint64) (replica.Value, error) {
+func (s *observed) Read(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
 	if offset == 0 && s.begins != nil {
 		s.begins()
 	}
@@ -152,12 +153,12 @@ func (s *observed) Read(ctx context.Context, group uint32, key string, offset, s
 
 // While one reader reloads a compacted list, others still see its previous state.
 func TestCompactedListIsNeverEmpty(t *testing.T) {
-	store := &observed{Mem: replicatest.NewMem(1)}
+	store := &observed{Mem: kvtest.NewMem(1)}
 	r := newTestStore(t, store, Options{})
 	require.NoError(t, r.Append(t.Context(), "l", format.Add("a", r.Now()), format.Add("b", r.Now())))
 	require.Len(t, namesIn(t, r, "l"), 2)
 	b := format.Add("b", r.Now())
-	store.Values[1]["l"] = replicatest.Stored{Data: b.Append(nil), Timestamp: r.Now(), Flags: format.FlagsList}
+	store.Values[1]["l"] = kvtest.Stored{Data: b.Append(nil), Timestamp: r.Now(), Flags: format.FlagsList}
 	reads := 0
 	store.begins = func() {
 		reads++
@@ -171,13 +172,13 @@ func TestCompactedListIsNeverEmpty(t *testing.T) {
 // A reader may know a name from one group only. The name disappears even if all groups have
 // dropped and forgotten it, and that group does not answer.
 func TestForgottenNameDoesNotStayInMemory(t *testing.T) {
-	store := replicatest.NewMem(1, 2, 3)
+	store := kvtest.NewMem(1, 2, 3)
 	now := time.Now()
 	opt := Options{Now: func() time.Time { return now }}
 	reader, writer := newTestStore(t, store, opt), newTestStore(t, store, opt)
 	require.NoError(t, writer.Append(t.Context(), "l", format.Add("a", writer.Now())))
 	x := format.Add("x", writer.Now())
-	late := replica.Write{Data: [][]byte{x.Append(nil)}, Timestamp: x.Timestamp, Flags: format.FlagsList, Append: true}
+	late := kv.Write{Data: [][]byte{x.Append(nil)}, Timestamp: x.Timestamp, Flags: format.FlagsList, Append: true}
 	require.NoError(t, store.Write(t.Context(), 3, "l", late))
 	store.SetDown(1, true) // so that the majority includes group 3
 	require.Equal(t, []string{"a", "x"}, namesIn(t, writer, "l"))
@@ -185,7 +186,7 @@ func TestForgottenNameDoesNotStayInMemory(t *testing.T) {
 	store.SetDown(1, false)
 	require.NoError(t, writer.Append(t.Context(), "l", format.Drop("x", writer.Now())))
 	var others []format.ListEntry
-	for range replica.CompactMin / 10 {
+	for range quorum.CompactMin / 10 {
 		others = append(others, format.Add("other", writer.Now()))
 	}
 	appendAll(t, writer, "l", others)
@@ -199,24 +200,24 @@ func TestForgottenNameDoesNotStayInMemory(t *testing.T) {
 
 // damagedGroup is a store in which one group cannot read its lists.
 type damagedGroup struct {
-	*replicatest.Mem
+	*kvtest.Mem
 	group uint32
 }
 
-func (s *damagedGroup) Read(ctx context.Context, group uint32, key string, offset, size uint64) (replica.Value, error) {
+func (s *damagedGroup) Read(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
 	if group == s.group {
-		return replica.Value{}, replica.ErrCorrupt
+		return kv.Value{}, kv.ErrCorrupt
 	}
 	return s.Mem.Read(ctx, group, key, offset, size)
 }
 
-func (s *damagedGroup) ReadLeft(ctx context.Context, group uint32, key string, offset, size uint64) (replica.Value, error) {
+func (s *damagedGroup) ReadLeft(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
 	return s.Mem.Read(ctx, group, key, offset, size)
 }
 
 // Repairing a copy keeps the entries for dropped names, since another group may have missed a drop.
 func TestRenewedListKeepsDroppedNames(t *testing.T) {
-	store := &damagedGroup{Mem: replicatest.NewMem(1, 2, 3)}
+	store := &damagedGroup{Mem: kvtest.NewMem(1, 2, 3)}
 	r := newTestStore(t, store, Options{})
 	require.NoError(t, r.Append(t.Context(), "l", format.Add("a", r.Now()), format.Add("b", r.Now())))
 	store.SetDown(3, true)
@@ -231,7 +232,7 @@ func TestRenewedListKeepsDroppedNames(t *testing.T) {
 
 // When all groups must answer, a corrupted replica is an error.
 func TestListEverywhereFailsOnCorruption(t *testing.T) {
-	store := replicatest.NewMem(1, 2, 3)
+	store := kvtest.NewMem(1, 2, 3)
 	r := newTestStore(t, store, Options{})
 	for i := range 3 {
 		require.NoError(t, r.Append(t.Context(), "l", format.Add(fmt.Sprint(i), r.Now())))
@@ -241,14 +242,14 @@ func TestListEverywhereFailsOnCorruption(t *testing.T) {
 	require.Equal(t, 3, l.Len())
 	store.Values[2]["l"].Data[len(store.Values[2]["l"].Data)/2] ^= 1
 	_, err = r.ListEverywhere(t.Context(), "l")
-	require.ErrorIs(t, err, replica.ErrCorrupt)
+	require.ErrorIs(t, err, kv.ErrCorrupt)
 	store.SetDown(1, true)
 	_, err = r.ListEverywhere(t.Context(), "l")
 	require.Error(t, err)
 }
 
 func TestListCacheIsBounded(t *testing.T) {
-	store := replicatest.NewMem(1)
+	store := kvtest.NewMem(1)
 	r := newTestStore(t, store, Options{ListMemory: 1 << 20})
 	for i := range 200 {
 		name := fmt.Sprint("l", i)
@@ -274,7 +275,7 @@ func TestListIsNotReadTwice(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
-	store := replicatest.NewMem(1)
+	store := kvtest.NewMem(1)
 	r := newTestStore(t, store, Options{})
 	var entries []format.ListEntry
 	for i := range 10_000 {
@@ -293,18 +294,18 @@ func TestListIsNotReadTwice(t *testing.T) {
 // renewing is a store in which a name is added again during a compaction, and that write
 // reaches only the first group.
 type renewing struct {
-	*replicatest.Mem
+	*kvtest.Mem
 	entry format.ListEntry
 	// toNewest plants a bug: compaction removes entries for which any group has a newer one.
 	toNewest bool
 }
 
-func (s *renewing) Write(ctx context.Context, group uint32, key string, w replica.Write) error {
+func (s *renewing) Write(ctx context.Context, group uint32, key string, w kv.Write) error {
 	if w.IfSum == nil { // no compaction
 		return s.Mem.Write(ctx, group, key, w)
 	}
 	if group == 1 {
-		return s.Mem.Write(ctx, 1, key, replica.Write{Data: [][]byte{s.entry.Append(nil)}, Flags: format.FlagsList, Append: true})
+		return s.Mem.Write(ctx, 1, key, kv.Write{Data: [][]byte{s.entry.Append(nil)}, Flags: format.FlagsList, Append: true})
 	}
 	if s.toNewest {
 		var kept []byte
@@ -325,11 +326,11 @@ func TestCompactionTrustsNoOtherGroup(t *testing.T) {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
 	for _, toNewest := range []bool{false, true} {
-		store := &renewing{Mem: replicatest.NewMem(1, 2, 3), toNewest: toNewest}
+		store := &renewing{Mem: kvtest.NewMem(1, 2, 3), toNewest: toNewest}
 		r := newTestStore(t, store, Options{})
 		require.NoError(t, r.Append(t.Context(), "l", format.Add("user", r.Now())))
 		var others []format.ListEntry
-		for range replica.CompactMin / 10 {
+		for range quorum.CompactMin / 10 {
 			others = append(others, format.Add("other", r.Now()))
 		}
 		appendAll(t, r, "l", others)

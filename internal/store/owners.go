@@ -5,11 +5,11 @@ import (
 	"fmt"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 func (s *Store) ReadOwners(ctx context.Context, id format.ContentID) (o format.Owners, err error) {
-	answers, err := replica.Ask(ctx, s.groups, func(ctx context.Context, g uint32) (format.Owners, error) {
+	answers, err := quorum.Ask(ctx, s.groups, func(ctx context.Context, g uint32) (format.Owners, error) {
 		b, err := s.groups.ReadLogOf(ctx, g, format.OwnerKey(id))
 		if err != nil {
 			return format.Owners{}, err

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // A file is quarantined when every group answers and none has an intact copy of some part
@@ -27,7 +27,7 @@ func (s *Store) quarantine(rec *format.Record, part span, why error) {
 	}
 	v, _, _, err := s.groups.ReadBlocks(ctx, part.extent.ID, part.chunk, part.size, part.from, part.to, nil)
 	v.Release()
-	if !replica.LostEverywhere(err) {
+	if !quorum.LostEverywhere(err) {
 		return
 	}
 	if _, err := s.groups.SetState(ctx, rec, format.StateQuarantined); err != nil {

@@ -10,7 +10,8 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // A Reader uses adaptive read-ahead. It fetches windows of whole blocks, up to
@@ -47,7 +48,7 @@ type fetched struct {
 	cost  int64 // bytes charged to the budget
 	free  bool  // uses the small window that is exempt from the budget
 	done  chan struct{}
-	value replica.Value
+	value kv.Value
 	data  []byte
 	table *format.ChunkTable
 	err   error
@@ -333,13 +334,13 @@ func (r *Reader) advance() error {
 	r.mu.Unlock()
 	<-f.done // every request has a timeout and obeys r.ctx
 	if err := f.err; err != nil {
-		if replica.IsNotFound(err) { // a missing chunk truncates the content
+		if kv.IsNotFound(err) { // a missing chunk truncates the content
 			err = fmt.Errorf("%w: %w", io.ErrUnexpectedEOF, err)
 		}
 		r.cur = f
 		_ = r.Close()
 		r.err = pathError("read", r.rec.Name, err)
-		if replica.LostEverywhere(err) && r.rec.State == format.StateFile {
+		if quorum.LostEverywhere(err) && r.rec.State == format.StateFile {
 			r.store.quarantine(r.rec, f.lost, err)
 		}
 		return r.err

@@ -3,7 +3,8 @@ package store
 import (
 	"sync"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // This file is the fast path for content that the embedded node has in the page cache.
@@ -26,7 +27,7 @@ func newPieces(size int) *sync.Pool {
 type localReader struct {
 	disabled bool // the reader has fallen back to normal requests
 	at       span // identifies the open chunk
-	chunk    *replica.LocalChunk
+	chunk    *quorum.LocalChunk
 	piece    fetched // the most recent piece
 }
 
@@ -61,7 +62,7 @@ func (r *Reader) readLocal() *fetched {
 		if n.read(r, s, data) == nil {
 			r.grow()
 			n.disabled = false
-			f.data, f.value = data[s.skip:], replica.NewValue(data, 0, func() { pieces.Put(b) })
+			f.data, f.value = data[s.skip:], kv.NewValue(data, 0, func() { pieces.Put(b) })
 			return f
 		}
 		pieces.Put(b)

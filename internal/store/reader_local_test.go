@@ -12,12 +12,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // nearby simulates groups on an embedded node.
 type nearby struct {
-	*replicatest.Mem
+	*kvtest.Mem
 	// spoil, if not nil, changes what is read, or fails.
 	spoil func(p []byte) error
 }
@@ -48,7 +48,7 @@ func (v nearValue) ReadAt(p []byte, offset int64) (int, error) {
 
 // Local content is read without requests.
 func TestLocalContentNeedsNoRequest(t *testing.T) {
-	store := &nearby{Mem: replicatest.NewMem(1)}
+	store := &nearby{Mem: kvtest.NewMem(1)}
 	s := newTestStore(t, store, Options{ChunkSize: 1 << 20})
 	data := randomBytes(3<<20+12345, 1)
 	rec := write(t, s, "big", data)
@@ -71,7 +71,7 @@ func TestLocalContentIsVerified(t *testing.T) {
 	}
 	for seed := range seeds {
 		rnd := rand.New(rand.NewPCG(uint64(seed), 3))
-		store := &nearby{Mem: replicatest.NewMem([]uint32{1, 2, 3}[:1+rnd.IntN(3)]...)}
+		store := &nearby{Mem: kvtest.NewMem([]uint32{1, 2, 3}[:1+rnd.IntN(3)]...)}
 		s := newTestStore(t, store, Options{ChunkSize: []int{64 << 10, 100_000, 256 << 10, 1 << 20}[rnd.IntN(4)], ReadMemory: int64(1+rnd.IntN(40)) * format.BlockSize})
 		data := randomBytes(1+rnd.IntN(1<<20), uint64(seed))
 		rec := write(t, s, fmt.Sprint("blob ", seed), data)

@@ -14,17 +14,17 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // lender counts what was read.
 type lender struct {
-	replica.Store
+	kv.Store
 	out, reads, total atomic.Int64 // unreleased bytes, number of reads, and total bytes
 }
 
-func (l *lender) Read(ctx context.Context, g uint32, key string, offset, size uint64) (replica.Value, error) {
+func (l *lender) Read(ctx context.Context, g uint32, key string, offset, size uint64) (kv.Value, error) {
 	v, err := l.Store.Read(ctx, g, key, offset, size)
 	if err != nil {
 		return v, err
@@ -34,7 +34,7 @@ func (l *lender) Read(ctx context.Context, g uint32, key string, offset, size ui
 	l.out.Add(n)
 	l.total.Add(n)
 	var once sync.Once
-	return replica.NewValue(bytes.Clone(v.Data), v.Size, func() { once.Do(func() { l.out.Add(-n) }) }), nil
+	return kv.NewValue(bytes.Clone(v.Data), v.Size, func() { once.Do(func() { l.out.Add(-n) }) }), nil
 }
 
 // stuckClient reads a given number of bytes, and then blocks until it is released.
@@ -60,7 +60,7 @@ func (c *stuckClient) Write(p []byte) (int, error) {
 func TestReadersShareMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const clients, limit = 20, 8 << 20
-		store := &lender{Store: replicatest.NewMem(1)}
+		store := &lender{Store: kvtest.NewMem(1)}
 		s := newTestStore(t, store, Options{ChunkSize: 1 << 20, ReadMemory: limit})
 		data := randomBytes(3<<20, 1)
 		rec := write(t, s, "big", data)
@@ -108,7 +108,7 @@ func TestReadersShareMemory(t *testing.T) {
 // A slow client does not cause the same data to be prefetched and discarded repeatedly.
 func TestSlowReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store := &lender{Store: replicatest.NewMem(1)}
+		store := &lender{Store: kvtest.NewMem(1)}
 		s := newTestStore(t, store, Options{ChunkSize: 4 << 20})
 		data := randomBytes(8<<20, 1)
 		rec := write(t, s, "big", data)
@@ -134,7 +134,7 @@ func TestSlowReader(t *testing.T) {
 
 // A range that a client asks for costs one read of content, wherever it begins.
 func TestRangeIsOneWindow(t *testing.T) {
-	store := &lender{Store: replicatest.NewMem(1)}
+	store := &lender{Store: kvtest.NewMem(1)}
 	s := newTestStore(t, store, Options{ChunkSize: 4 << 20})
 	data := randomBytes(4<<20, 1)
 	rec := write(t, s, "big", data)

@@ -9,7 +9,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // reap removes the content and the tombstone of one trash entry, unless they are still needed.
@@ -34,7 +35,7 @@ func (s *Store) reap(ctx context.Context, e format.TrashEntry, r *Reaped) error 
 // be using them.
 func (s *Store) reapContent(ctx context.Context, e format.TrashEntry, r *Reaped) error {
 	needed, o, err := s.Needed(ctx, e.Content.ID, e.Paths)
-	if replica.IsDamage(err) {
+	if kv.IsDamage(err) {
 		// Without the owner log, other references are unknown. Keep the content; fsck
 		// finds it once the log is readable again.
 		s.groups.Warn("owners", "the owner log of deleted content cannot be read; the content is kept", "content", e.Content.ID, "error", err)
@@ -129,7 +130,7 @@ func (s *Store) Needed(ctx context.Context, id format.ContentID, paths []string)
 		}
 		o = again
 	}
-	return nil, o, replica.ErrConcurrent
+	return nil, o, quorum.ErrConcurrent
 }
 
 // removeTombstone removes the tombstone of a deleted path. It first copies the tombstone
@@ -145,10 +146,10 @@ func (s *Store) removeTombstone(ctx context.Context, p string) (removed bool, er
 	raw := rec.Encode()
 	for _, g := range s.groups.IDs {
 		have, err := s.groups.ReadCopy(ctx, g, p)
-		if errors.Is(err, replica.ErrCorrupt) || err == nil && have.Record != nil && have.Record.Timestamp < rec.Timestamp {
-			err = s.groups.WriteCopy(ctx, g, replica.Copy{Record: rec, Raw: raw})
+		if errors.Is(err, kv.ErrCorrupt) || err == nil && have.Record != nil && have.Record.Timestamp < rec.Timestamp {
+			err = s.groups.WriteCopy(ctx, g, quorum.Copy{Record: rec, Raw: raw})
 		}
-		if replica.IsConflict(err) || err == nil && have.Record != nil && have.Record.Timestamp > rec.Timestamp {
+		if kv.IsConflict(err) || err == nil && have.Record != nil && have.Record.Timestamp > rec.Timestamp {
 			return false, nil // the path is in use again
 		}
 		if err != nil {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Now returns a timestamp that is newer than all that this store has issued or observed.
@@ -48,7 +48,7 @@ func (s *Store) Unanimous(ctx context.Context, rec *format.Record) (bool, error)
 	sum := rec.Sum()
 	for _, g := range s.groups.IDs {
 		c, err := s.groups.ReadCopy(ctx, g, rec.Name)
-		if replica.IsDamage(err) {
+		if kv.IsDamage(err) {
 			return false, nil
 		}
 		if err != nil {
@@ -122,21 +122,21 @@ func (s *Store) Save(ctx context.Context, name string, value []byte) error {
 
 // Replace is a compare-and-swap: it writes rec as the version that directly follows base,
 // which is nil if the record did not exist. It ignores the timestamp in rec. It fails
-// with replica.ErrStale if another conditional write has replaced base. With a single
+// with kv.ErrStale if another conditional write has replaced base. With a single
 // group, unconditional writes cause that error too.
 func (s *Store) Replace(ctx context.Context, rec, base *format.Record) error {
 	return s.written(rec, s.groups.Replace(ctx, rec, base))
 }
 
 // Remove replaces base, which is marked for deletion, by the tombstone rec in all groups. It
-// fails with replica.ErrStale if one of them has another version, such as one that Revive
+// fails with kv.ErrStale if one of them has another version, such as one that Revive
 // has written.
 func (s *Store) Remove(ctx context.Context, rec, base *format.Record) error {
 	return s.written(rec, s.groups.Remove(ctx, rec, base))
 }
 
 // Revive cancels a deletion: it writes rec, which keeps the content of base, as the next
-// version of base. It fails with replica.ErrStale if a concurrent Remove won.
+// version of base. It fails with kv.ErrStale if a concurrent Remove won.
 func (s *Store) Revive(ctx context.Context, rec, base *format.Record) error {
 	return s.written(rec, s.groups.Revive(ctx, rec, base))
 }
@@ -147,7 +147,7 @@ func (s *Store) Revive(ctx context.Context, rec, base *format.Record) error {
 func (s *Store) Reset(ctx context.Context, rec *format.Record) error {
 	raw := rec.Encode()
 	return s.written(rec, s.groups.Write(ctx, func(ctx context.Context, g uint32) error {
-		return s.groups.Store.Write(ctx, g, format.RecordKey(rec.Name), replica.Write{
+		return s.groups.Store.Write(ctx, g, format.RecordKey(rec.Name), kv.Write{
 			Data: [][]byte{raw}, Timestamp: rec.Timestamp, Flags: format.RecordFlags(rec.Name),
 		})
 	}, nil))
@@ -157,12 +157,12 @@ func (s *Store) Reset(ctx context.Context, rec *format.Record) error {
 // to write a newer version.
 func (s *Store) FromTheFuture(ts format.Timestamp) bool { return s.groups.FromTheFuture(ts) }
 
-// Follow advances the clock past ts. It returns a *replica.ClockError if ts is too far in
+// Follow advances the clock past ts. It returns a *quorum.ClockError if ts is too far in
 // the future; what names the source of ts in that error.
 func (s *Store) Follow(ts format.Timestamp, what string) error { return s.groups.Follow(ts, what) }
 
 func (s *Store) written(rec *format.Record, err error) error {
-	if err == nil || errors.Is(err, replica.ErrStale) {
+	if err == nil || errors.Is(err, kv.ErrStale) {
 		return err
 	}
 	return pathError("write", rec.Name, err)
@@ -233,7 +233,7 @@ func (s *Store) Decided(ctx context.Context, name string) ([]byte, error) {
 	return decided, nil
 }
 
-// Decide chooses a value permanently by single-decree Paxos; see replica.Groups.Decide.
+// Decide chooses a value permanently by single-decree Paxos; see quorum.Groups.Decide.
 // name must not be the name of another record. It costs one read and up to two writes on
 // a majority. The first decision for a name needs every group.
 func (s *Store) Decide(ctx context.Context, name string, value []byte) ([]byte, error) {

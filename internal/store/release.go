@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Release removes the content of a deleted record without waiting for the grace period.
@@ -17,7 +17,7 @@ func (s *Store) Release(ctx context.Context, c format.Content, name string) erro
 	if c.Empty() {
 		return nil
 	}
-	ctx = replica.Reclaim(ctx)
+	ctx = kv.Reclaim(ctx)
 	o, err := s.ReadOwners(ctx, c.ID)
 	if err != nil {
 		return pathError("read the owner log of", name, err)
@@ -45,7 +45,7 @@ func (s *Store) removeContent(ctx context.Context, extents []format.Extent) erro
 // The trash logs are append-only, so it adds an entry that marks the content as removed.
 // EmptyTrash removes the chunks again later, which is idempotent.
 func (s *Store) EmptyTrashNow(ctx context.Context, except string) (Reaped, error) {
-	ctx = replica.Reclaim(ctx)
+	ctx = kv.Reclaim(ctx)
 	var total Reaped
 	if err := s.Settle(ctx); err != nil {
 		return total, err

@@ -7,13 +7,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // ReadSame returns only values that are the same in all groups.
 func TestReadSame(t *testing.T) {
 	for _, groups := range [][]uint32{{1}, {1, 2, 3}} {
-		mem := replicatest.NewMem(groups...)
+		mem := kvtest.NewMem(groups...)
 		s := newTestStore(t, mem, Options{})
 		for _, name := range []string{"blob:same", "blob:damaged", "blob:other"} {
 			write(t, s, name, []byte(name))

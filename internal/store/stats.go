@@ -4,12 +4,12 @@ import (
 	"context"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // Stats holds the gauges of a Store, and its counters since it was created.
 type Stats struct {
-	replica.Stats
+	quorum.Stats
 	Uploads, Downloads MemoryStats
 }
 
@@ -30,6 +30,6 @@ func (s *Store) Stats() Stats {
 
 // Probe checks which groups are reachable. It waits for slow groups until one second
 // after a majority has answered, or until ctx ends.
-func (s *Store) Probe(ctx context.Context) []replica.Probe {
+func (s *Store) Probe(ctx context.Context) []quorum.Probe {
 	return s.groups.Probe(ctx, format.ProbeKey)
 }

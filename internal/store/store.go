@@ -10,7 +10,8 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
@@ -33,7 +34,7 @@ type Options struct {
 	AllGroups bool
 	// ReadOrder selects the group that is queried first for a chunk. By default, the
 	// chunk number selects it.
-	ReadOrder replica.ReadOrder
+	ReadOrder quorum.ReadOrder
 	// ListMemory limits the cache of lists, in bytes; default 64 MiB. A single list that
 	// exceeds the limit stays cached while it is in use.
 	ListMemory int64
@@ -97,7 +98,7 @@ func (o *Options) setDefaults() error {
 // memory budgets, and the tracking of slow groups.
 type Store struct {
 	opt         Options
-	groups      *replica.Groups
+	groups      *quorum.Groups
 	clock       *format.Clock // shared with groups
 	compactions atomic.Int32  // number of background compactions of logs
 	lists       *Journals[*List]
@@ -106,12 +107,12 @@ type Store struct {
 	local       atomic.Bool // chunks go to an embedded node, not over a network
 }
 
-// New returns a store on the groups of a replica.Store. It does no I/O.
-func New(groups replica.Store, opt Options) (*Store, error) {
+// New returns a store on the groups of a kv.Store. It does no I/O.
+func New(groups kv.Store, opt Options) (*Store, error) {
 	if err := opt.setDefaults(); err != nil {
 		return nil, err
 	}
-	gs, err := replica.New(groups, replica.Options{
+	gs, err := quorum.New(groups, quorum.Options{
 		Timeout: opt.Timeout, AllGroups: opt.AllGroups, ReadOrder: opt.ReadOrder,
 		Logger: opt.Logger, Now: opt.Now, Clock: opt.Clock,
 	})
@@ -136,21 +137,21 @@ func (s *Store) Close() error {
 
 // Groups returns the groups, for packages that keep logs of their own on the
 // store.
-func (s *Store) Groups() *replica.Groups { return s.groups }
+func (s *Store) Groups() *quorum.Groups { return s.groups }
 
 // Options returns the options of the store, with their defaults.
 func (s *Store) Options() Options { return s.opt }
 
 // Check returns an error unless a majority of the groups answers a read.
 func (s *Store) Check(ctx context.Context) error {
-	_, err := replica.Ask(ctx, s.groups, func(ctx context.Context, g uint32) (struct{}, error) {
+	_, err := quorum.Ask(ctx, s.groups, func(ctx context.Context, g uint32) (struct{}, error) {
 		v, err := s.groups.Store.Read(ctx, g, format.ProbeKey, 0, 1)
-		if replica.IsNotFound(err) {
+		if kv.IsNotFound(err) {
 			return struct{}{}, nil
 		}
 		v.Release()
 		return struct{}{}, err
-	}, func([]replica.Answer[struct{}]) bool { return true })
+	}, func([]quorum.Answer[struct{}]) bool { return true })
 	return err
 }
 
@@ -165,7 +166,7 @@ func (s *Store) Detach(ctx context.Context) (context.Context, context.CancelFunc
 const maxAttempts = 30
 
 // Retry calls f with a new timestamp, and repeats that with backoff while f returns
-// replica.ErrStale because of a concurrent writer. op and name describe the operation in
+// kv.ErrStale because of a concurrent writer. op and name describe the operation in
 // errors.
 func (s *Store) Retry(ctx context.Context, op, name string, f func(ts format.Timestamp) error) error {
 	for attempt := range maxAttempts {
@@ -177,12 +178,12 @@ func (s *Store) Retry(ctx context.Context, op, name string, f func(ts format.Tim
 		if err == nil {
 			return nil
 		}
-		if !errors.Is(err, replica.ErrStale) {
+		if !errors.Is(err, kv.ErrStale) {
 			return pathError(op, name, err)
 		}
 		if err := sleep.For(ctx, ts.Spread(time.Millisecond<<min(attempt, 8))); err != nil {
 			return pathError(op, name, err)
 		}
 	}
-	return pathError(op, name, replica.ErrConcurrent)
+	return pathError(op, name, quorum.ErrConcurrent)
 }

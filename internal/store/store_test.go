@@ -13,11 +13,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
-func newTestStore(t testing.TB, groups replica.Store, opt Options) *Store {
+func newTestStore(t testing.TB, groups kv.Store, opt Options) *Store {
 	t.Helper()
 	if opt.ChunkSize == 0 {
 		opt.ChunkSize = 128 << 10
@@ -57,7 +57,7 @@ func write(t testing.TB, s *Store, name string, data []byte) *format.Record {
 // A file is not quarantined if the only node with a missing part returns just after a
 // read has failed.
 func TestNoQuarantineWhenNodeReturns(t *testing.T) {
-	s := newTestStore(t, replicatest.NewMem(1), Options{})
+	s := newTestStore(t, kvtest.NewMem(1), Options{})
 	data := randomBytes(1<<20, 1)
 	rec := write(t, s, "blob", data)
 	part := span{extent: &rec.Content.Extents[0], to: smallWindow}
@@ -76,7 +76,7 @@ func TestNoQuarantineWhenNodeReturns(t *testing.T) {
 // replaced.
 func TestTrashCursorFromTheFuture(t *testing.T) {
 	for _, groups := range [][]uint32{{1}, {1, 2}, {1, 2, 3}} {
-		m := replicatest.NewMem(groups...)
+		m := kvtest.NewMem(groups...)
 		now := time.Now().Add(365 * 24 * time.Hour)
 		clock := func() time.Time { return now }
 		_, err := newTestStore(t, m, Options{Now: clock}).EmptyTrash(t.Context())

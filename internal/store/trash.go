@@ -8,7 +8,8 @@ import (
 	"iter"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
@@ -74,7 +75,7 @@ type Reaped struct {
 // emptied in every group is retried by the next call. Nothing is removed unless
 // every group is balanced, with each record on the node that owns it.
 func (s *Store) EmptyTrash(ctx context.Context) (Reaped, error) {
-	ctx = replica.Reclaim(ctx)
+	ctx = kv.Reclaim(ctx)
 	var total Reaped
 	if err := s.Settle(ctx); err != nil {
 		return total, fmt.Errorf("empty trash: %w", err)
@@ -108,11 +109,11 @@ func (s *Store) EmptyTrash(ctx context.Context) (Reaped, error) {
 // ReadTrash reads the trash log of an hour, as ReadLog does. From a damaged
 // replica, it returns the part that is readable. Content that only the lost
 // part listed stays as garbage until fsck finds it.
-func (s *Store) ReadTrash(ctx context.Context, h int64, want int) ([]replica.Answer[[]byte], error) {
+func (s *Store) ReadTrash(ctx context.Context, h int64, want int) ([]quorum.Answer[[]byte], error) {
 	key := format.TrashKey(h)
-	return replica.AskN(ctx, s.groups, want, func(ctx context.Context, g uint32) ([]byte, error) {
+	return quorum.AskN(ctx, s.groups, want, func(ctx context.Context, g uint32) ([]byte, error) {
 		b, err := s.groups.ReadLogOf(ctx, g, key)
-		if replica.IsDamage(err) {
+		if kv.IsDamage(err) {
 			return s.groups.ReadLeftOf(ctx, g, key)
 		}
 		return b, err
@@ -196,9 +197,9 @@ func (s *Store) TrashCursor(ctx context.Context) (cursor int64, lost bool, err e
 		future bool
 	}
 	limit := format.TrashHour(format.Timestamp(s.opt.Now().Add(format.MaxAhead).UnixNano()))
-	answers, err := replica.Ask(ctx, s.groups, func(ctx context.Context, g uint32) (found, error) {
-		v, err := s.groups.Store.Read(ctx, g, format.CursorKey, 0, replica.MaxRecord)
-		if replica.IsNotFound(err) || replica.IsDamage(err) {
+	answers, err := quorum.Ask(ctx, s.groups, func(ctx context.Context, g uint32) (found, error) {
+		v, err := s.groups.Store.Read(ctx, g, format.CursorKey, 0, kv.MaxRecord)
+		if kv.IsNotFound(err) || kv.IsDamage(err) {
 			return found{}, nil // without a cursor, all hours are scanned again
 		}
 		if err != nil {
@@ -228,11 +229,11 @@ func (s *Store) writeTrashCursor(ctx context.Context, h int64, anyway bool) erro
 	raw := format.EncodeCursor(h)
 	ts := s.clock.Next()
 	err := s.groups.Write(ctx, func(ctx context.Context, g uint32) error {
-		return s.groups.Store.Write(ctx, g, format.CursorKey, replica.Write{
+		return s.groups.Store.Write(ctx, g, format.CursorKey, kv.Write{
 			Data: [][]byte{raw}, Timestamp: ts, Flags: format.FlagsCursor, IfNotNewer: !anyway,
 		})
 	}, nil)
-	if replica.IsConflict(err) {
+	if kv.IsConflict(err) {
 		return nil // another machine wrote a newer cursor
 	}
 	return err

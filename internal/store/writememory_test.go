@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // pausing gives out data in parts, and waits before some of them.
@@ -50,7 +50,7 @@ func stored(t *testing.T, r *Store, name string, content format.Content, inline 
 func TestWritersShareMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const clients, limit = 20, 20*format.BlockSize + 4<<20
-		r := newTestStore(t, replicatest.NewMem(1), Options{ChunkSize: 4 << 20, WriteMemory: limit})
+		r := newTestStore(t, kvtest.NewMem(1), Options{ChunkSize: 4 << 20, WriteMemory: limit})
 		stalled := make(chan struct{})
 		goOn := sync.OnceFunc(func() { close(stalled) })
 		defer goOn()
@@ -94,7 +94,7 @@ func TestWritersShareMemory(t *testing.T) {
 // If no memory is freed in time, a new upload fails. A canceled upload stops waiting.
 func TestNoMemoryForUploads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newTestStore(t, replicatest.NewMem(1), Options{WriteMemory: 4 * format.BlockSize})
+		r := newTestStore(t, kvtest.NewMem(1), Options{WriteMemory: 4 * format.BlockSize})
 		for i := range 4 {
 			w := r.NewWriter(t.Context(), fmt.Sprint("held:", i))
 			_, err := w.Write([]byte("a"))
@@ -127,7 +127,7 @@ func TestWriterWithStalls(t *testing.T) {
 	for seed := range seeds {
 		synctest.Test(t, func(t *testing.T) {
 			rnd := rand.New(rand.NewPCG(uint64(seed), 1))
-			r := newTestStore(t, replicatest.NewMem(1), Options{
+			r := newTestStore(t, kvtest.NewMem(1), Options{
 				ChunkSize: []int{64 << 10, 100_000, 256 << 10, 1 << 20}[rnd.IntN(4)], WriteMemory: int64(1+rnd.IntN(20)) * format.BlockSize,
 			})
 			var wait sync.WaitGroup

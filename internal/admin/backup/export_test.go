@@ -18,7 +18,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 func runExport(t testing.TB, s *images.Store, destination string, opt ExportOptions) *ExportReport {
@@ -257,7 +257,7 @@ func TestBackupOfMirror(t *testing.T) {
 // A backup restores tag histories, the digests of immutable tags, and tokens.
 func TestRestoredState(t *testing.T) {
 	rules := &policy.Rules{Immutable: []policy.Immutable{{Name: "releases", Repositories: policy.Patterns{"**"}, Tags: policy.Patterns{"v*"}}}}
-	s := open(t, replicatest.NewMem(1, 2, 3), images.Options{Rules: rules})
+	s := open(t, kvtest.NewMem(1, 2, 3), images.Options{Rules: rules})
 	app := pusher{t, s, "app"}
 	first, second := app.image("first", nil, "latest"), app.image("second", nil, "latest")
 	release := app.image("release", nil, "v1")
@@ -270,7 +270,7 @@ func TestRestoredState(t *testing.T) {
 	report := runExport(t, s, dir, ExportOptions{Snapshots: true, Tokens: func(_ context.Context, f func([]byte) error) error {
 		return f([]byte(`{"hash":"abc"}`))
 	}})
-	next := open(t, replicatest.NewMem(1), images.Options{Rules: rules})
+	next := open(t, kvtest.NewMem(1), images.Options{Rules: rules})
 	var tokens []string
 	restore := func() *ImportReport {
 		return runImport(t, openSource(t, report.Path), next, ImportOptions{Tokens: func(_ context.Context, stored []byte) (bool, error) {
@@ -364,7 +364,7 @@ func TestExportOfBusyTags(t *testing.T) {
 
 // Lost data is reported, and the rest is exported.
 func TestExportOfADamagedRegistry(t *testing.T) {
-	groups := replicatest.NewMem(1)
+	groups := kvtest.NewMem(1)
 	s := open(t, groups, images.Options{})
 	app := pusher{t, s, "app"}
 	app.image("good", nil, "good")
@@ -384,7 +384,7 @@ func TestExportOfADamagedRegistry(t *testing.T) {
 
 // Transient storage errors delay exports and imports, but cause no omissions.
 func TestTransferThroughFaults(t *testing.T) {
-	groups := replicatest.NewMem(1)
+	groups := kvtest.NewMem(1)
 	s := open(t, groups, images.Options{})
 	for i := range 10 {
 		pusher{t, s, "app"}.image(strings.Repeat(fmt.Sprint(i), 100_000), nil, fmt.Sprint(i))
@@ -401,7 +401,7 @@ func TestTransferThroughFaults(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "images")
 	require.Empty(t, runExport(t, s, dir, ExportOptions{}).Problems)
 
-	groups = replicatest.NewMem(1)
+	groups = kvtest.NewMem(1)
 	groups.SetFaults(faulty, nil)
 	next := open(t, groups, images.Options{})
 	require.Empty(t, runImport(t, openSource(t, dir), next, ImportOptions{}).Problems)

@@ -21,7 +21,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 func TestMain(m *testing.M) {
@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 }
 
 // open returns the images in some groups.
-func open(t testing.TB, groups *replicatest.Mem, opt images.Options) *images.Store {
+func open(t testing.TB, groups *kvtest.Mem, opt images.Options) *images.Store {
 	t.Helper()
 	records, err := store.New(groups, store.Options{Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
@@ -42,7 +42,7 @@ func open(t testing.TB, groups *replicatest.Mem, opt images.Options) *images.Sto
 // registry returns a registry without images.
 func registry(t testing.TB) *images.Store {
 	t.Helper()
-	return open(t, replicatest.NewMem(1), images.Options{})
+	return open(t, kvtest.NewMem(1), images.Options{})
 }
 
 // pusher pushes to a registry as clients do.

@@ -21,7 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // counted counts what is read of blobs.
@@ -291,7 +291,7 @@ func TestImportForRetention(t *testing.T) {
 	for _, name := range []string{"zz-first", "second", "aa-third"} {
 		l.manifest(image(l.blob("{}"), l.blob(name)), digest.SHA256, name)
 	}
-	groups := replicatest.NewMem(1)
+	groups := kvtest.NewMem(1)
 	runImport(t, openSource(t, dir), open(t, groups, images.Options{}), ImportOptions{As: "app"})
 	const day = 24 * time.Hour
 	expired := func(after time.Duration, rule policy.Retention) (tags []string) {

@@ -20,7 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // onDisk runs do on an embedded node of one group.
@@ -79,13 +79,13 @@ func TestDamagedListOfADamagedManifest(t *testing.T) {
 	onDisk(t, data, func(s *served, groups *groups.Store) {
 		for _, key := range []string{users, "manifest:shop/app@" + string(manifest)} {
 			_, err := groups.Read(t.Context(), 1, key, 0, 0)
-			require.True(t, replica.IsDamage(err), "%s: %v", key, err)
+			require.True(t, kv.IsDamage(err), "%s: %v", key, err)
 		}
 		r, err := s.fsck(t.Context(), Options{Offline: true})
 		require.NoError(t, err)
 		require.Contains(t, lines(r), "damaged list "+users)
 		_, err = groups.Read(t.Context(), 1, users, 0, 0)
-		require.True(t, replica.IsDamage(err), "the list was taken for whole: %v", err)
+		require.True(t, kv.IsDamage(err), "the list was taken for whole: %v", err)
 		s.push(t, "shop/app", "1", layer)
 		r, err = s.fsck(t.Context(), Options{Offline: true})
 		require.NoError(t, err)
@@ -170,7 +170,7 @@ func TestOneDamagedRecordOfOneGroup(t *testing.T) {
 			flip(t, data, key)
 			onDisk(t, data, func(s *served, groups *groups.Store) {
 				_, err := groups.Read(t.Context(), 1, key, 0, 0)
-				require.True(t, replica.IsDamage(err), "%v", err)
+				require.True(t, kv.IsDamage(err), "%v", err)
 				r, err := s.fsck(t.Context(), Options{Offline: true})
 				require.NoError(t, err)
 				require.Zero(t, r.Left, lines(r))

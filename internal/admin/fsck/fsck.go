@@ -13,7 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/integrity"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Fsck finds leftovers of crashes and references to missing content, and makes
@@ -30,7 +30,7 @@ func Fsck(ctx context.Context, s *backend.Storage, opt Options) (*Report, error)
 	}
 	if !opt.DryRun {
 		switch err := r.checker.Settle(ctx); {
-		case errors.Is(err, replica.ErrUnsettled) && len(r.result.Away) > 0:
+		case errors.Is(err, kv.ErrUnsettled) && len(r.result.Away) > 0:
 			// Check what is available; the report lists the missing nodes.
 			r.opt.DryRun, r.result.DryRun = true, true
 			r.checker.ReportOnly()

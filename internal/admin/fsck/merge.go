@@ -15,7 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // MergeReport is the result of Merge. It counts the records of this registry,
@@ -109,15 +109,15 @@ func (m *merger) mergeAll(ctx context.Context) error {
 
 // releaseNode adds to the report whether a node can be stopped after its
 // records were moved, or which records it still holds.
-func (m *merger) releaseNode(ctx context.Context, p replica.Placer, remote string) error {
-	var holdings []replica.Holding
+func (m *merger) releaseNode(ctx context.Context, p kv.Placer, remote string) error {
+	var holdings []kv.Holding
 	for pass := 1; ; pass++ {
 		m.phase("checking what is left on "+remote, "", 0, 0)
 		var err error
 		if holdings, err = p.Holdings(ctx, remote); err != nil {
 			return err
 		}
-		late := slices.DeleteFunc(slices.Clone(holdings), func(h replica.Holding) bool { return !h.Listed || h.Owner })
+		late := slices.DeleteFunc(slices.Clone(holdings), func(h kv.Holding) bool { return !h.Listed || h.Owner })
 		if len(late) == 0 || pass == maxPasses || !m.opt.AllNamespaces && m.others.Load() > 0 {
 			break
 		}
@@ -155,7 +155,7 @@ func (m *merger) releaseNode(ctx context.Context, p replica.Placer, remote strin
 }
 
 // updateNodes records which nodes are leaving or were permanently removed.
-func (m *merger) updateNodes(ctx context.Context, p replica.Placer, g uint32) error {
+func (m *merger) updateNodes(ctx context.Context, p kv.Placer, g uint32) error {
 	if m.opt.DryRun {
 		return nil
 	}
@@ -178,10 +178,10 @@ func (m *merger) updateNodes(ctx context.Context, p replica.Placer, g uint32) er
 // if records could not be moved because clients kept writing them.
 const maxPasses = 3
 
-func (m *merger) mergeGroup(ctx context.Context, p replica.Placer, g uint32) error {
+func (m *merger) mergeGroup(ctx context.Context, p kv.Placer, g uint32) error {
 	if m.opt.DryRun {
 		if len(p.Nodes(g)) == 0 {
-			return fmt.Errorf("no node of the group is connected: %w", replica.ErrUnsettled)
+			return fmt.Errorf("no node of the group is connected: %w", kv.ErrUnsettled)
 		}
 		_, err := m.moveMisplaced(ctx, p, g, true)
 		return err
@@ -206,7 +206,7 @@ func (m *merger) mergeGroup(ctx context.Context, p replica.Placer, g uint32) err
 			continue
 		}
 		err = p.EndScan(ctx, scan)
-		if errors.Is(err, replica.ErrUnsettled) {
+		if errors.Is(err, kv.ErrUnsettled) {
 			continue
 		}
 		if err != nil {
@@ -216,7 +216,7 @@ func (m *merger) mergeGroup(ctx context.Context, p replica.Placer, g uint32) err
 		m.out.Removed += n
 		return err
 	}
-	return fmt.Errorf("nodes keep joining and leaving; run this again later: %w", replica.ErrUnsettled)
+	return fmt.Errorf("nodes keep joining and leaving; run this again later: %w", kv.ErrUnsettled)
 }
 
 // routesTimeout limits the wait for the routes to reach every registry.
@@ -227,12 +227,12 @@ const (
 
 // waitForRoutes waits until the routes have been stable for long enough that
 // every registry knows them.
-func (m *merger) waitForRoutes(ctx context.Context, p replica.Placer, g uint32) (replica.Scan, error) {
+func (m *merger) waitForRoutes(ctx context.Context, p kv.Placer, g uint32) (kv.Scan, error) {
 	ctx, cancel := context.WithTimeout(ctx, routesTimeout)
 	defer cancel()
 	for {
 		scan, err := p.BeginScan(ctx, g)
-		if !errors.Is(err, replica.ErrYoung) {
+		if !errors.Is(err, kv.ErrYoung) {
 			return scan, err
 		}
 		m.phase(fmt.Sprintf("group %d: waiting for all registries to learn the routes", g), "", 0, 0)
@@ -250,14 +250,14 @@ var errBatchFull = errors.New("batch is full")
 
 // moveMisplaced moves the misplaced records of a group. left describes those that
 // could not be moved; the last pass reports each of them.
-func (m *merger) moveMisplaced(ctx context.Context, p replica.Placer, g uint32, last bool) (left, err error) {
+func (m *merger) moveMisplaced(ctx context.Context, p kv.Placer, g uint32, last bool) (left, err error) {
 	failed := make(map[string]bool)
 	for {
-		var list []replica.Stray
+		var list []kv.Stray
 		var mu sync.Mutex
 		name := fmt.Sprintf("group %d: searching", g)
 		m.phase(name, "records", 0, 0)
-		err := p.Strays(ctx, g, check.Slices(0, 1), func(done, total uint64) { m.phase(name, "records", int64(done), int64(total)) }, func(s replica.Stray) error {
+		err := p.Strays(ctx, g, check.Slices(0, 1), func(done, total uint64) { m.phase(name, "records", int64(done), int64(total)) }, func(s kv.Stray) error {
 			switch {
 			case failed[misplacedKey(s)]:
 				return nil
@@ -292,7 +292,7 @@ func (m *merger) moveMisplaced(ctx context.Context, p replica.Placer, g uint32, 
 				mu.Lock()
 				defer mu.Unlock()
 				failed[misplacedKey(s)] = true
-				left = fmt.Errorf("cannot move %d records, last error: %w; %w", len(failed), err, replica.ErrUnsettled)
+				left = fmt.Errorf("cannot move %d records, last error: %w; %w", len(failed), err, kv.ErrUnsettled)
 				if last {
 					m.report(check.Finding{Problem: "record that cannot be moved", Key: s.ID.String(), Groups: []uint32{g}, Detail: s.Remote,
 						Remedy: "fix the cause, and run merge again", Error: err.Error()})
@@ -316,10 +316,10 @@ func (m *merger) moveMisplaced(ctx context.Context, p replica.Placer, g uint32, 
 	}
 }
 
-func misplacedKey(s replica.Stray) string { return s.Remote + string(s.ID[:]) }
+func misplacedKey(s kv.Stray) string { return s.Remote + string(s.ID[:]) }
 
 // shouldMove reports whether a misplaced record belongs to this registry.
-func (m *merger) shouldMove(ctx context.Context, s replica.Stray) (bool, error) {
+func (m *merger) shouldMove(ctx context.Context, s kv.Stray) (bool, error) {
 	if m.opt.AllNamespaces {
 		return true, nil
 	}
@@ -336,7 +336,7 @@ func (m *merger) shouldMove(ctx context.Context, s replica.Stray) (bool, error) 
 	return ours, err
 }
 
-func (m *merger) move(ctx context.Context, p replica.Placer, s replica.Stray) error {
+func (m *merger) move(ctx context.Context, p kv.Placer, s kv.Stray) error {
 	if err := m.throttle(ctx, int(s.Size)); err != nil {
 		return err
 	}

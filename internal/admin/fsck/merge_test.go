@@ -20,7 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // openSoon is openNodes with a client that looks for other nodes all the time.
@@ -139,7 +139,7 @@ func TestMergeWithoutAGroup(t *testing.T) {
 	c.Stop(1)
 	d.connected(t, 2, 0)
 	_, err := Merge(t.Context(), d.storage, Options{DryRun: true})
-	require.ErrorIs(t, err, replica.ErrUnsettled)
+	require.ErrorIs(t, err, kv.ErrUnsettled)
 }
 
 // What belongs to other programs is moved as it is.
@@ -310,7 +310,7 @@ func TestLeavingNodeHoldsData(t *testing.T) {
 		var err error
 		require.Eventually(t, func() bool {
 			fsck, err = r.fsck(t.Context(), Options{Offline: true, Digests: true})
-			return !errors.Is(err, replica.ErrYoung)
+			return !errors.Is(err, kv.ErrYoung)
 		}, 20*time.Second, 10*time.Millisecond)
 		require.NoError(t, err)
 		require.Empty(t, fsck.Away, "all registries know that it has left")

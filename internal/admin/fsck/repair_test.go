@@ -25,7 +25,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // The tests keep little and throw away much, which need not be collected as often.
@@ -78,7 +78,7 @@ func newTarget(t *testing.T, s *backend.Storage) target {
 func (t target) noTrash(tt *testing.T) {
 	tt.Helper()
 	_, err := t.EmptyTrash(tt.Context())
-	if !errors.Is(err, replica.ErrYoung) { // nodes that have just joined: the runs take longer
+	if !errors.Is(err, kv.ErrYoung) { // nodes that have just joined: the runs take longer
 		require.NoError(tt, err)
 	}
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // The same command on three empty machines forms a cluster, and replaces a machine that has lost its disk.
@@ -128,7 +128,7 @@ func TestRegistriesThatRanAlone(t *testing.T) {
 	simulate(t, 3, func(t *testing.T, s *site) {
 		for _, name := range s.names {
 			s.standalone(name, func(store *local.Store) {
-				require.NoError(t, store.Write(t.Context(), 1, "note", replica.Write{Data: [][]byte{[]byte(name)}, Flags: format.FlagsUnlisted}))
+				require.NoError(t, store.Write(t.Context(), 1, "note", kv.Write{Data: [][]byte{[]byte(name)}, Flags: format.FlagsUnlisted}))
 			})
 		}
 		s.startAll(s.names...)

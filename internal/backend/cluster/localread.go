@@ -12,7 +12,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Tools normally read through the node's socket, where every read waits for a read barrier. To export
@@ -79,7 +79,7 @@ func (c *Cluster) serveLocalValue(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(v.Data) // The reader notices a short response.
 }
 
-// LocalReader is a replica.Store that reads the local state of the member that runs on this machine,
+// LocalReader is a kv.Store that reads the local state of the member that runs on this machine,
 // without a read barrier. It discards writes.
 type LocalReader struct {
 	client  *peers.Client
@@ -107,34 +107,34 @@ func OpenLocalReader(ctx context.Context, dir string, group uint32) (reader *Loc
 // Close closes the connections of the reader.
 func (r *LocalReader) Close() { r.client.Close() }
 
-// Groups implements replica.Store.
+// Groups implements kv.Store.
 func (r *LocalReader) Groups() []uint32 { return []uint32{r.group} }
 
-// Read implements replica.Store.
-func (r *LocalReader) Read(ctx context.Context, _ uint32, key string, offset, size uint64) (replica.Value, error) {
+// Read implements kv.Store.
+func (r *LocalReader) Read(ctx context.Context, _ uint32, key string, offset, size uint64) (kv.Value, error) {
 	ctx, cancel := context.WithTimeout(ctx, localReadTimeout)
 	defer cancel()
 	resp, err := r.client.Call(ctx, r.address, fmt.Sprintf("%s?key=%s&offset=%d&size=%d", localValuePath, url.QueryEscape(key), offset, size), nil)
 	if refused, ok := errors.AsType[*peers.ResponseError](err); ok && localStatuses[refused.Status] != wire.OK {
-		return replica.Value{}, localStatuses[refused.Status]
+		return kv.Value{}, localStatuses[refused.Status]
 	}
 	if err != nil {
-		return replica.Value{}, fmt.Errorf("%w: %w", wire.ErrNoRoute, err)
+		return kv.Value{}, fmt.Errorf("%w: %w", wire.ErrNoRoute, err)
 	}
 	defer resp.Body.Close()
 	total, err := strconv.ParseUint(resp.Header.Get(valueSizeHeader), 10, 64)
 	if err != nil || resp.ContentLength < 0 || resp.ContentLength > maxLocalValue {
-		return replica.Value{}, fmt.Errorf("%w: the registry sent a value with an invalid size", wire.ErrNoRoute)
+		return kv.Value{}, fmt.Errorf("%w: the registry sent a value with an invalid size", wire.ErrNoRoute)
 	}
 	data := make([]byte, resp.ContentLength)
 	if _, err := io.ReadFull(resp.Body, data); err != nil {
-		return replica.Value{}, fmt.Errorf("%w: %w", wire.ErrNoRoute, err)
+		return kv.Value{}, fmt.Errorf("%w: %w", wire.ErrNoRoute, err)
 	}
-	return replica.NewValue(data, total, nil), nil
+	return kv.NewValue(data, total, nil), nil
 }
 
-// Write implements replica.Store. It does nothing.
-func (r *LocalReader) Write(context.Context, uint32, string, replica.Write) error { return nil }
+// Write implements kv.Store. It does nothing.
+func (r *LocalReader) Write(context.Context, uint32, string, kv.Write) error { return nil }
 
-// Remove implements replica.Store. It does nothing.
+// Remove implements kv.Store. It does nothing.
 func (r *LocalReader) Remove(context.Context, uint32, string) error { return nil }

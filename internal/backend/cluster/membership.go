@@ -10,7 +10,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 const (
@@ -187,7 +187,7 @@ func (c *Cluster) readMembership(ctx context.Context) (ms membership, stored []b
 	if err := c.store.Member().ReadBarrier(ctx); err != nil {
 		return ms, nil, err
 	}
-	if stored, err = c.store.Metadata(ctx, membershipKey); replica.IsLost(err) {
+	if stored, err = c.store.Metadata(ctx, membershipKey); kv.IsLost(err) {
 		stored, err = c.rewriteMembership(ctx, err)
 	}
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // recover runs Recover on a stopped machine.
@@ -115,7 +115,7 @@ func TestRecoveredClusterGetsChunksFromSurvivors(t *testing.T) {
 		s.form(old...)
 		s.stop(recovered)
 		longAgo := timestamp() - format.Timestamp(30*24*time.Hour)
-		require.NoError(t, s.at(survivor).Store().Write(t.Context(), 1, chunkKey(0), replica.Write{Data: [][]byte{[]byte(chunkData(0))}, Flags: format.FlagsChunk, Timestamp: longAgo}))
+		require.NoError(t, s.at(survivor).Store().Write(t.Context(), 1, chunkKey(0), kv.Write{Data: [][]byte{[]byte(chunkData(0))}, Flags: format.FlagsChunk, Timestamp: longAgo}))
 		s.stop(survivor)
 		s.stop(lost)
 		s.dirs[lost] = s.newDir()

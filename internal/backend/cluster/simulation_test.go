@@ -14,7 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 var (
@@ -111,7 +111,7 @@ func (w *world) end() {
 
 // runClient pushes images through random machines. A slow client writes the record long after the chunk.
 func (w *world) runClient(ctx context.Context, rng *rand.Rand, uploadTime time.Duration) {
-	anyStore := func() replica.Store {
+	anyStore := func() kv.Store {
 		names := slices.DeleteFunc(w.running(), func(name string) bool { return strings.HasPrefix(name, clonePrefix) })
 		if len(names) > 0 {
 			if c := w.at(names[rng.IntN(len(names))]); c != nil {
@@ -384,7 +384,7 @@ func (w *world) checkStatus() {
 		w.halt(name)
 	}
 	images, i := w.acknowledged(), w.beginPush()
-	works := func(store replica.Store) error {
+	works := func(store kv.Store) error {
 		return withTimeout(w.t.Context(), func(ctx context.Context) error {
 			err := writeChunk(ctx, store, i)
 			for j := 0; err == nil && j < len(images); j++ {

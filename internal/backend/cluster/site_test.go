@@ -26,7 +26,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 func TestMain(m *testing.M) {
@@ -250,18 +250,18 @@ func recordKey(i int) string { return fmt.Sprint("file:", i) }
 func chunkKey(i int) string  { return format.ChunkKey(format.ContentID{byte(i), 1, byte(i >> 8)}, 0) }
 func chunkData(i int) string { return fmt.Sprintf("<chunk %d>", i) }
 
-func writeChunk(ctx context.Context, to replica.Store, i int) error {
-	return to.Write(ctx, 1, chunkKey(i), replica.Write{Data: [][]byte{[]byte(chunkData(i))}, Flags: format.FlagsChunk, Timestamp: timestamp()})
+func writeChunk(ctx context.Context, to kv.Store, i int) error {
+	return to.Write(ctx, 1, chunkKey(i), kv.Write{Data: [][]byte{[]byte(chunkData(i))}, Flags: format.FlagsChunk, Timestamp: timestamp()})
 }
 
-func writeRecord(ctx context.Context, to replica.Store, i int) error {
-	return to.Write(ctx, 1, recordKey(i), replica.Write{Data: [][]byte{[]byte(fmt.Sprint(i))}, Flags: format.FlagsFile, Timestamp: timestamp()})
+func writeRecord(ctx context.Context, to kv.Store, i int) error {
+	return to.Write(ctx, 1, recordKey(i), kv.Write{Data: [][]byte{[]byte(fmt.Sprint(i))}, Flags: format.FlagsFile, Timestamp: timestamp()})
 }
 
 func timestamp() format.Timestamp { return format.Timestamp(time.Now().UnixNano()) }
 
 // readImage returns an error unless both parts of an image have the right content.
-func readImage(ctx context.Context, from replica.Store, i int) error {
+func readImage(ctx context.Context, from kv.Store, i int) error {
 	for _, part := range [][2]string{{recordKey(i), fmt.Sprint(i)}, {chunkKey(i), chunkData(i)}} {
 		v, err := from.Read(ctx, 1, part[0], 0, 0)
 		if err != nil {

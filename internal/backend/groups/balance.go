@@ -8,10 +8,10 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Nodes implements replica.Placer.
+// Nodes implements kv.Placer.
 func (s *Store) Nodes(group uint32) (remotes []string) {
 	for _, pl := range s.placements[group].client.Routes(group).Places() {
 		if !slices.Contains(remotes, pl.Backend.Remote) {
@@ -21,15 +21,15 @@ func (s *Store) Nodes(group uint32) (remotes []string) {
 	return remotes
 }
 
-// Gaps implements replica.Placer.
-func (s *Store) Gaps(ctx context.Context, group uint32) (replica.Gaps, error) {
+// Gaps implements kv.Placer.
+func (s *Store) Gaps(ctx context.Context, group uint32) (kv.Gaps, error) {
 	v, err := s.placements[group].view(ctx)
 	if err != nil {
-		return replica.Gaps{}, err
+		return kv.Gaps{}, err
 	}
-	gaps := replica.Gaps{Nodes: len(v.missing)}
-	const step = 256 / replica.GapSamples
-	for i := range replica.GapSamples {
+	gaps := kv.Gaps{Nodes: len(v.missing)}
+	const step = 256 / kv.GapSamples
+	for i := range kv.GapSamples {
 		if v.missingOwner(wire.ID{byte(i*step + step/2)}) != "" {
 			gaps.Keys |= 1 << i
 		}
@@ -37,7 +37,7 @@ func (s *Store) Gaps(ctx context.Context, group uint32) (replica.Gaps, error) {
 	return gaps, nil
 }
 
-// Settled implements replica.Placer.
+// Settled implements kv.Placer.
 func (s *Store) Settled(ctx context.Context, group uint32) error {
 	v, err := s.placements[group].refresh(ctx)
 	if err != nil {
@@ -46,8 +46,8 @@ func (s *Store) Settled(ctx context.Context, group uint32) error {
 	return v.checkBalanced()
 }
 
-// BeginScan implements replica.Placer.
-func (s *Store) BeginScan(ctx context.Context, group uint32) (scan replica.Scan, err error) {
+// BeginScan implements kv.Placer.
+func (s *Store) BeginScan(ctx context.Context, group uint32) (scan kv.Scan, err error) {
 	p := s.placements[group]
 	if _, err := p.viewForWrite(ctx); err != nil {
 		return scan, err
@@ -61,13 +61,13 @@ func (s *Store) BeginScan(ctx context.Context, group uint32) (scan replica.Scan,
 	}
 	p.lock <- struct{}{}
 	defer func() { <-p.lock }()
-	return replica.Scan{Group: group, Routes: v.fingerprint, Newest: p.log[entryChanged].Timestamp}, nil
+	return kv.Scan{Group: group, Routes: v.fingerprint, Newest: p.log[entryChanged].Timestamp}, nil
 }
 
-var errChangedMeanwhile = fmt.Errorf("nodes have joined or left in the meantime; run the command again: %w", replica.ErrUnsettled)
+var errChangedMeanwhile = fmt.Errorf("nodes have joined or left in the meantime; run the command again: %w", kv.ErrUnsettled)
 
-// EndScan implements replica.Placer.
-func (s *Store) EndScan(ctx context.Context, scan replica.Scan) error {
+// EndScan implements kv.Placer.
+func (s *Store) EndScan(ctx context.Context, scan kv.Scan) error {
 	p := s.placements[scan.Group]
 	p.lock <- struct{}{}
 	defer func() { <-p.lock }()

@@ -6,20 +6,20 @@ import (
 	"sync"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Batch implements replica.Batcher. The requests to one node are sent together,
+// Batch implements kv.Batcher. The requests to one node are sent together,
 // and count as one in the limits.
-func (s *Store) Batch(ctx context.Context, group uint32, parts []replica.Part) {
+func (s *Store) Batch(ctx context.Context, group uint32, parts []kv.Part) {
 	p := s.placements[group]
 	current := p.view
-	if slices.ContainsFunc(parts, func(part replica.Part) bool { return part.Write != nil }) {
+	if slices.ContainsFunc(parts, func(part kv.Part) bool { return part.Write != nil }) {
 		current = p.viewForWrite // a ring change must be logged before the write
 	}
 	v, err := current(ctx)
 	if err == nil && !v.ownerOnly() {
-		replica.SendEach(ctx, s, group, parts)
+		kv.SendEach(ctx, s, group, parts)
 		return
 	}
 	byNode := make(map[elliptics.BackendRef][]keyedPart, 1)
@@ -33,7 +33,7 @@ func (s *Store) Batch(ctx context.Context, group uint32, parts []replica.Part) {
 			ref, ok = v.routes.Owner(part.id)
 		}
 		if !ok { // single requests return the cause for each part
-			replica.SendEach(ctx, s, group, parts)
+			kv.SendEach(ctx, s, group, parts)
 			return
 		}
 		byNode[ref] = append(byNode[ref], part)
@@ -51,7 +51,7 @@ func (s *Store) Batch(ctx context.Context, group uint32, parts []replica.Part) {
 
 // keyedPart is a part with the id of its key.
 type keyedPart struct {
-	*replica.Part
+	*kv.Part
 	id elliptics.Key
 }
 

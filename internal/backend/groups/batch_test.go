@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // A batch has the same effect as its parts sent one by one, even while records are on several
@@ -22,13 +22,13 @@ func TestBatch(t *testing.T) {
 			if nodes[1] < nodes[0] {
 				f.join(nodes[1])
 			}
-			var parts []replica.Part
+			var parts []kv.Part
 			for i := range keys {
 				entry := format.Add("new", 200)
 				parts = append(parts,
-					replica.Part{Key: fmt.Sprint("blob:", i), Size: replica.MaxRecord},
-					replica.Part{Key: fmt.Sprint("missing:", i), Size: replica.MaxRecord},
-					replica.Part{Key: fmt.Sprint("users:", i), Write: &replica.Write{
+					kv.Part{Key: fmt.Sprint("blob:", i), Size: kv.MaxRecord},
+					kv.Part{Key: fmt.Sprint("missing:", i), Size: kv.MaxRecord},
+					kv.Part{Key: fmt.Sprint("users:", i), Write: &kv.Write{
 						Data: [][]byte{entry.Append(nil)}, Timestamp: 200, Flags: format.FlagsList, Append: true,
 					}},
 				)
@@ -39,7 +39,7 @@ func TestBatch(t *testing.T) {
 				require.NoError(t, there.Err)
 				require.Contains(t, string(there.Value.Data), "old")
 				there.Value.Release()
-				require.True(t, replica.IsNotFound(missing.Err), "%v", missing.Err)
+				require.True(t, kv.IsNotFound(missing.Err), "%v", missing.Err)
 				require.NoError(t, appended.Err)
 				require.Len(t, f.names(appended.Key), 2)
 			}

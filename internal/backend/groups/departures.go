@@ -11,7 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // A node leaves in three steps. Leave removes its ids from the ring and marks them in the shared
@@ -36,7 +36,7 @@ func (p *placement) recordShared(ctx context.Context, v *view, entries ...format
 	return p.record(ctx, v, entries...)
 }
 
-// Left implements replica.Placer.
+// Left implements kv.Placer.
 func (s *Store) Left(ctx context.Context, group uint32, remote string, all bool) error {
 	p := s.placements[group]
 	p.lock <- struct{}{}
@@ -79,17 +79,17 @@ func (s *Store) HasLeft(ctx context.Context, remote string) bool {
 	return left
 }
 
-// Holdings implements replica.Placer.
-func (s *Store) Holdings(ctx context.Context, remote string) (list []replica.Holding, err error) {
+// Holdings implements kv.Placer.
+func (s *Store) Holdings(ctx context.Context, remote string) (list []kv.Holding, err error) {
 	for _, r := range s.client.Remotes() {
 		if r.Address != remote {
 			continue
 		}
 		if r.Connections == 0 {
-			return nil, fmt.Errorf("%s is unreachable: %w", remote, replica.ErrUnsettled)
+			return nil, fmt.Errorf("%s is unreachable: %w", remote, kv.ErrUnsettled)
 		}
 		for _, b := range r.Backends {
-			h := replica.Holding{Group: b.Group, Listed: slices.Contains(s.groups, b.Group)}
+			h := kv.Holding{Group: b.Group, Listed: slices.Contains(s.groups, b.Group)}
 			ref := elliptics.BackendRef{Group: b.Group, Remote: remote, Backend: b.Backend}
 			if h.Owner = ownsKeys(s.client.Routes(b.Group).Places(), ref); !h.Owner {
 				if h.Records, err = s.countRecords(ctx, ref); err != nil {
@@ -128,7 +128,7 @@ func (s *Store) countRecords(ctx context.Context, ref elliptics.BackendRef) (n i
 	return n, ctx.Err()
 }
 
-// Leave implements replica.Placer. The node gets a position on the ring that owns a single key, so
+// Leave implements kv.Placer. The node gets a position on the ring that owns a single key, so
 // it receives practically no writes, but its records can still be read.
 func (s *Store) Leave(ctx context.Context, group uint32, remotes ...string) error {
 	if len(remotes) == 0 {
@@ -224,7 +224,7 @@ func (p *placement) awaitPlaces(ctx context.Context, ids []wire.ID) error {
 	}
 }
 
-// Gone implements replica.Placer.
+// Gone implements kv.Placer.
 func (s *Store) Gone(ctx context.Context, group uint32) ([]string, error) {
 	p := s.placements[group]
 	if _, err := p.viewForWrite(ctx); err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // otherNamespace returns a registry with another namespace on the nodes of f.
@@ -29,7 +29,7 @@ func (f *fixture) otherNamespace() *fixture {
 func (f *fixture) hasMissingNode() bool {
 	f.Helper()
 	for i := range keys {
-		if _, err := f.read(fmt.Sprint("blob:none", i)); !replica.IsNotFound(err) {
+		if _, err := f.read(fmt.Sprint("blob:none", i)); !kv.IsNotFound(err) {
 			require.ErrorContains(f, err, "unreachable")
 			return true
 		}
@@ -85,7 +85,7 @@ func TestRegistriesLearnOfDepartures(t *testing.T) {
 		return slices.ContainsFunc(other.client.Routes(1).Places(), func(pl elliptics.Place) bool { return pl.ID == ids[0] })
 	},
 		testTimeout, time.Millisecond)
-	require.ErrorIs(t, other.store.Settled(t.Context(), 1), replica.ErrUnsettled, "it joins")
+	require.ErrorIs(t, other.store.Settled(t.Context(), 1), kv.ErrUnsettled, "it joins")
 	other.add("users:1", "new", 300)
 	other.rebalance()
 	f.cluster.Stop(1)
@@ -154,5 +154,5 @@ func TestHoldingsOfOtherGroups(t *testing.T) {
 	f.rebalance()
 	holdings, err := f.store.Holdings(t.Context(), c.Remote(0))
 	require.NoError(t, err)
-	require.Equal(t, []replica.Holding{{Group: 7, Owner: true}}, holdings)
+	require.Equal(t, []kv.Holding{{Group: 7, Owner: true}}, holdings)
 }

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // localNodes caches which nodes are on this machine. A node answers LOOKUP with the file and the
@@ -36,12 +36,12 @@ const (
 
 var errNotCached = errors.New("the data is not in the page cache")
 
-// OpenLocal implements replica.LocalStore for the records of nodes whose files this process
+// OpenLocal implements kv.LocalStore for the records of nodes whose files this process
 // can read.
 func (s *Store) OpenLocal(ctx context.Context, group uint32, key string, size int) (_ io.ReaderAt, err error) {
 	n := &s.localNodes
 	if size < minLocalSize || !format.IsChunk(key) {
-		return nil, replica.ErrNotLocal
+		return nil, kv.ErrNotLocal
 	}
 	v, err := s.placements[group].view(ctx)
 	if err != nil {
@@ -50,7 +50,7 @@ func (s *Store) OpenLocal(ctx context.Context, group uint32, key string, size in
 	id := s.sessions[group].Key(key)
 	ref, ok := v.routes.Owner(id)
 	if !ok || !v.ownerOnly() || !n.readable(s, ref.Remote) {
-		return nil, replica.ErrNotLocal
+		return nil, kv.ErrNotLocal
 	}
 	ctx, end := s.begin(ctx, "lookup", group, key)
 	defer func() { end(err) }()
@@ -63,7 +63,7 @@ func (s *Store) OpenLocal(ctx context.Context, group uint32, key string, size in
 	r := fileRange{path: found.Info.Path, offset: int64(found.Info.Offset)}
 	if !filepath.IsAbs(r.path) || !canRead(r.path) {
 		n.cache(ref.Remote, false)
-		return nil, replica.ErrNotLocal
+		return nil, kv.ErrNotLocal
 	}
 	return r, nil
 }

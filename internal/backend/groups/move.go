@@ -11,7 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 const (
@@ -25,8 +25,8 @@ const (
 	moveLogInterval = 10 * time.Minute
 )
 
-// Strays implements replica.Placer.
-func (s *Store) Strays(ctx context.Context, group uint32, r replica.Range, seen func(done, total uint64), f func(replica.Stray) error) error {
+// Strays implements kv.Placer.
+func (s *Store) Strays(ctx context.Context, group uint32, r kv.Range, seen func(done, total uint64), f func(kv.Stray) error) error {
 	p := s.placements[group]
 	v, err := p.view(ctx)
 	if err != nil {
@@ -44,7 +44,7 @@ func (s *Store) Strays(ctx context.Context, group uint32, r replica.Range, seen 
 			if !ok || owner == ref || e.UserFlags == format.FlagsRoutes || e.RecordFlags&wire.RecordUncommitted != 0 || isMoved(&e) {
 				continue
 			}
-			if err := f(replica.Stray{Found: found(&e), Group: group, Remote: ref.Remote, Backend: ref.Backend}); err != nil {
+			if err := f(kv.Stray{Found: found(&e), Group: group, Remote: ref.Remote, Backend: ref.Backend}); err != nil {
 				return err
 			}
 		}
@@ -55,11 +55,11 @@ func (s *Store) Strays(ctx context.Context, group uint32, r replica.Range, seen 
 // isMoved reports whether an entry is an empty record that Move has left.
 func isMoved(e *elliptics.Entry) bool { return e.UserFlags == format.FlagsMoved && e.Size == 0 }
 
-func found(e *elliptics.Entry) replica.Found {
-	return replica.Found{ID: e.Key, Timestamp: timestamp(e.Timestamp), Flags: e.UserFlags, Size: e.Size}
+func found(e *elliptics.Entry) kv.Found {
+	return kv.Found{ID: e.Key, Timestamp: timestamp(e.Timestamp), Flags: e.UserFlags, Size: e.Size}
 }
 
-// Sweep implements replica.Placer.
+// Sweep implements kv.Placer.
 func (s *Store) Sweep(ctx context.Context, group uint32) (n int, err error) {
 	p := s.placements[group]
 	v, err := p.refresh(ctx)
@@ -92,17 +92,17 @@ func (s *Store) Sweep(ctx context.Context, group uint32) (n int, err error) {
 	return n, ctx.Err()
 }
 
-func backendOf(s replica.Stray) elliptics.BackendRef {
+func backendOf(s kv.Stray) elliptics.BackendRef {
 	return elliptics.BackendRef{Group: s.Group, Remote: s.Remote, Backend: s.Backend}
 }
 
-// ReadStray implements replica.Placer.
-func (s *Store) ReadStray(ctx context.Context, st replica.Stray, offset, size uint64) (replica.Value, error) {
+// ReadStray implements kv.Placer.
+func (s *Store) ReadStray(ctx context.Context, st kv.Stray, offset, size uint64) (kv.Value, error) {
 	return value(s.sessions[st.Group].WithBackend(backendOf(st)).Read(ctx, st.ID, offset, size))
 }
 
-// Move implements replica.Placer.
-func (s *Store) Move(ctx context.Context, st replica.Stray) (moved int64, err error) {
+// Move implements kv.Placer.
+func (s *Store) Move(ctx context.Context, st kv.Stray) (moved int64, err error) {
 	p := s.placements[st.Group]
 	v, err := p.view(ctx)
 	if err != nil {
@@ -126,11 +126,11 @@ func (s *Store) Move(ctx context.Context, st replica.Stray) (moved int64, err er
 		}
 		n, err := moveOnce(ctx, st.ID, from, to)
 		moved += n
-		if !errors.Is(err, replica.ErrMoving) {
+		if !errors.Is(err, kv.ErrMoving) {
 			return moved, err
 		}
 	}
-	return moved, replica.ErrMoving
+	return moved, kv.ErrMoving
 }
 
 // recordMove logs the current time as that of the last move. It does so before the first move, and
@@ -181,7 +181,7 @@ func moveOnce(ctx context.Context, id wire.ID, from, to *elliptics.Session) (mov
 		Flags: wire.IOPrepare | wire.IOCommit | wire.IOPlainWrite,
 	})
 	if errors.Is(err, wire.ErrConflict) {
-		return moved, replica.ErrMoving
+		return moved, kv.ErrMoving
 	}
 	return moved, err
 }
@@ -198,7 +198,7 @@ func copyJournal(ctx context.Context, id wire.ID, rec *elliptics.Record, to *ell
 			return nil
 		}
 		if appended {
-			return fmt.Errorf("%w: the appended entries are missing on the new owner", replica.ErrMoving)
+			return fmt.Errorf("%w: the appended entries are missing on the new owner", kv.ErrMoving)
 		}
 		if _, err := to.Write(ctx, id, elliptics.Write{
 			Data: [][]byte{lacking}, Timestamp: rec.Timestamp, UserFlags: rec.UserFlags, Flags: wire.IOAppend | wire.IONoChecksum,
@@ -216,7 +216,7 @@ func copyRecord(ctx context.Context, id wire.ID, rec *elliptics.Record, to *elli
 			return err
 		}
 		if written {
-			return fmt.Errorf("%w: the copied record is missing on the new owner", replica.ErrMoving)
+			return fmt.Errorf("%w: the copied record is missing on the new owner", kv.ErrMoving)
 		}
 		w := elliptics.Write{Data: [][]byte{rec.Data}, Timestamp: rec.Timestamp, UserFlags: rec.UserFlags, Flags: wire.IOCASTimestamp}
 		if over { // replace a damaged record regardless of its timestamp

@@ -17,7 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -92,16 +92,16 @@ func (f *fixture) join(i int) {
 // scan finds and moves misplaced records.
 func (f *fixture) scan(move bool) (found int, err error) {
 	f.Helper()
-	var scan replica.Scan
+	var scan kv.Scan
 	require.Eventually(f, func() bool {
 		scan, err = f.store.BeginScan(f.Context(), 1)
 		return err == nil
 	}, testTimeout, 10*time.Millisecond, "%v", err)
-	all := replica.Range{}
+	all := kv.Range{}
 	for i := range all.Last {
 		all.Last[i] = 0xff
 	}
-	require.NoError(f, f.store.Strays(f.Context(), 1, all, nil, func(s replica.Stray) error {
+	require.NoError(f, f.store.Strays(f.Context(), 1, all, nil, func(s kv.Stray) error {
 		found++
 		if move {
 			_, err := f.store.Move(f.Context(), s)
@@ -122,7 +122,7 @@ func (f *fixture) rebalance() {
 	require.NoError(f, f.store.Settled(f.Context(), 1))
 }
 
-func (f *fixture) write(key string, w replica.Write) error {
+func (f *fixture) write(key string, w kv.Write) error {
 	f.Helper()
 	return f.store.Write(f.Context(), 1, key, w)
 }
@@ -155,12 +155,12 @@ func (f *fixture) names(key string) map[string]bool {
 func (f *fixture) add(list, name string, ts format.Timestamp) {
 	f.Helper()
 	e := format.Add(name, ts)
-	require.NoError(f, f.write(list, replica.Write{Data: [][]byte{e.Append(nil)}, Timestamp: ts, Flags: format.FlagsList, Append: true}))
+	require.NoError(f, f.write(list, kv.Write{Data: [][]byte{e.Append(nil)}, Timestamp: ts, Flags: format.FlagsList, Append: true}))
 }
 
-func record(name, text string, ts format.Timestamp) replica.Write {
+func record(name, text string, ts format.Timestamp) kv.Write {
 	r := format.Record{State: format.StateFile, Name: name, Timestamp: ts, Inline: []byte(text)}
-	return replica.Write{Data: [][]byte{r.Encode()}, Timestamp: ts, Flags: format.RecordFlags(name)}
+	return kv.Write{Data: [][]byte{r.Encode()}, Timestamp: ts, Flags: format.RecordFlags(name)}
 }
 
 const keys = 40
@@ -170,7 +170,7 @@ func (f *fixture) populate() {
 	f.Helper()
 	for i := range keys {
 		require.NoError(f, f.write(fmt.Sprint("blob:", i), record(fmt.Sprint("blob:", i), "old", 100)))
-		require.NoError(f, f.write(format.ChunkKey(format.ContentID{byte(i)}, 0), replica.Write{Data: [][]byte{[]byte("chunk")}, Timestamp: 100, Flags: format.FlagsChunk}))
+		require.NoError(f, f.write(format.ChunkKey(format.ContentID{byte(i)}, 0), kv.Write{Data: [][]byte{[]byte("chunk")}, Timestamp: 100, Flags: format.FlagsChunk}))
 		f.add(fmt.Sprint("users:", i), "old", 100)
 	}
 }
@@ -196,13 +196,13 @@ func TestJoin(t *testing.T) {
 			require.Contains(t, f.names(fmt.Sprint("users:", i)), "old", state)
 		}
 		_, err := f.read("blob:none")
-		require.True(t, replica.IsNotFound(err), "%v", err)
+		require.True(t, kv.IsNotFound(err), "%v", err)
 	}
 	requireReadable("joined")
 	for i := range keys {
 		f.add(fmt.Sprint("users:", i), "new", 200)
 	}
-	require.ErrorIs(t, f.store.Remove(t.Context(), 1, "blob:1"), replica.ErrUnsettled)
+	require.ErrorIs(t, f.store.Remove(t.Context(), 1, "blob:1"), kv.ErrUnsettled)
 	found, err := f.scan(false)
 	require.NoError(t, err)
 	require.Greater(t, found, keys/2, "records are misplaced")
@@ -218,7 +218,7 @@ func TestJoin(t *testing.T) {
 	require.Zero(t, found)
 	require.NoError(t, f.store.Remove(t.Context(), 1, "blob:1"))
 	_, err = f.read("blob:1")
-	require.True(t, replica.IsNotFound(err), "%v", err)
+	require.True(t, kv.IsNotFound(err), "%v", err)
 
 	// A new process sends requests only to the owner.
 	f.client, f.store = f.open()
@@ -282,12 +282,12 @@ func TestJoinUnknownToOthers(t *testing.T) {
 				require.Len(t, r.names(list), n+2)
 			}
 			next.IfSum, next.IfNotNewer = new([64]byte), false
-			require.True(t, replica.IsConflict(reader.write(key, next)), "something is there")
+			require.True(t, kv.IsConflict(reader.write(key, next)), "something is there")
 			last = next
 		}
 	}
 	_, err = other.store.BeginScan(t.Context(), 1)
-	require.ErrorIs(t, err, replica.ErrYoung, "others may still write with the old routes")
+	require.ErrorIs(t, err, kv.ErrYoung, "others may still write with the old routes")
 }
 
 // The keys that a leaving node owned are still written to it during the propagation window.
@@ -317,10 +317,10 @@ func TestConditionsWhileMisplaced(t *testing.T) {
 		key := fmt.Sprint("blob:", i)
 		late := record(key, "late", 50)
 		late.IfNotNewer = true
-		require.True(t, replica.IsConflict(f.write(key, late)), "it is older than what is there")
+		require.True(t, kv.IsConflict(f.write(key, late)), "it is older than what is there")
 		fresh := record(key, "first", 200)
 		fresh.IfSum = new([64]byte)
-		require.True(t, replica.IsConflict(f.write(key, fresh)), "something is there")
+		require.True(t, kv.IsConflict(f.write(key, fresh)), "something is there")
 		sum := sha512.Sum512(record(key, "old", 100).Data[0])
 		fresh.IfSum = &sum
 		require.NoError(t, f.write(key, fresh))
@@ -347,7 +347,7 @@ func TestUnreachableKeyIsNotReportedAsMissing(t *testing.T) {
 	for i := range keys {
 		_, err := f.read(fmt.Sprint("blob:", i))
 		if err != nil {
-			require.False(t, replica.IsNotFound(err))
+			require.False(t, kv.IsNotFound(err))
 			require.ErrorIs(t, err, elliptics.ErrNoRoute)
 			away++
 		}
@@ -357,13 +357,13 @@ func TestUnreachableKeyIsNotReportedAsMissing(t *testing.T) {
 	}
 	require.Positive(t, away)
 	err := f.store.Settled(t.Context(), 1)
-	require.ErrorIs(t, err, replica.ErrUnsettled)
+	require.ErrorIs(t, err, kv.ErrUnsettled)
 	require.ErrorContains(t, err, f.cluster.Remote(1))
 	f.join(1)
-	require.ErrorIs(t, f.store.Settled(t.Context(), 1), replica.ErrUnsettled, "something was written meanwhile")
+	require.ErrorIs(t, f.store.Settled(t.Context(), 1), kv.ErrUnsettled, "something was written meanwhile")
 	other, store := f.open()
 	require.Eventually(t, func() bool { return len(other.Backends(1)) == 2 }, testTimeout, time.Millisecond)
-	require.ErrorIs(t, store.Settled(t.Context(), 1), replica.ErrUnsettled, "others know it, too")
+	require.ErrorIs(t, store.Settled(t.Context(), 1), kv.ErrUnsettled, "others know it, too")
 	for i := range keys {
 		require.Len(t, f.names(fmt.Sprint("users:", i)), 2)
 	}
@@ -432,7 +432,7 @@ func TestLeave(t *testing.T) {
 			require.Contains(t, f.names(fmt.Sprint("users:", i)), "old", state)
 		}
 		_, err := f.read("blob:none")
-		require.True(t, replica.IsNotFound(err), "%v", err)
+		require.True(t, kv.IsNotFound(err), "%v", err)
 	}
 	requireReadable("left the ring")
 	for i := range keys {
@@ -464,7 +464,7 @@ func TestUnreachableGroupIsNotDeclaredGone(t *testing.T) {
 	f.cluster.Stop(0)
 	f.await(0)
 	err := f.store.Settled(t.Context(), 1)
-	require.ErrorIs(t, err, replica.ErrUnsettled)
+	require.ErrorIs(t, err, kv.ErrUnsettled)
 	require.ErrorIs(t, err, elliptics.ErrNoRoute)
 	require.NotContains(t, err.Error(), "--gone")
 }
@@ -484,14 +484,14 @@ func TestGone(t *testing.T) {
 	missing := 0
 	for i := range keys {
 		if _, err := f.read(fmt.Sprint("blob:", i)); err != nil {
-			require.True(t, replica.IsNotFound(err), "%v", err)
+			require.True(t, kv.IsNotFound(err), "%v", err)
 			missing++
 		}
 	}
 	require.Positive(t, missing)
 	// If the node returns, it counts as a new one.
 	f.join(1)
-	require.ErrorIs(t, f.store.Settled(t.Context(), 1), replica.ErrUnsettled)
+	require.ErrorIs(t, f.store.Settled(t.Context(), 1), kv.ErrUnsettled)
 	for i := range keys {
 		_, err := f.read(fmt.Sprint("blob:", i))
 		require.NoError(t, err)
@@ -513,6 +513,6 @@ func TestChangeFromTheFuture(t *testing.T) {
 		require.NoError(t, err)
 	}
 	_, err := f.store.BeginScan(t.Context(), 1)
-	require.ErrorIs(t, err, replica.ErrYoung)
+	require.ErrorIs(t, err, kv.ErrYoung)
 	f.rebalance()
 }

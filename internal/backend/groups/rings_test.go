@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 var (
@@ -43,7 +43,7 @@ func (c *churn) check(key string) {
 	w := c.keys[key]
 	text, err := c.read(key)
 	if err != nil {
-		require.False(c, replica.IsNotFound(err) && w.last > 0, "%s is lost, after %v", key, c.steps)
+		require.False(c, kv.IsNotFound(err) && w.last > 0, "%s is lost, after %v", key, c.steps)
 		return
 	}
 	r, err := format.DecodeRecord("", []byte(text))
@@ -62,13 +62,13 @@ func (c *churn) swap(key string) {
 	case err == nil:
 		sum := sha512.Sum512([]byte(text))
 		next.IfSum = &sum
-	case !replica.IsNotFound(err):
+	case !kv.IsNotFound(err):
 		return
 	}
 	switch err := c.write(key, next); {
 	case err == nil:
 		w.last, w.maybe = c.now, make(map[format.Timestamp]bool)
-	case !replica.IsConflict(err):
+	case !kv.IsConflict(err):
 		w.maybe[c.now] = true
 	}
 }

@@ -7,20 +7,20 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-var _ replica.Placer = (*Store)(nil)
+var _ kv.Placer = (*Store)(nil)
 
-// ID implements replica.Scanner. The id of a key is the same in all groups.
+// ID implements kv.Scanner. The id of a key is the same in all groups.
 func (s *Store) ID(key string) wire.ID { return s.sessions[s.groups[0]].Key(key) }
 
-// Scan implements replica.Scanner. It skips records on nodes that are not
-// connected, unless the context comes from replica.RequireAllNodes.
-func (s *Store) Scan(ctx context.Context, group uint32, first, last wire.ID, f func(replica.Found) error) error {
+// Scan implements kv.Scanner. It skips records on nodes that are not
+// connected, unless the context comes from kv.RequireAllNodes.
+func (s *Store) Scan(ctx context.Context, group uint32, first, last wire.ID, f func(kv.Found) error) error {
 	it := elliptics.Iteration{Keys: []elliptics.KeyRange{{First: first, Last: last}}}
 	entries := s.sessions[group].Iterate(ctx, group, it)
-	if replica.RequiresAllNodes(ctx) {
+	if kv.RequiresAllNodes(ctx) {
 		entries = s.placements[group].iterateAll(ctx, it)
 	}
 	for e, err := range entries {
@@ -30,7 +30,7 @@ func (s *Store) Scan(ctx context.Context, group uint32, first, last wire.ID, f f
 		if e.RecordFlags&wire.RecordUncommitted != 0 {
 			continue
 		}
-		found := replica.Found{ID: e.Key, Timestamp: timestamp(e.Timestamp), Flags: e.UserFlags, Size: e.Size}
+		found := kv.Found{ID: e.Key, Timestamp: timestamp(e.Timestamp), Flags: e.UserFlags, Size: e.Size}
 		if err := f(found); err != nil {
 			return err
 		}
@@ -59,15 +59,15 @@ func (p *placement) iterateAll(ctx context.Context, it elliptics.Iteration) iter
 	}
 }
 
-// ReadID implements replica.Scanner.
-func (s *Store) ReadID(ctx context.Context, group uint32, id wire.ID, offset, size uint64) (replica.Value, error) {
+// ReadID implements kv.Scanner.
+func (s *Store) ReadID(ctx context.Context, group uint32, id wire.ID, offset, size uint64) (kv.Value, error) {
 	p := s.placements[group]
 	v, err := p.view(ctx)
 	if err != nil {
-		return replica.Value{}, err
+		return kv.Value{}, err
 	}
 	if !v.ownerOnly() {
-		var val replica.Value
+		var val kv.Value
 		err := p.retryOnDisconnect(ctx, v, func(v *view) error {
 			var err error
 			val, err = p.readNewest(ctx, v, id, offset, size)
@@ -78,7 +78,7 @@ func (s *Store) ReadID(ctx context.Context, group uint32, id wire.ID, offset, si
 	return value(v.owner(s.sessions[group], id).Read(ctx, id, offset, size))
 }
 
-// ForgetID implements replica.Scanner. It writes an empty record, because a
+// ForgetID implements kv.Scanner. It writes an empty record, because a
 // removal is unconditional.
 func (s *Store) ForgetID(ctx context.Context, group uint32, id wire.ID, ts format.Timestamp) error {
 	v, err := s.placements[group].viewForWrite(ctx)

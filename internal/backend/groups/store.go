@@ -8,13 +8,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Store is a replica.Store that keeps its records in groups of Elliptics nodes. It has a separate
-// session for each group, because package replica forms the quorums.
+// Store is a kv.Store that keeps its records in groups of Elliptics nodes. It has a separate
+// session for each group, because package quorum forms the quorums.
 type Store struct {
-	*replica.Spaces
+	*kv.Spaces
 	client     *elliptics.Client
 	groups     []uint32
 	sessions   map[uint32]*elliptics.Session
@@ -23,7 +23,7 @@ type Store struct {
 	placements map[uint32]*placement
 
 	localNodes localNodes
-	tracer     replica.Tracer // nil if there is none
+	tracer     kv.Tracer // nil if there is none
 }
 
 // Options configure a Store.
@@ -61,7 +61,7 @@ func New(client *elliptics.Client, opt Options) *Store {
 		sessions: make(map[uint32]*elliptics.Session), raw: make(map[uint32]*elliptics.Session),
 		limiters: make(map[uint32]*limiter), placements: make(map[uint32]*placement),
 	}
-	s.Spaces = replica.NewSpaces(opt.Groups, s.tryWrite)
+	s.Spaces = kv.NewSpaces(opt.Groups, s.tryWrite)
 	for _, g := range opt.Groups {
 		sess := client.NewSession(g).WithNamespace(opt.Namespace).WithIOFlags(flags)
 		if opt.Timeout > 0 {
@@ -77,15 +77,15 @@ func New(client *elliptics.Client, opt Options) *Store {
 
 func (s *Store) Groups() []uint32 { return s.groups }
 
-func (s *Store) Read(ctx context.Context, group uint32, key string, offset, size uint64) (replica.Value, error) {
+func (s *Store) Read(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
 	if size > 0 && format.IsChunk(key) {
-		// Package replica verifies the blocks of a part of a chunk itself. A
+		// Package quorum verifies the blocks of a part of a chunk itself. A
 		// whole chunk is read to verify the data on disk, including the
 		// checksums of the node.
 		return s.ReadLeft(ctx, group, key, offset, size)
 	}
 	v, err := s.read(ctx, s.sessions[group], group, key, offset, size)
-	if replica.IsNotFound(err) && format.IsChunk(key) {
+	if kv.IsNotFound(err) && format.IsChunk(key) {
 		return s.ReadLeft(ctx, group, key, offset, size) // this makes a cluster member ask its peers
 	}
 	return v, err
@@ -93,22 +93,22 @@ func (s *Store) Read(ctx context.Context, group uint32, key string, offset, size
 
 // ReadLeft is Read for damaged records: it returns the damaged bytes as they
 // are, or as zeros. Values on several nodes are still verified.
-func (s *Store) ReadLeft(ctx context.Context, group uint32, key string, offset, size uint64) (replica.Value, error) {
+func (s *Store) ReadLeft(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
 	return s.read(ctx, s.raw[group], group, key, offset, size)
 }
 
-func (s *Store) read(ctx context.Context, sess *elliptics.Session, group uint32, key string, offset, size uint64) (_ replica.Value, err error) {
+func (s *Store) read(ctx context.Context, sess *elliptics.Session, group uint32, key string, offset, size uint64) (_ kv.Value, err error) {
 	ctx, end := s.begin(ctx, "read", group, key)
 	defer func() { end(err) }()
 	release, err := s.limiters[group].acquire(ctx, group, key)
 	if err != nil {
-		return replica.Value{}, err
+		return kv.Value{}, err
 	}
 	defer release()
 	p := s.placements[group]
 	v, err := p.view(ctx)
 	if err != nil {
-		return replica.Value{}, err
+		return kv.Value{}, err
 	}
 	if !v.ownerOnly() {
 		return p.readUnbalanced(ctx, v, key, offset, size)
@@ -119,18 +119,18 @@ func (s *Store) read(ctx context.Context, sess *elliptics.Session, group uint32,
 
 // value converts the result of a read. An empty record counts as missing,
 // because Move leaves empty records.
-func value(rec *elliptics.Record, err error) (replica.Value, error) {
+func value(rec *elliptics.Record, err error) (kv.Value, error) {
 	if err != nil {
-		return replica.Value{}, err
+		return kv.Value{}, err
 	}
 	if rec.TotalSize == 0 {
 		rec.Release()
-		return replica.Value{}, wire.ErrNotFound
+		return kv.Value{}, wire.ErrNotFound
 	}
-	return replica.NewValue(rec.Data, rec.TotalSize, rec.Release), nil
+	return kv.NewValue(rec.Data, rec.TotalSize, rec.Release), nil
 }
 
-func (s *Store) Write(ctx context.Context, group uint32, key string, w replica.Write) (err error) {
+func (s *Store) Write(ctx context.Context, group uint32, key string, w kv.Write) (err error) {
 	ctx, end := s.begin(ctx, "write", group, key)
 	defer func() {
 		s.Wrote(ctx, group, w.Data, err)
@@ -171,7 +171,7 @@ func (s *Store) tryWrite(ctx context.Context, group uint32, size int64) error {
 		return err
 	}
 	sess := s.sessions[group]
-	id := sess.Key(replica.TriedKey)
+	id := sess.Key(kv.TriedKey)
 	owner := v.owner(sess, id)
 	if _, err = owner.Write(ctx, id, elliptics.Write{Data: [][]byte{make([]byte, size)}}); err == nil {
 		_, _ = owner.Remove(ctx, id) // if this fails, the next probe overwrites the record
@@ -179,14 +179,14 @@ func (s *Store) tryWrite(ctx context.Context, group uint32, size int64) error {
 	return err
 }
 
-func request(ctx context.Context, w replica.Write) elliptics.Write {
+func request(ctx context.Context, w kv.Write) elliptics.Write {
 	req := elliptics.Write{
 		Data:       w.Data,
 		Timestamp:  stamp(w.Timestamp),
 		UserFlags:  w.Flags,
 		IfChecksum: w.IfSum,
-		UseReserve: replica.UsesReserve(ctx),
-		Reclaim:    replica.Reclaims(ctx),
+		UseReserve: kv.UsesReserve(ctx),
+		Reclaim:    kv.Reclaims(ctx),
 	}
 	if w.Append {
 		// Without NOCSUM, dnet_ioserv reads and hashes the whole journal at

@@ -10,7 +10,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // A group is in sync if a connected node has an in-sync entry for one of its own ids that is newer
@@ -21,21 +21,21 @@ import (
 // marker is missing (markers.go), and the topology remains valid. If all nodes have new disks with
 // new ids, none of them has the log, and the old topology is discarded.
 
-// SyncState implements replica.SyncTracker.
-func (s *Store) SyncState(ctx context.Context, group uint32) (replica.SyncState, error) {
+// SyncState implements kv.SyncTracker.
+func (s *Store) SyncState(ctx context.Context, group uint32) (kv.SyncState, error) {
 	v, err := s.placements[group].view(ctx)
 	return v.knownSyncState(group, err)
 }
 
-// RefreshSyncState implements replica.SyncTracker.
-func (s *Store) RefreshSyncState(ctx context.Context, group uint32) (replica.SyncState, error) {
+// RefreshSyncState implements kv.SyncTracker.
+func (s *Store) RefreshSyncState(ctx context.Context, group uint32) (kv.SyncState, error) {
 	v, err := s.placements[group].refresh(ctx)
 	return v.knownSyncState(group, err)
 }
 
 // knownSyncState returns the sync state of the view, or an error if the state is unknown. err is
 // the error of the call that returned v.
-func (v *view) knownSyncState(group uint32, err error) (state replica.SyncState, _ error) {
+func (v *view) knownSyncState(group uint32, err error) (state kv.SyncState, _ error) {
 	if err == nil && len(v.backends) == 0 {
 		err = &elliptics.Error{Op: "read", Group: group, Err: elliptics.ErrNoRoute}
 	}
@@ -48,7 +48,7 @@ func (v *view) knownSyncState(group uint32, err error) (state replica.SyncState,
 	return v.syncState, nil
 }
 
-// MarkInSync implements replica.SyncTracker.
+// MarkInSync implements kv.SyncTracker.
 func (s *Store) MarkInSync(ctx context.Context, group uint32, lost format.Timestamp, groupCount int) error {
 	p := s.placements[group]
 	if _, err := p.viewForWrite(ctx); err != nil {
@@ -60,7 +60,7 @@ func (s *Store) MarkInSync(ctx context.Context, group uint32, lost format.Timest
 	case v.readErr != nil || len(v.backends) == 0:
 		return v.checkBalanced()
 	case v.syncState.LostAt != lost:
-		return replica.ErrStale
+		return kv.ErrStale
 	default:
 		err := errors.Join(p.append(ctx, v.backends, p.logKey, topologyKey, p.inSyncEntries(v, groupCount))...)
 		if err != nil {
@@ -74,7 +74,7 @@ func (s *Store) MarkInSync(ctx context.Context, group uint32, lost format.Timest
 // syncState derives the sync state from the logs of the connected nodes. While a node cannot be
 // read, the previous state remains valid only as long as the connections are the same, because a
 // node that has reconnected may have been wiped. Called with p.lock held.
-func (p *placement) syncState(v *view) (state replica.SyncState) {
+func (p *placement) syncState(v *view) (state kv.SyncState) {
 	if v.readErr != nil {
 		if last := p.current.Load(); last != nil && last.routes.Is(v.routes) {
 			return last.syncState

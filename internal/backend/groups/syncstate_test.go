@@ -17,7 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Several registries write while the disk is replaced. None of them may copy the old topology to
@@ -49,7 +49,7 @@ func TestDiskIsReplacedDuringWrites(t *testing.T) {
 	for i, s := range registries {
 		writers.Go(func() {
 			for n := 0; ctx.Err() == nil; n++ {
-				_ = s.Write(ctx, 1, fmt.Sprintf("record:%d:%d", i, n%10), replica.Write{Data: [][]byte{[]byte("x")}})
+				_ = s.Write(ctx, 1, fmt.Sprintf("record:%d:%d", i, n%10), kv.Write{Data: [][]byte{[]byte("x")}})
 			}
 		})
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // The topology log of a group is a last-writer-wins map, stored as an append-only journal of named
@@ -49,12 +49,12 @@ const (
 	// entryLost records that the group has lost records. It voids all older entries.
 	entryLost = "lost"
 	// inSyncPrefix precedes the id entry name of a node that is in sync. The value is
-	// replica.SyncState.GroupCount.
+	// kv.SyncState.GroupCount.
 	inSyncPrefix = "whole:"
 	// initialSyncPrefix replaces inSyncPrefix while the group count is 0. The separate name keeps a
 	// slow registry from overwriting the final entry.
 	initialSyncPrefix = "first:"
-	// entryGroupCount preserves replica.SyncState.GroupCount across a wipe. Without it, a store in
+	// entryGroupCount preserves kv.SyncState.GroupCount across a wipe. Without it, a store in
 	// which every group has lost a node would look like a new store, in which all groups are trusted.
 	entryGroupCount = "groups"
 )
@@ -171,7 +171,7 @@ func (p *placement) appendTo(ctx context.Context, ref elliptics.BackendRef, key 
 	}
 	_, err := p.session.WithBackend(ref).Write(ctx, key, elliptics.Write{
 		Data: [][]byte{b}, UserFlags: format.FlagsRoutes, Flags: wire.IOAppend | wire.IONoChecksum,
-		Timestamp: stamp(entries[0].Timestamp), UseReserve: replica.UsesReserve(ctx), Reclaim: replica.Reclaims(ctx),
+		Timestamp: stamp(entries[0].Timestamp), UseReserve: kv.UsesReserve(ctx), Reclaim: kv.Reclaims(ctx),
 	})
 	return err
 }
@@ -241,7 +241,7 @@ func (p *placement) readLogs(ctx context.Context, backends []elliptics.BackendRe
 func (p *placement) readJournal(ctx context.Context, ref elliptics.BackendRef, key elliptics.Key) ([]byte, error) {
 	at := p.session.WithBackend(ref).WithTimeout(logTimeout)
 	rec, err := at.Read(ctx, key, 0, 0)
-	if replica.IsDamage(err) { // each entry has its own checksum
+	if kv.IsDamage(err) { // each entry has its own checksum
 		rec, err = at.WithIOFlags(wire.IONoChecksum).Read(ctx, key, 0, 0)
 	}
 	switch {

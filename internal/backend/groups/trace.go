@@ -4,12 +4,12 @@ import (
 	"context"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Trace sets the tracer for all requests. It must be called before the store is
 // used.
-func (s *Store) Trace(t replica.Tracer) { s.tracer = t }
+func (s *Store) Trace(t kv.Tracer) { s.tracer = t }
 
 // begin starts the trace of a request to a group.
 func (s *Store) begin(ctx context.Context, op string, group uint32, key string) (context.Context, func(error)) {

@@ -13,7 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // While a group is unbalanced, a record may be on any of its nodes, with older versions on other
@@ -57,13 +57,13 @@ func writeBoth(ctx context.Context, sess *elliptics.Session, nodes []elliptics.B
 		return err
 	}
 	written := err == nil
-	if _, err = owner.Write(ctx, id, w); !written || w.IfChecksum == nil || !replica.IsConflict(err) {
+	if _, err = owner.Write(ctx, id, w); !written || w.IfChecksum == nil || !kv.IsConflict(err) {
 		return err
 	}
 	// Another registry may have copied the new version to the owner already.
 	sum := sha512.Sum512(bytes.Join(w.Data, nil))
 	w.IfChecksum = &sum
-	if _, err = owner.Write(ctx, id, w); replica.IsConflict(err) {
+	if _, err = owner.Write(ctx, id, w); kv.IsConflict(err) {
 		return errHalfWritten
 	}
 	return err
@@ -138,7 +138,7 @@ func (p *placement) awaitChange(ctx context.Context, v *view) (next *view, chang
 }
 
 // readUnbalanced implements Read for a group that is not balanced.
-func (p *placement) readUnbalanced(ctx context.Context, v *view, key string, offset, size uint64) (val replica.Value, err error) {
+func (p *placement) readUnbalanced(ctx context.Context, v *view, key string, offset, size uint64) (val kv.Value, err error) {
 	err = p.retryOnDisconnect(ctx, v, func(v *view) error {
 		val, err = p.readOnce(ctx, v, key, offset, size)
 		return err
@@ -146,7 +146,7 @@ func (p *placement) readUnbalanced(ctx context.Context, v *view, key string, off
 	return val, err
 }
 
-func (p *placement) readOnce(ctx context.Context, v *view, key string, offset, size uint64) (replica.Value, error) {
+func (p *placement) readOnce(ctx context.Context, v *view, key string, offset, size uint64) (kv.Value, error) {
 	id := p.session.Key(key)
 	if format.IsChunk(key) {
 		return p.readAny(ctx, v, id, offset, size)
@@ -155,7 +155,7 @@ func (p *placement) readOnce(ctx context.Context, v *view, key string, offset, s
 		// Except for chunks, only readers of a journal use an offset, to
 		// continue after the part they have read. That position is unknown in
 		// the union of several journals.
-		return replica.Value{}, &elliptics.Error{Op: "read", Group: p.group, Key: id, Err: wire.ErrTooBig}
+		return kv.Value{}, &elliptics.Error{Op: "read", Group: p.group, Key: id, Err: wire.ErrTooBig}
 	}
 	return p.readNewest(ctx, v, id, offset, size)
 }
@@ -163,7 +163,7 @@ func (p *placement) readOnce(ctx context.Context, v *view, key string, offset, s
 // readAny reads an immutable record from the first node that has it. It tries
 // the owner again at the end, because the record may have been moved there in
 // the meantime.
-func (p *placement) readAny(ctx context.Context, v *view, id wire.ID, offset, size uint64) (replica.Value, error) {
+func (p *placement) readAny(ctx context.Context, v *view, id wire.ID, offset, size uint64) (kv.Value, error) {
 	var failed error
 	order := v.order(id)
 	for _, ref := range append(order, order[:min(1, len(order))]...) {
@@ -178,7 +178,7 @@ func (p *placement) readAny(ctx context.Context, v *view, id wire.ID, offset, si
 	if failed == nil {
 		failed = p.notFound(v, id)
 	}
-	return replica.Value{}, failed
+	return kv.Value{}, failed
 }
 
 // nodeRecord is the result of reading a key from one node.
@@ -239,7 +239,7 @@ func compare(a, b *elliptics.Record) int {
 }
 
 // newest returns the index of the newest version, or -1 if there is none. Of
-// two with the same timestamp it selects the one that replica.Copy.Newer
+// two with the same timestamp it selects the one that quorum.Copy.Newer
 // prefers.
 func newest(list []nodeRecord) int {
 	best := -1
@@ -259,23 +259,23 @@ func newest(list []nodeRecord) int {
 
 // readNewest reads the newest version of a record on any node, or the union of
 // a journal.
-func (p *placement) readNewest(ctx context.Context, v *view, id wire.ID, offset, size uint64) (replica.Value, error) {
+func (p *placement) readNewest(ctx context.Context, v *view, id wire.ID, offset, size uint64) (kv.Value, error) {
 	if err := p.checkReachable(v, id); err != nil {
-		return replica.Value{}, err
+		return kv.Value{}, err
 	}
 	list, err := p.readAll(ctx, v, id, offset, size)
 	if err != nil {
-		return replica.Value{}, err
+		return kv.Value{}, err
 	}
 	best := newest(list)
 	if best < 0 {
-		return replica.Value{}, p.notFound(v, id)
+		return kv.Value{}, p.notFound(v, id)
 	}
 	rec := list[best].rec
 	list[best].rec = nil
 	release(list)
 	if !format.IsLog(rec.UserFlags) || offset > 0 {
-		return replica.NewValue(rec.Data, rec.TotalSize, rec.Release), nil
+		return kv.NewValue(rec.Data, rec.TotalSize, rec.Release), nil
 	}
 	flags := rec.UserFlags
 	rec.Release()
@@ -283,12 +283,12 @@ func (p *placement) readNewest(ctx context.Context, v *view, id wire.ID, offset,
 	for _, h := range slices.Backward(list) { // the owner last, as in readAll
 		log, _, err := readJournal(ctx, p.session.WithBackend(h.ref), id)
 		if err != nil {
-			return replica.Value{}, err
+			return kv.Value{}, err
 		}
 		copies = append(copies, log)
 	}
 	union := format.Union(flags, copies...)
-	return replica.NewValue(union, uint64(len(union)), nil), nil
+	return kv.NewValue(union, uint64(len(union)), nil), nil
 }
 
 // journalWindow is the number of bytes of a journal to read per request.
@@ -323,7 +323,7 @@ func (p *placement) copyNewestTo(ctx context.Context, v *view, id wire.ID, to el
 	if err := p.checkReachable(v, id); bySum && err != nil {
 		return err
 	}
-	list, err := p.readAll(ctx, v, id, 0, replica.MaxRecord)
+	list, err := p.readAll(ctx, v, id, 0, kv.MaxRecord)
 	if err != nil {
 		return err
 	}
@@ -349,8 +349,8 @@ func (p *placement) copyNewestTo(ctx context.Context, v *view, id wire.ID, to el
 	}
 	_, err = p.session.WithBackend(to).Write(ctx, id, elliptics.Write{
 		Data: [][]byte{rec.Data}, Timestamp: rec.Timestamp, UserFlags: rec.UserFlags, Flags: wire.IOCASTimestamp,
-		UseReserve: replica.UsesReserve(ctx),
-		Reclaim:    replica.Reclaims(ctx),
+		UseReserve: kv.UsesReserve(ctx),
+		Reclaim:    kv.Reclaims(ctx),
 	})
 	if errors.Is(err, wire.ErrConflict) {
 		return nil // a newer version was written in the meantime

@@ -9,7 +9,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // view is an immutable snapshot of a placement.
@@ -30,7 +30,7 @@ type view struct {
 	previousRing []elliptics.Place // the ring that other registries may still use; nil if there is none
 	dualWrite    time.Duration     // how much longer records are also written to their owners on previousRing
 
-	syncState replica.SyncState
+	syncState kv.SyncState
 	readErr   error              // why the log or the markers of a node could not be read
 	pending   []format.ListEntry // entries that must be in the log before the next write
 	expires   time.Time          // when to refresh the view even if the routes are unchanged
@@ -46,15 +46,15 @@ func (v *view) isConnected(remote string) bool {
 func (v *view) checkBalanced() error {
 	switch {
 	case v.readErr != nil:
-		return fmt.Errorf("a node of the group cannot be read: %w: %w", v.readErr, replica.ErrUnsettled)
+		return fmt.Errorf("a node of the group cannot be read: %w: %w", v.readErr, kv.ErrUnsettled)
 	case len(v.backends) == 0:
-		return fmt.Errorf("%w: no node of the group is connected; start its nodes: %w", elliptics.ErrNoRoute, replica.ErrUnsettled)
+		return fmt.Errorf("%w: no node of the group is connected; start its nodes: %w", elliptics.ErrNoRoute, kv.ErrUnsettled)
 	case len(v.missing) > 0:
 		return v.missingNodesError()
 	case v.propagating > 0:
-		return fmt.Errorf("other registries may not know the latest change for another %s: %w", v.propagating.Round(time.Second), replica.ErrYoung)
+		return fmt.Errorf("other registries may not know the latest change for another %s: %w", v.propagating.Round(time.Second), kv.ErrYoung)
 	case !v.balanced:
-		return fmt.Errorf("nodes have joined or left; run elliptics-registry merge, which moves records to the nodes that own them now: %w", replica.ErrUnsettled)
+		return fmt.Errorf("nodes have joined or left; run elliptics-registry merge, which moves records to the nodes that own them now: %w", kv.ErrUnsettled)
 	}
 	return nil
 }
@@ -65,10 +65,10 @@ func (v *view) missingNodesError() error {
 	unreachable := slices.DeleteFunc(slices.Clone(v.missing), v.isConnected)
 	if len(unreachable) > 0 {
 		return fmt.Errorf("%s is unreachable and may have data that the other nodes lack; start it or, if it is gone permanently, run elliptics-registry merge --gone: %w",
-			strings.Join(unreachable, " "), replica.ErrUnsettled)
+			strings.Join(unreachable, " "), kv.ErrUnsettled)
 	}
 	return fmt.Errorf("%s is running with a different disk, and its previous disk may have data that the other nodes lack; mount that disk or, if it is gone permanently, run elliptics-registry merge --gone: %w",
-		strings.Join(v.missing, " "), replica.ErrUnsettled)
+		strings.Join(v.missing, " "), kv.ErrUnsettled)
 }
 
 // notFound returns the error for a key that no connected node has. It is wire.ErrNotFound only if

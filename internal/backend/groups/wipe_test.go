@@ -20,7 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // diskNode is a node of group 1 with a fixed id and address, whose records can be wiped.
@@ -93,7 +93,7 @@ func (f *wipeFixture) restartRegistry(running int) {
 }
 
 // state returns the first sync state that the store reports without an error.
-func (f *wipeFixture) state() (m replica.SyncState) {
+func (f *wipeFixture) state() (m kv.SyncState) {
 	f.Helper()
 	require.EventuallyWithT(f, func(t *assert.CollectT) {
 		var err error
@@ -191,7 +191,7 @@ func TestWipedNodeIsNotInSync(t *testing.T) {
 			first := f.state()
 			f.restart(0, true)
 			f.state()
-			require.ErrorIs(f, f.store.MarkInSync(f.Context(), 1, first.LostAt, 3), replica.ErrStale)
+			require.ErrorIs(f, f.store.MarkInSync(f.Context(), 1, first.LostAt, 3), kv.ErrStale)
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {

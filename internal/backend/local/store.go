@@ -1,4 +1,4 @@
-// Package local implements replica.Store on the embedded Elliptics node, for a
+// Package local implements kv.Store on the embedded Elliptics node, for a
 // registry whose images are in one local directory. It calls the node directly
 // and bypasses the wire protocol. Clients that are connected to the node at the
 // same time, such as tools, see the changes to each record in the same order.
@@ -15,18 +15,18 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Store is a replica.Store on a group of an embedded node.
+// Store is a kv.Store on a group of an embedded node.
 type Store struct {
-	*replica.Spaces
+	*kv.Spaces
 	node  *node.Node
 	group uint32
 	opt   Options
 	late  error // the context cause for a call that exceeds Options.Timeout
 	calls calls
-	trace replica.Tracer // nil without tracing
+	trace kv.Tracer // nil without tracing
 }
 
 // Options configure a Store.
@@ -41,10 +41,10 @@ type Options struct {
 const defaultTimeout = 5 * time.Second
 
 var (
-	_ replica.Scanner     = (*Store)(nil)
-	_ replica.Salvager    = (*Store)(nil)
-	_ replica.LocalStore  = (*Store)(nil)
-	_ replica.LocalWriter = (*Store)(nil)
+	_ kv.Scanner     = (*Store)(nil)
+	_ kv.Salvager    = (*Store)(nil)
+	_ kv.LocalStore  = (*Store)(nil)
+	_ kv.LocalWriter = (*Store)(nil)
 )
 
 // New returns a store on a group for which the node has exactly one backend.
@@ -54,40 +54,40 @@ func New(n *node.Node, group uint32, opt Options) *Store {
 		opt.Timeout = defaultTimeout
 	}
 	s := &Store{node: n, group: group, opt: opt, late: fmt.Errorf("%w: waited %v", wire.ErrTimeout, opt.Timeout)}
-	s.Spaces = replica.NewSpaces(s.Groups(), s.tryWrite)
+	s.Spaces = kv.NewSpaces(s.Groups(), s.tryWrite)
 	return s
 }
 
 // Trace sets the tracer for all calls. It must be called before the store is used.
-func (s *Store) Trace(t replica.Tracer) { s.trace = t }
+func (s *Store) Trace(t kv.Tracer) { s.trace = t }
 
 func (s *Store) Groups() []uint32 { return []uint32{s.group} }
 
-// ID implements replica.Scanner.
+// ID implements kv.Scanner.
 func (s *Store) ID(key string) wire.ID { return wire.HashID(s.opt.Namespace, key) }
 
-func (s *Store) Read(ctx context.Context, _ uint32, key string, offset, size uint64) (replica.Value, error) {
-	// For a partial read of a chunk, package replica verifies the block checksums
+func (s *Store) Read(ctx context.Context, _ uint32, key string, offset, size uint64) (kv.Value, error) {
+	// For a partial read of a chunk, package quorum verifies the block checksums
 	// itself.
 	return s.read(ctx, key, s.ID(key), offset, size, size > 0 && format.IsChunk(key))
 }
 
-// ReadLeft implements replica.Salvager.
-func (s *Store) ReadLeft(ctx context.Context, _ uint32, key string, offset, size uint64) (replica.Value, error) {
+// ReadLeft implements kv.Salvager.
+func (s *Store) ReadLeft(ctx context.Context, _ uint32, key string, offset, size uint64) (kv.Value, error) {
 	return s.read(ctx, key, s.ID(key), offset, size, true)
 }
 
 // ReadLeftID returns all data of a record without verifying its checksums.
-func (s *Store) ReadLeftID(ctx context.Context, id wire.ID) (replica.Value, error) {
+func (s *Store) ReadLeftID(ctx context.Context, id wire.ID) (kv.Value, error) {
 	return s.read(ctx, "", id, 0, 0, true)
 }
 
-// ReadID implements replica.Scanner.
-func (s *Store) ReadID(ctx context.Context, _ uint32, id wire.ID, offset, size uint64) (replica.Value, error) {
+// ReadID implements kv.Scanner.
+func (s *Store) ReadID(ctx context.Context, _ uint32, id wire.ID, offset, size uint64) (kv.Value, error) {
 	return s.read(ctx, "", id, offset, size, false)
 }
 
-func (s *Store) read(ctx context.Context, key string, id wire.ID, offset, size uint64, raw bool) (v replica.Value, err error) {
+func (s *Store) read(ctx context.Context, key string, id wire.ID, offset, size uint64, raw bool) (v kv.Value, err error) {
 	c := s.begin(ctx, "read", key, id)
 	defer func() { err = c.end(err) }()
 	io := wire.IOAttr{ID: id, Offset: offset, Size: size, Flags: s.flags(raw)}
@@ -102,7 +102,7 @@ func (s *Store) read(ctx context.Context, key string, id wire.ID, offset, size u
 		free()
 		return v, wire.ErrNotFound
 	}
-	return replica.NewValue(data, io.TotalSize, free), nil
+	return kv.NewValue(data, io.TotalSize, free), nil
 }
 
 func (s *Store) flags(raw bool) wire.IOFlags {
@@ -112,7 +112,7 @@ func (s *Store) flags(raw bool) wire.IOFlags {
 	return 0
 }
 
-func (s *Store) Write(ctx context.Context, group uint32, key string, w replica.Write) error {
+func (s *Store) Write(ctx context.Context, group uint32, key string, w kv.Write) error {
 	w.Data = [][]byte{slices.Concat(w.Data...)} // Copy, because a stalled disk may use the data after Write returns.
 	wait, err := s.WriteLocal(ctx, group, key, w, func() {})
 	if err != nil {
@@ -121,8 +121,8 @@ func (s *Store) Write(ctx context.Context, group uint32, key string, w replica.W
 	return wait(ctx)
 }
 
-// WriteLocal implements replica.LocalWriter.
-func (s *Store) WriteLocal(ctx context.Context, _ uint32, key string, w replica.Write, done func()) (wait func(context.Context) error, err error) {
+// WriteLocal implements kv.LocalWriter.
+func (s *Store) WriteLocal(ctx context.Context, _ uint32, key string, w kv.Write, done func()) (wait func(context.Context) error, err error) {
 	io := wire.IOAttr{ID: s.ID(key), Timestamp: stamp(w.Timestamp), UserFlags: w.Flags, Flags: s.flags(w.Append)}
 	if w.Append {
 		io.Flags |= wire.IOAppend
@@ -153,10 +153,10 @@ func (s *Store) WriteLocal(ctx context.Context, _ uint32, key string, w replica.
 // reserve returns the flags that let a write use reserved disk space, if ctx
 // allows that.
 func reserve(ctx context.Context) (flags wire.Flags) {
-	if replica.UsesReserve(ctx) {
+	if kv.UsesReserve(ctx) {
 		flags |= wire.FlagUseReserve
 	}
-	if replica.Reclaims(ctx) {
+	if kv.Reclaims(ctx) {
 		flags |= wire.FlagReclaim
 	}
 	return flags
@@ -168,7 +168,7 @@ func (s *Store) Remove(ctx context.Context, _ uint32, key string) error {
 	return c.end(s.node.Remove(c.limit(), s.group, id))
 }
 
-// OpenLocal implements replica.LocalStore.
+// OpenLocal implements kv.LocalStore.
 func (s *Store) OpenLocal(ctx context.Context, _ uint32, key string, _ int) (io.ReaderAt, error) {
 	id := s.ID(key)
 	c := s.begin(ctx, "read", key, id)
@@ -176,17 +176,17 @@ func (s *Store) OpenLocal(ctx context.Context, _ uint32, key string, _ int) (io.
 	return r, c.end(err)
 }
 
-// Scan implements replica.Scanner.
-func (s *Store) Scan(ctx context.Context, _ uint32, first, last wire.ID, f func(replica.Found) error) error {
+// Scan implements kv.Scanner.
+func (s *Store) Scan(ctx context.Context, _ uint32, first, last wire.ID, f func(kv.Found) error) error {
 	return s.node.Scan(ctx, s.group, first, last, func(r *wire.IOAttr) error {
 		if r.RecordFlags&wire.RecordUncommitted != 0 {
 			return nil
 		}
-		return f(replica.Found{ID: r.ID, Timestamp: format.Timestamp(r.Timestamp.Sec*1e9 + r.Timestamp.Nsec), Flags: r.UserFlags, Size: r.TotalSize})
+		return f(kv.Found{ID: r.ID, Timestamp: format.Timestamp(r.Timestamp.Sec*1e9 + r.Timestamp.Nsec), Flags: r.UserFlags, Size: r.TotalSize})
 	})
 }
 
-// ForgetID implements replica.Scanner. It overwrites the record with an empty
+// ForgetID implements kv.Scanner. It overwrites the record with an empty
 // one, because a write can be conditional on the timestamp and a removal
 // cannot.
 func (s *Store) ForgetID(ctx context.Context, _ uint32, id wire.ID, ts format.Timestamp) error {
@@ -209,7 +209,7 @@ func (s *Store) put(ctx context.Context, flags wire.Flags, io wire.IOAttr, data 
 func (s *Store) tryWrite(ctx context.Context, _ uint32, size int64) error {
 	ctx, cancel := context.WithTimeout(ctx, s.opt.Timeout)
 	defer cancel()
-	id := s.ID(replica.TriedKey)
+	id := s.ID(kv.TriedKey)
 	err := s.put(ctx, 0, wire.IOAttr{ID: id}, make([]byte, size))
 	if err == nil {
 		_ = s.node.Remove(ctx, s.group, id) // If this fails, the next probe overwrites the record.

@@ -18,8 +18,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -43,7 +43,7 @@ func TestOneOrderForAll(t *testing.T) {
 	for _, mode := range []node.SyncMode{node.SyncAlways, node.SyncNone} {
 		t.Run(mode.String(), func(t *testing.T) {
 			_, inside, outside := open(t, mode)
-			replicatest.OneOrder(t, 80, func(int) bool { return false }, inside, outside)
+			kvtest.OneOrder(t, 80, func(int) bool { return false }, inside, outside)
 		})
 	}
 }
@@ -52,14 +52,14 @@ func TestOneOrderForAll(t *testing.T) {
 func TestSameRecords(t *testing.T) {
 	_, inside, outside := open(t, node.SyncNone)
 	ctx := t.Context()
-	stores := []replica.Scanner{inside, outside}
+	stores := []kv.Scanner{inside, outside}
 	for i, from := range stores {
 		to := stores[1-i]
 		key := fmt.Sprint("file:", i)
 		require.Equal(t, from.ID(key), to.ID(key))
-		require.NoError(t, from.Write(ctx, 1, key, replica.Write{Data: [][]byte{[]byte("ab"), []byte("c")}, Timestamp: 5e9 + 7, Flags: 3}))
-		require.ErrorIs(t, to.Write(ctx, 1, key, replica.Write{Data: [][]byte{[]byte("x")}, Timestamp: 5e9, IfNotNewer: true}), wire.ErrConflict)
-		require.NoError(t, to.Write(ctx, 1, key, replica.Write{Data: [][]byte{[]byte("def")}, Append: true, Timestamp: 5e9 + 8, Flags: 3}))
+		require.NoError(t, from.Write(ctx, 1, key, kv.Write{Data: [][]byte{[]byte("ab"), []byte("c")}, Timestamp: 5e9 + 7, Flags: 3}))
+		require.ErrorIs(t, to.Write(ctx, 1, key, kv.Write{Data: [][]byte{[]byte("x")}, Timestamp: 5e9, IfNotNewer: true}), wire.ErrConflict)
+		require.NoError(t, to.Write(ctx, 1, key, kv.Write{Data: [][]byte{[]byte("def")}, Append: true, Timestamp: 5e9 + 8, Flags: 3}))
 		for _, s := range stores {
 			v, err := s.Read(ctx, 1, key, 1, 4)
 			require.NoError(t, err)
@@ -74,21 +74,21 @@ func TestSameRecords(t *testing.T) {
 			require.ErrorIs(t, s.ForgetID(ctx, 1, s.ID(key), 5e9), wire.ErrConflict)
 		}
 	}
-	found := func(s replica.Scanner) (list []replica.Found) {
+	found := func(s kv.Scanner) (list []kv.Found) {
 		last := wire.ID(slices.Repeat([]byte{0xff}, wire.IDSize))
-		require.NoError(t, s.Scan(ctx, 1, wire.ID{}, last, func(f replica.Found) error {
+		require.NoError(t, s.Scan(ctx, 1, wire.ID{}, last, func(f kv.Found) error {
 			if f.Flags != format.FlagsRoutes {
 				list = append(list, f)
 			}
 			return nil
 		}))
-		slices.SortFunc(list, func(a, b replica.Found) int { return a.ID.Compare(b.ID) })
+		slices.SortFunc(list, func(a, b kv.Found) int { return a.ID.Compare(b.ID) })
 		return list
 	}
 	require.Len(t, found(inside), 2)
 	require.Equal(t, found(outside), found(inside))
 	stop := errors.New("enough")
-	require.ErrorIs(t, inside.Scan(ctx, 1, wire.ID{}, inside.ID("file:0"), func(replica.Found) error { return stop }), stop)
+	require.ErrorIs(t, inside.Scan(ctx, 1, wire.ID{}, inside.ID("file:0"), func(kv.Found) error { return stop }), stop)
 
 	require.NoError(t, inside.ForgetID(ctx, 1, inside.ID("file:0"), 6e9))
 	for _, s := range stores {
@@ -104,10 +104,10 @@ func TestLongScan(t *testing.T) {
 	for i := range 1300 {
 		key := fmt.Sprint(i)
 		want[s.ID(key)] = true
-		require.NoError(t, s.Write(t.Context(), 1, key, replica.Write{Data: [][]byte{{1}}}))
+		require.NoError(t, s.Write(t.Context(), 1, key, kv.Write{Data: [][]byte{{1}}}))
 	}
 	last := wire.ID(slices.Repeat([]byte{0xff}, wire.IDSize))
-	require.NoError(t, s.Scan(t.Context(), 1, wire.ID{}, last, func(f replica.Found) error {
+	require.NoError(t, s.Scan(t.Context(), 1, wire.ID{}, last, func(f kv.Found) error {
 		require.True(t, want[f.ID])
 		delete(want, f.ID)
 		return nil
@@ -118,7 +118,7 @@ func TestLongScan(t *testing.T) {
 // A disk that does not answer ends each call after Options.Timeout.
 func TestSlowDisk(t *testing.T) {
 	n, fast, _ := open(t, node.SyncNone)
-	write := replica.Write{Data: [][]byte{{1}}}
+	write := kv.Write{Data: [][]byte{{1}}}
 	require.NoError(t, fast.Write(t.Context(), 1, "k", write))
 	client, err := elliptics.New(elliptics.Config{Remotes: []string{n.Remote()}, KnownOnly: true, Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
@@ -137,13 +137,13 @@ func TestSlowDisk(t *testing.T) {
 // A store whose node has stopped says so, and counts what it was asked.
 func TestStoppedNode(t *testing.T) {
 	n, s, _ := open(t, node.SyncNone)
-	require.NoError(t, s.Write(t.Context(), 1, "k", replica.Write{Data: [][]byte{bytes.Repeat([]byte("x"), 100)}}))
+	require.NoError(t, s.Write(t.Context(), 1, "k", kv.Write{Data: [][]byte{bytes.Repeat([]byte("x"), 100)}}))
 	_, err := s.Read(t.Context(), 1, "missing", 0, 0)
 	require.ErrorIs(t, err, wire.ErrNotFound)
 	require.NoError(t, n.Close())
 	_, err = s.Read(t.Context(), 1, "k", 0, 0)
 	require.ErrorIs(t, err, elliptics.ErrNoRoute)
-	require.ErrorIs(t, s.Write(t.Context(), 1, "k", replica.Write{Data: [][]byte{{1}}}), elliptics.ErrNoRoute)
+	require.ErrorIs(t, s.Write(t.Context(), 1, "k", kv.Write{Data: [][]byte{{1}}}), elliptics.ErrNoRoute)
 	require.ErrorIs(t, s.Remove(t.Context(), 1, "k"), elliptics.ErrNoRoute)
 	stats, answered := s.Stats(), uint64(0)
 	for _, n := range stats.Buckets {

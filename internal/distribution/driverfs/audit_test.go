@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // finish ends all faults, and audits the state once for each group that may be unreachable.
@@ -12,7 +12,7 @@ func (m *model) finish() {
 	s := m.sim
 	m.settle()
 	bad := s.Faults.Bad
-	s.Faults = replicatest.Faults{Bad: -1}
+	s.Faults = kvtest.Faults{Bad: -1}
 	for _, g := range s.Groups {
 		g.Down = false
 	}

@@ -18,7 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // inspect runs the checks of fsck: directories, then records, then content.
@@ -127,7 +127,7 @@ func TestFsckRepairsCrashes(t *testing.T) {
 	for _, name := range slices.Sorted(maps.Keys(operations)) {
 		t.Run(name, func(t *testing.T) {
 			for crash := 0; ; crash++ {
-				s := replicatest.NewMem(1)
+				s := kvtest.NewMem(1)
 				now := time.Now()
 				clock := func() time.Time { return now }
 				fs := newTestFS(t, s, store.Options{Now: clock})
@@ -221,7 +221,7 @@ func TestFsckRepairsCrashes(t *testing.T) {
 
 // fsck reports every kind of corrupted or lost data.
 func TestFsckFindsDamage(t *testing.T) {
-	s := replicatest.NewMem(1)
+	s := kvtest.NewMem(1)
 	now := time.Now()
 	fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }})
 	ctx := context.Background()
@@ -279,7 +279,7 @@ func TestFsckFindsDamage(t *testing.T) {
 // check is clean.
 func TestFsckWhileRegistriesRun(t *testing.T) {
 	t.Parallel()
-	eachSetup(t, func(t *testing.T, s *replicatest.Mem) {
+	eachSetup(t, func(t *testing.T, s *kvtest.Mem) {
 		seed := rand.Uint64()
 		t.Log("seed", seed)
 		var mu sync.Mutex
@@ -382,7 +382,7 @@ func TestFsckWhileRegistriesRun(t *testing.T) {
 // A writer that has outlived the grace period for orphaned chunks must not write its record.
 func TestWriterFailsAfterGracePeriod(t *testing.T) {
 	now := time.Now()
-	fs := newTestFS(t, replicatest.NewMem(1), store.Options{Now: func() time.Time { return now }})
+	fs := newTestFS(t, kvtest.NewMem(1), store.Options{Now: func() time.Time { return now }})
 	ctx := context.Background()
 	for size, stored := range map[int]bool{100: true, 300_000: false} {
 		w, err := fs.Create(ctx, fmt.Sprint("/", size))

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // Several registries concurrently put, move, and delete files and trees. In any order,
@@ -24,7 +24,7 @@ import (
 // agree at the end.
 func TestConcurrentTrees(t *testing.T) {
 	t.Parallel()
-	eachSetup(t, func(t *testing.T, s *replicatest.Mem) {
+	eachSetup(t, func(t *testing.T, s *kvtest.Mem) {
 		for seed := range uint64(30) {
 			concurrentTrees(t, s, seed)
 			for _, g := range s.Groups() {
@@ -34,7 +34,7 @@ func TestConcurrentTrees(t *testing.T) {
 	})
 }
 
-func concurrentTrees(t *testing.T, s *replicatest.Mem, seed uint64) {
+func concurrentTrees(t *testing.T, s *kvtest.Mem, seed uint64) {
 	t.Helper()
 	// Every tenth request or so fails, before or after it was executed, but
 	// never in a majority of the groups at once.
@@ -48,7 +48,7 @@ func concurrentTrees(t *testing.T, s *replicatest.Mem, seed uint64) {
 			}
 			switch faults.IntN(10) {
 			case 0:
-				return replicatest.ErrDown, nil
+				return kvtest.ErrDown, nil
 			case 1:
 				return nil, errors.New("answer lost")
 			}
@@ -82,7 +82,7 @@ func concurrentTrees(t *testing.T, s *replicatest.Mem, seed uint64) {
 				case 5:
 					err = fs.Move(ctx, p, paths[r.IntN(len(paths))])
 				}
-				if err != nil && !errors.Is(err, ErrNotExist) && !errors.Is(err, replica.ErrConcurrent) && !errors.Is(err, ErrIsDir) {
+				if err != nil && !errors.Is(err, ErrNotExist) && !errors.Is(err, quorum.ErrConcurrent) && !errors.Is(err, ErrIsDir) {
 					t.Errorf("seed %d: %v", seed, err)
 				}
 			}
@@ -139,7 +139,7 @@ func listed(t *testing.T, fs *FS, p string) bool {
 // Concurrent uploads store intact content. Canceled and replaced uploads leave nothing
 // once the trash is emptied.
 func TestConcurrentUploads(t *testing.T) {
-	s := replicatest.NewMem(1, 2, 3)
+	s := kvtest.NewMem(1, 2, 3)
 	start := time.Now()
 	var passed atomic.Int64 // atomic, because background goroutines read it
 	fs := newTestFS(t, s, store.Options{Now: func() time.Time { return start.Add(time.Duration(passed.Load())) }})
@@ -196,7 +196,7 @@ func TestConcurrentUploads(t *testing.T) {
 // All concurrent writers of one file succeed.
 func TestManyWritersOfOneFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := replicatest.NewMem(1, 2, 3)
+		s := kvtest.NewMem(1, 2, 3)
 		s.SetFaults(nil, func() time.Duration { return time.Duration(rand.IntN(2000)) * time.Microsecond })
 		var all []*FS
 		for range 4 {

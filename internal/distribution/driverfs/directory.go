@@ -9,7 +9,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // directory is the cached journal of a directory. Call Refresh before relying on it.
@@ -192,7 +192,7 @@ func (fs *FS) unlink(ctx context.Context, p string, ts format.Timestamp) error {
 // includes deleted names, and is empty for a missing directory. Unlike List, it bypasses the
 // cache and starts no background repair, which could recreate a journal that the caller removes.
 func (fs *FS) ReadJournal(ctx context.Context, dir string) (state format.LogState, err error) {
-	tails, err := fs.groups.ReadTails(ctx, format.DirKey(dir), make([]replica.Mark, len(fs.groups.IDs)), fs.groups.Need)
+	tails, err := fs.groups.ReadTails(ctx, format.DirKey(dir), make([]quorum.Mark, len(fs.groups.IDs)), fs.groups.Need)
 	for _, tail := range tails {
 		state.Add(tail.Value.Data)
 	}

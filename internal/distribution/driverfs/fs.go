@@ -7,7 +7,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // FS is a filesystem in a Store. It is safe for concurrent use. Any number of
@@ -15,7 +15,7 @@ import (
 type FS struct {
 	store   *store.Store
 	opt     store.Options
-	groups  *replica.Groups
+	groups  *quorum.Groups
 	clock   *format.Clock
 	dirs    *store.Journals[*format.LogState]
 	buffers *bufferPool

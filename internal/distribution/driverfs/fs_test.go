@@ -18,8 +18,8 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // The tests create much garbage and keep little, so the garbage collector can run less often.
@@ -62,16 +62,16 @@ func must(t testing.TB, err error) {
 	}
 }
 
-func eachSetup(t *testing.T, test func(t *testing.T, s *replicatest.Mem)) {
+func eachSetup(t *testing.T, test func(t *testing.T, s *kvtest.Mem)) {
 	for _, groups := range [][]uint32{{1}, {1, 2}, {1, 2, 3}} {
 		t.Run(fmt.Sprint("groups ", groups), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { test(t, replicatest.NewMem(groups...)) })
+			synctest.Test(t, func(t *testing.T) { test(t, kvtest.NewMem(groups...)) })
 		})
 	}
 }
 
 func TestPutGet(t *testing.T) {
-	eachSetup(t, func(t *testing.T, s *replicatest.Mem) {
+	eachSetup(t, func(t *testing.T, s *kvtest.Mem) {
 		fs := newTestFS(t, s, store.Options{})
 		ctx := context.Background()
 		for i, size := range sizes {
@@ -99,7 +99,7 @@ func TestPutGet(t *testing.T) {
 }
 
 func TestReaderRanges(t *testing.T) {
-	s := replicatest.NewMem(1)
+	s := kvtest.NewMem(1)
 	fs := newTestFS(t, s, store.Options{})
 	ctx := context.Background()
 	data := randomBytes(900_001, 7)
@@ -142,7 +142,7 @@ func TestReaderRanges(t *testing.T) {
 }
 
 func TestOverwriteKeepsOldContentForReaders(t *testing.T) {
-	s := replicatest.NewMem(1)
+	s := kvtest.NewMem(1)
 	now := time.Now()
 	fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }})
 	ctx := context.Background()
@@ -171,7 +171,7 @@ func TestOverwriteKeepsOldContentForReaders(t *testing.T) {
 }
 
 func TestResumeAcrossProcesses(t *testing.T) {
-	eachSetup(t, func(t *testing.T, s *replicatest.Mem) {
+	eachSetup(t, func(t *testing.T, s *kvtest.Mem) {
 		ctx := context.Background()
 		var want []byte
 		w, err := newTestFS(t, s, store.Options{}).Create(ctx, "/up/data")
@@ -205,7 +205,7 @@ func TestResumeAcrossProcesses(t *testing.T) {
 // A status poll opens a second writer during a PATCH. Closing that writer must not undo
 // the upload's progress.
 func TestIdleWriterChangesNothing(t *testing.T) {
-	s := replicatest.NewMem(1, 2, 3)
+	s := kvtest.NewMem(1, 2, 3)
 	fs := newTestFS(t, s, store.Options{})
 	ctx := context.Background()
 	data := randomBytes(300_000, 3)
@@ -224,7 +224,7 @@ func TestIdleWriterChangesNothing(t *testing.T) {
 }
 
 func TestSecondWriterDoesNotSilentlyWin(t *testing.T) {
-	s := replicatest.NewMem(1, 2, 3)
+	s := kvtest.NewMem(1, 2, 3)
 	ctx := context.Background()
 	a, err := newTestFS(t, s, store.Options{}).Create(ctx, "/up/data")
 	must(t, err)
@@ -235,7 +235,7 @@ func TestSecondWriterDoesNotSilentlyWin(t *testing.T) {
 	_, err = b.Write([]byte("from b"))
 	must(t, err)
 	must(t, a.Close())
-	if err := b.Close(); !errors.Is(err, replica.ErrConcurrent) {
+	if err := b.Close(); !errors.Is(err, quorum.ErrConcurrent) {
 		t.Fatalf("the second writer closed with %v, ErrConcurrent expected", err)
 	}
 	fs := newTestFS(t, s, store.Options{})
@@ -248,7 +248,7 @@ func TestSecondWriterDoesNotSilentlyWin(t *testing.T) {
 func TestCancel(t *testing.T) {
 	for _, state := range []string{"open", "closed", "committed", "committed and closed"} {
 		t.Run(state, func(t *testing.T) {
-			s := replicatest.NewMem(1)
+			s := kvtest.NewMem(1)
 			now := time.Now()
 			fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }})
 			ctx := context.Background()
@@ -277,7 +277,7 @@ func TestCancel(t *testing.T) {
 }
 
 func TestSessionIsOneRecord(t *testing.T) {
-	s := replicatest.NewMem(1)
+	s := kvtest.NewMem(1)
 	now := time.Now()
 	fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }})
 	ctx := context.Background()
@@ -320,7 +320,7 @@ func TestDirectoryLogsAreCompacted(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
-	eachSetup(t, func(t *testing.T, s *replicatest.Mem) {
+	eachSetup(t, func(t *testing.T, s *kvtest.Mem) {
 		now := time.Now()
 		fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }})
 		other := newTestFS(t, s, store.Options{Now: func() time.Time { return now }})
@@ -355,7 +355,7 @@ func TestDirectoryLogsAreCompacted(t *testing.T) {
 }
 
 func TestMinorityOfGroupsDown(t *testing.T) {
-	s := replicatest.NewMem(1, 2, 3)
+	s := kvtest.NewMem(1, 2, 3)
 	fs := newTestFS(t, s, store.Options{})
 	ctx := context.Background()
 	must(t, fs.Put(ctx, "/d/old", []byte("old")))
@@ -376,7 +376,7 @@ func TestMinorityOfGroupsDown(t *testing.T) {
 		t.Fatalf("list: %v", names(entries))
 	}
 	s.SetDown(3, true)
-	var q *replica.QuorumError
+	var q *quorum.QuorumError
 	if _, err := fs.Get(ctx, "/d/old"); !errors.As(err, &q) || q.OK != 1 || q.Need != 2 {
 		t.Fatalf("get without a majority: %v", err)
 	}
@@ -389,7 +389,7 @@ func TestMinorityOfGroupsDown(t *testing.T) {
 }
 
 func TestDamageIsNeverServed(t *testing.T) {
-	eachSetup(t, func(t *testing.T, s *replicatest.Mem) {
+	eachSetup(t, func(t *testing.T, s *kvtest.Mem) {
 		fs := newTestFS(t, s, store.Options{Timeout: time.Second})
 		ctx := context.Background()
 		big := randomBytes(300_000, 1)

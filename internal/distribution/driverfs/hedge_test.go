@@ -12,14 +12,14 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // frozen wraps a store so that one group never responds, like a stopped
 // process. Its requests return when their context ends, or after a minute.
 type frozen struct {
-	replica.Store
+	kv.Store
 	group  uint32
 	thaw   atomic.Bool
 	asked  atomic.Int32
@@ -40,18 +40,18 @@ func (f *frozen) hang(ctx context.Context, g uint32) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	case <-time.After(time.Minute):
-		return replicatest.ErrDown
+		return kvtest.ErrDown
 	}
 }
 
-func (f *frozen) Read(ctx context.Context, g uint32, key string, offset, size uint64) (replica.Value, error) {
+func (f *frozen) Read(ctx context.Context, g uint32, key string, offset, size uint64) (kv.Value, error) {
 	if err := f.hang(ctx, g); err != nil {
-		return replica.Value{}, err
+		return kv.Value{}, err
 	}
 	return f.Store.Read(ctx, g, key, offset, size)
 }
 
-func (f *frozen) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+func (f *frozen) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	if err := f.hang(ctx, g); err != nil {
 		return err
 	}
@@ -62,7 +62,7 @@ func (f *frozen) Write(ctx context.Context, g uint32, key string, w replica.Writ
 // one per chunk or by a timeout.
 func TestFrozenGroupCostsOneHedge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := replicatest.NewMem(1, 2, 3)
+		s := kvtest.NewMem(1, 2, 3)
 		ctx := context.Background()
 		data := randomBytes(3_000_000, 1)
 		require.NoError(t, newTestFS(t, s, store.Options{}).Put(ctx, "/f", data))
@@ -89,12 +89,12 @@ func countReads(f *frozen) func() int {
 }
 
 type readCounter struct {
-	replica.Store
+	kv.Store
 	group uint32
 	n     *atomic.Int32
 }
 
-func (c readCounter) Read(ctx context.Context, g uint32, key string, offset, size uint64) (replica.Value, error) {
+func (c readCounter) Read(ctx context.Context, g uint32, key string, offset, size uint64) (kv.Value, error) {
 	if g == c.group && format.IsChunk(key) {
 		c.n.Add(1)
 	}
@@ -104,7 +104,7 @@ func (c readCounter) Read(ctx context.Context, g uint32, key string, offset, siz
 // Writes continue while a group is frozen, and its queue stays bounded.
 func TestFrozenGroupHoldsABoundedNumberOfWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &frozen{Store: replicatest.NewMem(1, 2, 3), group: 3}
+		f := &frozen{Store: kvtest.NewMem(1, 2, 3), group: 3}
 		fs := newTestFS(t, f, store.Options{})
 		ctx := context.Background()
 		for i := range 100 {

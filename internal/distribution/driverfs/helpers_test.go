@@ -10,11 +10,11 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
-func newTestFS(t testing.TB, s replica.Store, opt store.Options) *FS {
+func newTestFS(t testing.TB, s kv.Store, opt store.Options) *FS {
 	t.Helper()
 	if opt.ChunkSize == 0 {
 		opt.ChunkSize = 128 << 10
@@ -31,10 +31,10 @@ func newTestFS(t testing.TB, s replica.Store, opt store.Options) *FS {
 }
 
 // emptiedUntil sets the trash cursor.
-func emptiedUntil(s *replicatest.Mem, hour int64) error {
+func emptiedUntil(s *kvtest.Mem, hour int64) error {
 	var errs []error
 	for _, g := range s.Groups() {
-		errs = append(errs, s.Write(context.Background(), g, format.CursorKey, replica.Write{
+		errs = append(errs, s.Write(context.Background(), g, format.CursorKey, kv.Write{
 			Data: [][]byte{format.EncodeCursor(hour)}, Timestamp: 1, Flags: format.FlagsCursor,
 		}))
 	}

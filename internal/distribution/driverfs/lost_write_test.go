@@ -10,8 +10,8 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // A file that is overwritten while it is being written leaks no content, although the
@@ -21,10 +21,10 @@ func TestReplacedWhileWrittenLeavesNoContent(t *testing.T) {
 	start := time.Now()
 	var passed atomic.Int64 // atomic, because background goroutines read it
 	opt := store.Options{Now: func() time.Time { return start.Add(time.Duration(passed.Load())) }}
-	s := replicatest.NewMem(1, 2, 3)
+	s := kvtest.NewMem(1, 2, 3)
 	second := randomBytes(300_000, 2)
 	other := newTestFS(t, s, opt)
-	b := &between{Store: s, match: func(key string, _ replica.Write) bool { return key == format.RecordKey("/d/f") }}
+	b := &between{Store: s, match: func(key string, _ kv.Write) bool { return key == format.RecordKey("/d/f") }}
 	b.do = func() { require.NoError(t, other.Put(ctx, "/d/f", second)) }
 	fs := newTestFS(t, b, opt)
 	require.NoError(t, fs.Put(ctx, "/d/f", randomBytes(300_000, 1)))

@@ -17,24 +17,24 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // model is one run of the deterministic simulation: clients of several registries on
 // simulated groups, their history, and the first violation.
 type model struct {
-	sim        *replicatest.Sim
+	sim        *kvtest.Sim
 	rng        *rand.Rand // chooses the clients' operations
-	hist       *replicatest.History
+	hist       *kvtest.History
 	registries []*registry
 	users      []*user
 	wrong      string // the first violation
-	mutate     func(m *model, s replica.Store) replica.Store
+	mutate     func(m *model, s kv.Store) kv.Store
 
 	working  sync.WaitGroup
-	values   replicatest.Value
-	contents map[format.ContentID]replicatest.Value // by extent
+	values   kvtest.Value
+	contents map[format.ContentID]kvtest.Value // by extent
 	sessions []*session
 	onEnd    []func() error
 	listings []listing
@@ -46,7 +46,7 @@ type model struct {
 }
 
 type registry struct {
-	client *replicatest.Client
+	client *kvtest.Client
 	fs     *FS
 	skew   time.Duration
 }
@@ -63,7 +63,7 @@ type call struct {
 	registry *registry
 	begin    int
 	result   any
-	moved    []replicatest.Value // the contents that a Move has placed
+	moved    []kvtest.Value // the contents that a Move has placed
 	answer   chan outcome
 }
 
@@ -94,7 +94,7 @@ const uploads = "/u"
 func newModel(seed uint64) *model {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	groups := []int{1, 2, 3, 3, 3}[rng.IntN(5)]
-	f := replicatest.Faults{Bad: -1}
+	f := kvtest.Faults{Bad: -1}
 	switch rng.IntN(4) {
 	case 0: // no faults, only concurrency
 		f.Pass = 0.01
@@ -111,14 +111,14 @@ func newModel(seed uint64) *model {
 		}
 	}
 	m := &model{
-		sim: replicatest.NewSim(seed, groups, f), rng: rng, hist: replicatest.NewHistory(),
-		contents: make(map[format.ContentID]replicatest.Value),
+		sim: kvtest.NewSim(seed, groups, f), rng: rng, hist: kvtest.NewHistory(),
+		contents: make(map[format.ContentID]kvtest.Value),
 		uploads:  rng.IntN(3) == 0,
 		compacts: rng.IntN(4) == 0,
 		trash:    []float64{0, 0.003, 0.01}[rng.IntN(3)],
 	}
 	for _, g := range m.sim.Groups { // otherwise 40 days of trash are scanned
-		g.Values[format.CursorKey] = replicatest.Stored{Data: format.EncodeCursor(time.Now().Unix() / 3600), Timestamp: 1}
+		g.Values[format.CursorKey] = kvtest.Stored{Data: format.EncodeCursor(time.Now().Unix() / 3600), Timestamp: 1}
 	}
 	users := 2 + rng.IntN(2)
 	if rng.IntN(2) == 0 {
@@ -152,7 +152,7 @@ func (m *model) open(i int) *registry {
 	}
 	m.opened++
 	r.client = m.sim.Client(len(m.users)+i, m.look)
-	var groups replica.Store = r.client
+	var groups kv.Store = r.client
 	if m.mutate != nil {
 		groups = m.mutate(m, groups)
 	}
@@ -170,12 +170,12 @@ func (m *model) open(i int) *registry {
 }
 
 // look inspects the writes of a registry to learn which content a Move has moved.
-func (m *model) look(ctx context.Context, key string, w replica.Write) {
+func (m *model) look(ctx context.Context, key string, w kv.Write) {
 	if id, ok := strings.CutPrefix(key, "chunk:"); ok {
 		b := w.Data[0]
 		mid := string(b[len(b)/2 : len(b)/2+16])
 		i := strings.IndexByte(mid, 'v')
-		var v replicatest.Value
+		var v kvtest.Value
 		fmt.Sscanf(mid[i:i+8], "v%07d", &v)
 		var cid format.ContentID
 		copy(cid[:], unhex(id[:32]))
@@ -276,7 +276,7 @@ func (m *model) start(u *user, c *call) {
 	c.answer = make(chan outcome, 1)
 	u.running = c
 	m.sim.Note("user %d: %s begins at registry %d", u.id, c.operation, c.registry.client.ID)
-	ctx := context.WithValue(replicatest.WithUser(context.Background(), u.id), callKey{}, c)
+	ctx := context.WithValue(kvtest.WithUser(context.Background(), u.id), callKey{}, c)
 	fs := c.registry.fs
 	m.working.Go(func() {
 		result, err := c.do(ctx, m, fs, c)
@@ -298,7 +298,7 @@ func (m *model) end(u *user, c *call, a outcome) {
 		s.failed = s.failed || m.sim.FellBack
 		s.contested = s.contested || m.sim.FellBack
 	}
-	if errors.Is(err, replica.ErrCorrupt) && m.sim.Faults.Bad < 0 {
+	if errors.Is(err, kv.ErrCorrupt) && m.sim.Faults.Bad < 0 {
 		m.fail("%s: %v", c.operation, err)
 	}
 	c.result = a.result
@@ -327,7 +327,7 @@ func (m *model) crash(i int) {
 	m.sim.Kill(r.client)
 	for _, u := range m.users {
 		if u.running != nil && u.running.registry == r {
-			m.end(u, u.running, outcome{err: replicatest.ErrKilled})
+			m.end(u, u.running, outcome{err: kvtest.ErrKilled})
 		}
 	}
 	for _, s := range m.sessions {
@@ -340,7 +340,7 @@ func (m *model) crash(i int) {
 // and sometimes past the lifetime of tombstones.
 func (m *model) passHours() {
 	s := m.sim
-	time.Sleep(2 * replicatest.Timeout) // let all requests finish, so that none is delayed by hours
+	time.Sleep(2 * kvtest.Timeout) // let all requests finish, so that none is delayed by hours
 	synctest.Wait()
 	s.Calm()
 	d := 3 * time.Hour

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Move renames a finished file and replaces the destination. It copies no
@@ -206,7 +206,7 @@ func (fs *FS) deleteChild(ctx context.Context, p string, e Entry, ts format.Time
 		}
 		if rec != nil && rec.Timestamp >= ts {
 			if rec.Alive() && !stays {
-				return false, replica.ErrStale
+				return false, kv.ErrStale
 			}
 			return !stays, nil
 		}

@@ -9,11 +9,11 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 func TestMove(t *testing.T) {
-	eachSetup(t, func(t *testing.T, s *replicatest.Mem) {
+	eachSetup(t, func(t *testing.T, s *kvtest.Mem) {
 		now := time.Now()
 		fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }})
 		ctx := context.Background()
@@ -51,7 +51,7 @@ func TestMove(t *testing.T) {
 func TestHalfMovedContentSurvivesDelete(t *testing.T) {
 	for _, deleted := range []string{"/src/f", "/dst/g"} {
 		t.Run(deleted, func(t *testing.T) {
-			s := replicatest.NewMem(1)
+			s := kvtest.NewMem(1)
 			now := time.Now()
 			fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }, Timeout: 5 * time.Second})
 			ctx := context.Background()
@@ -81,7 +81,7 @@ func TestHalfMovedContentSurvivesDelete(t *testing.T) {
 }
 
 func TestDeleteTree(t *testing.T) {
-	eachSetup(t, func(t *testing.T, s *replicatest.Mem) {
+	eachSetup(t, func(t *testing.T, s *kvtest.Mem) {
 		now := time.Now()
 		fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }})
 		ctx := context.Background()
@@ -125,7 +125,7 @@ func TestDeleteTree(t *testing.T) {
 }
 
 func TestFilesAndDirectoriesDoNotReplaceEachOther(t *testing.T) {
-	s := replicatest.NewMem(1)
+	s := kvtest.NewMem(1)
 	fs := newTestFS(t, s, store.Options{})
 	ctx := context.Background()
 	must(t, fs.Put(ctx, "/file", []byte("x")))

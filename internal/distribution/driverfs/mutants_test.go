@@ -10,7 +10,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // mutant wraps a Store so that a file system on it behaves as if its own code had a bug.
@@ -27,10 +27,10 @@ type mutant struct {
 type heldLinks struct {
 	group uint32
 	dir   string
-	write replica.Write
+	write kv.Write
 }
 
-func newMutant(m *model, s replica.Store) *mutant {
+func newMutant(m *model, s kv.Store) *mutant {
 	return &mutant{Store: s, tag: format.Stamps * m.opened, held: make(map[string]heldLinks)}
 }
 
@@ -43,7 +43,7 @@ func (m *mutant) seen(ts format.Timestamp) format.Timestamp {
 }
 
 // fileWrite decodes the write of a file record.
-func fileWrite(key string, w replica.Write) *format.Record {
+func fileWrite(key string, w kv.Write) *format.Record {
 	path, ok := strings.CutPrefix(key, "file:")
 	if !ok {
 		return nil
@@ -56,7 +56,7 @@ func fileWrite(key string, w replica.Write) *format.Record {
 }
 
 // rewrite changes the entries of an append to a directory's log.
-func rewrite(key string, w replica.Write, f func(e *format.LogEntry)) replica.Write {
+func rewrite(key string, w kv.Write, f func(e *format.LogEntry)) kv.Write {
 	if !strings.HasPrefix(key, "dir:") || !w.Append {
 		return w
 	}
@@ -88,7 +88,7 @@ type (
 	blindCompaction struct{ *mutant }
 )
 
-func (m recordBeforeLink) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+func (m recordBeforeLink) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	if strings.HasPrefix(key, "dir:") && w.Append {
 		link := false
 		format.EachEntry(bytes.Join(w.Data, nil), func(e format.LogEntry, _ []byte) {
@@ -120,7 +120,7 @@ func (m recordBeforeLink) Write(ctx context.Context, g uint32, key string, w rep
 }
 
 // without hides the entries of one type.
-func (m *mutant) without(typ format.EntryType, ctx context.Context, g uint32, key string, offset, size uint64) (replica.Value, error) {
+func (m *mutant) without(typ format.EntryType, ctx context.Context, g uint32, key string, offset, size uint64) (kv.Value, error) {
 	v, err := m.Read(ctx, g, key, offset, size)
 	if err == nil && strings.HasPrefix(key, "dir:") {
 		v.Data = slices.Clone(v.Data)
@@ -133,11 +133,11 @@ func (m *mutant) without(typ format.EntryType, ctx context.Context, g uint32, ke
 	return v, err
 }
 
-func (m noFence) Read(ctx context.Context, g uint32, key string, offset, size uint64) (replica.Value, error) {
+func (m noFence) Read(ctx context.Context, g uint32, key string, offset, size uint64) (kv.Value, error) {
 	return m.without(format.EntryFence, ctx, g, key, offset, size)
 }
 
-func (m noClear) Read(ctx context.Context, g uint32, key string, offset, size uint64) (replica.Value, error) {
+func (m noClear) Read(ctx context.Context, g uint32, key string, offset, size uint64) (kv.Value, error) {
 	return m.without(format.EntryClear, ctx, g, key, offset, size)
 }
 
@@ -150,14 +150,14 @@ func (m oneGroupRead) Read(ctx context.Context, _ uint32, key string, offset, si
 	return v, err
 }
 
-func (m oneGroupWritten) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+func (m oneGroupWritten) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	if g != m.Groups()[0] {
 		return nil
 	}
 	return m.Store.Write(ctx, g, key, w)
 }
 
-func (m moveDeletes) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+func (m moveDeletes) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	if rec := fileWrite(key, w); rec != nil && rec.State == format.StateTombstone {
 		if v, err := m.Read(ctx, g, key, 0, 0); err == nil {
 			if old, err := format.DecodeRecord(rec.Name, v.Data); err == nil {
@@ -172,7 +172,7 @@ func (m moveDeletes) Write(ctx context.Context, g uint32, key string, w replica.
 	return m.Store.Write(ctx, g, key, w)
 }
 
-func (m freshUnlink) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+func (m freshUnlink) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	fresh := m.seen(w.Timestamp)
 	return m.Store.Write(ctx, g, key, rewrite(key, w, func(e *format.LogEntry) {
 		if e.Type == format.EntryUnlink {
@@ -181,23 +181,23 @@ func (m freshUnlink) Write(ctx context.Context, g uint32, key string, w replica.
 	}))
 }
 
-func (m noRepair) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+func (m noRepair) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	if rec := fileWrite(key, w); rec != nil && rec.Timestamp%format.Stamps == 0 && rec.Timestamp%format.Tags != m.tag {
 		return nil
 	}
 	return m.Store.Write(ctx, g, key, w)
 }
 
-func (m noOwners) Read(ctx context.Context, g uint32, key string, offset, size uint64) (replica.Value, error) {
+func (m noOwners) Read(ctx context.Context, g uint32, key string, offset, size uint64) (kv.Value, error) {
 	if strings.HasPrefix(key, "owner:") {
-		return replica.Value{}, wire.ErrNotFound
+		return kv.Value{}, wire.ErrNotFound
 	}
 	return m.Store.Read(ctx, g, key, offset, size)
 }
 
-func (m noTombstones) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+func (m noTombstones) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	if rec := fileWrite(key, w); rec != nil && rec.State == format.StateTombstone {
-		if err := m.Remove(ctx, g, key); !replica.IsNotFound(err) {
+		if err := m.Remove(ctx, g, key); !kv.IsNotFound(err) {
 			return err
 		}
 		return nil
@@ -205,14 +205,14 @@ func (m noTombstones) Write(ctx context.Context, g uint32, key string, w replica
 	return m.Store.Write(ctx, g, key, w)
 }
 
-func (m lastRequestWins) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+func (m lastRequestWins) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	w.IfNotNewer = false
 	return m.Store.Write(ctx, g, key, w)
 }
 
 // freshUpdate gives conditional writes the current time as their timestamp. One that
 // reached only a single group would then override a concurrent write.
-func (m freshUpdate) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+func (m freshUpdate) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	rec := fileWrite(key, w)
 	if conditional(rec) && rec.Mtime > rec.Timestamp && len(rec.Attrs) > 0 == m.uploads {
 		rec.Timestamp = rec.Mtime
@@ -221,7 +221,7 @@ func (m freshUpdate) Write(ctx context.Context, g uint32, key string, w replica.
 	return m.Store.Write(ctx, g, key, w)
 }
 
-func (m blindCompaction) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+func (m blindCompaction) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	if strings.HasPrefix(key, "dir:") {
 		w.IfSum = nil
 	}
@@ -233,29 +233,29 @@ func TestModelFindsPlantedBugs(t *testing.T) {
 	bugs := []struct {
 		name  string
 		first uint64 // a seed that finds it; the next ones are tried if it no longer does
-		plant func(*mutant) replica.Store
+		plant func(*mutant) kv.Store
 	}{
-		{"the record is written before its link", 176, func(m *mutant) replica.Store { return recordBeforeLink{m} }},
-		{"a deletion that begins is not seen", 3, func(m *mutant) replica.Store { return noFence{m} }},
-		{"a deletion that ended is not seen", 39, func(m *mutant) replica.Store { return noClear{m} }},
-		{"one group is read", 20, func(m *mutant) replica.Store { return oneGroupRead{m} }},
-		{"one group is written before the acknowledgement", 5, func(m *mutant) replica.Store { return oneGroupWritten{m} }},
-		{"a move deletes the content", 15, func(m *mutant) replica.Store { return moveDeletes{m} }},
-		{"unlink takes a fresh timestamp", 41, func(m *mutant) replica.Store { return freshUnlink{m} }},
-		{"what a minority has is not repaired forward", 176, func(m *mutant) replica.Store { return noRepair{m} }},
-		{"the trash does not ask the owners", 1246, func(m *mutant) replica.Store { return noOwners{m} }},
-		{"a deleted record is removed", 16, func(m *mutant) replica.Store { return noTombstones{m} }},
-		{"the last request wins, not the newest version", 477, func(m *mutant) replica.Store { return lastRequestWins{m} }},
-		{"an upload goes on over its tombstone", 8040, func(m *mutant) replica.Store { return freshUpdate{m, true} }},
-		{"a renewal that a minority took hides what was put", 36, func(m *mutant) replica.Store { return freshUpdate{m, false} }},
-		{"a compaction drops what was appended meanwhile", 2181, func(m *mutant) replica.Store { return blindCompaction{m} }},
+		{"the record is written before its link", 176, func(m *mutant) kv.Store { return recordBeforeLink{m} }},
+		{"a deletion that begins is not seen", 3, func(m *mutant) kv.Store { return noFence{m} }},
+		{"a deletion that ended is not seen", 39, func(m *mutant) kv.Store { return noClear{m} }},
+		{"one group is read", 20, func(m *mutant) kv.Store { return oneGroupRead{m} }},
+		{"one group is written before the acknowledgement", 5, func(m *mutant) kv.Store { return oneGroupWritten{m} }},
+		{"a move deletes the content", 15, func(m *mutant) kv.Store { return moveDeletes{m} }},
+		{"unlink takes a fresh timestamp", 41, func(m *mutant) kv.Store { return freshUnlink{m} }},
+		{"what a minority has is not repaired forward", 176, func(m *mutant) kv.Store { return noRepair{m} }},
+		{"the trash does not ask the owners", 1246, func(m *mutant) kv.Store { return noOwners{m} }},
+		{"a deleted record is removed", 16, func(m *mutant) kv.Store { return noTombstones{m} }},
+		{"the last request wins, not the newest version", 477, func(m *mutant) kv.Store { return lastRequestWins{m} }},
+		{"an upload goes on over its tombstone", 8040, func(m *mutant) kv.Store { return freshUpdate{m, true} }},
+		{"a renewal that a minority took hides what was put", 36, func(m *mutant) kv.Store { return freshUpdate{m, false} }},
+		{"a compaction drops what was appended meanwhile", 2181, func(m *mutant) kv.Store { return blindCompaction{m} }},
 	}
 	if testing.Short() {
 		bugs = bugs[1:5]
 	}
 	for _, bug := range bugs {
 		t.Run(bug.name, func(t *testing.T) {
-			plant := func(m *model, s replica.Store) replica.Store { return bug.plant(newMutant(m, s)) }
+			plant := func(m *model, s kv.Store) kv.Store { return bug.plant(newMutant(m, s)) }
 			for seed := bug.first; seed < bug.first+5000; seed++ {
 				if wrong, m := play(t, seed, plant, nil); wrong != "" {
 					first, _, _ := strings.Cut(wrong, "\n")

@@ -12,15 +12,16 @@ import (
 	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // operation is a request of a simulated client to a registry.
 type operation struct {
 	name     string
 	from, to string
-	value    replicatest.Value
+	value    kvtest.Value
 	large    bool
 	must     bool // the operation must succeed, because all faults have ended
 	minority bool // its conditional writes reach only one group
@@ -113,12 +114,12 @@ func conditional(rec *format.Record) bool {
 
 // minorityTakes is a Store that loses the conditional writes of some operations in all
 // groups but the first.
-type minorityTakes struct{ replica.Store }
+type minorityTakes struct{ kv.Store }
 
-func (s minorityTakes) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+func (s minorityTakes) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	c, _ := ctx.Value(callKey{}).(*call)
 	if c != nil && c.minority && g != s.Groups()[0] && conditional(fileWrite(key, w)) {
-		return replicatest.ErrDown
+		return kvtest.ErrDown
 	}
 	return s.Store.Write(ctx, g, key, w)
 }
@@ -158,13 +159,13 @@ func doPut(ctx context.Context, _ *model, fs *FS, c *call) (any, error) {
 }
 
 func enterWrite(m *model, c *call, err error) {
-	m.hist.Add(c.to, replicatest.Access{What: c.String(), Call: c.begin, Answer: m.hist.Now(), Unknown: err != nil, Write: true, Values: []replicatest.Value{c.value}})
+	m.hist.Add(c.to, kvtest.Access{What: c.String(), Call: c.begin, Answer: m.hist.Now(), Unknown: err != nil, Write: true, Values: []kvtest.Value{c.value}})
 }
 
 func doGet(ctx context.Context, _ *model, fs *FS, c *call) (any, error) { return fs.Get(ctx, c.to) }
 
 func enterGet(m *model, c *call, err error) {
-	v := replicatest.Value(0)
+	v := kvtest.Value(0)
 	switch {
 	case err == nil:
 		if v = contentOf(c.result.([]byte)); v < 0 {
@@ -176,7 +177,7 @@ func enterGet(m *model, c *call, err error) {
 		}
 		return
 	}
-	m.hist.Add(c.to, replicatest.Access{What: c.String(), Call: c.begin, Answer: m.hist.Now(), Values: []replicatest.Value{v}})
+	m.hist.Add(c.to, kvtest.Access{What: c.String(), Call: c.begin, Answer: m.hist.Now(), Values: []kvtest.Value{v}})
 }
 
 func doDelete(ctx context.Context, _ *model, fs *FS, c *call) (any, error) {
@@ -188,9 +189,9 @@ func enterDelete(m *model, c *call, err error) {
 	answer := m.hist.Now()
 	for _, p := range modelFiles {
 		if p == c.to || strings.HasPrefix(p, c.to+"/") {
-			m.hist.Add(p, replicatest.Access{
+			m.hist.Add(p, kvtest.Access{
 				What: c.String(), Call: c.begin, Answer: answer, Unknown: err != nil && !errors.Is(err, ErrNotExist),
-				Write: true, Values: []replicatest.Value{0},
+				Write: true, Values: []kvtest.Value{0},
 			})
 		}
 	}
@@ -205,9 +206,9 @@ func enterMove(m *model, c *call, err error) {
 	var moved []replicatest.Value
 	m.sim.Locked(func() { moved = slices.Clone(c.moved) }) // a killed registry's goroutines may still be running
 	if len(moved) > 0 {
-		m.hist.Add(c.to, replicatest.Access{What: c.String(), Call: c.begin, Answer: answer, Unknown: err != nil, Write: true, Values: moved})
-		m.hist.Add(c.from, replicatest.Access{
-			What: c.String(), Call: c.begin, Answer: answer, Unknown: err != nil, Write: true, Values: []replicatest.Value{0}, Replace: moved,
+		m.hist.Add(c.to, kvtest.Access{What: c.String(), Call: c.begin, Answer: answer, Unknown: err != nil, Write: true, Values: moved})
+		m.hist.Add(c.from, kvtest.Access{
+			What: c.String(), Call: c.begin, Answer: answer, Unknown: err != nil, Write: true, Values: []kvtest.Value{0}, Replace: moved,
 		})
 	}
 	if len(moved) == 0 { // the move may only have linked the new name
@@ -215,9 +216,9 @@ func enterMove(m *model, c *call, err error) {
 	}
 	switch {
 	case err == nil:
-		m.hist.Add(c.from, replicatest.Access{What: c.String(), Call: c.begin, Answer: answer, Values: moved})
+		m.hist.Add(c.from, kvtest.Access{What: c.String(), Call: c.begin, Answer: answer, Values: moved})
 	case errors.Is(err, ErrNotExist):
-		m.hist.Add(c.from, replicatest.Access{What: c.String(), Call: c.begin, Answer: answer, Values: []replicatest.Value{0}})
+		m.hist.Add(c.from, kvtest.Access{What: c.String(), Call: c.begin, Answer: answer, Values: []kvtest.Value{0}})
 	}
 }
 
@@ -241,7 +242,7 @@ func enterList(m *model, c *call, err error) {
 			continue
 		}
 		name, _, deeper := strings.Cut(below, "/")
-		a := replicatest.Access{What: fmt.Sprint(c, " ", listed), Call: c.begin, Answer: answer, Values: []replicatest.Value{0}}
+		a := kvtest.Access{What: fmt.Sprint(c, " ", listed), Call: c.begin, Answer: answer, Values: []kvtest.Value{0}}
 		if slices.Contains(listed, name) {
 			if deeper {
 				continue // directories may be empty
@@ -255,7 +256,7 @@ func enterList(m *model, c *call, err error) {
 // listing is an observed directory entry, which may be explained by a dangling name.
 type listing struct {
 	path string
-	replicatest.Access
+	kvtest.Access
 }
 
 // enterListings adds the listings to the history, once all writes are known. A group that
@@ -321,7 +322,7 @@ func enterUpload(m *model, c *call, err error) {
 	for _, s := range m.sessions {
 		if s.path == c.from {
 			s.committed = err == nil && !c.abandoned
-			s.failed = s.failed || err != nil && !errors.Is(err, ErrNotExist) && !errors.Is(err, replica.ErrConcurrent)
+			s.failed = s.failed || err != nil && !errors.Is(err, ErrNotExist) && !errors.Is(err, quorum.ErrConcurrent)
 		}
 	}
 	if !c.abandoned {
@@ -339,13 +340,13 @@ func enterRenew(m *model, c *call, err error) {
 	gone := errors.Is(err, ErrNotExist)
 	// Renew lists the name, and may bring back a file that a concurrent sweep deletes,
 	// but never one that another write has replaced.
-	back := replicatest.Access{
-		What: c.String(), Call: c.begin, Answer: answer, Unknown: err != nil && !gone, Write: true, Optional: true, Replace: []replicatest.Value{0},
+	back := kvtest.Access{
+		What: c.String(), Call: c.begin, Answer: answer, Unknown: err != nil && !gone, Write: true, Optional: true, Replace: []kvtest.Value{0},
 	}
 	m.sim.Locked(func() { back.Values = slices.Clone(c.moved) })
 	m.hist.Add(c.to, back)
 	if err == nil || gone {
-		m.hist.Add(c.to, replicatest.Access{What: c.String(), Call: c.begin, Answer: answer, Values: []replicatest.Value{0}, Not: !gone})
+		m.hist.Add(c.to, kvtest.Access{What: c.String(), Call: c.begin, Answer: answer, Values: []kvtest.Value{0}, Not: !gone})
 	}
 }
 
@@ -365,9 +366,9 @@ func enterSweep(m *model, c *call, err error) {
 	gone, _ := c.result.(bool)
 	for _, p := range modelFiles {
 		if p == c.to || strings.HasPrefix(p, c.to+"/") {
-			m.hist.Add(p, replicatest.Access{
+			m.hist.Add(p, kvtest.Access{
 				What: c.String(), Call: c.begin, Answer: answer, Unknown: err != nil && !errors.Is(err, ErrNotExist),
-				Write: true, Values: []replicatest.Value{0}, Optional: !gone,
+				Write: true, Values: []kvtest.Value{0}, Optional: !gone,
 			})
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"path"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Put replaces a file atomically, and creates its directories. It continues after
@@ -77,13 +77,13 @@ func (fs *FS) writeListed(ctx context.Context, rec *format.Record) error {
 	return nil
 }
 
-// precede returns replica.ErrStale unless ts is newer than read, a timestamp found in a
+// precede returns kv.ErrStale unless ts is newer than read, a timestamp found in a
 // record or journal. It then advances the clock, so that a retry gets a newer timestamp.
 func (fs *FS) precede(read, ts format.Timestamp, what string) error {
 	if read < ts {
 		return nil
 	}
-	return cmp.Or(fs.groups.Follow(read, what), replica.ErrStale)
+	return cmp.Or(fs.groups.Follow(read, what), kv.ErrStale)
 }
 
 // SetAttrs sets small named values of a file, or removes them (nil). If the file

@@ -9,13 +9,13 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 func TestReadersHealChunks(t *testing.T) {
 	for _, lose := range []string{"damaged", "missing", "cut off"} {
 		t.Run(lose, func(t *testing.T) {
-			s := replicatest.NewMem(1, 2, 3)
+			s := kvtest.NewMem(1, 2, 3)
 			fs := newTestFS(t, s, store.Options{})
 			ctx := context.Background()
 			data := randomBytes(1<<20, 1)
@@ -66,7 +66,7 @@ func TestReadersHealChunks(t *testing.T) {
 // A blob that is lost in every group is never served, reads as missing, and is restored
 // by the next push.
 func TestQuarantine(t *testing.T) {
-	eachSetup(t, func(t *testing.T, s *replicatest.Mem) {
+	eachSetup(t, func(t *testing.T, s *kvtest.Mem) {
 		for _, lose := range []string{"chunk:", "file:/blobs/"} {
 			now := time.Now()
 			fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }})
@@ -121,7 +121,7 @@ func TestQuarantine(t *testing.T) {
 
 // A chunk that is missing in every group causes quarantine, just like a corrupted one.
 func TestQuarantineOfMissingContent(t *testing.T) {
-	eachSetup(t, func(t *testing.T, s *replicatest.Mem) {
+	eachSetup(t, func(t *testing.T, s *kvtest.Mem) {
 		fs := newTestFS(t, s, store.Options{})
 		ctx := context.Background()
 		data := randomBytes(1<<20, 1)
@@ -143,7 +143,7 @@ func TestQuarantineOfMissingContent(t *testing.T) {
 
 // An unreachable group may have the data that the other groups have lost.
 func TestNoQuarantineWhileGroupIsUnreachable(t *testing.T) {
-	s := replicatest.NewMem(1, 2, 3)
+	s := kvtest.NewMem(1, 2, 3)
 	fs := newTestFS(t, s, store.Options{})
 	ctx := context.Background()
 	data := randomBytes(1<<20, 1)
@@ -171,7 +171,7 @@ func TestDamagedRecordsAreRestored(t *testing.T) {
 		for g := range groups {
 			list = append(list, uint32(g+1))
 		}
-		s := replicatest.NewMem(list...)
+		s := kvtest.NewMem(list...)
 		fs := newTestFS(t, s, store.Options{})
 		ctx := context.Background()
 		must(t, fs.Put(ctx, "/file", []byte("content")))

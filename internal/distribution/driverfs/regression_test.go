@@ -15,21 +15,21 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // This file has minimal reproductions of the bugs that the model has found.
 
 // between wraps a store and calls a hook just before a matching write.
 type between struct {
-	replica.Store
+	kv.Store
 	once  sync.Once
-	match func(key string, w replica.Write) bool
+	match func(key string, w kv.Write) bool
 	do    func()
 }
 
-func (b *between) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+func (b *between) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	if b.match(key, w) {
 		b.once.Do(b.do)
 	}
@@ -41,7 +41,7 @@ func ahead(d time.Duration) store.Options {
 }
 
 func TestDeleteWithClockSkew(t *testing.T) {
-	s := replicatest.NewMem(1, 2, 3)
+	s := kvtest.NewMem(1, 2, 3)
 	ctx := context.Background()
 	require.NoError(t, newTestFS(t, s, ahead(time.Minute)).Put(ctx, "/d/e/f", []byte("x")))
 	slow := newTestFS(t, s, store.Options{})
@@ -55,7 +55,7 @@ func TestDeleteRacesWithLinkedFile(t *testing.T) {
 	s := replicatest.NewMem(1)
 	ctx := context.Background()
 	other := newTestFS(t, s, ahead(time.Second))
-	b := &between{Store: s, match: func(key string, _ replica.Write) bool { return key == format.RecordKey("/d/f") }}
+	b := &between{Store: s, match: func(key string, _ kv.Write) bool { return key == format.RecordKey("/d/f") }}
 	b.do = func() { require.NoError(t, other.Delete(ctx, "/d")) }
 	fs := newTestFS(t, b, store.Options{})
 	data := randomBytes(300_000, 1)
@@ -77,7 +77,7 @@ func TestDeleteAfterWriterCrash(t *testing.T) {
 	// The crashed writer's LINK entry is newer than the deletion, but its
 	// record is never written.
 	dead := newTestFS(t, s, store.Options{})
-	b := &between{Store: s, match: func(key string, _ replica.Write) bool { return key == format.DirKey("/d") }}
+	b := &between{Store: s, match: func(key string, _ kv.Write) bool { return key == format.DirKey("/d") }}
 	b.do = func() {
 		err := dead.link(ctx, "/d/f", format.KindFile, 3, dead.clock.Next()+format.Timestamp(time.Minute))
 		require.NoError(t, err)
@@ -88,7 +88,7 @@ func TestDeleteAfterWriterCrash(t *testing.T) {
 }
 
 func TestALinkWithoutARecordHidesNoFile(t *testing.T) {
-	s := replicatest.NewMem(1)
+	s := kvtest.NewMem(1)
 	ctx := context.Background()
 	dead := newTestFS(t, s, ahead(time.Minute))
 	err := dead.link(ctx, "/d/f", format.KindOpen, 0, dead.clock.Next())
@@ -103,7 +103,7 @@ func TestALinkWithoutARecordHidesNoFile(t *testing.T) {
 }
 
 func TestANameWithoutAFileCanBeDeleted(t *testing.T) {
-	s := replicatest.NewMem(1)
+	s := kvtest.NewMem(1)
 	ctx := context.Background()
 	fs := newTestFS(t, s, store.Options{})
 	err := fs.link(ctx, "/d/f", format.KindFile, 1, fs.clock.Next())
@@ -117,7 +117,7 @@ func TestMoveKeepsConcurrentPut(t *testing.T) {
 	s := replicatest.NewMem(1)
 	ctx := context.Background()
 	other := newTestFS(t, s, store.Options{})
-	b := &between{Store: s, match: func(key string, _ replica.Write) bool { return key == format.RecordKey("/to") }}
+	b := &between{Store: s, match: func(key string, _ kv.Write) bool { return key == format.RecordKey("/to") }}
 	fs := newTestFS(t, b, ahead(time.Second)) // so that the Put is the older of both
 	require.NoError(t, other.Put(ctx, "/from", []byte("old")))
 	b.do = func() { require.NoError(t, other.Put(ctx, "/from", []byte("new"))) }
@@ -128,10 +128,10 @@ func TestMoveKeepsConcurrentPut(t *testing.T) {
 }
 
 func TestMoveOfAFileThatIsRenewedMeanwhile(t *testing.T) {
-	s := replicatest.NewMem(1)
+	s := kvtest.NewMem(1)
 	ctx := context.Background()
 	other := newTestFS(t, s, store.Options{})
-	b := &between{Store: s, match: func(key string, _ replica.Write) bool { return key == format.RecordKey("/to") }}
+	b := &between{Store: s, match: func(key string, _ kv.Write) bool { return key == format.RecordKey("/to") }}
 	fs := newTestFS(t, b, store.Options{})
 	require.NoError(t, other.Put(ctx, "/from", []byte("x")))
 	b.do = func() { require.NoError(t, other.Renew(ctx, "/from")) }
@@ -142,12 +142,12 @@ func TestMoveOfAFileThatIsRenewedMeanwhile(t *testing.T) {
 }
 
 func TestTwoMovesOfOneFile(t *testing.T) {
-	s := replicatest.NewMem(1)
+	s := kvtest.NewMem(1)
 	ctx := context.Background()
 	now := time.Now()
 	clock := store.Options{Now: func() time.Time { return now }}
 	other := newTestFS(t, s, clock)
-	b := &between{Store: s, match: func(key string, _ replica.Write) bool { return strings.HasPrefix(key, "owner:") }}
+	b := &between{Store: s, match: func(key string, _ kv.Write) bool { return strings.HasPrefix(key, "owner:") }}
 	b.do = func() { require.NoError(t, other.Move(ctx, "/from", "/b")) }
 	fs := newTestFS(t, b, clock)
 	data := randomBytes(300_000, 1)
@@ -176,14 +176,14 @@ func TestTrashKeepsMinorityVersion(t *testing.T) {
 	require.NoError(t, fs.Put(ctx, "/f", old))
 	s.SetFaults(func(g uint32, op, key string) (before, after error) {
 		if op == "write" && key == format.RecordKey("/f") && g != 3 {
-			return replicatest.ErrDown, nil
+			return kvtest.ErrDown, nil
 		}
 		return nil, nil
 	}, nil)
 	require.Error(t, fs.Put(ctx, "/f", failed))
 	s.SetFaults(func(g uint32, op, _ string) (before, after error) {
 		if op == "read" && g == 3 {
-			return replicatest.ErrDown, nil
+			return kvtest.ErrDown, nil
 		}
 		return nil, nil
 	}, nil)
@@ -203,7 +203,7 @@ func TestTrashKeepsMinorityVersion(t *testing.T) {
 // The tombstone of an upload is eventually removed, but not while a group that missed the
 // deletion still has the upload.
 func TestRemovedTombstoneBringsNothingBack(t *testing.T) {
-	s := replicatest.NewMem(1, 2, 3)
+	s := kvtest.NewMem(1, 2, 3)
 	ctx := context.Background()
 	var passed atomic.Int64 // atomic, because background goroutines read it
 	start := time.Now()
@@ -218,7 +218,7 @@ func TestRemovedTombstoneBringsNothingBack(t *testing.T) {
 	s.SetDown(3, false)
 	s.SetFaults(func(g uint32, op, _ string) (before, after error) { // make the group read-only
 		if op != "read" && g == 3 {
-			return replicatest.ErrDown, nil
+			return kvtest.ErrDown, nil
 		}
 		return nil, nil
 	}, nil)
@@ -239,11 +239,11 @@ func TestRemovedTombstoneBringsNothingBack(t *testing.T) {
 // A session is deleted between a registry's read and its conditional write. The
 // session stays deleted, even though that registry's clock is ahead.
 func TestUpdateOverATombstone(t *testing.T) {
-	s := replicatest.NewMem(1, 2, 3)
+	s := kvtest.NewMem(1, 2, 3)
 	ctx := context.Background()
 	other := newTestFS(t, s, store.Options{})
 	require.NoError(t, other.SetAttrs(ctx, "/up/1", map[string][]byte{"startedat": []byte("now")}, true))
-	b := &between{Store: s, match: func(key string, _ replica.Write) bool { return key == format.RecordKey("/up/1") }}
+	b := &between{Store: s, match: func(key string, _ kv.Write) bool { return key == format.RecordKey("/up/1") }}
 	b.do = func() { require.NoError(t, other.Delete(ctx, "/up/1")) }
 	fs := newTestFS(t, b, ahead(time.Second))
 	require.NoError(t, fs.SetAttrs(ctx, "/up/1", map[string][]byte{"hash": []byte("state")}, false))
@@ -256,7 +256,7 @@ func TestUpdateOverATombstone(t *testing.T) {
 func TestGroupThatLostItsKeysIsOutvoted(t *testing.T) {
 	for _, before := range []string{"", "old"} {
 		synctest.Test(t, func(t *testing.T) {
-			s := replicatest.NewMem(1, 2, 3)
+			s := kvtest.NewMem(1, 2, 3)
 			ctx := context.Background()
 			fs := newTestFS(t, s, store.Options{})
 			if before != "" {
@@ -277,16 +277,16 @@ func TestGroupThatLostItsKeysIsOutvoted(t *testing.T) {
 
 // slowGroup delays the reads of one group slightly.
 type slowGroup struct {
-	replica.Store
+	kv.Store
 	group uint32
 }
 
-func (s *slowGroup) Read(ctx context.Context, g uint32, key string, offset, size uint64) (replica.Value, error) {
+func (s *slowGroup) Read(ctx context.Context, g uint32, key string, offset, size uint64) (kv.Value, error) {
 	if g == s.group {
 		select {
 		case <-time.After(5 * time.Millisecond):
 		case <-ctx.Done():
-			return replica.Value{}, errors.New("no caller waits for it")
+			return kv.Value{}, errors.New("no caller waits for it")
 		}
 	}
 	return s.Store.Read(ctx, g, key, offset, size)
@@ -295,14 +295,14 @@ func (s *slowGroup) Read(ctx context.Context, g uint32, key string, offset, size
 // During a Put, a registry whose clock is ahead renews the old file, but
 // reaches only one group. The old file must not reappear.
 func TestRenewalOnMinority(t *testing.T) {
-	s := replicatest.NewMem(1, 2, 3)
+	s := kvtest.NewMem(1, 2, 3)
 	ctx := context.Background()
 	fast := newTestFS(t, s, ahead(time.Minute))
-	b := &between{Store: s, match: func(key string, _ replica.Write) bool { return key == format.RecordKey("/f") }}
+	b := &between{Store: s, match: func(key string, _ kv.Write) bool { return key == format.RecordKey("/f") }}
 	b.do = func() {
 		s.SetFaults(func(g uint32, op, key string) (before, after error) {
 			if op == "write" && key == format.RecordKey("/f") && g != 1 {
-				return replicatest.ErrDown, nil
+				return kvtest.ErrDown, nil
 			}
 			return nil, nil
 		}, nil)

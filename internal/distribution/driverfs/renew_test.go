@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 func TestDeleteOlderKeepsNewerFiles(t *testing.T) {
@@ -72,7 +72,7 @@ func TestDeleteOlderKeepsNewerFiles(t *testing.T) {
 // it was briefly deleted. Otherwise it is deleted.
 func TestRenewalWinsOverDeletion(t *testing.T) {
 	t.Parallel()
-	eachSetup(t, func(t *testing.T, s *replicatest.Mem) {
+	eachSetup(t, func(t *testing.T, s *kvtest.Mem) {
 		var gone, kept int
 		for seed := range uint64(60) {
 			r := rand.New(rand.NewPCG(seed, 7))

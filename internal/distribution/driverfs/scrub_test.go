@@ -11,7 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 func scrub(t testing.TB, fs *FS, repair bool) (findings []check.Finding) {
@@ -36,7 +36,7 @@ func TestScrub(t *testing.T) {
 	}
 	for _, lost := range []string{"everything", "chunks", "records", "damaged", "cut log"} {
 		t.Run(lost, func(t *testing.T) {
-			s := replicatest.NewMem(1, 2, 3)
+			s := kvtest.NewMem(1, 2, 3)
 			now := time.Now()
 			opt := store.Options{Now: func() time.Time { return now }}
 			fs := newTestFS(t, s, opt)
@@ -122,7 +122,7 @@ func (one) Groups() []uint32 { return []uint32{1} }
 // Scrub also replaces a damaged copy whose timestamp is newer than the
 // acknowledged write.
 func TestScrubReplacesDamageThatLooksNewer(t *testing.T) {
-	s := replicatest.NewMem(1, 2, 3)
+	s := kvtest.NewMem(1, 2, 3)
 	fs := newTestFS(t, s, store.Options{})
 	must(t, fs.Put(context.Background(), "/file", []byte("content")))
 	s.Lock()
@@ -140,7 +140,7 @@ func TestScrubReplacesDamageThatLooksNewer(t *testing.T) {
 
 // Scrub quarantines a file that no group has, and lifts the quarantine when the data is back.
 func TestScrubQuarantines(t *testing.T) {
-	s := replicatest.NewMem(1, 2, 3)
+	s := kvtest.NewMem(1, 2, 3)
 	fs := newTestFS(t, s, store.Options{})
 	ctx := context.Background()
 	data := randomBytes(400_000, 1)
@@ -165,7 +165,7 @@ func TestScrubQuarantines(t *testing.T) {
 		}
 		s.Lock()
 		for k, v := range backup {
-			s.Values[3][k] = replicatest.Stored{Data: []byte(v), Timestamp: 1, Flags: format.FlagsChunk}
+			s.Values[3][k] = kvtest.Stored{Data: []byte(v), Timestamp: 1, Flags: format.FlagsChunk}
 		}
 		s.Unlock()
 		scrub(t, fs, true)

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // With a clock skew of minutes, the later write wins. Data from a registry whose clock is
@@ -16,7 +16,7 @@ import (
 // because the new timestamp would lose.
 func TestClocksThatDiffer(t *testing.T) {
 	t.Parallel()
-	eachSetup(t, func(t *testing.T, s *replicatest.Mem) {
+	eachSetup(t, func(t *testing.T, s *kvtest.Mem) {
 		ctx := context.Background()
 		began := time.Now()
 		ahead := 5 * time.Minute

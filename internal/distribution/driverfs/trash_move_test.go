@@ -8,17 +8,17 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // hooked calls a function before each read.
 type hooked struct {
-	*replicatest.Mem
+	*kvtest.Mem
 	before func(key string)
 }
 
-func (h *hooked) Read(ctx context.Context, group uint32, key string, offset, size uint64) (replica.Value, error) {
+func (h *hooked) Read(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
 	if f := h.before; f != nil {
 		f(key)
 	}
@@ -32,7 +32,7 @@ func TestMoveWhileTrashIsEmptied(t *testing.T) {
 		t.Run(fmt.Sprint(names), func(t *testing.T) {
 			now := time.Now()
 			clock := func() time.Time { return now }
-			s := &hooked{Mem: replicatest.NewMem(1)}
+			s := &hooked{Mem: kvtest.NewMem(1)}
 			fs := newTestFS(t, s, store.Options{Now: clock})
 			other := newTestFS(t, s.Mem, store.Options{Now: clock})
 			ctx := context.Background()

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // Discarded content stays for the full grace period, at whatever minute it was discarded,
@@ -19,7 +19,7 @@ func TestTrashKeepsContentForTheGracePeriod(t *testing.T) {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
 	for _, minute := range []time.Duration{0, 1, 29, 30, 58, 59} {
-		s := replicatest.NewMem(1)
+		s := kvtest.NewMem(1)
 		now := time.Now().Truncate(time.Hour).Add(minute * time.Minute)
 		fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }})
 		ctx := context.Background()

@@ -10,12 +10,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // A walk that resumes after any path, existing or not, visits exactly the rest of a full walk.
 func TestWalkResumes(t *testing.T) {
-	fs := newTestFS(t, replicatest.NewMem(1), store.Options{})
+	fs := newTestFS(t, kvtest.NewMem(1), store.Options{})
 	walk := func(after string) (paths []string) {
 		require.NoError(t, fs.Walk(t.Context(), "/r", after, func(p string, _ Entry) error {
 			paths = append(paths, p)
@@ -49,7 +49,7 @@ func TestWalkResumes(t *testing.T) {
 }
 
 func TestWalkSkipsDirectories(t *testing.T) {
-	fs := newTestFS(t, replicatest.NewMem(1), store.Options{})
+	fs := newTestFS(t, kvtest.NewMem(1), store.Options{})
 	for i := range 3 {
 		require.NoError(t, fs.Put(t.Context(), fmt.Sprintf("/r/%d/f", i), nil))
 	}

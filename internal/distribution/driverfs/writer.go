@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // Writer writes a file. Its data is durable after Close, and readable after
@@ -267,7 +267,7 @@ func (w *Writer) store(ctx context.Context, op string, state format.State) error
 		case !now.Alive():
 			return ErrNotExist
 		case !now.Same(w.base):
-			return replica.ErrConcurrent
+			return quorum.ErrConcurrent
 		case len(w.attrs) > 0:
 			// An upload stays listed until it ends, so only its record is written. A
 			// concurrent deletion wins over this timestamp.

@@ -17,7 +17,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // ErrNeeded means that the storage has images in Distribution's layout.
@@ -117,7 +118,7 @@ func (c *Converter) Progress() Progress {
 // Run converts all images. After an error or a crash, the next run resumes. Every group
 // must be reachable. Other programs may use the store meanwhile.
 func (c *Converter) Run(ctx context.Context) (*Report, error) {
-	err := c.run(replica.UseReserve(ctx)) // safe on a full disk, because as many old records are removed as new ones are written
+	err := c.run(kv.UseReserve(ctx)) // safe on a full disk, because as many old records are removed as new ones are written
 	r := &Report{DryRun: c.opt.DryRun, Problems: c.problems}
 	for _, one := range c.converted {
 		if one.Counts == (Counts{}) {
@@ -328,7 +329,7 @@ func (c *Converter) convertItem(ctx context.Context, r *repository, p images.Pro
 		defer r.mu.Unlock()
 		*count++
 		return nil
-	case ctx.Err() == nil && (replica.LostEverywhere(err) || slices.ContainsFunc(refusals, func(r error) bool { return errors.Is(err, r) })):
+	case ctx.Err() == nil && (quorum.LostEverywhere(err) || slices.ContainsFunc(refusals, func(r error) bool { return errors.Is(err, r) })):
 		p.Repository, p.Reason = r.name, err.Error()
 		c.mu.Lock()
 		defer c.mu.Unlock()

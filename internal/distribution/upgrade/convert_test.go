@@ -25,12 +25,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // former is a store in the layout of Distribution, with a record of its contents.
 type former struct {
-	*replicatest.Mem
+	*kvtest.Mem
 	t       *testing.T
 	uploads int
 	pushed  []pushed
@@ -45,7 +45,7 @@ type pushed struct {
 }
 
 func newFormer(t *testing.T, groups ...uint32) *former {
-	return &former{Mem: replicatest.NewMem(groups...), t: t, tags: make(map[string]digest.Digest)}
+	return &former{Mem: kvtest.NewMem(groups...), t: t, tags: make(map[string]digest.Digest)}
 }
 
 // open returns a new Store, as a restarted process would have.

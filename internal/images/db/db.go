@@ -16,7 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
@@ -135,7 +135,7 @@ func (db *DB) Detach(ctx context.Context) (context.Context, context.CancelFunc) 
 // DetachFreeing is Detach for an operation that frees space. It works on a full
 // disk.
 func (db *DB) DetachFreeing(ctx context.Context) (context.Context, context.CancelFunc) {
-	return db.Detach(replica.UseReserve(ctx))
+	return db.Detach(kv.UseReserve(ctx))
 }
 
 // Concurrently runs independent steps and waits for all of them. An error does
@@ -172,7 +172,7 @@ const maxAttempts = 30
 var ErrConflict = errors.New("changed by another request at the same time")
 
 // Retry calls f with a new timestamp until it returns neither ErrConflict nor
-// replica.ErrStale.
+// kv.ErrStale.
 func (db *DB) Retry(ctx context.Context, what string, f func(ts format.Timestamp) error) error {
 	return db.RetryFrom(ctx, db.records.Now(), what, f)
 }
@@ -186,7 +186,7 @@ func (db *DB) RetryFrom(ctx context.Context, ts format.Timestamp, what string, f
 			ts = db.records.Now()
 		}
 		err := f(ts)
-		if !errors.Is(err, ErrConflict) && !errors.Is(err, replica.ErrStale) {
+		if !errors.Is(err, ErrConflict) && !errors.Is(err, kv.ErrStale) {
 			return err
 		}
 		pause := ts.Spread(time.Millisecond << min(attempt, 6))

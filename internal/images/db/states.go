@@ -9,7 +9,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Restorable reports whether a manifest is deleted and still has its content.
@@ -107,7 +107,7 @@ func (db *DB) KeepBlob(ctx context.Context, old *format.Record) (*format.Record,
 		if err == nil {
 			return &revived, nil
 		}
-		if !errors.Is(err, replica.ErrStale) {
+		if !errors.Is(err, kv.ErrStale) {
 			return nil, err
 		}
 		if old, err = db.records.Read(ctx, old.Name); err != nil {

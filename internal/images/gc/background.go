@@ -12,7 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
@@ -275,7 +275,7 @@ func (c *Collector) runOnce(ctx context.Context) {
 // runs only waste work, so the lease is not renewed during a run and expires
 // before the holder's next one.
 func (c *Collector) takeLease(ctx context.Context, holder string) (bool, error) {
-	ctx = replica.Reclaim(ctx)
+	ctx = kv.Reclaim(ctx)
 	rec, err := c.records.Read(ctx, db.CollectorLeaseKey)
 	if err != nil {
 		return false, err

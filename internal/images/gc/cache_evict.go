@@ -14,7 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
@@ -80,7 +80,7 @@ type eviction struct {
 // evict runs an eviction and returns the bytes that it dropped from the mirror
 // list. c.turn must be held. Every group must answer.
 func (c *Cache) evict(ctx context.Context, e eviction) (freed int64, err error) {
-	ctx = replica.Reclaim(ctx)
+	ctx = kv.Reclaim(ctx)
 	if err := c.records.Settle(ctx); err != nil {
 		return 0, err
 	}
@@ -307,7 +307,7 @@ func (e *eviction) remove(ctx context.Context, repository string, parts []part) 
 			if i == 0 {
 				return false, nil
 			}
-		case errors.Is(err, ErrPushInProgress), errors.Is(err, db.ErrConflict), errors.Is(err, replica.ErrStale): // a review will finish the removal
+		case errors.Is(err, ErrPushInProgress), errors.Is(err, db.ErrConflict), errors.Is(err, kv.ErrStale): // a review will finish the removal
 		case err != nil:
 			return false, fmt.Errorf("remove the mirrored image %s@%s: %w", repository, p.digest, err)
 		}

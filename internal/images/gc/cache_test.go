@@ -22,7 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 var cacheRuns = flag.Int("cache.runs", 6, "how many seeds TestCacheModel plays")
@@ -48,7 +48,7 @@ type cacheNode struct {
 // restart replaces registry i with a new one that has no in-memory state.
 func (w *cacheModel) restart(i int) { w.restartOn(i, w.Groups) }
 
-func (w *cacheModel) restartOn(i int, groups replica.Store) {
+func (w *cacheModel) restartOn(i int, groups kv.Store) {
 	records, err := store.New(groups, store.Options{ChunkSize: 128 << 10, Now: w.DB().Options().Now})
 	require.NoError(w.T, err)
 	w.T.Cleanup(func() { require.NoError(w.T, records.Close()) })

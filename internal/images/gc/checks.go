@@ -388,7 +388,7 @@ func (r *collection) reviewUpload(ctx context.Context, review db.Review) error {
 	return r.reschedule(ctx, review)
 }
 
-// abandonUpload ends an upload and discards its content. It fails with replica.ErrStale if
+// abandonUpload ends an upload and discards its content. It fails with kv.ErrStale if
 // a client has resumed the upload, which renews it first.
 func (r *collection) abandonUpload(ctx context.Context, rec *format.Record) error {
 	if !rec.Content.Empty() {

@@ -17,8 +17,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // wall is a wall clock that the test sets.
@@ -54,9 +55,9 @@ func (w *wall) begin(t *testing.T, groups replica.Store) (*images.Store, *store.
 
 const year = 365 * 24 * time.Hour
 
-func eachMem(t *testing.T, f func(t *testing.T, groups *replicatest.Mem)) {
-	t.Run("1 group", func(t *testing.T) { f(t, replicatest.NewMem(1)) })
-	t.Run("3 groups", func(t *testing.T) { f(t, replicatest.NewMem(1, 2, 3)) })
+func eachMem(t *testing.T, f func(t *testing.T, groups *kvtest.Mem)) {
+	t.Run("1 group", func(t *testing.T) { f(t, kvtest.NewMem(1)) })
+	t.Run("3 groups", func(t *testing.T) { f(t, kvtest.NewMem(1, 2, 3)) })
 }
 
 // runOnce runs one round of a registry's periodic background work.
@@ -208,7 +209,7 @@ func TestClockThatWasAYearAhead(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
-	eachMem(t, func(t *testing.T, groups *replicatest.Mem) {
+	eachMem(t, func(t *testing.T, groups *kvtest.Mem) {
 		w := &wall{now: time.Now()}
 		s, _ := w.begin(t, groups)
 		old := imagestest.PutImage(t, s, "r", 1, "old", "moved", "untagged")
@@ -259,7 +260,7 @@ func TestClockThatWasAYearAhead(t *testing.T) {
 		read()
 		refused := func(err error) {
 			t.Helper()
-			var clock *replica.ClockError
+			var clock *quorum.ClockError
 			require.ErrorAs(t, err, &clock)
 			require.InDelta(t, year.Hours(), clock.Ahead().Hours(), 1)
 			require.NotEmpty(t, clock.Record)
@@ -332,7 +333,7 @@ func TestClockThatWasAYearAhead(t *testing.T) {
 // Rewriting preserves the order of versions on groups that have missed writes,
 // so the acknowledged version stays the newest.
 func TestRewrittenCopiesKeepTheirOrder(t *testing.T) {
-	groups := replicatest.NewMem(1, 2, 3)
+	groups := kvtest.NewMem(1, 2, 3)
 	w := &wall{now: time.Now().Add(year)}
 	s, _ := w.begin(t, groups)
 	first, second := imagestest.PutImage(t, s, "r", 1, "v"), imagestest.PutImage(t, s, "r", 2)
@@ -357,7 +358,7 @@ func TestRewrittenCopiesKeepTheirOrder(t *testing.T) {
 // The rewrite detects a registry that writes concurrently, and loses none of
 // its writes.
 func TestRewriteNoticesARunningRegistry(t *testing.T) {
-	groups := replicatest.NewMem(1)
+	groups := kvtest.NewMem(1)
 	w := &wall{now: time.Now().Add(year)}
 	s, _ := w.begin(t, groups)
 	imagestest.PutImage(t, s, "r", 1, "v")

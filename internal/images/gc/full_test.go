@@ -17,7 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // fullStore simulates groups whose disks are full except for the reserve.
@@ -26,8 +26,8 @@ type fullStore struct {
 	from atomic.Uint32 // the first full group, or 0 if none is full
 }
 
-func (s *fullStore) Write(ctx context.Context, group uint32, key string, w replica.Write) error {
-	if from := s.from.Load(); from > 0 && group >= from && !replica.UsesReserve(ctx) {
+func (s *fullStore) Write(ctx context.Context, group uint32, key string, w kv.Write) error {
+	if from := s.from.Load(); from > 0 && group >= from && !kv.UsesReserve(ctx) {
 		return wire.ErrNoSpace
 	}
 	return s.Store.Write(ctx, group, key, w)

@@ -20,7 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // interrupted wraps a registry's storage. After a number of operations, it
@@ -73,14 +73,14 @@ func (s *interrupted) begin() error {
 	return nil
 }
 
-func (s *interrupted) Read(ctx context.Context, group uint32, key string, offset, size uint64) (replica.Value, error) {
+func (s *interrupted) Read(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
 	if err := s.begin(); err != nil {
-		return replica.Value{}, err
+		return kv.Value{}, err
 	}
 	return s.MemStore.Read(ctx, group, key, offset, size)
 }
 
-func (s *interrupted) Write(ctx context.Context, group uint32, key string, w replica.Write) error {
+func (s *interrupted) Write(ctx context.Context, group uint32, key string, w kv.Write) error {
 	if err := s.begin(); err != nil {
 		return err
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
@@ -86,7 +86,7 @@ func (c *Collector) removeOrphanedNamesAfterStart(ctx context.Context) {
 	if sleep.For(ctx, c.pushTimeout()+orphanedNamesDelay) != nil {
 		return
 	}
-	ctx = replica.Reclaim(ctx)
+	ctx = kv.Reclaim(ctx)
 	r := &collection{Collector: c, now: c.opt.Now()}
 	cursor, err := r.readCursor(ctx)
 	if err == nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // mortal simulates a process that crashes just before a chosen write.
@@ -23,7 +23,7 @@ type mortal struct {
 	left atomic.Int64 // writes remaining until the crash
 }
 
-func (m *mortal) Write(ctx context.Context, group uint32, key string, w replica.Write) error {
+func (m *mortal) Write(ctx context.Context, group uint32, key string, w kv.Write) error {
 	if m.left.Add(-1) < 0 {
 		return errors.New("the process was killed")
 	}

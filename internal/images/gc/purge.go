@@ -11,7 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Purge is a request to remove a manifest or blob immediately and permanently.
@@ -56,7 +56,7 @@ func (c *Collector) Purge(ctx context.Context, request Purge) (done Purged, err 
 	if err := images.CheckDigest(request.Digest); err != nil {
 		return done, err
 	}
-	ctx = replica.Reclaim(ctx)
+	ctx = kv.Reclaim(ctx)
 	if !request.DryRun {
 		if err := c.records.Settle(ctx); err != nil {
 			return done, fmt.Errorf("purge: %w", err)

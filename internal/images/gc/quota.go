@@ -10,7 +10,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // QuotaUsage is the usage of a quota by one repository or prefix. It includes the layers of
@@ -128,7 +128,7 @@ func (c *Collector) FreeQuota(ctx context.Context, repositories []string) (Resul
 		}
 		r.only[repository] = true
 	}
-	ctx = replica.Reclaim(ctx)
+	ctx = kv.Reclaim(ctx)
 	if err := c.records.Settle(ctx); err != nil {
 		return r.Result, fmt.Errorf("free quota: %w", err)
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Expired is a tag, or an untagged manifest, that a retention rule deletes.
@@ -43,7 +43,7 @@ func (e *Expired) String() string {
 // can be restored within the grace period. It reads the lists of all
 // repositories that have rules, and deletes nothing unless all groups answer.
 func (c *Collector) ApplyRetention(ctx context.Context, dry bool, report func(Expired)) error {
-	ctx = replica.UseReserve(ctx)
+	ctx = kv.UseReserve(ctx)
 	if c.opt.Origin != "" {
 		if err := c.images.CheckOrigin(ctx); err != nil {
 			return err

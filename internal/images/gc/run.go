@@ -12,7 +12,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
@@ -96,7 +96,7 @@ type collection struct {
 // period later to include reviews that arrived late. Their lists are then
 // removed. The next run continues an interrupted one.
 func (c *Collector) Run(ctx context.Context, opt RunOptions) (Result, error) {
-	ctx = replica.Reclaim(ctx)
+	ctx = kv.Reclaim(ctx)
 	r := &collection{Collector: c, dryRun: opt.DryRun, report: opt.Found, seen: make(map[string]bool), now: c.opt.Now()}
 	if opt.Rate > 0 {
 		r.rate = rate.NewLimiter(rate.Limit(opt.Rate), 1)
@@ -200,7 +200,7 @@ func (r *collection) writeCursor(ctx context.Context, c reviewCursor) error {
 		State: format.StateFile, Timestamp: ts, Mtime: ts, Name: db.CollectorCursorKey,
 		Inline: fmt.Appendf(nil, "%d %d %d", c.due, c.final, c.orphansUntil.Unix()),
 	})
-	if errors.Is(err, replica.ErrStale) {
+	if errors.Is(err, kv.ErrStale) {
 		return nil // another registry is ahead
 	}
 	return err
@@ -292,7 +292,7 @@ func (r *collection) review(ctx context.Context, review db.Review) error {
 	case db.ReviewRemoval:
 		err = r.reviewRemoval(ctx, review)
 	}
-	if errors.Is(err, replica.ErrStale) || errors.Is(err, db.ErrConflict) {
+	if errors.Is(err, kv.ErrStale) || errors.Is(err, db.ErrConflict) {
 		return r.postpone(ctx, review)
 	}
 	return err

@@ -9,7 +9,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
@@ -64,7 +64,7 @@ func (c *Collector) isIdle(rec *format.Record) bool {
 // freeSpace removes idle uploads from a full disk, longest idle first, until it
 // reaches the target described at minFreedBytes.
 func (c *Collector) freeSpace(ctx context.Context) (uploads int, bytes int64, err error) {
-	ctx = replica.Reclaim(ctx)
+	ctx = kv.Reclaim(ctx)
 	var idle []*format.Record
 	all := int64(0)
 	err = c.eachUnfinished(ctx, func(u UnfinishedUpload, rec *format.Record) {
@@ -87,7 +87,7 @@ func (c *Collector) freeSpace(ctx context.Context) (uploads int, bytes int64, er
 		} else if err == nil {
 			continue
 		}
-		if errors.Is(err, replica.ErrStale) {
+		if errors.Is(err, kv.ErrStale) {
 			continue // the client has resumed it
 		}
 		if err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 func Index(t testing.TB, children ...v1.Descriptor) []byte {
@@ -41,7 +41,7 @@ func PutBlobAs(t testing.TB, s *images.Store, repository string, algorithm diges
 	return v1.Descriptor{MediaType: v1.MediaTypeImageLayer, Digest: d, Size: int64(len(content))}
 }
 
-func NewStore(t testing.TB, groups replica.Store, opt db.Options) *images.Store {
+func NewStore(t testing.TB, groups kv.Store, opt db.Options) *images.Store {
 	t.Helper()
 	records, err := store.New(groups, store.Options{ChunkSize: 128 << 10})
 	require.NoError(t, err)

@@ -13,7 +13,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Values returns the newest copy of each record.
@@ -88,7 +88,7 @@ func (s *MemStore) do(ctx context.Context, group uint32, op, key string, f func(
 	return f(s.Records[group])
 }
 
-func (s *MemStore) Read(ctx context.Context, group uint32, key string, offset, size uint64) (v replica.Value, err error) {
+func (s *MemStore) Read(ctx context.Context, group uint32, key string, offset, size uint64) (v kv.Value, err error) {
 	err = s.do(ctx, group, "read", key, func(m map[string]MemValue) error {
 		r, ok := m[key]
 		switch {
@@ -101,13 +101,13 @@ func (s *MemStore) Read(ctx context.Context, group uint32, key string, offset, s
 		if size > 0 && size < uint64(len(data)) {
 			data = data[:size]
 		}
-		v = replica.NewValue(slices.Clone(data), uint64(len(r.Data)), nil)
+		v = kv.NewValue(slices.Clone(data), uint64(len(r.Data)), nil)
 		return nil
 	})
 	return v, err
 }
 
-func (s *MemStore) Write(ctx context.Context, group uint32, key string, w replica.Write) error {
+func (s *MemStore) Write(ctx context.Context, group uint32, key string, w kv.Write) error {
 	return s.do(ctx, group, "write", key, func(m map[string]MemValue) error {
 		old, ok := m[key]
 		if ok && (w.IfNotNewer && old.Ts > w.Timestamp || w.IfSum != nil && sha512.Sum512(old.Data) != *w.IfSum) {

@@ -16,7 +16,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // Options configure an audit. Fields without a default must be set.
@@ -297,7 +298,7 @@ func (a *audit) gatherManifest(ctx context.Context, repository string, d digest.
 	a.facts.addOnce(placeOf(placeCatalog, "", ""), string(factListed)+repository)
 	a.addToLedgers(repository, db.QuotaItem{Kind: db.ItemManifest, Repository: repository, Digest: d})
 	doc, err := a.Document(ctx, d, rec)
-	if replica.LostEverywhere(err) {
+	if quorum.LostEverywhere(err) {
 		if now, err := a.records.Read(ctx, rec.Name); err != nil || a.laterPass || !db.Visible(now) && !db.Unreadable(now) {
 			return err
 		}
@@ -345,7 +346,7 @@ func (a *audit) report(f check.Finding, repair func() error) {
 		}
 		if a.Repair {
 			err := repair()
-			if errors.Is(err, replica.ErrStale) || errors.Is(err, db.ErrConflict) {
+			if errors.Is(err, kv.ErrStale) || errors.Is(err, db.ErrConflict) {
 				return
 			}
 			if f.Repaired = err == nil; err != nil {

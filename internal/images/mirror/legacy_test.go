@@ -10,7 +10,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // Content cached in single-upstream mode is reused after switching to several
@@ -23,7 +23,7 @@ func TestLegacyCacheIsReused(t *testing.T) {
 	image, layer := hub.image(t, "library/alpine:3", []byte("alpine"))
 	index := hub.index(t, "library/alpine:all", image)
 	hub.image(t, "library/alpine:4", []byte("never pulled"))
-	groups := replicatest.NewMem(1)
+	groups := kvtest.NewMem(1)
 	open := func(opt images.Options) *images.Store {
 		records, err := store.New(groups, store.Options{ChunkSize: 1 << 20})
 		require.NoError(t, err)

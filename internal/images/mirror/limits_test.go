@@ -15,7 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // left adds Docker Hub's rate limit headers with n pulls remaining, and lets
@@ -102,7 +102,7 @@ func TestUpstreamsAreIndependent(t *testing.T) {
 	t.Parallel()
 	const most, wanted = 8, 40
 	dead, alive := newOrigin(t), newOrigin(t)
-	kept, registries := newRegistriesOn(t, replicatest.NewMem(1), store.Options{ChunkSize: 1 << 20, WriteMemory: (most + 4) * format.BlockSize},
+	kept, registries := newRegistriesOn(t, kvtest.NewMem(1), store.Options{ChunkSize: 1 << 20, WriteMemory: (most + 4) * format.BlockSize},
 		named("dead.example", dead), named("docker.io", alive))
 	s := serveRegistries(t, kept, registries)
 	registries.Mirrors()[0].LimitDownloads(most)

@@ -21,7 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 func TestMain(m *testing.M) {
@@ -43,8 +43,8 @@ type origin struct {
 	fault func(w http.ResponseWriter, r *http.Request) (done bool)
 }
 
-func newStore(t testing.TB, opt images.Options) (*images.Store, *replicatest.Mem) {
-	groups := replicatest.NewMem(1)
+func newStore(t testing.TB, opt images.Options) (*images.Store, *kvtest.Mem) {
+	groups := kvtest.NewMem(1)
 	records, err := store.New(groups, store.Options{ChunkSize: 1 << 20, Now: opt.Now})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, records.Close()) })
@@ -131,7 +131,7 @@ type testMirror struct {
 	*mirror.Mirror
 	t      testing.TB
 	url    string
-	groups *replicatest.Mem
+	groups *kvtest.Mem
 	client *http.Client
 }
 

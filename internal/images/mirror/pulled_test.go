@@ -12,7 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // A pull under any name of a cached image counts as a use, so eviction picks
@@ -26,7 +26,7 @@ func TestPullsOfTheCacheCount(t *testing.T) {
 			}
 			var hours atomic.Int64
 			now := func() time.Time { return time.Unix(1_700_000_000, 0).Add(time.Duration(hours.Load()) * time.Hour) }
-			records, err := store.New(replicatest.NewMem(1), store.Options{Now: now})
+			records, err := store.New(kvtest.NewMem(1), store.Options{Now: now})
 			require.NoError(t, err)
 			t.Cleanup(func() { require.NoError(t, records.Close()) })
 			kept, err := images.New(records, images.Options{})

@@ -23,7 +23,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // several is a registry that holds pushed images and mirrors several upstreams.
@@ -45,10 +45,10 @@ func serveRegistries(t testing.TB, s *images.Store, r *mirror.Registries) *sever
 }
 
 func newRegistries(t testing.TB, list ...mirror.Registry) (*images.Store, *mirror.Registries) {
-	return newRegistriesOn(t, replicatest.NewMem(1), store.Options{ChunkSize: 1 << 20}, list...)
+	return newRegistriesOn(t, kvtest.NewMem(1), store.Options{ChunkSize: 1 << 20}, list...)
 }
 
-func newRegistriesOn(t testing.TB, groups *replicatest.Mem, opt store.Options, list ...mirror.Registry) (*images.Store, *mirror.Registries) {
+func newRegistriesOn(t testing.TB, groups *kvtest.Mem, opt store.Options, list ...mirror.Registry) (*images.Store, *mirror.Registries) {
 	records, err := store.New(groups, opt)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, records.Close()) })

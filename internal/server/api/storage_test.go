@@ -16,7 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // faulty is a store of images in memory that fails on demand.
@@ -115,28 +115,28 @@ type value struct {
 
 func (g *group) Groups() []uint32 { return []uint32{1} }
 
-func (g *group) Read(ctx context.Context, _ uint32, key string, offset, size uint64) (replica.Value, error) {
+func (g *group) Read(ctx context.Context, _ uint32, key string, offset, size uint64) (kv.Value, error) {
 	g.ops.Add(1)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	v, ok := g.values[key]
 	switch {
 	case ctx.Err() != nil:
-		return replica.Value{}, ctx.Err()
+		return kv.Value{}, ctx.Err()
 	case !ok:
-		return replica.Value{}, wire.ErrNotFound
+		return kv.Value{}, wire.ErrNotFound
 	case offset >= uint64(len(v.data)):
-		return replica.Value{}, wire.ErrTooBig
+		return kv.Value{}, wire.ErrTooBig
 	}
 	data := v.data[offset:]
 	if size > 0 && size < uint64(len(data)) {
 		data = data[:size]
 	}
 	g.bytes.Add(int64(len(data)))
-	return replica.NewValue(slices.Clone(data), uint64(len(v.data)), nil), nil
+	return kv.NewValue(slices.Clone(data), uint64(len(v.data)), nil), nil
 }
 
-func (g *group) Write(_ context.Context, _ uint32, key string, w replica.Write) error {
+func (g *group) Write(_ context.Context, _ uint32, key string, w kv.Write) error {
 	g.ops.Add(1)
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -19,7 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/metrics"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // everything returns sources that provide every metric.
@@ -35,7 +35,7 @@ func everything() metrics.Sources {
 			return []elliptics.RemoteStatus{{Address: "db1:1025:2", Stats: elliptics.RequestStats{Buckets: buckets}}}
 		},
 		Storage: func() store.Stats {
-			return store.Stats{Stats: replica.Stats{Need: 1, Groups: []replica.GroupStats{{Group: 1, Repaired: map[string]uint64{"record": 1}}}}}
+			return store.Stats{Stats: quorum.Stats{Need: 1, Groups: []quorum.GroupStats{{Group: 1, Repaired: map[string]uint64{"record": 1}}}}}
 		},
 		Stores:  func() []node.StoreStatus { return []node.StoreStatus{{Group: 1, Open: true}} },
 		Garbage: func() gc.Stats { return gc.Stats{Last: now, Completed: now} },

@@ -21,7 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // site is a Handler on images in memory.
@@ -62,7 +62,7 @@ func everything(name string) Viewer {
 func newSite(t testing.TB, change ...func(*Options)) *site {
 	s := &site{t: t, people: &people{everything("alice")}, log: new(bytes.Buffer)}
 	now := func() time.Time { return time.Now().Add(-time.Duration(s.ago.Load())) }
-	records, err := store.New(replicatest.NewMem(1), store.Options{ChunkSize: 4 << 20, Now: now})
+	records, err := store.New(kvtest.NewMem(1), store.Options{ChunkSize: 4 << 20, Now: now})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, records.Close()) })
 	s.images, err = images.New(records, images.Options{Now: now})

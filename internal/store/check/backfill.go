@@ -13,7 +13,8 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // parallelChunks and parallelRecords limit the concurrent copies. The limit for small records is
@@ -71,7 +72,7 @@ var errIncomplete = errors.New("could not be backfilled yet")
 
 // backfill copies the missing records to the target groups. all holds the sync states from before
 // the backfill.
-func (c *Checker) backfill(ctx context.Context, all map[uint32]replica.SyncState, targets []uint32) (backfilled []uint32, err error) {
+func (c *Checker) backfill(ctx context.Context, all map[uint32]kv.SyncState, targets []uint32) (backfilled []uint32, err error) {
 	// A write that the lost disk had accepted may still reach another group and be acknowledged.
 	// Wait until all such writes have timed out.
 	for _, g := range targets {
@@ -90,7 +91,7 @@ func (c *Checker) backfill(ctx context.Context, all map[uint32]replica.SyncState
 		return nil, context.Cause(ctx)
 	}
 	// A missing node may hold the only remaining copy of an acknowledged write.
-	ctx = replica.RequireAllNodes(ctx)
+	ctx = kv.RequireAllNodes(ctx)
 	census, err := c.Count(ctx, nil)
 	if err != nil {
 		return nil, err
@@ -107,7 +108,7 @@ func (c *Checker) backfill(ctx context.Context, all map[uint32]replica.SyncState
 		}
 		for g := range all {
 			if now[g].LostAt != all[g].LostAt {
-				return nil, fmt.Errorf("group %d lost records during the backfill: %w", g, replica.ErrStale)
+				return nil, fmt.Errorf("group %d lost records during the backfill: %w", g, kv.ErrStale)
 			}
 		}
 	}
@@ -115,7 +116,7 @@ func (c *Checker) backfill(ctx context.Context, all map[uint32]replica.SyncState
 }
 
 // outOfSync lists the groups that are not in sync.
-func outOfSync(all map[uint32]replica.SyncState) (groups []uint32) {
+func outOfSync(all map[uint32]kv.SyncState) (groups []uint32) {
 	for g, m := range all {
 		if !m.InSync {
 			groups = append(groups, g)
@@ -205,8 +206,8 @@ func (c *Checker) backfillLog(ctx context.Context, s *Copies, targets []uint32) 
 	}
 	logs := make([][]byte, len(c.groups.IDs))
 	for i, g := range c.groups.IDs {
-		tail, err := c.groups.ReadTail(ctx, g, n.Key, replica.Mark{})
-		if err != nil && !replica.IsDamage(err) {
+		tail, err := c.groups.ReadTail(ctx, g, n.Key, quorum.Mark{})
+		if err != nil && !kv.IsDamage(err) {
 			return fmt.Errorf("group %d: %s: %w", g, n.Key, err)
 		}
 		logs[i] = tail.Data
@@ -222,7 +223,7 @@ func (c *Checker) backfillLog(ctx context.Context, s *Copies, targets []uint32) 
 		if len(lacks) == 0 {
 			continue
 		}
-		err := c.groups.Store.Write(ctx, g, n.Key, replica.Write{Data: [][]byte{lacks}, Timestamp: s.newest(), Flags: s.flags(), Append: true})
+		err := c.groups.Store.Write(ctx, g, n.Key, kv.Write{Data: [][]byte{lacks}, Timestamp: s.newest(), Flags: s.flags(), Append: true})
 		if err != nil {
 			return fmt.Errorf("group %d: %s: %w", g, n.Key, err)
 		}
@@ -236,9 +237,9 @@ func (c *Checker) backfillLog(ctx context.Context, s *Copies, targets []uint32) 
 // It uses two phases. The first marks the groups with a group count of 0, which readers ignore, so
 // that an interruption cannot leave a part of the groups outside the quorum. The second sets the
 // count.
-func (c *Checker) initSyncState(ctx context.Context, groups map[uint32]replica.SyncState) error {
+func (c *Checker) initSyncState(ctx context.Context, groups map[uint32]kv.SyncState) error {
 	of, old := len(groups), maps.Clone(groups)
-	maps.DeleteFunc(old, func(_ uint32, m replica.SyncState) bool { return m.LostAt > 0 })
+	maps.DeleteFunc(old, func(_ uint32, m kv.SyncState) bool { return m.LostAt > 0 })
 	if len(old) == 0 {
 		old = groups
 	} else if len(old) < of-of/2 {

@@ -21,8 +21,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // server is a node for one group, whose disk can be replaced.
@@ -241,7 +242,7 @@ func TestWipedServerIsBackfilled(t *testing.T) {
 
 // A backfill must not succeed if its source is wiped while it runs.
 func TestSourceIsWipedDuringBackfill(t *testing.T) {
-	groups := replicatest.NewMem(1, 2, 3)
+	groups := kvtest.NewMem(1, 2, 3)
 	for g := range uint32(3) {
 		require.NoError(t, groups.MarkInSync(t.Context(), g+1, 0, 3))
 	}
@@ -259,30 +260,30 @@ func TestSourceIsWipedDuringBackfill(t *testing.T) {
 
 // wipedAtScan wipes group 2 before the first scan.
 type wipedAtScan struct {
-	*replicatest.Mem
+	*kvtest.Mem
 	once sync.Once
 }
 
-func (s *wipedAtScan) Scan(ctx context.Context, group uint32, first, last wire.ID, f func(replica.Found) error) error {
+func (s *wipedAtScan) Scan(ctx context.Context, group uint32, first, last wire.ID, f func(kv.Found) error) error {
 	s.once.Do(func() { s.ReplaceDisk(2) })
 	return s.Mem.Scan(ctx, group, first, last, f)
 }
 
 // staleState is the view of a registry that does not know that another registry has marked the
 // groups as in sync.
-type staleState struct{ *replicatest.Mem }
+type staleState struct{ *kvtest.Mem }
 
-func (staleState) SyncState(context.Context, uint32) (replica.SyncState, error) {
-	return replica.SyncState{}, nil
+func (staleState) SyncState(context.Context, uint32) (kv.SyncState, error) {
+	return kv.SyncState{}, nil
 }
 
-func (s staleState) RefreshSyncState(ctx context.Context, group uint32) (replica.SyncState, error) {
+func (s staleState) RefreshSyncState(ctx context.Context, group uint32) (kv.SyncState, error) {
 	return s.Mem.SyncState(ctx, group)
 }
 
 // A registry with an outdated view does not mistake a new disk for a group of a new cluster.
 func TestRegistryWithStaleStateBackfills(t *testing.T) {
-	groups := replicatest.NewMem(1, 2, 3)
+	groups := kvtest.NewMem(1, 2, 3)
 	rec := &format.Record{Name: "tag:r:v1", State: format.StateFile, Timestamp: 1}
 	require.NoError(t, newStore(t, groups).Groups().WriteRecord(t.Context(), rec))
 	for g := range uint32(3) {
@@ -304,7 +305,7 @@ func TestRegistryWithStaleStateBackfills(t *testing.T) {
 // deleted in the meantime do not come back.
 func TestRemovedGroupReturns(t *testing.T) {
 	servers := startServers(t)
-	write := func(gs *replica.Groups, version string) {
+	write := func(gs *quorum.Groups, version string) {
 		for _, name := range []string{"tag:r:moved", "token:revoked"} {
 			require.NoError(t, gs.WriteRecord(t.Context(), &format.Record{Name: name, State: format.StateFile, Timestamp: gs.Clock.Next(), Inline: []byte(version)}))
 		}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // LoadTrash reads the trash logs, so that content that awaits removal is not reported as orphaned.
@@ -118,7 +118,7 @@ func (c *Checker) isNeeded(ctx context.Context, n store.Name) (bool, error) {
 		return true, nil
 	}
 	needed, _, err := c.store.Needed(ctx, n.Content, []string{n.Path})
-	if replica.IsDamage(err) {
+	if kv.IsDamage(err) {
 		return true, nil
 	}
 	return needed[n.Extent], err
@@ -148,10 +148,10 @@ func (c *Checker) exists(ctx context.Context, key string) (bool, error) {
 	for _, g := range c.groups.IDs {
 		v, err := c.groups.Store.Read(ctx, g, key, 0, 1)
 		v.Release()
-		if err == nil || replica.IsDamage(err) {
+		if err == nil || kv.IsDamage(err) {
 			return true, nil
 		}
-		if !replica.IsLost(err) {
+		if !kv.IsLost(err) {
 			return false, err
 		}
 	}

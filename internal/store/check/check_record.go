@@ -7,7 +7,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Overlay checks the data that another package keeps in the store in its own format: records whose
@@ -94,7 +94,7 @@ func (c *Checker) checkNamed(ctx context.Context, name string) (findings []Findi
 // interrupted move has left at two paths.
 func (c *Checker) checkOwned(ctx context.Context, rec *format.Record) (findings []Finding, err error) {
 	o, err := c.store.ReadOwners(ctx, rec.Content.ID)
-	if err != nil && !replica.IsDamage(err) {
+	if err != nil && !kv.IsDamage(err) {
 		return nil, err
 	}
 	at := slices.Index(o.Paths, rec.Name)
@@ -151,16 +151,16 @@ func (c *Checker) origin(ctx context.Context, rec *format.Record) (string, error
 	x := rec.Content.Extents[0]
 	key := format.ChunkKey(x.ID, 0)
 	for _, g := range c.groups.IDs {
-		n, err := store.Identify(ctx, c.scanner, g, replica.Found{ID: c.scanner.ID(key), Flags: format.FlagsChunk})
+		n, err := store.Identify(ctx, c.scanner, g, kv.Found{ID: c.scanner.ID(key), Flags: format.FlagsChunk})
 		if err == nil {
 			return n.Path, nil
 		}
-		if !replica.IsLost(err) {
+		if !kv.IsLost(err) {
 			return "", err
 		}
 		last = err
 	}
-	if replica.IsLost(last) {
+	if kv.IsLost(last) {
 		return rec.Name, nil // scrub reports the lost chunk
 	}
 	return "", last
@@ -169,7 +169,7 @@ func (c *Checker) origin(ctx context.Context, rec *format.Record) (string, error
 // checkOwner finds the owner log of content that no file refers to.
 func (c *Checker) checkOwner(ctx context.Context, n store.Name) ([]Finding, error) {
 	o, err := c.store.ReadOwners(ctx, n.Content)
-	if replica.IsDamage(err) {
+	if kv.IsDamage(err) {
 		return []Finding{{Problem: "damaged owner record", Key: n.Key, Remedy: "run scrub to restore it from another group"}}, nil
 	}
 	if err != nil || !c.Old(o.Timestamp) {

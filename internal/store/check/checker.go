@@ -13,7 +13,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // Options configure a Checker.
@@ -43,8 +44,8 @@ type Options struct {
 // Backfill.
 type Checker struct {
 	store   *store.Store
-	groups  *replica.Groups
-	scanner replica.Scanner
+	groups  *quorum.Groups
+	scanner kv.Scanner
 	opt     Options
 
 	mu         sync.Mutex
@@ -62,7 +63,7 @@ const maxCached = 100_000
 
 // NewChecker returns a checker for a store whose groups can be scanned.
 func NewChecker(s *store.Store, opt Options) (*Checker, error) {
-	scanner, ok := s.Groups().Store.(replica.Scanner)
+	scanner, ok := s.Groups().Store.(kv.Scanner)
 	if !ok {
 		return nil, errors.New("this storage cannot list its records")
 	}
@@ -136,8 +137,8 @@ func (c *Checker) Throttle(ctx context.Context, n int) error {
 // Copies describes the replicas of one record.
 type Copies struct {
 	ID     wire.ID
-	copies []replica.Found // indexed like Groups.IDs; zero if the group has no replica
-	loaded []replica.Value // the data that Load has read, indexed like copies; nil if none
+	copies []kv.Found // indexed like Groups.IDs; zero if the group has no replica
+	loaded []kv.Value // the data that Load has read, indexed like copies; nil if none
 }
 
 // Kind returns the kind of record according to its user flags.
@@ -193,7 +194,7 @@ func (c *Checker) Count(ctx context.Context, seen func(records int)) (Census, er
 	var mu sync.Mutex
 	total := 0
 	err := c.eachGroup(ctx, func(ctx context.Context, i int, g uint32) error {
-		return c.scanner.Scan(ctx, g, wire.ID{}, store.MaxID, func(f replica.Found) error {
+		return c.scanner.Scan(ctx, g, wire.ID{}, store.MaxID, func(f kv.Found) error {
 			if f.Kind() == format.RecordForeign {
 				return nil
 			}
@@ -231,9 +232,9 @@ func (c *Checker) eachGroup(ctx context.Context, f func(ctx context.Context, i i
 // of their ids. Every group must answer.
 func (c *Checker) Slice(ctx context.Context, slice, of int) ([]*Copies, error) {
 	first, last := sliceRange(slice, of)
-	found := make([][]replica.Found, len(c.groups.IDs))
+	found := make([][]kv.Found, len(c.groups.IDs))
 	err := c.eachGroup(ctx, func(ctx context.Context, i int, g uint32) error {
-		return c.scanner.Scan(ctx, g, first, last, func(f replica.Found) error {
+		return c.scanner.Scan(ctx, g, first, last, func(f kv.Found) error {
 			if f.Kind() != format.RecordForeign {
 				found[i] = append(found[i], f)
 			}
@@ -248,7 +249,7 @@ func (c *Checker) Slice(ctx context.Context, slice, of int) ([]*Copies, error) {
 		for _, f := range found[i] {
 			s := byID[f.ID]
 			if s == nil {
-				s = &Copies{ID: f.ID, copies: make([]replica.Found, len(found))}
+				s = &Copies{ID: f.ID, copies: make([]kv.Found, len(found))}
 				byID[f.ID] = s
 			}
 			s.copies[i] = f
@@ -284,7 +285,7 @@ func (c *Checker) name(ctx context.Context, s *Copies) (n store.Name, err error)
 		if n, err = store.Identify(ctx, c.reader(s), g, s.copies[i]); err == nil || errors.Is(err, store.ErrForeign) {
 			return n, err
 		}
-		if !replica.IsLost(err) {
+		if !kv.IsLost(err) {
 			return n, fmt.Errorf("group %d: %w", g, err)
 		}
 	}

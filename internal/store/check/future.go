@@ -13,7 +13,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 const remedyFuture = "if this machine's clock is correct, stop all registries and run fsck --rewrite-future"
@@ -76,7 +76,7 @@ func (c *Checker) eachTimestamp(ctx context.Context, s *Copies, f func(group uin
 		}
 		v, err := c.reader(s).ReadID(ctx, g, s.ID, 0, 0)
 		switch {
-		case replica.IsLost(err):
+		case kv.IsLost(err):
 			continue
 		case err != nil:
 			return fmt.Errorf("group %d: %s: %w", g, s.ID, err)
@@ -178,7 +178,7 @@ func (r *Rewriter) Seal(ctx context.Context) (bool, error) {
 	ts := gs.Clock.Next()
 	rec := &format.Record{State: format.StateFile, Timestamp: ts, Mtime: ts, Name: planKey, Inline: plan.encode()}
 	for _, g := range gs.IDs {
-		err := gs.Store.Write(ctx, g, format.RecordKey(planKey), replica.Write{Data: [][]byte{rec.Encode()}, Timestamp: ts, Flags: format.RecordFlags(planKey)})
+		err := gs.Store.Write(ctx, g, format.RecordKey(planKey), kv.Write{Data: [][]byte{rec.Encode()}, Timestamp: ts, Flags: format.RecordFlags(planKey)})
 		if err != nil {
 			return false, fmt.Errorf("group %d: %w", g, err)
 		}
@@ -214,9 +214,9 @@ func (r *Rewriter) Rewrite(ctx context.Context, s *Copies) ([]Finding, error) {
 		}
 		err := r.rewrite(ctx, g, n, s.copies[i])
 		switch {
-		case replica.IsConflict(err):
+		case kv.IsConflict(err):
 			return nil, fmt.Errorf("group %d: %s %w", g, n.Key, ErrChangedMeanwhile)
-		case err != nil && !replica.IsLost(err):
+		case err != nil && !kv.IsLost(err):
 			return nil, fmt.Errorf("group %d: %s: %w", g, n.Key, err)
 		}
 	}
@@ -231,7 +231,7 @@ func (r *Rewriter) Rewrite(ctx context.Context, s *Copies) ([]Finding, error) {
 }
 
 // rewrite applies the plan to one group's replica.
-func (r *Rewriter) rewrite(ctx context.Context, g uint32, n store.Name, at replica.Found) error {
+func (r *Rewriter) rewrite(ctx context.Context, g uint32, n store.Name, at kv.Found) error {
 	store := r.c.groups.Store
 	kind, ts := at.Kind(), r.plan.now(at.Timestamp)
 	if kind == format.RecordCursor {
@@ -244,7 +244,7 @@ func (r *Rewriter) rewrite(ctx context.Context, g uint32, n store.Name, at repli
 	old := bytes.Clone(v.Data)
 	v.Release()
 	if kind == format.RecordChunk {
-		return store.Write(ctx, g, n.Key, replica.Write{Data: [][]byte{old}, Timestamp: ts, Flags: at.Flags})
+		return store.Write(ctx, g, n.Key, kv.Write{Data: [][]byte{old}, Timestamp: ts, Flags: at.Flags})
 	}
 	if kind == format.RecordTrash {
 		return r.moveTrash(ctx, g, n.Key, old, at.Flags)
@@ -258,14 +258,14 @@ func (r *Rewriter) rewrite(ctx context.Context, g uint32, n store.Name, at repli
 		return err
 	}
 	if list != "" && list != n.Path {
-		err := store.Write(ctx, g, list, replica.Write{Data: [][]byte{value}, Timestamp: ts, Flags: at.Flags, Append: true})
+		err := store.Write(ctx, g, list, kv.Write{Data: [][]byte{value}, Timestamp: ts, Flags: at.Flags, Append: true})
 		if err != nil {
 			return err
 		}
 		return store.Remove(ctx, g, n.Key)
 	}
 	sum := sha512.Sum512(old)
-	return store.Write(ctx, g, n.Key, replica.Write{Data: [][]byte{value}, Timestamp: ts, Flags: at.Flags, IfSum: &sum})
+	return store.Write(ctx, g, n.Key, kv.Write{Data: [][]byte{value}, Timestamp: ts, Flags: at.Flags, IfSum: &sum})
 }
 
 // moveTrash moves the entries of a trash log to the logs of their corrected hours.
@@ -286,7 +286,7 @@ func (r *Rewriter) moveTrash(ctx context.Context, g uint32, key string, old []by
 		if format.TrashKey(hour) == key {
 			return nil // the log itself is not from the future
 		}
-		err := store.Write(ctx, g, format.TrashKey(hour), replica.Write{Data: [][]byte{b}, Timestamp: newest, Flags: flags, Append: true})
+		err := store.Write(ctx, g, format.TrashKey(hour), kv.Write{Data: [][]byte{b}, Timestamp: newest, Flags: flags, Append: true})
 		if err != nil {
 			return err
 		}

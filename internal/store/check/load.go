@@ -7,7 +7,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Most records are so small that the request costs more than the read, so they are prefetched with
@@ -29,11 +29,11 @@ func (s *Copies) Loads(kinds []format.RecordKind) bool {
 // checks read any replica that could not be prefetched.
 func (c *Checker) Load(ctx context.Context, list []*Copies) (unload func()) {
 	for i, g := range c.groups.IDs {
-		var parts []replica.Part
+		var parts []kv.Part
 		var of []*Copies
 		for _, s := range list {
 			if s.copies[i].Flags != 0 {
-				parts, of = append(parts, replica.Part{ID: s.ID}), append(of, s)
+				parts, of = append(parts, kv.Part{ID: s.ID}), append(of, s)
 			}
 		}
 		if len(parts) == 0 {
@@ -45,7 +45,7 @@ func (c *Checker) Load(ctx context.Context, list []*Copies) (unload func()) {
 				continue
 			}
 			if of[n].loaded == nil {
-				of[n].loaded = make([]replica.Value, len(c.groups.IDs))
+				of[n].loaded = make([]kv.Value, len(c.groups.IDs))
 			}
 			of[n].loaded[i] = p.Value
 		}
@@ -61,7 +61,7 @@ func (c *Checker) Load(ctx context.Context, list []*Copies) (unload func()) {
 }
 
 // reader returns a scanner that serves the prefetched replicas of a record from memory.
-func (c *Checker) reader(s *Copies) replica.Scanner {
+func (c *Checker) reader(s *Copies) kv.Scanner {
 	if s.loaded == nil {
 		return c.scanner
 	}
@@ -69,12 +69,12 @@ func (c *Checker) reader(s *Copies) replica.Scanner {
 }
 
 type loadedRecord struct {
-	replica.Scanner
+	kv.Scanner
 	groups []uint32
 	record *Copies
 }
 
-func (l loadedRecord) ReadID(ctx context.Context, group uint32, id wire.ID, offset, size uint64) (replica.Value, error) {
+func (l loadedRecord) ReadID(ctx context.Context, group uint32, id wire.ID, offset, size uint64) (kv.Value, error) {
 	v := l.record.loaded[slices.Index(l.groups, group)]
 	if id != l.record.ID || offset > 0 || v.Data == nil {
 		return l.Scanner.ReadID(ctx, group, id, offset, size)
@@ -82,7 +82,7 @@ func (l loadedRecord) ReadID(ctx context.Context, group uint32, id wire.ID, offs
 	if size > 0 {
 		v.Data = v.Data[:min(size, uint64(len(v.Data)))]
 	}
-	return replica.NewValue(v.Data, v.Size, nil), nil
+	return kv.NewValue(v.Data, v.Size, nil), nil
 }
 
 // hasNoContent reports whether all replicas of a record were prefetched, are identical, and refer

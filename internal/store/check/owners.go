@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // syncOwners restores the owner log entries that a group lacks.
@@ -24,7 +24,7 @@ func (c *Checker) syncOwners(ctx context.Context, id format.ContentID) ([]Findin
 			o, err = format.DecodeOwners(b)
 		}
 		switch {
-		case replica.IsDamage(err):
+		case kv.IsDamage(err):
 			damaged = append(damaged, g)
 			continue
 		case err != nil:
@@ -43,7 +43,7 @@ func (c *Checker) syncOwners(ctx context.Context, id format.ContentID) ([]Findin
 		}
 	}
 	write := func(g uint32) error {
-		w := replica.Write{Data: [][]byte{all.Encode()}, Timestamp: all.Timestamp, Flags: format.FlagsOwner, Append: true}
+		w := kv.Write{Data: [][]byte{all.Encode()}, Timestamp: all.Timestamp, Flags: format.FlagsOwner, Append: true}
 		if slices.Contains(damaged, g) {
 			w.Append = false
 			if b := logs[g]; b != nil { // concurrent appends must not be lost

@@ -4,21 +4,21 @@ import (
 	"context"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Ours reports whether a misplaced record belongs to this store.
-func (c *Checker) Ours(ctx context.Context, s replica.Stray) (bool, error) {
-	p, ok := c.scanner.(replica.Placer)
+func (c *Checker) Ours(ctx context.Context, s kv.Stray) (bool, error) {
+	p, ok := c.scanner.(kv.Placer)
 	if !ok {
 		return false, nil
 	}
 	return store.Ours(ctx, p, s)
 }
 
-// Placer returns the store's replica.Placer, or nil if its groups cannot have several nodes.
-func (c *Checker) Placer() replica.Placer {
-	p, _ := c.scanner.(replica.Placer)
+// Placer returns the store's kv.Placer, or nil if its groups cannot have several nodes.
+func (c *Checker) Placer() kv.Placer {
+	p, _ := c.scanner.(kv.Placer)
 	return p
 }
 
@@ -33,7 +33,7 @@ func (c *Checker) Repairs() bool { return c.opt.Repair }
 
 // Slices divides the key space into of equal parts, and returns the range of the part with the
 // index slice.
-func Slices(slice, of int) replica.Range {
+func Slices(slice, of int) kv.Range {
 	first, last := sliceRange(slice, of)
-	return replica.Range{First: first, Last: last}
+	return kv.Range{First: first, Last: last}
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // ReadNewest returns the name of an unlisted record or list that Slice has found, and the newest
@@ -16,7 +16,7 @@ import (
 // damaged in every group.
 func (c *Checker) ReadNewest(ctx context.Context, s *Copies) (name string, rec *format.Record, err error) {
 	kind := s.Kind()
-	size := uint64(replica.MaxRecord)
+	size := uint64(kv.MaxRecord)
 	switch kind {
 	case format.RecordUnlisted:
 	case format.RecordList:
@@ -50,10 +50,10 @@ func (c *Checker) ReadNewest(ctx context.Context, s *Copies) (name string, rec *
 		switch {
 		case err == nil && name != "" && c.scanner.ID(keyOf(name, rec)) == s.ID:
 			return name, rec, nil
-		case err != nil && !replica.IsLost(err):
+		case err != nil && !kv.IsLost(err):
 			return "", nil, fmt.Errorf("group %d: %w", c.groups.IDs[i], err)
 		}
-		damaged = damaged || replica.IsDamage(err)
+		damaged = damaged || kv.IsDamage(err)
 	}
 	if damaged && kind == format.RecordUnlisted {
 		return "", nil, format.ErrDamaged

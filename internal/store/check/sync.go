@@ -9,7 +9,8 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 const remedyScrub = "scrub without --dry-run restores it"
@@ -62,7 +63,7 @@ func (c *Checker) unreadable(ctx context.Context, s *Copies) Finding {
 	}
 	return c.Repair(f, func() error {
 		for _, g := range f.Groups {
-			if err := c.scanner.ForgetID(ctx, g, s.ID, s.newest()); err != nil && !replica.IsConflict(err) { // a conflict means that the record was pushed again
+			if err := c.scanner.ForgetID(ctx, g, s.ID, s.newest()); err != nil && !kv.IsConflict(err) { // a conflict means that the record was pushed again
 				return fmt.Errorf("group %d: %w", g, err)
 			}
 		}
@@ -90,7 +91,7 @@ func (c *Checker) Restore(what, path, key string, groups []uint32, write func(g 
 	return []Finding{c.Repair(f, func() error {
 		var errs []error
 		for _, g := range groups {
-			if err := write(g); err != nil && !replica.IsConflict(err) { // a conflict means that the group has a newer version
+			if err := write(g); err != nil && !kv.IsConflict(err) { // a conflict means that the group has a newer version
 				errs = append(errs, fmt.Errorf("group %d: %w", g, err))
 			}
 		}
@@ -99,7 +100,7 @@ func (c *Checker) Restore(what, path, key string, groups []uint32, write func(g 
 }
 
 func (c *Checker) syncChunk(ctx context.Context, s *Copies, n store.Name) ([]Finding, error) {
-	var good replica.Value
+	var good kv.Value
 	defer func() { good.Release() }()
 	have := false
 	var missing, damaged []uint32
@@ -117,9 +118,9 @@ func (c *Checker) syncChunk(ctx context.Context, s *Copies, n store.Name) ([]Fin
 			good, have = v, true
 		case err == nil:
 			v.Release()
-		case replica.IsNotFound(err):
+		case kv.IsNotFound(err):
 			missing = append(missing, g) // removed meanwhile, perhaps everywhere
-		case replica.IsDamage(err) || replica.IsBehindEnd(err):
+		case kv.IsDamage(err) || kv.IsBehindEnd(err):
 			damaged = append(damaged, g)
 		default:
 			return nil, fmt.Errorf("group %d: %s: %w", g, n.Key, err)
@@ -140,7 +141,7 @@ func (c *Checker) syncChunk(ctx context.Context, s *Copies, n store.Name) ([]Fin
 		return c.lostChunk(ctx, n)
 	}
 	write := func(g uint32) error {
-		return c.groups.Store.Write(ctx, g, n.Key, replica.Write{Data: [][]byte{good.Data}, Timestamp: s.newest(), Flags: format.FlagsChunk})
+		return c.groups.Store.Write(ctx, g, n.Key, kv.Write{Data: [][]byte{good.Data}, Timestamp: s.newest(), Flags: format.FlagsChunk})
 	}
 	return append(c.Restore("missing chunk", "", n.Key, missing, write), c.Restore("damaged chunk", "", n.Key, damaged, write)...), nil
 }
@@ -181,12 +182,12 @@ func (c *Checker) lostContent(ctx context.Context, rec *format.Record, key strin
 
 func (c *Checker) syncNamed(ctx context.Context, p string) (findings []Finding, err error) {
 	groups := c.groups.IDs
-	newest := replica.Copy{}
-	copies := make([]replica.Copy, len(groups))
+	newest := quorum.Copy{}
+	copies := make([]quorum.Copy, len(groups))
 	damaged := make([]bool, len(groups))
 	for i, g := range groups {
 		cp, err := c.groups.ReadCopy(ctx, g, p)
-		if replica.IsDamage(err) {
+		if kv.IsDamage(err) {
 			damaged[i] = true
 			continue
 		}
@@ -235,11 +236,11 @@ func (c *Checker) syncNamed(ctx context.Context, p string) (findings []Finding, 
 		missing = nil // the tombstone is being removed
 	}
 	write := func(g uint32) error {
-		w := replica.Write{Data: [][]byte{newest.Raw}, Timestamp: newest.Record.Timestamp, Flags: format.RecordFlags(p), IfNotNewer: true}
+		w := kv.Write{Data: [][]byte{newest.Raw}, Timestamp: newest.Record.Timestamp, Flags: format.RecordFlags(p), IfNotNewer: true}
 		err := c.groups.Store.Write(ctx, g, format.RecordKey(p), w)
-		if replica.IsConflict(err) {
+		if kv.IsConflict(err) {
 			// The replica is newer but damaged, so its write was never acknowledged.
-			if _, again := c.groups.ReadCopy(ctx, g, p); replica.IsDamage(again) {
+			if _, again := c.groups.ReadCopy(ctx, g, p); kv.IsDamage(again) {
 				w.IfNotNewer = false
 				err = c.groups.Store.Write(ctx, g, format.RecordKey(p), w)
 			}
@@ -309,7 +310,7 @@ func (c *Checker) hasChunk(ctx context.Context, id format.ContentID, n, size int
 		if err == nil {
 			return true, nil
 		}
-		if !replica.IsLost(err) {
+		if !kv.IsLost(err) {
 			return false, fmt.Errorf("group %d: %s: %w", g, format.ChunkKey(id, n), err)
 		}
 	}
@@ -363,7 +364,7 @@ func (c *Checker) syncTrash(ctx context.Context, key string) ([]Finding, error) 
 		if len(missing[g]) == 0 {
 			return c.groups.Store.Remove(ctx, g, key)
 		}
-		return c.groups.Store.Write(ctx, g, key, replica.Write{
+		return c.groups.Store.Write(ctx, g, key, kv.Write{
 			Data: [][]byte{missing[g]}, Timestamp: c.groups.Clock.Next(), Flags: format.FlagsTrash, Append: !slices.Contains(damaged, g),
 		})
 	}
@@ -377,8 +378,8 @@ func (c *Checker) syncSmallRecord(ctx context.Context, key string, s *Copies) ([
 	var ts format.Timestamp
 	raws := make([][]byte, len(c.groups.IDs))
 	for i, g := range c.groups.IDs {
-		v, err := c.groups.Store.Read(ctx, g, key, 0, replica.MaxRecord)
-		if replica.IsLost(err) {
+		v, err := c.groups.Store.Read(ctx, g, key, 0, kv.MaxRecord)
+		if kv.IsLost(err) {
 			continue
 		}
 		if err != nil {
@@ -402,7 +403,7 @@ func (c *Checker) syncSmallRecord(ctx context.Context, key string, s *Copies) ([
 		}
 	}
 	return c.Restore("incomplete "+s.Kind().String(), "", key, lacking, func(g uint32) error {
-		return c.groups.Store.Write(ctx, g, key, replica.Write{Data: [][]byte{newest}, Timestamp: ts, Flags: s.flags(), IfNotNewer: true})
+		return c.groups.Store.Write(ctx, g, key, kv.Write{Data: [][]byte{newest}, Timestamp: ts, Flags: s.flags(), IfNotNewer: true})
 	}), nil
 }
 

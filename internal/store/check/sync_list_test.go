@@ -12,11 +12,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
-func newStore(t *testing.T, groups replica.Store) *store.Store {
+func newStore(t *testing.T, groups kv.Store) *store.Store {
 	t.Helper()
 	s, err := store.New(groups, store.Options{ChunkSize: 128 << 10})
 	require.NoError(t, err)
@@ -34,7 +34,7 @@ func randomBytes(n int, seed uint64) []byte {
 }
 
 // syncAll repairs all copies of all records.
-func syncAll(t *testing.T, groups *replicatest.Mem) (all []check.Finding) {
+func syncAll(t *testing.T, groups *kvtest.Mem) (all []check.Finding) {
 	t.Helper()
 	c, err := check.NewChecker(newStore(t, groups), check.Options{Repair: true, Grace: store.MinContentGrace})
 	require.NoError(t, err)
@@ -50,7 +50,7 @@ func syncAll(t *testing.T, groups *replicatest.Mem) (all []check.Finding) {
 
 // Scrub copies unlisted records and lists to a new group, and repairs their damaged replicas.
 func TestScrubOfUnlistedRecords(t *testing.T) {
-	groups := replicatest.NewMem(1, 2, 3)
+	groups := kvtest.NewMem(1, 2, 3)
 	r := newStore(t, groups)
 	w := r.NewWriter(t.Context(), "blob:x")
 	_, err := w.Write(randomBytes(300_000, 1))
@@ -84,16 +84,16 @@ func TestScrubOfUnlistedRecords(t *testing.T) {
 
 // oneGroup is a store that knows one of the groups.
 type oneGroup struct {
-	*replicatest.Mem
+	*kvtest.Mem
 	group uint32
 }
 
 func (s oneGroup) Groups() []uint32 { return []uint32{s.group} }
 
 // A ballot holds one group's promises, so no repair may copy it to another group (see
-// replica.TestRepairedBallotsDecideAnew).
+// quorum.TestRepairedBallotsDecideAnew).
 func TestScrubLeavesBallotsAlone(t *testing.T) {
-	groups := replicatest.NewMem(1, 2, 3)
+	groups := kvtest.NewMem(1, 2, 3)
 	r := newStore(t, groups)
 	for _, value := range []string{"a", "b"} {
 		_, err := r.Decide(t.Context(), "ballot:"+value, []byte(value))

@@ -8,7 +8,8 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // Log describes a log of names whose replicas are to be compared.
@@ -37,7 +38,7 @@ type logCopy[S any] struct {
 func (c *Checker) readLogs(ctx context.Context, key string, take func(group int, raw []byte, unreadable bool)) error {
 	for i, g := range c.groups.IDs {
 		raw, err := c.groups.ReadLogOf(ctx, g, key)
-		if err != nil && !replica.IsDamage(err) {
+		if err != nil && !kv.IsDamage(err) {
 			return fmt.Errorf("group %d: %w", g, err)
 		}
 		if err := c.Throttle(ctx, len(raw)); err != nil {
@@ -100,7 +101,7 @@ func (l *Log[S]) repair(ctx context.Context, c *Checker, copies []logCopy[S]) (f
 			if len(b) == 0 {
 				return c.groups.Store.Remove(ctx, one.group, l.Key)
 			}
-			w := replica.Write{Data: [][]byte{b}, Timestamp: c.groups.Clock.Next(), Flags: l.Flags}
+			w := kv.Write{Data: [][]byte{b}, Timestamp: c.groups.Clock.Next(), Flags: l.Flags}
 			if !one.unreadable { // concurrent appends must not be lost
 				sum := sha512.Sum512(one.raw)
 				w.IfSum = &sum
@@ -132,14 +133,14 @@ func SyncLog[S store.State[S]](ctx context.Context, c *Checker, l Log[S]) ([]Fin
 		// The difference may come from a write in progress, so compare once more.
 		if len(lacking) > 0 && attempt == 0 && !c.Old(merged.Newest()) {
 			select {
-			case <-time.After(2 * replica.StraggleGrace):
+			case <-time.After(2 * quorum.StraggleGrace):
 				continue
 			case <-ctx.Done():
 				return nil, context.Cause(ctx)
 			}
 		}
 		return slices.Concat(l.repair(ctx, c, copies), c.Restore("incomplete "+l.What, l.Name, "", lacking, func(g uint32) error {
-			return c.groups.Store.Write(ctx, g, l.Key, replica.Write{
+			return c.groups.Store.Write(ctx, g, l.Key, kv.Write{
 				Data: [][]byte{missing[g]}, Timestamp: c.groups.Clock.Next(), Flags: l.Flags, Append: true,
 			})
 		})), nil

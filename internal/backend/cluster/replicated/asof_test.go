@@ -15,17 +15,17 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-func writeNumber(ctx context.Context, s replica.Store, key string, n int) error {
-	return s.Write(ctx, 1, key, replica.Write{Data: [][]byte{[]byte(strconv.Itoa(n))}, Flags: format.FlagsFile})
+func writeNumber(ctx context.Context, s kv.Store, key string, n int) error {
+	return s.Write(ctx, 1, key, kv.Write{Data: [][]byte{[]byte(strconv.Itoa(n))}, Flags: format.FlagsFile})
 }
 
 // readNumber returns 0 for a missing key.
-func readNumber(ctx context.Context, s replica.Store, key string) (int, error) {
+func readNumber(ctx context.Context, s kv.Store, key string) (int, error) {
 	v, err := s.Read(ctx, 1, key, 0, 0)
-	if replica.IsNotFound(err) {
+	if kv.IsNotFound(err) {
 		return 0, nil
 	} else if err != nil {
 		return 0, err
@@ -44,7 +44,7 @@ func TestAnnounceThenRead(t *testing.T) {
 		var all sync.WaitGroup
 		for i := range seen {
 			all.Go(func() {
-				s, ctx := ms.store(uint64(i+1)), replica.AsOf(t.Context(), time.Now())
+				s, ctx := ms.store(uint64(i+1)), kv.AsOf(t.Context(), time.Now())
 				read := func() {
 					for other := range seen {
 						var err error

@@ -8,10 +8,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-var _ replica.Batcher = (*Store)(nil)
+var _ kv.Batcher = (*Store)(nil)
 
 // Batch implements replica.Batcher. The writes share one log entry unless they are large, and the reads share one read barrier.
 func (s *Store) Batch(ctx context.Context, group uint32, parts []replica.Part) {
@@ -20,7 +20,7 @@ func (s *Store) Batch(ctx context.Context, group uint32, parts []replica.Part) {
 	reads := 0
 	for _, p := range parts {
 		if format.IsChunk(p.Key) || keys[p.Key] {
-			replica.SendEach(ctx, s, group, parts)
+			kv.SendEach(ctx, s, group, parts)
 			return
 		}
 		keys[p.Key] = true
@@ -46,13 +46,13 @@ func (s *Store) Batch(ctx context.Context, group uint32, parts []replica.Part) {
 	for i := range parts {
 		if p := &parts[i]; p.Write == nil {
 			if p.Err = err; err == nil {
-				p.Value, p.Err = s.readRepaired(ctx, s.ID(p.Key), func() (replica.Value, error) { return s.own.Read(ctx, group, p.Key, p.Offset, p.Size) })
+				p.Value, p.Err = s.readRepaired(ctx, s.ID(p.Key), func() (kv.Value, error) { return s.own.Read(ctx, group, p.Key, p.Offset, p.Size) })
 			}
 		}
 	}
 }
 
-func (s *Store) changeOf(key string, w *replica.Write) consensus.Change {
+func (s *Store) changeOf(key string, w *kv.Write) consensus.Change {
 	return consensus.Change{
 		Key: consensus.Key(s.ID(key)), Append: w.Append, Timestamp: uint64(w.Timestamp), Flags: w.Flags, Data: slices.Concat(w.Data...),
 		IfNotNewer: w.IfNotNewer, IfSum: w.IfSum,

@@ -14,7 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
@@ -201,7 +201,7 @@ func (s *Store) reconcileChunks(ctx context.Context, found []listedChunk, abando
 		b.position.Store(binary.BigEndian.Uint64(c.id[:]))
 		g.Go(func() error {
 			err := s.fetchListed(ctx, c, abandoned(c))
-			if replica.IsDamage(err) {
+			if kv.IsDamage(err) {
 				lost.Add(1)
 			} else if err != nil {
 				return err
@@ -235,8 +235,8 @@ func (s *Store) fetchListed(ctx context.Context, listed listedChunk, abandoned b
 			}
 			s.chunks.backfill.fetched.Add(uint64(len(c.Data)))
 			return s.StoreChunk(ctx, listed.id, c)
-		case replica.IsNotFound(err):
-		case failed == nil || !replica.IsDamage(err): // a holder that did not answer may have an intact copy
+		case kv.IsNotFound(err):
+		case failed == nil || !kv.IsDamage(err): // a holder that did not answer may have an intact copy
 			failed = err
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Chunks bypass the Raft log, so Raft's membership changes do not protect them. The invariant is that every
@@ -35,7 +35,7 @@ type announcement struct {
 // least the returned index began after the announcement.
 func (s *Store) AnnounceVoters(ctx context.Context, term uint64, voters []uint64) (index uint64, err error) {
 	old, err := s.Metadata(ctx, announcementKey)
-	lost := replica.IsLost(err)
+	lost := kv.IsLost(err)
 	if err != nil && !lost {
 		return 0, err
 	}
@@ -80,7 +80,7 @@ func (s *Store) chunkQuorum(ctx context.Context) (q chunkQuorum, err error) {
 	// The announcement is read first. In the other order, a change could finish between the two reads, and
 	// neither would show the new voters.
 	b, err := s.Metadata(ctx, announcementKey)
-	if err != nil && !replica.IsLost(err) {
+	if err != nil && !kv.IsLost(err) {
 		return q, err
 	}
 	status := s.Member().Status()

@@ -16,7 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 func (ms *machines) Digest(ctx context.Context, member uint64, first wire.ID) (*replicated.Digest, error) {
@@ -47,7 +47,7 @@ func (ms *machines) writeOutsideLog(id uint64) *replicated.Store {
 	dir := ms.stop(id)
 	n, err := openNode(dir)
 	require.NoError(ms.t, err)
-	require.NoError(ms.t, local.New(n, 1, local.Options{Namespace: "TEST"}).Write(ms.t.Context(), 1, "file:outside", replica.Write{Data: [][]byte{{1}}, Flags: format.FlagsFile}))
+	require.NoError(ms.t, local.New(n, 1, local.Options{Namespace: "TEST"}).Write(ms.t.Context(), 1, "file:outside", kv.Write{Data: [][]byte{{1}}, Flags: format.FlagsFile}))
 	require.NoError(ms.t, n.Close())
 	s := ms.start(id, dir).store
 	require.NoError(ms.t, s.Member().ReadBarrier(ms.t.Context()))
@@ -59,9 +59,9 @@ func TestCompareUnderLoad(t *testing.T) {
 	t.Parallel()
 	ms := newMachines(t, 3)
 	const stable = 5000
-	parts := make([]replica.Part, stable)
+	parts := make([]kv.Part, stable)
 	for i := range parts {
-		parts[i] = replica.Part{Key: fmt.Sprint("file:", i), Write: &replica.Write{Data: [][]byte{{1}}, Flags: format.FlagsFile}}
+		parts[i] = kv.Part{Key: fmt.Sprint("file:", i), Write: &kv.Write{Data: [][]byte{{1}}, Flags: format.FlagsFile}}
 	}
 	ms.store(1).Batch(t.Context(), 1, parts)
 	require.NoError(t, parts[0].Err)
@@ -75,7 +75,7 @@ func TestCompareUnderLoad(t *testing.T) {
 		writers.Go(func() {
 			for i := 0; ctx.Err() == nil; i++ {
 				key := fmt.Sprint("dir:", i%7)
-				_ = ms.store(id).Write(ctx, 1, key, replica.Write{Data: [][]byte{{1}}, Append: i%2 == 0, Timestamp: format.Timestamp(i), Flags: format.FlagsDirLog})
+				_ = ms.store(id).Write(ctx, 1, key, kv.Write{Data: [][]byte{{1}}, Append: i%2 == 0, Timestamp: format.Timestamp(i), Flags: format.FlagsDirLog})
 				if i%3 == 0 {
 					_ = ms.store(id).Remove(ctx, 1, key)
 				}

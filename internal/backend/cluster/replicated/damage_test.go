@@ -17,7 +17,8 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // stored is a value on all members.
@@ -33,22 +34,22 @@ func (ms *machines) storeEverywhere(seed byte, isChunk bool) stored {
 		v.key, flags = format.ChunkKey(format.ContentID{seed, 1}, 0), format.FlagsChunk
 	}
 	_, _ = rand.NewChaCha8([32]byte{seed}).Read(v.data)
-	require.NoError(ms.t, ms.store(1).Write(ms.t.Context(), 1, v.key, replica.Write{Data: [][]byte{v.data}, Flags: flags, Timestamp: 5}))
+	require.NoError(ms.t, ms.store(1).Write(ms.t.Context(), 1, v.key, kv.Write{Data: [][]byte{v.data}, Flags: flags, Timestamp: 5}))
 	for _, id := range ms.ids() {
 		require.NoError(ms.t, v.read(ms.t.Context(), ms.store(id)))
 	}
 	return v
 }
 
-// read reads a part, as a pull does, and returns replica.ErrCorrupt if it is wrong.
-func (v stored) read(ctx context.Context, s replica.Store) error {
+// read reads a part, as a pull does, and returns kv.ErrCorrupt if it is wrong.
+func (v stored) read(ctx context.Context, s kv.Store) error {
 	got, err := s.Read(ctx, 1, v.key, 100, 5000)
 	if err != nil {
 		return err
 	}
 	defer got.Release()
 	if !bytes.Equal(got.Data, v.data[100:5100]) || got.Size != uint64(len(v.data)) {
-		return replica.ErrCorrupt
+		return kv.ErrCorrupt
 	}
 	return nil
 }
@@ -76,8 +77,8 @@ func (ms *machines) damage(id uint64, v stored) {
 }
 
 // readers returns how the registry of a member reads, and how a tool does.
-func (ms *machines) readers(id uint64) []replica.Store {
-	return []replica.Store{ms.all[id].store, ms.all[id].outside}
+func (ms *machines) readers(id uint64) []kv.Store {
+	return []kv.Store{ms.all[id].store, ms.all[id].outside}
 }
 
 // What is damaged on one member is read from another one, and repaired. It counts as lost only if it is

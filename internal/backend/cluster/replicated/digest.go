@@ -10,7 +10,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 const (
@@ -81,7 +81,7 @@ func (s *Store) Digest(ctx context.Context, first wire.ID) (*Digest, error) {
 	if !m.Consistent() {
 		return nil, errInconsistent
 	}
-	spaceProbe := s.ID(replica.TriedKey) // Each member writes it to its own disk.
+	spaceProbe := s.ID(kv.TriedKey) // Each member writes it to its own disk.
 	all := records{all: s.records, ctx: ctx}
 	err := all.scanStates(first, lastID, func(id wire.ID, r nodelink.State, _ func() ([]byte, error)) bool {
 		if len(d.Entries) == maxDigestEntries {

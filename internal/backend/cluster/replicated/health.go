@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 const (
@@ -90,7 +90,7 @@ func (s *Store) ReadErrors() uint64 {
 
 // unreadable reports whether a local read has failed in a way that another member's copy can fix. Unlike
 // damage, a disk error may be temporary, so it never counts as a loss.
-func unreadable(err error) bool { return replica.IsDamage(err) || errors.Is(err, wire.ErrIO) }
+func unreadable(err error) bool { return kv.IsDamage(err) || errors.Is(err, wire.ErrIO) }
 
 // noteRead updates the disk's health from the result of a local read, and reports whether the record is
 // unreadable.
@@ -111,7 +111,7 @@ func (s *Store) checkAvailable() error {
 		return err
 	}
 	if m := s.Member(); m.Leaderless() >= s.failFastAfter && m.Err() == nil {
-		return s.explain(fmt.Errorf("%w: %w", wire.ErrNoRoute, replica.ErrNoMajority))
+		return s.explain(fmt.Errorf("%w: %w", wire.ErrNoRoute, kv.ErrNoMajority))
 	}
 	return nil
 }

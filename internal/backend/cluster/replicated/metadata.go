@@ -20,7 +20,7 @@ func metadataKey(name string) consensus.Key {
 
 // Metadata returns a metadata record as this member has applied it, without a read barrier, or nil if the
 // record does not exist. A damaged record is repaired from another member first. If no member has an intact
-// copy, replica.IsLost is true for the error.
+// copy, kv.IsLost is true for the error.
 func (s *Store) Metadata(ctx context.Context, name string) ([]byte, error) {
 	id := wire.ID(metadataKey(name))
 	r, err := s.records.Get(ctx, id, true)

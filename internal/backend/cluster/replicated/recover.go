@@ -11,7 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // DamageAdvice tells the operator what to do about a damaged member of a cluster with several
@@ -47,7 +47,7 @@ func OpenOffline(ctx context.Context, n *node.Node, group uint32) (*Offline, err
 
 // Check returns what Recover would find, and writes nothing.
 func (o *Offline) Check() (Recovery, error) {
-	r, err := consensus.CheckRecover(consensus.Config{Records: withoutData{o.records}}, replica.IsDamage)
+	r, err := consensus.CheckRecover(consensus.Config{Records: withoutData{o.records}}, kv.IsDamage)
 	if err != nil {
 		return Recovery{}, err
 	}
@@ -56,7 +56,7 @@ func (o *Offline) Check() (Recovery, error) {
 
 // Recover makes the replica a new cluster whose only member is id, and replaces a note.
 func (o *Offline) Recover(id uint64, note string, text []byte) (Recovery, error) {
-	r, err := consensus.Recover(consensus.Config{ID: id, Records: withoutData{o.records}}, replica.IsDamage)
+	r, err := consensus.Recover(consensus.Config{ID: id, Records: withoutData{o.records}}, kv.IsDamage)
 	if err != nil {
 		return Recovery{}, err
 	}
@@ -100,7 +100,7 @@ func (r withoutData) Scan(from consensus.Key, f func(consensus.Key, consensus.Re
 // restarts the log from the records: no peer could repair it, and none can disagree with the result.
 func (s *Store) runOrSalvage() error {
 	err := s.run()
-	if !replica.IsDamage(err) {
+	if !kv.IsDamage(err) {
 		return err
 	}
 	if s.onlyMember == nil || !s.onlyMember() {
@@ -108,7 +108,7 @@ func (s *Store) runOrSalvage() error {
 	}
 	cfg := s.config
 	cfg.Records = withoutData{records{all: s.records, ctx: s.ctx, bootstrap: true}}
-	r, failed := consensus.Recover(cfg, replica.IsDamage)
+	r, failed := consensus.Recover(cfg, kv.IsDamage)
 	if failed != nil {
 		return errors.Join(err, failed)
 	}
@@ -127,11 +127,11 @@ func (s *Store) runOrSalvage() error {
 // and fsck can still salvage a journal, exactly as in a standalone registry.
 func (s *Store) repairOrKeep(ctx context.Context, id wire.ID) error {
 	err := s.repair(ctx, id)
-	if !replica.IsDamage(err) {
+	if !kv.IsDamage(err) {
 		return err
 	}
 	state, failed := s.records.Get(ctx, id, true)
-	if !replica.IsDamage(failed) { // It was replaced meanwhile, or the disk error may be temporary.
+	if !kv.IsDamage(failed) { // It was replaced meanwhile, or the disk error may be temporary.
 		return failed
 	}
 	if !state.Exists || format.RecordKindOf(state.UserFlags) == format.RecordForeign {

@@ -11,7 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Callers see a cluster as one group, and quarantine data that the group reports as lost. So a member
@@ -22,7 +22,7 @@ func maybeElsewhere(err error) error {
 	return fmt.Errorf("%w: it is missing or damaged here, and another machine may have it: %s", wire.ErrNoRoute, err.Error())
 }
 
-// Repairs implements replica.SelfRepairer.
+// Repairs implements kv.SelfRepairer.
 func (s *Store) Repairs() (records, chunks uint64) {
 	return s.replaced.records.Load(), s.replaced.chunks.Load()
 }
@@ -37,7 +37,7 @@ func (s *Store) noteRepair(message string, id wire.ID) {
 }
 
 // restore replaces a damaged or missing record with another member's copy. It fails
-// with an error for which replica.IsLost is true if there is none.
+// with an error for which kv.IsLost is true if there is none.
 func (s *Store) restore(ctx context.Context, id wire.ID, damaged bool) error {
 	here, err := s.records.Get(ctx, id, false)
 	switch {
@@ -61,13 +61,13 @@ func (s *Store) restore(ctx context.Context, id wire.ID, damaged bool) error {
 }
 
 // readChunk reads a part of a chunk, from another member if necessary.
-func (s *Store) readChunk(ctx context.Context, key string, offset, size uint64) (replica.Value, error) {
+func (s *Store) readChunk(ctx context.Context, key string, offset, size uint64) (kv.Value, error) {
 	id := s.ID(key)
 	v, err := s.own.ReadID(ctx, s.group, id, offset, size) // unlike Read, it finds damage
 	damaged, slow := s.noteRead(id, err), errors.Is(err, wire.ErrTimeout)
 	switch {
 	case slow: // Fetch the chunk instead of waiting for the disk.
-	case damaged, replica.IsNotFound(err):
+	case damaged, kv.IsNotFound(err):
 		here, failed := s.records.Get(ctx, id, false)
 		if failed != nil {
 			return v, maybeElsewhere(failed)
@@ -79,7 +79,7 @@ func (s *Store) readChunk(ctx context.Context, key string, offset, size uint64) 
 		return v, err
 	}
 	c, failed := s.fetchChunk(ctx, id, damaged, hedgeAfter)
-	if replica.IsLost(failed) {
+	if kv.IsLost(failed) {
 		return v, err
 	}
 	if failed != nil {
@@ -97,7 +97,7 @@ func (s *Store) readChunk(ctx context.Context, key string, offset, size uint64) 
 	if size > 0 {
 		data = data[:min(size, total-offset)]
 	}
-	return replica.NewValue(data, total, func() { Free(c.Data) }), nil
+	return kv.NewValue(data, total, func() { Free(c.Data) }), nil
 }
 
 // storeFetched stores a chunk that a client is about to read, so the chunk stays in the page cache.
@@ -126,9 +126,9 @@ func (s *Store) fetchChunk(ctx context.Context, id wire.ID, damaged bool, delay 
 		switch {
 		case a.err == nil:
 			return a.value, nil
-		case !replica.IsLost(a.err):
+		case !kv.IsLost(a.err):
 			failed = a.err
-		case replica.IsNotFound(a.err) && slices.Contains(voters, a.member):
+		case kv.IsNotFound(a.err) && slices.Contains(voters, a.member):
 			lack++
 		}
 	}
@@ -153,7 +153,7 @@ func (s *Store) Record(ctx context.Context, id wire.ID) (consensus.Record, uint6
 	})
 	if errors.Is(err, consensus.ErrStopped) {
 		// A stopped member hands out no records, but it still tells its peers that a copy is damaged.
-		if _, damage := s.records.Get(ctx, id, true); replica.IsDamage(damage) {
+		if _, damage := s.records.Get(ctx, id, true); kv.IsDamage(damage) {
 			return consensus.Record{}, 0, damage
 		}
 		err = stoppedError(err)
@@ -197,7 +197,7 @@ func (s *Store) repair(ctx context.Context, id wire.ID) error {
 			s.noteRepair("replaced a damaged record with the copy of another machine", id)
 			return nil
 		}
-		if !replica.IsDamage(a.err) { // A local failure does not mean that the peer's copy is damaged.
+		if !kv.IsDamage(a.err) { // A local failure does not mean that the peer's copy is damaged.
 			failed = err
 		}
 	}
@@ -238,12 +238,12 @@ func (s *Store) repairLater(id wire.ID) {
 }
 
 // readRepaired calls read. If the record is damaged, it repairs the record and calls read again.
-func (s *Store) readRepaired(ctx context.Context, id wire.ID, read func() (replica.Value, error)) (replica.Value, error) {
+func (s *Store) readRepaired(ctx context.Context, id wire.ID, read func() (kv.Value, error)) (kv.Value, error) {
 	v, err := read()
 	if !s.noteRead(id, err) {
 		return v, err
 	}
-	if failed := s.restore(ctx, id, true); failed != nil && !replica.IsLost(failed) {
+	if failed := s.restore(ctx, id, true); failed != nil && !kv.IsLost(failed) {
 		return v, failed
 	}
 	return read()

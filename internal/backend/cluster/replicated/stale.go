@@ -9,7 +9,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 const (
@@ -23,9 +23,9 @@ const (
 )
 
 // readBarrier waits until this member has applied every write that was acknowledged before
-// replica.ReadTime (Raft's ReadIndex). Without a quorum, it returns nil at once if ctx permits stale reads.
+// kv.ReadTime (Raft's ReadIndex). Without a quorum, it returns nil at once if ctx permits stale reads.
 func (s *Store) readBarrier(ctx context.Context, key string) error {
-	t := replica.ReadTime(ctx)
+	t := kv.ReadTime(ctx)
 	if s.leaderIsSuspect() && s.fallsBack(ctx) {
 		return nil
 	}
@@ -49,7 +49,7 @@ func (s *Store) leaderIsSuspect() bool {
 // fallsBack reports whether a read is answered from local state. It waits for an election in progress,
 // because a member with a quorum must never serve stale data.
 func (s *Store) fallsBack(ctx context.Context) bool {
-	stale := replica.StaleReadsOf(ctx)
+	stale := kv.StaleReadsOf(ctx)
 	if stale == nil {
 		return false
 	}
@@ -76,9 +76,9 @@ func (s *Store) canServeStale() bool {
 }
 
 // noQuorum counts the voters that this member can reach.
-func (s *Store) noQuorum() *replica.NoQuorumError {
+func (s *Store) noQuorum() *kv.NoQuorumError {
 	voters := s.Member().Status().Voters
-	e := &replica.NoQuorumError{Voters: len(voters)}
+	e := &kv.NoQuorumError{Voters: len(voters)}
 	for _, id := range voters {
 		if id == s.id() || s.reachable != nil && s.reachable(id) {
 			e.Reachable++
@@ -96,7 +96,7 @@ func (e clusterError) Unwrap() error { return e.error }
 func IsClusterError(err error) bool { return errors.As(err, &clusterError{}) }
 
 // explain marks the error of a write or a read barrier for IsClusterError. If the member has no leader,
-// it adds a replica.NoQuorumError.
+// it adds a kv.NoQuorumError.
 func (s *Store) explain(err error) error {
 	if err == nil || IsClusterError(err) {
 		return err
@@ -112,8 +112,8 @@ func (s *Store) explain(err error) error {
 // refuseAfterStaleRead returns an error if ctx has read stale data. The protocols of the registry rely on
 // linearizable reads, so such an operation must not write, even if the quorum is back.
 func refuseAfterStaleRead(ctx context.Context) error {
-	if cause := replica.StaleReadsOf(ctx).Used(); cause != nil {
-		return fmt.Errorf("%w: %w: %w", wire.ErrNoRoute, replica.ErrNoMajority, cause)
+	if cause := kv.StaleReadsOf(ctx).Used(); cause != nil {
+		return fmt.Errorf("%w: %w: %w", wire.ErrNoRoute, kv.ErrNoMajority, cause)
 	}
 	return nil
 }
@@ -123,7 +123,7 @@ func (s *Store) CheckQuorum(ctx context.Context) error { return s.readBarrier(ct
 
 // ReadLocal is Read without a read barrier, so the result may be out of date. It also works on a member
 // that has stopped or diverged.
-func (s *Store) ReadLocal(ctx context.Context, key string, offset, size uint64) (replica.Value, error) {
+func (s *Store) ReadLocal(ctx context.Context, key string, offset, size uint64) (kv.Value, error) {
 	if format.IsChunk(key) {
 		return s.readChunk(ctx, key, offset, size)
 	}

@@ -12,12 +12,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-func permitStale(ctx context.Context) (context.Context, *replica.StaleReads) {
-	reads := &replica.StaleReads{}
-	return replica.WithStaleReads(ctx, reads), reads
+func permitStale(ctx context.Context) (context.Context, *kv.StaleReads) {
+	reads := &kv.StaleReads{}
+	return kv.WithStaleReads(ctx, reads), reads
 }
 
 func TestStaleReads(t *testing.T) {

@@ -18,7 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Config configures one member.
@@ -57,7 +57,7 @@ type Config struct {
 	Reachable func(id uint64) bool
 }
 
-// Store is a replica.Store with one group that is replicated to all members of a cluster.
+// Store is a kv.Store with one group that is replicated to all members of a cluster.
 type Store struct {
 	own           *local.Store // the local replica
 	group         uint32
@@ -90,11 +90,11 @@ type Store struct {
 }
 
 var (
-	_ replica.Scanner      = (*Store)(nil)
-	_ replica.Salvager     = (*Store)(nil)
-	_ replica.SelfRepairer = (*Store)(nil)
-	_ replica.LocalStore   = (*Store)(nil)
-	_ replica.LocalWriter  = (*Store)(nil)
+	_ kv.Scanner      = (*Store)(nil)
+	_ kv.Salvager     = (*Store)(nil)
+	_ kv.SelfRepairer = (*Store)(nil)
+	_ kv.LocalStore   = (*Store)(nil)
+	_ kv.LocalWriter  = (*Store)(nil)
 )
 
 // New returns a store for a group of a node, which must have exactly one backend for it. Requests that
@@ -191,7 +191,7 @@ func (s *Store) Close() {
 func (s *Store) Member() *consensus.Runner { return s.member.Load() }
 
 // Trace sets the tracer for all calls. It must be called before the store is used.
-func (s *Store) Trace(t replica.Tracer) { s.own.Trace(t) }
+func (s *Store) Trace(t kv.Tracer) { s.own.Trace(t) }
 
 // Stats returns the request counters of the group.
 func (s *Store) Stats() elliptics.RequestStats { return s.own.Stats() }
@@ -208,60 +208,60 @@ func (s *Store) LastRefusal() time.Time { return s.own.LastRefusal() }
 // RetryRefused tests whether a full or read-only disk accepts writes again.
 func (s *Store) RetryRefused(ctx context.Context) { s.own.RetryRefused(ctx) }
 
-// Groups implements replica.Store.
+// Groups implements kv.Store.
 func (s *Store) Groups() []uint32 { return []uint32{s.group} }
 
-// ID implements replica.Scanner.
+// ID implements kv.Scanner.
 func (s *Store) ID(key string) wire.ID { return s.own.ID(key) }
 
 func (s *Store) isOnlyVoter() bool { return slices.Equal(s.Member().Status().Voters, []uint64{s.id()}) }
 
-func (s *Store) Read(ctx context.Context, group uint32, key string, offset, size uint64) (v replica.Value, err error) {
+func (s *Store) Read(ctx context.Context, group uint32, key string, offset, size uint64) (v kv.Value, err error) {
 	if format.IsChunk(key) {
 		return s.readChunk(ctx, key, offset, size)
 	}
 	if err = s.readBarrier(ctx, key); err != nil {
 		return v, err
 	}
-	return s.readRepaired(ctx, s.ID(key), func() (replica.Value, error) { return s.own.Read(ctx, group, key, offset, size) })
+	return s.readRepaired(ctx, s.ID(key), func() (kv.Value, error) { return s.own.Read(ctx, group, key, offset, size) })
 }
 
-// ReadLeft implements replica.Salvager.
-func (s *Store) ReadLeft(ctx context.Context, group uint32, key string, offset, size uint64) (replica.Value, error) {
+// ReadLeft implements kv.Salvager.
+func (s *Store) ReadLeft(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
 	if err := s.readBarrier(ctx, key); err != nil {
-		return replica.Value{}, err
+		return kv.Value{}, err
 	}
 	return s.own.ReadLeft(ctx, group, key, offset, size)
 }
 
-// ReadID implements replica.Scanner.
-func (s *Store) ReadID(ctx context.Context, group uint32, id wire.ID, offset, size uint64) (replica.Value, error) {
+// ReadID implements kv.Scanner.
+func (s *Store) ReadID(ctx context.Context, group uint32, id wire.ID, offset, size uint64) (kv.Value, error) {
 	if err := s.readBarrier(ctx, ""); err != nil {
-		return replica.Value{}, err
+		return kv.Value{}, err
 	}
-	return s.readRepaired(ctx, id, func() (replica.Value, error) { return s.own.ReadID(ctx, group, id, offset, size) })
+	return s.readRepaired(ctx, id, func() (kv.Value, error) { return s.own.ReadID(ctx, group, id, offset, size) })
 }
 
-// OpenLocal implements replica.LocalStore.
+// OpenLocal implements kv.LocalStore.
 func (s *Store) OpenLocal(ctx context.Context, group uint32, key string, size int) (io.ReaderAt, error) {
 	if !format.IsChunk(key) {
-		return nil, replica.ErrNotLocal
+		return nil, kv.ErrNotLocal
 	}
 	return s.own.OpenLocal(ctx, group, key, size)
 }
 
-// Scan implements replica.Scanner.
-func (s *Store) Scan(ctx context.Context, group uint32, first, last wire.ID, f func(replica.Found) error) error {
+// Scan implements kv.Scanner.
+func (s *Store) Scan(ctx context.Context, group uint32, first, last wire.ID, f func(kv.Found) error) error {
 	if err := s.readBarrier(ctx, ""); err != nil {
 		return err
 	}
 	return s.own.Scan(ctx, group, first, last, f)
 }
 
-// WriteLocal implements replica.LocalWriter for chunks. It returns when a quorum has stored the chunk.
-func (s *Store) WriteLocal(ctx context.Context, _ uint32, key string, w replica.Write, done func()) (wait func(context.Context) error, err error) {
+// WriteLocal implements kv.LocalWriter for chunks. It returns when a quorum has stored the chunk.
+func (s *Store) WriteLocal(ctx context.Context, _ uint32, key string, w kv.Write, done func()) (wait func(context.Context) error, err error) {
 	if !format.IsChunk(key) {
-		return nil, replica.ErrNotLocal
+		return nil, kv.ErrNotLocal
 	}
 	return nil, s.own.Do(ctx, "write", key, func(ctx context.Context) error {
 		if err := cmp.Or(s.checkAvailable(), refuseAfterStaleRead(ctx)); err != nil {
@@ -272,7 +272,7 @@ func (s *Store) WriteLocal(ctx context.Context, _ uint32, key string, w replica.
 	})
 }
 
-func (s *Store) Write(ctx context.Context, group uint32, key string, w replica.Write) error {
+func (s *Store) Write(ctx context.Context, group uint32, key string, w kv.Write) error {
 	if format.IsChunk(key) {
 		w.Data = [][]byte{slices.Concat(w.Data...)} // A hung disk may still read the data after Write has returned.
 		_, err := s.WriteLocal(ctx, group, key, w, func() {})
@@ -307,7 +307,7 @@ func (s *Store) remove(ctx context.Context, id wire.ID, isChunk bool) error {
 	return s.change(ctx, c)
 }
 
-// ForgetID implements replica.Scanner.
+// ForgetID implements kv.Scanner.
 func (s *Store) ForgetID(ctx context.Context, _ uint32, id wire.ID, ts format.Timestamp) error {
 	return s.own.Do(ctx, "forget", "", func(ctx context.Context) error {
 		return s.change(ctx, consensus.Change{Key: consensus.Key(id), Timestamp: uint64(ts), Flags: format.FlagsMoved, IfNotNewer: true})
@@ -324,7 +324,7 @@ func (s *Store) checkWritable(ctx context.Context, size int) error {
 	if err := s.refusal(); err != nil {
 		return err
 	}
-	if !replica.UsesReserve(ctx) && !s.records.HasRoom(size) {
+	if !kv.UsesReserve(ctx) && !s.records.HasRoom(size) {
 		return wire.ErrNoSpace
 	}
 	return nil

@@ -28,8 +28,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -210,11 +210,11 @@ func (ms *machines) Missed(_ context.Context, to uint64) error {
 func TestOneOrderOnAllMachines(t *testing.T) {
 	t.Parallel()
 	ms := newMachines(t, 3)
-	var stores []replica.Store
+	var stores []kv.Store
 	for _, id := range ms.ids() {
 		stores = append(stores, ms.all[id].store, ms.all[id].outside)
 	}
-	replicatest.OneOrder(t, 40, func(int) bool { return false }, stores...)
+	kvtest.OneOrder(t, 40, func(int) bool { return false }, stores...)
 }
 
 // A client's note of the nodes that it knows is about one member. On another one, it would name a node that
@@ -229,12 +229,12 @@ func TestNotesOfNodesStay(t *testing.T) {
 	})
 }
 
-func chunk(i int) (key string, w replica.Write) {
+func chunk(i int) (key string, w kv.Write) {
 	id := format.ContentID{byte(i), byte(i >> 8), 1}
-	return format.ChunkKey(id, 0), replica.Write{Data: [][]byte{bytes.Repeat([]byte(fmt.Sprint(i, " ")), 1+i*100)}, Timestamp: 5, Flags: format.FlagsChunk}
+	return format.ChunkKey(id, 0), kv.Write{Data: [][]byte{bytes.Repeat([]byte(fmt.Sprint(i, " ")), 1+i*100)}, Timestamp: 5, Flags: format.FlagsChunk}
 }
 
-func requireChunk(t *testing.T, s replica.Store, i int) {
+func requireChunk(t *testing.T, s kv.Store, i int) {
 	t.Helper()
 	key, w := chunk(i)
 	v, err := s.Read(t.Context(), 1, key, 0, 0)
@@ -294,26 +294,26 @@ type current struct {
 
 func (c current) Groups() []uint32 { return []uint32{1} }
 
-func (c current) Read(ctx context.Context, group uint32, key string, offset, size uint64) (v replica.Value, err error) {
-	err = replicatest.ErrAway
+func (c current) Read(ctx context.Context, group uint32, key string, offset, size uint64) (v kv.Value, err error) {
+	err = kvtest.ErrAway
 	if s := c.ms.store(c.id); s != nil {
 		v, err = s.Read(ctx, group, key, offset, size)
 	}
 	return v, err
 }
 
-func (c current) Write(ctx context.Context, group uint32, key string, w replica.Write) error {
+func (c current) Write(ctx context.Context, group uint32, key string, w kv.Write) error {
 	if s := c.ms.store(c.id); s != nil {
 		return s.Write(ctx, group, key, w)
 	}
-	return replicatest.ErrAway
+	return kvtest.ErrAway
 }
 
 func (c current) Remove(ctx context.Context, group uint32, key string) error {
 	if s := c.ms.store(c.id); s != nil {
 		return s.Remove(ctx, group, key)
 	}
-	return replicatest.ErrAway
+	return kvtest.ErrAway
 }
 
 // One member after the other stops and starts, also the leader.
@@ -333,10 +333,10 @@ func TestOneOrderWhileMachinesRestart(t *testing.T) {
 			ms.start(id, ms.stop(id))
 		}
 	})
-	replicatest.OneOrder(t, 200, func(int) bool { return true }, current{ms, 1}, current{ms, 2}, current{ms, 3})
+	kvtest.OneOrder(t, 200, func(int) bool { return true }, current{ms, 1}, current{ms, 2}, current{ms, 3})
 	close(over)
 	restarts.Wait()
-	require.NoError(t, ms.store(1).Write(t.Context(), 1, "file:end", replica.Write{Data: [][]byte{{1}}}))
+	require.NoError(t, ms.store(1).Write(t.Context(), 1, "file:end", kv.Write{Data: [][]byte{{1}}}))
 }
 
 // fullDisk makes the changes of a group fail for a while.

@@ -9,7 +9,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Damage to data that is never pulled would go unnoticed until no good copy is left, so each member
@@ -60,7 +60,7 @@ func (s *Store) verifyRange(ctx context.Context, first, last wire.ID) error {
 		repairing, cancel := context.WithTimeout(ctx, chunkTimeout)
 		failed := s.restore(repairing, id, true)
 		cancel()
-		if failed != nil && !replica.IsNotFound(failed) && ctx.Err() == nil {
+		if failed != nil && !kv.IsNotFound(failed) && ctx.Err() == nil {
 			s.log.Error("cannot repair damaged data; run scrub on this machine when all other machines are reachable", "record", id.Short(), "error", failed)
 		}
 	}

@@ -23,7 +23,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 const keycloak = "https://keycloak.example.com/realms/acme"
@@ -42,7 +42,7 @@ func newSite(t *testing.T) *site {
 	s.issuer.Person = func() oidctest.Claims {
 		return oidctest.Claims{"sub": "1", "preferred_username": "ann<b>", "groups": []string{"staff"}}
 	}
-	records, err := store.New(replicatest.NewMem(1, 2, 3), store.Options{})
+	records, err := store.New(kvtest.NewMem(1, 2, 3), store.Options{})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, records.Close()) })
 	s.tokens = tokens.New(records, tokens.Options{})

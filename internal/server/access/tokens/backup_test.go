@@ -6,14 +6,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // A restored token logs in with its old secret. One that was revoked since stays revoked,
 // and damaged ones are refused.
 func TestSaveAndRestore(t *testing.T) {
 	ctx := t.Context()
-	list, _ := registries(t, replicatest.NewMem(1, 2, 3), 1, Options{})
+	list, _ := registries(t, kvtest.NewMem(1, 2, 3), 1, Options{})
 	s := list[0]
 	_, kept, err := s.Create(ctx, Token{For: robot("kept")})
 	require.NoError(t, err)
@@ -29,7 +29,7 @@ func TestSaveAndRestore(t *testing.T) {
 	_, err = s.Revoke(ctx, revoked)
 	require.NoError(t, err)
 
-	list, _ = registries(t, replicatest.NewMem(1), 1, Options{})
+	list, _ = registries(t, kvtest.NewMem(1), 1, Options{})
 	for _, c := range []struct {
 		store *Store
 		want  int

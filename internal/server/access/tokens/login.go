@@ -13,7 +13,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 const (
@@ -53,7 +53,7 @@ func (s *Store) Login(ctx context.Context, _, password string) (access.Identity,
 // Check implements access.Source.
 func (s *Store) Check(ctx context.Context, id access.Identity) error {
 	if strings.HasPrefix(id.Credential, access.PersonPrefix) {
-		return s.checkPerson(replica.ForCredentials(ctx), id)
+		return s.checkPerson(kv.ForCredentials(ctx), id)
 	}
 	token, ok := strings.CutPrefix(id.Credential, CredentialPrefix)
 	if !ok {
@@ -72,7 +72,7 @@ func (s *Store) identity(ctx context.Context, id, hash string) (access.Identity,
 	refused := func(why string) (access.Identity, error) {
 		return access.Identity{}, fmt.Errorf("%w: token %s %s", access.ErrRefused, id, why)
 	}
-	c, err := s.readCached(replica.ForCredentials(ctx), id)
+	c, err := s.readCached(kv.ForCredentials(ctx), id)
 	if err != nil {
 		return access.Identity{}, err
 	}

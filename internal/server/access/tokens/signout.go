@@ -8,7 +8,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // storedSignOuts is the JSON record of a user's signed-out sessions.
@@ -26,7 +26,7 @@ const maxSignOuts = 100
 
 // SignOut implements access.SignOuts.
 func (s *Store) SignOut(ctx context.Context, session access.Session) error {
-	ctx, cancel := s.records.Detach(replica.UseReserve(ctx)) // even on a full disk
+	ctx, cancel := s.records.Detach(kv.UseReserve(ctx)) // even on a full disk
 	defer cancel()
 	name := signOutPrefix + session.User
 	return s.records.Retry(ctx, "sign out", name, func(ts format.Timestamp) error {

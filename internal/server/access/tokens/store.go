@@ -19,7 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Token describes a token, without its secret.
@@ -270,7 +270,7 @@ func (s *Store) remove(ctx context.Context, id string) (removed *Token, err erro
 	if !isID(id) {
 		return nil, nil
 	}
-	ctx, cancel := s.records.Detach(replica.UseReserve(ctx)) // even on a full disk
+	ctx, cancel := s.records.Detach(kv.UseReserve(ctx)) // even on a full disk
 	defer cancel()
 	name := tokenPrefix + id
 	err = s.records.Retry(ctx, "revoke", name, func(format.Timestamp) error {

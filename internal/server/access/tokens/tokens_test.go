@@ -19,7 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica/replicatest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // clock is a wall clock that a test moves.
@@ -31,7 +31,7 @@ func (c *clock) now() time.Time          { return began.Add(time.Duration(c.pass
 func (c *clock) advance(d time.Duration) { c.passed.Add(int64(d)) }
 
 // registries returns the tokens of n registries on the same groups.
-func registries(t *testing.T, groups *replicatest.Mem, n int, opt Options) (list []*Store, c *clock) {
+func registries(t *testing.T, groups *kvtest.Mem, n int, opt Options) (list []*Store, c *clock) {
 	t.Helper()
 	c = new(clock)
 	opt.Now = c.now
@@ -66,7 +66,7 @@ func TestSecret(t *testing.T) {
 
 // People tell their tokens apart by names, which change nothing else.
 func TestNames(t *testing.T) {
-	list, _ := registries(t, replicatest.NewMem(1), 1, Options{})
+	list, _ := registries(t, kvtest.NewMem(1), 1, Options{})
 	made, secret, err := list[0].Create(t.Context(), Token{Name: "laptop, 2026", For: robot("ci")})
 	require.NoError(t, err)
 	all, err := list[0].List(t.Context())
@@ -83,7 +83,7 @@ func TestNames(t *testing.T) {
 
 // What is stored stays readable: this is the form of version 1.
 func TestStoredForm(t *testing.T) {
-	groups := replicatest.NewMem(1)
+	groups := kvtest.NewMem(1)
 	list, _ := registries(t, groups, 1, Options{})
 	const secret = "ellreg_ABCDEFGHIJKLMNOPQRSTUVWXYZMVHM6YY"
 	require.Equal(t, secret, secret[:33]+checksum(secret[:33]))
@@ -115,7 +115,7 @@ func TestStoredForm(t *testing.T) {
 }
 
 func TestLifeOfAToken(t *testing.T) {
-	groups := replicatest.NewMem(1, 2, 3)
+	groups := kvtest.NewMem(1, 2, 3)
 	list, now := registries(t, groups, 2, Options{})
 	a, b := list[0], list[1]
 	limits := &access.Limits{Repositories: policy.Patterns{"shop/**"}, Actions: []policy.Action{policy.Pull}}
@@ -173,7 +173,7 @@ func TestLifeOfAToken(t *testing.T) {
 
 // A token revoked on one registry is refused by the other within ten seconds.
 func TestRevokedEverywhere(t *testing.T) {
-	list, now := registries(t, replicatest.NewMem(1, 2, 3), 2, Options{})
+	list, now := registries(t, kvtest.NewMem(1, 2, 3), 2, Options{})
 	a, b := list[0], list[1]
 	_, secret, err := a.Create(t.Context(), Token{For: robot("ci")})
 	require.NoError(t, err)
@@ -198,7 +198,7 @@ func TestRevokedEverywhere(t *testing.T) {
 }
 
 func TestCreateRefuses(t *testing.T) {
-	list, now := registries(t, replicatest.NewMem(1), 1, Options{})
+	list, now := registries(t, kvtest.NewMem(1), 1, Options{})
 	for want, bad := range map[string]Token{
 		"no owner":       {},
 		"unprintable":    {For: policy.User{Name: "a\x1b[2J"}},
@@ -218,7 +218,7 @@ func TestCreateRefuses(t *testing.T) {
 
 // The day of the last use is written once a day, whatever is asked in between.
 func TestLastUse(t *testing.T) {
-	groups := replicatest.NewMem(1, 2, 3)
+	groups := kvtest.NewMem(1, 2, 3)
 	var writes atomic.Int64
 	list, now := registries(t, groups, 2, Options{})
 	_, secret, err := list[0].Create(t.Context(), Token{For: robot("ci")})
@@ -254,7 +254,7 @@ func TestLastUse(t *testing.T) {
 
 // Tokens of a person end 30 days after the last sign-in, and have its groups.
 func TestSignIn(t *testing.T) {
-	list, now := registries(t, replicatest.NewMem(1, 2, 3), 2, Options{})
+	list, now := registries(t, kvtest.NewMem(1, 2, 3), 2, Options{})
 	ann := policy.User{Name: "company:ann", Groups: []string{"company:staff"}}
 	_, secret, err := list[0].Create(t.Context(), Token{For: ann, SignIn: true})
 	require.NoError(t, err)
@@ -295,7 +295,7 @@ func TestSignIn(t *testing.T) {
 // A token of a user who is gone is refused; robots are nobody's users.
 func TestOwnerIsGone(t *testing.T) {
 	var gone error
-	list, _ := registries(t, replicatest.NewMem(1), 1, Options{Check: func(_ context.Context, id access.Identity) error {
+	list, _ := registries(t, kvtest.NewMem(1), 1, Options{Check: func(_ context.Context, id access.Identity) error {
 		require.Equal(t, "alice", id.Name)
 		return gone
 	}})
@@ -332,7 +332,7 @@ func TestOwnerIsGone(t *testing.T) {
 // has noticed that theirs was removed.
 func TestNextUserWithTheName(t *testing.T) {
 	users, removed := map[string]string{"bob": "password:1"}, false
-	list, now := registries(t, replicatest.NewMem(1, 2, 3), 2, Options{
+	list, now := registries(t, kvtest.NewMem(1, 2, 3), 2, Options{
 		Check: func(_ context.Context, id access.Identity) error {
 			switch credential, ok := users[id.Name]; {
 			case !ok:
@@ -387,7 +387,7 @@ func TestNextUserWithTheName(t *testing.T) {
 // name.
 func TestNextPersonWithTheName(t *testing.T) {
 	const company = "https://id.example.com"
-	list, now := registries(t, replicatest.NewMem(1, 2, 3), 1, Options{})
+	list, now := registries(t, kvtest.NewMem(1, 2, 3), 1, Options{})
 	s := list[0]
 	who := func(subject string) access.Identity {
 		return access.Identity{User: policy.User{Name: "company:ann", Groups: []string{"company:" + subject}}, Credential: access.PersonOf(company, subject)}
@@ -435,7 +435,7 @@ func TestNextPersonWithTheName(t *testing.T) {
 // A session that was ended on one registry is refused by the others, and users cannot
 // fill the storage with ended sessions.
 func TestSignOut(t *testing.T) {
-	list, now := registries(t, replicatest.NewMem(1, 2, 3), 2, Options{})
+	list, now := registries(t, kvtest.NewMem(1, 2, 3), 2, Options{})
 	session := func(i int) access.Session {
 		return access.Session{User: "alice", ID: fmt.Sprint(i), Expires: began.Add(access.SessionLifetime + time.Duration(i)*time.Second)}
 	}
@@ -478,7 +478,7 @@ func TestSignOut(t *testing.T) {
 
 // Expired tokens leave the storage after a while.
 func TestTidy(t *testing.T) {
-	groups := replicatest.NewMem(1, 2, 3)
+	groups := kvtest.NewMem(1, 2, 3)
 	list, now := registries(t, groups, 1, Options{})
 	s := list[0]
 	for i := range 3 {
@@ -502,7 +502,7 @@ func TestTidy(t *testing.T) {
 
 // Without the storage, nobody can tell whether a token is good: that is no refusal.
 func TestStorageAway(t *testing.T) {
-	groups := replicatest.NewMem(1, 2, 3)
+	groups := kvtest.NewMem(1, 2, 3)
 	list, now := registries(t, groups, 1, Options{})
 	_, secret, err := list[0].Create(t.Context(), Token{For: robot("ci")})
 	require.NoError(t, err)
@@ -521,7 +521,7 @@ func TestStorageAway(t *testing.T) {
 func TestRevokedStaysRevoked(t *testing.T) {
 	for seed := range uint64(60) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			groups := replicatest.NewMem(1, 2, 3)
+			groups := kvtest.NewMem(1, 2, 3)
 			list, now := registries(t, groups, 3, Options{})
 			_, secret, err := list[0].Create(t.Context(), Token{For: robot("ci")})
 			require.NoError(t, err)

@@ -1,0 +1,36 @@
+package kv
+
+import (
+	"context"
+	"time"
+)
+
+type asOfKey struct{}
+
+// maxAge bounds how stale a read may be. A stale read has the same effect as a clock that is ahead,
+// so the bound must stay far below the tolerated clock skew.
+const maxAge = time.Second
+
+// AsOf returns a context for the reads of an operation that began at t. These reads see one order
+// of changes, which includes the operation's own writes and every write acknowledged before t. They
+// may miss concurrent changes, as if the operation had finished earlier. A cluster can then confirm
+// its leader once for the operation instead of once for each read.
+//
+// t must have a monotonic clock reading, as from time.Now.
+func AsOf(ctx context.Context, t time.Time) context.Context {
+	return context.WithValue(ctx, asOfKey{}, t)
+}
+
+// ReadTime returns the time before which a read must see all acknowledged changes. It is the time
+// given to AsOf, but at most maxAge ago, and the current time by default.
+func ReadTime(ctx context.Context) time.Time {
+	now := time.Now()
+	t, ok := ctx.Value(asOfKey{}).(time.Time)
+	switch {
+	case !ok:
+		return now
+	case now.Sub(t) > maxAge:
+		return now.Add(-maxAge)
+	}
+	return t
+}

@@ -1,0 +1,42 @@
+package kv
+
+import (
+	"errors"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// Storage errors. They are returned wrapped, so use errors.Is.
+var (
+	// ErrStale means that a write was refused because a newer or different version is stored. A
+	// retry with a newer timestamp may succeed. A minority of the groups may have accepted the
+	// write.
+	ErrStale = errors.New("something newer is there")
+	// ErrCorrupt means that a group's copy is damaged.
+	ErrCorrupt = errors.New("is damaged")
+	// ErrNoMajority means that this machine has lost contact with the majority of its
+	// cluster. The request had no effect.
+	ErrNoMajority = errors.New("too few machines of the cluster answer")
+)
+
+// IsNotFound reports whether a group has no value for a key.
+func IsNotFound(err error) bool { return errors.Is(err, wire.ErrNotFound) }
+
+// IsConflict reports whether a group refused a conditional write.
+func IsConflict(err error) bool { return errors.Is(err, wire.ErrConflict) }
+
+// IsBehindEnd reports whether a read began at or after the end of a value.
+func IsBehindEnd(err error) bool { return errors.Is(err, wire.ErrTooBig) }
+
+// IsDamage reports whether an error means that a group's copy is corrupt.
+func IsDamage(err error) bool {
+	return errors.Is(err, format.ErrDamaged) || errors.Is(err, ErrCorrupt) || errors.Is(err, wire.ErrChecksum)
+}
+
+// IsLost reports whether a group's copy is damaged, truncated or missing, so that a retry cannot
+// succeed.
+func IsLost(err error) bool { return IsDamage(err) || IsNotFound(err) || IsBehindEnd(err) }
+
+// IsNoSpace reports whether a group had no space for a write.
+func IsNoSpace(err error) bool { return errors.Is(err, wire.ErrNoSpace) }

@@ -1,0 +1,243 @@
+package kvtest
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// Mem is a kv.Scanner in memory that behaves like real groups do: each key
+// is atomic within a group, nothing is shared between groups, and a group may be
+// down, slow, or lose the answer to a request that it executed.
+type Mem struct {
+	sync.Mutex                   // guards what follows
+	Values     map[uint32]Values // by group
+	Calls      int               // requests so far
+
+	order      []uint32
+	syncStates map[uint32]kv.SyncState
+	down       map[uint32]bool
+	fault      func(group uint32, op, key string) (before, after error)
+	delay      func() time.Duration
+}
+
+// ErrDown is the error of a group that is down.
+var ErrDown = errors.New("connection refused")
+
+// NewMem returns empty groups.
+func NewMem(groups ...uint32) *Mem {
+	s := &Mem{Values: make(map[uint32]Values), order: groups, syncStates: make(map[uint32]kv.SyncState), down: make(map[uint32]bool)}
+	for _, g := range groups {
+		s.Values[g] = make(Values)
+	}
+	return s
+}
+
+// Groups implements kv.Store.
+func (s *Mem) Groups() []uint32 { return s.order }
+
+// SetDown makes a group answer nothing but ErrDown, or ends that.
+func (s *Mem) SetDown(group uint32, down bool) {
+	s.Lock()
+	defer s.Unlock()
+	s.down[group] = down
+}
+
+// ReplaceDisk empties a group, and records the loss in its sync state.
+func (s *Mem) ReplaceDisk(group uint32) {
+	s.Lock()
+	defer s.Unlock()
+	s.Values[group] = make(Values)
+	s.syncStates[group] = kv.SyncState{LostAt: s.syncStates[group].LostAt + 1}
+}
+
+// SyncState implements kv.SyncTracker.
+func (s *Mem) SyncState(_ context.Context, group uint32) (kv.SyncState, error) {
+	s.Lock()
+	defer s.Unlock()
+	return s.syncStates[group], nil
+}
+
+// RefreshSyncState implements kv.SyncTracker.
+func (s *Mem) RefreshSyncState(ctx context.Context, group uint32) (kv.SyncState, error) {
+	return s.SyncState(ctx, group)
+}
+
+// MarkInSync implements kv.SyncTracker.
+func (s *Mem) MarkInSync(ctx context.Context, group uint32, lost format.Timestamp, groupCount int) error {
+	return s.do(ctx, group, "remember", "", func(Values) error {
+		if s.syncStates[group].LostAt != lost {
+			return kv.ErrStale
+		}
+		s.syncStates[group] = kv.SyncState{LostAt: lost, InSync: true, GroupCount: max(groupCount, s.syncStates[group].GroupCount)}
+		return nil
+	})
+}
+
+// SetFaults has fault asked about each request ("read", "write", "remove",
+// "scan"), which fails with the error that it returns, before or after it is
+// executed, and delay asked how long the request takes; nil: none.
+func (s *Mem) SetFaults(fault func(group uint32, op, key string) (before, after error), delay func() time.Duration) {
+	s.Lock()
+	defer s.Unlock()
+	s.fault, s.delay = fault, delay
+}
+
+func (s *Mem) do(ctx context.Context, group uint32, op, key string, f func(m Values) error) error {
+	s.Lock()
+	delay := s.delay
+	s.Unlock()
+	if delay != nil {
+		time.Sleep(delay())
+	}
+	s.Lock()
+	defer s.Unlock()
+	s.Calls++
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if s.down[group] {
+		return ErrDown
+	}
+	var after error
+	if s.fault != nil {
+		var before error
+		if before, after = s.fault(group, op, key); before != nil {
+			return before
+		}
+	}
+	if err := f(s.Values[group]); err != nil {
+		return err
+	}
+	return after
+}
+
+// Read implements kv.Store.
+func (s *Mem) Read(ctx context.Context, group uint32, key string, offset, size uint64) (v kv.Value, err error) {
+	err = s.do(ctx, group, "read", key, func(m Values) error {
+		data, total, err := m.read(key, offset, size)
+		v = kv.NewValue(slices.Clone(data), total, nil)
+		return err
+	})
+	return v, err
+}
+
+// Write implements kv.Store.
+func (s *Mem) Write(ctx context.Context, group uint32, key string, w kv.Write) error {
+	return s.do(ctx, group, "write", key, func(m Values) error { return m.write(key, slices.Concat(w.Data...), w) })
+}
+
+// Remove implements kv.Store.
+func (s *Mem) Remove(ctx context.Context, group uint32, key string) error {
+	return s.do(ctx, group, "remove", key, func(m Values) error { return m.remove(key) })
+}
+
+// ID implements kv.Scanner.
+func (s *Mem) ID(key string) wire.ID { return wire.HashID("", key) }
+
+// Scan implements kv.Scanner.
+func (s *Mem) Scan(ctx context.Context, group uint32, first, last wire.ID, f func(kv.Found) error) error {
+	var found []kv.Found
+	err := s.do(ctx, group, "scan", "", func(m Values) error {
+		for key, v := range m {
+			if id := s.ID(key); first.Compare(id) <= 0 && id.Compare(last) <= 0 {
+				found = append(found, kv.Found{ID: id, Timestamp: v.Timestamp, Flags: v.Flags, Size: uint64(len(v.Data))})
+			}
+		}
+		return nil
+	})
+	for _, r := range found {
+		if err == nil {
+			err = f(r)
+		}
+	}
+	return err
+}
+
+// KeyOf returns the key of an id; empty if no group has it.
+func (s *Mem) KeyOf(id wire.ID) string {
+	s.Lock()
+	defer s.Unlock()
+	for _, m := range s.Values {
+		for key := range m {
+			if s.ID(key) == id {
+				return key
+			}
+		}
+	}
+	return ""
+}
+
+// ReadID implements kv.Scanner.
+func (s *Mem) ReadID(ctx context.Context, group uint32, id wire.ID, offset, size uint64) (kv.Value, error) {
+	return s.Read(ctx, group, s.KeyOf(id), offset, size)
+}
+
+// ForgetID implements kv.Scanner.
+func (s *Mem) ForgetID(ctx context.Context, group uint32, id wire.ID, ts format.Timestamp) error {
+	key := s.KeyOf(id)
+	return s.do(ctx, group, "forget", key, func(m Values) error {
+		if m[key].Timestamp > ts {
+			return wire.ErrConflict
+		}
+		delete(m, key)
+		return nil
+	})
+}
+
+// Keys lists the keys of a group that begin with prefix, in order.
+func (s *Mem) Keys(group uint32, prefix string) (keys []string) {
+	s.Lock()
+	defer s.Unlock()
+	for k := range s.Values[group] {
+		if strings.HasPrefix(k, prefix) {
+			keys = append(keys, k)
+		}
+	}
+	slices.Sort(keys)
+	return keys
+}
+
+// Damage flips a bit in the middle of the value of every key with a prefix.
+func (s *Mem) Damage(group uint32, prefix string) {
+	s.Lock()
+	defer s.Unlock()
+	for k, v := range s.Values[group] {
+		if strings.HasPrefix(k, prefix) {
+			v.Data = slices.Clone(v.Data)
+			v.Data[len(v.Data)/2] ^= 1
+			s.Values[group][k] = v
+		}
+	}
+}
+
+// Snapshot returns the values of a group under the keys with a prefix.
+func (s *Mem) Snapshot(group uint32, prefix string) map[string]string {
+	s.Lock()
+	defer s.Unlock()
+	m := make(map[string]string)
+	for k, v := range s.Values[group] {
+		if strings.HasPrefix(k, prefix) {
+			m[k] = string(v.Data)
+		}
+	}
+	return m
+}
+
+// Forget removes the keys with a prefix from a group.
+func (s *Mem) Forget(group uint32, prefix string) {
+	s.Lock()
+	defer s.Unlock()
+	for k := range s.Values[group] {
+		if strings.HasPrefix(k, prefix) {
+			delete(s.Values[group], k)
+		}
+	}
+}

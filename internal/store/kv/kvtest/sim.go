@@ -1,0 +1,528 @@
+package kvtest
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"sort"
+	"sync"
+	"testing/synctest"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// A Sim is a cluster of which every request waits until the scheduler, driven by
+// one seed, executes, loses, delays or repeats it. It lives in a bubble of
+// testing/synctest: a step begins when every goroutine waits, and time passes
+// only when the scheduler lets it.
+//
+// The test is the scheduler: again and again it calls Settle, and then either
+// Step, if that reports true, or Wait, or begins something, or kills a registry
+// (Kill), or disturbs a group (Disturb), or sleeps.
+type Sim struct {
+	// Rand is the only source of chance. Nothing but the scheduler may use it.
+	Rand   *rand.Rand
+	Faults Faults
+	Groups []*Group
+	// Priority is that of each sender, by the id of WithUser or Client: the
+	// highest goes first, and now and then one changes. nil: any of them.
+	Priority []int
+	Steps    int                              // so far
+	Trace    func(format string, args ...any) // gets each step; nil: not wanted
+	Hash     uint64                           // of all decisions
+	FellBack bool                             // a group has come back as it was earlier
+
+	mu      sync.Mutex
+	arrived []*request
+	pending []*request
+	number  int
+	late    []*request            // given up by their clients; they may still be executed
+	turns   map[int]chan struct{} // by sender; closed when it is that sender's turn
+	wake    chan struct{}
+	noting  sync.Mutex
+}
+
+// Faults are the probabilities of what can go wrong.
+type Faults struct {
+	// Of each request: it is lost; its answer is lost; it is executed when its
+	// client has given up; it is executed twice.
+	Lost, Unanswered, Late, Twice float64
+	// Down is the probability, at each Disturb, that a group changes its state.
+	Down float64
+	// Crash and Pass are for the scheduler's own use: a registry dies, time
+	// passes.
+	Crash, Pass float64
+	// Bad is the index of the only group to which anything happens; it may also
+	// lose keys, fall back to an older state, or rot. Negative: all groups.
+	Bad int
+}
+
+// Group is a group of a Sim.
+type Group struct {
+	ID     uint32
+	Values Values
+	Down   bool
+	old    Values // a state that it may fall back to
+}
+
+type request struct {
+	client *Client
+	who    int // whose priority counts
+	number int // in the order in which they were seen
+	group  int
+	op     string
+	key    string
+	data   []byte // of a write
+	detail string // for the trace
+	run    func(m Values) error
+	read   bool
+	done   chan error
+}
+
+var (
+	// ErrKilled is what the requests of a killed registry end with.
+	ErrKilled   = errors.New("the registry was killed")
+	errLost     = errors.New("connection reset")
+	errTimedOut = errors.New("no answer in time")
+)
+
+// Timeout is how long a client waits for an answer.
+const Timeout = 5 * time.Second
+
+// NewSim returns a cluster of empty groups with the ids 1, 2, ….
+func NewSim(seed uint64, groups int, f Faults) *Sim {
+	s := &Sim{Rand: rand.New(rand.NewPCG(seed, 2)), Faults: f, turns: make(map[int]chan struct{}), wake: make(chan struct{}, 1)}
+	for i := range groups {
+		s.Groups = append(s.Groups, &Group{ID: uint32(i + 1), Values: make(Values)})
+	}
+	return s
+}
+
+// Note adds to the trace and to Hash.
+func (s *Sim) Note(format string, args ...any) {
+	s.noting.Lock()
+	defer s.noting.Unlock()
+	h := fnv.New64a()
+	fmt.Fprintf(h, "%d ", s.Hash)
+	fmt.Fprintf(h, format, args...)
+	s.Hash = h.Sum64()
+	if s.Trace != nil {
+		s.Trace("%5d %s", s.Steps, fmt.Sprintf(format, args...))
+	}
+}
+
+// Chance reports true with a probability.
+func (s *Sim) Chance(p float64) bool { return p > 0 && s.Rand.Float64() < p }
+
+// Signal ends Wait. Whatever the scheduler started calls it at its end.
+func (s *Sim) Signal() {
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Settle waits until every goroutine waits. It reports whether
+// requests wait for a decision.
+func (s *Sim) Settle() bool {
+	synctest.Wait()
+	for s.giveTurn() {
+		synctest.Wait()
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	// Goroutines that woke together send in any order; the seed alone shall
+	// decide.
+	sort.SliceStable(s.arrived, func(i, j int) bool { return s.arrived[i].less(s.arrived[j]) })
+	for _, r := range s.arrived {
+		s.number++
+		r.number = s.number
+	}
+	s.sortLate()
+	s.pending = append(s.pending, s.arrived...)
+	s.arrived = nil
+	return len(s.pending) > 0
+}
+
+// giveTurn wakes the sender with the lowest id among those in WaitTurn, and reports whether
+// there was one.
+func (s *Sim) giveTurn() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.turns) == 0 {
+		return false
+	}
+	who := slices.Min(slices.Collect(maps.Keys(s.turns)))
+	close(s.turns[who])
+	delete(s.turns, who)
+	return true
+}
+
+// sortLate is called with s.mu held. Requests that were given up together come
+// in any order.
+func (s *Sim) sortLate() {
+	sort.SliceStable(s.late, func(i, j int) bool { return s.late[i].number < s.late[j].number })
+}
+
+func (r *request) less(o *request) bool {
+	switch {
+	case r.who != o.who:
+		return r.who < o.who
+	case r.op != o.op:
+		return r.op < o.op
+	case r.key != o.key:
+		return r.key < o.key
+	case r.group != o.group:
+		return r.group < o.group
+	}
+	return bytes.Compare(r.data, o.data) < 0
+}
+
+// Wait lets time pass until a request arrives, or Signal is called.
+func (s *Sim) Wait() { <-s.wake }
+
+// Step decides about one request. The answer comes last: its client goes on at
+// once.
+func (s *Sim) Step() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.Steps++
+	r := s.choose()
+	g := s.Groups[r.group]
+	f := s.Faults
+	if f.Bad >= 0 && r.group != f.Bad {
+		f = Faults{}
+	}
+	err, what := error(nil), ""
+	switch {
+	case g.Down:
+		err, what = ErrDown, "down"
+	case s.Chance(f.Lost):
+		err, what = errLost, "lost"
+	case s.Chance(f.Late):
+		s.late = append(s.late, r)
+		err, what = errTimedOut, "late"
+	case s.Chance(f.Unanswered):
+		_ = r.run(g.Values)
+		err, what = errLost, "answer lost"
+	default:
+		err = r.run(g.Values)
+		what = fmt.Sprint(err)
+		if !r.read && s.Chance(f.Twice) {
+			s.late = append(s.late, r)
+		}
+	}
+	s.Note("%d: %s %s%s in %d: %s", r.who, r.op, r.key, r.detail, g.ID, what)
+	if len(s.late) > 0 && s.Chance(0.1) {
+		s.runLate(s.Rand.IntN(len(s.late)))
+	}
+	r.answer(err)
+}
+
+func (r *request) answer(err error) { r.done <- err }
+
+// choose takes one of the pending requests.
+func (s *Sim) choose() *request {
+	at := s.Rand.IntN(len(s.pending))
+	if s.Priority != nil {
+		if s.Chance(0.03) {
+			s.Priority[s.Rand.IntN(len(s.Priority))] = s.Rand.IntN(100)
+		}
+		for i, r := range s.pending {
+			if s.Priority[r.who] > s.Priority[s.pending[at].who] {
+				at = i
+			}
+		}
+	}
+	r := s.pending[at]
+	s.pending = slices.Delete(s.pending, at, at+1)
+	return r
+}
+
+func (s *Sim) runLate(i int) {
+	r := s.late[i]
+	s.late = slices.Delete(s.late, i, i+1)
+	if g := s.Groups[r.group]; !g.Down && !r.read {
+		err := r.run(g.Values)
+		s.Note("%d: %s %s in %d, late: %v", r.who, r.op, r.key, g.ID, err)
+	}
+}
+
+// Calm executes or forgets what is still on its way although its client has
+// given up.
+func (s *Sim) Calm() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.sortLate()
+	for len(s.late) > 0 {
+		i := s.Rand.IntN(len(s.late))
+		if s.Chance(0.5) {
+			s.runLate(i)
+		} else {
+			s.late = slices.Delete(s.late, i, i+1)
+		}
+	}
+}
+
+// Disturb may change the state of a group.
+func (s *Sim) Disturb() {
+	if !s.Chance(s.Faults.Down) {
+		return
+	}
+	g := s.Groups[s.Rand.IntN(len(s.Groups))]
+	if s.Faults.Bad >= 0 {
+		g = s.Groups[s.Faults.Bad]
+		s.spoil(g)
+		return
+	}
+	down := 0
+	for _, o := range s.Groups {
+		if o.Down {
+			down++
+		}
+	}
+	switch {
+	case g.Down:
+		g.Down = false
+		s.Note("group %d is back", g.ID)
+	case down < (len(s.Groups)-1)/2 || s.Chance(0.1):
+		g.Down = true
+		s.Note("group %d is down", g.ID)
+	}
+}
+
+// spoil does harm to the bad group that a minority of groups may suffer.
+func (s *Sim) spoil(g *Group) {
+	keys := make([]string, 0, len(g.Values))
+	for k := range g.Values {
+		keys = append(keys, k)
+	}
+	slices.Sort(keys)
+	switch s.Rand.IntN(5) {
+	case 0, 1:
+		g.Down = !g.Down
+		s.Note("group %d down: %v", g.ID, g.Down)
+	case 2:
+		s.Note("group %d loses keys", g.ID)
+		for _, k := range keys {
+			if s.Chance(0.5) {
+				delete(g.Values, k)
+			}
+		}
+	case 3:
+		if g.old != nil {
+			s.Note("group %d falls back", g.ID)
+			g.Values, g.old = g.old, nil
+			s.FellBack = true
+			return
+		}
+		g.old = make(Values)
+		for k, v := range g.Values {
+			g.old[k] = v
+		}
+	case 4:
+		if len(keys) == 0 {
+			return
+		}
+		k := keys[s.Rand.IntN(len(keys))]
+		v := g.Values[k]
+		v.Data = slices.Clone(v.Data)
+		if len(v.Data) > 0 {
+			v.Data[s.Rand.IntN(len(v.Data))] ^= 1 << s.Rand.IntN(8)
+		}
+		g.Values[k] = v
+		s.Note("group %d rots at %s", g.ID, k)
+	}
+}
+
+// OnlyBad reports whether no other group than the bad one has requests that
+// wait.
+func (s *Sim) OnlyBad() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.Faults.Bad < 0 || !slices.ContainsFunc(s.pending, func(r *request) bool { return r.group != s.Faults.Bad })
+}
+
+// Client is the kv.Store of one registry in a Sim.
+type Client struct {
+	ID int // see Sim.Client
+
+	sim     *Sim
+	dead    bool
+	onWrite func(ctx context.Context, key string, w kv.Write)
+}
+
+// Client returns the Store of a registry. id is whose priority counts, unless
+// the context says otherwise. onWrite, if not nil, sees every write before it
+// is sent, one at a time.
+func (s *Sim) Client(id int, onWrite func(ctx context.Context, key string, w kv.Write)) *Client {
+	return &Client{sim: s, ID: id, onWrite: onWrite}
+}
+
+type whoKey struct{}
+
+// WithUser returns a context whose requests have the priority of a user.
+func WithUser(ctx context.Context, id int) context.Context {
+	return context.WithValue(ctx, whoKey{}, id)
+}
+
+// Locked calls f while no onWrite runs.
+func (s *Sim) Locked(f func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f()
+}
+
+// Outranked reports whether a request of a sender with a higher priority waits.
+func (s *Sim) Outranked(id int) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(s.pending, func(r *request) bool { return s.Priority[r.who] > s.Priority[id] })
+}
+
+// Kill ends a registry: its requests end with ErrKilled, and are executed later
+// or never.
+func (s *Sim) Kill(c *Client) {
+	if c.dead {
+		return
+	}
+	s.Note("registry %d is killed", c.ID)
+	s.mu.Lock()
+	c.dead = true
+	var rest []*request
+	for _, r := range s.pending {
+		if r.client != c {
+			rest = append(rest, r)
+			continue
+		}
+		if !r.read && s.Chance(0.5) {
+			s.late = append(s.late, r)
+		}
+		r.answer(ErrKilled)
+	}
+	s.pending = rest
+	s.mu.Unlock()
+}
+
+// Groups implements kv.Store.
+func (c *Client) Groups() (ids []uint32) {
+	for _, g := range c.sim.Groups {
+		ids = append(ids, g.ID)
+	}
+	return ids
+}
+
+// sender returns the id whose priority counts for a request.
+func (c *Client) sender(ctx context.Context) int {
+	if who, ok := ctx.Value(whoKey{}).(int); ok {
+		return who
+	}
+	return c.ID
+}
+
+// WaitTurn implements kv.Sequencer. Turns are given by Settle.
+func (c *Client) WaitTurn(ctx context.Context) {
+	s, who := c.sim, c.sender(ctx)
+	s.mu.Lock()
+	if c.dead {
+		s.mu.Unlock()
+		return
+	}
+	turn, ok := s.turns[who]
+	if !ok {
+		turn = make(chan struct{})
+		s.turns[who] = turn
+	}
+	s.mu.Unlock()
+	s.Signal()
+	<-turn
+}
+
+func (c *Client) do(ctx context.Context, group uint32, op, key, detail string, data []byte, run func(m Values) error) error {
+	s := c.sim
+	r := &request{client: c, who: c.sender(ctx), group: int(group) - 1, op: op, key: key, data: data, detail: detail, run: run, read: op == "read", done: make(chan error, 1)}
+	s.mu.Lock()
+	if c.dead {
+		s.mu.Unlock()
+		return ErrKilled
+	}
+	s.arrived = append(s.arrived, r)
+	s.mu.Unlock()
+	s.Signal()
+	timeout := time.NewTimer(Timeout)
+	defer timeout.Stop()
+	var err error
+	select {
+	case err := <-r.done:
+		return err
+	case <-timeout.C:
+		err = errTimedOut
+	case <-ctx.Done():
+		err = context.Cause(ctx)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if i := slices.Index(s.pending, r); i >= 0 {
+		s.pending = slices.Delete(s.pending, i, i+1)
+		if !r.read {
+			s.late = append(s.late, r)
+		}
+	}
+	s.arrived = slices.DeleteFunc(s.arrived, func(o *request) bool { return o == r })
+	return err
+}
+
+// Read implements kv.Store.
+func (c *Client) Read(ctx context.Context, group uint32, key string, offset, size uint64) (v kv.Value, err error) {
+	err = c.do(ctx, group, "read", key, "", nil, func(m Values) error {
+		data, total, err := m.read(key, offset, size)
+		v = kv.NewValue(data, total, nil) // stored bytes never change
+		return err
+	})
+	return v, err
+}
+
+// Write implements kv.Store.
+func (c *Client) Write(ctx context.Context, group uint32, key string, w kv.Write) error {
+	op, detail := "write", ""
+	if w.Append {
+		op = "append"
+	}
+	if c.onWrite != nil {
+		c.sim.Locked(func() { c.onWrite(ctx, key, w) })
+	}
+	data := slices.Concat(w.Data...)
+	if c.sim.Trace != nil {
+		detail = describeWrite(data, w.Append)
+	}
+	return c.do(ctx, group, op, key, detail, data, func(m Values) error { return m.write(key, data, w) })
+}
+
+// Remove implements kv.Store.
+func (c *Client) Remove(ctx context.Context, group uint32, key string) error {
+	return c.do(ctx, group, "remove", key, "", nil, func(m Values) error { return m.remove(key) })
+}
+
+// describeWrite describes a write for the trace.
+func describeWrite(data []byte, log bool) (s string) {
+	if !log {
+		if rec, err := format.DecodeRecord("", data); err == nil {
+			return fmt.Sprintf(" state %d @%d", rec.State, rec.Timestamp)
+		}
+		return ""
+	}
+	format.EachEntry(data, func(e format.LogEntry, _ []byte) {
+		s += fmt.Sprintf(" %s %s @%d", [...]string{"", "LINK", "UNLINK", "FENCE", "CLEAR", "UP"}[e.Type], e.Name, e.Timestamp)
+	})
+	format.EachListEntry(data, func(e format.ListEntry, _ []byte) {
+		s += fmt.Sprintf(" %s %s @%d", [...]string{"", "NAME", "ADD", "DROP", "FENCE"}[e.Type], e.Name, e.Timestamp)
+	})
+	return s
+}

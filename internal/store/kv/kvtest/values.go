@@ -1,0 +1,61 @@
+package kvtest
+
+import (
+	"crypto/sha512"
+	"slices"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// Stored is the value of a key in a group.
+type Stored struct {
+	Data      []byte
+	Timestamp format.Timestamp
+	Flags     uint64
+}
+
+// Values are what a group holds, by key.
+type Values map[string]Stored
+
+func (v Values) read(key string, offset, size uint64) (data []byte, total uint64, err error) {
+	r, ok := v[key]
+	total = uint64(len(r.Data))
+	switch {
+	case !ok:
+		return nil, 0, wire.ErrNotFound
+	case offset >= total:
+		return nil, total, wire.ErrTooBig
+	}
+	data = r.Data[offset:]
+	if size > 0 && size < uint64(len(data)) {
+		data = data[:size]
+	}
+	return data, total, nil
+}
+
+// write stores w, of which data is the content. A condition holds where there is
+// no value, as it does on real servers.
+func (v Values) write(key string, data []byte, w kv.Write) error {
+	old, ok := v[key]
+	if ok && w.IfNotNewer && old.Timestamp > w.Timestamp {
+		return wire.ErrConflict
+	}
+	if ok && w.IfSum != nil && sha512.Sum512(old.Data) != *w.IfSum {
+		return wire.ErrConflict
+	}
+	if w.Append {
+		data = slices.Concat(old.Data, data)
+	}
+	v[key] = Stored{data, w.Timestamp, w.Flags}
+	return nil
+}
+
+func (v Values) remove(key string) error {
+	if _, ok := v[key]; !ok {
+		return wire.ErrNotFound
+	}
+	delete(v, key)
+	return nil
+}

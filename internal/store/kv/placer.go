@@ -1,0 +1,103 @@
+package kv
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// Placer is a Store whose groups may be partitioned over several nodes. When a node joins or
+// leaves, keys get new owners, and their records are misplaced until they are moved. A group
+// without misplaced records is balanced. While a group is unbalanced, a Placer reads from all its
+// nodes and removes nothing.
+type Placer interface {
+	Scanner
+	// Nodes lists the nodes of a group that are connected.
+	Nodes(group uint32) []string
+	// Gaps returns the part of a group that cannot be read because nodes are missing. It
+	// normally sends no requests.
+	Gaps(ctx context.Context, group uint32) (Gaps, error)
+	// Settled reads the topology log of a group from every node. It returns nil if the group is
+	// balanced, and otherwise an error that wraps ErrUnsettled and names the remedy.
+	Settled(ctx context.Context, group uint32) error
+	// BeginScan starts a search for misplaced records with Strays. It fails with ErrUnsettled if
+	// the search could miss records, because a node is missing or other registries may not know the
+	// latest ring change yet.
+	BeginScan(ctx context.Context, group uint32) (Scan, error)
+	// Strays calls f for every misplaced record of a group whose id is in r, and stops at f's first
+	// error. If seen is not nil, it is called periodically with the number of records scanned on
+	// the current node and that node's total.
+	Strays(ctx context.Context, group uint32, r Range, seen func(done, total uint64), f func(Stray) error) error
+	// ReadStray is ReadID for a misplaced record.
+	ReadStray(ctx context.Context, s Stray, offset, size uint64) (Value, error)
+	// Move copies a misplaced record to its owner, verifies the copy, and leaves an empty record
+	// for Sweep to remove. It keeps a newer version on the owner, and returns the number of bytes
+	// copied. It fails with ErrMoving if the record is written concurrently, and can then be
+	// retried.
+	Move(ctx context.Context, s Stray) (bytes int64, err error)
+	// Sweep removes the empty records that Move left several hours ago, and returns their number.
+	Sweep(ctx context.Context, group uint32) (n int, err error)
+	// Leave takes nodes off the ring, so that all their records become misplaced. It ignores nodes
+	// that are not in the group.
+	Leave(ctx context.Context, group uint32, remotes ...string) error
+	// Holdings lists the groups that prevent stopping a node, because the node still owns keys or
+	// has records of any program there.
+	Holdings(ctx context.Context, remote string) ([]Holding, error)
+	// Left completes a departure after all records of this namespace were moved, so that the node
+	// does not count as missing when it stops. If all is set, the node has no records at all, and
+	// the departure applies to every namespace.
+	Left(ctx context.Context, group uint32, remote string, all bool) error
+	// Gone records that all missing nodes are lost permanently, together with their records. It
+	// returns their addresses.
+	Gone(ctx context.Context, group uint32) (remotes []string, err error)
+	// EndScan marks a group as balanced after a search that has left no misplaced record. It fails
+	// with ErrUnsettled if the ring has changed during the search.
+	EndScan(ctx context.Context, scan Scan) error
+}
+
+// Scan identifies a running search for misplaced records.
+type Scan struct {
+	Group  uint32
+	Routes string // fingerprint of the ring when the search began
+	Newest format.Timestamp
+}
+
+// Holding describes a node's share of a group.
+type Holding struct {
+	Group   uint32
+	Listed  bool  // the group is one of Store.Groups
+	Owner   bool  // the node owns keys of the group; then its records are not counted
+	Records int64 // of all programs and namespaces
+}
+
+// Stray is a misplaced record.
+type Stray struct {
+	Found
+	Group   uint32
+	Remote  string // the node that has it
+	Backend uint32
+}
+
+var (
+	// ErrUnsettled means that a record that is not found may still exist, because a group is
+	// unbalanced, misses a node, or is being backfilled.
+	ErrUnsettled = errors.New("nothing is removed or repaired meanwhile")
+	// ErrYoung means that the ring has changed so recently that other registries may not know it
+	// yet. It wraps ErrUnsettled.
+	ErrYoung = fmt.Errorf("nodes have joined or left a moment ago: %w", ErrUnsettled)
+	// ErrMoving means that concurrent writes have prevented the move of a record.
+	ErrMoving = errors.New("the record is being written concurrently")
+)
+
+// Gaps describes the part of a group that cannot be read because nodes are missing.
+type Gaps struct {
+	Nodes int // the number of missing nodes
+	// Keys samples the key space at GapSamples evenly spaced ids. Bit i is set if a read of
+	// sample i would fail.
+	Keys uint64
+}
+
+// GapSamples is the number of bits in Gaps.Keys.
+const GapSamples = 64

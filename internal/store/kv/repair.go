@@ -1,0 +1,17 @@
+package kv
+
+import (
+	"context"
+)
+
+// Salvager is a Store that can read the intact parts of a damaged value.
+type Salvager interface {
+	// ReadLeft is like Read, but returns arbitrary bytes in place of damaged ones.
+	ReadLeft(ctx context.Context, group uint32, key string, offset, size uint64) (Value, error)
+}
+
+// SelfRepairer is a single-group Store that repairs its own damaged data.
+type SelfRepairer interface {
+	// Repairs returns how many records and chunks it has repaired.
+	Repairs() (records, chunks uint64)
+}

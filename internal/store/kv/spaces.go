@@ -1,0 +1,140 @@
+package kv
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+)
+
+// Spaces tracks which groups of a Store are full or read-only.
+type Spaces struct {
+	groups []uint32
+	spaces map[uint32]*space
+	try    func(ctx context.Context, group uint32, size int64) error
+}
+
+// NewSpaces returns the Spaces for a Store, which must report each write to Wrote. try must write
+// and then remove a record of the given size under TriedKey.
+func NewSpaces(groups []uint32, try func(ctx context.Context, group uint32, size int64) error) *Spaces {
+	s := &Spaces{groups: groups, spaces: make(map[uint32]*space, len(groups)), try: try}
+	for _, g := range groups {
+		s.spaces[g] = new(space)
+	}
+	return s
+}
+
+// TriedKey is the key of the record that tests whether a group takes writes. The record's flags
+// mark it as foreign, so that scans ignore it.
+const TriedKey = "space:tried"
+
+// Wrote records the result of a write.
+func (s *Spaces) Wrote(ctx context.Context, group uint32, data [][]byte, err error) {
+	s.spaces[group].wrote(sizeOf(data), UsesReserve(ctx), err)
+}
+
+// Full lists the groups that have no space for writes.
+func (s *Spaces) Full() []uint32 {
+	return s.refusing(func(r *space) bool { return r.refused.Load() != 0 })
+}
+
+// ReadOnly lists the groups that refuse writes because they are read-only, as after a disk
+// error.
+func (s *Spaces) ReadOnly() []uint32 {
+	return s.refusing(func(r *space) bool { return r.readOnly.Load() })
+}
+
+func (s *Spaces) refusing(is func(*space) bool) []uint32 {
+	return slices.DeleteFunc(slices.Clone(s.groups), func(g uint32) bool { return !is(s.spaces[g]) })
+}
+
+// LastRefusal returns when a write last failed for lack of space, or the zero
+// time if none did.
+func (s *Spaces) LastRefusal() (last time.Time) {
+	for _, g := range s.groups {
+		if ns := s.spaces[g].last.Load(); ns != 0 && time.Unix(0, ns).After(last) {
+			last = time.Unix(0, ns)
+		}
+	}
+	return last
+}
+
+// RetryRefused tests whether full or read-only groups take writes again, so that their state
+// recovers without a client's write. It writes and removes a record of the refused size.
+func (s *Spaces) RetryRefused(ctx context.Context) {
+	var groups sync.WaitGroup
+	for _, g := range s.groups {
+		if r := s.spaces[g]; r.retryDue() {
+			groups.Go(func() { r.retried(s.try(ctx, g, max(r.refused.Load(), 1))) })
+		}
+	}
+	groups.Wait()
+}
+
+// space tracks whether a group takes writes. A full disk refuses chunks
+// but still accepts small records, so a successful write proves nothing about
+// larger ones.
+type space struct {
+	refused  atomic.Int64 // size of the smallest write that failed for lack of space, in bytes; 0 if there is space
+	readOnly atomic.Bool
+	last     atomic.Int64 // time of the last failure for lack of space, in nanoseconds since 1970
+	tried    atomic.Int64 // time of the last retry, in nanoseconds since 1970
+}
+
+// retryInterval limits how often a refused write is tried again.
+const retryInterval = 5 * time.Second
+
+func (r *space) retryDue() bool {
+	if r.refused.Load() == 0 && !r.readOnly.Load() {
+		return false
+	}
+	now, tried := time.Now().UnixNano(), r.tried.Load()
+	return now-max(tried, r.last.Load()) >= int64(retryInterval) && r.tried.CompareAndSwap(tried, now)
+}
+
+// retried records the result of a write of the refused size.
+func (r *space) retried(err error) {
+	switch {
+	case err == nil:
+		r.refused.Store(0)
+		r.readOnly.Store(false)
+	case errors.Is(err, wire.ErrNoSpace):
+		r.readOnly.Store(false)
+	case errors.Is(err, wire.ErrReadOnly):
+		r.readOnly.Store(true)
+	}
+}
+
+// wrote records the result of a write. A successful write that could use the
+// reserved space proves nothing about others.
+func (r *space) wrote(size int64, reserve bool, err error) {
+	refused, none := r.refused.Load(), errors.Is(err, wire.ErrNoSpace)
+	if readOnly := errors.Is(err, wire.ErrReadOnly); (readOnly || none || err == nil) && r.readOnly.Load() != readOnly {
+		r.readOnly.Store(readOnly)
+	}
+	if !none && (err != nil || refused == 0 || reserve) {
+		return
+	}
+	switch {
+	case none:
+		r.last.Store(time.Now().UnixNano())
+		if refused == 0 || size < refused {
+			r.refused.Store(size)
+		}
+	case size >= refused:
+		r.refused.Store(0)
+	}
+}
+
+// sizeOf returns the size of a write in bytes, plus one so that it is never zero.
+func sizeOf(data [][]byte) int64 {
+	size := int64(1)
+	for _, b := range data {
+		size += int64(len(b))
+	}
+	return size
+}

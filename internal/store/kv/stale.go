@@ -1,0 +1,74 @@
+package kv
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+)
+
+// NoQuorumError means that a member of a cluster has no leader.
+type NoQuorumError struct {
+	Reachable int // voters that the member can reach, including itself
+	Voters    int
+}
+
+func (e *NoQuorumError) Error() string {
+	needed := e.Voters/2 + 1
+	if e.Reachable >= needed {
+		return "no quorum: the cluster has not elected a leader yet"
+	}
+	be := func(n int) string {
+		if n == 1 {
+			return "is"
+		}
+		return "are"
+	}
+	machines := "machines"
+	if e.Voters == 1 {
+		machines = "voting machine"
+	}
+	return fmt.Sprintf("no quorum: %d of %d %s %s reachable, %d %s needed", e.Reachable, e.Voters, machines, be(e.Reachable), needed, be(needed))
+}
+
+// StaleReads permits a member of a cluster to answer the reads of one operation from its local state
+// if it has no quorum. It also records whether that has happened. Other backends ignore it.
+type StaleReads struct {
+	// Credentials extends the permission to the reads that authenticate a client. Set it before the
+	// first read.
+	Credentials bool
+
+	cause atomic.Pointer[NoQuorumError]
+}
+
+type staleKey struct{}
+
+// WithStaleReads returns a context whose reads have a permission. A nil permission forbids stale reads.
+func WithStaleReads(ctx context.Context, s *StaleReads) context.Context {
+	return context.WithValue(ctx, staleKey{}, s)
+}
+
+// StaleReadsOf returns the permission of a context, or nil if its reads must be linearizable.
+func StaleReadsOf(ctx context.Context) *StaleReads {
+	s, _ := ctx.Value(staleKey{}).(*StaleReads)
+	return s
+}
+
+// ForCredentials returns the context for reads that authenticate a client. They may be stale only if
+// StaleReads.Credentials is set.
+func ForCredentials(ctx context.Context) context.Context {
+	if s := StaleReadsOf(ctx); s != nil && !s.Credentials {
+		return WithStaleReads(ctx, nil)
+	}
+	return ctx
+}
+
+// Use records that a read was answered from local state, and why.
+func (s *StaleReads) Use(cause *NoQuorumError) { s.cause.Store(cause) }
+
+// Used returns why a read was answered from local state, or nil if none was. s may be nil.
+func (s *StaleReads) Used() *NoQuorumError {
+	if s == nil {
+		return nil
+	}
+	return s.cause.Load()
+}

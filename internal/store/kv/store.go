@@ -1,0 +1,70 @@
+package kv
+
+import (
+	"context"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// Store is a key-value store with one independent replica for each group. Its errors match the
+// statuses of the protocol with errors.Is: wire.ErrNotFound for a missing key, wire.ErrConflict for
+// a failed condition, and wire.ErrTooBig for a read at or after the end of a value. Every call ends
+// in bounded time, even if the context has no deadline. It is safe for concurrent use.
+type Store interface {
+	// Groups lists the replicas, in the order in which they are asked.
+	Groups() []uint32
+	// Read returns up to size bytes from offset; size 0 means to the end.
+	Read(ctx context.Context, group uint32, key string, offset, size uint64) (Value, error)
+	// Write stores a value; it does not keep w.Data after it returned.
+	Write(ctx context.Context, group uint32, key string, w Write) error
+	// Remove deletes a key, unconditionally.
+	Remove(ctx context.Context, group uint32, key string) error
+}
+
+// Value is the result of Read. The caller must release it.
+type Value struct {
+	Data    []byte
+	Size    uint64 // the size of the entire value, in bytes
+	release func()
+}
+
+// NewValue returns a Value. If release is not nil, it is called when data is no longer in use.
+func NewValue(data []byte, size uint64, release func()) Value {
+	return Value{Data: data, Size: size, release: release}
+}
+
+// Release returns Data to its owner. Data must not be used afterwards.
+func (v Value) Release() {
+	if v.release != nil {
+		v.release()
+	}
+}
+
+// Write is a value to store.
+type Write struct {
+	Data      [][]byte // written one after the other
+	Timestamp format.Timestamp
+	Flags     uint64 // user flags: the kind of the record
+	Append    bool   // add to the end, without the server's checksum
+	// IfNotNewer refuses the write with wire.ErrConflict when the group holds
+	// a newer timestamp.
+	IfNotNewer bool
+	// IfSum refuses the write with wire.ErrConflict when the SHA-512 of the
+	// group's value is another one.
+	IfSum *[64]byte
+}
+
+// Tracer is called at the start of each request to a group. It returns the
+// context for the request, and a function to call with its result. kind is the
+// kind of the key: "chunk", "tag", "dir"…
+type Tracer func(ctx context.Context, op string, group uint32, kind string) (context.Context, func(error))
+
+// MaxRecord bounds the size of a record, in bytes.
+const MaxRecord = 16 << 20
+
+// Sequencer is a simulated Store whose runs must be repeatable. Callers that share a read
+// wake together, so without a Sequencer the Go scheduler would decide which one starts the next read.
+type Sequencer interface {
+	// WaitTurn returns when it is the caller's turn to start or join a read.
+	WaitTurn(ctx context.Context)
+}

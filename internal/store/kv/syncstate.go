@@ -1,0 +1,32 @@
+package kv
+
+import (
+	"context"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// SyncTracker is a Store that detects when a group has lost records.
+type SyncTracker interface {
+	// SyncState returns the cached sync state of a group, or an error while that is unknown. It is
+	// called for each read, and sends no requests while the connections are unchanged, except for a
+	// periodic refresh.
+	SyncState(ctx context.Context, group uint32) (SyncState, error)
+	// RefreshSyncState reads the sync state from the servers, because another process may have
+	// backfilled the group.
+	RefreshSyncState(ctx context.Context, group uint32) (SyncState, error)
+	// MarkInSync records that a group is in sync, together with SyncState.GroupCount. lost is the
+	// SyncState.LostAt from before the backfill. It fails with ErrStale if the group has lost
+	// records since.
+	MarkInSync(ctx context.Context, group uint32, lost format.Timestamp, groupCount int) error
+}
+
+// SyncState says whether a group's answers count toward a quorum. It is zero for a group whose
+// state was never recorded.
+type SyncState struct {
+	LostAt format.Timestamp // when a loss of records was last detected; 0 if never
+	InSync bool             // the group has every write that it has acknowledged
+	// GroupCount is the number of groups that existed when this group was marked as in sync. It is
+	// 0 until all groups of a new store have been marked.
+	GroupCount int
+}

@@ -1,0 +1,262 @@
+package quorum
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha512"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// voteAttempts bounds how often a change is retried because a competing proposal has won.
+const voteAttempts = 40
+
+// change atomically replaces the value of a register by f(value), and returns the result. The value
+// is nil before the first change. f may be called several times. If it returns its argument,
+// nothing is written.
+//
+// The algorithm is CASPaxos, with the groups as acceptors that update their ballots by
+// compare-and-swap. A majority first promises to accept no proposal with a lower number, and
+// returns the values that it has accepted. f gets the value with the highest number. Its result is
+// decided once a majority has accepted it. Last-writer-wins records are not enough for this,
+// because two writers could both believe that they had won.
+//
+// A group that has lost its disk has lost its ballots, so it does not vote until it is backfilled.
+// The backfill repeats each vote among the other groups; see Revote.
+func (gs *Groups) change(ctx context.Context, key string, f func(value []byte) []byte) ([]byte, error) {
+	for attempt := range voteAttempts {
+		votes, err := gs.readBallots(ctx, key)
+		if err != nil {
+			return nil, err
+		}
+		now := votes.accepted()
+		if votes.decided(gs.Need) && bytes.Equal(f(now), now) {
+			return now, nil
+		}
+		number, err := gs.nextNumber(key, votes)
+		if err != nil {
+			return nil, err
+		}
+		promises := make(ballots, len(votes))
+		for g, v := range votes {
+			promises[g] = vote{format.Ballot{Name: key, Promised: number, Accepted: v.Accepted, Value: v.Value}, v.lost}
+		}
+		if err = gs.swapBallots(ctx, key, votes, promises); err == nil {
+			next := f(now)
+			accepts := make(ballots, len(votes))
+			for g, v := range votes {
+				accepts[g] = vote{format.Ballot{Name: key, Promised: number, Accepted: number, Value: next}, v.lost}
+			}
+			if err = gs.swapBallots(ctx, key, promises, accepts); err == nil {
+				return next, nil
+			}
+		}
+		if !kv.IsConflict(err) {
+			return nil, err
+		}
+		select { // exponential backoff with jitter
+		case <-time.After(rand.N(time.Millisecond << min(attempt, 7))):
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
+	}
+	return nil, fmt.Errorf("%s: competing proposals won in all %d attempts", key, voteAttempts)
+}
+
+// Decide returns the value that is decided for a key, and proposes value if there is none yet. All
+// calls for a key return the same value.
+func (gs *Groups) Decide(ctx context.Context, key string, value []byte) ([]byte, error) {
+	return gs.change(ctx, key, func(decided []byte) []byte {
+		if decided != nil {
+			return decided
+		}
+		return value
+	})
+}
+
+// Revote makes the voting groups accept the value that was, or may have been, decided.
+func (gs *Groups) Revote(ctx context.Context, key string) error {
+	_, err := gs.change(ctx, key, func(value []byte) []byte { return value })
+	return err
+}
+
+// Replace stores rec as the successor of the version base, which is nil if the record did not
+// exist. Of several replacements of the same version, one succeeds and the others fail with
+// ErrStale. An unconditional write always wins over them, because its timestamp is newer.
+//
+// With several groups, a vote decides the next version. Every process that learns the result writes
+// it, because the winner may have crashed. A vote concerns only one version, so losing a ballot
+// does no more harm than losing the record.
+func (gs *Groups) Replace(ctx context.Context, rec, base *format.Record) error {
+	next, version := *rec, format.Timestamp(0)
+	if base != nil {
+		version = base.Timestamp
+	}
+	next.Timestamp = version.Next()
+	if len(gs.IDs) == 1 {
+		var sum [sha512.Size]byte // zero means that the record must not exist
+		if base != nil {
+			sum = base.Sum()
+		}
+		err := gs.Store.Write(ctx, gs.IDs[0], format.RecordKey(rec.Name), kv.Write{
+			Data: [][]byte{next.Encode()}, Timestamp: next.Timestamp, Flags: format.RecordFlags(rec.Name), IfSum: &sum,
+		})
+		if kv.IsConflict(err) {
+			return kv.ErrStale
+		}
+		return err
+	}
+	me := rand.Uint64()
+	value, err := gs.change(ctx, "vote:"+rec.Name, func(value []byte) []byte {
+		now, err := format.DecodeSuccession(value)
+		if err == nil && now.Version >= next.Timestamp {
+			return value
+		}
+		return now.Succeed(next.Timestamp, me, next.Encode())
+	})
+	if err != nil {
+		return err
+	}
+	won, err := format.DecodeSuccession(value)
+	if err != nil {
+		return err
+	}
+	if won.Version == next.Timestamp {
+		winner, err := format.DecodeRecord(rec.Name, won.Record)
+		if err != nil {
+			return err
+		}
+		if err := gs.WriteRecord(ctx, winner); err != nil {
+			return err
+		}
+	}
+	if !slices.Contains(won.Winners, me) {
+		return kv.ErrStale
+	}
+	return nil
+}
+
+// Decided returns the value that the next Decide would return, or nil if no value was proposed. It
+// writes nothing, and needs only a majority of the groups.
+func (gs *Groups) Decided(ctx context.Context, key string) ([]byte, error) {
+	votes, err := gs.readBallots(ctx, key)
+	return votes.accepted(), err
+}
+
+// ballots holds the votes of groups, by group.
+type ballots map[uint32]vote
+
+// vote is the ballot of a group. An empty name means that the group has no ballot.
+type vote struct {
+	format.Ballot
+	lost format.Timestamp // the group's SyncState.LostAt when the ballot was read
+}
+
+// readBallots reads the ballots of a majority and of all other groups that are not lagging, because
+// only groups that have answered can vote.
+func (gs *Groups) readBallots(ctx context.Context, key string) (ballots, error) {
+	answers, err := Ask(ctx, gs, func(ctx context.Context, g uint32) (format.Ballot, error) { return gs.readBallot(ctx, g, key) }, nil)
+	found := make(ballots)
+	for _, a := range answers {
+		if a.syncState.InSync || gs.groupCount.Load() == 0 {
+			found[gs.IDs[a.Index]] = vote{a.Value, a.syncState.LostAt}
+		}
+	}
+	return found, err
+}
+
+func (gs *Groups) readBallot(ctx context.Context, g uint32, key string) (b format.Ballot, err error) {
+	for range tornReads {
+		v, err := gs.Store.Read(ctx, g, key, 0, 0)
+		if kv.IsNotFound(err) {
+			return b, nil
+		}
+		if err != nil {
+			return b, err
+		}
+		d, err := format.DecodeBallot(key, v.Data)
+		v.Release()
+		if err == nil {
+			return *d, nil
+		}
+		if !errors.Is(err, format.ErrDamaged) {
+			return b, err
+		}
+	}
+	return b, fmt.Errorf("%s: %w", key, kv.ErrCorrupt)
+}
+
+// swapBallots replaces the ballots in from by those in to, with compare-and-swap in each group. It
+// needs a majority.
+func (gs *Groups) swapBallots(ctx context.Context, key string, from, to ballots) error {
+	return gs.Write(ctx, func(ctx context.Context, g uint32) error {
+		next, ok := to[g]
+		if !ok {
+			return errNoVote
+		}
+		var sum [64]byte // zero means that the ballot must not exist
+		if old := from[g]; old.Name != "" {
+			sum = old.Sum()
+		}
+		err := gs.Store.Write(ctx, g, key, kv.Write{
+			Data: [][]byte{next.Encode()}, Timestamp: next.Promised.Timestamp, Flags: format.FlagsBallot, IfSum: &sum,
+		})
+		if err != nil {
+			return err
+		}
+		state, err := gs.syncState(ctx, slices.Index(gs.IDs, g))
+		if err == nil && state.LostAt != next.lost {
+			err = ErrBackfilling
+		}
+		return err
+	}, nil)
+}
+
+var errNoVote = errors.New("did not take part in the promise phase")
+
+// nextNumber returns a proposal number above all promised ones.
+func (gs *Groups) nextNumber(key string, votes ballots) (n format.BallotNumber, err error) {
+	var highest format.BallotNumber
+	for _, v := range votes {
+		if v.Promised.Compare(highest) > 0 {
+			highest = v.Promised
+		}
+	}
+	if err := gs.Follow(highest.Timestamp, key); err != nil {
+		return n, err
+	}
+	return format.BallotNumber{Timestamp: gs.Clock.Next(), Proposer: rand.Uint64()}, nil
+}
+
+// accepted returns the accepted value with the highest number; nil if no group has
+// accepted one.
+func (b ballots) accepted() (value []byte) {
+	var highest format.BallotNumber
+	for _, v := range b {
+		if v.Accepted.Compare(highest) > 0 {
+			highest, value = v.Accepted, v.Value
+		}
+	}
+	return value
+}
+
+// decided reports whether need groups have accepted the value with the highest number, so
+// that every majority knows it.
+func (b ballots) decided(need int) bool {
+	var highest format.BallotNumber
+	n := 0
+	for _, v := range b {
+		if order := v.Accepted.Compare(highest); order > 0 {
+			highest, n = v.Accepted, 1
+		} else if order == 0 {
+			n++
+		}
+	}
+	return highest != (format.BallotNumber{}) && n >= need
+}

@@ -1,0 +1,228 @@
+package quorum
+
+import (
+	"context"
+	"errors"
+	"hash/crc32"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// Send sends parts to a group and waits for all answers.
+func (gs *Groups) Send(ctx context.Context, group uint32, parts []kv.Part) {
+	if b, ok := gs.Store.(kv.Batcher); ok && len(parts) > 1 {
+		b.Batch(ctx, group, parts)
+		return
+	}
+	kv.SendEach(ctx, gs.Store, group, parts)
+}
+
+// majorityFor returns the groups to read a record from first. This is a majority that rotates every
+// minute, so that readers eventually find and repair stale replicas. If any group is lagging, it is
+// all groups.
+func (gs *Groups) majorityFor(name string) []int {
+	if gs.Need == len(gs.IDs) {
+		return gs.all
+	}
+	now := time.Now()
+	start := (int(crc32.ChecksumIEEE([]byte(name))>>1) + int(now.Unix()/60)) % len(gs.IDs)
+	first, last := make([]int, 0, len(gs.IDs)), []int(nil)
+	for i := range gs.IDs {
+		at := (start + i) % len(gs.IDs)
+		switch h := &gs.health.groups[at]; {
+		case h.lagging.Load():
+			return gs.all
+		case h.slowRecords.Load() > now.UnixNano():
+			last = append(last, at)
+		default:
+			first = append(first, at)
+		}
+	}
+	return append(first, last...)[:gs.Need]
+}
+
+// ReadRecords is like ReadRecord for several names. It sends each group one batch, and reads those
+// records again individually whose replicas differ.
+func (gs *Groups) ReadRecords(ctx context.Context, names ...string) ([]*format.Record, error) {
+	records := make([]*format.Record, len(names))
+	if len(names) == 1 || len(names) == 2 && len(gs.IDs) == 1 { // a batch would cost more than it saves
+		for i, name := range names {
+			rec, err := gs.ReadRecord(ctx, name)
+			if err != nil {
+				return nil, err
+			}
+			records[i] = rec
+		}
+		return records, nil
+	}
+	b := recordsBatch{gs: gs, names: names, open: make([]int, len(names))}
+	for i := range names {
+		b.open[i] = i
+	}
+	answers, err := ask(ctx, gs, gs.Need, gs.majorityFor(names[0]), b.read, b.enough)
+	if ctx.Err() != nil {
+		return nil, err
+	}
+	var again sync.WaitGroup
+	errs := make([]error, len(names))
+	for i, name := range names {
+		if rec, ok := b.agreed(answers, i); ok {
+			records[i] = rec
+			if rec != nil {
+				_ = gs.Follow(rec.Timestamp, name) // a wrong clock must not fail a read
+			}
+			continue
+		}
+		again.Go(func() { records[i], errs[i] = gs.ReadRecord(ctx, name) })
+	}
+	again.Wait()
+	return records, errors.Join(errs...)
+}
+
+// recordsBatch is the state of one call of ReadRecords.
+type recordsBatch struct {
+	gs    *Groups
+	names []string
+
+	mu   sync.Mutex
+	open []int // indexes of the names that are still undecided
+}
+
+// copies holds one group's replicas, by the indexes of their names. Damaged and unreadable replicas
+// are absent.
+type copies map[int]Copy
+
+func (b *recordsBatch) read(ctx context.Context, group uint32) (copies, error) {
+	b.mu.Lock()
+	open := b.open
+	b.mu.Unlock()
+	parts := make([]kv.Part, len(open))
+	for i, n := range open {
+		parts[i] = kv.Part{Key: format.RecordKey(b.names[n]), Size: kv.MaxRecord}
+	}
+	b.gs.Send(ctx, group, parts)
+	found := make(copies, len(parts))
+	var failed error
+	for i, n := range open {
+		c, err := b.gs.decodeCopy(b.names[n], parts[i].Value, parts[i].Err)
+		switch {
+		case err == nil:
+			found[n] = c
+		case !kv.IsDamage(err):
+			failed = err
+		}
+	}
+	if len(found) > 0 {
+		failed = nil // the absent records are read again
+	}
+	return found, failed
+}
+
+// enough reports whether a majority agrees on every name.
+func (b *recordsBatch) enough(answers []Answer[copies]) bool {
+	var open []int
+	for i := range b.names {
+		if rec, ok := b.agreed(answers, i); !ok || rec == nil {
+			open = append(open, i)
+		}
+	}
+	if len(open) == 0 {
+		return true
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.open = open
+	return false
+}
+
+// agreed returns a record if a quorum has answered for it and all answers have the same version.
+// rec is nil if no group has the record.
+func (b *recordsBatch) agreed(answers []Answer[copies], name int) (rec *format.Record, ok bool) {
+	same := make([]Answer[Copy], 0, len(answers))
+	for _, a := range answers {
+		if c, ok := a.Value[name]; ok {
+			same = append(same, Answer[Copy]{Index: a.Index, Value: c, syncState: a.syncState})
+		}
+	}
+	if len(same) < b.gs.Need || !answersInSync(b.gs, same) {
+		return nil, false
+	}
+	none := func(c Answer[Copy]) bool { return c.Value.Record == nil }
+	if !slices.ContainsFunc(same, func(c Answer[Copy]) bool { return !none(c) }) {
+		return nil, true
+	}
+	return same[0].Value.Record, sameCopies(same)
+}
+
+// WriteAll writes records as WriteRecord does, and other keys as Write does, with one batch for
+// each group. It returns an error for each record, followed by one for each other key.
+func (gs *Groups) WriteAll(ctx context.Context, records []*format.Record, others []kv.Part) []error {
+	n := len(records) + len(others)
+	writes := make([]kv.Part, 0, n)
+	for _, rec := range records {
+		raw := rec.Encode()
+		if err := checkSize(raw); err != nil {
+			return slices.Repeat([]error{err}, n)
+		}
+		writes = append(writes, kv.Part{Key: format.RecordKey(rec.Name), Write: new(versionWrite(rec, raw))})
+	}
+	writes = append(writes, others...)
+	taken := make([]atomic.Int32, len(records)) // the number of groups that have accepted each record
+	errs := gs.writeParts(ctx, n, func(ctx context.Context, group uint32, errs []error) {
+		parts := slices.Clone(writes)
+		gs.Send(ctx, group, parts)
+		for i := range parts {
+			switch err := parts[i].Err; {
+			case i < len(taken) && err == nil:
+				taken[i].Add(1)
+			case i >= len(taken) || !kv.IsConflict(err):
+				errs[i] = err
+			}
+		}
+	}, nil)
+	for i, rec := range records {
+		if errs[i] == nil && int(taken[i].Load()) < gs.Need {
+			errs[i] = gs.checkReplaced(ctx, rec)
+		}
+	}
+	return errs
+}
+
+// Exist reports for each key whether any group has a value for it. At least want groups must
+// answer. It sends each group one batch.
+func (gs *Groups) Exist(ctx context.Context, want int, keys ...string) ([]bool, error) {
+	answers, err := AskN(ctx, gs, want, func(ctx context.Context, group uint32) ([]bool, error) {
+		parts := make([]kv.Part, len(keys))
+		for i, key := range keys {
+			parts[i] = kv.Part{Key: key, Size: 1}
+		}
+		gs.Send(ctx, group, parts)
+		there := make([]bool, len(keys))
+		for i := range parts {
+			parts[i].Value.Release()
+			there[i] = !kv.IsNotFound(parts[i].Err)
+			if err := parts[i].Err; err != nil && there[i] && !kv.IsDamage(err) && !kv.IsBehindEnd(err) {
+				return nil, err
+			}
+		}
+		return there, nil
+	}, nil)
+	if err == nil && len(answers) < want {
+		err = ErrNotEverywhere
+	}
+	if err != nil {
+		return nil, err
+	}
+	there := make([]bool, len(keys))
+	for _, a := range answers {
+		for i, has := range a.Value {
+			there[i] = there[i] || has
+		}
+	}
+	return there, nil
+}

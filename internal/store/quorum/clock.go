@@ -1,0 +1,51 @@
+package quorum
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// ErrClock means that a record carries a timestamp far in the future; a
+// *ClockError has the details.
+var ErrClock = errors.New("carries a timestamp far in the future")
+
+// ClockError is returned when a record was written by a clock far ahead of this machine's, so that
+// no write could supersede it now.
+type ClockError struct {
+	Record    string
+	Timestamp format.Timestamp
+	Now       time.Time // by this machine's clock
+}
+
+func (e *ClockError) Error() string {
+	return fmt.Sprintf("%s %v: it was written at %s, this machine's clock says %s", e.Record, ErrClock,
+		e.Timestamp.Time().Format(time.RFC3339), e.Now.UTC().Format(time.RFC3339))
+}
+
+// Is reports whether target is ErrClock.
+func (e *ClockError) Is(target error) bool { return target == ErrClock }
+
+// Ahead returns how far the record is in the future.
+func (e *ClockError) Ahead() time.Duration { return e.Timestamp.Time().Sub(e.Now) }
+
+// Follow advances the hybrid logical clock to a timestamp that was read from the record or log
+// named what. If the timestamp is too far in the future, it logs a warning and returns a
+// *ClockError instead.
+func (gs *Groups) Follow(ts format.Timestamp, what string) error {
+	if gs.Clock.Observe(ts) {
+		return nil
+	}
+	err := &ClockError{Record: what, Timestamp: ts, Now: gs.opt.Now()}
+	gs.Warn("clock", "a record carries a timestamp far in the future: compare the clocks of the machines that run registries; see 'A clock was wrong' in the runbooks",
+		"record", what, "timestamp", ts.Time(), "clock", err.Now.UTC())
+	return err
+}
+
+// FromTheFuture reports whether a timestamp is so far ahead of this machine's clock that Follow
+// rejects it.
+func (gs *Groups) FromTheFuture(ts format.Timestamp) bool {
+	return ts.Time().After(gs.opt.Now().Add(format.MaxAhead))
+}

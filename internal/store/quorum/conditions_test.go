@@ -1,0 +1,168 @@
+package quorum_test
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
+)
+
+func newGroups(t *testing.T, store kv.Store) *quorum.Groups {
+	gs, err := quorum.New(store, quorum.Options{})
+	require.NoError(t, err)
+	t.Cleanup(gs.Life.Close)
+	return gs
+}
+
+func version(gs *quorum.Groups, text string) *format.Record {
+	return &format.Record{Name: "tag:r:v1", State: format.StateFile, Timestamp: gs.Clock.Next(), Inline: []byte(text)}
+}
+
+// readEachMajority reads a record with each group unreachable in turn.
+func readEachMajority(t *testing.T, mem *kvtest.Mem, gs *quorum.Groups, name string) (found []string) {
+	for away := range uint32(3) {
+		mem.SetDown(away+1, true)
+		rec, err := gs.ReadRecord(t.Context(), name)
+		require.NoError(t, err)
+		found = append(found, string(rec.Inline))
+		mem.SetDown(away+1, false)
+	}
+	return found
+}
+
+// A push through one registry was acknowledged by two groups. An earlier one that arrives
+// late, in the third group first, has no effect, and succeeds: it was replaced at once.
+func TestLateWriteChangesNothing(t *testing.T) {
+	mem := kvtest.NewMem(1, 2, 3)
+	gs, other := newGroups(t, mem), newGroups(t, mem)
+	early := version(other, "early")
+	require.NoError(t, gs.Follow(early.Timestamp, early.Name)) // both may be of one microsecond
+	late := version(gs, "late")
+	mem.SetDown(3, true)
+	require.NoError(t, gs.WriteRecord(t.Context(), late))
+	mem.SetDown(3, false)
+	require.NoError(t, other.WriteRecord(t.Context(), early))
+	require.Equal(t, []string{"late", "late", "late"}, readEachMajority(t, mem, gs, late.Name))
+}
+
+// Of several registries that replace the same version, exactly one succeeds, with any number
+// of groups, and its version is what everybody reads.
+func TestReplaceHasOneWinner(t *testing.T) {
+	for groups := 1; groups <= 3; groups++ {
+		for round := range 20 {
+			mem := kvtest.NewMem([]uint32{1, 2, 3}[:groups]...)
+			first := newGroups(t, mem)
+			var base *format.Record
+			if round%2 == 0 {
+				base = version(first, "base")
+				require.NoError(t, first.WriteRecord(t.Context(), base))
+			}
+			var running sync.WaitGroup
+			errs := make([]error, 5)
+			for i := range errs {
+				gs := newGroups(t, mem)
+				running.Go(func() { errs[i] = gs.Replace(t.Context(), version(gs, fmt.Sprint(i)), base) })
+			}
+			running.Wait()
+			winner := -1
+			for i, err := range errs {
+				if err == nil {
+					require.Equal(t, -1, winner, "two winners")
+					winner = i
+				} else {
+					require.ErrorIs(t, err, kv.ErrStale)
+				}
+			}
+			require.NotEqual(t, -1, winner, "%v", errs)
+			now, err := first.ReadRecord(t.Context(), "tag:r:v1")
+			require.NoError(t, err)
+			require.Equal(t, fmt.Sprint(winner), string(now.Inline))
+		}
+	}
+}
+
+// Conditional writes, including the creation of a record, succeed while any one group is
+// unreachable.
+func TestReplaceWithoutAMinority(t *testing.T) {
+	mem := kvtest.NewMem(1, 2, 3)
+	gs, other := newGroups(t, mem), newGroups(t, mem)
+	base := version(gs, "base")
+	require.NoError(t, gs.WriteRecord(t.Context(), base))
+	for round := range 9 {
+		away := uint32(round%3) + 1
+		mem.SetDown(away, true)
+		require.NoError(t, gs.Replace(t.Context(), version(gs, fmt.Sprint(round)), base))
+		require.ErrorIs(t, other.Replace(t.Context(), version(other, "late"), base), kv.ErrStale)
+		var err error
+		base, err = other.ReadRecord(t.Context(), base.Name)
+		require.NoError(t, err)
+		require.Equal(t, fmt.Sprint(round), string(base.Inline))
+		mem.SetDown(away, false)
+	}
+}
+
+// A conditional write never hides a write that it has not seen.
+func TestReplaceLosesToAnyWrite(t *testing.T) {
+	mem := kvtest.NewMem(1, 2, 3)
+	gs := newGroups(t, mem)
+	base := version(gs, "base")
+	require.NoError(t, gs.WriteRecord(t.Context(), base))
+	require.NoError(t, gs.WriteRecord(t.Context(), version(gs, "push")))
+	require.NoError(t, gs.Replace(t.Context(), version(gs, "condition"), base))
+	require.Equal(t, []string{"push", "push", "push"}, readEachMajority(t, mem, gs, base.Name))
+}
+
+// The winner of a vote may crash before it writes the record.
+func TestReplaceCompletesTheWinner(t *testing.T) {
+	mem := kvtest.NewMem(1, 2, 3)
+	gs := newGroups(t, mem)
+	base := version(gs, "base")
+	require.NoError(t, gs.WriteRecord(t.Context(), base))
+	dead := errors.New("killed")
+	mem.SetFaults(func(_ uint32, op, key string) (before, after error) {
+		if op == "write" && key == format.RecordKey(base.Name) {
+			return dead, nil
+		}
+		return nil, nil
+	}, nil)
+	require.ErrorIs(t, gs.Replace(t.Context(), version(gs, "winner"), base), dead)
+	mem.SetFaults(nil, nil)
+	other := newGroups(t, mem)
+	require.ErrorIs(t, other.Replace(t.Context(), version(other, "loser"), base), kv.ErrStale)
+	require.Equal(t, []string{"winner", "winner", "winner"}, readEachMajority(t, mem, gs, base.Name))
+}
+
+// A version that is marked for deletion is either removed or revived, never both and never neither.
+func TestRemovalOrRevival(t *testing.T) {
+	for round := range 200 {
+		mem := kvtest.NewMem(1, 2, 3)
+		gs := newGroups(t, mem)
+		marked := version(gs, "content")
+		marked.State = format.StateCondemned
+		require.NoError(t, gs.WriteRecord(t.Context(), marked))
+		gone, kept := *marked, *marked
+		gone.State, gone.Timestamp = format.StateTombstone, marked.Timestamp+2
+		kept.State, kept.Timestamp = format.StateFile, marked.Timestamp.Next()
+		var removed, revived error
+		var running sync.WaitGroup
+		running.Go(func() { removed = newGroups(t, mem).Remove(t.Context(), &gone, marked) })
+		running.Go(func() { revived = newGroups(t, mem).Revive(t.Context(), &kept, marked) })
+		running.Wait()
+		if removed == nil {
+			require.ErrorIs(t, revived, kv.ErrStale)
+		} else {
+			require.ErrorIs(t, removed, kv.ErrStale)
+			require.NoError(t, revived)
+		}
+		now, err := gs.ReadRecord(t.Context(), marked.Name)
+		require.NoError(t, err)
+		require.Equal(t, removed == nil, now.State == format.StateTombstone, "round %d", round)
+	}
+}

@@ -1,0 +1,17 @@
+// Package quorum implements majority quorum replication over groups of servers.
+//
+// A kv.Store addresses one group at a time, and Groups combines its groups. A write is
+// acknowledged when a majority has it. There are four kinds of values:
+//
+//   - Records (ReadRecord, WriteRecord) are last-writer-wins registers with read repair, as in the
+//     ABD algorithm: a read writes the newest version to a majority before it returns.
+//   - Ballots (Decide, Replace) provide compare-and-swap across groups with CASPaxos.
+//   - Logs (AppendLog, ReadLog, ReadTails) are append-only. The caller, which knows the format of
+//     the entries, merges the replicas.
+//   - Chunks (WriteChunk, ReadBlocks) are immutable, so one valid replica is enough. Reads are
+//     hedged, and restore lost replicas in the background.
+//
+// A group that has lost records is not part of the read quorum until it is backfilled
+// (syncstate.go). All kinds of requests share one estimate of the groups' latency (health.go). The
+// package caches no stored data, and removes nothing on its own.
+package quorum

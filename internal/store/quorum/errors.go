@@ -1,0 +1,56 @@
+package quorum
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// QuorumError is returned when too few groups have answered a read or accepted a write. The
+// operation was not acknowledged, but may have taken effect in some groups.
+type QuorumError struct {
+	Need   int
+	OK     int
+	Groups []uint32
+	Errs   []error // one for each group, nil where it succeeded
+}
+
+func (e *QuorumError) Error() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "%d of %d groups answered, %d needed", e.OK, len(e.Groups), e.Need)
+	for i, err := range e.Errs {
+		if err != nil {
+			fmt.Fprintf(&b, "; group %d: %v", e.Groups[i], err)
+		}
+	}
+	return b.String()
+}
+
+// Unwrap returns the errors of the groups.
+func (e *QuorumError) Unwrap() []error {
+	var errs []error
+	for _, err := range e.Errs {
+		if err != nil {
+			errs = append(errs, err)
+		}
+	}
+	return errs
+}
+
+// ErrConcurrent means that concurrent writers changed the record during every attempt. Nothing
+// was acknowledged.
+var ErrConcurrent = errors.New("was changed by someone else at the same time")
+
+// ErrNotEverywhere is returned when an operation needs more groups than have answered, although
+// they may form a majority.
+var ErrNotEverywhere = errors.New("not every group can be read")
+
+// LostEverywhere reports whether every group has answered and none had a valid copy. That proves a
+// loss only if Groups.Settled returns nil.
+func LostEverywhere(err error) bool {
+	var q *QuorumError
+	return errors.As(err, &q) && !slices.ContainsFunc(q.Errs, func(err error) bool { return err == nil || !kv.IsLost(err) })
+}

@@ -1,0 +1,136 @@
+package quorum
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// Options configure Groups. The zero value of each field selects its default.
+type Options struct {
+	// Timeout bounds background work, including writes that no caller waits for any more. The
+	// default is 1 minute.
+	Timeout time.Duration
+	// AllGroups makes every operation need all groups instead of a majority. It is meant for tools
+	// that must not miss data that only a minority has.
+	AllGroups bool
+	// ReadOrder selects the group from which a chunk is read first. The default is InTurn.
+	ReadOrder ReadOrder
+	// Logger receives messages for operators. By default, nothing is logged.
+	Logger *slog.Logger
+	// Now is the wall clock. The default is time.Now.
+	Now func() time.Time
+	// Clock generates the timestamps. The default is a clock based on Now. Tests set it to be
+	// repeatable.
+	Clock *format.Clock
+}
+
+func (o *Options) fill() {
+	if o.Timeout == 0 {
+		o.Timeout = time.Minute
+	}
+	if o.Logger == nil {
+		o.Logger = slog.New(slog.DiscardHandler)
+	}
+	if o.Now == nil {
+		o.Now = time.Now
+	}
+	if o.Clock == nil {
+		o.Clock = format.NewClock(o.Now)
+	}
+}
+
+// Groups forms quorums over the groups of a Store. A process should use one Groups for each store,
+// so that its users share the clock, the latency estimates and the background work. It is safe for
+// concurrent use. Its fields must not be changed.
+type Groups struct {
+	Store kv.Store
+	IDs   []uint32 // the result of Store.Groups
+	Need  int      // the quorum size: a majority, or all groups
+	Clock *format.Clock
+	Life  *Lifetime // tracks the background work
+
+	opt          Options
+	tracker      kv.SyncTracker // nil if the store does not track sync states
+	groupCount   atomic.Int32   // the largest SyncState.GroupCount that was seen
+	all          []int          // the indexes of IDs
+	health       *health
+	chunkRepairs chunkRepairs
+	counts       counts
+
+	groupCounts []groupCounts // in the order of IDs
+
+	mu     sync.Mutex
+	warned map[string]time.Time
+}
+
+// New returns the Groups of a store without sending any request. The caller must close Life.
+func New(store kv.Store, opt Options) (*Groups, error) {
+	opt.fill()
+	ids := store.Groups()
+	if len(ids) == 0 {
+		return nil, errors.New("no groups")
+	}
+	gs := &Groups{
+		Store: store, IDs: ids, Need: len(ids)/2 + 1, Clock: opt.Clock,
+		opt: opt, Life: newLifetime(), health: newHealth(len(ids), opt.ReadOrder), warned: make(map[string]time.Time),
+		groupCounts: make([]groupCounts, len(ids)),
+	}
+	gs.tracker, _ = store.(kv.SyncTracker)
+	if opt.AllGroups {
+		gs.Need = len(ids)
+	}
+	for i := range ids {
+		gs.all = append(gs.all, i)
+	}
+	return gs, nil
+}
+
+// RemoveEverywhere removes a key from every group, or returns an error that names the group that
+// failed. Servers remove unconditionally, so while other processes write, it is safe only for keys
+// that are never reused.
+func (gs *Groups) RemoveEverywhere(ctx context.Context, key string) error {
+	for _, g := range gs.IDs {
+		if err := gs.Store.Remove(ctx, g, key); err != nil && !kv.IsNotFound(err) {
+			return fmt.Errorf("group %d: remove %s: %w", g, key, err)
+		}
+	}
+	return nil
+}
+
+// Failed logs that a request to a group has failed, at most once a minute for each group. It
+// ignores failed conditions and canceled requests.
+func (gs *Groups) Failed(group uint32, err error) {
+	if kv.IsConflict(err) || errors.Is(err, context.Canceled) {
+		return
+	}
+	message := "a group does not answer or refuses"
+	if errors.Is(err, errLagging) {
+		message = "a group is slower than the others"
+	}
+	gs.Warn(fmt.Sprint("group ", group), message, "group", group, "error", err)
+}
+
+// Warn logs a message, at most once a minute for each value of what.
+func (gs *Groups) Warn(what, message string, args ...any) {
+	now := gs.opt.Now()
+	gs.mu.Lock()
+	quiet := now.Sub(gs.warned[what]) < time.Minute
+	if !quiet {
+		if len(gs.warned) > 1000 {
+			clear(gs.warned)
+		}
+		gs.warned[what] = now
+	}
+	gs.mu.Unlock()
+	if !quiet {
+		gs.opt.Logger.Warn(message, args...)
+	}
+}

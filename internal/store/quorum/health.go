@@ -1,0 +1,104 @@
+package quorum
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+)
+
+// StraggleGrace is how long an operation waits for the remaining groups once it has a majority. A
+// write waits so that the next read normally has nothing to repair, and a read waits if the answers
+// differ. A group that exceeds this time counts as lagging, and is not waited for until it answers
+// in time again.
+const StraggleGrace = 100 * time.Millisecond
+
+// maxLaggingWrites bounds the writes in flight to a lagging group, because a frozen group would
+// otherwise keep the data of all uploads in memory. Further writes are sent only while they are
+// needed for a majority. Read repair or scrub restores the writes that the group has missed.
+const maxLaggingWrites = 16
+
+// recordHedgeDelay is how long a record read waits for the first majority before it also reads from
+// the remaining groups. It exceeds the time that a node needs to sync the version that it returns.
+const recordHedgeDelay = 10 * time.Millisecond
+
+// slowPenalty is how long a group is read last after it was slow.
+const slowPenalty = 10 * time.Second
+
+// health tracks the latency of the groups, and is the only place that classifies a group as slow. A
+// group that lags on records or logs is also read last for chunks. A group that is slow only on
+// chunks is still waited for on records, because records are small.
+type health struct {
+	readOrder ReadOrder
+	groups    []groupHealth
+	usual     atomic.Int64 // moving average of the duration of chunk reads, in nanoseconds; 0 if unknown
+	hedges    atomic.Int32 // the number of hedged reads in flight
+
+	mu sync.Mutex // guards the costs
+}
+
+type groupHealth struct {
+	// lagging is set from when the group misses StraggleGrace until it answers in time again.
+	// Operations that have a majority do not wait for a lagging group.
+	lagging atomic.Bool
+	since   atomic.Int64 // when the group began to lag, in Unix nanoseconds
+	// slow is the time until which the group is read last for chunks, in Unix nanoseconds.
+	slow atomic.Int64
+	// slowRecords is the time until which the group is read last for records, in Unix nanoseconds.
+	slowRecords atomic.Int64
+	writing     *semaphore.Weighted // counts the first maxLaggingWrites writes in flight
+	// cost is the recent read time for each byte of a chunk, in microseconds, or 0 if unknown. It
+	// is measured only for BySpeed.
+	cost float64
+}
+
+func newHealth(groups int, order ReadOrder) *health {
+	h := &health{readOrder: order, groups: make([]groupHealth, groups)}
+	for i := range h.groups {
+		h.groups[i].writing = semaphore.NewWeighted(maxLaggingWrites)
+	}
+	return h
+}
+
+// answeredInTime records that a group has answered while it was waited for.
+func (h *health) answeredInTime(group int) {
+	if h.groups[group].lagging.Load() { // a load is cheaper than a store for other processors
+		h.groups[group].lagging.Store(false)
+	}
+}
+
+// late records that a group has missed StraggleGrace.
+func (h *health) late(group int) {
+	if !h.groups[group].lagging.Swap(true) {
+		h.groups[group].since.Store(time.Now().UnixNano())
+	}
+	h.slowChunkRead(group)
+}
+
+// slowChunkRead records that a hedged read from another group was faster.
+func (h *health) slowChunkRead(group int) {
+	h.groups[group].slow.Store(time.Now().Add(slowPenalty).UnixNano())
+}
+
+// slowRecordRead records that a group has exceeded recordHedgeDelay.
+func (h *health) slowRecordRead(group int) {
+	h.groups[group].slowRecords.Store(time.Now().Add(slowPenalty).UnixNano())
+}
+
+// took adds the duration of a chunk read, from any group, to the moving average.
+func (h *health) took(d time.Duration) {
+	if old := h.usual.Load(); old != 0 {
+		d = time.Duration(old + (int64(d)-old)/8)
+	}
+	h.usual.Store(max(1, int64(d)))
+}
+
+// hedgeAfter returns how long a chunk read may take before it is hedged.
+func (h *health) hedgeAfter() time.Duration {
+	usual := time.Duration(h.usual.Load())
+	if usual == 0 {
+		return hedgeFirst
+	}
+	return min(max(hedgeFactor*usual, hedgeMin), hedgeMax)
+}

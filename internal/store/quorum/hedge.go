@@ -1,0 +1,132 @@
+package quorum
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// Chunk reads are hedged requests. A chunk is read from one group; if that group fails, the next
+// one is tried at once. If it is slow, the next group is read as well, and the first answer wins. A
+// frozen group therefore delays only one read, after which it is read last for slowPenalty.
+const (
+	// A hedge is sent when a read takes hedgeFactor times the recent average, within these bounds.
+	// Load slows all reads and so raises the average, which keeps hedges rare.
+	hedgeFirst  = 250 * time.Millisecond // until there is an average
+	hedgeMin    = 50 * time.Millisecond
+	hedgeMax    = time.Second
+	hedgeFactor = 4
+	// maxHedges bounds the hedges in flight, because more requests do not help when all groups are
+	// slow.
+	maxHedges = 16
+)
+
+// verifiedRange is a part of a chunk whose checksums have been verified.
+type verifiedRange struct {
+	value kv.Value
+	data  []byte
+	table format.ChunkTable
+}
+
+// ReadBlocks reads and verifies bytes [from, to) of chunk n of an extent. size is the length of the
+// chunk's data. from must be the start of a block, and to the end of a block or of the chunk. table
+// is the checksum table from an earlier read of the same chunk, or nil. The returned bytes belong
+// to the Value, which the caller must release. If no group can return them, the error is a
+// *QuorumError.
+func (gs *Groups) ReadBlocks(ctx context.Context, id format.ContentID, n, size, from, to int, table *format.ChunkTable) (kv.Value, []byte, format.ChunkTable, error) {
+	groups := gs.IDs
+	errs := make([]error, len(groups))
+	if len(groups) == 1 {
+		v, data, t, err := gs.readBlocksFrom(ctx, groups[0], id, n, size, from, to, table)
+		if err == nil || ctx.Err() != nil {
+			return v, data, t, err
+		}
+		errs[0] = err
+		gs.Failed(groups[0], fmt.Errorf("chunk %s:%d: %w", id, n, err))
+		gs.failedQuorum(ctx, &gs.counts.readFailures, errs)
+		return kv.Value{}, nil, format.ChunkTable{}, &QuorumError{Need: 1, Groups: groups, Errs: errs}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	answers := make(chan Answer[verifiedRange], len(groups))
+	order, asked, running := gs.health.order(n), 0, 0
+	ask := func() {
+		at := order[asked]
+		asked, running = asked+1, running+1
+		gs.Life.Begin()
+		go func() {
+			defer gs.Life.End()
+			begun := time.Now()
+			v, data, t, err := gs.readBlocksFrom(ctx, groups[at], id, n, size, from, to, table)
+			switch {
+			case err == nil:
+				gs.health.read(at, to-from, time.Since(begun))
+			case ctx.Err() == nil:
+				gs.health.read(at, 0, time.Since(begun))
+			}
+			answers <- Answer[verifiedRange]{Index: at, Value: verifiedRange{v, data, t}, err: err}
+		}()
+	}
+	// Release the buffers of the requests that are still in flight.
+	defer func() {
+		if running == 0 {
+			return
+		}
+		gs.Life.Begin()
+		go func() {
+			defer gs.Life.End()
+			for range running {
+				a := <-answers
+				a.Value.value.Release()
+			}
+		}()
+	}()
+	ask()
+	hedge := time.NewTimer(gs.health.hedgeAfter())
+	defer hedge.Stop()
+	hedged := 0 // the number of groups, from the start of order, that were too slow
+	var lost []uint32
+	for running > 0 {
+		select {
+		case a := <-answers:
+			running--
+			if a.err == nil {
+				for _, at := range order[:hedged] {
+					if at != a.Index && errs[at] == nil {
+						gs.health.slowChunkRead(at)
+					}
+				}
+				if len(lost) > 0 {
+					gs.repairChunkLater(id, n, size, groups[a.Index], lost)
+				}
+				return a.Value.value, a.Value.data, a.Value.table, nil
+			}
+			if ctx.Err() != nil {
+				return kv.Value{}, nil, format.ChunkTable{}, context.Cause(ctx)
+			}
+			if kv.IsLost(a.err) {
+				lost = append(lost, groups[a.Index])
+			}
+			errs[a.Index] = a.err
+			gs.Failed(groups[a.Index], fmt.Errorf("chunk %s:%d: %w", id, n, a.err))
+			if asked < len(order) {
+				ask()
+			}
+		case <-hedge.C:
+			if asked == len(order) || gs.health.hedges.Load() >= maxHedges {
+				continue
+			}
+			gs.groupCounts[order[asked-1]].hedged.Add(1)
+			hedged = asked
+			gs.health.hedges.Add(1)
+			defer gs.health.hedges.Add(-1)
+			ask()
+			hedge.Reset(gs.health.hedgeAfter())
+		}
+	}
+	gs.failedQuorum(ctx, &gs.counts.readFailures, errs)
+	return kv.Value{}, nil, format.ChunkTable{}, &QuorumError{Need: 1, Groups: groups, Errs: errs}
+}

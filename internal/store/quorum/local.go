@@ -1,0 +1,73 @@
+package quorum
+
+import (
+	"context"
+	"errors"
+	"io"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// writeLocal is LocalWriter.WriteLocal for the only group.
+func (gs *Groups) writeLocal(ctx context.Context, key string, w kv.Write, done func()) (wait func(context.Context) error, err error) {
+	store, ok := gs.Store.(kv.LocalWriter)
+	if !ok || len(gs.IDs) > 1 {
+		return nil, kv.ErrNotLocal
+	}
+	failed := func(ctx context.Context, err error) error {
+		if err == nil || errors.Is(err, kv.ErrNotLocal) {
+			return err
+		}
+		return gs.quorumError(ctx, &gs.counts.writeFailures, 0, []error{err})
+	}
+	stored, err := store.WriteLocal(ctx, gs.IDs[0], key, w, done)
+	if stored == nil {
+		return nil, failed(ctx, err)
+	}
+	return func(ctx context.Context) error { return failed(ctx, stored(ctx)) }, failed(ctx, err)
+}
+
+// LocalChunk is a chunk on this machine.
+type LocalChunk struct {
+	value io.ReaderAt
+	base  int // where the data begins
+	table format.ChunkTable
+}
+
+// OpenLocalChunk opens chunk n of an extent, with size bytes of data, in the first group that is on
+// this machine. After any error, the caller should fall back to ReadBlocks, which also repairs the
+// chunk.
+func (gs *Groups) OpenLocalChunk(ctx context.Context, id format.ContentID, n, size int) (*LocalChunk, error) {
+	store, ok := gs.Store.(kv.LocalStore)
+	if !ok {
+		return nil, kv.ErrNotLocal
+	}
+	var value io.ReaderAt
+	err := kv.ErrNotLocal
+	base := format.ChunkDataAt(size)
+	for _, i := range gs.health.order(n) {
+		value, err = store.OpenLocal(ctx, gs.IDs[i], format.ChunkKey(id, n), base+size)
+		if !errors.Is(err, kv.ErrNotLocal) {
+			break
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	head := make([]byte, base)
+	if _, err := value.ReadAt(head, 0); err != nil {
+		return nil, err
+	}
+	table, err := format.ParseChunk(id, n, size, head)
+	return &LocalChunk{value: value, base: len(head), table: table}, err
+}
+
+// ReadBlocks fills p with whole blocks from an offset in the data, and verifies
+// them.
+func (c *LocalChunk) ReadBlocks(p []byte, from int) error {
+	if _, err := c.value.ReadAt(p, int64(c.base+from)); err != nil {
+		return err
+	}
+	return c.table.Check(from/format.BlockSize, p)
+}

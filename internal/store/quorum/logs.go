@@ -1,0 +1,157 @@
+package quorum
+
+import (
+	"bytes"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+const (
+	logWindow = 1 << 20 // bytes of a log in one read
+	// CompactMin is the length below which a log is never compacted, bytes.
+	CompactMin = 32 << 10
+	// MaxTidying bounds the background jobs, running or waiting, that compact logs or reconcile
+	// their replicas. A job that exceeds the limit is dropped, and the next reader starts it again.
+	MaxTidying = 64
+
+	// A log keeps the entry of a deleted name at least this long. With one group, the worst that a
+	// late request can do is to bring back a name without a record. With several groups, a group
+	// that has missed the deletion may return.
+	retainDeletedOneGroup   = 10 * time.Minute
+	retainDeletedReplicated = 24 * time.Hour
+)
+
+// ForgetBefore returns the time before which the entry of a deleted name may be dropped from a log,
+// provided that every group has the deletion.
+func (gs *Groups) ForgetBefore() format.Timestamp {
+	age := retainDeletedOneGroup
+	if len(gs.IDs) > 1 {
+		age = retainDeletedReplicated
+	}
+	return format.Timestamp(gs.opt.Now().Add(-age).UnixNano())
+}
+
+// Mark is a position in one group's replica of a log.
+type Mark struct {
+	Used uint64 // the offset in bytes
+	Last []byte // the frame that ends at the offset, which proves that the log was not rewritten
+}
+
+// ReadLogOf reads an entire log from one group. A missing log is empty.
+func (gs *Groups) ReadLogOf(ctx context.Context, group uint32, key string) ([]byte, error) {
+	t, err := gs.ReadTail(ctx, group, key, Mark{})
+	return t.Data, err
+}
+
+// ReadLog reads an entire log from want groups, as AskN does. A missing log is empty. The replicas
+// may order the entries differently, contain duplicates, and lack the latest entries; the log is
+// their union.
+func (gs *Groups) ReadLog(ctx context.Context, key string, want int) ([]Answer[[]byte], error) {
+	return AskN(ctx, gs, want, func(ctx context.Context, g uint32) ([]byte, error) {
+		return gs.ReadLogOf(ctx, g, key)
+	}, nil)
+}
+
+// ReadLeftOf reads a damaged log from one group, so that the caller can salvage the entries whose
+// checksums are valid.
+func (gs *Groups) ReadLeftOf(ctx context.Context, group uint32, key string) ([]byte, error) {
+	s, ok := gs.Store.(kv.Salvager)
+	if !ok {
+		return nil, kv.ErrCorrupt
+	}
+	t, err := readTail(ctx, s.ReadLeft, group, key, Mark{})
+	return t.Data, err
+}
+
+// Tail is the part of a group's replica of a log that follows a mark.
+type Tail struct {
+	From Mark   // the mark
+	Data []byte // From.Last, followed by the rest of the log
+	// Void is set if the log was rewritten, so that the caller must discard its cached state. Data
+	// is then the entire log, and From is the zero Mark.
+	Void bool
+}
+
+// ReadTails reads the new entries of a log from want groups, as AskN does. known holds the mark for
+// each group, in the order of Groups.IDs. If too few replicas are intact and all groups are
+// reachable, it salvages the damaged replicas, which is safe because each entry has its own
+// checksum.
+func (gs *Groups) ReadTails(ctx context.Context, key string, known []Mark, want int) ([]Answer[Tail], error) {
+	ask := func(read readFunc) ([]Answer[Tail], error) {
+		return AskN(ctx, gs, want, func(ctx context.Context, g uint32) (Tail, error) {
+			return readTail(ctx, read, g, key, known[slices.Index(gs.IDs, g)])
+		}, sameTails)
+	}
+	tails, err := ask(gs.Store.Read)
+	if s, ok := gs.Store.(kv.Salvager); ok && onlyDamage(err) {
+		gs.Warn("damaged "+key, "a list is damaged in too many groups; names may be missing in it until they are pushed again", "list", key)
+		return ask(s.ReadLeft)
+	}
+	return tails, err
+}
+
+type readFunc func(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error)
+
+// sameTails reports whether the log exists in all groups and the tails are byte for byte identical.
+func sameTails(logs []Answer[Tail]) bool {
+	a := logs[0].Value
+	for _, l := range logs {
+		b := l.Value
+		if b.Void && len(b.Data) == 0 || b.From.Used != a.From.Used || !bytes.Equal(a.From.Last, b.From.Last) || !bytes.Equal(a.Data, b.Data) {
+			return false
+		}
+	}
+	return true
+}
+
+// ReadTail reads a log from a mark to its end in one group. A missing log is empty.
+func (gs *Groups) ReadTail(ctx context.Context, group uint32, key string, known Mark) (Tail, error) {
+	return readTail(ctx, gs.Store.Read, group, key, known)
+}
+
+func readTail(ctx context.Context, read readFunc, group uint32, key string, known Mark) (Tail, error) {
+	t := Tail{From: known}
+	for {
+		from := t.From.Used - uint64(len(t.From.Last)) + uint64(len(t.Data))
+		v, err := read(ctx, group, key, from, logWindow)
+		switch {
+		case kv.IsNotFound(err):
+			return Tail{Void: true}, nil
+		case kv.IsBehindEnd(err) && len(t.Data) == 0 && t.From.Used > 0:
+			t = Tail{Void: true} // the log is shorter than before, so it was rewritten
+			continue
+		case kv.IsBehindEnd(err):
+			return t, nil
+		case err != nil:
+			return t, err
+		}
+		t.Data = append(t.Data, v.Data...)
+		end := from + uint64(len(v.Data))
+		size := v.Size
+		v.Release()
+		if !bytes.HasPrefix(t.Data, t.From.Last) {
+			if t.From.Used == 0 {
+				return t, nil // impossible: the zero Mark fits every log
+			}
+			t = Tail{Void: true}
+			continue
+		}
+		if end >= size {
+			return t, nil
+		}
+	}
+}
+
+// AppendLog appends one or more complete entries to a log in a majority of the groups. A group may
+// execute the append later than the others, or twice.
+func (gs *Groups) AppendLog(ctx context.Context, key string, flags uint64, ts format.Timestamp, data []byte) error {
+	return gs.Write(ctx, func(ctx context.Context, g uint32) error {
+		return gs.Store.Write(ctx, g, key, kv.Write{
+			Data: [][]byte{data}, Timestamp: ts, Flags: flags, Append: true,
+		})
+	}, nil)
+}

@@ -1,0 +1,130 @@
+package quorum
+
+import (
+	"math"
+	"math/rand/v2"
+	"slices"
+	"time"
+)
+
+// ReadOrder selects the group from which a chunk is read first.
+type ReadOrder uint8
+
+const (
+	// InTurn selects the group round-robin by the chunk's number.
+	InTurn ReadOrder = iota
+	// AtRandom selects a group uniformly at random.
+	AtRandom
+	// BySpeed selects a group at random, weighted by its recent throughput.
+	BySpeed
+)
+
+const (
+	// failureFactor multiplies the cost of a group that has failed, so that it gets about a tenth
+	// of the reads.
+	failureFactor = 10
+	// recovery lowers the cost of a group each time another group is selected, down to the lowest
+	// cost of any group, so that a slow group is eventually tried again.
+	recovery = 0.99
+	// minCost and maxCost keep the numbers in a sane range.
+	minCost, maxCost = 1e-6, 1e6
+)
+
+// order returns the indexes of the groups in the order in which chunk n is read from them. Groups
+// that were slow recently come last, regardless of the ReadOrder.
+func (h *health) order(n int) []int {
+	order := make([]int, len(h.groups))
+	for i := range order {
+		order[i] = i
+	}
+	switch h.readOrder {
+	case InTurn:
+		for i := range order {
+			order[i] = (n + i) % len(order)
+		}
+	case AtRandom:
+		rand.Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] })
+	case BySpeed:
+		h.drawBySpeed(order)
+	}
+	now := time.Now().UnixNano()
+	slices.SortStableFunc(order, func(a, b int) int {
+		slow := func(at int) int {
+			if h.groups[at].slow.Load() > now {
+				return 1
+			}
+			return 0
+		}
+		return slow(a) - slow(b)
+	})
+	return order
+}
+
+// drawBySpeed shuffles the groups by weighted sampling without replacement, which favors fast
+// groups.
+func (h *health) drawBySpeed(order []int) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	best := h.bestCost()
+	weight := func(at int) float64 {
+		if cost := h.groups[at].cost; cost > 0 {
+			return best / cost
+		}
+		return 1
+	}
+	for i := range order {
+		total := 0.0
+		for _, at := range order[i:] {
+			total += weight(at)
+		}
+		at, j := rand.Float64()*total, i
+		for ; j < len(order)-1; j++ {
+			if at -= weight(order[j]); at < 0 {
+				break
+			}
+		}
+		order[i], order[j] = order[j], order[i]
+	}
+	for _, at := range order[1:] {
+		if cost := h.groups[at].cost; cost > 0 {
+			h.groups[at].cost = max(best, cost*recovery)
+		}
+	}
+}
+
+// bestCost returns the lowest known cost, which is also assumed for groups of unknown cost. Called
+// with h.mu held.
+func (h *health) bestCost() float64 {
+	best := math.Inf(1)
+	for i := range h.groups {
+		if cost := h.groups[i].cost; cost > 0 {
+			best = min(best, cost)
+		}
+	}
+	return min(best, maxCost)
+}
+
+// read records how long a group took to read a number of bytes. bytes is 0 if the read failed.
+func (h *health) read(group, bytes int, d time.Duration) {
+	if bytes > 0 {
+		h.took(d)
+	}
+	if h.readOrder != BySpeed {
+		return
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	cost := h.groups[group].cost
+	known := cost > 0
+	if !known {
+		cost = min(h.bestCost(), 1)
+	}
+	if bytes == 0 {
+		cost *= failureFactor
+	} else if now := float64(d) / float64(time.Microsecond) / float64(bytes); known {
+		cost = (cost + now) / 2
+	} else {
+		cost = now
+	}
+	h.groups[group].cost = min(max(cost, minCost), maxCost)
+}

@@ -1,0 +1,47 @@
+package quorum
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// Every group is selected eventually, including one that has failed, because it may have recovered.
+func TestOrderBySpeed(t *testing.T) {
+	h := newHealth(3, BySpeed)
+	for group, bytes := range []int{1000, 1000, 0} {
+		h.read(group, bytes, time.Millisecond)
+	}
+	first := func(n int) map[int]int {
+		first := make(map[int]int)
+		for range n {
+			order := h.order(0)
+			require.ElementsMatch(t, []int{0, 1, 2}, order)
+			first[order[0]]++
+		}
+		return first
+	}
+	soon := first(50)
+	require.Less(t, soon[2], 25, "%v", soon)
+	first(2000) // nothing is measured, so that all are equal in the end
+	for group, n := range first(3000) {
+		require.Greater(t, n, 500, "group %d", group)
+	}
+}
+
+// A group that was late with a record or lost to a hedge is asked last for
+// content, in every order.
+func TestSlowGroupsComeLast(t *testing.T) {
+	for _, order := range []ReadOrder{InTurn, AtRandom, BySpeed} {
+		h := newHealth(3, order)
+		h.late(1)
+		for n := range 30 {
+			require.Equal(t, 1, h.order(n)[2])
+		}
+		h.slowChunkRead(0)
+		for n := range 30 {
+			require.Equal(t, 2, h.order(n)[0])
+		}
+	}
+}

@@ -1,0 +1,111 @@
+package quorum
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// Probe is the result of a health check of one group.
+type Probe struct {
+	Group uint32
+	Err   error // why the group does not answer; nil if it does
+	// State is the group's sync state. Its GroupCount is the largest that any group has reported.
+	State kv.SyncState
+	Gaps  kv.Gaps
+}
+
+// Backfilling reports whether the group answers, but is not part of the read quorum yet.
+func (p Probe) Backfilling() bool { return p.Err == nil && p.State.GroupCount > 0 && !p.State.InSync }
+
+// CanRead reports whether the probed groups have a read quorum for every sampled key: a majority
+// answers, and enough of those groups are in sync.
+func CanRead(probes []Probe) bool {
+	for sample := range kv.GapSamples {
+		answering, inSync, groupCount := 0, 0, 0
+		for _, p := range probes {
+			groupCount = max(groupCount, p.State.GroupCount)
+			if p.Err != nil || p.Gaps.Keys&(1<<sample) != 0 {
+				continue
+			}
+			answering++
+			if p.State.InSync {
+				inSync++
+			}
+		}
+		if answering <= len(probes)/2 || inSync < neededInSync(groupCount, len(probes)) {
+			return false
+		}
+	}
+	return true
+}
+
+// probeGrace is how long Probe waits for the remaining groups after a majority has answered. It is
+// long enough that a slow disk does not count as unreachable.
+const probeGrace = time.Second
+
+// ErrSlow is the Probe.Err of a group that had not answered when Groups.Probe returned.
+var ErrSlow = errors.New("has not answered in time")
+
+// Probe reads a key, which need not exist, from every group. It returns when all groups have
+// answered, probeGrace after a majority has, or when ctx ends.
+func (gs *Groups) Probe(ctx context.Context, key string) []Probe {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	type answer struct {
+		index int
+		probe Probe
+	}
+	answers := make(chan answer, len(gs.IDs))
+	probes := make([]Probe, len(gs.IDs))
+	for i, g := range gs.IDs {
+		probes[i] = Probe{Group: g, Err: ErrSlow}
+		gs.Life.Begin()
+		go func() {
+			defer gs.Life.End()
+			answers <- answer{i, gs.probe(ctx, i, key)}
+		}()
+	}
+	good, groupCount := 0, int(gs.groupCount.Load())
+	var grace <-chan time.Time
+wait:
+	for range gs.IDs {
+		select {
+		case a := <-answers:
+			probes[a.index], groupCount = a.probe, max(groupCount, a.probe.State.GroupCount)
+			if a.probe.Err == nil {
+				good++
+			}
+		case <-grace:
+			break wait
+		case <-ctx.Done():
+			break wait
+		}
+		if good >= gs.Need && grace == nil {
+			grace = time.After(probeGrace)
+		}
+	}
+	for i := range probes {
+		probes[i].State.GroupCount = groupCount
+	}
+	return probes
+}
+
+func (gs *Groups) probe(ctx context.Context, i int, key string) Probe {
+	p := Probe{Group: gs.IDs[i]}
+	v, err := gs.Store.Read(ctx, p.Group, key, 0, 1)
+	v.Release()
+	if err != nil && !kv.IsNotFound(err) && !kv.IsBehindEnd(err) {
+		p.Err = err
+		return p
+	}
+	if p.State, p.Err = gs.syncState(ctx, i); p.Err == nil && !p.State.InSync {
+		p.State, p.Err = gs.refreshSyncState(ctx, i) // another registry may have finished the backfill
+	}
+	if placer, ok := gs.Store.(kv.Placer); ok && p.Err == nil {
+		p.Gaps, p.Err = placer.Gaps(ctx, p.Group)
+	}
+	return p
+}

@@ -1,0 +1,331 @@
+package quorum
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// errPending is the error of a group that had not answered when the outcome was decided. Its
+// request continues.
+var errPending = errors.New("still waiting for an answer")
+
+var errLagging = errors.New("the write was skipped because too many writes to this group are in flight; it is repaired later")
+
+// Answer is the result of a read from one group. Read functions return a missing value as a value,
+// not as an error, because it counts toward the quorum.
+type Answer[T any] struct {
+	Index     int // the group's index in Groups.IDs
+	Value     T
+	syncState kv.SyncState
+	err       error
+}
+
+// Ask performs a quorum read. It calls read for all groups, and returns as soon as Groups.Need of
+// them have answered and enough accepts their answers. If enough does not, or is nil, Ask waits up
+// to StraggleGrace for the remaining groups that are not lagging. Groups that have not answered are
+// absent from the result. The error is a *QuorumError.
+//
+// A majority has every acknowledged write. More answers still help if the answers differ or are all
+// empty, because one group may be stale and another may have lost its replica. Enough of the
+// answering groups must be in sync; see SyncTracker.
+func Ask[T any](ctx context.Context, gs *Groups, read func(ctx context.Context, group uint32) (T, error), enough func([]Answer[T]) bool) ([]Answer[T], error) {
+	return AskN(ctx, gs, gs.Need, read, enough)
+}
+
+// AskN is like Ask, but waits for want answers. If groups fail, it returns fewer answers as long as
+// they form a quorum.
+func AskN[T any](ctx context.Context, gs *Groups, want int, read func(ctx context.Context, group uint32) (T, error), enough func([]Answer[T]) bool) ([]Answer[T], error) {
+	return ask(ctx, gs, want, gs.all, read, enough)
+}
+
+// ask is like AskN, but starts with the groups in first. It reads from the remaining groups if one
+// of the first fails or is slow, or if their answers are not enough.
+func ask[T any](ctx context.Context, gs *Groups, want int, first []int, read func(ctx context.Context, group uint32) (T, error), enough func([]Answer[T]) bool) ([]Answer[T], error) {
+	if len(gs.IDs) == 1 {
+		v, err := read(ctx, gs.IDs[0])
+		if err != nil {
+			return nil, gs.quorumError(ctx, &gs.counts.readFailures, 0, []error{err})
+		}
+		return []Answer[T]{{Value: v}}, nil
+	}
+	answers, errs := askOnce(ctx, gs, want, first, read, enough)
+	if slices.Contains(errs, ErrBackfilling) && gs.refreshQuorum(ctx) {
+		answers, errs = askOnce(ctx, gs, want, gs.all, read, enough)
+	}
+	if errs != nil {
+		return nil, gs.quorumError(ctx, &gs.counts.readFailures, len(answers), errs)
+	}
+	return answers, nil
+}
+
+// askOnce makes one attempt at a quorum read. If there is no quorum, it returns the answers that
+// count and the error of each group.
+func askOnce[T any](ctx context.Context, gs *Groups, want int, first []int, read func(ctx context.Context, group uint32) (T, error), enough func([]Answer[T]) bool) (good []Answer[T], failed []error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	ch := make(chan Answer[T], len(gs.IDs))
+	asked := make([]bool, len(gs.IDs))
+	begin := func(groups []int) {
+		for _, i := range groups {
+			if asked[i] {
+				continue
+			}
+			asked[i] = true
+			gs.Life.Begin()
+			go func() {
+				defer gs.Life.End()
+				v, m, err := readWithSyncState(ctx, gs, i, read)
+				ch <- Answer[T]{i, v, m, err}
+			}()
+		}
+	}
+	begin(first)
+	var slow <-chan time.Time
+	if len(first) < len(gs.IDs) {
+		t := time.NewTimer(recordHedgeDelay)
+		defer t.Stop()
+		slow = t.C
+	}
+	errs := make([]error, len(gs.IDs))
+	for i := range errs {
+		errs[i] = errPending
+	}
+	var grace <-chan time.Time
+	for answers := 0; answers < len(gs.IDs); {
+		select {
+		case a := <-ch:
+			answers++
+			errs[a.Index] = a.err
+			if a.err != nil {
+				gs.Failed(gs.IDs[a.Index], a.err)
+				begin(gs.all)
+				break
+			}
+			gs.health.answeredInTime(a.Index)
+			good = append(good, a)
+		case <-slow:
+			slow = nil
+			for _, i := range first {
+				if errors.Is(errs[i], errPending) {
+					gs.health.slowRecordRead(i)
+				}
+			}
+			begin(gs.all)
+			continue
+		case <-grace:
+			gs.markLate(errs)
+			return good, nil
+		case <-ctx.Done():
+			return good, errs
+		}
+		if len(good) < want {
+			continue
+		}
+		if !answersInSync(gs, good) {
+			begin(gs.all)
+			continue
+		}
+		if enough != nil && enough(good) || gs.onlyLagging(errs) {
+			return good, nil
+		}
+		begin(gs.all)
+		if grace == nil {
+			t := time.NewTimer(StraggleGrace)
+			defer t.Stop()
+			grace = t.C
+		}
+	}
+	if answersInSync(gs, good) {
+		if len(good) >= gs.Need { // fewer than wanted, but enough
+			return good, nil
+		}
+	} else {
+		good = slices.DeleteFunc(good, func(a Answer[T]) bool {
+			if !a.syncState.InSync {
+				errs[a.Index] = ErrBackfilling
+			}
+			return !a.syncState.InSync
+		})
+	}
+	return good, errs
+}
+
+// Write performs a quorum write by calling write for all groups. It returns nil once Groups.Need
+// groups have succeeded and the rest have had StraggleGrace to follow. It returns a *QuorumError as
+// soon as a quorum is impossible. Canceling ctx ends the wait, but not the writes. If done is not
+// nil, it is called when the last request has ended, which may be after Write has returned.
+func (gs *Groups) Write(ctx context.Context, write func(ctx context.Context, group uint32) error, done func()) error {
+	return gs.writeParts(ctx, 1, func(ctx context.Context, group uint32, errs []error) { errs[0] = write(ctx, group) }, done)[0]
+}
+
+// partWrite is the outcome of one part of a write.
+type partWrite struct {
+	ok, failed int
+	errs       []error // indexed like Groups.IDs
+}
+
+// writeParts is like Write for a batch of n parts; write sets the error of each part. Each part
+// needs its own quorum, which may consist of different groups. writeParts returns when all parts
+// are decided.
+func (gs *Groups) writeParts(ctx context.Context, n int, write func(ctx context.Context, group uint32, errs []error), done func()) []error {
+	if len(gs.IDs) == 1 {
+		errs := make([]error, n)
+		write(ctx, gs.IDs[0], errs)
+		if done != nil {
+			done()
+		}
+		for i, err := range errs {
+			if err != nil {
+				errs[i] = gs.quorumError(ctx, &gs.counts.writeFailures, 0, []error{err})
+			}
+		}
+		return errs
+	}
+	type result struct {
+		group int
+		errs  []error // one for each part
+	}
+	ch := make(chan result, len(gs.IDs))
+	undecided, decide := context.WithCancel(ctx)
+	defer decide()
+	gs.Life.Begin()
+	go func() {
+		defer gs.Life.End()
+		// The end of the caller's context must not cancel the writes that are
+		// still under way.
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), gs.opt.Timeout)
+		defer cancel()
+		var all sync.WaitGroup
+		outcome := make([][]error, len(gs.IDs))
+		one := func(i int) {
+			errs := make([]error, n)
+			leave, err := gs.queue(undecided, i)
+			if err == nil {
+				write(ctx, gs.IDs[i], errs)
+				leave()
+			}
+			for part := range errs {
+				if err != nil {
+					errs[part] = err
+				}
+				if errs[part] != nil {
+					gs.Failed(gs.IDs[i], errs[part])
+				}
+			}
+			outcome[i] = errs
+			ch <- result{i, errs}
+		}
+		for i := range gs.IDs[1:] {
+			all.Go(func() { one(i + 1) })
+		}
+		one(0)
+		all.Wait()
+		gs.missed(outcome)
+		if done != nil {
+			done()
+		}
+	}()
+	parts := make([]partWrite, n)
+	for i := range parts {
+		parts[i].errs = slices.Repeat([]error{errPending}, len(gs.IDs))
+	}
+	outcome := func() []error {
+		errs := make([]error, n)
+		for i, p := range parts {
+			if p.ok < gs.Need {
+				errs[i] = gs.quorumError(ctx, &gs.counts.writeFailures, p.ok, p.errs)
+			}
+		}
+		return errs
+	}
+	var grace <-chan time.Time
+	for answers := 0; ; {
+		select {
+		case r := <-ch:
+			answers++
+			for i, err := range r.errs {
+				p := &parts[i]
+				p.errs[r.group] = err
+				if err == nil {
+					p.ok++
+				} else {
+					p.failed++
+				}
+			}
+			if !slices.ContainsFunc(r.errs, isError) {
+				gs.health.answeredInTime(r.group)
+			}
+		case <-grace:
+			gs.markLate(parts[0].errs)
+			return outcome()
+		case <-ctx.Done():
+			return outcome()
+		}
+		decided, failed := true, false
+		for _, p := range parts {
+			lost := p.failed > len(gs.IDs)-gs.Need
+			failed = failed || lost
+			decided = decided && (lost || p.ok >= gs.Need)
+		}
+		if !decided {
+			continue
+		}
+		if failed || answers == len(gs.IDs) || gs.onlyLagging(parts[0].errs) {
+			return outcome()
+		}
+		if grace == nil {
+			t := time.NewTimer(StraggleGrace)
+			defer t.Stop()
+			grace = t.C
+		}
+	}
+}
+
+func isError(err error) bool { return err != nil }
+
+// queue admits a write to a group. If the group is lagging and has maxLaggingWrites in flight,
+// queue waits for a free slot, and fails if the write's outcome is decided first.
+func (gs *Groups) queue(undecided context.Context, group int) (leave func(), err error) {
+	h := &gs.health.groups[group]
+	switch {
+	case h.writing.TryAcquire(1):
+	case !h.lagging.Load():
+		return func() {}, nil
+	case h.writing.Acquire(undecided, 1) != nil:
+		return nil, errLagging
+	}
+	return func() { h.writing.Release(1) }, nil
+}
+
+// markLate marks the groups that had not answered when the outcome was decided as lagging.
+func (gs *Groups) markLate(errs []error) {
+	for i, err := range errs {
+		if errors.Is(err, errPending) {
+			gs.health.late(i)
+		}
+	}
+}
+
+// onlyLagging reports whether all groups that have not answered yet are known to be lagging.
+func (gs *Groups) onlyLagging(errs []error) bool {
+	for i, err := range errs {
+		if errors.Is(err, errPending) && !gs.health.groups[i].lagging.Load() {
+			return false
+		}
+	}
+	return true
+}
+
+func (gs *Groups) quorumError(ctx context.Context, count *atomic.Uint64, ok int, errs []error) error {
+	gs.failedQuorum(ctx, count, errs)
+	if ctx.Err() != nil && ok == 0 && len(errs) == 1 {
+		return context.Cause(ctx)
+	}
+	return &QuorumError{Need: gs.Need, OK: ok, Groups: gs.IDs, Errs: errs}
+}

@@ -1,0 +1,40 @@
+package quorum
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// noStore is a Store of which only the groups matter.
+type noStore struct{ kv.Store }
+
+func (noStore) Groups() []uint32 { return []uint32{1, 2, 3} }
+
+// A write that needs a lagging group for its quorum waits for that group instead of failing.
+func TestManyWritesOnSlowGroups(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		gs, err := New(noStore{}, Options{})
+		require.NoError(t, err)
+		defer gs.Life.Close()
+		for i := range gs.IDs {
+			gs.health.late(i)
+		}
+		var all errgroup.Group
+		for range 4 * maxLaggingWrites {
+			all.Go(func() error {
+				return gs.Write(context.Background(), func(context.Context, uint32) error {
+					time.Sleep(time.Second)
+					return nil
+				}, nil)
+			})
+		}
+		require.NoError(t, all.Wait())
+	})
+}

@@ -1,0 +1,362 @@
+package quorum
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// Copy is one group's copy of a record.
+type Copy struct {
+	Record *format.Record // nil if the group has no replica
+	Raw    []byte         // as stored; nil if there is only one group
+}
+
+// Newer reports whether c is newer than another copy. Equal timestamps are ordered by content, so
+// that every reader prefers the same copy.
+func (c Copy) Newer(than Copy) bool {
+	switch {
+	case c.Record == nil:
+		return false
+	case than.Record == nil:
+		return true
+	case c.Record.Timestamp != than.Record.Timestamp:
+		return c.Record.Timestamp > than.Record.Timestamp
+	}
+	return bytes.Compare(c.Raw, than.Raw) > 0
+}
+
+// sameCopies reports whether the record exists and all copies are the same version.
+func sameCopies(copies []Answer[Copy]) bool {
+	for _, c := range copies {
+		if c.Value.Record == nil || c.Value.Newer(copies[0].Value) || copies[0].Value.Newer(c.Value) {
+			return false
+		}
+	}
+	return true
+}
+
+// tornReads is how often a damaged copy is read before it counts as corrupt. dnet_ioserv overwrites
+// small records in place, so a reader can see a partial write.
+const tornReads = 3
+
+// ReadCopy reads the copy of a record that one group has. It fails with
+// ErrCorrupt if every attempt finds it damaged.
+func (gs *Groups) ReadCopy(ctx context.Context, group uint32, p string) (c Copy, err error) {
+	for attempt := range tornReads {
+		if attempt > 0 {
+			select {
+			case <-time.After(time.Millisecond << attempt):
+			case <-ctx.Done():
+				return c, context.Cause(ctx)
+			}
+		}
+		v, err := gs.Store.Read(ctx, group, format.RecordKey(p), 0, kv.MaxRecord)
+		if c, err = gs.decodeCopy(p, v, err); !errors.Is(err, format.ErrDamaged) {
+			return c, err
+		}
+	}
+	return Copy{}, kv.ErrCorrupt
+}
+
+// decodeCopy converts the result of reading the key of a record. It releases v.
+func (gs *Groups) decodeCopy(p string, v kv.Value, err error) (c Copy, _ error) {
+	if kv.IsNotFound(err) {
+		return c, nil
+	}
+	if err != nil {
+		return c, err
+	}
+	defer v.Release()
+	if c.Record, err = format.DecodeRecord(p, v.Data); err != nil {
+		return Copy{}, err
+	}
+	if len(gs.IDs) > 1 {
+		c.Raw = bytes.Clone(v.Data)
+	}
+	return c, nil
+}
+
+// WriteCopy writes a version of a record to one group, unless that has a newer
+// one (IsConflict).
+func (gs *Groups) WriteCopy(ctx context.Context, group uint32, c Copy) error {
+	raw := c.Raw
+	if raw == nil {
+		raw = c.Record.Encode()
+	}
+	return gs.Store.Write(ctx, group, format.RecordKey(c.Record.Name), versionWrite(c.Record, raw))
+}
+
+// versionWrite returns the write of a version that is encoded as raw.
+func versionWrite(rec *format.Record, raw []byte) kv.Write {
+	return kv.Write{Data: [][]byte{raw}, Timestamp: rec.Timestamp, Flags: format.RecordFlags(rec.Name), IfNotNewer: true}
+}
+
+// ReadRecord returns the newest version of a record, which may be a tombstone, or nil if the record
+// never existed. It writes that version to a majority if necessary, so that no later read returns
+// an older one. If the record is damaged in too many groups, the result's Unknown method returns
+// true.
+func (gs *Groups) ReadRecord(ctx context.Context, p string) (*format.Record, error) {
+	return gs.readRecordFrom(ctx, p, gs.Need, sameCopies)
+}
+
+// ReadRecordEverywhere is ReadRecord with the answers of all groups, or an
+// error. It also finds a version that only a minority has, because its writer
+// failed.
+func (gs *Groups) ReadRecordEverywhere(ctx context.Context, p string) (*format.Record, error) {
+	return gs.readRecordFrom(ctx, p, len(gs.IDs), nil)
+}
+
+func (gs *Groups) readRecordFrom(ctx context.Context, p string, want int, enough func([]Answer[Copy]) bool) (*format.Record, error) {
+	if len(gs.IDs) == 1 {
+		c, err := gs.ReadCopy(ctx, gs.IDs[0], p)
+		if err != nil {
+			return gs.readDamaged(ctx, p, gs.quorumError(ctx, &gs.counts.readFailures, 0, []error{err}))
+		}
+		if c.Record != nil {
+			_ = gs.Follow(c.Record.Timestamp, p) // a wrong clock must not fail a read
+		}
+		return c.Record, nil
+	}
+	damaged := &groupSet{}
+	first := gs.all
+	if enough != nil {
+		first = gs.majorityFor(p)
+	}
+	copies, err := ask(ctx, gs, want, first, func(ctx context.Context, g uint32) (Copy, error) {
+		c, err := gs.ReadCopy(ctx, g, p)
+		if errors.Is(err, kv.ErrCorrupt) || want == len(gs.IDs) && kv.IsDamage(err) {
+			damaged.add(g)
+		}
+		return c, err
+	}, enough)
+	if err != nil {
+		return gs.readDamaged(ctx, p, err)
+	}
+	bad := damaged.list()
+	if len(copies)+len(bad) < want {
+		return nil, ErrNotEverywhere
+	}
+	newest := Copy{}
+	for _, c := range copies {
+		if c.Value.Newer(newest) {
+			newest = c.Value
+		}
+	}
+	if newest.Record == nil {
+		return nil, nil
+	}
+	_ = gs.Follow(newest.Record.Timestamp, p) // a wrong clock must not fail a read
+	have := make(map[uint32]bool)
+	for _, c := range copies {
+		if !newest.Newer(c.Value) {
+			have[gs.IDs[c.Index]] = true
+		}
+	}
+	if len(have) == len(copies) && len(bad) == 0 {
+		return newest.Record, nil
+	}
+	// Read repair also goes to the groups that did not answer, because they may be stale and may be
+	// needed for the majority. A group that has a newer version by now counts as repaired.
+	err = gs.Write(ctx, func(ctx context.Context, g uint32) error {
+		if have[g] {
+			return nil
+		}
+		err := gs.WriteCopy(ctx, g, newest)
+		if err == nil {
+			gs.Repaired(g, RepairedRecord)
+		}
+		if kv.IsConflict(err) {
+			return nil
+		}
+		return err
+	}, nil)
+	if err != nil {
+		return nil, err
+	}
+	return newest.Record, nil
+}
+
+// groupSet collects groups from the goroutines that ask them.
+type groupSet struct {
+	mu     sync.Mutex
+	groups []uint32
+}
+
+func (s *groupSet) add(g uint32) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.groups = append(s.groups, g)
+}
+
+func (s *groupSet) list() []uint32 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.groups)
+}
+
+// WriteRecord stores a version of a record in a majority of the groups. A group that already has a
+// newer version counts as a success, so concurrent writes never make a write fail, and nothing
+// needs to be rolled back. It fails with ErrClock if the newer version comes from a clock that is
+// far ahead.
+func (gs *Groups) WriteRecord(ctx context.Context, rec *format.Record) error {
+	if len(gs.IDs) > 1 {
+		return gs.WriteAll(ctx, []*format.Record{rec}, nil)[0]
+	}
+	c := Copy{Record: rec, Raw: rec.Encode()}
+	if err := checkSize(c.Raw); err != nil {
+		return err
+	}
+	err := gs.WriteCopy(ctx, gs.IDs[0], c)
+	switch {
+	case kv.IsConflict(err):
+		return gs.checkReplaced(ctx, rec)
+	case err != nil:
+		return gs.quorumError(ctx, &gs.counts.writeFailures, 0, []error{err})
+	}
+	return nil
+}
+
+// checkReplaced verifies that groups have refused a version because they have a newer one.
+// dnet_ioserv also refuses to replace a damaged copy.
+func (gs *Groups) checkReplaced(ctx context.Context, rec *format.Record) error {
+	now, err := gs.ReadRecord(ctx, rec.Name)
+	switch {
+	case err != nil:
+		return err
+	case now == nil || now.Timestamp < rec.Timestamp:
+		return fmt.Errorf("%s: %w", rec.Name, kv.ErrCorrupt)
+	}
+	return gs.Follow(now.Timestamp, rec.Name)
+}
+
+func checkSize(raw []byte) error {
+	if len(raw) > kv.MaxRecord {
+		return fmt.Errorf("record of %d bytes, at most %d are possible: the upload came in too many pieces", len(raw), kv.MaxRecord)
+	}
+	return nil
+}
+
+// Remove replaces base, a version that is marked for deletion, by rec in all groups, or fails with
+// ErrStale. A removal needs every group to have base and Revive needs only one, so a concurrent
+// Remove and Revive cannot both succeed.
+func (gs *Groups) Remove(ctx context.Context, rec, base *format.Record) error {
+	n, err := gs.exchange(ctx, rec, base)
+	if err == nil && n < len(gs.IDs) {
+		err = kv.ErrStale
+	}
+	return err
+}
+
+// Revive replaces base, a version that is marked for deletion, by rec, which keeps its content. It
+// fails with ErrStale if base was removed or replaced.
+func (gs *Groups) Revive(ctx context.Context, rec, base *format.Record) error {
+	n, err := gs.exchange(ctx, rec, base)
+	if err == nil && n == 0 {
+		err = kv.ErrStale
+	}
+	if err != nil {
+		return err
+	}
+	return gs.WriteRecord(ctx, rec) // overwrites the remains of a concurrent Remove, which has failed
+}
+
+// exchange replaces base by rec with compare-and-swap in each group, and returns the number of
+// groups in which that succeeded. It waits for all groups.
+func (gs *Groups) exchange(ctx context.Context, rec, base *format.Record) (n int, err error) {
+	raw, sum := rec.Encode(), base.Sum()
+	if err := checkSize(raw); err != nil {
+		return 0, err
+	}
+	answers, err := AskN(ctx, gs, len(gs.IDs), func(ctx context.Context, g uint32) (bool, error) {
+		err := gs.Store.Write(ctx, g, format.RecordKey(rec.Name), kv.Write{
+			Data: [][]byte{raw}, Timestamp: rec.Timestamp, Flags: format.RecordFlags(rec.Name), IfSum: &sum,
+		})
+		if kv.IsConflict(err) {
+			return false, nil
+		}
+		return err == nil, err
+	}, nil)
+	for _, a := range answers {
+		if a.Value && (a.syncState.InSync || gs.groupCount.Load() == 0) { // a wiped group accepts any compare-and-swap
+			n++
+		}
+	}
+	return n, err
+}
+
+// onlyDamage reports whether a quorum has failed solely because of damaged copies.
+func onlyDamage(err error) bool {
+	var q *QuorumError
+	if !errors.As(err, &q) {
+		return false
+	}
+	damage := false
+	for _, err := range q.Errs {
+		if err != nil && !kv.IsDamage(err) && !errors.Is(err, errPending) {
+			return false
+		}
+		damage = damage || kv.IsDamage(err)
+	}
+	return damage
+}
+
+// readDamaged recovers a record whose quorum read has failed with the error failed. If the intact
+// copies intersect every majority, one of them has the acknowledged version, and the damaged copies
+// are repaired from it. Otherwise the record is returned as quarantined, without content. If any
+// group is unreachable, readDamaged returns failed.
+func (gs *Groups) readDamaged(ctx context.Context, p string, failed error) (*format.Record, error) {
+	groups := gs.IDs
+	if !onlyDamage(failed) {
+		return nil, failed
+	}
+	newest, good := Copy{}, 0
+	var bad []uint32
+	for _, g := range groups {
+		c, err := gs.ReadCopy(ctx, g, p)
+		switch {
+		case err == nil:
+			good++
+			if c.Newer(newest) {
+				newest = c
+			}
+		case kv.IsDamage(err):
+			bad = append(bad, g)
+		default:
+			return nil, failed
+		}
+	}
+	if majority := len(groups)/2 + 1; good < len(groups)-majority+1 {
+		gs.Warn("damaged "+p, "a record is damaged in too many groups; it reads as missing until it is written again", "path", p, "groups", bad)
+		return &format.Record{State: format.StateQuarantined, Name: p}, nil
+	}
+	if newest.Record == nil {
+		return nil, nil
+	}
+	for _, g := range bad {
+		if err := gs.WriteCopy(ctx, g, newest); err != nil {
+			gs.Failed(g, err)
+			continue
+		}
+		gs.Repaired(g, RepairedRecord)
+	}
+	return newest.Record, nil
+}
+
+// SetState writes a version of a record with another state, unless a newer version exists. It
+// returns the version that it wrote.
+func (gs *Groups) SetState(ctx context.Context, rec *format.Record, state format.State) (*format.Record, error) {
+	changed := *rec
+	changed.State, changed.Timestamp = state, rec.Timestamp+1
+	if changed.Timestamp >= rec.Timestamp.After() || state == format.StateFile {
+		changed.Timestamp = rec.Timestamp.Next()
+	}
+	return &changed, gs.WriteRecord(ctx, &changed)
+}

@@ -1,0 +1,82 @@
+package quorum
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// SharedReads coalesces concurrent reads of the same data. A caller never joins a read that began
+// before its call.
+type SharedReads struct {
+	mu      sync.Mutex
+	running *sharedRead
+	queued  *sharedRead // runs next; its callers wait
+}
+
+type sharedRead struct {
+	asOf time.Time // the latest ReadTime of its callers
+	// stale is nil unless all of its callers permit stale reads.
+	stale *kv.StaleReads
+	done  chan struct{}
+	err   error
+}
+
+// Do runs read, or waits for another caller's read that begins after this call. All callers of one
+// SharedReads must pass equivalent functions.
+func (s *SharedReads) Do(ctx context.Context, gs *Groups, read func(ctx context.Context) error) error {
+	if seq, ok := gs.Store.(kv.Sequencer); ok {
+		seq.WaitTurn(ctx)
+	}
+	stale := kv.StaleReadsOf(ctx)
+	s.mu.Lock()
+	call := s.queued
+	if call == nil {
+		call = &sharedRead{done: make(chan struct{})}
+		if s.running == nil {
+			s.running = call
+			s.mu.Unlock()
+			s.run(ctx, gs, read, call)
+			return call.err
+		}
+		s.queued, call.stale = call, &kv.StaleReads{}
+	}
+	if stale == nil {
+		call.stale = nil
+	}
+	if t := kv.ReadTime(ctx); t.After(call.asOf) {
+		call.asOf = t
+	}
+	s.mu.Unlock()
+	select {
+	case <-call.done:
+		if cause := call.stale.Used(); cause != nil {
+			stale.Use(cause)
+		}
+		return call.err
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// run performs a read, and then starts the queued read, if any.
+func (s *SharedReads) run(ctx context.Context, gs *Groups, read func(ctx context.Context) error, call *sharedRead) {
+	call.err = read(ctx)
+	s.mu.Lock()
+	next := s.queued
+	s.running, s.queued = next, nil
+	s.mu.Unlock()
+	close(call.done)
+	if next != nil {
+		// The read serves all waiting callers, so no single caller's context may cancel it.
+		gs.Life.Begin()
+		go func() {
+			defer gs.Life.End()
+			ctx, cancel := context.WithTimeout(kv.AsOf(context.WithoutCancel(ctx), next.asOf), gs.opt.Timeout)
+			defer cancel()
+			s.run(kv.WithStaleReads(ctx, next.stale), gs, read, next)
+		}()
+	}
+}

@@ -1,0 +1,133 @@
+package quorum
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// Stats holds this process's counters since Groups was created.
+type Stats struct {
+	Need          int    // the quorum size
+	ReadFailures  uint64 // reads for which too few groups answered
+	WriteFailures uint64 // writes that too few groups accepted
+	Quarantined   uint64 // files and records that were quarantined because content was lost in all groups
+	Groups        []GroupStats
+}
+
+// GroupStats holds this process's counters for one group.
+type GroupStats struct {
+	Group uint32
+	// Behind is how long the group has been lagging, or 0 if it is not lagging.
+	Behind time.Duration
+	// Missed counts the acknowledged writes that the group never accepted. Read repair and scrub
+	// restore them.
+	Missed uint64
+	// QuorumFailures counts the operations that had no quorum while this group failed.
+	QuorumFailures uint64
+	// Hedged counts the chunk reads that were hedged because this group was slow.
+	Hedged uint64
+	// Repaired counts the missing, outdated or damaged values that were restored in the group, by
+	// kind.
+	Repaired map[string]uint64
+}
+
+// The keys of GroupStats.Repaired.
+const (
+	RepairedRecord  = "record"
+	RepairedContent = "content"
+	RepairedList    = "list"
+)
+
+var repairKinds = []string{RepairedRecord, RepairedContent, RepairedList}
+
+// counts holds the counters that concern all groups.
+type counts struct {
+	readFailures, writeFailures, quarantined atomic.Uint64
+}
+
+// groupCounts holds the counters of one group.
+type groupCounts struct {
+	missed, quorumFailures, hedged atomic.Uint64
+	repaired                       [3]atomic.Uint64 // indexed like repairKinds
+}
+
+// Stats takes a snapshot.
+func (gs *Groups) Stats() Stats {
+	s := Stats{
+		Need: gs.Need, ReadFailures: gs.counts.readFailures.Load(), WriteFailures: gs.counts.writeFailures.Load(),
+		Quarantined: gs.counts.quarantined.Load(),
+	}
+	now := time.Now()
+	for i, g := range gs.IDs {
+		c, h := &gs.groupCounts[i], &gs.health.groups[i]
+		one := GroupStats{
+			Group: g, Missed: c.missed.Load(), QuorumFailures: c.quorumFailures.Load(), Hedged: c.hedged.Load(), Repaired: make(map[string]uint64),
+		}
+		if since := h.since.Load(); h.lagging.Load() && since != 0 {
+			one.Behind = max(1, now.Sub(time.Unix(0, since)))
+		}
+		for k, kind := range repairKinds {
+			one.Repaired[kind] = c.repaired[k].Load()
+		}
+		if store, ok := gs.Store.(kv.SelfRepairer); ok {
+			records, chunks := store.Repairs()
+			one.Repaired[RepairedRecord] += records
+			one.Repaired[RepairedContent] += chunks
+		}
+		s.Groups = append(s.Groups, one)
+	}
+	return s
+}
+
+// Repaired counts a repair in a group. kind is RepairedRecord, RepairedContent or RepairedList.
+func (gs *Groups) Repaired(group uint32, kind string) {
+	i, k := slices.Index(gs.IDs, group), slices.Index(repairKinds, kind)
+	if i >= 0 && k >= 0 {
+		gs.groupCounts[i].repaired[k].Add(1)
+	}
+}
+
+// Quarantined counts a quarantined file or record.
+func (gs *Groups) Quarantined() { gs.counts.quarantined.Add(1) }
+
+// failedQuorum counts an operation that had no quorum. It ignores canceled operations, failed
+// conditions and damage.
+func (gs *Groups) failedQuorum(ctx context.Context, all *atomic.Uint64, errs []error) {
+	unanswered := func(err error) bool {
+		return err != nil && !kv.IsConflict(err) && !kv.IsLost(err) && !errors.Is(err, context.Canceled)
+	}
+	if errors.Is(ctx.Err(), context.Canceled) || !slices.ContainsFunc(errs, func(err error) bool { return unanswered(err) && !errors.Is(err, errPending) }) {
+		return
+	}
+	all.Add(1)
+	for i, err := range errs {
+		if unanswered(err) {
+			gs.groupCounts[i].quorumFailures.Add(1)
+		}
+	}
+}
+
+// missed counts, for each group, the acknowledged parts of a write that the group did not accept.
+func (gs *Groups) missed(outcome [][]error) {
+	for part := range outcome[0] {
+		taken := 0
+		for _, errs := range outcome {
+			if errs[part] == nil {
+				taken++
+			}
+		}
+		if taken < gs.Need {
+			continue
+		}
+		for group, errs := range outcome {
+			if errs[part] != nil && !kv.IsConflict(errs[part]) {
+				gs.groupCounts[group].missed.Add(1)
+			}
+		}
+	}
+}

@@ -1,0 +1,171 @@
+package quorum
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// Quorum replication relies on any two majorities sharing a group that has seen both operations.
+// That no longer holds when the shared group loses its records. Such a group still takes writes,
+// but its answers and votes do not count until package check has backfilled it.
+
+// ErrBackfilling is the error of a group whose answers do not count because it is not in sync.
+var ErrBackfilling = errors.New("has a new or wiped disk, and is not part of the quorum until it is backfilled")
+
+// syncState returns the sync state of group i. A single group always counts as in sync, because
+// there is nothing to backfill it from.
+func (gs *Groups) syncState(ctx context.Context, i int) (kv.SyncState, error) {
+	if !gs.tracksSync() {
+		return kv.SyncState{InSync: true}, nil
+	}
+	return gs.tracker.SyncState(ctx, gs.IDs[i])
+}
+
+// refreshSyncState is like syncState, but reads the state from the servers.
+func (gs *Groups) refreshSyncState(ctx context.Context, i int) (kv.SyncState, error) {
+	if !gs.tracksSync() {
+		return kv.SyncState{InSync: true}, nil
+	}
+	return gs.tracker.RefreshSyncState(ctx, gs.IDs[i])
+}
+
+func (gs *Groups) tracksSync() bool { return gs.tracker != nil && len(gs.IDs) > 1 }
+
+// readWithSyncState calls read, and returns the sync state that applies to its result. It compares
+// the states before and after the read, because the group may be wiped or backfilled in between.
+func readWithSyncState[T any](ctx context.Context, gs *Groups, i int, read func(ctx context.Context, group uint32) (T, error)) (v T, state kv.SyncState, err error) {
+	before, unknown := gs.syncState(ctx, i)
+	if v, err = read(ctx, gs.IDs[i]); err != nil {
+		return v, state, err
+	}
+	state, err = gs.syncState(ctx, i)
+	if unknown == nil && before != state && state.InSync {
+		if before.LostAt == state.LostAt && !before.InSync { // the backfill ended during the read
+			return readWithSyncState(ctx, gs, i, read)
+		}
+		state.InSync = before.LostAt == state.LostAt
+	}
+	return v, state, err
+}
+
+// EnoughInSync reports whether at least one of the groups must have every acknowledged write. That
+// is the case if at least half of all groups, rounded up, are among them and in sync. If no sync
+// state was recorded yet, as in a new store or one of an early version, every group is trusted.
+func (gs *Groups) EnoughInSync(groups []kv.SyncState) bool {
+	groupCount, inSync := int(gs.groupCount.Load()), 0
+	for _, state := range groups {
+		if state.GroupCount > groupCount {
+			groupCount = state.GroupCount
+			gs.groupCount.Store(int32(groupCount))
+		}
+		if state.InSync {
+			inSync++
+		}
+	}
+	return inSync >= neededInSync(groupCount, len(gs.IDs))
+}
+
+// neededInSync returns how many groups of a read quorum must be in sync so that one of them has
+// taken part in every write. groupCount is SyncState.GroupCount, and configured is the current
+// number of groups.
+func neededInSync(groupCount, configured int) int {
+	n := min(groupCount, configured)
+	return n - n/2
+}
+
+// refreshQuorum refreshes the state of the groups that are not in sync, and reports whether enough
+// groups are in sync now.
+func (gs *Groups) refreshQuorum(ctx context.Context) bool {
+	var known []kv.SyncState
+	for i := range gs.IDs {
+		state, err := gs.syncState(ctx, i)
+		if err == nil && !state.InSync {
+			state, err = gs.refreshSyncState(ctx, i)
+		}
+		if err == nil {
+			known = append(known, state)
+		}
+	}
+	return gs.EnoughInSync(known)
+}
+
+// answersInSync applies EnoughInSync to the groups that have answered.
+func answersInSync[T any](gs *Groups, answers []Answer[T]) bool {
+	syncStates := make([]kv.SyncState, len(answers))
+	for i, a := range answers {
+		syncStates[i] = a.syncState
+	}
+	return gs.EnoughInSync(syncStates)
+}
+
+// SyncStates returns the cached sync state of each group. initialized is false if, according to the
+// cache, the groups were never marked as in sync. Every group must be connected.
+func (gs *Groups) SyncStates(ctx context.Context) (all map[uint32]kv.SyncState, initialized bool, err error) {
+	return gs.syncStates(ctx, gs.syncState)
+}
+
+// RefreshSyncStates is like SyncStates, but reads the states from the servers.
+func (gs *Groups) RefreshSyncStates(ctx context.Context) (all map[uint32]kv.SyncState, initialized bool, err error) {
+	return gs.syncStates(ctx, gs.refreshSyncState)
+}
+
+func (gs *Groups) syncStates(ctx context.Context, syncState func(ctx context.Context, i int) (kv.SyncState, error)) (all map[uint32]kv.SyncState, initialized bool, err error) {
+	all = make(map[uint32]kv.SyncState)
+	for i, g := range gs.IDs {
+		if all[g], err = syncState(ctx, i); err != nil {
+			return nil, false, fmt.Errorf("group %d: %w", g, err)
+		}
+		initialized = initialized || all[g].GroupCount > 0
+	}
+	return all, initialized || !gs.tracksSync(), nil
+}
+
+// MarkInSync marks groups as in sync. It fails with ErrStale if a group has lost records since its
+// state was read.
+func (gs *Groups) MarkInSync(ctx context.Context, groups map[uint32]kv.SyncState, groupCount int) error {
+	for g, state := range groups {
+		if state.InSync && state.GroupCount == groupCount {
+			continue
+		}
+		if err := gs.tracker.MarkInSync(ctx, g, state.LostAt, groupCount); err != nil {
+			return fmt.Errorf("group %d: %w", g, err)
+		}
+	}
+	return nil
+}
+
+// checkInSync returns an error that wraps ErrUnsettled while any group is not in sync.
+func (gs *Groups) checkInSync(ctx context.Context) error {
+	all, initialized, err := gs.SyncStates(ctx)
+	if err != nil {
+		return fmt.Errorf("%w: %w", err, kv.ErrUnsettled)
+	}
+	for _, g := range gs.IDs {
+		if initialized && !all[g].InSync {
+			return fmt.Errorf("group %d %w: %w", g, ErrBackfilling, kv.ErrUnsettled)
+		}
+	}
+	return nil
+}
+
+// Settled returns nil if all groups are in sync and balanced, so that "not found" is reliable.
+// Otherwise it returns an error that wraps ErrUnsettled. It must be called before anything is
+// removed or repaired.
+func (gs *Groups) Settled(ctx context.Context) error {
+	if err := gs.checkInSync(ctx); err != nil {
+		return err
+	}
+	p, ok := gs.Store.(kv.Placer)
+	if !ok {
+		return nil
+	}
+	for _, g := range gs.IDs {
+		if err := p.Settled(ctx, g); err != nil {
+			return fmt.Errorf("group %d: %w", g, err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,119 @@
+package quorum_test
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
+)
+
+// Two of three groups have acknowledged a push, and one of them gets a new disk. Together with the
+// group that missed the push, it forms a majority that does not have the push.
+func TestWipedGroupIsNotInQuorum(t *testing.T) {
+	mem := kvtest.NewMem(1, 2, 3)
+	gs := newGroups(t, mem)
+	markAllInSync(t, mem)
+	old := version(gs, "old")
+	require.NoError(t, gs.WriteRecord(t.Context(), old))
+	mem.SetDown(3, true)
+	require.NoError(t, gs.WriteRecord(t.Context(), version(gs, "new")))
+	require.NoError(t, gs.WriteRecord(t.Context(), &format.Record{Name: "tag:r:v2", State: format.StateFile, Timestamp: gs.Clock.Next()}))
+	mem.SetDown(3, false)
+	mem.ReplaceDisk(2)
+
+	mem.SetDown(1, true)
+	for range 10 {
+		_, err := newGroups(t, mem).ReadRecord(t.Context(), old.Name)
+		require.ErrorContains(t, err, "1 of 3 groups answered, 2 needed")
+		_, err = gs.ReadRecords(t.Context(), old.Name, "tag:r:v2", "tag:r:v3")
+		require.ErrorContains(t, err, "group 2: has a new or wiped disk")
+	}
+	require.ErrorIs(t, gs.Settled(t.Context()), kv.ErrUnsettled)
+	mem.SetDown(1, false)
+
+	for range 10 {
+		recs, err := newGroups(t, mem).ReadRecords(t.Context(), old.Name, "tag:r:v2", "tag:r:v3")
+		require.NoError(t, err)
+		require.Equal(t, "new", string(recs[0].Inline))
+		require.NotNil(t, recs[1])
+		require.Nil(t, recs[2])
+	}
+	// The wiped group takes writes, and they count toward the write quorum.
+	mem.SetDown(3, true)
+	require.NoError(t, gs.WriteRecord(t.Context(), version(gs, "newest")))
+}
+
+// In a batch, each record needs a quorum of its own: the only group that has a record may fail for
+// that record alone, as when one of its nodes is down.
+func TestWipedGroupIsNotInQuorumOfBatch(t *testing.T) {
+	mem := kvtest.NewMem(1, 2, 3)
+	gs := newGroups(t, mem)
+	markAllInSync(t, mem)
+	rec := version(gs, "new")
+	mem.SetDown(3, true)
+	require.NoError(t, gs.WriteRecord(t.Context(), rec))
+	mem.SetDown(3, false)
+	mem.ReplaceDisk(2)
+	mem.SetFaults(func(group uint32, _, key string) (before, after error) {
+		if group == 1 && key == format.RecordKey(rec.Name) {
+			return kvtest.ErrDown, nil
+		}
+		return nil, nil
+	}, nil)
+	_, err := gs.ReadRecords(t.Context(), rec.Name, "tag:r:v2", "tag:r:v3")
+	require.ErrorIs(t, err, quorum.ErrBackfilling)
+}
+
+// outdated is the view of a registry that does not know yet that another registry has marked groups
+// 2 and 3 as in sync.
+type outdated struct {
+	*kvtest.Mem
+	refreshed atomic.Bool
+}
+
+func (s *outdated) SyncState(ctx context.Context, group uint32) (kv.SyncState, error) {
+	if group != 1 && !s.refreshed.Load() {
+		return kv.SyncState{}, nil
+	}
+	return s.Mem.SyncState(ctx, group)
+}
+
+func (s *outdated) RefreshSyncState(ctx context.Context, group uint32) (kv.SyncState, error) {
+	s.refreshed.Store(true)
+	return s.SyncState(ctx, group)
+}
+
+func TestBackfillByAnotherRegistry(t *testing.T) {
+	mem := kvtest.NewMem(1, 2, 3)
+	gs := newGroups(t, mem)
+	rec := version(gs, "new")
+	require.NoError(t, gs.WriteRecord(t.Context(), rec))
+	markAllInSync(t, mem)
+	for range 10 { // which groups are asked first is random
+		found, err := newGroups(t, &outdated{Mem: mem}).ReadRecord(t.Context(), rec.Name)
+		require.NoError(t, err)
+		require.Equal(t, "new", string(found.Inline))
+	}
+}
+
+// Added groups do not prevent reads, because the original groups have every write.
+func TestAddedGroups(t *testing.T) {
+	mem := kvtest.NewMem(1, 2, 3)
+	require.NoError(t, mem.MarkInSync(t.Context(), 1, 0, 1))
+	gs := newGroups(t, mem)
+	base := version(gs, "base")
+	require.NoError(t, gs.WriteCopy(t.Context(), 1, quorum.Copy{Record: base}))
+	for range 10 {
+		rec, err := newGroups(t, mem).ReadRecord(t.Context(), base.Name)
+		require.NoError(t, err)
+		require.Equal(t, "base", string(rec.Inline))
+		mem.Forget(2, "")
+		mem.Forget(3, "")
+	}
+}
