@@ -119,13 +119,13 @@ var without = map[string]struct {
 	packages []string
 	why      string
 }{
-	"internal/server/access/tokens":  {[]string{"net"}, "it knows a store.Store, no network"},
+	"internal/server/access/tokens":  {[]string{"net"}, "it knows a store.Records, no network"},
 	"internal/images":                {[]string{"net"}, "it keeps what a registry keeps; protocols are above, servers below"},
 	"internal/config/policy":         {[]string{"net", "os", "context"}, "it decides from its arguments alone"},
-	"internal/distribution/driverfs": {[]string{"net"}, "it knows a store.Store, no network"},
+	"internal/distribution/driverfs": {[]string{"net"}, "it knows a store.Records, no network"},
 	"internal/store":                 {[]string{"net"}, "it knows a kv.Store, no network"},
-	"internal/store/check":           {[]string{"net"}, "it knows a store.Store, no network"},
-	"internal/store/quorum":          {[]string{"net"}, "it knows a Store, no network"},
+	"internal/store/check":           {[]string{"net"}, "it knows a store.Records, no network"},
+	"internal/store/quorum":          {[]string{"net"}, "it knows a kv.Store, no network"},
 	"internal/store/kv":              {[]string{"net"}, "it defines interfaces, and has no network"},
 	"internal/store/format":          {[]string{"net", "os", "context"}, "it is bytes and timestamps"},
 	"elliptics/wire":                 {[]string{"net", "os", "sync"}, "it does no I/O and keeps no state"},

@@ -74,18 +74,18 @@ func (driverFactory) Create(ctx context.Context, parameters map[string]any) (sto
 // awaitMajority waits until the client has connected to or tried each group,
 // and a majority of the groups responds. After waittimeout, it returns the last
 // error.
-func awaitMajority(ctx context.Context, client *elliptics.Client, s *store.Store, p config.Parameters) error {
-	patience, cancel := context.WithTimeout(ctx, cmp.Or(p.WaitTimeout, 5*time.Second))
+func awaitMajority(ctx context.Context, client *elliptics.Client, s *store.Records, p config.Parameters) error {
+	waitCtx, cancel := context.WithTimeout(ctx, cmp.Or(p.WaitTimeout, 5*time.Second))
 	defer cancel()
 	for {
-		_ = client.Wait(patience, p.Groups...) // Check returns a more detailed error.
+		_ = client.Wait(waitCtx, p.Groups...) // Check returns a more detailed error.
 		err := s.Check(ctx)
-		if err == nil || patience.Err() != nil {
+		if err == nil || waitCtx.Err() != nil {
 			return err
 		}
 		select {
 		case <-time.After(50 * time.Millisecond):
-		case <-patience.Done():
+		case <-waitCtx.Done():
 		}
 	}
 }
@@ -174,7 +174,7 @@ func (d *Driver) EmptyTrash(ctx context.Context) (chunks int, err error) {
 
 // fileDriver is the driver below base.Base.
 type fileDriver struct {
-	store  *store.Store
+	store  *store.Records
 	fs     *driverfs.FS // the file system on top of store
 	atEnd  func() error
 	limit  limiter

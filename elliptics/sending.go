@@ -130,9 +130,9 @@ func (c *conn) writeCalls(calls []*call) error {
 	c.out.scratch, c.out.batch = scratch, batch
 	defer clear(batch) // drops the references to payloads
 	// Moving the deadline for each write would cost as much as a small write.
-	patience := c.remote.client.cfg.WaitTimeout + 10*time.Second
-	if now := time.Now(); c.out.deadline.Sub(now) < patience {
-		c.out.deadline = now.Add(patience + patience/4)
+	timeout := c.remote.client.cfg.WaitTimeout + 10*time.Second
+	if now := time.Now(); c.out.deadline.Sub(now) < timeout {
+		c.out.deadline = now.Add(timeout + timeout/4)
 		_ = c.nc.SetWriteDeadline(c.out.deadline)
 	}
 	if b, ok := c.nc.(bufferWriter); ok {

@@ -174,7 +174,7 @@ func TestLargeReview(t *testing.T) {
 }
 
 // onLarge opens the image store with the given clock and calls do.
-func onLarge(t *testing.T, dir string, now func() time.Time, trace replica.Tracer, do func(*images.Store)) {
+func onLarge(t *testing.T, dir string, now func() time.Time, trace kv.Tracer, do func(*images.Store)) {
 	t.Helper()
 	settings, err := config.Default(dir)
 	require.NoError(t, err)

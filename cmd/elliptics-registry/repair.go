@@ -79,8 +79,8 @@ func (f *repairFlags) examine(cmd *cobra.Command, s *backend.Storage, tool repai
 	switch {
 	case err != nil:
 		return err
-	case len(report.Away) > 0:
-		return cli.IncompleteError{Err: fmt.Errorf("not everything was checked: no connection to %s; start the nodes that are down and try again", strings.Join(report.Away, " "))}
+	case len(report.Unreachable) > 0:
+		return cli.IncompleteError{Err: fmt.Errorf("not everything was checked: no connection to %s; start the nodes that are down and try again", strings.Join(report.Unreachable, " "))}
 	case report.Left > 0:
 		return cli.ProblemsError{Err: fmt.Errorf("%s left", problems(report.Left))}
 	}

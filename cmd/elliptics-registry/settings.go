@@ -193,7 +193,7 @@ func withImages(cmd *cobra.Command, settings *config.Settings, tool func(*backen
 }
 
 // openImages returns the images of a registry, which must be in the current format.
-func openImages(ctx context.Context, settings *config.Settings, records *store.Store, log *slog.Logger) (*images.Store, error) {
+func openImages(ctx context.Context, settings *config.Settings, records *store.Records, log *slog.Logger) (*images.Store, error) {
 	if err := upgrade.Check(ctx, records); err != nil {
 		return nil, err
 	}

@@ -32,7 +32,7 @@ import (
 type pusher struct {
 	t       *testing.T
 	store   *images.Store
-	records *store.Store
+	records *store.Records
 }
 
 func (p *pusher) blob(repository, content string) v1.Descriptor {

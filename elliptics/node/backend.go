@@ -31,9 +31,9 @@ type backend struct {
 	replicator atomic.Pointer[nodelink.Replicator] // nil unless the group is replicated
 
 	mu       sync.Mutex
-	store    *engine.Store // nil: disabled or closing
-	users    int           // reference count of store
-	unused   sync.Cond     // signaled when users reaches 0
+	store    *engine.DB // nil: disabled or closing
+	users    int        // reference count of store
+	unused   sync.Cond  // signaled when users reaches 0
 	ids      []wire.ID
 	state    wire.BackendState
 	started  time.Time // when the backend was last opened
@@ -141,7 +141,7 @@ func (b *backend) setState(s wire.BackendState) {
 
 // acquire returns the store, which stays open until release; nil if the backend
 // is disabled or closing.
-func (b *backend) acquire() *engine.Store {
+func (b *backend) acquire() *engine.DB {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.store != nil {
@@ -178,7 +178,7 @@ func (b *backend) announced() []wire.ID {
 
 // backendFor acquires the backend for a request. That is the backend named in the header,
 // or else the one that owns the ID in the request's group.
-func (n *Node) backendFor(h *wire.Header) (*backend, *engine.Store) {
+func (n *Node) backendFor(h *wire.Header) (*backend, *engine.DB) {
 	var b *backend
 	if h.Flags&wire.FlagDirectBackend != 0 {
 		if h.Backend >= 0 {

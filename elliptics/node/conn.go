@@ -59,9 +59,9 @@ type conn struct {
 	// reading is canceled when the connection closes or the node stops reading from it.
 	reading context.Context
 	stop    context.CancelFunc
-	// alive is canceled when replies can no longer be sent, because the connection or the
+	// ctx is canceled when replies can no longer be sent, because the connection or the
 	// node has closed.
-	alive  context.Context
+	ctx    context.Context
 	cancel context.CancelFunc
 
 	mu       sync.Mutex
@@ -77,7 +77,7 @@ type conn struct {
 func newConn(n *Node, nc net.Conn, addr wire.Addr) *conn {
 	c := &conn{node: n, nc: nc, addr: addr, name: nameOf(nc), since: clock(), budgets: n.internal, longRead: make(chan struct{}, 1)}
 	c.reading, c.stop = context.WithCancel(context.Background())
-	c.alive, c.cancel = context.WithCancel(n.ctx)
+	c.ctx, c.cancel = context.WithCancel(n.ctx)
 	if nc.RemoteAddr().Network() != "pipe" {
 		c.external, c.budgets = true, n.external
 	}

@@ -31,7 +31,7 @@ func (r *request) remove() (*engine.Commit, error) {
 }
 
 // remove deletes a record of any kind.
-func (n *Node) remove(store *engine.Store, id wire.ID) (*engine.Commit, error) {
+func (n *Node) remove(store *engine.DB, id wire.ID) (*engine.Commit, error) {
 	return store.Update(n.ctx, engine.Key(id), func(old *engine.Snapshot) (*engine.Change, error) {
 		if old == nil {
 			return nil, wire.ErrNotFound

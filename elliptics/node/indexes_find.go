@@ -61,7 +61,7 @@ func (r *request) findBlock(b *wire.IndexRequest) (p packet, s wire.Status) {
 	var shards []wire.ID
 	size := int64(0)
 	for i := range b.Entries {
-		snap, err := r.store.Get(r.conn.alive, engine.Key(b.Entries[i].ID))
+		snap, err := r.store.Get(r.conn.ctx, engine.Key(b.Entries[i].ID))
 		if err == nil {
 			snaps = append(snaps, snap)
 			if !isTable(snap) {

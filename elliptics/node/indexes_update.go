@@ -129,7 +129,7 @@ func union(old, given []wire.TableEntry) []wire.TableEntry {
 // storeOf returns the store that holds an index shard of the request's group, which may
 // belong to another backend. It returns nil if that backend is disabled. The store stays
 // open until release is called.
-func (r *request) storeOf(shard *wire.ID) (store *engine.Store, release func()) {
+func (r *request) storeOf(shard *wire.ID) (store *engine.DB, release func()) {
 	owner := r.conn.node.ring.Load().owner(r.backend.group, shard)
 	if owner == nil || owner == r.backend {
 		return r.store, func() {}

@@ -154,7 +154,7 @@ func (w *walk) sendBatch() (sent bool) {
 // eachRecord calls f for the records in a range, in batches. f can end a batch early by
 // returning errBatchFull. next is called before each batch, while no engine iterator is
 // open, so it may block.
-func eachRecord(ctx context.Context, store *engine.Store, rg wire.IDRange, next func() error, f func(engine.Key, *engine.Snapshot) error) error {
+func eachRecord(ctx context.Context, store *engine.DB, rg wire.IDRange, next func() error, f func(engine.Key, *engine.Snapshot) error) error {
 	for {
 		if err := next(); err != nil {
 			return err
@@ -254,7 +254,7 @@ func (r *request) recordData(key engine.Key, snap *engine.Snapshot, offset uint6
 		}
 		return p, info, nil
 	}
-	own, err := r.store.Get(r.conn.alive, key)
+	own, err := r.store.Get(r.conn.ctx, key)
 	if err != nil {
 		return packet{}, info, err
 	}

@@ -161,7 +161,7 @@ func (n *Node) addConn(nc net.Conn, addr wire.Addr) bool {
 func (n *Node) oldestSilent() *conn {
 	var oldest *conn
 	for c := range n.conns {
-		if c.external && !c.receivedPacket.Load() && c.alive.Err() == nil && (oldest == nil || c.since < oldest.since) {
+		if c.external && !c.receivedPacket.Load() && c.ctx.Err() == nil && (oldest == nil || c.since < oldest.since) {
 			oldest = c
 		}
 	}

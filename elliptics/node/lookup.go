@@ -12,7 +12,7 @@ import (
 // Uncommitted and empty records count as missing, as in dnet_ioserv.
 func lookup(r *request) wire.Status {
 	n := r.conn.node
-	snap, err := r.store.Get(r.conn.alive, engine.Key(r.hdr.ID))
+	snap, err := r.store.Get(r.conn.ctx, engine.Key(r.hdr.ID))
 	if err != nil {
 		return n.statusOf(r, err)
 	}
@@ -96,8 +96,8 @@ func (c *conn) eachPiece(snap *engine.Snapshot, offset, size uint64, use func([]
 		select {
 		case c.longRead <- struct{}{}:
 			defer func() { <-c.longRead }()
-		case <-c.alive.Done():
-			return context.Cause(c.alive)
+		case <-c.ctx.Done():
+			return context.Cause(c.ctx)
 		}
 	}
 	for size > 0 {
@@ -112,7 +112,7 @@ func (c *conn) eachPiece(snap *engine.Snapshot, offset, size uint64, use func([]
 }
 
 func (c *conn) piece(buffers lane, snap *engine.Snapshot, offset, n, most uint64, use func([]byte) error) error {
-	if err := context.Cause(c.alive); err != nil {
+	if err := context.Cause(c.ctx); err != nil {
 		return err
 	}
 	select {
@@ -131,8 +131,8 @@ func (c *conn) piece(buffers lane, snap *engine.Snapshot, offset, n, most uint64
 			return err
 		}
 		return use(buf[:n])
-	case <-c.alive.Done():
-		return context.Cause(c.alive)
+	case <-c.ctx.Done():
+		return context.Cause(c.ctx)
 	}
 }
 

@@ -120,7 +120,7 @@ func open(cfg Config) (*Node, error) {
 	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.opening, n.cancelOpening = context.WithCancel(context.Background())
-	n.own = &conn{node: n, name: "inside", budgets: n.internal, reading: n.ctx, alive: n.ctx}
+	n.own = &conn{node: n, name: "inside", budgets: n.internal, reading: n.ctx, ctx: n.ctx}
 	defer context.AfterFunc(cfg.Starting, n.cancelOpening)()
 	n.peerAddrs.Store(new([]wire.Addr))
 	for _, b := range cfg.Backends {

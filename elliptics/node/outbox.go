@@ -197,12 +197,12 @@ func (o *outbox) queue(p packet) (send bool) {
 	if p.body != nil {
 		b.inline = p.body.Append(b.inline)
 	}
-	var lent *buffer
+	var borrowed *buffer
 	large := uint64(0)
 	if p.data != nil {
 		if len(p.data.b) <= inlinePayload {
 			b.inline = append(b.inline, p.data.b...)
-			lent = p.data
+			borrowed = p.data
 		} else {
 			b.parts = append(b.parts, part{at: len(b.inline), buf: p.data})
 			large = uint64(len(p.data.b))
@@ -222,7 +222,7 @@ func (o *outbox) queue(p packet) (send bool) {
 	send = !o.sending
 	o.sending = true
 	o.mu.Unlock()
-	lent.free()
+	borrowed.free()
 	return send
 }
 

@@ -59,7 +59,7 @@ func (r *request) readStored(io *wire.IOAttr) (packet, wire.Status) {
 	if io.Flags&wire.IOCacheOnly != 0 {
 		return packet{}, wire.ErrNotSupported
 	}
-	snap, err := r.store.Get(r.conn.alive, engine.Key(io.ID))
+	snap, err := r.store.Get(r.conn.ctx, engine.Key(io.ID))
 	if err != nil {
 		return packet{}, n.statusOf(r, err)
 	}

@@ -12,7 +12,7 @@ import (
 // for concurrent use.
 type Record struct {
 	backend *backend
-	store   *engine.Store
+	store   *engine.DB
 	snap    *engine.Snapshot
 }
 

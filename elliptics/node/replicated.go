@@ -36,7 +36,7 @@ func (n *Node) replicate(group uint32, r nodelink.Replicator) (nodelink.Records,
 }
 
 func (r *records) Get(ctx context.Context, id wire.ID, data bool) (s nodelink.State, err error) {
-	err = r.use(func(store *engine.Store) error {
+	err = r.use(func(store *engine.DB) error {
 		snap, err := store.Newest(ctx, engine.Key(id))
 		if errors.Is(err, engine.ErrNotFound) {
 			return nil
@@ -101,7 +101,7 @@ func (r *records) PutContent(ctx context.Context, id wire.ID, content nodelink.C
 }
 
 func (r *records) HasRoom(size int) (has bool) {
-	err := r.use(func(store *engine.Store) error {
+	err := r.use(func(store *engine.DB) error {
 		has = store.HasRoom(int64(size))
 		return nil
 	})
@@ -109,7 +109,7 @@ func (r *records) HasRoom(size int) (has bool) {
 }
 
 func (r *records) Err() error {
-	return r.use(func(store *engine.Store) error { return store.Stats().ReadOnly })
+	return r.use(func(store *engine.DB) error { return store.Stats().ReadOnly })
 }
 
 func (r *records) Erase(ctx context.Context, id wire.ID) error {
@@ -118,7 +118,7 @@ func (r *records) Erase(ctx context.Context, id wire.ID) error {
 }
 
 func (r *records) update(ctx context.Context, id wire.ID, change func(*engine.Snapshot) (*engine.Change, error)) (wait func(context.Context) error, err error) {
-	err = r.use(func(store *engine.Store) error {
+	err = r.use(func(store *engine.DB) error {
 		if r.backend.readOnly.Load() || r.node.readOnly.Load() {
 			return wire.ErrReadOnly
 		}
@@ -133,7 +133,7 @@ func (r *records) update(ctx context.Context, id wire.ID, change func(*engine.Sn
 
 func (r *records) Scan(ctx context.Context, first, last wire.ID, f func(id wire.ID, s nodelink.State, data func() ([]byte, error)) bool) error {
 	errEnd := errors.New("the end")
-	err := r.use(func(store *engine.Store) error {
+	err := r.use(func(store *engine.DB) error {
 		return store.Iterate(ctx, engine.Key(first), engine.Key(last), func(key engine.Key, snap *engine.Snapshot) error {
 			s, _ := stateOf(snap, false)
 			data := func() ([]byte, error) {
@@ -153,7 +153,7 @@ func (r *records) Scan(ctx context.Context, first, last wire.ID, f func(id wire.
 }
 
 // use calls f with the open store.
-func (r *records) use(f func(*engine.Store) error) error {
+func (r *records) use(f func(*engine.DB) error) error {
 	store := r.backend.acquire()
 	if store == nil {
 		return wire.ErrAgain
@@ -186,7 +186,7 @@ func (r *request) replicated() (s wire.Status, done bool) {
 	if by == nil {
 		return wire.OK, false
 	}
-	ctx := r.conn.alive
+	ctx := r.conn.ctx
 	var err error
 	switch r.hdr.Command {
 	case wire.CmdWrite, wire.CmdDel:
@@ -207,7 +207,7 @@ func (r *request) replicated() (s wire.Status, done bool) {
 	case wire.CmdIndexesUpdate, wire.CmdIndexesInternal:
 		return wire.ErrNotSupported, true
 	default:
-		err = (*by).Settle(ctx)
+		err = (*by).ReadBarrier(ctx)
 	}
 	s = r.conn.node.statusOf(r, err)
 	return s, s != wire.OK
@@ -226,7 +226,7 @@ func (r *request) readReplicated(by nodelink.Replicator, io *wire.IOAttr) (packe
 		return p, s
 	}
 	r.unlock()
-	err := by.Restore(r.conn.alive, asked.ID, damaged)
+	err := by.Restore(r.conn.ctx, asked.ID, damaged)
 	if s := r.conn.node.statusOf(r, err); s != wire.OK && s != wire.ErrNotFound && s != wire.ErrChecksum {
 		return packet{}, s
 	}

@@ -22,8 +22,8 @@ type request struct {
 	data    *buffer
 	done    func() // optional; called when an in-process request no longer uses its data
 
-	backend *backend      // referenced until the last reply; nil if the command needs no backend
-	store   *engine.Store // the backend's store
+	backend *backend   // referenced until the last reply; nil if the command needs no backend
+	store   *engine.DB // the backend's store
 	lock    lockMode
 	locked  bool
 	next    *request // next request in the key's queue
@@ -70,13 +70,13 @@ func (r *request) payload() []byte {
 func (r *request) allocate(n int64) (buf *buffer, err error) {
 	c := r.conn
 	if !c.external {
-		return c.out.allocate(c.alive, c.budgets.replies, n, nil)
+		return c.out.allocate(c.ctx, c.budgets.replies, n, nil)
 	}
 	share := c.budgets.newReplies
 	if c.isFast() {
 		share = c.budgets.replies
 	}
-	r.withoutSlot(func() { buf, err = c.out.allocate(c.alive, share, n, c) })
+	r.withoutSlot(func() { buf, err = c.out.allocate(c.ctx, share, n, c) })
 	return buf, err
 }
 

@@ -14,13 +14,13 @@ func newCPUSlots(processors int) chan struct{} { return make(chan struct{}, max(
 func (r *request) acquireSlot() bool {
 	c := r.conn
 	if !c.external || r.hasSlot {
-		return c.alive.Err() == nil
+		return c.ctx.Err() == nil
 	}
 	select {
 	case c.node.cpuSlots <- struct{}{}:
 		r.hasSlot, r.since = true, clock()
 		return true
-	case <-c.alive.Done():
+	case <-c.ctx.Done():
 		return false
 	}
 }

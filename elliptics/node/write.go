@@ -147,7 +147,7 @@ type checksummed struct {
 
 // readCurrent hashes the current version of the request's record into known.
 func (r *request) readCurrent(known *checksummed) error {
-	snap, err := r.store.Get(r.conn.alive, engine.Key(r.hdr.ID))
+	snap, err := r.store.Get(r.conn.ctx, engine.Key(r.hdr.ID))
 	if errors.Is(err, engine.ErrNotFound) {
 		return nil // removed concurrently
 	}
@@ -180,7 +180,7 @@ func (r *request) writtenChecksum(w *writePlan, data []byte) (sum [64]byte, s wi
 	case !w.nothing && w.change.Offset == 0 && w.change.Size == w.take && w.take > 0:
 		return sha512.Sum512(data[:w.take]), wire.OK
 	}
-	snap, err := r.store.Get(r.conn.alive, engine.Key(r.hdr.ID))
+	snap, err := r.store.Get(r.conn.ctx, engine.Key(r.hdr.ID))
 	if err != nil {
 		return sum, n.statusOf(r, err)
 	}

@@ -10,17 +10,17 @@ import (
 
 // GroupsError is returned when no connected node serves some of the configured groups.
 type GroupsError struct {
-	Groups []uint32
-	Need   int      // the write quorum
-	Of     int      // the number of configured groups
-	Away   []string // known nodes that are unreachable, and may serve the missing groups
+	Groups      []uint32
+	Need        int      // the write quorum
+	Of          int      // the number of configured groups
+	Unreachable []string // known nodes that are unreachable, and may serve the missing groups
 }
 
 func (e *GroupsError) Error() string {
 	groups := strings.Trim(strings.Join(strings.Fields(fmt.Sprint(e.Groups)), ", "), "[]")
 	s := fmt.Sprintf("no node has group %s of storage.%s.groups", groups, config.Name)
-	if len(e.Away) > 0 {
-		s = fmt.Sprintf("no node that can be reached has group %s of storage.%s.groups (unreachable: %s)", groups, config.Name, strings.Join(e.Away, ", "))
+	if len(e.Unreachable) > 0 {
+		s = fmt.Sprintf("no node that can be reached has group %s of storage.%s.groups (unreachable: %s)", groups, config.Name, strings.Join(e.Unreachable, ", "))
 	}
 	if left := e.Of - len(e.Groups); left >= e.Need {
 		return fmt.Sprintf("%s: writes get %d copies instead of %d", s, left, e.Of)
@@ -54,7 +54,7 @@ func (s *Storage) CheckGroups(ctx context.Context) error {
 	e := &GroupsError{Groups: missing, Need: all/2 + 1, Of: all}
 	for _, r := range s.Client.Remotes() {
 		if r.Connections == 0 {
-			e.Away = append(e.Away, r.Address)
+			e.Unreachable = append(e.Unreachable, r.Address)
 		}
 	}
 	return e

@@ -16,8 +16,8 @@ import (
 //
 // Beside a running cluster member that cannot reach a quorum, the store reads that member's local
 // state, and a warning is logged.
-func (s *Storage) ReadOnly(ctx context.Context) (*store.Store, error) {
-	if own, ok := s.groups.(*local.Store); ok {
+func (s *Storage) ReadOnly(ctx context.Context) (*store.Records, error) {
+	if own, ok := s.groups.(*local.KV); ok {
 		return store.New(readOnlyLocal{own}, s.options())
 	}
 	if dir := s.Parameters.Embedded; dir != "" && s.Node == nil && cluster.Belongs(dir) {
@@ -31,13 +31,13 @@ func (s *Storage) ReadOnly(ctx context.Context) (*store.Store, error) {
 			return store.New(reader, s.options())
 		}
 	}
-	return store.New(readOnlyGroups{s.groups.(*groups.Store)}, s.options())
+	return store.New(readOnlyGroups{s.groups.(*groups.KV)}, s.options())
 }
 
 // readOnlyGroups and readOnlyLocal discard all writes.
 type (
-	readOnlyGroups struct{ *groups.Store }
-	readOnlyLocal  struct{ *local.Store }
+	readOnlyGroups struct{ *groups.KV }
+	readOnlyLocal  struct{ *local.KV }
 )
 
 func (readOnlyGroups) Write(context.Context, uint32, string, kv.Write) error { return nil }

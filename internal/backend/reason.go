@@ -28,13 +28,13 @@ func Reason(err error) string {
 	switch {
 	case errors.Is(err, store.ErrBusy):
 		return "the registry is busy: the memory for uploads is in use by others"
-	case errors.Is(err, kv.ErrNoMajority):
+	case errors.Is(err, kv.ErrNoQuorum):
 		return "no quorum" + seeClusterStatus
 	}
-	q, ok := errors.AsType[*quorum.QuorumError](err)
+	q, ok := errors.AsType[*quorum.Error](err)
 	switch {
 	case ok:
-	case errors.Is(err, quorum.ErrNotEverywhere):
+	case errors.Is(err, quorum.ErrGroupUnavailable):
 		return "a group does not answer, and this needs all of them"
 	default:
 		return ""

@@ -35,12 +35,12 @@ type Storage struct {
 	// read-only, and may lack the latest changes.
 	Stale  bool
 	groups replicas
-	store  *store.Store
+	store  *store.Records
 
 	localReader *cluster.LocalReader // set by ReadOnly; may be nil
 }
 
-// replicas is implemented by local.Store, replicated.Store, and groups.Store.
+// replicas is implemented by local.KV, replicated.KV, and groups.KV.
 type replicas interface {
 	kv.Scanner
 	kv.Salvager
@@ -207,14 +207,14 @@ func (s *Storage) Wait(ctx context.Context) {
 // Nodes returns the status of every known Elliptics node.
 func (s *Storage) Nodes() []elliptics.RemoteStatus {
 	nodes := s.Client.Remotes()
-	if own, ok := s.groups.(*local.Store); ok && len(nodes) == 1 {
+	if own, ok := s.groups.(*local.KV); ok && len(nodes) == 1 {
 		nodes[0].Stats = own.Stats()
 	}
 	return nodes
 }
 
 // Store returns the store that package images uses. Closing the storage closes it.
-func (s *Storage) Store() *store.Store { return s.store }
+func (s *Storage) Store() *store.Records { return s.store }
 
 // Trace sets the tracer for requests to the groups. It must be called before the first request.
 func (s *Storage) Trace(t kv.Tracer) { s.groups.Trace(t) }
@@ -247,13 +247,13 @@ func (s *Storage) Compact(ctx context.Context) error {
 	return groups.Compact(ctx, s.Client, s.Parameters.WithDefaults().Groups)
 }
 
-// Away lists the known nodes that are unreachable and have not left their group permanently. Tools cannot
+// UnreachableNodes lists the known nodes that are unreachable and have not left their group permanently. Tools cannot
 // see their data. It waits until each node has been tried.
-func (s *Storage) Away(ctx context.Context) (nodes []string) {
-	wait, cancel := context.WithTimeout(ctx, toolPatience)
+func (s *Storage) UnreachableNodes(ctx context.Context) (nodes []string) {
+	wait, cancel := context.WithTimeout(ctx, toolTimeout)
 	defer cancel()
 	_ = s.Client.Settle(wait) // Unreachable nodes are collected below.
-	shared, _ := s.groups.(*groups.Store)
+	shared, _ := s.groups.(*groups.KV)
 	for _, r := range s.Client.Remotes() {
 		if r.Connections == 0 && (shared == nil || !shared.HasLeft(ctx, r.Address)) {
 			nodes = append(nodes, r.Address)

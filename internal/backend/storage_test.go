@@ -134,7 +134,7 @@ func TestReasonOfAClock(t *testing.T) {
 // A request for which every group must answer gets 503 while one is away, as
 // others do without a majority.
 func TestReasonOfOneGroupAway(t *testing.T) {
-	err := fmt.Errorf("decide ballot:r:v1: %w", quorum.ErrNotEverywhere)
+	err := fmt.Errorf("decide ballot:r:v1: %w", quorum.ErrGroupUnavailable)
 	require.Equal(t, "a group does not answer, and this needs all of them", Reason(err))
 	require.Empty(t, Reason(io.ErrUnexpectedEOF))
 }

@@ -61,8 +61,8 @@ func (s *Storage) Unreachable() error {
 // nodes, the result names those nodes instead. Errors about an unbalanced or backfilling group are
 // kept, because they name their own remedy, and a node that is down may have left permanently.
 func (s *Storage) Explain(err error) error {
-	var quorum *quorum.QuorumError
-	if !errors.As(err, &quorum) && !errors.Is(err, quorum.ErrNotEverywhere) && !errors.Is(err, elliptics.ErrNoRoute) && !errors.Is(err, elliptics.ErrConnectionReset) {
+	var failed *quorum.Error
+	if !errors.As(err, &failed) && !errors.Is(err, quorum.ErrGroupUnavailable) && !errors.Is(err, elliptics.ErrNoRoute) && !errors.Is(err, elliptics.ErrConnectionReset) {
 		return err
 	}
 	if down := s.Unreachable(); down != nil {
@@ -76,8 +76,8 @@ func startNodes(down error) error {
 }
 
 const (
-	// toolPatience limits how long a command waits for its storage.
-	toolPatience = 30 * time.Second
+	// toolTimeout limits how long a command waits for its storage.
+	toolTimeout = 30 * time.Second
 	// restartTimeout is how long a command waits for nodes that refuse connections.
 	restartTimeout = 3 * time.Second
 )
@@ -85,7 +85,7 @@ const (
 // WaitForTool waits until all groups are reachable or every node was tried. It fails unless a
 // majority of the groups is reachable.
 func (s *Storage) WaitForTool(ctx context.Context) error {
-	wait, cancel := context.WithTimeout(ctx, toolPatience)
+	wait, cancel := context.WithTimeout(ctx, toolTimeout)
 	defer cancel()
 	go func() {
 		tick := time.NewTicker(restartTimeout / 30)

@@ -21,7 +21,7 @@ func TestExplainKeepsTheRemedy(t *testing.T) {
 	c.Stop(1)
 	require.Eventually(t, func() bool { return s.Unreachable() != nil }, 30*time.Second, 10*time.Millisecond)
 
-	require.ErrorContains(t, s.Explain(quorum.ErrNotEverywhere), "start the nodes that are down")
-	unbalanced := fmt.Errorf("run elliptics-registry merge --gone: %w", kv.ErrUnsettled)
+	require.ErrorContains(t, s.Explain(quorum.ErrGroupUnavailable), "start the nodes that are down")
+	unbalanced := fmt.Errorf("run elliptics-registry merge --gone: %w", kv.ErrDegraded)
 	require.Equal(t, unbalanced, s.Explain(unbalanced))
 }

@@ -25,7 +25,7 @@ func (t *DigestTable) AddFlags(flags *pflag.FlagSet) {
 	flags.BoolVar(&t.whole, "no-trunc", false, "print full digests, even on a narrow terminal")
 }
 
-var wholeDigest = regexp.MustCompile(`^[a-z0-9]+:[0-9a-f]{32,}$`)
+var fullDigest = regexp.MustCompile(`^[a-z0-9]+:[0-9a-f]{32,}$`)
 
 // Print writes rows below a header.
 func (t *DigestTable) Print(out io.Writer, rows [][]string) error {
@@ -37,7 +37,7 @@ func (t *DigestTable) Print(out io.Writer, rows [][]string) error {
 	if !t.whole && tableWidth(rows) > terminalWidth(out) {
 		for _, row := range rows {
 			for i, cell := range row {
-				if wholeDigest.MatchString(cell) {
+				if fullDigest.MatchString(cell) {
 					row[i] = ShortDigest(digest.Digest(cell))
 				}
 			}

@@ -10,5 +10,5 @@ func (d Driver) ReadOrder() quorum.ReadOrder {
 	case d.Flag(FlagMixStates):
 		return quorum.BySpeed
 	}
-	return quorum.InTurn
+	return quorum.RoundRobin
 }

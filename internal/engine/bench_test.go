@@ -34,7 +34,7 @@ var benches = []struct {
 	{"pebble-separated", func(t testing.TB, dir string) bench { return openPebble(t, dir, true) }},
 }
 
-type benchStore struct{ *Store }
+type benchStore struct{ *DB }
 
 func openBenchStore(t testing.TB, dir string) bench {
 	s, err := Open(dir, Options{Logger: quiet, SegmentSize: 64 << 20, FS: vfs.Default})
@@ -42,12 +42,12 @@ func openBenchStore(t testing.TB, dir string) bench {
 	return benchStore{s}
 }
 
-func (s benchStore) put(k Key, v []byte) error { return set(s.Store, k, v) }
-func (s benchStore) remove(k Key) error        { return remove(s.Store, k) }
+func (s benchStore) put(k Key, v []byte) error { return set(s.DB, k, v) }
+func (s benchStore) remove(k Key) error        { return remove(s.DB, k) }
 func (s benchStore) compact() error            { return s.Compact(context.Background()) }
 
 func (s benchStore) get(k Key) (int, error) {
-	b, err := get(s.Store, k)
+	b, err := get(s.DB, k)
 	return len(b), err
 }
 

@@ -9,7 +9,7 @@ import (
 
 // append allocates space for a frame, writes it, and makes it the newest state of
 // its key, whose lock must be held.
-func (s *Store) append(ctx context.Context, old *record, f *frame, data [][]byte) (*Commit, error) {
+func (s *DB) append(ctx context.Context, old *record, f *frame, data [][]byte) (*Commit, error) {
 	size := frameSize(f.dataLen)
 	cost := min(int64(size), s.opt.MaxUnsynced)
 	if !s.unsynced.TryAcquire(cost) {
@@ -98,13 +98,13 @@ const lazySync = time.Second
 
 // requestSync makes the syncer sync without delay until done is called. A single
 // sync would not be enough, since writes may still be in progress.
-func (s *Store) requestSync() (done func()) {
+func (s *DB) requestSync() (done func()) {
 	s.syncRequests.Add(1)
 	s.wakeSyncer()
 	return func() { s.syncRequests.Add(-1) }
 }
 
-func (s *Store) wakeSyncer() {
+func (s *DB) wakeSyncer() {
 	select {
 	case s.wake <- struct{}{}:
 	default:
@@ -113,7 +113,7 @@ func (s *Store) wakeSyncer() {
 
 // syncer implements group commit: it makes pending changes durable, in batches as large
 // as possible.
-func (s *Store) syncer() {
+func (s *DB) syncer() {
 	defer s.wg.Done()
 	for {
 		closing := false
@@ -135,7 +135,7 @@ func (s *Store) syncer() {
 
 // awaitSync waits until a sync is due: because of the time, the amount of data,
 // or a waiting caller.
-func (s *Store) awaitSync() {
+func (s *DB) awaitSync() {
 	interval := s.opt.SyncInterval
 	if s.opt.Sync == SyncNone {
 		interval = 30 * time.Second // needed only to keep the index current
@@ -159,7 +159,7 @@ func (s *Store) awaitSync() {
 
 // syncOnce syncs the longest prefix of the pending changes that is completely written. It
 // returns false if that prefix is empty.
-func (s *Store) syncOnce() bool {
+func (s *DB) syncOnce() bool {
 	// Let other goroutines write first: a sync costs the same for more changes.
 	runtime.Gosched()
 	s.mu.Lock()
@@ -234,7 +234,7 @@ func (s *Store) syncOnce() bool {
 }
 
 // publish adds durable changes to the index.
-func (s *Store) publish(batch []*Commit) error {
+func (s *DB) publish(batch []*Commit) error {
 	b := s.index.begin()
 	s.mu.Lock()
 	for _, c := range batch {
@@ -260,8 +260,8 @@ func (s *Store) publish(batch []*Commit) error {
 }
 
 // updateCounters updates the live bytes of segments and the number of records.
-// Store.mu must be held, except during Open.
-func (s *Store) updateCounters(old, now *record) {
+// DB.mu must be held, except during Open.
+func (s *DB) updateCounters(old, now *record) {
 	old.addLiveBytes(s.live, -1)
 	now.addLiveBytes(s.live, 1)
 	if old == nil && now != nil {

@@ -28,7 +28,7 @@ const (
 )
 
 // compactor compacts segments in the background.
-func (s *Store) compactor() {
+func (s *DB) compactor() {
 	defer s.wg.Done()
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -58,13 +58,13 @@ func (s *Store) compactor() {
 }
 
 // almostFull reports whether the disk lacks room for two more segments.
-func (s *Store) almostFull() bool {
+func (s *DB) almostFull() bool {
 	du, err := s.opt.FS.GetDiskUsage(s.dir)
 	return err == nil && du.AvailBytes < uint64(s.diskReserve.missing()+2*s.opt.SegmentSize)
 }
 
 // Compact immediately rewrites every segment with dead bytes.
-func (s *Store) Compact(ctx context.Context) error {
+func (s *DB) Compact(ctx context.Context) error {
 	err := s.compactSegments(ctx, 100, 0)
 	s.diskReserve.refill()
 	return err
@@ -72,7 +72,7 @@ func (s *Store) Compact(ctx context.Context) error {
 
 // retireActive closes the active segment, so that it can be compacted, if it has more
 // than dead bytes of garbage. On a small disk, it is a large part of the store.
-func (s *Store) retireActive(ctx context.Context, dead int64) error {
+func (s *DB) retireActive(ctx context.Context, dead int64) error {
 	if err := s.flush(ctx); err != nil { // unsynced data would count as dead
 		return err
 	}
@@ -108,11 +108,11 @@ const (
 type spaceRequest struct {
 	size  uint64 // frame size in bytes
 	files int    // number of reserve files that the change may use; with 0, it does not wait for space
-	freed int64  // Store.freed before the attempt
+	freed int64  // DB.freed before the attempt
 }
 
 // hasRoomFor reports whether there is now enough space.
-func (s *Store) hasRoomFor(n spaceRequest) bool {
+func (s *DB) hasRoomFor(n spaceRequest) bool {
 	spare, ok := s.diskReserve.available(n.files)
 	return s.freed.Load() != n.freed && ok && spare >= int64(n.size)
 }
@@ -121,7 +121,7 @@ func (s *Store) hasRoomFor(n spaceRequest) bool {
 // change that frees space. It returns false if that is impossible. If no segment is
 // worth compacting, it waits for a compaction of the index, which can grow to several
 // times its size in between.
-func (s *Store) makeRoom(ctx context.Context, n spaceRequest) bool {
+func (s *DB) makeRoom(ctx context.Context, n spaceRequest) bool {
 	wait, cancel := context.WithTimeout(ctx, roomTimeout)
 	defer cancel()
 	look := time.NewTicker(roomPollInterval)
@@ -159,7 +159,7 @@ func (s *Store) makeRoom(ctx context.Context, n spaceRequest) bool {
 }
 
 // fileBytes returns the total size of all segments.
-func (s *Store) fileBytes() (n int64) {
+func (s *DB) fileBytes() (n int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, g := range s.segments {
@@ -170,7 +170,7 @@ func (s *Store) fileBytes() (n int64) {
 
 // bestToCompact returns the segment with the highest share of garbage. It returns nil if
 // no segment is worth compacting, or if there is no room to do so.
-func (s *Store) bestToCompact(ctx context.Context) *segment {
+func (s *DB) bestToCompact(ctx context.Context) *segment {
 	worth := s.opt.SegmentSize / minDeadShare
 	if s.retireActive(ctx, worth) != nil {
 		return nil
@@ -204,7 +204,7 @@ func (s *Store) bestToCompact(ctx context.Context) *segment {
 
 // fits reports whether there is room for all live data of a segment. Moving only
 // a part would free nothing.
-func (s *Store) fits(g *segment) bool {
+func (s *DB) fits(g *segment) bool {
 	s.mu.Lock()
 	live := s.live[g.id]
 	s.mu.Unlock()
@@ -213,7 +213,7 @@ func (s *Store) fits(g *segment) bool {
 }
 
 // compactSegments compacts the segments with less than percent live bytes.
-func (s *Store) compactSegments(ctx context.Context, percent int64, rate int64) error {
+func (s *DB) compactSegments(ctx context.Context, percent int64, rate int64) error {
 	select {
 	case s.compacting <- struct{}{}:
 		defer func() { <-s.compacting }()
@@ -261,7 +261,7 @@ func (s *Store) compactSegments(ctx context.Context, percent int64, rate int64) 
 // compactSegment moves live data to the end of the log and removes the file.
 // Concurrent changes win. After a crash, there may be two copies, of which the
 // index refers to one.
-func (s *Store) compactSegment(ctx context.Context, g *segment, rate int64) error {
+func (s *DB) compactSegment(ctx context.Context, g *segment, rate int64) error {
 	if err := s.flush(ctx); err != nil { // the counters only cover durable changes
 		return err
 	}
@@ -331,7 +331,7 @@ func (s *Store) compactSegment(ctx context.Context, g *segment, rate int64) erro
 }
 
 // flush waits until all changes so far are durable and in the index.
-func (s *Store) flush(ctx context.Context) error {
+func (s *DB) flush(ctx context.Context) error {
 	s.mu.Lock()
 	last := s.newest
 	s.mu.Unlock()
@@ -349,7 +349,7 @@ func (s *Store) flush(ctx context.Context) error {
 
 // move copies the live data that the key of f has in segment g to the end of the log, and
 // returns the number of bytes copied. needed reports whether a tombstone must be kept.
-func (s *Store) move(ctx context.Context, g *segment, f *frame, needed bool) (moved int64, err error) {
+func (s *DB) move(ctx context.Context, g *segment, f *frame, needed bool) (moved int64, err error) {
 	if f.kind == kindVoid {
 		return 0, nil
 	}
@@ -417,7 +417,7 @@ func (s *Store) move(ctx context.Context, g *segment, f *frame, needed bool) (mo
 // Iterate calls f for each record with from <= key <= to, in key order. It is not
 // a snapshot: concurrent changes may or may not appear. The Snapshot is only
 // valid within f.
-func (s *Store) Iterate(ctx context.Context, from, to Key, f func(Key, *Snapshot) error) error {
+func (s *DB) Iterate(ctx context.Context, from, to Key, f func(Key, *Snapshot) error) error {
 	if err := s.flush(ctx); err != nil && s.failure() == nil {
 		return err
 	}
@@ -462,7 +462,7 @@ type Stats struct {
 }
 
 // Stats returns the current statistics.
-func (s *Store) Stats() Stats {
+func (s *DB) Stats() Stats {
 	st := Stats{Copied: s.copied.Load(), ReadOnly: s.failure()}
 	s.mu.Lock()
 	st.Records, st.Segments = s.records, len(s.segments)

@@ -13,7 +13,7 @@ import (
 
 // compactUntilDone runs background compaction until it finds no more work, and returns
 // the bytes written.
-func compactUntilDone(t testing.TB, s *Store) int64 {
+func compactUntilDone(t testing.TB, s *DB) int64 {
 	t.Helper()
 	for range 30 {
 		before, segments := s.Stats().Copied, s.Stats().Segments

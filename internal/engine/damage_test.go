@@ -32,7 +32,7 @@ func TestFlippedBytes(t *testing.T) {
 	}
 	size := int64(s.active.end)
 	name := filepath.Join("store", segmentFiles(t, fs)[0])
-	check := func(s *Store) (damaged int) {
+	check := func(s *DB) (damaged int) {
 		for i := range records {
 			got, err := get(s, key(i))
 			switch {

@@ -7,7 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// database is a pebble.DB. The interface keeps pebble's types out of Store:
+// database is a pebble.DB. The interface keeps pebble's types out of DB:
 // otherwise, every importing package would instantiate pebble's generic types
 // again, which costs seconds and megabytes in a fresh build.
 type database interface {

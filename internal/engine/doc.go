@@ -96,6 +96,6 @@
 // acknowledged, and is dropped. Otherwise the disk has lost it: the rest is kept,
 // and the missing bytes are reported as damaged.
 //
-// Locks: a key's lock is taken before Store.mu, under which files are only used
+// Locks: a key's lock is taken before DB.mu, under which files are only used
 // to start a segment.
 package engine

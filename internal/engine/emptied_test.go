@@ -20,7 +20,7 @@ type crowd struct {
 	rng  *rand.Rand
 	fs   *faultFS
 	opt  Options
-	s    *Store
+	s    *DB
 	size int // the size of an image's content, in bytes
 
 	images []int          // the numbers of the stored images

@@ -159,7 +159,7 @@ func (r *faultRound) run() {
 
 // work has several clients change records. While the disk is failing, any
 // change may be refused, but acknowledged changes must persist.
-func (r *faultRound) work(s *Store, changes int, failing bool) {
+func (r *faultRound) work(s *DB, changes int, failing bool) {
 	var wg sync.WaitGroup
 	for w := range faultWriters {
 		rng := rand.New(rand.NewPCG(r.rng.Uint64(), 1))
@@ -172,7 +172,7 @@ func (r *faultRound) work(s *Store, changes int, failing bool) {
 	within(r.t, 20*time.Second, "a change", wg.Wait)
 }
 
-func (r *faultRound) change(s *Store, n int, rng *rand.Rand, failing bool) {
+func (r *faultRound) change(s *DB, n int, rng *rand.Rand, failing bool) {
 	h := r.histories[n]
 	kind := rng.IntN(10)
 	part := pattern(int(rng.Uint32()), rng.IntN(9000))
@@ -225,7 +225,7 @@ func (r *faultRound) change(s *Store, n int, rng *rand.Rand, failing bool) {
 
 // reads reads and checks all records. Errors are allowed if the disk is failing
 // or data may have been lost.
-func (r *faultRound) reads(s *Store, failing bool) (bad []error) {
+func (r *faultRound) reads(s *DB, failing bool) (bad []error) {
 	for n, h := range r.histories {
 		ctx, cancel := context.WithTimeout(r.t.Context(), 5*time.Second)
 		var got []byte
@@ -289,7 +289,7 @@ func (r *faultRound) again(disk *vfs.MemFS) {
 	}
 	opt := r.opt
 	opt.FS = newFaultFS(disk, r.seed)
-	open := func() (s *Store) {
+	open := func() (s *DB) {
 		within(t, 20*time.Second, "a start", func() { s, err = Open("store", opt) })
 		return s
 	}

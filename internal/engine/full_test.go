@@ -11,7 +11,7 @@ import (
 )
 
 // fullStore returns a store on a completely full disk.
-func fullStore(t *testing.T) (*Store, *faultFS, Options) {
+func fullStore(t *testing.T) (*DB, *faultFS, Options) {
 	t.Helper()
 	fs := newFaultFS(vfs.NewMem(), 1)
 	opt := Options{FS: fs, SegmentSize: 64 << 10, MinFree: 512 << 10, Logger: quiet}
@@ -203,7 +203,7 @@ func TestIndexCannotBeWritten(t *testing.T) {
 }
 
 // setFreeing is like set, for a write that belongs to an operation that frees space.
-func setFreeing(s *Store, k Key, data []byte) error {
+func setFreeing(s *DB, k Key, data []byte) error {
 	return update(s, k, func(*Snapshot) *Change {
 		return &Change{Data: [][]byte{data}, Size: uint64(len(data)), UseReserve: true}
 	})

@@ -51,7 +51,7 @@ const (
 const indexCache = 32 << 20
 
 // openIndex opens or creates the database in a subdirectory.
-func (s *Store) openIndex(name string, create bool) (x *index, err error) {
+func (s *DB) openIndex(name string, create bool) (x *index, err error) {
 	log := s.opt.Logger
 	h := newIndexFS(s.opt.FS, s.dir, s.diskReserve, log, s.indexFailed)
 	h.starting.Store(true)
@@ -137,7 +137,7 @@ const damagedMark = "index-damaged"
 
 // markDamaged schedules a rebuild of the index for the next start. Pebble may call it
 // while holding its locks.
-func (s *Store) markDamaged(path string, why error) {
+func (s *DB) markDamaged(path string, why error) {
 	s.opt.Logger.Error("the index is damaged: some records cannot be found until the next start, which rebuilds it", "file", path, "error", why)
 	err := s.diskReserve.use(func() error {
 		f, err := s.opt.FS.Create(filepath.Join(s.dir, damagedMark), diskCategory)
@@ -153,7 +153,7 @@ func (s *Store) markDamaged(path string, why error) {
 
 // reportDamage calls OnDamage if the index is damaged. Damage found during Open
 // is reported at its end.
-func (s *Store) reportDamage(x *index) {
+func (s *DB) reportDamage(x *index) {
 	if s.opened.Load() && x.damaged.Load() {
 		s.reportOnce.Do(func() { go s.opt.OnDamage() })
 	}

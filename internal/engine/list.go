@@ -30,7 +30,7 @@ type listEntry struct {
 func (l listEntry) name() string { return segmentName(l.id, l.salt) }
 
 // readList returns nil if there is no list. A damaged list is an error.
-func (s *Store) readList() (map[uint64]listEntry, error) {
+func (s *DB) readList() (map[uint64]listEntry, error) {
 	b, err := s.readSmall(listFile)
 	if err != nil || b == nil {
 		return nil, err
@@ -58,7 +58,7 @@ func (s *Store) readList() (map[uint64]listEntry, error) {
 const maxSmallFile = 64 << 20
 
 // readSmall reads a whole file; nil if there is none.
-func (s *Store) readSmall(name string) ([]byte, error) {
+func (s *DB) readSmall(name string) ([]byte, error) {
 	path := filepath.Join(s.dir, name)
 	if _, err := s.opt.FS.Stat(path); isNotExist(err) {
 		return nil, nil
@@ -72,7 +72,7 @@ func (s *Store) readSmall(name string) ([]byte, error) {
 }
 
 // writeList durably updates the list of segments.
-func (s *Store) writeList() error {
+func (s *DB) writeList() error {
 	s.listing.Lock()
 	defer s.listing.Unlock()
 	s.mu.Lock()
@@ -109,7 +109,7 @@ func (s *Store) writeList() error {
 }
 
 // replaceSmall replaces a file atomically.
-func (s *Store) replaceSmall(name string, b []byte) error {
+func (s *DB) replaceSmall(name string, b []byte) error {
 	path := filepath.Join(s.dir, name)
 	fs := s.opt.FS
 	return s.diskReserve.use(func() error {

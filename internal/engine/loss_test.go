@@ -73,7 +73,7 @@ func cut(t testing.TB, fs vfs.FS, path string, size int64) {
 }
 
 // survey reads every record, and fails the test if one has wrong bytes.
-func survey(t testing.TB, s *Store) (right, damaged, missing int) {
+func survey(t testing.TB, s *DB) (right, damaged, missing int) {
 	t.Helper()
 	for i := range lossRecords {
 		var got []byte

@@ -19,7 +19,7 @@ import (
 // without that file or reports it. It never blocks on the pipe.
 func TestNamedPipeInThePlaceOfAFile(t *testing.T) {
 	sound := filepath.Join(t.TempDir(), "store")
-	open := func(dir string) (*Store, error) { return Open(dir, Options{MinFree: 1, Logger: quiet}) }
+	open := func(dir string) (*DB, error) { return Open(dir, Options{MinFree: 1, Logger: quiet}) }
 	s, err := open(sound)
 	require.NoError(t, err)
 	require.NoError(t, set(s, key(1), pattern(1, 100_000)))

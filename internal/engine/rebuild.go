@@ -17,7 +17,7 @@ import (
 // finishReplacement completes or undoes the replacement of an index that a crash
 // has interrupted. If the old index was moved away, the new one is complete;
 // otherwise it is an unfinished rebuild.
-func (s *Store) finishReplacement() error {
+func (s *DB) finishReplacement() error {
 	rename := func(from, to string) error {
 		if err := s.opt.FS.Rename(filepath.Join(s.dir, from), filepath.Join(s.dir, to)); err != nil {
 			return err
@@ -41,7 +41,7 @@ func (s *Store) finishReplacement() error {
 
 // startRebuild opens the new index and returns the position to replay from. It
 // resumes an earlier rebuild of the same segments.
-func (s *Store) startRebuild() (from position, err error) {
+func (s *DB) startRebuild() (from position, err error) {
 	s.building, s.resumed = true, false
 	path := filepath.Join(s.dir, indexNewDir)
 	if s.exists(indexNewDir) {
@@ -67,7 +67,7 @@ func (s *Store) startRebuild() (from position, err error) {
 }
 
 // resumeRebuild opens an unfinished index of an earlier start.
-func (s *Store) resumeRebuild() (from position, err error) {
+func (s *DB) resumeRebuild() (from position, err error) {
 	x, err := s.openIndex(indexNewDir, false)
 	if err != nil {
 		return position{}, err
@@ -111,7 +111,7 @@ const sourceSize = 20
 
 // sources encodes the number, salt, and size of each segment up to number last. A resumed
 // rebuild compares them to detect changes.
-func (s *Store) sources(last uint64) (list []byte, err error) {
+func (s *DB) sources(last uint64) (list []byte, err error) {
 	for _, id := range s.segmentIDs() {
 		if id > last {
 			break
@@ -129,7 +129,7 @@ func (s *Store) sources(last uint64) (list []byte, err error) {
 }
 
 // checkpointRebuild regularly saves the progress of a rebuild, in the background.
-func (s *Store) checkpointRebuild() error {
+func (s *DB) checkpointRebuild() error {
 	if !s.building || time.Since(s.checkpointed) < s.opt.checkpointInterval {
 		return nil
 	}
@@ -141,7 +141,7 @@ func (s *Store) checkpointRebuild() error {
 }
 
 // saveRebuild saves the progress of a rebuild when Open fails.
-func (s *Store) saveRebuild() {
+func (s *DB) saveRebuild() {
 	if !s.building || s.index == nil {
 		return
 	}
@@ -152,7 +152,7 @@ func (s *Store) saveRebuild() {
 
 // openExistingIndex opens the existing index. It returns nil, or the reason why
 // it is unusable.
-func (s *Store) openExistingIndex(from *position) (why error) {
+func (s *DB) openExistingIndex(from *position) (why error) {
 	if !s.exists(indexDir) {
 		return errors.New("it is missing")
 	}
@@ -185,7 +185,7 @@ func (s *Store) openExistingIndex(from *position) (why error) {
 // checkAccess returns an error if this user cannot read or change a directory of
 // the store. For the index, this would otherwise only show later, and make the
 // store read-only.
-func (s *Store) checkAccess(name string) error {
+func (s *DB) checkAccess(name string) error {
 	dir := filepath.Join(s.dir, name)
 	names, err := s.opt.FS.List(dir)
 	if err != nil {
@@ -212,7 +212,7 @@ func (s *Store) checkAccess(name string) error {
 
 // finishIndex makes the index durable after a replay. A rebuilt one now replaces
 // the old one.
-func (s *Store) finishIndex() error {
+func (s *DB) finishIndex() error {
 	x := s.index
 	defer func() {
 		if s.index != nil {
@@ -272,6 +272,6 @@ func (s *Store) finishIndex() error {
 const startFlushTimeout = time.Minute
 
 // indexFailed is called when the index can no longer be written.
-func (s *Store) indexFailed(why error) {
+func (s *DB) indexFailed(why error) {
 	_ = s.fail(fmt.Errorf("index: %w", why))
 }

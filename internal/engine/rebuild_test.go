@@ -73,7 +73,7 @@ func withoutIndex(t *testing.T, fs vfs.FS, compact bool) (names []string) {
 	return segmentFiles(t, fs)
 }
 
-func requireRebuilt(t *testing.T, s *Store) {
+func requireRebuilt(t *testing.T, s *DB) {
 	t.Helper()
 	for i := range rebuildRecords {
 		if i%10 == 0 {

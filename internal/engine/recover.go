@@ -14,7 +14,7 @@ import (
 const lockFile = "LOCK"
 
 // recover opens the files and updates the index from the segments.
-func (s *Store) recover() error {
+func (s *DB) recover() error {
 	if err := makeDir(s.opt.FS, s.dir); err != nil {
 		return err
 	}
@@ -69,7 +69,7 @@ func (s *Store) recover() error {
 // openAndReplay opens the index and replays the log after its position. If rebuildReason
 // is not nil, it rebuilds the index instead, because an earlier replay found it
 // corrupted.
-func (s *Store) openAndReplay(ids []uint64, rebuildReason error) (unread bool, err error) {
+func (s *DB) openAndReplay(ids []uint64, rebuildReason error) (unread bool, err error) {
 	from, err := s.startIndex(ids, rebuildReason)
 	if err != nil {
 		return false, err
@@ -82,7 +82,7 @@ func (s *Store) openAndReplay(ids []uint64, rebuildReason error) (unread bool, e
 
 // startAfterLoss starts a new segment after a loss, so that the next start finds
 // the end of the log.
-func (s *Store) startAfterLoss() error {
+func (s *DB) startAfterLoss() error {
 	var g *segment
 	err := s.diskReserve.use(func() (err error) {
 		g, err = s.newSegment(s.nextID())
@@ -100,7 +100,7 @@ func (s *Store) startAfterLoss() error {
 	return b.commit(position{g.id, 0, s.seq})
 }
 
-func (s *Store) segmentIDs() []uint64 {
+func (s *DB) segmentIDs() []uint64 {
 	ids := make([]uint64, 0, len(s.segments))
 	for id := range s.segments {
 		ids = append(ids, id)
@@ -110,8 +110,8 @@ func (s *Store) segmentIDs() []uint64 {
 }
 
 // nextID returns the number of the next segment. Numbers are never reused, not
-// even those of lost segments. Store.mu must be held, except during Open.
-func (s *Store) nextID() uint64 {
+// even those of lost segments. DB.mu must be held, except during Open.
+func (s *DB) nextID() uint64 {
 	next := s.lastID + 1
 	for id := range s.segments {
 		next = max(next, id+1)
@@ -126,7 +126,7 @@ func (s *Store) nextID() uint64 {
 }
 
 // openSegments opens all existing segments.
-func (s *Store) openSegments() error {
+func (s *DB) openSegments() error {
 	names, err := s.opt.FS.List(s.dir)
 	if err != nil {
 		return err
@@ -153,7 +153,7 @@ func (s *Store) openSegments() error {
 
 // addSegment adds an existing segment. If creating a segment fails, its file is removed and
 // its number used again, but a power failure can bring the file back. It is empty.
-func (s *Store) addSegment(g *segment) error {
+func (s *DB) addSegment(g *segment) error {
 	other := s.segments[g.id]
 	if other == nil {
 		s.segments[g.id] = g
@@ -200,7 +200,7 @@ func makeDir(fs vfs.FS, dir string) error {
 // startIndex opens the index, or starts a rebuild if it is unusable, and returns
 // the position to replay from. If data is missing, it returns an error, unless
 // the index knows all affected records: reading those then fails.
-func (s *Store) startIndex(ids []uint64, why error) (from position, err error) {
+func (s *DB) startIndex(ids []uint64, why error) (from position, err error) {
 	if err := s.finishReplacement(); err != nil {
 		return from, err
 	}
@@ -232,7 +232,7 @@ func (s *Store) startIndex(ids []uint64, why error) (from position, err error) {
 	return s.startRebuild()
 }
 
-func (s *Store) exists(name string) bool {
+func (s *DB) exists(name string) bool {
 	_, err := s.opt.FS.Stat(filepath.Join(s.dir, name))
 	return err == nil
 }
@@ -244,7 +244,7 @@ type loss struct {
 }
 
 // findLosses compares the segments with the list and the index.
-func (s *Store) findLosses(list map[uint64]listEntry, from position, index bool) (out []loss) {
+func (s *DB) findLosses(list map[uint64]listEntry, from position, index bool) (out []loss) {
 	known := func(id uint64) bool { return index && id < from.segment }
 	if index {
 		for id, n := range s.live { // the list may be outdated or lost
@@ -294,7 +294,7 @@ func (s *Store) findLosses(list map[uint64]listEntry, from position, index bool)
 var ErrLoss = errors.New("not started because data is missing")
 
 // checkLosses decides whether the store may start with the remaining data.
-func (s *Store) checkLosses(losses []loss, empty, wasUsed bool) error {
+func (s *DB) checkLosses(losses []loss, empty, wasUsed bool) error {
 	unknown := empty && (wasUsed || len(losses) > 0)
 	var what []string
 	for _, l := range losses {

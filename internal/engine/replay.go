@@ -8,7 +8,7 @@ import (
 
 // replay adds the frames after a position to the index. It reports whether the
 // end of the log is unreadable.
-func (s *Store) replay(ids []uint64, from position) (unread bool, err error) {
+func (s *DB) replay(ids []uint64, from position) (unread bool, err error) {
 	start := func(id uint64) uint64 {
 		if id == from.segment {
 			return from.offset
@@ -56,7 +56,7 @@ func (s *Store) replay(ids []uint64, from position) (unread bool, err error) {
 // it as clean, and eventually drops it; another sync would succeed without writing it. So
 // these frames are rewritten and synced before they are trusted.
 type replay struct {
-	store     *Store
+	store     *DB
 	last      uint64 // sequence number of the last frame
 	lastIn    uint64 // segment of the last frame
 	durable   uint64 // highest number that any frame confirms as durable
@@ -217,7 +217,7 @@ func (l *replay) fail(err error) {
 
 // failReads makes reads fail for records whose last change may not survive a
 // restart, as after a failed sync at run time.
-func (s *Store) failReads(keys []Key, states map[Key]*record, why error) {
+func (s *DB) failReads(keys []Key, states map[Key]*record, why error) {
 	for _, key := range keys {
 		c := &Commit{store: s, key: key, record: states[key], done: make(chan struct{}), err: why}
 		close(c.done)

@@ -128,7 +128,7 @@ func newDiskReserve(fs vfs.FS, dir string, want int64, log *slog.Logger) *diskRe
 }
 
 // HasRoom reports whether the file system has room for n bytes without using the reserve.
-func (s *Store) HasRoom(n int64) bool {
+func (s *DB) HasRoom(n int64) bool {
 	du, err := s.opt.FS.GetDiskUsage(s.dir)
 	return err != nil || du.AvailBytes > uint64(n+allocateStep)
 }

@@ -17,7 +17,7 @@ import (
 // Corrupted frames are skipped. A read error is returned instead, because the data may be
 // intact and a crash cannot cause it. Only an Open with AcceptLoss skips read errors; it
 // reports them in unread.
-func (s *Store) eachFrame(g *segment, pos uint64, verify func(f *frame, at uint64) bool, f func(fr *frame, at uint64) error) (end uint64, unread bool, err error) {
+func (s *DB) eachFrame(g *segment, pos uint64, verify func(f *frame, at uint64) bool, f func(fr *frame, at uint64) error) (end uint64, unread bool, err error) {
 	info, err := g.file.Stat()
 	if err != nil {
 		return pos, false, err
@@ -97,7 +97,7 @@ func (s *Store) eachFrame(g *segment, pos uint64, verify func(f *frame, at uint6
 // The confirming frame must come from the same run of the program, because the next run
 // drops torn frames and then declares everything durable. A gap in the sequence numbers
 // or a void marks such a restart.
-func (s *Store) unconfirmed(g *segment) func(f *frame, at uint64) bool {
+func (s *DB) unconfirmed(g *segment) func(f *frame, at uint64) bool {
 	var confirmed, looked uint64 // offsets up to which frames are confirmed, and were examined
 	return func(f *frame, at uint64) bool {
 		if at >= looked {
@@ -109,7 +109,7 @@ func (s *Store) unconfirmed(g *segment) func(f *frame, at uint64) bool {
 
 // lookAhead reads the headers of consecutive frames. It returns the end of those
 // that a later one confirms as durable, and where it stopped.
-func (s *Store) lookAhead(g *segment, pos uint64) (confirmed, end uint64) {
+func (s *DB) lookAhead(g *segment, pos uint64) (confirmed, end uint64) {
 	var ends []uint64      // end offsets of the unconfirmed frames
 	var first, next uint64 // sequence numbers of the first unconfirmed frame, and of the next expected frame
 	head := make([]byte, headerSize)
@@ -175,7 +175,7 @@ func retryRead(read func() error) (err error) {
 }
 
 // startCanceled returns an error if Open should stop.
-func (s *Store) startCanceled() error {
+func (s *DB) startCanceled() error {
 	if s.opened.Load() {
 		return nil
 	}
@@ -183,7 +183,7 @@ func (s *Store) startCanceled() error {
 }
 
 // checkFrame verifies the data of a frame.
-func (s *Store) checkFrame(g *segment, pos uint64, f *frame) error {
+func (s *DB) checkFrame(g *segment, pos uint64, f *frame) error {
 	table := make([]byte, tableSize(f.dataLen))
 	if err := readFull(g, table, pos+headerSize); err != nil {
 		return err
@@ -210,7 +210,7 @@ const badBlock = 4096
 
 // findFrame searches for the next header in [pos, size). If it skips read errors,
 // it returns the last one as unread, even if it finds a header.
-func (s *Store) findFrame(g *segment, pos, size uint64) (at uint64, ok bool, unread error) {
+func (s *DB) findFrame(g *segment, pos, size uint64) (at uint64, ok bool, unread error) {
 	buf := make([]byte, 1<<20)
 	head := make([]byte, headerSize)
 	step := uint64(len(buf))

@@ -18,7 +18,7 @@ type segment struct {
 	file vfs.File
 	path string
 
-	// The fields below are guarded by Store.mu.
+	// The fields below are guarded by DB.mu.
 	end       uint64 // position of the next frame
 	synced    uint64 // length that is known to be durable
 	allocated uint64 // end of the preallocated space
@@ -56,7 +56,7 @@ func parseSegmentName(name string) (id uint64, salt uint32, ok bool) {
 
 const diskCategory = vfs.DiskWriteCategory("elliptics-segment")
 
-func (s *Store) openSegment(id uint64, salt uint32) (*segment, error) {
+func (s *DB) openSegment(id uint64, salt uint32) (*segment, error) {
 	path := filepath.Join(s.dir, segmentName(id, salt))
 	var file vfs.File
 	var err error
@@ -77,7 +77,7 @@ func (s *Store) openSegment(id uint64, salt uint32) (*segment, error) {
 }
 
 // newSegment durably creates the file of a segment.
-func (s *Store) newSegment(id uint64) (*segment, error) {
+func (s *DB) newSegment(id uint64) (*segment, error) {
 	salt := max(rand.Uint32(), 1)
 	path := filepath.Join(s.dir, segmentName(id, salt))
 	file, err := s.opt.FS.Create(path, diskCategory)
@@ -105,8 +105,8 @@ func syncDir(fs vfs.FS, dir string) error {
 }
 
 // reserve allocates space in the log for a frame. files is the number of reserve files
-// that it may use. Store.mu must be held.
-func (s *Store) reserve(size uint64, files int) (*segment, uint64, error) {
+// that it may use. DB.mu must be held.
+func (s *DB) reserve(size uint64, files int) (*segment, uint64, error) {
 	if err := s.checkIndexRoom(files > 0); err != nil {
 		return nil, 0, err
 	}
@@ -140,7 +140,7 @@ func (s *Store) reserve(size uint64, files int) (*segment, uint64, error) {
 // allocate preallocates space for a frame and, if there is enough, for later
 // ones. On an almost full disk, it allocates no more than the frame needs, since
 // the next one may not be allowed to use the rest.
-func (s *Store) allocate(g *segment, size uint64, files int) error {
+func (s *DB) allocate(g *segment, size uint64, files int) error {
 	left := uint64(s.opt.SegmentSize) - min(g.end, uint64(s.opt.SegmentSize))
 	step := max(size, min(allocateStep, uint64(s.opt.SegmentSize/allocateShare), left))
 	if files > 0 || s.diskReserve.missing() > 0 {
@@ -167,8 +167,8 @@ func (s *Store) allocate(g *segment, size uint64, files int) error {
 }
 
 // trim frees the unused preallocated space of a segment once the segment is closed and
-// durable. This matters on small disks. Store.mu must be held.
-func (s *Store) trim(g *segment) {
+// durable. This matters on small disks. DB.mu must be held.
+func (s *DB) trim(g *segment) {
 	if g != s.active && g.synced == g.end && g.allocated > g.end {
 		g.allocated = g.end
 		trim(g.file)
@@ -180,8 +180,8 @@ func (s *Store) trim(g *segment) {
 const maxWaiting = 10_000
 
 // checkIndexRoom returns an error while the index waits for disk space, because
-// it would keep changes in memory. Store.mu must be held.
-func (s *Store) checkIndexRoom(urgent bool) error {
+// it would keep changes in memory. DB.mu must be held.
+func (s *DB) checkIndexRoom(urgent bool) error {
 	if !s.index.fsys.full() {
 		s.waiting = 0
 		return nil
@@ -283,7 +283,7 @@ func (g *segment) void(pos uint64, f frame) error {
 // pin prevents the removal of a record's segments. It returns false if compaction has
 // already removed one; the index then has the new location. A segment that is missing for
 // another reason causes an error when it is read.
-func (s *Store) pin(r *record) bool {
+func (s *DB) pin(r *record) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, e := range r.extents {
@@ -299,7 +299,7 @@ func (s *Store) pin(r *record) bool {
 	return true
 }
 
-func (s *Store) unpin(r *record) {
+func (s *DB) unpin(r *record) {
 	s.mu.Lock()
 	used := make([]*segment, 0, len(r.extents))
 	for _, e := range r.extents {
@@ -313,7 +313,7 @@ func (s *Store) unpin(r *record) {
 
 // release drops one reference to each segment, and removes retired segments that have no
 // readers left.
-func (s *Store) release(used []*segment) {
+func (s *DB) release(used []*segment) {
 	var remove []*segment
 	s.mu.Lock()
 	for _, g := range used {
@@ -331,7 +331,7 @@ func (s *Store) release(used []*segment) {
 
 // retire removes a segment once it has no readers. It updates listFile first, because
 // otherwise an Open without the index would report the segment as lost.
-func (s *Store) retire(g *segment) error {
+func (s *DB) retire(g *segment) error {
 	s.mu.Lock()
 	g.unlisted = true
 	s.mu.Unlock()
@@ -358,7 +358,7 @@ func (s *Store) retire(g *segment) error {
 
 // removeFile removes the file of a segment. If that fails, the next Open finds it
 // again.
-func (s *Store) removeFile(g *segment) {
+func (s *DB) removeFile(g *segment) {
 	g.file.Close()
 	if err := s.opt.FS.Remove(g.path); err != nil {
 		s.opt.Logger.Warn("cannot remove an unused segment", "file", g.path, "error", err)

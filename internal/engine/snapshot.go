@@ -13,7 +13,7 @@ import (
 
 // Snapshot is an immutable version of a record. It pins the record's segment files until Close.
 type Snapshot struct {
-	store  *Store
+	store  *DB
 	key    Key
 	rec    *record
 	closed atomic.Bool
@@ -21,7 +21,7 @@ type Snapshot struct {
 	cached bool
 }
 
-func (s *Store) snapshot(key Key, r *record) (*Snapshot, bool) {
+func (s *DB) snapshot(key Key, r *record) (*Snapshot, bool) {
 	if !s.pin(r) {
 		return nil, false
 	}
@@ -39,7 +39,7 @@ func (p *Snapshot) Version() uint64 { return p.rec.version }
 // store's directory, and an offset.
 func (p *Snapshot) Position() (file string, offset uint64) { return p.store.position(p.rec) }
 
-func (s *Store) position(r *record) (file string, offset uint64) {
+func (s *DB) position(r *record) (file string, offset uint64) {
 	id, offset := r.segment, r.pos+headerSize
 	if len(r.extents) > 0 && r.extents[0].segment != 0 {
 		e := r.extents[0]

@@ -152,11 +152,11 @@ func (o *Options) setDefaults() {
 	}
 }
 
-// Store is a log-structured key-value store in one directory. It is safe for concurrent use.
+// DB is a log-structured key-value store in one directory. It is safe for concurrent use.
 //
 // Lock order: a key's lock, then mu. No file I/O happens under mu, except to start a new
 // segment and close the previous one.
-type Store struct {
+type DB struct {
 	opt         Options
 	dir         string
 	lock        io.Closer
@@ -206,10 +206,10 @@ type Store struct {
 
 // Open opens or creates the store in a directory, and replays the part of the log that is
 // not in the index.
-func Open(dir string, opt Options) (*Store, error) {
+func Open(dir string, opt Options) (*DB, error) {
 	opt.setDefaults()
 	opt.setSizes(dir)
-	s := &Store{
+	s := &DB{
 		opt: opt, dir: dir,
 		unsynced: semaphore.NewWeighted(opt.MaxUnsynced),
 		closing:  make(chan struct{}),
@@ -246,7 +246,7 @@ const closeTimeout = 8 * time.Second
 // Close makes everything durable and closes the files. Snapshots must be closed
 // before. It takes at most ten seconds; the next Open completes the index if
 // necessary.
-func (s *Store) Close() error {
+func (s *DB) Close() error {
 	s.mu.Lock()
 	if s.closed {
 		s.mu.Unlock()
@@ -270,7 +270,7 @@ func (s *Store) Close() error {
 }
 
 // stop is Close without a time limit.
-func (s *Store) stop() error {
+func (s *DB) stop() error {
 	s.wg.Wait()
 	err := s.failure()
 	if err == nil {
@@ -286,7 +286,7 @@ func (s *Store) stop() error {
 	return errors.Join(err, s.closeFiles())
 }
 
-func (s *Store) closeFiles() (err error) {
+func (s *DB) closeFiles() (err error) {
 	if s.index != nil {
 		err = s.index.close()
 	}
@@ -301,7 +301,7 @@ func (s *Store) closeFiles() (err error) {
 
 // fail makes the store read-only: after a failed write or sync, the contents of
 // the disk are unknown.
-func (s *Store) fail(err error) error {
+func (s *DB) fail(err error) error {
 	err = fmt.Errorf("%w: %w", ErrReadOnly, err)
 	if s.failed.CompareAndSwap(nil, &err) {
 		s.opt.Logger.Error("the store is now read-only after a disk error", "directory", s.dir, "error", err)
@@ -309,7 +309,7 @@ func (s *Store) fail(err error) error {
 	return *s.failed.Load()
 }
 
-func (s *Store) failure() error {
+func (s *DB) failure() error {
 	if p := s.failed.Load(); p != nil {
 		return *p
 	}
@@ -344,7 +344,7 @@ type Change struct {
 
 // Commit is a change that has been appended to the log, and may not be durable yet.
 type Commit struct {
-	store   *Store
+	store   *DB
 	key     Key
 	old     *record
 	record  *record // nil: deleted
@@ -354,7 +354,7 @@ type Commit struct {
 	cost    int64
 	seq     uint64
 	void    bool // the frame changes no record
-	written bool // guarded by Store.mu
+	written bool // guarded by DB.mu
 	done    chan struct{}
 	err     error
 	now     bool // acknowledge before it is durable
@@ -397,7 +397,7 @@ func (c *Commit) Wait(ctx context.Context) error {
 
 // current returns the newest state of a key and, if it is not durable yet, its
 // change.
-func (s *Store) current(key Key) (*record, *Commit, error) {
+func (s *DB) current(key Key) (*record, *Commit, error) {
 	s.mu.Lock()
 	c := s.overlay[key]
 	closed := s.closed
@@ -414,11 +414,11 @@ func (s *Store) current(key Key) (*record, *Commit, error) {
 
 // lockOf returns the striped lock for a key. It mixes several bytes, because derived keys
 // may differ in only a few.
-func (s *Store) lockOf(key *Key) *sync.Mutex { return &s.keys[key[0]^key[1]^key[63]] }
+func (s *DB) lockOf(key *Key) *sync.Mutex { return &s.keys[key[0]^key[1]^key[63]] }
 
 // Get returns a record. It waits until the state is acknowledged according to the
 // SyncMode, so that no caller sees changes that a crash would undo.
-func (s *Store) Get(ctx context.Context, key Key) (*Snapshot, error) {
+func (s *DB) Get(ctx context.Context, key Key) (*Snapshot, error) {
 	return s.get(ctx, key, func(c *Commit) error {
 		if c.lazy {
 			return nil
@@ -429,7 +429,7 @@ func (s *Store) Get(ctx context.Context, key Key) (*Snapshot, error) {
 
 // get implements Get and Newest. It calls wait if the newest change of the key is not
 // durable yet.
-func (s *Store) get(ctx context.Context, key Key, wait func(*Commit) error) (*Snapshot, error) {
+func (s *DB) get(ctx context.Context, key Key, wait func(*Commit) error) (*Snapshot, error) {
 	for range maxMoves {
 		if err := ctx.Err(); err != nil {
 			return nil, context.Cause(ctx)
@@ -456,14 +456,14 @@ func (s *Store) get(ctx context.Context, key Key, wait func(*Commit) error) (*Sn
 
 // Newest is like Get, but does not wait for the sync, so a crash may undo the state that
 // it returns.
-func (s *Store) Newest(ctx context.Context, key Key) (*Snapshot, error) {
+func (s *DB) Newest(ctx context.Context, key Key) (*Snapshot, error) {
 	return s.get(ctx, key, func(*Commit) error { return nil })
 }
 
 // Recent is a non-blocking Get: it uses only cached index entries, and the Snapshot reads
 // only from the page cache. If known is false, the caller must use Get. A nil Snapshot
 // with known set means that the record does not exist.
-func (s *Store) Recent(key Key) (snap *Snapshot, known bool) {
+func (s *DB) Recent(key Key) (snap *Snapshot, known bool) {
 	s.mu.Lock()
 	c, closed := s.overlay[key], s.closed
 	s.mu.Unlock()
@@ -498,7 +498,7 @@ var errMoved = fmt.Errorf("%w: it refers to a removed segment", errIndex)
 // When Update returns, the change is ordered before all later changes of the key; use
 // Commit.Wait to wait for the acknowledgement. The caller must not modify the data until
 // Update returns.
-func (s *Store) Update(ctx context.Context, key Key, fn func(old *Snapshot) (*Change, error)) (*Commit, error) {
+func (s *DB) Update(ctx context.Context, key Key, fn func(old *Snapshot) (*Change, error)) (*Commit, error) {
 	for tries := 0; ; tries++ {
 		freed := s.freed.Load()
 		c, n, err := s.update(ctx, key, fn)
@@ -514,7 +514,7 @@ func (s *Store) Update(ctx context.Context, key Key, fn func(old *Snapshot) (*Ch
 const maxRoomRetries = 100
 
 // update is Update without waiting for space.
-func (s *Store) update(ctx context.Context, key Key, fn func(old *Snapshot) (*Change, error)) (c *Commit, n spaceRequest, err error) {
+func (s *DB) update(ctx context.Context, key Key, fn func(old *Snapshot) (*Change, error)) (c *Commit, n spaceRequest, err error) {
 	lock := s.lockOf(&key)
 	lock.Lock()
 	defer lock.Unlock()

@@ -18,7 +18,7 @@ import (
 var quiet = slog.New(slog.DiscardHandler)
 
 // newStore opens a store, on an in-memory file system unless opt sets one.
-func newStore(t testing.TB, opt Options) *Store {
+func newStore(t testing.TB, opt Options) *DB {
 	t.Helper()
 	if opt.FS == nil {
 		opt.FS = vfs.NewMem()
@@ -43,12 +43,12 @@ func key(n int) (k Key) {
 }
 
 // set replaces a record and waits until that is acknowledged.
-func set(s *Store, k Key, data []byte) error {
+func set(s *DB, k Key, data []byte) error {
 	return update(s, k, func(*Snapshot) *Change { return &Change{Data: [][]byte{data}, Size: uint64(len(data))} })
 }
 
 // add appends to a record.
-func add(s *Store, k Key, data []byte) error {
+func add(s *DB, k Key, data []byte) error {
 	return update(s, k, func(old *Snapshot) *Change {
 		var size uint64
 		if old != nil {
@@ -58,11 +58,11 @@ func add(s *Store, k Key, data []byte) error {
 	})
 }
 
-func remove(s *Store, k Key) error {
+func remove(s *DB, k Key) error {
 	return update(s, k, func(*Snapshot) *Change { return &Change{Delete: true} })
 }
 
-func update(s *Store, k Key, fn func(*Snapshot) *Change) error {
+func update(s *DB, k Key, fn func(*Snapshot) *Change) error {
 	c, err := s.Update(context.Background(), k, func(old *Snapshot) (*Change, error) { return fn(old), nil })
 	if err != nil {
 		return err
@@ -72,7 +72,7 @@ func update(s *Store, k Key, fn func(*Snapshot) *Change) error {
 
 // get reads a whole record, both with and without checksum verification. The
 // remains of a damaged record must be readable without it.
-func get(s *Store, k Key) ([]byte, error) {
+func get(s *DB, k Key) ([]byte, error) {
 	snap, err := s.Get(context.Background(), k)
 	if err != nil {
 		return nil, err
@@ -91,7 +91,7 @@ func get(s *Store, k Key) ([]byte, error) {
 	return b, err
 }
 
-func requireRecord(t testing.TB, s *Store, k Key, want []byte) {
+func requireRecord(t testing.TB, s *DB, k Key, want []byte) {
 	t.Helper()
 	got, err := get(s, k)
 	require.NoError(t, err)
@@ -100,7 +100,7 @@ func requireRecord(t testing.TB, s *Store, k Key, want []byte) {
 	}
 }
 
-func requireMissing(t testing.TB, s *Store, k Key) {
+func requireMissing(t testing.TB, s *DB, k Key) {
 	t.Helper()
 	_, err := get(s, k)
 	require.ErrorIs(t, err, ErrNotFound)

@@ -55,7 +55,7 @@ func (f *bloomFilter) has(h uint64) bool {
 }
 
 // tombstones caches what compaction knows about tombstones. Only the holder of
-// Store.compacting may use it.
+// DB.compacting may use it.
 type tombstones struct {
 	filters map[uint64]*bloomFilter
 	size    int            // total size of the filters, in bytes
@@ -64,7 +64,7 @@ type tombstones struct {
 	needed  map[uint64]int64
 }
 
-func (s *Store) forgetSegment(id uint64) {
+func (s *DB) forgetSegment(id uint64) {
 	g := &s.tombstones
 	if f := g.filters[id]; f != nil {
 		g.size -= 8 * len(f.bits)
@@ -76,7 +76,7 @@ func (s *Store) forgetSegment(id uint64) {
 }
 
 // filterOf returns the filter of a segment that no longer changes.
-func (s *Store) filterOf(ctx context.Context, g *segment) (*bloomFilter, error) {
+func (s *DB) filterOf(ctx context.Context, g *segment) (*bloomFilter, error) {
 	if f := s.tombstones.filters[g.id]; f != nil {
 		return f, nil
 	}
@@ -105,7 +105,7 @@ func (s *Store) filterOf(ctx context.Context, g *segment) (*bloomFilter, error) 
 }
 
 // mayBeOlder reports whether a segment older than id may contain key.
-func (s *Store) mayBeOlder(ctx context.Context, id uint64, key *Key) (bool, error) {
+func (s *DB) mayBeOlder(ctx context.Context, id uint64, key *Key) (bool, error) {
 	s.mu.Lock()
 	var older []*segment
 	for other, g := range s.segments {
@@ -136,7 +136,7 @@ func (s *Store) mayBeOlder(ctx context.Context, id uint64, key *Key) (bool, erro
 
 // neededTombstones returns the size of the tombstones in a segment that are still
 // needed.
-func (s *Store) neededTombstones(ctx context.Context, g *segment) (int64, error) {
+func (s *DB) neededTombstones(ctx context.Context, g *segment) (int64, error) {
 	if at, ok := s.tombstones.counted[g.id]; ok && at == s.tombstones.removed {
 		return s.tombstones.needed[g.id], nil
 	}

@@ -132,7 +132,7 @@ func TestRestartAfterFailedSync(t *testing.T) {
 			for i := range histories {
 				histories[i].acked = -1
 			}
-			change := func(s *Store) {
+			change := func(s *DB) {
 				n := rng.IntN(keys)
 				h := &histories[n]
 				var next []byte
@@ -148,7 +148,7 @@ func TestRestartAfterFailedSync(t *testing.T) {
 					h.acked = len(h.versions) - 1
 				}
 			}
-			read := func(s *Store) (all [keys][]byte) {
+			read := func(s *DB) (all [keys][]byte) {
 				for n := range all {
 					got, err := get(s, key(n))
 					if err != nil {

@@ -72,7 +72,7 @@ func (s *Store) takeOver(ctx context.Context, old *format.Record, name string) e
 		return err
 	}
 	now, err := s.records.Read(ctx, old.Name)
-	if err == nil && (!now.Alive() || !now.Content.Equal(&old.Content)) {
+	if err == nil && (!now.Exists() || !now.Content.Equal(&old.Content)) {
 		err = fmt.Errorf("%s: %w", old.Name, ErrChanged)
 	}
 	return err

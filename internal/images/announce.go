@@ -60,7 +60,7 @@ func (p *put) announce(ctx context.Context, ts format.Timestamp, references []db
 		for _, name := range p.Tags {
 			e := format.Add(db.TagBackref(name), ts)
 			if p.restore != nil {
-				e.Note = db.TagNote(p.restore.tagPushed[name]) // see db.DB.LastPush
+				e.Value = db.TagEntryValue(p.restore.tagPushed[name]) // see db.DB.LastPush
 			}
 			entries = append(entries, e)
 		}

@@ -72,8 +72,8 @@ func (b *Block) Refusal() *PolicyError {
 // ErrNotBlocked means that there is no such Block.
 var ErrNotBlocked = errors.New("it is not blocked")
 
-// blockNote is the JSON value of a Block's list entry.
-type blockNote struct {
+// blockEntry is the JSON value of a Block's list entry.
+type blockEntry struct {
 	Digest digest.Digest `json:"d,omitempty"`
 	Reason string        `json:"r,omitempty"`
 	By     string        `json:"b,omitempty"`
@@ -96,10 +96,10 @@ func (s *Store) Block(ctx context.Context, b Block) error {
 		return fmt.Errorf("%d images are blocked, and no more are possible: block whole repositories", maxBlocks)
 	}
 	e := format.Add(b.Image, s.records.Now())
-	if e.Note, err = json.Marshal(blockNote{b.Digest, b.Reason, b.By[:min(len(b.By), 40)]}); err != nil {
+	if e.Value, err = json.Marshal(blockEntry{b.Digest, b.Reason, b.By[:min(len(b.By), 40)]}); err != nil {
 		return err
 	}
-	if len(e.Note) > format.MaxNote { // the reason has many characters that JSON escapes
+	if len(e.Value) > format.MaxEntryValue { // the reason has many characters that JSON escapes
 		return errors.New("the reason is too long")
 	}
 	entries := []format.ListEntry{e}
@@ -180,8 +180,8 @@ func (s *Store) Blocks(ctx context.Context) ([]Block, error) {
 			}
 			continue
 		}
-		var n blockNote
-		_ = json.Unmarshal(e.Note, &n) // an entry with an unreadable value still blocks the image
+		var n blockEntry
+		_ = json.Unmarshal(e.Value, &n) // an entry with an unreadable value still blocks the image
 		blocks = append(blocks, Block{Image: e.Name, Digest: n.Digest, Reason: n.Reason, By: n.By, Since: e.Timestamp.Time()})
 	}
 	return blocks, nil

@@ -47,7 +47,7 @@ func (s *Store) deleteManifestWith(ctx context.Context, repository string, d dig
 		}
 		// If the manifest's timestamp is in the future, its tags could be neither
 		// deleted nor restored.
-		if err := s.records.Follow(rec.Timestamp, rec.Name); err != nil {
+		if err := s.records.Observe(rec.Timestamp, rec.Name); err != nil {
 			return err
 		}
 		if client.Err() != nil { // the client has disconnected; see put.attempt

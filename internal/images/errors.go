@@ -11,7 +11,7 @@ import (
 
 // Errors caused by the client or by missing content. They are wrapped with the
 // name or digest concerned. Any other error comes from the storage: it wraps
-// *quorum.QuorumError (unavailable, full, read-only) or store.ErrBusy (no memory
+// *quorum.Error (unavailable, full, read-only) or store.ErrBusy (no memory
 // for another upload), or it is a bug.
 var (
 	ErrNameInvalid     = errors.New("invalid repository name")

@@ -59,7 +59,7 @@ func (s *Store) Referrers(ctx context.Context, repository string, d digest.Diges
 		from = db.PackDigest(after)
 	}
 	entries, more := list.Page(from, n, func(e format.ListEntry) bool {
-		return artifactType == "" || string(e.Note) == artifactType
+		return artifactType == "" || string(e.Value) == artifactType
 	})
 	found := make([]*v1.Descriptor, len(entries))
 	var g errgroup.Group

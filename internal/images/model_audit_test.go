@@ -41,7 +41,7 @@ func (m *model) values() map[string][]byte {
 	return all
 }
 
-func doAudit(ctx context.Context, m *model, s *images.Store, _ *store.Store, _ *call) (any, error) {
+func doAudit(ctx context.Context, m *model, s *images.Store, _ *store.Records, _ *call) (any, error) {
 	var found []check.Finding
 	err := integrity.New(s).Run(ctx, integrity.Options{
 		Repair: true, Grace: m.grace, Parallel: 1, Each: imagestest.Contents(m.values),

@@ -28,14 +28,14 @@ func (m *model) access(c *call, path string, a kvtest.Access) {
 }
 
 // write records in the history that a request may have written v.
-func (m *model) write(c *call, path string, v replicatest.Value) {
-	m.access(c, path, replicatest.Access{Write: true, Values: []replicatest.Value{v}, Unknown: c.unknown()})
+func (m *model) write(c *call, path string, v kvtest.Value) {
+	m.access(c, path, kvtest.Access{Write: true, Values: []kvtest.Value{v}, Unknown: c.unknown()})
 }
 
 // found and lacked record a request's reads in the history. A miss is checked
 // only if nothing excuses it, which is known only at the end of the run.
-func (m *model) found(c *call, path string, v replicatest.Value) {
-	m.access(c, path, replicatest.Access{Values: []replicatest.Value{v}})
+func (m *model) found(c *call, path string, v kvtest.Value) {
+	m.access(c, path, kvtest.Access{Values: []kvtest.Value{v}})
 }
 
 func (m *model) lacked(c *call, path string, excused func() bool) {
@@ -203,7 +203,7 @@ func enterPutManifest(m *model, c *call) {
 		case errors.As(c.err, &missing):
 			m.judgeMissing(c, missing)
 		case errors.Is(c.err, db.ErrDenied) && m.rules != nil: // another client set the immutable tag first
-			m.access(c, manifestPath(c.repo, c.artifact), replicatest.Access{Write: true, Optional: true, Values: []replicatest.Value{1}})
+			m.access(c, manifestPath(c.repo, c.artifact), kvtest.Access{Write: true, Optional: true, Values: []kvtest.Value{1}})
 		default:
 			m.fail("%s is refused: %v", c.request, c.err)
 		}

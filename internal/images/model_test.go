@@ -27,13 +27,13 @@ import (
 // model is one run of the deterministic simulation: clients of two registries
 // on simulated groups, their history, and the first violation.
 type model struct {
-	sim        *replicatest.Sim
+	sim        *kvtest.Sim
 	rng        *rand.Rand // chooses the clients' requests
-	hist       *replicatest.History
+	hist       *kvtest.History
 	registries []*registry
 	users      []*user
 	wrong      string // the first violation
-	plant      func(s replica.Store) replica.Store
+	plant      func(s kv.Store) kv.Store
 	judge      func() // an optional extra check at the end
 
 	goods    // the objects that clients push
@@ -56,7 +56,7 @@ type model struct {
 
 type registry struct {
 	client *kvtest.Client
-	fs     *store.Store
+	fs     *store.Records
 	store  *images.Store
 	skew   time.Duration
 }
@@ -229,7 +229,7 @@ func (m *model) run() {
 			m.draining = true
 		}
 		if s.Chance(s.Faults.Pass) && s.OnlyBad() {
-			s.Note("time passes")
+			s.Logf("time passes")
 			lengths := []time.Duration{time.Millisecond, 200 * time.Millisecond, 3 * time.Second, 7 * time.Second}
 			if !m.faulty() { // clients do not time out
 				lengths = lengths[:2]
@@ -284,7 +284,7 @@ func (m *model) start(u *user, c *call) {
 	}
 	u.running = c
 	m.calls = append(m.calls, c)
-	m.sim.Note("user %d: %s begins at registry %d", u.id, c.request, c.registry.client.ID)
+	m.sim.Logf("user %d: %s begins at registry %d", u.id, c.request, c.registry.client.ID)
 	ctx := kvtest.WithUser(context.Background(), u.id)
 	store, fs := c.registry.store, c.registry.fs
 	m.working.Go(func() {
@@ -297,7 +297,7 @@ func (m *model) start(u *user, c *call) {
 // settle waits until every client is blocked, and records the finished requests
 // in the history.
 func (m *model) settle() (waiting bool) {
-	waiting = m.sim.Settle()
+	waiting = m.sim.RunUntilBlocked()
 	for _, u := range m.users {
 		if u.running == nil {
 			continue
@@ -325,7 +325,7 @@ func (m *model) end(u *user, a outcome) {
 	case a.err != nil:
 		how = a.err.Error()
 	}
-	m.sim.Note("user %d: %s: %s", u.id, c.request, how)
+	m.sim.Logf("user %d: %s: %s", u.id, c.request, how)
 	if c.unknown() {
 		switch {
 		case c.must || !m.faulty():
@@ -356,14 +356,14 @@ func (m *model) crash(i int) {
 func (m *model) passHours() {
 	s := m.sim
 	m.passed++
-	time.Sleep(2 * replicatest.Timeout) // let all requests finish, so that none is delayed by hours
+	time.Sleep(2 * kvtest.Timeout) // let all requests finish, so that none is delayed by hours
 	m.settle()
 	s.Calm()
 	d := 3 * time.Hour
 	if s.Chance(0.5) {
 		d = 5 * time.Hour
 	}
-	s.Note("%s pass", d)
+	s.Logf("%s pass", d)
 	time.Sleep(d)
 	for _, u := range m.users {
 		if s.Chance(0.5) {
@@ -381,13 +381,13 @@ func (m *model) passHours() {
 func (m *model) fail(format string, args ...any) {
 	if m.wrong == "" {
 		m.wrong = fmt.Sprintf(format, args...)
-		m.sim.Note("WRONG: %s", m.wrong)
+		m.sim.Logf("WRONG: %s", m.wrong)
 	}
 }
 
 // play runs one seed. It returns the first violation, or "", and the finished
 // model.
-func play(t *testing.T, seed uint64, plant func(m *model, s replica.Store) replica.Store, trace func(string, ...any)) (wrong string, m *model) {
+func play(t *testing.T, seed uint64, plant func(m *model, s kv.Store) kv.Store, trace func(string, ...any)) (wrong string, m *model) {
 	return playWith(t, seed, trace, func(m *model) {
 		if plant != nil {
 			m.plant = func(s kv.Store) kv.Store { return plant(m, s) }

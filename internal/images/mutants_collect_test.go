@@ -23,7 +23,7 @@ type (
 )
 
 // Read makes back-references from manifests look several days old.
-func (m oldUses) Read(ctx context.Context, g uint32, key string, offset, size uint64) (replica.Value, error) {
+func (m oldUses) Read(ctx context.Context, g uint32, key string, offset, size uint64) (kv.Value, error) {
 	v, err := m.Store.Read(ctx, g, key, offset, size)
 	if err != nil || !strings.HasPrefix(key, "users:") {
 		return v, err
@@ -63,7 +63,7 @@ func (m freshCondemned) Write(ctx context.Context, g uint32, key string, w kv.Wr
 }
 
 // Write delays review entries until after the next record is written.
-func (m notesLate) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+func (m notesLate) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	if w.Append && strings.HasPrefix(key, "review:") && !reviewing(ctx) {
 		return m.hold(g, key, w)
 	}
@@ -83,7 +83,7 @@ func (m noNewNotes) Write(ctx context.Context, g uint32, key string, w kv.Write)
 
 func (m awayIsNothing) Read(ctx context.Context, g uint32, key string, offset, size uint64) (kv.Value, error) {
 	v, err := m.Store.Read(ctx, g, key, offset, size)
-	if err != nil && reviewing(ctx) && !kv.IsBehindEnd(err) {
+	if err != nil && reviewing(ctx) && !kv.IsPastEnd(err) {
 		err = wire.ErrNotFound
 	}
 	return v, err

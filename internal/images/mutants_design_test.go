@@ -19,7 +19,7 @@ type (
 
 // Write makes a push assume that a blob exists because another push has added a
 // back-reference to it.
-func (m announcedIsIn) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+func (m announcedIsIn) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	if rec := written("blob:", key, w); db.Visible(rec) && m.stored(ctx, g, key) == nil {
 		announced := 0
 		format.EachListEntry(m.copies("users:@" + strings.TrimPrefix(key, "blob:"))[g], func(e format.ListEntry, _ []byte) {
@@ -35,7 +35,7 @@ func (m announcedIsIn) Write(ctx context.Context, g uint32, key string, w replic
 }
 
 // Write leaves content that is still being sent out of the trash list.
-func (m notSentYet) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+func (m notSentYet) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	sent := false
 	if strings.HasPrefix(key, "trash:") {
 		format.EachTrash(bytes.Join(w.Data, nil), func(e format.TrashEntry) { sent = e.Sent > 0 })
@@ -48,7 +48,7 @@ func (m notSentYet) Write(ctx context.Context, g uint32, key string, w replica.W
 
 // Write discards ballots, so that the last majority write to an immutable tag
 // wins.
-func (m swapAlone) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+func (m swapAlone) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	if strings.HasPrefix(key, "ballot:") {
 		return nil
 	}

@@ -37,7 +37,7 @@ func newMutant(m *model, s kv.Store) *mutant {
 }
 
 // hold delays a write until release is called.
-func (m *mutant) hold(g uint32, key string, w replica.Write) error {
+func (m *mutant) hold(g uint32, key string, w kv.Write) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	at := strconv.Itoa(int(g))
@@ -88,7 +88,7 @@ func (m *mutant) copies(key string) map[uint32][]byte {
 
 // written decodes the record in a write. It returns nil unless the write is of
 // a record whose name has the prefix.
-func written(prefix, key string, w replica.Write) *format.Record {
+func written(prefix, key string, w kv.Write) *format.Record {
 	if !strings.HasPrefix(key, prefix) || w.Append {
 		return nil
 	}
@@ -100,13 +100,13 @@ func written(prefix, key string, w replica.Write) *format.Record {
 }
 
 // instead returns w with its record replaced by rec.
-func instead(rec *format.Record, w replica.Write) replica.Write {
+func instead(rec *format.Record, w kv.Write) kv.Write {
 	w.Data, w.Timestamp = [][]byte{rec.Encode()}, rec.Timestamp
 	return w
 }
 
 // entries decodes the entries of an append to a list.
-func entries(w replica.Write) (list []format.ListEntry) {
+func entries(w kv.Write) (list []format.ListEntry) {
 	if w.Append {
 		format.EachListEntry(bytes.Join(w.Data, nil), func(e format.ListEntry, _ []byte) { list = append(list, e) })
 	}
@@ -114,7 +114,7 @@ func entries(w replica.Write) (list []format.ListEntry) {
 }
 
 // announces reports whether a write adds a back-reference within a repository.
-func announces(key string, w replica.Write) bool {
+func announces(key string, w kv.Write) bool {
 	return w.Append && strings.HasPrefix(key, "users:") && !strings.HasPrefix(key, "users:@")
 }
 
@@ -173,7 +173,7 @@ func (m tagFirst) Write(ctx context.Context, g uint32, key string, w kv.Write) e
 }
 
 // Write makes a push miss that its manifest was deleted while it set the tags.
-func (m lastLookMissing) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+func (m lastLookMissing) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	m.mu.Lock()
 	if rec := written("tag:", key, w); db.Visible(rec) {
 		m.looked = true
@@ -201,7 +201,7 @@ func (m lastLookMissing) Read(ctx context.Context, g uint32, key string, offset,
 }
 
 // Write makes a manifest's deletion give its tags' tombstones new timestamps.
-func (m newTombstones) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+func (m newTombstones) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	if rec := written("tag:", key, w); rec != nil && rec.State == format.StateTombstone && rec.Timestamp%format.Stamps == db.StepDeleted {
 		rec.Timestamp = rec.Mtime
 		w = instead(rec, w)
@@ -210,7 +210,7 @@ func (m newTombstones) Write(ctx context.Context, g uint32, key string, w replic
 }
 
 // Write deletes a manifest before its tags.
-func (m deletedFirst) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+func (m deletedFirst) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	if rec := written("manifest:", key, w); rec != nil && rec.State == format.StateDeleting {
 		rec.State, rec.Timestamp = format.StateDeleted, rec.Timestamp.Step(db.StepDeleted)
 		w = instead(rec, w)
@@ -219,7 +219,7 @@ func (m deletedFirst) Write(ctx context.Context, g uint32, key string, w replica
 }
 
 // Write skips rewriting a tag that already has the right value.
-func (m noRepetition) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+func (m noRepetition) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	if rec := written("tag:", key, w); db.Visible(rec) {
 		if base := m.stored(ctx, g, key); db.Visible(base) && bytes.Equal(base.Inline, rec.Inline) {
 			return nil
@@ -228,7 +228,7 @@ func (m noRepetition) Write(ctx context.Context, g uint32, key string, w replica
 	return m.Store.Write(ctx, g, key, w)
 }
 
-func (m oldRevival) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+func (m oldRevival) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	if rec := written("m", key, w); db.Visible(rec) { // a manifest or a link
 		if base := m.stored(ctx, g, key); db.Revivable(base) {
 			rec.Timestamp = base.Timestamp + 1
@@ -267,7 +267,7 @@ func (m noOwners) Read(ctx context.Context, g uint32, key string, offset, size u
 
 // Write drops some replies to upload parts. Referenced content then ends up in
 // the trash, where only its owners list protects it.
-func (m noOwners) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+func (m noOwners) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	err := m.Store.Write(ctx, g, key, w)
 	if rec := written("upload:", key, w); err == nil && m.faulty && rec != nil && rec.State == format.StateOpen && w.Timestamp/format.Stamps%2 == 0 {
 		return context.DeadlineExceeded
@@ -275,9 +275,9 @@ func (m noOwners) Write(ctx context.Context, g uint32, key string, w replica.Wri
 	return err
 }
 
-func (m oneGroupRead) Read(ctx context.Context, _ uint32, key string, offset, size uint64) (v replica.Value, err error) {
+func (m oneGroupRead) Read(ctx context.Context, _ uint32, key string, offset, size uint64) (v kv.Value, err error) {
 	for _, g := range m.Groups() { // use the first group that has data
-		if v, err = m.Store.Read(ctx, g, key, offset, size); err == nil || replica.IsNotFound(err) || replica.IsBehindEnd(err) {
+		if v, err = m.Store.Read(ctx, g, key, offset, size); err == nil || kv.IsNotFound(err) || kv.IsPastEnd(err) {
 			break
 		}
 	}
@@ -318,7 +318,7 @@ func TestModelFindsPlantedBugs(t *testing.T) {
 	bugs := []struct {
 		name  string
 		first uint64 // a seed that once found the bug; the search starts there
-		plant func(*mutant) replica.Store
+		plant func(*mutant) kv.Store
 	}{
 		{"users are written after the record", 59, func(m *mutant) kv.Store { return usersLate{m} }},
 		{"what is named is read before its user is written", 59, func(m *mutant) kv.Store { return readFirst{m} }},

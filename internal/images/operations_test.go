@@ -67,7 +67,7 @@ func (q request) String() string {
 type kind struct {
 	name string
 	// do executes the request. It runs in its own goroutine.
-	do func(ctx context.Context, m *model, s *images.Store, fs *store.Store, c *call) (any, error)
+	do func(ctx context.Context, m *model, s *images.Store, fs *store.Records, c *call) (any, error)
 	// enter checks the response, or registers a check for the end of the run.
 	enter func(m *model, c *call)
 }
@@ -99,7 +99,7 @@ var (
 func init() {
 	for _, k := range []struct {
 		kind  *kind
-		do    func(ctx context.Context, m *model, s *images.Store, fs *store.Store, c *call) (any, error)
+		do    func(ctx context.Context, m *model, s *images.Store, fs *store.Records, c *call) (any, error)
 		enter func(m *model, c *call)
 	}{
 		{pushBlob, doPutBlob, enterBlobWritten},
@@ -265,9 +265,9 @@ func refused(err error) bool {
 		missing *images.MissingError
 		offset  *images.OffsetError
 		used    *images.InUseError
-		quorum  *quorum.QuorumError
+		failed  *quorum.Error
 	)
-	if errors.As(err, &quorum) { // the request's writes may have been applied
+	if errors.As(err, &failed) { // the request's writes may have been applied
 		return false
 	}
 	for _, e := range []error{images.ErrNameUnknown, images.ErrBlobUnknown, images.ErrManifestUnknown, images.ErrTagUnknown, images.ErrUploadUnknown, images.ErrPrecondition, images.ErrTooLate, images.ErrNotDeleted, db.ErrDenied, gc.ErrPushInProgress} {
@@ -278,12 +278,12 @@ func refused(err error) bool {
 	return errors.As(err, &missing) || errors.As(err, &offset) || errors.As(err, &used)
 }
 
-func doPutBlob(ctx context.Context, _ *model, s *images.Store, _ *store.Store, c *call) (any, error) {
+func doPutBlob(ctx context.Context, _ *model, s *images.Store, _ *store.Records, c *call) (any, error) {
 	_, err := s.PutBlob(ctx, c.repo, bytes.NewReader(c.layer.bytes), c.layer.digest, "")
 	return nil, err
 }
 
-func doMount(ctx context.Context, _ *model, s *images.Store, _ *store.Store, c *call) (any, error) {
+func doMount(ctx context.Context, _ *model, s *images.Store, _ *store.Records, c *call) (any, error) {
 	_, err := s.Mount(ctx, c.repo, c.from, c.layer.digest, "")
 	return nil, err
 }
@@ -303,15 +303,15 @@ func readAll(ctx context.Context, s *images.Store, repo string, d digest.Digest)
 	return content, errors.Join(err, r.Close())
 }
 
-func doGetBlob(ctx context.Context, _ *model, s *images.Store, _ *store.Store, c *call) (any, error) {
+func doGetBlob(ctx context.Context, _ *model, s *images.Store, _ *store.Records, c *call) (any, error) {
 	return readAll(ctx, s, c.repo, c.layer.digest)
 }
 
-func doDeleteBlob(ctx context.Context, _ *model, s *images.Store, _ *store.Store, c *call) (any, error) {
+func doDeleteBlob(ctx context.Context, _ *model, s *images.Store, _ *store.Records, c *call) (any, error) {
 	return nil, s.DeleteBlob(ctx, c.repo, c.layer.digest)
 }
 
-func doPutManifest(ctx context.Context, _ *model, s *images.Store, _ *store.Store, c *call) (any, error) {
+func doPutManifest(ctx context.Context, _ *model, s *images.Store, _ *store.Records, c *call) (any, error) {
 	_, err := s.PutManifest(ctx, c.repo, images.PutManifest{Content: c.artifact.bytes, Tags: slices.Clone(c.tags)})
 	return nil, err
 }
@@ -324,12 +324,12 @@ type pulled struct {
 }
 
 // doPull reads a manifest and everything it references.
-func doPull(ctx context.Context, _ *model, s *images.Store, _ *store.Store, c *call) (any, error) {
+func doPull(ctx context.Context, _ *model, s *images.Store, _ *store.Records, c *call) (any, error) {
 	got, err := s.Manifest(ctx, c.repo, c.artifact.digest)
 	return pullRest(ctx, s, c.repo, got, err)
 }
 
-func doPullTag(ctx context.Context, _ *model, s *images.Store, _ *store.Store, c *call) (any, error) {
+func doPullTag(ctx context.Context, _ *model, s *images.Store, _ *store.Records, c *call) (any, error) {
 	got, err := s.Tagged(ctx, c.repo, c.tags[0])
 	return pullRest(ctx, s, c.repo, got, err)
 }
@@ -377,15 +377,15 @@ func pullRest(ctx context.Context, s *images.Store, repo string, got *db.Manifes
 	return p, nil
 }
 
-func doDeleteManifest(ctx context.Context, _ *model, s *images.Store, _ *store.Store, c *call) (any, error) {
+func doDeleteManifest(ctx context.Context, _ *model, s *images.Store, _ *store.Records, c *call) (any, error) {
 	return nil, s.DeleteManifest(ctx, c.repo, c.artifact.digest, "")
 }
 
-func doDeleteTag(ctx context.Context, _ *model, s *images.Store, _ *store.Store, c *call) (any, error) {
+func doDeleteTag(ctx context.Context, _ *model, s *images.Store, _ *store.Records, c *call) (any, error) {
 	return nil, s.DeleteTag(ctx, c.repo, c.tags[0], "")
 }
 
-func doListTags(ctx context.Context, _ *model, s *images.Store, _ *store.Store, c *call) (any, error) {
+func doListTags(ctx context.Context, _ *model, s *images.Store, _ *store.Records, c *call) (any, error) {
 	tags, _, err := s.Tags(ctx, c.repo, "", 100)
 	if errors.Is(err, images.ErrNameUnknown) {
 		err = nil
@@ -393,7 +393,7 @@ func doListTags(ctx context.Context, _ *model, s *images.Store, _ *store.Store, 
 	return tags, err
 }
 
-func doListReferrers(ctx context.Context, _ *model, s *images.Store, _ *store.Store, c *call) (any, error) {
+func doListReferrers(ctx context.Context, _ *model, s *images.Store, _ *store.Records, c *call) (any, error) {
 	found, _, err := s.Referrers(ctx, c.repo, c.artifact.digest, "", "", 100)
 	var digests []digest.Digest
 	for _, x := range found {
@@ -402,29 +402,29 @@ func doListReferrers(ctx context.Context, _ *model, s *images.Store, _ *store.St
 	return digests, err
 }
 
-func doListCatalog(ctx context.Context, _ *model, s *images.Store, _ *store.Store, _ *call) (any, error) {
+func doListCatalog(ctx context.Context, _ *model, s *images.Store, _ *store.Records, _ *call) (any, error) {
 	repos, _, err := s.Repositories(ctx, "", 100)
 	return repos, err
 }
 
-func doAppend(ctx context.Context, _ *model, s *images.Store, _ *store.Store, c *call) (any, error) {
+func doAppend(ctx context.Context, _ *model, s *images.Store, _ *store.Records, c *call) (any, error) {
 	return s.Append(ctx, c.repo, c.session.id, c.at, "", bytes.NewReader(c.layer.bytes[c.at:c.to]))
 }
 
-func doAskUpload(ctx context.Context, _ *model, s *images.Store, _ *store.Store, c *call) (any, error) {
+func doAskUpload(ctx context.Context, _ *model, s *images.Store, _ *store.Records, c *call) (any, error) {
 	return s.Upload(ctx, c.repo, c.session.id)
 }
 
-func doFinish(ctx context.Context, _ *model, s *images.Store, _ *store.Store, c *call) (any, error) {
+func doFinish(ctx context.Context, _ *model, s *images.Store, _ *store.Records, c *call) (any, error) {
 	_, err := s.Finish(ctx, c.repo, c.session.id, c.at, bytes.NewReader(c.layer.bytes[c.at:c.to]), c.layer.digest, "")
 	return nil, err
 }
 
-func doCancel(ctx context.Context, _ *model, s *images.Store, _ *store.Store, c *call) (any, error) {
+func doCancel(ctx context.Context, _ *model, s *images.Store, _ *store.Records, c *call) (any, error) {
 	return nil, s.CancelUpload(ctx, c.repo, c.session.id)
 }
 
-func doEmptyTrash(ctx context.Context, _ *model, _ *images.Store, fs *store.Store, _ *call) (any, error) {
+func doEmptyTrash(ctx context.Context, _ *model, _ *images.Store, fs *store.Records, _ *call) (any, error) {
 	return fs.EmptyTrash(ctx)
 }
 
@@ -433,6 +433,6 @@ type reviewKey struct{}
 // reviewing reports whether ctx belongs to garbage collection.
 func reviewing(ctx context.Context) bool { return ctx.Value(reviewKey{}) != nil }
 
-func doReview(ctx context.Context, _ *model, s *images.Store, _ *store.Store, _ *call) (any, error) {
+func doReview(ctx context.Context, _ *model, s *images.Store, _ *store.Records, _ *call) (any, error) {
 	return gc.New(s, gc.Options{}).Run(context.WithValue(ctx, reviewKey{}, true), gc.RunOptions{})
 }

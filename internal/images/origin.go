@@ -48,7 +48,7 @@ func (s *Store) CheckOrigin(ctx context.Context) error {
 		}
 		next := &format.Record{State: format.StateFile, Mtime: ts, Name: db.OriginKey, Inline: []byte(s.opt.Origin)}
 		if have != "" {
-			next.Attrs = map[string][]byte{db.AttrFormer: []byte(have)}
+			next.Attrs = map[string][]byte{db.AttrLegacyUpstream: []byte(have)}
 		}
 		return s.records.Replace(ctx, next, rec)
 	})
@@ -56,29 +56,29 @@ func (s *Store) CheckOrigin(ctx context.Context) error {
 	return err
 }
 
-// Former describes the legacy upstream: the registry that this storage mirrored
+// LegacyUpstream describes the legacy upstream: the registry that this storage mirrored
 // before it accepted pushes.
-type Former struct {
+type LegacyUpstream struct {
 	Origin string    // Options.Origin at that time; "" if the storage was never a mirror
 	Until  time.Time // older content comes from Origin
 }
 
-// Former returns the legacy upstream of the storage.
-func (s *Store) Former(ctx context.Context) (Former, error) {
-	if f := s.former.Load(); f != nil {
+// LegacyUpstream returns the legacy upstream of the storage.
+func (s *Store) LegacyUpstream(ctx context.Context) (LegacyUpstream, error) {
+	if f := s.legacy.Load(); f != nil {
 		return *f, nil
 	}
 	rec, err := s.records.Read(ctx, db.OriginKey)
 	if err != nil {
-		return Former{}, err
+		return LegacyUpstream{}, err
 	}
-	f := Former{}
+	f := LegacyUpstream{}
 	if db.Visible(rec) {
-		f = Former{Origin: string(rec.Attrs[db.AttrFormer]), Until: rec.Mtime.Time()}
+		f = LegacyUpstream{Origin: string(rec.Attrs[db.AttrLegacyUpstream]), Until: rec.Mtime.Time()}
 		if len(rec.Inline) > 0 { // nothing has been pushed yet
-			return Former{Origin: string(rec.Inline), Until: s.records.Now().Time()}, nil
+			return LegacyUpstream{Origin: string(rec.Inline), Until: s.records.Now().Time()}, nil
 		}
 	}
-	s.former.Store(&f)
+	s.legacy.Store(&f)
 	return f, nil
 }

@@ -22,7 +22,7 @@ import (
 var auditQuota = &kind{name: "audit quota"}
 
 func init() {
-	auditQuota.do = func(ctx context.Context, _ *model, s *images.Store, _ *store.Store, c *call) (any, error) {
+	auditQuota.do = func(ctx context.Context, _ *model, s *images.Store, _ *store.Records, c *call) (any, error) {
 		scope := &s.DB().Rules().Scopes(c.repo)[0]
 		if err := s.DB().OpenLedger(ctx, scope); err != nil {
 			return nil, err
@@ -88,7 +88,7 @@ func (m *model) judgeRules() {
 		}
 	}
 	m.sim.Calm()
-	time.Sleep(db.ClaimLife + time.Hour)
+	time.Sleep(db.ClaimTTL + time.Hour)
 	for _, repo := range m.repos {
 		if m.wrong != "" {
 			return
@@ -131,7 +131,7 @@ func (m *model) judgeImmutable(repo, tag string) {
 }
 
 // playRules runs one seed with policies and undeletes.
-func playRules(t *testing.T, seed uint64, plant func(*mutant) replica.Store, trace func(string, ...any)) (wrong string, m *model) {
+func playRules(t *testing.T, seed uint64, plant func(*mutant) kv.Store, trace func(string, ...any)) (wrong string, m *model) {
 	return playWith(t, seed, trace, func(m *model) {
 		m.rule(seed)
 		if seed%3 == 0 {
@@ -159,7 +159,7 @@ func TestModelRules(t *testing.T) {
 type noClaims struct{ *mutant }
 
 // Write hides quota claims from other clients.
-func (m noClaims) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+func (m noClaims) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	if w.Append && strings.HasPrefix(key, "ledger:") {
 		return nil
 	}
@@ -178,7 +178,7 @@ func TestModelFindsUnclaimedQuota(t *testing.T) {
 
 // playRace runs one seed in which clients concurrently read an immutable tag
 // and set it to either of two existing manifests.
-func playRace(t *testing.T, seed uint64, plant func(*mutant) replica.Store) (wrong string, m *model) {
+func playRace(t *testing.T, seed uint64, plant func(*mutant) kv.Store) (wrong string, m *model) {
 	return playWith(t, seed, nil, func(m *model) {
 		m.rules = &policy.Rules{Immutable: []policy.Immutable{{Name: "fixed", Repositories: policy.Patterns{"**"}, Tags: policy.Patterns{"t"}}}}
 		m.goods = goods{repos: []string{"a"}, tags: []string{"t"}}
@@ -214,7 +214,7 @@ func TestModelOfAnImmutableTag(t *testing.T) {
 		}
 	}
 	for seed := uint64(8570); seed < 15000; seed++ { // with the mutant that discards ballots
-		if wrong, _ := playRace(t, seed, func(m *mutant) replica.Store { return swapAlone{m} }); wrong != "" {
+		if wrong, _ := playRace(t, seed, func(m *mutant) kv.Store { return swapAlone{m} }); wrong != "" {
 			t.Logf("seed %d: %s", seed, wrong)
 			return
 		}

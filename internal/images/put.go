@@ -215,7 +215,7 @@ func (p *put) checkTags(records []*format.Record) ([]*db.Tag, error) {
 		}
 		p.store.db.WarnOfOldRegistry(t)
 		if t.Record != nil && t.Digest != p.Digest {
-			if err := p.store.records.Follow(t.Record.Timestamp, t.Record.Name); err != nil {
+			if err := p.store.records.Observe(t.Record.Timestamp, t.Record.Name); err != nil {
 				return nil, err // its timestamp is in the future
 			}
 		}
@@ -245,7 +245,7 @@ func (p *put) nextVersion(ctx context.Context, ts format.Timestamp, old *format.
 	case old != nil && p.restore != nil:
 		ts = old.Timestamp.Next() // a later deletion wins, whenever this arrives
 	case old != nil && old.Timestamp >= ts:
-		return nil, cmp.Or(p.store.records.Follow(old.Timestamp, old.Name), db.ErrConflict)
+		return nil, cmp.Or(p.store.records.Observe(old.Timestamp, old.Name), db.ErrConflict)
 	}
 	rec := &format.Record{State: format.StateFile, Timestamp: ts, Mtime: ts, Name: p.key}
 	if p.restore != nil {
@@ -343,11 +343,11 @@ func (p *put) entry(c tagChange) format.ListEntry {
 	}
 	switch {
 	case c.tag.Digest == p.Digest:
-		e.Note = db.TagNote(c.tag.Set)
+		e.Value = db.TagEntryValue(c.tag.Set)
 	case p.restore != nil && c.tag.Digest == "":
-		e.Note = db.TagNote(c.tag.SetBefore(p.Digest))
+		e.Value = db.TagEntryValue(c.tag.SetBefore(p.Digest))
 	case p.conditional():
-		e.Note = db.TagNote(c.rec.Mtime.Time())
+		e.Value = db.TagEntryValue(c.rec.Mtime.Time())
 	}
 	return e
 }
@@ -368,13 +368,13 @@ func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag
 	// because its writer may have crashed.
 	if !catalogued && !p.isListed(db.ManifestsList(p.repository), name, rec.Timestamp) {
 		e := format.Add(name, rec.Timestamp)
-		e.Size, e.Note = uint64(len(p.Content)), artifact
+		e.Size, e.Value = uint64(len(p.Content)), artifact
 		add(db.ManifestsList(p.repository), e)
 	}
 	named := len(lists) > 0
 	if subject := p.doc.Subject; subject != "" && !p.isListed(db.ReferrersList(p.repository, subject), name, rec.Timestamp) {
 		e := format.Add(name, rec.Timestamp)
-		e.Note = artifact
+		e.Value = artifact
 		add(db.ReferrersList(p.repository, subject), e)
 	}
 	var names []format.ListEntry

@@ -27,7 +27,7 @@ import (
 // This file has minimal reproductions of the bugs that the model has found.
 
 // storeAt returns a registry whose clock is offset by ahead.
-func storeAt(t *testing.T, groups replica.Store, ahead time.Duration) *images.Store {
+func storeAt(t *testing.T, groups kv.Store, ahead time.Duration) *images.Store {
 	now := func() time.Time { return time.Now().Add(ahead) }
 	records, err := store.New(groups, store.Options{Now: now})
 	require.NoError(t, err)

@@ -77,7 +77,7 @@ func TestRemoveRepository(t *testing.T) {
 		imagestest.RequireComplete(t, a.Store, "s", elsewhere)
 		require.Zero(t, a.Keys("removed:"))
 		blobs := 0
-		for d := range a.Alive("blob:") {
+		for d := range a.Existing("blob:") {
 			blobs++
 			imagestest.ReadBlob(t, a.Store, "s", digest.Digest(d))
 		}

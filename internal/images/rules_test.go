@@ -69,7 +69,7 @@ func TestImmutableTagStays(t *testing.T) {
 // one value wins, and a value that was read never changes.
 func TestRaceForAnImmutableTag(t *testing.T) {
 	for seed := range uint64(6) { // every combination of registry count and loss rate
-		groups := replicatest.NewMem(1, 2, 3)
+		groups := kvtest.NewMem(1, 2, 3)
 		var stores []*images.Store
 		for range []int{2, 10}[seed%2] {
 			stores = append(stores, imagestest.NewStore(t, groups, db.Options{Rules: imagestest.Releases}))
@@ -184,8 +184,8 @@ func TestLosersOfAnImmutableTag(t *testing.T) {
 	a.Advance(8 * imagestest.Day)
 	require.Contains(t, a.Retain(), digest.FromBytes(late).String())
 	a.Pass(imagestest.Long)
-	require.ElementsMatch(t, []string{"r@" + string(winner.Digest), "r@" + string(second.Digest)}, slices.Collect(a.Alive("manifest:")))
-	require.Len(t, slices.Collect(a.Alive("blob:")), 3)
+	require.ElementsMatch(t, []string{"r@" + string(winner.Digest), "r@" + string(second.Digest)}, slices.Collect(a.Existing("manifest:")))
+	require.Len(t, slices.Collect(a.Existing("blob:")), 3)
 }
 
 // If a manifest is deleted while an immutable tag is being set to it, one of

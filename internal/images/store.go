@@ -37,10 +37,10 @@ type (
 type Store struct {
 	db      *db.DB
 	opt     *Options
-	records *store.Store
+	records *store.Records
 
 	originKnown atomic.Bool
-	former      atomic.Pointer[Former]
+	legacy      atomic.Pointer[LegacyUpstream]
 	pulls       pulls
 	targets     memory[digest.Digest]    // the last known manifest of each tag, by tag key
 	links       memory[bool]             // links that were seen to exist, by link key
@@ -49,7 +49,7 @@ type Store struct {
 
 // New returns a Store on top of records, which must stay open while the Store
 // is in use. It does no I/O.
-func New(records *store.Store, opt Options) (*Store, error) {
+func New(records *store.Records, opt Options) (*Store, error) {
 	d, err := db.New(records, opt)
 	if err != nil {
 		return nil, err

@@ -55,7 +55,7 @@ func (s *Store) DeleteTag(ctx context.Context, repository, tag, by string, only 
 		if len(only) > 0 && !t.Matches(only) {
 			return fmt.Errorf("%s:%s: %w: it points to %s", repository, tag, ErrPrecondition, t.Digest)
 		}
-		if err := s.records.Follow(t.Record.Timestamp, t.Record.Name); err != nil {
+		if err := s.records.Observe(t.Record.Timestamp, t.Record.Name); err != nil {
 			return err
 		}
 		if err := s.db.CheckDeletable(repository, tag); err != nil {

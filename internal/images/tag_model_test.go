@@ -18,7 +18,7 @@ import (
 var deleteAnyTag = &kind{name: "delete any tag"}
 
 func init() {
-	deleteAnyTag.do = func(ctx context.Context, _ *model, s *images.Store, _ *store.Store, c *call) (any, error) {
+	deleteAnyTag.do = func(ctx context.Context, _ *model, s *images.Store, _ *store.Records, c *call) (any, error) {
 		return nil, s.DeleteTag(ctx, c.repo, c.tags[0], "", digest.Digest("*"))
 	}
 	deleteAnyTag.enter = enterDeleteTag
@@ -26,7 +26,7 @@ func init() {
 
 // playTag runs one seed in which clients push and delete the same tag. All of
 // its images already exist.
-func playTag(t *testing.T, seed uint64, plant func(*mutant) replica.Store) (wrong string, m *model) {
+func playTag(t *testing.T, seed uint64, plant func(*mutant) kv.Store) (wrong string, m *model) {
 	return playWith(t, seed, nil, func(m *model) {
 		m.goods = goods{repos: []string{"a"}, tags: []string{"t"}}
 		m.need(allArtifacts[0])

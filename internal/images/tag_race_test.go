@@ -61,7 +61,7 @@ func raceForTag(t *testing.T, seed uint64) {
 				}
 			}()
 		}
-		for waiting := sim.Settle(); waiting || running.Load() > 0; waiting = sim.Settle() {
+		for waiting := sim.RunUntilBlocked(); waiting || running.Load() > 0; waiting = sim.RunUntilBlocked() {
 			if waiting {
 				sim.Step()
 			} else {

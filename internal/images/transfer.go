@@ -53,7 +53,7 @@ func IsLost(err error) bool { return quorum.LostEverywhere(err) }
 // IsUnavailable reports whether an error means that too few groups answered or
 // accepted a write. A retry may help.
 func IsUnavailable(err error) bool {
-	var q *quorum.QuorumError
+	var q *quorum.Error
 	return errors.As(err, &q) && !IsLost(err)
 }
 

@@ -31,27 +31,27 @@ var (
 )
 
 func init() {
-	undo := func(want func(c *call) images.Undelete) func(context.Context, *model, *images.Store, *store.Store, *call) (any, error) {
-		return func(ctx context.Context, _ *model, s *images.Store, _ *store.Store, c *call) (any, error) {
+	undo := func(want func(c *call) images.Undelete) func(context.Context, *model, *images.Store, *store.Records, *call) (any, error) {
+		return func(ctx context.Context, _ *model, s *images.Store, _ *store.Records, c *call) (any, error) {
 			return s.Undelete(ctx, want(c))
 		}
 	}
 	undeleteManifest.do = undo(func(c *call) images.Undelete { return images.Undelete{Repository: c.repo, Digest: c.artifact.digest} })
 	undeleteTag.do = undo(func(c *call) images.Undelete { return images.Undelete{Repository: c.repo, Tag: c.tags[0]} })
 	undeleteAll.do = undo(func(c *call) images.Undelete { return images.Undelete{Repository: c.repo} })
-	removeAll.do = func(ctx context.Context, _ *model, s *images.Store, _ *store.Store, c *call) (any, error) {
+	removeAll.do = func(ctx context.Context, _ *model, s *images.Store, _ *store.Records, c *call) (any, error) {
 		return s.RemoveRepository(ctx, images.RemoveRepository{Repository: c.repo})
 	}
-	purgeManifest.do = func(ctx context.Context, _ *model, s *images.Store, _ *store.Store, c *call) (any, error) {
+	purgeManifest.do = func(ctx context.Context, _ *model, s *images.Store, _ *store.Records, c *call) (any, error) {
 		return gc.New(s, gc.Options{}).Purge(ctx, gc.Purge{Repository: c.repo, Digest: c.artifact.digest})
 	}
-	purgeBlob.do = func(ctx context.Context, _ *model, s *images.Store, _ *store.Store, c *call) (any, error) {
+	purgeBlob.do = func(ctx context.Context, _ *model, s *images.Store, _ *store.Records, c *call) (any, error) {
 		return gc.New(s, gc.Options{}).Purge(ctx, gc.Purge{Repository: c.repo, Digest: c.layer.digest})
 	}
 	undeleteManifest.enter, undeleteTag.enter, undeleteAll.enter = enterUndelete, enterUndelete, enterUndelete
 	removeAll.enter = enterRemoveAll
 	purgeManifest.enter, purgeBlob.enter = enterPurge, enterPurge
-	reviewNow.do = func(ctx context.Context, _ *model, s *images.Store, _ *store.Store, _ *call) (any, error) {
+	reviewNow.do = func(ctx context.Context, _ *model, s *images.Store, _ *store.Records, _ *call) (any, error) {
 		return gc.New(s, gc.Options{}).Run(context.WithValue(ctx, reviewKey{}, true), gc.RunOptions{Now: true})
 	}
 	reviewNow.enter = enterReviewNow
@@ -100,7 +100,7 @@ func (m *model) asIf(c *call, q request, maybe bool) {
 	o := *c
 	o.request = q
 	if maybe && !o.unknown() {
-		o.err = replicatest.ErrKilled // marks the outcome as unknown
+		o.err = kvtest.ErrKilled // marks the outcome as unknown
 	}
 	m.calls = append(m.calls, &o)
 }
@@ -243,7 +243,7 @@ func enterReviewNow(m *model, c *call) {
 }
 
 // playUndelete runs one seed with operator requests.
-func playUndelete(t *testing.T, seed uint64, plant func(*mutant) replica.Store, trace func(string, ...any)) (wrong string, m *model) {
+func playUndelete(t *testing.T, seed uint64, plant func(*mutant) kv.Store, trace func(string, ...any)) (wrong string, m *model) {
 	return playWith(t, seed, trace, func(m *model) {
 		m.operate(seed)
 		if plant != nil {
@@ -270,7 +270,7 @@ type (
 )
 
 // Write discards the content of a deleted manifest.
-func (m forgotten) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+func (m forgotten) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	if rec := written("manifest:", key, w); rec != nil && rec.State == format.StateDeleted {
 		rec.State, rec.Inline = format.StateTombstone, nil
 		w = instead(rec, w)
@@ -279,7 +279,7 @@ func (m forgotten) Write(ctx context.Context, g uint32, key string, w replica.Wr
 }
 
 // Write drops tag tombstones, so that deletions leave dangling tags.
-func (m noTombstones) Write(ctx context.Context, g uint32, key string, w replica.Write) error {
+func (m noTombstones) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	if rec := written("tag:", key, w); rec != nil && rec.State == format.StateTombstone {
 		return nil
 	}

@@ -60,7 +60,7 @@ func newLogins(c *config.Config, log *slog.Logger) (l logins, err error) {
 
 // tokens returns the token store. A token is valid only if it belongs to a
 // robot account or to a user who still exists.
-func (l *logins) tokens(s *config.Settings, records *store.Store, log *slog.Logger) *tokens.Store {
+func (l *logins) tokens(s *config.Settings, records *store.Records, log *slog.Logger) *tokens.Store {
 	exists := func(ctx context.Context, id access.Identity) error {
 		for _, source := range l.sources {
 			if err := source.Check(ctx, id); !errors.Is(err, access.ErrUnknown) {

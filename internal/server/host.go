@@ -30,7 +30,7 @@ type host struct {
 	api        http.Handler
 	signIn     http.Handler // nil without OIDC issuers
 	compatible check
-	records    *store.Store
+	records    *store.Records
 	store      *images.Store
 	collector  *gc.Collector
 	tokens     *tokens.Store
@@ -129,7 +129,7 @@ func newHost(ctx context.Context, s *config.Settings, parts hostParts, opened *b
 
 // openMirror returns the store that the API serves: the image store itself, or
 // a pull-through cache on top of it.
-func (h *host) openMirror(c *config.Config, parts hostParts, opened *backend.Storage, log *slog.Logger) (api.Store, error) {
+func (h *host) openMirror(c *config.Config, parts hostParts, opened *backend.Storage, log *slog.Logger) (api.ImageStore, error) {
 	if c.Proxy.RemoteURL != "" {
 		m, err := mirror.New(h.store, mirrorOptions(c, log))
 		if err != nil {
@@ -228,10 +228,10 @@ func (h *host) close() {
 
 // readInline returns a function that returns the content of a small record, or
 // nil if it does not exist.
-func readInline(records *store.Store) func(ctx context.Context, name string) ([]byte, error) {
+func readInline(records *store.Records) func(ctx context.Context, name string) ([]byte, error) {
 	return func(ctx context.Context, name string) ([]byte, error) {
 		rec, err := records.Read(ctx, name)
-		if err != nil || rec == nil || !rec.Alive() {
+		if err != nil || rec == nil || !rec.Exists() {
 			return nil, err
 		}
 		return rec.Inline, nil

@@ -32,7 +32,7 @@ const (
 // The states of a group.
 const (
 	groupUp          = "up"
-	groupAway        = "away"
+	groupUnreachable = "away"
 	groupReadOnly    = "read-only"
 	groupFull        = "full"
 	groupBackfilling = "backfilling" // accepts writes, but is not part of the read quorum
@@ -144,7 +144,7 @@ func (r *readiness) condition(ctx context.Context) Condition {
 			g.State = state
 			c.Reasons = append(c.Reasons, fmt.Sprintf("group %d %s", p.Group, reason))
 		}
-		if p.Gaps.Nodes > 0 {
+		if p.Outage.Nodes > 0 {
 			problem(groupPartial, "has a node that is unreachable or has a different disk")
 		}
 		if g.backfilling {
@@ -152,9 +152,9 @@ func (r *readiness) condition(ctx context.Context) Condition {
 		}
 		switch {
 		case p.Err != nil && r.cluster != nil:
-			g.State = groupAway
+			g.State = groupUnreachable
 		case p.Err != nil:
-			problem(groupAway, "does not answer")
+			problem(groupUnreachable, "does not answer")
 		case slices.Contains(readOnly, p.Group):
 			problem(groupReadOnly, "is read-only, as after a disk error")
 		case slices.Contains(full, p.Group):
@@ -229,7 +229,7 @@ func (r *readiness) numbers() metrics.Health {
 	h := metrics.Health{Ready: c.Status != statusUnavailable && !c.noQuorum, Degraded: c.Status == statusDegraded}
 	for _, g := range c.Groups {
 		h.Groups = append(h.Groups, metrics.GroupHealth{
-			Group: g.Group, Up: g.State != groupAway, Full: g.State == groupFull, ReadOnly: g.State == groupReadOnly, Backfilling: g.backfilling,
+			Group: g.Group, Up: g.State != groupUnreachable, Full: g.State == groupFull, ReadOnly: g.State == groupReadOnly, Backfilling: g.backfilling,
 		})
 	}
 	return h

@@ -75,7 +75,7 @@ func newSignIn(c *config.Config, parts hostParts, a *access.Authorizer, stored *
 // issuerMemory caches the metadata of OIDC issuers in the storage, so that it
 // survives a restart.
 type issuerMemory struct {
-	records  *store.Store
+	records  *store.Records
 	readOnly bool
 }
 

@@ -28,7 +28,7 @@ type ContentWriter struct {
 	// Sum, if set before the first write, hashes every byte written.
 	Sum hash.Hash
 
-	store  *Store
+	store  *Records
 	name   string          // name of the record that will reference the content
 	ctx    context.Context // cancels waiting for memory
 	slot   chan struct{}
@@ -97,7 +97,7 @@ const (
 
 // CheckWriter returns an error if a writer that started at begun is so old that its
 // chunks might be garbage collected before a record references them.
-func (s *Store) CheckWriter(begun time.Time) error {
+func (s *Records) CheckWriter(begun time.Time) error {
 	if s.opt.Now().Sub(begun) > maxWriting {
 		return errTooLong
 	}
@@ -106,7 +106,7 @@ func (s *Store) CheckWriter(begun time.Time) error {
 
 // NewWriter returns a writer of new content for the named record. Canceling ctx
 // interrupts waiting for memory.
-func (s *Store) NewWriter(ctx context.Context, name string) *ContentWriter {
+func (s *Records) NewWriter(ctx context.Context, name string) *ContentWriter {
 	return &ContentWriter{
 		store: s, name: name, ctx: ctx, begun: s.opt.Now(),
 		slot:   make(chan struct{}, s.opt.ChunksInFlight),
@@ -117,10 +117,10 @@ func (s *Store) NewWriter(ctx context.Context, name string) *ContentWriter {
 }
 
 // maxChunk returns Options.ChunkSize, rounded down to a multiple of the block size.
-func (s *Store) maxChunk() int { return s.opt.ChunkSize / format.BlockSize * format.BlockSize }
+func (s *Records) maxChunk() int { return s.opt.ChunkSize / format.BlockSize * format.BlockSize }
 
 // ResumeWriter returns a writer that appends to the content of rec.
-func (s *Store) ResumeWriter(ctx context.Context, rec *format.Record) *ContentWriter {
+func (s *Records) ResumeWriter(ctx context.Context, rec *format.Record) *ContentWriter {
 	w := s.NewWriter(ctx, rec.Name)
 	if rec.Content.ID != (format.ContentID{}) {
 		w.base = format.Content{ID: rec.Content.ID, Extents: slices.Clone(rec.Content.Extents)}

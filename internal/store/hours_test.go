@@ -43,7 +43,7 @@ func TestHours(t *testing.T) {
 
 	mem.SetDown(3, true)
 	_, err = found(3, 1000, 2000)
-	require.ErrorIs(t, err, quorum.ErrNotEverywhere)
+	require.ErrorIs(t, err, quorum.ErrGroupUnavailable)
 	got, err = found(2, 1000, 2000)
 	require.NoError(t, err)
 	require.Equal(t, []int64{1000, 1127, 1500, 1999}, got)

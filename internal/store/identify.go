@@ -30,7 +30,7 @@ type Name struct {
 
 // Identify reads enough of a record to reconstruct its key. It returns ErrForeign if the
 // key does not hash to the record's ID, and format.ErrDamaged if the key is unreadable.
-func Identify(ctx context.Context, s kv.Scanner, group uint32, f kv.Found) (n Name, err error) {
+func Identify(ctx context.Context, s kv.Scanner, group uint32, f kv.RecordInfo) (n Name, err error) {
 	switch f.Kind() {
 	case format.RecordFile, format.RecordUnlisted:
 		err = ReadID(ctx, s, group, f.ID, kv.MaxRecord, func(b []byte) error {
@@ -115,7 +115,7 @@ func ReadID(ctx context.Context, s kv.Scanner, group uint32, id wire.ID, size ui
 	return f(v.Data)
 }
 
-func identifyChunk(ctx context.Context, s kv.Scanner, group uint32, f kv.Found) (n Name, err error) {
+func identifyChunk(ctx context.Context, s kv.Scanner, group uint32, f kv.RecordInfo) (n Name, err error) {
 	pathLen := 0
 	err = ReadID(ctx, s, group, f.ID, format.ChunkHeader, func(h []byte) error {
 		c, err := format.ParseChunkName(h)
@@ -157,18 +157,18 @@ func foreignOrDamaged(ctx context.Context, s kv.Scanner, group uint32, id wire.I
 // maxPath limits the path stored in a chunk, in bytes. A longer one indicates corruption.
 const maxPath = 64 << 10
 
-// Settle verifies that every group is balanced: each record is on the node that owns its
+// VerifyBalanced verifies that every group is balanced: each record is on the node that owns its
 // ID, so "not found" can be trusted. If nodes have joined or left since the last
 // verification, it scans for misplaced records of this store. If it finds one, the error
-// wraps kv.ErrUnsettled and names the remedy.
-func (s *Store) Settle(ctx context.Context) error {
+// wraps kv.ErrDegraded and names the remedy.
+func (s *Records) VerifyBalanced(ctx context.Context) error {
 	p, ok := s.groups.Store.(kv.Placer)
 	if !ok {
 		return nil
 	}
 	for _, g := range s.groups.IDs {
-		err := p.Settled(ctx, g)
-		if errors.Is(err, kv.ErrUnsettled) {
+		err := p.CheckBalanced(ctx, g)
+		if errors.Is(err, kv.ErrDegraded) {
 			err = s.searchGroup(ctx, p, g)
 		}
 		if err != nil {
@@ -181,7 +181,7 @@ func (s *Store) Settle(ctx context.Context) error {
 // allIDs is the entire ID range.
 var allIDs = kv.Range{First: wire.ID{}, Last: MaxID}
 
-func (s *Store) searchGroup(ctx context.Context, p kv.Placer, g uint32) error {
+func (s *Records) searchGroup(ctx context.Context, p kv.Placer, g uint32) error {
 	scan, err := p.BeginScan(ctx, g)
 	if err != nil {
 		return err
@@ -189,7 +189,7 @@ func (s *Store) searchGroup(ctx context.Context, p kv.Placer, g uint32) error {
 	err = p.Strays(ctx, g, allIDs, nil, func(stray kv.Stray) error {
 		ours, err := Ours(ctx, p, stray)
 		if err == nil && ours {
-			err = fmt.Errorf("%s holds a record that now belongs to another node; run elliptics-registry merge: %w", stray.Remote, kv.ErrUnsettled)
+			err = fmt.Errorf("%s holds a record that now belongs to another node; run elliptics-registry merge: %w", stray.Remote, kv.ErrDegraded)
 		}
 		return err
 	})
@@ -199,8 +199,8 @@ func (s *Store) searchGroup(ctx context.Context, p kv.Placer, g uint32) error {
 	return p.EndScan(ctx, scan)
 }
 
-// Settled returns nil if every group is known to be balanced. Unlike Settle, it never scans.
-func (s *Store) Settled(ctx context.Context) error { return s.groups.Settled(ctx) }
+// CheckHealthy returns nil if every group is known to be balanced. Unlike VerifyBalanced, it never scans.
+func (s *Records) CheckHealthy(ctx context.Context) error { return s.groups.CheckHealthy(ctx) }
 
 // strayReader reads a misplaced record from the node that holds it.
 type strayReader struct {
@@ -218,7 +218,7 @@ func Ours(ctx context.Context, p kv.Placer, s kv.Stray) (bool, error) {
 	if s.Kind() == format.RecordForeign {
 		return false, nil
 	}
-	_, err := Identify(ctx, strayReader{p, s}, s.Group, s.Found)
+	_, err := Identify(ctx, strayReader{p, s}, s.Group, s.RecordInfo)
 	switch {
 	case errors.Is(err, ErrForeign):
 		return false, nil

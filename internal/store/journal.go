@@ -34,7 +34,7 @@ type State[S any] interface {
 
 // Journals caches the most recently used logs of one kind, up to Options.ListMemory.
 type Journals[S State[S]] struct {
-	store *Store
+	store *Records
 	flags uint64
 	empty func(key string) S
 
@@ -46,7 +46,7 @@ type Journals[S State[S]] struct {
 
 // NewJournals returns an empty cache for the logs with these user flags. empty returns the
 // state of a log without entries.
-func NewJournals[S State[S]](s *Store, flags uint64, empty func(key string) S) *Journals[S] {
+func NewJournals[S State[S]](s *Records, flags uint64, empty func(key string) S) *Journals[S] {
 	return &Journals[S]{store: s, flags: flags, empty: empty, byKey: make(map[string]*list.Element)}
 }
 
@@ -213,7 +213,7 @@ func (j *Journal[S]) marks(now time.Time) []quorum.Mark {
 
 // isRewritten reports whether any replica was rewritten since it was last read.
 func isRewritten(known []quorum.Mark, tails []quorum.Answer[quorum.Tail]) bool {
-	return slices.ContainsFunc(tails, func(t quorum.Answer[quorum.Tail]) bool { return t.Value.Void && known[t.Index].Used > 0 })
+	return slices.ContainsFunc(tails, func(t quorum.Answer[quorum.Tail]) bool { return t.Value.Rewritten && known[t.Index].Used > 0 })
 }
 
 // apply adds the tails that were read from the known positions. If all replicas were read

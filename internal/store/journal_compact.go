@@ -41,19 +41,19 @@ func (j *Journal[S]) compactLater() {
 		j.mu.Unlock()
 		s.compactions.Add(-1)
 	}
-	if s.compactions.Add(1) > quorum.MaxTidying || s.groups.Life.Closed() {
+	if s.compactions.Add(1) > quorum.MaxCompactions || s.groups.Tasks.Closed() {
 		done(0)
 		return
 	}
 	const delay = time.Second // lets one job cover several changes
-	s.groups.Life.Start(delay+s.opt.Timeout, func(ctx context.Context) {
+	s.groups.Tasks.Start(delay+s.opt.Timeout, func(ctx context.Context) {
 		length := uint64(0)
 		defer func() { done(length) }()
 		if sleep.For(ctx, delay) != nil {
 			return
 		}
 		var err error
-		if length, err = j.Tidy(ctx, worthCompacting); err != nil && ctx.Err() == nil {
+		if length, err = j.Compact(ctx, worthCompacting); err != nil && ctx.Err() == nil {
 			s.groups.Warn("tidy "+j.key, "cannot repair or compact a list; will retry", "list", j.key, "error", err)
 		}
 	})
@@ -63,15 +63,15 @@ func worthCompacting(before, after int) bool {
 	return before >= quorum.CompactMin && after <= before/2
 }
 
-// Tidy repairs and compacts the log. It appends to each replica the entries that the
+// Compact repairs and compacts the log. It appends to each replica the entries that the
 // replica is missing. A complete replica is instead replaced by its compacted form, if
-// worth returns true for the two lengths in bytes. Tidy returns the resulting total
+// worth returns true for the two lengths in bytes. Compact returns the resulting total
 // length of all replicas.
 //
 // The replacement is a compare-and-swap, so no concurrent append is lost. The remaining
 // entries keep their order and encoding. A reader that finds its last known entry at the
 // same offset has therefore missed nothing; any other reader starts over.
-func (j *Journal[S]) Tidy(ctx context.Context, worth func(before, after int) bool) (length uint64, err error) {
+func (j *Journal[S]) Compact(ctx context.Context, worth func(before, after int) bool) (length uint64, err error) {
 	gs := j.all.store.groups
 	logs, err := gs.ReadLog(ctx, j.key, len(gs.IDs))
 	if err != nil {

@@ -12,8 +12,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// List is a sorted set of names, each with a small value (its note). A List returned by a
-// Store is an immutable snapshot. A nil List is empty.
+// List is a sorted set of names, each with a small value. A List returned by
+// Records is an immutable snapshot. A nil List is empty.
 type List struct {
 	name    string
 	names   entryMap // newest entry for each name, including dropped names
@@ -52,13 +52,13 @@ func (l *List) apply(e format.ListEntry) {
 		if !e.Wins(&old) {
 			return
 		}
-		l.bytes -= len(old.Name) + len(old.Note)
+		l.bytes -= len(old.Name) + len(old.Value)
 		if !old.Dropped() {
 			l.present--
 		}
 	}
 	l.names.Set(e.Name, e)
-	l.bytes += len(e.Name) + len(e.Note)
+	l.bytes += len(e.Name) + len(e.Value)
 	if !e.Dropped() {
 		l.present++
 	}
@@ -207,19 +207,19 @@ type Entries struct {
 
 // Append adds entries to a list in a majority of the groups. No entry may be newer than
 // the first.
-func (s *Store) Append(ctx context.Context, name string, entries ...format.ListEntry) error {
+func (s *Records) Append(ctx context.Context, name string, entries ...format.ListEntry) error {
 	return s.AppendAll(ctx, Entries{name, entries})
 }
 
 // AppendAll appends to several lists, with one batch for each group. If it fails, some of
 // the appends may have taken effect.
-func (s *Store) AppendAll(ctx context.Context, appends ...Entries) error {
+func (s *Records) AppendAll(ctx context.Context, appends ...Entries) error {
 	return s.WriteAll(ctx, nil, appends...)
 }
 
 // WriteAll writes several records and appends to several lists in one batch, which a
 // cluster commits as one Raft entry. The batch is neither atomic nor ordered.
-func (s *Store) WriteAll(ctx context.Context, records []*format.Record, appends ...Entries) error {
+func (s *Records) WriteAll(ctx context.Context, records []*format.Record, appends ...Entries) error {
 	writes := make([]kv.Part, 0, len(appends))
 	lists := make([]*Journal[*List], 0, len(appends))
 	for _, a := range appends {
@@ -285,7 +285,7 @@ func checkListName(name string) error {
 
 // List reads a list from a majority of the groups, fetching only the entries that are not
 // cached. It advances the clock past all entries.
-func (s *Store) List(ctx context.Context, name string) (*List, error) {
+func (s *Records) List(ctx context.Context, name string) (*List, error) {
 	j := s.lists.Get(name)
 	if err := j.Refresh(ctx); err != nil {
 		return nil, pathError("list", name, err)
@@ -295,11 +295,11 @@ func (s *Store) List(ctx context.Context, name string) (*List, error) {
 
 // ListEverywhere reads a list from all groups, bypassing the cache. It fails if any group
 // is unreachable or has a corrupted replica.
-func (s *Store) ListEverywhere(ctx context.Context, name string) (*List, error) {
+func (s *Records) ListEverywhere(ctx context.Context, name string) (*List, error) {
 	j := s.lists.uncached(name)
 	err := j.fetch(ctx, len(s.groups.IDs))
 	if err == nil && !j.isEverywhere(0) {
-		err = quorum.ErrNotEverywhere
+		err = quorum.ErrGroupUnavailable
 	}
 	if err != nil {
 		return nil, pathError("list", name, err)
@@ -312,14 +312,14 @@ func (s *Store) ListEverywhere(ctx context.Context, name string) (*List, error) 
 }
 
 // snapshot returns an immutable copy of the current state of j.
-func (s *Store) snapshot(j *Journal[*List]) *List {
+func (s *Records) snapshot(j *Journal[*List]) *List {
 	j.mu.Lock()
 	l := *j.state
 	l.names = l.names.snapshot()
 	l.damaged = j.damaged || j.torn
 	j.mu.Unlock()
 	if l.newest > 0 {
-		_ = s.groups.Follow(l.newest, l.name) // a timestamp in the future must not fail a read
+		_ = s.groups.Observe(l.newest, l.name) // a timestamp in the future must not fail a read
 	}
 	return &l
 }
@@ -327,7 +327,7 @@ func (s *Store) snapshot(j *Journal[*List]) *List {
 // Known returns the newest cached entry for a name in a list, without I/O. The entry may
 // be stale or evicted, so use it only to avoid needless writes. Unlike List, it takes no
 // snapshot, so the next refresh does not have to copy the tree.
-func (s *Store) Known(list, name string) (e format.ListEntry, known bool) {
+func (s *Records) Known(list, name string) (e format.ListEntry, known bool) {
 	if j := s.lists.peek(list); j != nil {
 		j.View(func(l *List) { e, known = l.names.Get(name) })
 	}

@@ -23,7 +23,7 @@ const listWindow = 1 << 20
 //
 // EachEntry returns the number of bytes read, and whether any replica is corrupted. It
 // passes the readable entries of such a replica to f; see Renew.
-func (s *Store) EachEntry(ctx context.Context, name string, f func(format.ListEntry)) (n int, damaged bool, err error) {
+func (s *Records) EachEntry(ctx context.Context, name string, f func(format.ListEntry)) (n int, damaged bool, err error) {
 	return s.EachEntryFrom(ctx, nil, name, f)
 }
 
@@ -36,7 +36,7 @@ const shortList = 16 << 10
 
 // ReadStarts reads the beginnings of several lists for EachEntryFrom, with one batch for each
 // group.
-func (s *Store) ReadStarts(ctx context.Context, lists ...string) []ListStart {
+func (s *Records) ReadStarts(ctx context.Context, lists ...string) []ListStart {
 	starts := make([]ListStart, len(lists))
 	for _, g := range s.groups.IDs {
 		parts := make([]kv.Part, len(lists))
@@ -55,7 +55,7 @@ func (s *Store) ReadStarts(ctx context.Context, lists ...string) []ListStart {
 
 // EachEntryFrom is like EachEntry, but begins with the data that ReadStarts has
 // prefetched. start may be nil, and can be used only once.
-func (s *Store) EachEntryFrom(ctx context.Context, start ListStart, name string, f func(format.ListEntry)) (n int, damaged bool, err error) {
+func (s *Records) EachEntryFrom(ctx context.Context, start ListStart, name string, f func(format.ListEntry)) (n int, damaged bool, err error) {
 	for i, g := range s.groups.IDs {
 		first := kv.Part{Err: errNotRead}
 		if start != nil {
@@ -75,7 +75,7 @@ var errNotRead = errors.New("not read yet")
 
 // eachEntryOf streams one group's replica of a list. It does no I/O if first holds the
 // entire replica.
-func (s *Store) eachEntryOf(ctx context.Context, group uint32, name string, first kv.Part, f func(format.ListEntry)) (n int, damaged bool, err error) {
+func (s *Records) eachEntryOf(ctx context.Context, group uint32, name string, first kv.Part, f func(format.ListEntry)) (n int, damaged bool, err error) {
 	read := s.groups.Store.Read
 	if kv.IsNotFound(first.Err) || first.Err == nil && first.Value.Size == uint64(len(first.Value.Data)) {
 		read = func(context.Context, uint32, string, uint64, uint64) (kv.Value, error) {
@@ -89,13 +89,13 @@ func (s *Store) eachEntryOf(ctx context.Context, group uint32, name string, firs
 		from := used - uint64(len(last))
 		v, err := read(ctx, group, name, from, listWindow)
 		if s, ok := s.groups.Store.(kv.Salvager); ok && !damaged && kv.IsDamage(err) {
-			read, damaged = s.ReadLeft, true
+			read, damaged = s.Salvage, true
 			continue
 		}
 		switch {
-		case kv.IsNotFound(err), kv.IsBehindEnd(err) && used == 0:
+		case kv.IsNotFound(err), kv.IsPastEnd(err) && used == 0:
 			return n, damaged, nil
-		case kv.IsBehindEnd(err):
+		case kv.IsPastEnd(err):
 			used, last = 0, nil
 			continue
 		case err != nil:
@@ -132,17 +132,17 @@ func (s *Store) eachEntryOf(ctx context.Context, group uint32, name string, firs
 // of all replicas. A corrupted list stops garbage collection from removing the objects
 // that it may have named. Renew ends that protection, so the caller must first append
 // again every entry that may have been lost.
-func (s *Store) Renew(ctx context.Context, name string) error {
+func (s *Records) Renew(ctx context.Context, name string) error {
 	gs := s.groups
 	for range maxAttempts {
 		before := s.clock.Next() // later appends are newer, so they make the replacement fail
 		var copies [][]byte
 		var damaged []uint32
 		for _, g := range gs.IDs {
-			b, err := gs.ReadLogOf(ctx, g, name)
+			b, err := gs.ReadGroupLog(ctx, g, name)
 			if kv.IsDamage(err) {
 				damaged = append(damaged, g)
-				b, err = gs.ReadLeftOf(ctx, g, name)
+				b, err = gs.SalvageLog(ctx, g, name)
 			}
 			if err != nil {
 				return pathError("list", name, fmt.Errorf("group %d: %w", g, err))

@@ -17,7 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-func namesIn(t testing.TB, r *Store, name string) (names []string) {
+func namesIn(t testing.TB, r *Records, name string) (names []string) {
 	t.Helper()
 	l, err := r.List(t.Context(), name)
 	require.NoError(t, err)
@@ -34,7 +34,7 @@ func namesIn(t testing.TB, r *Store, name string) (names []string) {
 }
 
 // appendAll appends entries in few requests: a store in memory copies the list for each.
-func appendAll(t testing.TB, r *Store, list string, entries []format.ListEntry) {
+func appendAll(t testing.TB, r *Records, list string, entries []format.ListEntry) {
 	t.Helper()
 	for part := range slices.Chunk(entries, 500) {
 		require.NoError(t, r.Append(t.Context(), list, part...))
@@ -48,7 +48,7 @@ func TestListsOfTwoRegistries(t *testing.T) {
 		require.Empty(t, namesIn(t, a, "l"))
 		var wg sync.WaitGroup
 		for i := range 50 {
-			for n, r := range []*Store{a, b} {
+			for n, r := range []*Records{a, b} {
 				wg.Go(func() {
 					require.NoError(t, r.Append(t.Context(), "l", format.Add(fmt.Sprintf("%d-%03d", n, i), r.Now())))
 				})
@@ -101,7 +101,7 @@ func TestListReplicasAreRepaired(t *testing.T) {
 	store.SetDown(3, false)
 	require.NoError(t, r.Append(t.Context(), "l", format.Drop("a", r.Now())))
 	require.Equal(t, []string{"b"}, namesIn(t, r, "l"))
-	_, err := r.lists.Get("l").Tidy(t.Context(), worthCompacting)
+	_, err := r.lists.Get("l").Compact(t.Context(), worthCompacting)
 	require.NoError(t, err)
 	store.SetDown(1, true)
 	require.Equal(t, []string{"b"}, namesIn(t, newTestStore(t, store, Options{}), "l"))
@@ -131,7 +131,7 @@ func TestCompactedListIsReloaded(t *testing.T) {
 	appendAll(t, r, "l", dropped)
 	now = now.Add(20 * time.Minute)
 	before := len(store.Values[1]["l"].Data)
-	_, err := r.lists.Get("l").Tidy(t.Context(), worthCompacting)
+	_, err := r.lists.Get("l").Compact(t.Context(), worthCompacting)
 	require.NoError(t, err)
 	require.Less(t, len(store.Values[1]["l"].Data), before/2)
 	require.Len(t, namesIn(t, other, "l"), names/3)
@@ -191,7 +191,7 @@ func TestForgottenNameDoesNotStayInMemory(t *testing.T) {
 	}
 	appendAll(t, writer, "l", others)
 	now = now.Add(25 * time.Hour)
-	_, err := writer.lists.Get("l").Tidy(t.Context(), worthCompacting)
+	_, err := writer.lists.Get("l").Compact(t.Context(), worthCompacting)
 	require.NoError(t, err)
 	store.SetDown(3, true)
 	require.Equal(t, []string{"a", "other"}, namesIn(t, newTestStore(t, store, opt), "l"))
@@ -211,7 +211,7 @@ func (s *damagedGroup) Read(ctx context.Context, group uint32, key string, offse
 	return s.Mem.Read(ctx, group, key, offset, size)
 }
 
-func (s *damagedGroup) ReadLeft(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
+func (s *damagedGroup) Salvage(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
 	return s.Mem.Read(ctx, group, key, offset, size)
 }
 
@@ -336,7 +336,7 @@ func TestCompactionTrustsNoOtherGroup(t *testing.T) {
 		appendAll(t, r, "l", others)
 		store.entry = format.Add("user", r.Now())
 		before := len(store.Values[2]["l"].Data)
-		_, err := r.lists.Get("l").Tidy(t.Context(), worthCompacting)
+		_, err := r.lists.Get("l").Compact(t.Context(), worthCompacting)
 		require.NoError(t, err)
 		require.Less(t, len(store.Values[2]["l"].Data), before/2)
 		store.SetDown(1, true)

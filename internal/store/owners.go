@@ -8,9 +8,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-func (s *Store) ReadOwners(ctx context.Context, id format.ContentID) (o format.Owners, err error) {
+func (s *Records) ReadOwners(ctx context.Context, id format.ContentID) (o format.Owners, err error) {
 	answers, err := quorum.Ask(ctx, s.groups, func(ctx context.Context, g uint32) (format.Owners, error) {
-		b, err := s.groups.ReadLogOf(ctx, g, format.OwnerKey(id))
+		b, err := s.groups.ReadGroupLog(ctx, g, format.OwnerKey(id))
 		if err != nil {
 			return format.Owners{}, err
 		}
@@ -28,17 +28,17 @@ func (s *Store) ReadOwners(ctx context.Context, id format.ContentID) (o format.O
 }
 
 // Own records in the owner log that content is about to move from one record to another.
-func (s *Store) Own(ctx context.Context, id format.ContentID, ts format.Timestamp, from, to string) error {
+func (s *Records) Own(ctx context.Context, id format.ContentID, ts format.Timestamp, from, to string) error {
 	return s.own(ctx, format.Owners{ID: id, Timestamp: ts, Paths: []string{from, to}})
 }
 
 // Adopt is like Own, for content that moves from a file of the storage driver to a record
 // of package images. Old versions that know only files then leave the content alone.
-func (s *Store) Adopt(ctx context.Context, id format.ContentID, ts format.Timestamp, from, to string) error {
+func (s *Records) Adopt(ctx context.Context, id format.ContentID, ts format.Timestamp, from, to string) error {
 	return s.own(ctx, format.Owners{ID: id, Timestamp: ts, Paths: []string{from, to}, Adopted: true})
 }
 
-func (s *Store) own(ctx context.Context, o format.Owners) error {
+func (s *Records) own(ctx context.Context, o format.Owners) error {
 	if err := s.groups.AppendLog(ctx, format.OwnerKey(o.ID), format.FlagsOwner, o.Timestamp, o.Encode()); err != nil {
 		return pathError("update the owner log of", o.Paths[0], err)
 	}

@@ -18,10 +18,10 @@ import (
 // quarantine marks a file that has lost a part in every group. It first verifies that the
 // groups are balanced and reads the part again, because a node that holds it may have
 // been unreachable for a moment.
-func (s *Store) quarantine(rec *format.Record, part span, why error) {
+func (s *Records) quarantine(rec *format.Record, part span, why error) {
 	ctx, cancel := context.WithTimeout(context.Background(), s.opt.Timeout)
 	defer cancel()
-	if err := s.groups.Settled(ctx); err != nil {
+	if err := s.groups.CheckHealthy(ctx); err != nil {
 		s.groups.Warn("quarantine "+rec.Name, "part of a file is missing in every group; not quarantining it, because the groups may need rebalancing", "path", rec.Name, "error", why, "reason", err)
 		return
 	}

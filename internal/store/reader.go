@@ -58,7 +58,7 @@ type fetched struct {
 // Reader streams the content of a record. It must be closed, although reaching the end
 // also frees its memory. It is not safe for concurrent use.
 type Reader struct {
-	store  *Store
+	store  *Records
 	rec    *format.Record
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -86,7 +86,7 @@ type Reader struct {
 	dropped     sync.WaitGroup // discarded fetches that are still running
 }
 
-func newReader(ctx context.Context, s *Store, rec *format.Record, offset, length int64) *Reader {
+func newReader(ctx context.Context, s *Records, rec *format.Record, offset, length int64) *Reader {
 	r := &Reader{store: s, rec: rec, memory: s.reads, next: offset, end: rec.Size(), window: smallWindow, pace: math.MaxInt64}
 	if length >= 0 && length < r.end-offset {
 		r.end = offset + length

@@ -14,7 +14,7 @@ import (
 )
 
 // reap removes the content and the tombstone of one trash entry, unless they are still needed.
-func (s *Store) reap(ctx context.Context, e format.TrashEntry, r *Reaped) error {
+func (s *Records) reap(ctx context.Context, e format.TrashEntry, r *Reaped) error {
 	if !e.Content.Empty() {
 		if err := s.reapContent(ctx, e, r); err != nil {
 			return err
@@ -33,7 +33,7 @@ func (s *Store) reap(ctx context.Context, e format.TrashEntry, r *Reaped) error 
 // reapContent removes the extents that no record references. If a record changed
 // recently, they are kept for another grace period, because a reader or a Move may still
 // be using them.
-func (s *Store) reapContent(ctx context.Context, e format.TrashEntry, r *Reaped) error {
+func (s *Records) reapContent(ctx context.Context, e format.TrashEntry, r *Reaped) error {
 	needed, o, err := s.Needed(ctx, e.Content.ID, e.Paths)
 	if kv.IsDamage(err) {
 		// Without the owner log, other references are unknown. Keep the content; fsck
@@ -65,7 +65,7 @@ func (s *Store) reapContent(ctx context.Context, e format.TrashEntry, r *Reaped)
 		again.Unneeded = true
 		return s.AddTrash(ctx, again)
 	}
-	if err := s.groups.Settled(ctx); err != nil {
+	if err := s.groups.CheckHealthy(ctx); err != nil {
 		return err
 	}
 	if err := s.removeContent(ctx, lost); err != nil {
@@ -89,7 +89,7 @@ func (s *Store) reapContent(ctx context.Context, e format.TrashEntry, r *Reaped)
 // cannot miss a concurrent Move. All groups are queried, because a failed write may have
 // left a version in a single group. A later read could return that version, so its
 // content must stay.
-func (s *Store) Needed(ctx context.Context, id format.ContentID, paths []string) (needed map[format.ContentID]bool, o format.Owners, err error) {
+func (s *Records) Needed(ctx context.Context, id format.ContentID, paths []string) (needed map[format.ContentID]bool, o format.Owners, err error) {
 	if o, err = s.ReadOwners(ctx, id); err != nil {
 		return nil, o, err
 	}
@@ -114,7 +114,7 @@ func (s *Store) Needed(ctx context.Context, id format.ContentID, paths []string)
 				return nil, o, fmt.Errorf("%w: record of %s", format.ErrDamaged, p)
 			}
 			changed = max(changed, rec.Changed())
-			if rec.Alive() {
+			if rec.Exists() {
 				for _, x := range rec.Content.Extents {
 					needed[x.ID] = true
 				}
@@ -135,12 +135,12 @@ func (s *Store) Needed(ctx context.Context, id format.ContentID, paths []string)
 
 // removeTombstone removes the tombstone of a deleted path. It first copies the tombstone
 // to every group, because a group that still has the file would otherwise bring it back.
-func (s *Store) removeTombstone(ctx context.Context, p string) (removed bool, err error) {
+func (s *Records) removeTombstone(ctx context.Context, p string) (removed bool, err error) {
 	rec, err := s.groups.ReadRecordEverywhere(ctx, p)
-	if err != nil || rec == nil || rec.Alive() {
+	if err != nil || rec == nil || rec.Exists() {
 		return false, err
 	}
-	if err := s.groups.Settled(ctx); err != nil {
+	if err := s.groups.CheckHealthy(ctx); err != nil {
 		return false, err
 	}
 	raw := rec.Encode()
@@ -162,7 +162,7 @@ func (s *Store) removeTombstone(ctx context.Context, p string) (removed bool, er
 // maxConcurrentRemoves limits how many chunks of one extent are removed concurrently.
 const maxConcurrentRemoves = 16
 
-func (s *Store) removeChunks(ctx context.Context, x format.Extent) error {
+func (s *Records) removeChunks(ctx context.Context, x format.Extent) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(maxConcurrentRemoves)
 	for n := range x.Chunks() {

@@ -14,10 +14,10 @@ import (
 )
 
 // Now returns a timestamp that is newer than all that this store has issued or observed.
-func (s *Store) Now() format.Timestamp { return s.clock.Next() }
+func (s *Records) Now() format.Timestamp { return s.clock.Next() }
 
 // Read returns the newest version of a record, or nil if the record has never existed.
-func (s *Store) Read(ctx context.Context, name string) (*format.Record, error) {
+func (s *Records) Read(ctx context.Context, name string) (*format.Record, error) {
 	rec, err := s.groups.ReadRecord(ctx, name)
 	if err != nil {
 		return nil, pathError("read", name, err)
@@ -26,7 +26,7 @@ func (s *Store) Read(ctx context.Context, name string) (*format.Record, error) {
 }
 
 // ReadAll reads several records, with one batch for each group.
-func (s *Store) ReadAll(ctx context.Context, names ...string) ([]*format.Record, error) {
+func (s *Records) ReadAll(ctx context.Context, names ...string) ([]*format.Record, error) {
 	records, err := s.groups.ReadRecords(ctx, names...)
 	if err != nil {
 		return nil, pathError("read", strings.Join(names, ", "), err)
@@ -35,7 +35,7 @@ func (s *Store) ReadAll(ctx context.Context, names ...string) ([]*format.Record,
 }
 
 // ReadEverywhere is like Read, but fails unless every group answers.
-func (s *Store) ReadEverywhere(ctx context.Context, name string) (*format.Record, error) {
+func (s *Records) ReadEverywhere(ctx context.Context, name string) (*format.Record, error) {
 	rec, err := s.groups.ReadRecordEverywhere(ctx, name)
 	if err != nil {
 		return nil, pathError("read", name, err)
@@ -44,7 +44,7 @@ func (s *Store) ReadEverywhere(ctx context.Context, name string) (*format.Record
 }
 
 // Unanimous reports whether every group holds exactly this version of a record.
-func (s *Store) Unanimous(ctx context.Context, rec *format.Record) (bool, error) {
+func (s *Records) Unanimous(ctx context.Context, rec *format.Record) (bool, error) {
 	sum := rec.Sum()
 	for _, g := range s.groups.IDs {
 		c, err := s.groups.ReadCopy(ctx, g, rec.Name)
@@ -65,7 +65,7 @@ func (s *Store) Unanimous(ctx context.Context, rec *format.Record) (bool, error)
 // to want groups. It checks keys in batches, because an old store has thousands of hours
 // and nearly all are empty. On an error, it yields the first unchecked hour with the
 // error, and stops.
-func (s *Store) Hours(ctx context.Context, want int, from, to int64, keys func(hour int64) []string) iter.Seq2[int64, error] {
+func (s *Records) Hours(ctx context.Context, want int, from, to int64, keys func(hour int64) []string) iter.Seq2[int64, error] {
 	const together = 256 // keys in one batch
 	const few = 64       // fewer keys are cheaper to read directly than to check first
 	return func(yield func(int64, error) bool) {
@@ -101,18 +101,18 @@ func (s *Store) Hours(ctx context.Context, want int, from, to int64, keys func(h
 
 // RemoveList removes a list from every group. The caller must ensure that nothing is
 // appended to it later.
-func (s *Store) RemoveList(ctx context.Context, name string) error {
+func (s *Records) RemoveList(ctx context.Context, name string) error {
 	return s.groups.RemoveEverywhere(ctx, name)
 }
 
 // Write stores a version of a record. It also succeeds if a newer version exists, because
 // the write then counts as immediately overwritten.
-func (s *Store) Write(ctx context.Context, rec *format.Record) error {
+func (s *Records) Write(ctx context.Context, rec *format.Record) error {
 	return s.written(rec, s.groups.WriteRecord(ctx, rec))
 }
 
 // Save stores a small value under a name, overwriting any previous value.
-func (s *Store) Save(ctx context.Context, name string, value []byte) error {
+func (s *Records) Save(ctx context.Context, name string, value []byte) error {
 	if _, err := s.Read(ctx, name); err != nil { // advances the clock past the current version
 		return err
 	}
@@ -124,27 +124,27 @@ func (s *Store) Save(ctx context.Context, name string, value []byte) error {
 // which is nil if the record did not exist. It ignores the timestamp in rec. It fails
 // with kv.ErrStale if another conditional write has replaced base. With a single
 // group, unconditional writes cause that error too.
-func (s *Store) Replace(ctx context.Context, rec, base *format.Record) error {
+func (s *Records) Replace(ctx context.Context, rec, base *format.Record) error {
 	return s.written(rec, s.groups.Replace(ctx, rec, base))
 }
 
 // Remove replaces base, which is marked for deletion, by the tombstone rec in all groups. It
 // fails with kv.ErrStale if one of them has another version, such as one that Revive
 // has written.
-func (s *Store) Remove(ctx context.Context, rec, base *format.Record) error {
+func (s *Records) Remove(ctx context.Context, rec, base *format.Record) error {
 	return s.written(rec, s.groups.Remove(ctx, rec, base))
 }
 
 // Revive cancels a deletion: it writes rec, which keeps the content of base, as the next
 // version of base. It fails with kv.ErrStale if a concurrent Remove won.
-func (s *Store) Revive(ctx context.Context, rec, base *format.Record) error {
+func (s *Records) Revive(ctx context.Context, rec, base *format.Record) error {
 	return s.written(rec, s.groups.Revive(ctx, rec, base))
 }
 
 // Reset overwrites a record regardless of timestamps. Use it only for expendable data
 // whose stored timestamp is so far in the future that normal writes would never replace
 // it.
-func (s *Store) Reset(ctx context.Context, rec *format.Record) error {
+func (s *Records) Reset(ctx context.Context, rec *format.Record) error {
 	raw := rec.Encode()
 	return s.written(rec, s.groups.Write(ctx, func(ctx context.Context, g uint32) error {
 		return s.groups.Store.Write(ctx, g, format.RecordKey(rec.Name), kv.Write{
@@ -155,13 +155,13 @@ func (s *Store) Reset(ctx context.Context, rec *format.Record) error {
 
 // FromTheFuture reports whether ts is too far ahead of the local clock for this process
 // to write a newer version.
-func (s *Store) FromTheFuture(ts format.Timestamp) bool { return s.groups.FromTheFuture(ts) }
+func (s *Records) FromTheFuture(ts format.Timestamp) bool { return s.groups.FromTheFuture(ts) }
 
-// Follow advances the clock past ts. It returns a *quorum.ClockError if ts is too far in
+// Observe advances the clock past ts. It returns a *quorum.ClockError if ts is too far in
 // the future; what names the source of ts in that error.
-func (s *Store) Follow(ts format.Timestamp, what string) error { return s.groups.Follow(ts, what) }
+func (s *Records) Observe(ts format.Timestamp, what string) error { return s.groups.Observe(ts, what) }
 
-func (s *Store) written(rec *format.Record, err error) error {
+func (s *Records) written(rec *format.Record, err error) error {
 	if err == nil || errors.Is(err, kv.ErrStale) {
 		return err
 	}
@@ -171,13 +171,13 @@ func (s *Store) written(rec *format.Record, err error) error {
 // Reader reads length bytes of a record's content from offset; a negative
 // length means to the end. Content that is lost in every group quarantines the
 // record.
-func (s *Store) Reader(ctx context.Context, rec *format.Record, offset, length int64) *Reader {
+func (s *Records) Reader(ctx context.Context, rec *format.Record, offset, length int64) *Reader {
 	return newReader(ctx, s, rec, offset, length)
 }
 
 // Discard moves content to the trash. After the grace period it is removed, unless one of
 // the given records, or one in its owner log, references it.
-func (s *Store) Discard(ctx context.Context, c format.Content, owners ...string) error {
+func (s *Records) Discard(ctx context.Context, c format.Content, owners ...string) error {
 	if err := s.AddTrash(ctx, format.TrashEntry{Content: c, Paths: owners}); err != nil {
 		return pathError("discard content of", fmt.Sprint(owners), err)
 	}
@@ -186,7 +186,7 @@ func (s *Store) Discard(ctx context.Context, c format.Content, owners ...string)
 
 // Destroy removes content from every group immediately, which makes running reads of it
 // fail. It keeps content that a record still references, and reports that in left.
-func (s *Store) Destroy(ctx context.Context, c format.Content, owners ...string) (left bool, err error) {
+func (s *Records) Destroy(ctx context.Context, c format.Content, owners ...string) (left bool, err error) {
 	// The trash entry removes any chunk that a delayed write brings back.
 	if err := s.AddTrash(ctx, format.TrashEntry{Content: c, Paths: owners, Removed: true}); err != nil {
 		return false, pathError("discard content of", fmt.Sprint(owners), err)
@@ -200,13 +200,13 @@ func (s *Store) Destroy(ctx context.Context, c format.Content, owners ...string)
 
 // Forget schedules the removal of a record's tombstone after the grace period. The name
 // must never be used again.
-func (s *Store) Forget(ctx context.Context, name string) error {
+func (s *Records) Forget(ctx context.Context, name string) error {
 	return s.AddTrash(ctx, format.TrashEntry{Tombstone: name})
 }
 
 // Background runs f in a goroutine with the timeout d. Close waits for it.
-func (s *Store) Background(d time.Duration, f func(ctx context.Context)) {
-	s.groups.Life.Start(d, func(ctx context.Context) {
+func (s *Records) Background(d time.Duration, f func(ctx context.Context)) {
+	s.groups.Tasks.Start(d, func(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), d) // Close waits for f instead of canceling it
 		defer cancel()
 		f(ctx)
@@ -215,7 +215,7 @@ func (s *Store) Background(d time.Duration, f func(ctx context.Context)) {
 
 // Trash returns the number of bytes of deleted content in the trash, according to a
 // majority of the groups.
-func (s *Store) Trash(ctx context.Context) (int64, error) {
+func (s *Records) Trash(ctx context.Context) (int64, error) {
 	cursor, _, err := s.TrashCursor(ctx)
 	if err != nil {
 		return 0, err
@@ -225,7 +225,7 @@ func (s *Store) Trash(ctx context.Context) (int64, error) {
 }
 
 // Decided returns the value that Decide has chosen for name, or nil if there is none.
-func (s *Store) Decided(ctx context.Context, name string) ([]byte, error) {
+func (s *Records) Decided(ctx context.Context, name string) ([]byte, error) {
 	decided, err := s.groups.Decided(ctx, name)
 	if err != nil {
 		return nil, pathError("read", name, err)
@@ -236,7 +236,7 @@ func (s *Store) Decided(ctx context.Context, name string) ([]byte, error) {
 // Decide chooses a value permanently by single-decree Paxos; see quorum.Groups.Decide.
 // name must not be the name of another record. It costs one read and up to two writes on
 // a majority. The first decision for a name needs every group.
-func (s *Store) Decide(ctx context.Context, name string, value []byte) ([]byte, error) {
+func (s *Records) Decide(ctx context.Context, name string, value []byte) ([]byte, error) {
 	decided, err := s.groups.Decide(ctx, name, value)
 	if err != nil {
 		return nil, pathError("decide", name, err)

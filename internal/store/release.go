@@ -13,7 +13,7 @@ import (
 // The content must already be in the trash. If the owner log names another record,
 // Release leaves the content for the trash to check later. A caller that takes content
 // over must therefore read the old record again after calling Own.
-func (s *Store) Release(ctx context.Context, c format.Content, name string) error {
+func (s *Records) Release(ctx context.Context, c format.Content, name string) error {
 	if c.Empty() {
 		return nil
 	}
@@ -25,13 +25,13 @@ func (s *Store) Release(ctx context.Context, c format.Content, name string) erro
 	if slices.ContainsFunc(o.Paths, func(p string) bool { return p != name }) {
 		return nil
 	}
-	if err := s.groups.Settled(ctx); err != nil {
+	if err := s.groups.CheckHealthy(ctx); err != nil {
 		return err
 	}
 	return s.removeContent(ctx, c.Extents)
 }
 
-func (s *Store) removeContent(ctx context.Context, extents []format.Extent) error {
+func (s *Records) removeContent(ctx context.Context, extents []format.Extent) error {
 	for _, x := range extents {
 		if err := s.removeChunks(ctx, x); err != nil {
 			return err
@@ -44,10 +44,10 @@ func (s *Store) removeContent(ctx context.Context, extents []format.Extent) erro
 // running reads of it fail. It skips content of records whose names begin with except.
 // The trash logs are append-only, so it adds an entry that marks the content as removed.
 // EmptyTrash removes the chunks again later, which is idempotent.
-func (s *Store) EmptyTrashNow(ctx context.Context, except string) (Reaped, error) {
+func (s *Records) EmptyTrashNow(ctx context.Context, except string) (Reaped, error) {
 	ctx = kv.Reclaim(ctx)
 	var total Reaped
-	if err := s.Settle(ctx); err != nil {
+	if err := s.VerifyBalanced(ctx); err != nil {
 		return total, err
 	}
 	cursor, _, err := s.TrashCursor(ctx)

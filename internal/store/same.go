@@ -19,7 +19,7 @@ const smallValue = format.InlineLimit + 16<<10
 // ReadSame reads small records and lists that are identical in all groups, with one batch
 // for each group. The result omits values that are too long, missing, corrupted, or
 // different in any group, so the caller must read those individually.
-func (s *Store) ReadSame(ctx context.Context, records, lists []string) (Same, error) {
+func (s *Records) ReadSame(ctx context.Context, records, lists []string) (Same, error) {
 	found := Same{make(map[string]*format.Record), make(map[string]*List)}
 	var keys, names []string
 	for _, name := range records {

@@ -7,7 +7,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// Stats holds the gauges of a Store, and its counters since it was created.
+// Stats holds the gauges of Records, and its counters since it was created.
 type Stats struct {
 	quorum.Stats
 	Uploads, Downloads MemoryStats
@@ -24,12 +24,12 @@ func (b *budget) stats() MemoryStats {
 }
 
 // Stats returns the current statistics.
-func (s *Store) Stats() Stats {
+func (s *Records) Stats() Stats {
 	return Stats{Stats: s.groups.Stats(), Uploads: s.writes.stats(), Downloads: s.reads.stats()}
 }
 
 // Probe checks which groups are reachable. It waits for slow groups until one second
 // after a majority has answered, or until ctx ends.
-func (s *Store) Probe(ctx context.Context) []quorum.Probe {
+func (s *Records) Probe(ctx context.Context) []quorum.Probe {
 	return s.groups.Probe(ctx, format.ProbeKey)
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// Options tune a Store; the zero value of each field means its default.
+// Options configure Records; the zero value of each field means its default.
 type Options struct {
 	// ChunkSize is the length of a chunk in bytes; default 4 MiB, at most 16 MiB. It is
 	// recorded with each file, so it can change at any time.
@@ -87,16 +87,16 @@ func (o *Options) setDefaults() error {
 	return nil
 }
 
-// Store keeps records, lists, chunks, and trash in groups of replicas. A write has
+// Records keeps records, lists, chunks, and trash in groups of replicas. A write has
 // reached a majority of the groups when it returns. A read returns the newest version
 // that a majority may have acknowledged. Corrupted data is repaired or reported as an
 // error. There are no transactions, so callers order their writes to keep records
 // consistent with each other: see package images.
 //
-// A Store is safe for concurrent use, and Stores in any number of processes may use the
+// Records is safe for concurrent use, and instances in any number of processes may use the
 // same groups. A process should have only one, so that its users share the clock, the
 // memory budgets, and the tracking of slow groups.
-type Store struct {
+type Records struct {
 	opt         Options
 	groups      *quorum.Groups
 	clock       *format.Clock // shared with groups
@@ -108,7 +108,7 @@ type Store struct {
 }
 
 // New returns a store on the groups of a kv.Store. It does no I/O.
-func New(groups kv.Store, opt Options) (*Store, error) {
+func New(groups kv.Store, opt Options) (*Records, error) {
 	if err := opt.setDefaults(); err != nil {
 		return nil, err
 	}
@@ -119,7 +119,7 @@ func New(groups kv.Store, opt Options) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Store{
+	s := &Records{
 		opt: opt, groups: gs, clock: gs.Clock,
 		reads:  newBudget(opt.ReadMemory),
 		writes: newBudget(opt.WriteMemory),
@@ -130,20 +130,20 @@ func New(groups kv.Store, opt Options) (*Store, error) {
 
 // Close waits for background work. It does not flush open writers; the chunks that they
 // have sent remain, unacknowledged.
-func (s *Store) Close() error {
-	s.groups.Life.Close()
+func (s *Records) Close() error {
+	s.groups.Tasks.Close()
 	return nil
 }
 
 // Groups returns the groups, for packages that keep logs of their own on the
 // store.
-func (s *Store) Groups() *quorum.Groups { return s.groups }
+func (s *Records) Groups() *quorum.Groups { return s.groups }
 
 // Options returns the options of the store, with their defaults.
-func (s *Store) Options() Options { return s.opt }
+func (s *Records) Options() Options { return s.opt }
 
 // Check returns an error unless a majority of the groups answers a read.
-func (s *Store) Check(ctx context.Context) error {
+func (s *Records) Check(ctx context.Context) error {
 	_, err := quorum.Ask(ctx, s.groups, func(ctx context.Context, g uint32) (struct{}, error) {
 		v, err := s.groups.Store.Read(ctx, g, format.ProbeKey, 0, 1)
 		if kv.IsNotFound(err) {
@@ -157,7 +157,7 @@ func (s *Store) Check(ctx context.Context) error {
 
 // Detach returns a context that ignores the cancellation of ctx and expires after
 // Options.Timeout, so that a client that disconnects cannot leave a write half done.
-func (s *Store) Detach(ctx context.Context) (context.Context, context.CancelFunc) {
+func (s *Records) Detach(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.WithoutCancel(ctx), s.opt.Timeout)
 }
 
@@ -168,9 +168,9 @@ const maxAttempts = 30
 // Retry calls f with a new timestamp, and repeats that with backoff while f returns
 // kv.ErrStale because of a concurrent writer. op and name describe the operation in
 // errors.
-func (s *Store) Retry(ctx context.Context, op, name string, f func(ts format.Timestamp) error) error {
+func (s *Records) Retry(ctx context.Context, op, name string, f func(ts format.Timestamp) error) error {
 	for attempt := range maxAttempts {
-		if s.groups.Life.Closed() {
+		if s.groups.Tasks.Closed() {
 			return pathError(op, name, errClosed)
 		}
 		ts := s.clock.Next()

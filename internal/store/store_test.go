@@ -17,7 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
-func newTestStore(t testing.TB, groups kv.Store, opt Options) *Store {
+func newTestStore(t testing.TB, groups kv.Store, opt Options) *Records {
 	t.Helper()
 	if opt.ChunkSize == 0 {
 		opt.ChunkSize = 128 << 10
@@ -41,7 +41,7 @@ func randomBytes(n int, seed uint64) []byte {
 }
 
 // write stores a record with some content.
-func write(t testing.TB, s *Store, name string, data []byte) *format.Record {
+func write(t testing.TB, s *Records, name string, data []byte) *format.Record {
 	t.Helper()
 	w := s.NewWriter(t.Context(), name)
 	_, err := w.Write(data)

@@ -24,7 +24,7 @@ const MinContentGrace = 24 * timescale.Hour
 
 // AddTrash schedules content for removal. The entry gets the current time,
 // because the deletion itself may have an older timestamp.
-func (s *Store) AddTrash(ctx context.Context, e format.TrashEntry) error {
+func (s *Records) AddTrash(ctx context.Context, e format.TrashEntry) error {
 	e.Timestamp = max(e.Timestamp, s.clock.Next())
 	return s.groups.AppendLog(ctx, format.TrashKey(format.TrashHour(e.Timestamp)), format.FlagsTrash, e.Timestamp, e.Encode())
 }
@@ -36,17 +36,19 @@ const trashAgain = 3
 // TrashHours yields the hours that have trash, from shortly before cursor
 // through the hour to. cursor is the result of TrashCursor, and want is the
 // number of groups that must answer.
-func (s *Store) TrashHours(ctx context.Context, want int, cursor, to int64) iter.Seq2[int64, error] {
+func (s *Records) TrashHours(ctx context.Context, want int, cursor, to int64) iter.Seq2[int64, error] {
 	from := max(cursor-trashAgain, format.FirstHour(s.trashHour()))
 	return s.Hours(ctx, want, from, to, func(hour int64) []string { return []string{format.TrashKey(hour)} })
 }
 
 // trashHour returns the hour whose log receives content that is discarded now.
-func (s *Store) trashHour() int64 { return format.TrashHour(format.Timestamp(s.opt.Now().UnixNano())) }
+func (s *Records) trashHour() int64 {
+	return format.TrashHour(format.Timestamp(s.opt.Now().UnixNano()))
+}
 
 // firstWaitingHour returns the oldest hour whose trash is still within the grace
 // period.
-func (s *Store) firstWaitingHour() int64 {
+func (s *Records) firstWaitingHour() int64 {
 	return format.TrashHour(format.Timestamp(s.opt.Now().UnixNano()) - format.Timestamp(s.opt.TrashGrace))
 }
 
@@ -54,7 +56,7 @@ func (s *Store) firstWaitingHour() int64 {
 // every reader of the trash queries each hour since timescale.Epoch, until
 // EmptyTrash has run once. The caller must know that the store is new, because
 // older trash would never be emptied. An existing cursor is left unchanged.
-func (s *Store) InitTrash(ctx context.Context) error {
+func (s *Records) InitTrash(ctx context.Context) error {
 	cursor, lost, err := s.TrashCursor(ctx)
 	if err != nil || cursor != 0 || lost {
 		return err
@@ -74,10 +76,10 @@ type Reaped struct {
 // to run at any time, on any number of machines. An hour that could not be
 // emptied in every group is retried by the next call. Nothing is removed unless
 // every group is balanced, with each record on the node that owns it.
-func (s *Store) EmptyTrash(ctx context.Context) (Reaped, error) {
+func (s *Records) EmptyTrash(ctx context.Context) (Reaped, error) {
 	ctx = kv.Reclaim(ctx)
 	var total Reaped
-	if err := s.Settle(ctx); err != nil {
+	if err := s.VerifyBalanced(ctx); err != nil {
 		return total, fmt.Errorf("empty trash: %w", err)
 	}
 	limit := s.firstWaitingHour()
@@ -109,12 +111,12 @@ func (s *Store) EmptyTrash(ctx context.Context) (Reaped, error) {
 // ReadTrash reads the trash log of an hour, as ReadLog does. From a damaged
 // replica, it returns the part that is readable. Content that only the lost
 // part listed stays as garbage until fsck finds it.
-func (s *Store) ReadTrash(ctx context.Context, h int64, want int) ([]quorum.Answer[[]byte], error) {
+func (s *Records) ReadTrash(ctx context.Context, h int64, want int) ([]quorum.Answer[[]byte], error) {
 	key := format.TrashKey(h)
 	return quorum.AskN(ctx, s.groups, want, func(ctx context.Context, g uint32) ([]byte, error) {
-		b, err := s.groups.ReadLogOf(ctx, g, key)
+		b, err := s.groups.ReadGroupLog(ctx, g, key)
 		if kv.IsDamage(err) {
-			return s.groups.ReadLeftOf(ctx, g, key)
+			return s.groups.SalvageLog(ctx, g, key)
 		}
 		return b, err
 	}, nil)
@@ -124,7 +126,7 @@ func (s *Store) ReadTrash(ctx context.Context, h int64, want int) ([]quorum.Answ
 // logs, starting at the hour from, according to a majority of the groups. An
 // object that is listed several times counts once, and an object that was
 // removed early does not count.
-func (s *Store) waitingTrash(ctx context.Context, from int64) (n int, bytes int64, err error) {
+func (s *Records) waitingTrash(ctx context.Context, from int64) (n int, bytes int64, err error) {
 	type listed struct {
 		content format.ContentID
 		size    uint64
@@ -163,7 +165,7 @@ func (s *Store) waitingTrash(ctx context.Context, from int64) (n int, bytes int6
 
 // emptyHour removes the trash of one hour. It needs every group, because an
 // unreachable group would later bring back the content that it did not remove.
-func (s *Store) emptyHour(ctx context.Context, h int64) (Reaped, error) {
+func (s *Records) emptyHour(ctx context.Context, h int64) (Reaped, error) {
 	logs, err := s.ReadTrash(ctx, h, len(s.groups.IDs))
 	if err != nil {
 		return Reaped{}, err
@@ -191,7 +193,7 @@ func (s *Store) emptyHour(ctx context.Context, h int64) (Reaped, error) {
 // a wrong clock wrote it, and trusting it would skip the content discarded
 // since. lost is true in that case, and the cursor must be overwritten
 // regardless of its timestamp.
-func (s *Store) TrashCursor(ctx context.Context) (cursor int64, lost bool, err error) {
+func (s *Records) TrashCursor(ctx context.Context) (cursor int64, lost bool, err error) {
 	type found struct {
 		hour   int64
 		future bool
@@ -225,7 +227,7 @@ func (s *Store) TrashCursor(ctx context.Context) (cursor int64, lost bool, err e
 	return cursor, lost, err
 }
 
-func (s *Store) writeTrashCursor(ctx context.Context, h int64, anyway bool) error {
+func (s *Records) writeTrashCursor(ctx context.Context, h int64, anyway bool) error {
 	raw := format.EncodeCursor(h)
 	ts := s.clock.Next()
 	err := s.groups.Write(ctx, func(ctx context.Context, g uint32) error {

@@ -36,7 +36,7 @@ func (p *pausing) Read(b []byte) (int, error) {
 }
 
 // stored reads back what a writer has left.
-func stored(t *testing.T, r *Store, name string, content format.Content, inline []byte) []byte {
+func stored(t *testing.T, r *Records, name string, content format.Content, inline []byte) []byte {
 	t.Helper()
 	reader := r.Reader(t.Context(), &format.Record{State: format.StateOpen, Name: name, Content: content, Inline: inline}, 0, -1)
 	defer reader.Close()

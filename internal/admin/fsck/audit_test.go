@@ -19,7 +19,7 @@ import (
 type served struct {
 	target
 	*images.Store
-	records *store.Store
+	records *store.Records
 }
 
 func serve(t *testing.T, d target) *served {

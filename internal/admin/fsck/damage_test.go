@@ -24,7 +24,7 @@ import (
 )
 
 // onDisk runs do on an embedded node of one group.
-func onDisk(t *testing.T, dir string, do func(s *served, groups *groups.Store)) {
+func onDisk(t *testing.T, dir string, do func(s *served, groups *groups.KV)) {
 	t.Helper()
 	p, err := config.ParseParameters(map[string]any{"embedded": dir, "chunksize": "64KiB"})
 	require.NoError(t, err)
@@ -43,7 +43,7 @@ func flip(t *testing.T, data string, keys ...string) {
 	require.NoError(t, err)
 	require.Len(t, segments, 1)
 	var ids [][]byte
-	onDisk(t, data, func(_ *served, groups *groups.Store) {
+	onDisk(t, data, func(_ *served, groups *groups.KV) {
 		for _, key := range keys {
 			id := groups.ID(key)
 			ids = append(ids, id[:])
@@ -69,14 +69,14 @@ func TestDamagedListOfADamagedManifest(t *testing.T) {
 	data := filepath.Join(t.TempDir(), "data")
 	layer := bytes.Repeat([]byte("layer"), 1000)
 	var manifest, blob digest.Digest
-	onDisk(t, data, func(s *served, _ *groups.Store) {
+	onDisk(t, data, func(s *served, _ *groups.KV) {
 		manifest, blob = s.push(t, "shop/app", "1", layer)
 		_, err := s.PutManifest(t.Context(), "shop/app", images.PutManifest{Content: []byte(`{"schemaVersion":2,"config":{"mediaType":"a/b","size":5000,"digest":"` + string(blob) + `"},"layers":[]}`), Tags: []string{"2"}})
 		require.NoError(t, err)
 	})
 	users := "users:shop/app@" + string(blob)
 	flip(t, data, users, "manifest:shop/app@"+string(manifest))
-	onDisk(t, data, func(s *served, groups *groups.Store) {
+	onDisk(t, data, func(s *served, groups *groups.KV) {
 		for _, key := range []string{users, "manifest:shop/app@" + string(manifest)} {
 			_, err := groups.Read(t.Context(), 1, key, 0, 0)
 			require.True(t, kv.IsDamage(err), "%s: %v", key, err)
@@ -104,13 +104,13 @@ func TestAcceptedLoss(t *testing.T) {
 	data := filepath.Join(t.TempDir(), "data")
 	layer := bytes.Repeat([]byte("layer"), 100_000)
 	var manifest, blob digest.Digest
-	onDisk(t, data, func(s *served, _ *groups.Store) {
+	onDisk(t, data, func(s *served, _ *groups.KV) {
 		s.push(t, "shop/app", "1", []byte("another layer"))
 		manifest, blob = s.push(t, "shop/app", "2", layer)
 	})
 	users := "users:shop/app@" + string(blob)
 	flip(t, data, users, "manifest:shop/app@"+string(manifest), "blob:"+string(blob))
-	onDisk(t, data, func(s *served, _ *groups.Store) {
+	onDisk(t, data, func(s *served, _ *groups.KV) {
 		scrub := func(opt Options, repaired, left int) {
 			r, err := s.scrub(t.Context(), opt)
 			require.NoError(t, err)
@@ -149,7 +149,7 @@ func TestOneDamagedRecordOfOneGroup(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	layer := bytes.Repeat([]byte("layer"), 100_000)
 	var manifest, blob, config digest.Digest
-	onDisk(t, dir, func(s *served, _ *groups.Store) {
+	onDisk(t, dir, func(s *served, _ *groups.KV) {
 		gone, _ := s.push(t, "shop/app", "old", []byte("an old layer"))
 		manifest, blob = s.push(t, "shop/app", "1", layer)
 		config = digest.FromString("{}")
@@ -168,7 +168,7 @@ func TestOneDamagedRecordOfOneGroup(t *testing.T) {
 			data := filepath.Join(t.TempDir(), "data")
 			require.NoError(t, os.CopyFS(data, os.DirFS(dir)))
 			flip(t, data, key)
-			onDisk(t, data, func(s *served, groups *groups.Store) {
+			onDisk(t, data, func(s *served, groups *groups.KV) {
 				_, err := groups.Read(t.Context(), 1, key, 0, 0)
 				require.True(t, kv.IsDamage(err), "%v", err)
 				r, err := s.fsck(t.Context(), Options{Offline: true})

@@ -29,8 +29,8 @@ func Fsck(ctx context.Context, s *backend.Storage, opt Options) (*Report, error)
 		return nil, err
 	}
 	if !opt.DryRun {
-		switch err := r.checker.Settle(ctx); {
-		case errors.Is(err, kv.ErrUnsettled) && len(r.result.Away) > 0:
+		switch err := r.checker.VerifyBalanced(ctx); {
+		case errors.Is(err, kv.ErrDegraded) && len(r.result.Unreachable) > 0:
 			// Check what is available; the report lists the missing nodes.
 			r.opt.DryRun, r.result.DryRun = true, true
 			r.checker.ReportOnly()

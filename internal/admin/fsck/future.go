@@ -22,11 +22,11 @@ func RewriteFuture(ctx context.Context, s *backend.Storage, opt Options) (*Repor
 	if now := r.opt.Now(); now.Before(images.ClockFloor) {
 		return nil, fmt.Errorf("this machine's clock says %s: set it first", now.UTC().Format(time.RFC3339))
 	}
-	if len(r.result.Away) > 0 {
-		return nil, fmt.Errorf("no connection to %v: every node must answer, or its records would stay in the future", r.result.Away)
+	if len(r.result.Unreachable) > 0 {
+		return nil, fmt.Errorf("no connection to %v: every node must answer, or its records would stay in the future", r.result.Unreachable)
 	}
 	if !opt.DryRun {
-		if err := r.checker.Settle(ctx); err != nil {
+		if err := r.checker.VerifyBalanced(ctx); err != nil {
 			return nil, fmt.Errorf("cannot rewrite anything now: %w", err)
 		}
 	}

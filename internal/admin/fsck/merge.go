@@ -128,7 +128,7 @@ func (m *merger) releaseNode(ctx context.Context, p kv.Placer, remote string) er
 		}
 	}
 	for _, g := range p.Groups() {
-		if err := p.Left(ctx, g, remote, len(holdings) == 0); err != nil {
+		if err := p.FinishLeave(ctx, g, remote, len(holdings) == 0); err != nil {
 			return fmt.Errorf("group %d: %w", g, err)
 		}
 	}
@@ -160,7 +160,7 @@ func (m *merger) updateNodes(ctx context.Context, p kv.Placer, g uint32) error {
 		return nil
 	}
 	if m.opt.Gone {
-		gone, err := p.Gone(ctx, g)
+		gone, err := p.MarkLost(ctx, g)
 		if err != nil {
 			return err
 		}
@@ -181,12 +181,12 @@ const maxPasses = 3
 func (m *merger) mergeGroup(ctx context.Context, p kv.Placer, g uint32) error {
 	if m.opt.DryRun {
 		if len(p.Nodes(g)) == 0 {
-			return fmt.Errorf("no node of the group is connected: %w", kv.ErrUnsettled)
+			return fmt.Errorf("no node of the group is connected: %w", kv.ErrDegraded)
 		}
 		_, err := m.moveMisplaced(ctx, p, g, true)
 		return err
 	}
-	if len(p.Nodes(g)) < 2 && p.Settled(ctx, g) == nil {
+	if len(p.Nodes(g)) < 2 && p.CheckBalanced(ctx, g) == nil {
 		return nil // nothing can be misplaced
 	}
 	for n := range maxPasses {
@@ -206,7 +206,7 @@ func (m *merger) mergeGroup(ctx context.Context, p kv.Placer, g uint32) error {
 			continue
 		}
 		err = p.EndScan(ctx, scan)
-		if errors.Is(err, kv.ErrUnsettled) {
+		if errors.Is(err, kv.ErrDegraded) {
 			continue
 		}
 		if err != nil {
@@ -216,7 +216,7 @@ func (m *merger) mergeGroup(ctx context.Context, p kv.Placer, g uint32) error {
 		m.out.Removed += n
 		return err
 	}
-	return fmt.Errorf("nodes keep joining and leaving; run this again later: %w", kv.ErrUnsettled)
+	return fmt.Errorf("nodes keep joining and leaving; run this again later: %w", kv.ErrDegraded)
 }
 
 // routesTimeout limits the wait for the routes to reach every registry.
@@ -232,7 +232,7 @@ func (m *merger) waitForRoutes(ctx context.Context, p kv.Placer, g uint32) (kv.S
 	defer cancel()
 	for {
 		scan, err := p.BeginScan(ctx, g)
-		if !errors.Is(err, kv.ErrYoung) {
+		if !errors.Is(err, kv.ErrRingPropagating) {
 			return scan, err
 		}
 		m.phase(fmt.Sprintf("group %d: waiting for all registries to learn the routes", g), "", 0, 0)
@@ -292,7 +292,7 @@ func (m *merger) moveMisplaced(ctx context.Context, p kv.Placer, g uint32, last 
 				mu.Lock()
 				defer mu.Unlock()
 				failed[misplacedKey(s)] = true
-				left = fmt.Errorf("cannot move %d records, last error: %w; %w", len(failed), err, kv.ErrUnsettled)
+				left = fmt.Errorf("cannot move %d records, last error: %w; %w", len(failed), err, kv.ErrDegraded)
 				if last {
 					m.report(check.Finding{Problem: "record that cannot be moved", Key: s.ID.String(), Groups: []uint32{g}, Detail: s.Remote,
 						Remedy: "fix the cause, and run merge again", Error: err.Error()})

@@ -139,7 +139,7 @@ func TestMergeWithoutAGroup(t *testing.T) {
 	c.Stop(1)
 	d.connected(t, 2, 0)
 	_, err := Merge(t.Context(), d.storage, Options{DryRun: true})
-	require.ErrorIs(t, err, kv.ErrUnsettled)
+	require.ErrorIs(t, err, kv.ErrDegraded)
 }
 
 // What belongs to other programs is moved as it is.
@@ -310,10 +310,10 @@ func TestLeavingNodeHoldsData(t *testing.T) {
 		var err error
 		require.Eventually(t, func() bool {
 			fsck, err = r.fsck(t.Context(), Options{Offline: true, Digests: true})
-			return !errors.Is(err, kv.ErrYoung)
+			return !errors.Is(err, kv.ErrRingPropagating)
 		}, 20*time.Second, 10*time.Millisecond)
 		require.NoError(t, err)
-		require.Empty(t, fsck.Away, "all registries know that it has left")
+		require.Empty(t, fsck.Unreachable, "all registries know that it has left")
 		require.Empty(t, fsck.Findings)
 		require.False(t, fsck.DryRun)
 	}

@@ -109,12 +109,12 @@ func newRun(ctx context.Context, s *backend.Storage, command string, opt Options
 		return nil, fmt.Errorf("a grace period of %s is too short while a registry runs, at least %s is needed; if nothing is pushed, say --offline", opt.Grace, store.MinContentGrace)
 	}
 	r := &run{opt: opt, files: driverfs.New(s.Store())}
-	r.result = Report{Command: command, DryRun: opt.DryRun, Begun: opt.Now().UTC(), Problems: make(map[string]int), Findings: []check.Finding{}, Away: s.Away(ctx)}
+	r.result = Report{Command: command, DryRun: opt.DryRun, Begun: opt.Now().UTC(), Problems: make(map[string]int), Findings: []check.Finding{}, Unreachable: s.UnreachableNodes(ctx)}
 	r.limiter = throttle.New(opt.Rate, min(opt.Rate, burst))
 	var err error
 	r.checker, err = driverfs.NewChecker(r.files, driverfs.CheckOptions{
 		Options: check.Options{
-			Repair: !opt.DryRun, Grace: opt.Grace, Throttle: r.throttle, Incomplete: len(r.result.Away) > 0,
+			Repair: !opt.DryRun, Grace: opt.Grace, Throttle: r.throttle, Incomplete: len(r.result.Unreachable) > 0,
 			AcceptLoss: opt.AcceptLoss,
 		},
 		Abandoned: abandoned,

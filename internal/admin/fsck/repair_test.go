@@ -78,7 +78,7 @@ func newTarget(t *testing.T, s *backend.Storage) target {
 func (t target) noTrash(tt *testing.T) {
 	tt.Helper()
 	_, err := t.EmptyTrash(tt.Context())
-	if !errors.Is(err, kv.ErrYoung) { // nodes that have just joined: the runs take longer
+	if !errors.Is(err, kv.ErrRingPropagating) { // nodes that have just joined: the runs take longer
 		require.NoError(tt, err)
 	}
 }
@@ -233,7 +233,7 @@ func TestNodesAreAwaited(t *testing.T) {
 		for _, run := range []func(context.Context, Options) (*Report, error){d.fsck, d.scrub} {
 			r, err := run(t.Context(), Options{})
 			require.NoError(t, err)
-			require.Empty(t, r.Away)
+			require.Empty(t, r.Unreachable)
 		}
 	}
 	c.Stop(3)
@@ -241,7 +241,7 @@ func TestNodesAreAwaited(t *testing.T) {
 	if err != nil { // what only that node can know was wanted
 		require.ErrorContains(t, err, "unreachable")
 	}
-	require.Equal(t, []string{c.Remote(3)}, r.Away)
+	require.Equal(t, []string{c.Remote(3)}, r.Unreachable)
 }
 
 func TestEveryGroupMustAnswer(t *testing.T) {
@@ -249,7 +249,7 @@ func TestEveryGroupMustAnswer(t *testing.T) {
 	d := open(t, c, "1 2")
 	pushImage(t, d, "repo", "1", []byte("layer"))
 	c.Stop(1)
-	require.Eventually(t, func() bool { return len(d.storage.Away(t.Context())) > 0 }, 10*time.Second, 5*time.Millisecond)
+	require.Eventually(t, func() bool { return len(d.storage.UnreachableNodes(t.Context())) > 0 }, 10*time.Second, 5*time.Millisecond)
 	_, err := d.scrub(context.Background(), Options{})
 	require.ErrorContains(t, err, "group 2")
 }

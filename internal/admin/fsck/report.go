@@ -10,25 +10,25 @@ import (
 
 // Report is the result of a run.
 type Report struct {
-	Command  string          `json:"command"`
-	DryRun   bool            `json:"dry_run"`
-	Begun    time.Time       `json:"begun"`
-	Ended    time.Time       `json:"ended"`
-	Complete bool            `json:"complete"`
-	Records  int             `json:"records"`
-	Bytes    uint64          `json:"bytes"` // the size of the records in one group
-	Read     int64           `json:"read"`  // bytes read by this run
-	Away     []string        `json:"nodes_away,omitempty"`
-	Problems map[string]int  `json:"problems"` // number of findings by problem
-	Repaired int             `json:"repaired"`
-	Left     int             `json:"left"`
-	Findings []check.Finding `json:"findings"` // the first maxFindings
+	Command     string          `json:"command"`
+	DryRun      bool            `json:"dry_run"`
+	Begun       time.Time       `json:"begun"`
+	Ended       time.Time       `json:"ended"`
+	Complete    bool            `json:"complete"`
+	Records     int             `json:"records"`
+	Bytes       uint64          `json:"bytes"` // the size of the records in one group
+	Read        int64           `json:"read"`  // bytes read by this run
+	Unreachable []string        `json:"nodes_away,omitempty"`
+	Problems    map[string]int  `json:"problems"` // number of findings by problem
+	Repaired    int             `json:"repaired"`
+	Left        int             `json:"left"`
+	Findings    []check.Finding `json:"findings"` // the first maxFindings
 }
 
 // Remember stores the summary of a run in the storage.
 func Remember(ctx context.Context, s *backend.Storage, r *Report) error {
 	return s.Remember(ctx, backend.LastRun{
-		Command: r.Command, Ended: r.Ended, Took: r.Ended.Sub(r.Begun), Complete: r.Complete && len(r.Away) == 0, Repaired: r.Repaired, Left: r.Left,
+		Command: r.Command, Ended: r.Ended, Took: r.Ended.Sub(r.Begun), Complete: r.Complete && len(r.Unreachable) == 0, Repaired: r.Repaired, Left: r.Left,
 	})
 }
 

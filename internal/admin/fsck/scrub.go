@@ -19,8 +19,8 @@ func Scrub(ctx context.Context, s *backend.Storage, opt Options) (*Report, error
 	if err != nil {
 		return nil, err
 	}
-	if opt.AcceptLoss && len(r.result.Away) > 0 {
-		return nil, fmt.Errorf("no connection to %s; every node must answer before data can be discarded", strings.Join(r.result.Away, " "))
+	if opt.AcceptLoss && len(r.result.Unreachable) > 0 {
+		return nil, fmt.Errorf("no connection to %s; every node must answer before data can be discarded", strings.Join(r.result.Unreachable, " "))
 	}
 	if opt.AcceptLoss && !opt.DryRun {
 		if err := r.checker.AcceptLoss(ctx); err != nil {

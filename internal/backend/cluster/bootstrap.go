@@ -39,7 +39,7 @@ func (c *Cluster) bootstrap(ctx context.Context) error {
 			}
 			d.wait = fmt.Sprintf("%s to accept this machine into its cluster (%s)", quote(d.join), reason(err))
 		}
-		c.noteWaiting(d.wait)
+		c.setWaiting(d.wait)
 		if err := sleep.For(ctx, retryInterval); err != nil {
 			return err
 		}
@@ -125,9 +125,9 @@ func (c *Cluster) adopt(r joinResponse) error {
 
 // awaitFormed waits until the cluster has formed. That happens once, so later starts do not wait.
 func (c *Cluster) awaitFormed(ctx context.Context) error {
-	defer c.noteWaiting("")
+	defer c.setWaiting("")
 	for !c.membership().Formed {
-		c.noteWaiting(quoteAll(c.missingSeeds()))
+		c.setWaiting(quoteAll(c.missingSeeds()))
 		if err := sleep.For(ctx, 50*time.Millisecond); err != nil {
 			return err
 		}
@@ -147,9 +147,9 @@ type waiting struct {
 	nextLog         time.Time
 }
 
-// noteWaiting records the machines that the start is blocked on, or "" if it is not blocked. It logs a wait
+// setWaiting records the machines that the start is blocked on, or "" if it is not blocked. It logs a wait
 // that lasts, and logs again when the reason changes.
-func (c *Cluster) noteWaiting(awaited string) {
+func (c *Cluster) setWaiting(awaited string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	w := &c.waiting

@@ -65,7 +65,7 @@ type Cluster struct {
 	prober  *peers.Client // does not identify this member, so every cluster with the same secret answers
 	network *peers.Network
 	server  *peers.Server
-	store   *replicated.Store
+	store   *replicated.KV
 	ready   chan struct{} // closed when store has started
 
 	ctx    context.Context // ends with Close
@@ -254,7 +254,7 @@ func (c *Cluster) isOnlyVoter() bool {
 }
 
 // Store returns the replicated store. Close closes it.
-func (c *Cluster) Store() *replicated.Store { return c.store }
+func (c *Cluster) Store() *replicated.KV { return c.store }
 
 // Reload reads the file with the secret again.
 func (c *Cluster) Reload() error { return c.secrets.Reload() }

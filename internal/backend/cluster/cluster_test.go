@@ -46,7 +46,7 @@ func TestBootstrapMemberRestarts(t *testing.T) {
 }
 
 // standalone calls f with the store of a machine that has no cluster yet.
-func (s *site) standalone(name string, f func(*local.Store)) {
+func (s *site) standalone(name string, f func(*local.KV)) {
 	n, err := s.openNode(s.dirs[name])
 	require.NoError(s.t, err)
 	f(local.New(n, 1, local.Options{Namespace: "TEST"}))
@@ -58,7 +58,7 @@ func (s *site) standalone(name string, f func(*local.Store)) {
 func TestGrowServesWhileLearnersCatchUp(t *testing.T) {
 	simulate(t, 3, func(t *testing.T, s *site) {
 		first, slow := s.names[0], s.names[2]
-		s.standalone(first, func(store *local.Store) {
+		s.standalone(first, func(store *local.KV) {
 			for i := range 5 {
 				require.NoError(t, writeChunk(t.Context(), store, i))
 				require.NoError(t, writeRecord(t.Context(), store, i))
@@ -127,7 +127,7 @@ func TestWrongClockRefusesWrites(t *testing.T) {
 func TestRegistriesThatRanAlone(t *testing.T) {
 	simulate(t, 3, func(t *testing.T, s *site) {
 		for _, name := range s.names {
-			s.standalone(name, func(store *local.Store) {
+			s.standalone(name, func(store *local.KV) {
 				require.NoError(t, store.Write(t.Context(), 1, "note", kv.Write{Data: [][]byte{[]byte(name)}, Flags: format.FlagsUnlisted}))
 			})
 		}

@@ -90,14 +90,14 @@ func (c *Cluster) discover(ctx context.Context) {
 	c.found.unprobed = false
 	c.mu.Unlock()
 	answers := c.probeAll(ctx, c.candidates())
-	members, relatives := c.noteAnswers(answers)
+	members, relatives := c.recordAnswers(answers)
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	for _, address := range members {
 		calls.Go(func() {
 			var r joinResponse
 			if err := c.call(ctx, address, membershipPath, nil, &r); err == nil && r.Cluster == c.identity().Cluster {
-				c.noteMembershipOfPeer(r.Membership)
+				c.recordPeerMembership(r.Membership)
 			}
 		})
 	}
@@ -108,9 +108,9 @@ func (c *Cluster) discover(ctx context.Context) {
 	}
 }
 
-// noteAnswers updates what this member has discovered. It returns one address for each other member that has
+// recordAnswers updates what this member has discovered. It returns one address for each other member that has
 // answered, and the addresses of predecessors and successors.
-func (c *Cluster) noteAnswers(answers []answer) (members, relatives []string) {
+func (c *Cluster) recordAnswers(answers []answer) (members, relatives []string) {
 	own := c.identity()
 	var predecessors, successors []string
 	reached := map[ID][]string{}
@@ -146,19 +146,19 @@ func (c *Cluster) noteAnswers(answers []answer) (members, relatives []string) {
 	return members, slices.Concat(predecessors, successors)
 }
 
-// noteMembershipOfPeer takes the addresses from another member's membership. That member may have diverged, so the
+// recordPeerMembership takes the addresses from another member's membership. That member may have diverged, so the
 // rest is used only while this member cannot read a membership of its own.
-func (c *Cluster) noteMembershipOfPeer(ms membership) {
+func (c *Cluster) recordPeerMembership(ms membership) {
 	if c.membership().Version == 0 && ms.find(c.identity().Member) != nil {
 		c.setMembership(membership{Version: provisionalVersion, Formed: ms.Formed, Members: ms.Members})
 	}
 	for _, m := range ms.Members {
-		c.noteAnnouncement(m.Name)
+		c.recordAnnouncement(m.Name)
 	}
 }
 
-// noteAnnouncement makes the next discovery probe an address that this member does not use yet.
-func (c *Cluster) noteAnnouncement(address string) {
+// recordAnnouncement makes the next discovery probe an address that this member does not use yet.
+func (c *Cluster) recordAnnouncement(address string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	f := &c.found

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // The compaction of a list replaces it in one change, whatever its size. Such a record passes from a follower to the
@@ -17,7 +17,7 @@ func TestRecordLargerThan64MiB(t *testing.T) {
 		s.form(s.names[:3]...)
 		writer, added := s.withRole(RoleVoter)[0], s.names[3]
 		list := bytes.Repeat([]byte("0123456789abcdef"), 65<<20/16)
-		require.NoError(t, s.at(writer).Store().Write(t.Context(), 1, "dir:large", replica.Write{Data: [][]byte{list}, Flags: format.FlagsList}))
+		require.NoError(t, s.at(writer).Store().Write(t.Context(), 1, "dir:large", kv.Write{Data: [][]byte{list}, Flags: format.FlagsList}))
 		s.write(writer, 0)
 		s.restart(added, s.names...)
 		s.requireComplete(s.names...)

@@ -15,7 +15,7 @@ type latency struct {
 	count   int
 }
 
-func (c *Cluster) noteLatency(id ID, rtt time.Duration) {
+func (c *Cluster) recordLatency(id ID, rtt time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	l := c.latency[id]

@@ -34,7 +34,7 @@ type leadership struct {
 	proof        *chunkProof // nil: no change is announced
 }
 
-// chunkProof tracks the chunk comparisons that must precede a change. See replicated.Store.AnnounceVoters.
+// chunkProof tracks the chunk comparisons that must precede a change. See replicated.KV.AnnounceVoters.
 type chunkProof struct {
 	voters, leaving []ID
 	index           uint64      // of the announcement

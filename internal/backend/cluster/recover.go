@@ -70,7 +70,7 @@ func recoverable(ctx context.Context, dir string) (identity, error) {
 	if id.Cluster == 0 {
 		return id, errNoCluster(dir)
 	}
-	if others := alive(ctx, &id); len(others) > 0 {
+	if others := runningMembers(ctx, &id); len(others) > 0 {
 		return id, fmt.Errorf("%s can still be reached, so nothing was changed; if cluster status there shows a quorum, the cluster needs no recovery; "+
 			"otherwise, stop all surviving machines, and recover the one with the newest change", strings.Join(others, " and "))
 	}
@@ -117,8 +117,8 @@ func restartAlone(ctx context.Context, n *node.Node, group uint32, id *identity)
 	return replica.Recover(uint64(id.Member), membershipKey, members)
 }
 
-// alive returns the names of the other members that answer.
-func alive(ctx context.Context, id *identity) (names []string) {
+// runningMembers returns the names of the other members that answer.
+func runningMembers(ctx context.Context, id *identity) (names []string) {
 	keys, err := peers.ReadSecrets(id.Secret)
 	if err != nil {
 		return nil // they cannot be asked

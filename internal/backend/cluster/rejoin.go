@@ -95,7 +95,7 @@ func (c *Cluster) rejoin(ctx context.Context) error {
 
 // joinAgain asks the known machines in turn to accept this member's new ID, until one does.
 func (c *Cluster) joinAgain(ctx context.Context) (joinResponse, error) {
-	defer c.noteWaiting("")
+	defer c.setWaiting("")
 	for {
 		own, answers := c.identity(), c.probeAll(ctx, c.candidates())
 		name := c.ownAddress(answers)
@@ -115,7 +115,7 @@ func (c *Cluster) joinAgain(ctx context.Context) (joinResponse, error) {
 			}
 			obstacle = fmt.Sprintf("%s to accept this machine again (%s)", quote(a.address), reason(err))
 		}
-		c.noteWaiting(obstacle + "; if the cluster has lost its quorum permanently, see cluster recover --help")
+		c.setWaiting(obstacle + "; if the cluster has lost its quorum permanently, see cluster recover --help")
 		if err := sleep.For(ctx, retryInterval); err != nil {
 			return joinResponse{}, err
 		}

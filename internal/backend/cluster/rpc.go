@@ -93,7 +93,7 @@ func (c *Cluster) handle(mux *http.ServeMux) {
 	mux.HandleFunc("POST "+announcePath, func(w http.ResponseWriter, r *http.Request) {
 		var a announcement
 		if readJSON(w, r, &a) {
-			c.noteAnnouncement(a.Name)
+			c.recordAnnouncement(a.Name)
 			reply(w, struct{}{})
 		}
 	})

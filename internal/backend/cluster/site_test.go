@@ -277,7 +277,7 @@ func readImage(ctx context.Context, from kv.Store, i int) error {
 }
 
 // disk returns the store of a running machine's own disk, which asks no other member.
-func (s *site) disk(name string) *local.Store {
+func (s *site) disk(name string) *local.KV {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return local.New(s.nodes[name], 1, local.Options{Namespace: "TEST"})

@@ -312,7 +312,7 @@ func (c *Cluster) stateOf(ctx context.Context, id ID) State {
 			r.Complete = false
 		}
 	default:
-		c.noteLatency(id, time.Since(began)-r.Took)
+		c.recordLatency(id, time.Since(began)-r.Took)
 		c.witness(id, r.Applied)
 	}
 	return r.State

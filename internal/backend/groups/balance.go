@@ -12,7 +12,7 @@ import (
 )
 
 // Nodes implements kv.Placer.
-func (s *Store) Nodes(group uint32) (remotes []string) {
+func (s *KV) Nodes(group uint32) (remotes []string) {
 	for _, pl := range s.placements[group].client.Routes(group).Places() {
 		if !slices.Contains(remotes, pl.Backend.Remote) {
 			remotes = append(remotes, pl.Backend.Remote)
@@ -21,15 +21,15 @@ func (s *Store) Nodes(group uint32) (remotes []string) {
 	return remotes
 }
 
-// Gaps implements kv.Placer.
-func (s *Store) Gaps(ctx context.Context, group uint32) (kv.Gaps, error) {
+// Outage implements kv.Placer.
+func (s *KV) Outage(ctx context.Context, group uint32) (kv.Outage, error) {
 	v, err := s.placements[group].view(ctx)
 	if err != nil {
-		return kv.Gaps{}, err
+		return kv.Outage{}, err
 	}
-	gaps := kv.Gaps{Nodes: len(v.missing)}
-	const step = 256 / kv.GapSamples
-	for i := range kv.GapSamples {
+	gaps := kv.Outage{Nodes: len(v.missing)}
+	const step = 256 / kv.OutageSamples
+	for i := range kv.OutageSamples {
 		if v.missingOwner(wire.ID{byte(i*step + step/2)}) != "" {
 			gaps.Keys |= 1 << i
 		}
@@ -37,8 +37,8 @@ func (s *Store) Gaps(ctx context.Context, group uint32) (kv.Gaps, error) {
 	return gaps, nil
 }
 
-// Settled implements kv.Placer.
-func (s *Store) Settled(ctx context.Context, group uint32) error {
+// CheckBalanced implements kv.Placer.
+func (s *KV) CheckBalanced(ctx context.Context, group uint32) error {
 	v, err := s.placements[group].refresh(ctx)
 	if err != nil {
 		return err
@@ -47,7 +47,7 @@ func (s *Store) Settled(ctx context.Context, group uint32) error {
 }
 
 // BeginScan implements kv.Placer.
-func (s *Store) BeginScan(ctx context.Context, group uint32) (scan kv.Scan, err error) {
+func (s *KV) BeginScan(ctx context.Context, group uint32) (scan kv.Scan, err error) {
 	p := s.placements[group]
 	if _, err := p.viewForWrite(ctx); err != nil {
 		return scan, err
@@ -64,10 +64,10 @@ func (s *Store) BeginScan(ctx context.Context, group uint32) (scan kv.Scan, err 
 	return kv.Scan{Group: group, Routes: v.fingerprint, Newest: p.log[entryChanged].Timestamp}, nil
 }
 
-var errChangedMeanwhile = fmt.Errorf("nodes have joined or left in the meantime; run the command again: %w", kv.ErrUnsettled)
+var errChangedMeanwhile = fmt.Errorf("nodes have joined or left in the meantime; run the command again: %w", kv.ErrDegraded)
 
 // EndScan implements kv.Placer.
-func (s *Store) EndScan(ctx context.Context, scan kv.Scan) error {
+func (s *KV) EndScan(ctx context.Context, scan kv.Scan) error {
 	p := s.placements[scan.Group]
 	p.lock <- struct{}{}
 	defer func() { <-p.lock }()

@@ -11,7 +11,7 @@ import (
 
 // Batch implements kv.Batcher. The requests to one node are sent together,
 // and count as one in the limits.
-func (s *Store) Batch(ctx context.Context, group uint32, parts []kv.Part) {
+func (s *KV) Batch(ctx context.Context, group uint32, parts []kv.Part) {
 	p := s.placements[group]
 	current := p.view
 	if slices.ContainsFunc(parts, func(part kv.Part) bool { return part.Write != nil }) {
@@ -56,7 +56,7 @@ type keyedPart struct {
 }
 
 // sendTogether sends requests to the node that owns their keys.
-func (s *Store) sendTogether(ctx context.Context, group uint32, ref elliptics.BackendRef, parts []keyedPart) {
+func (s *KV) sendTogether(ctx context.Context, group uint32, ref elliptics.BackendRef, parts []keyedPart) {
 	ends := make([]func(error), len(parts))
 	for i, part := range parts {
 		op := "read"

@@ -16,14 +16,14 @@ import (
 
 // A node leaves in three steps. Leave removes its ids from the ring and marks them in the shared
 // log, so that no registry reports them as missing while the node is connected. Then its records
-// are moved. Finally, Left drops the ids: for one namespace once the node has no records of that
+// are moved. Finally, FinishLeave drops the ids: for one namespace once the node has no records of that
 // namespace, and for all namespaces once it has no records at all.
 //
 //   - A registry that was down in the meantime reads the log when it starts. A running registry
 //     reads it when its routes change, and every refreshInterval.
-//   - A node that stops before Left is reported as missing, because it may still have records.
-//   - A node that returns after Left announces dropped ids, and is treated as a new node.
-//   - A program that does not support the shared log reports the node as missing until Gone is
+//   - A node that stops before FinishLeave is reported as missing, because it may still have records.
+//   - A node that returns after FinishLeave announces dropped ids, and is treated as a new node.
+//   - A program that does not support the shared log reports the node as missing until MarkLost is
 //     called.
 
 // recordShared appends entries to the shared log and to the namespace's log, where older programs
@@ -36,8 +36,8 @@ func (p *placement) recordShared(ctx context.Context, v *view, entries ...format
 	return p.record(ctx, v, entries...)
 }
 
-// Left implements kv.Placer.
-func (s *Store) Left(ctx context.Context, group uint32, remote string, all bool) error {
+// FinishLeave implements kv.Placer.
+func (s *KV) FinishLeave(ctx context.Context, group uint32, remote string, all bool) error {
 	p := s.placements[group]
 	p.lock <- struct{}{}
 	defer func() { <-p.lock }()
@@ -45,7 +45,7 @@ func (s *Store) Left(ctx context.Context, group uint32, remote string, all bool)
 	var entries []format.ListEntry
 	for name, e := range p.log {
 		id, ok := strings.CutPrefix(name, leavePrefix)
-		if !ok || e.Dropped() || string(e.Note) != remote {
+		if !ok || e.Dropped() || string(e.Value) != remote {
 			continue
 		}
 		entries = append(entries, p.drop(idPrefix+id))
@@ -67,7 +67,7 @@ func (s *Store) Left(ctx context.Context, group uint32, remote string, all bool)
 
 // HasLeft reports whether a node has left permanently and is not missing in any
 // group.
-func (s *Store) HasLeft(ctx context.Context, remote string) bool {
+func (s *KV) HasLeft(ctx context.Context, remote string) bool {
 	left := false
 	for _, g := range s.groups {
 		v, err := s.placements[g].view(ctx)
@@ -80,13 +80,13 @@ func (s *Store) HasLeft(ctx context.Context, remote string) bool {
 }
 
 // Holdings implements kv.Placer.
-func (s *Store) Holdings(ctx context.Context, remote string) (list []kv.Holding, err error) {
+func (s *KV) Holdings(ctx context.Context, remote string) (list []kv.Holding, err error) {
 	for _, r := range s.client.Remotes() {
 		if r.Address != remote {
 			continue
 		}
 		if r.Connections == 0 {
-			return nil, fmt.Errorf("%s is unreachable: %w", remote, kv.ErrUnsettled)
+			return nil, fmt.Errorf("%s is unreachable: %w", remote, kv.ErrDegraded)
 		}
 		for _, b := range r.Backends {
 			h := kv.Holding{Group: b.Group, Listed: slices.Contains(s.groups, b.Group)}
@@ -116,7 +116,7 @@ func ownsKeys(places []elliptics.Place, ref elliptics.BackendRef) bool {
 }
 
 // countRecords counts the records of all programs in a backend.
-func (s *Store) countRecords(ctx context.Context, ref elliptics.BackendRef) (n int64, err error) {
+func (s *KV) countRecords(ctx context.Context, ref elliptics.BackendRef) (n int64, err error) {
 	for e, err := range s.client.NewSession(ref.Group).IterateBackend(ctx, ref, elliptics.Iteration{}) {
 		if err != nil {
 			return n, err
@@ -130,7 +130,7 @@ func (s *Store) countRecords(ctx context.Context, ref elliptics.BackendRef) (n i
 
 // Leave implements kv.Placer. The node gets a position on the ring that owns a single key, so
 // it receives practically no writes, but its records can still be read.
-func (s *Store) Leave(ctx context.Context, group uint32, remotes ...string) error {
+func (s *KV) Leave(ctx context.Context, group uint32, remotes ...string) error {
 	if len(remotes) == 0 {
 		return nil
 	}
@@ -224,8 +224,8 @@ func (p *placement) awaitPlaces(ctx context.Context, ids []wire.ID) error {
 	}
 }
 
-// Gone implements kv.Placer.
-func (s *Store) Gone(ctx context.Context, group uint32) ([]string, error) {
+// MarkLost implements kv.Placer.
+func (s *KV) MarkLost(ctx context.Context, group uint32) ([]string, error) {
 	p := s.placements[group]
 	if _, err := p.viewForWrite(ctx); err != nil {
 		return nil, err

@@ -85,7 +85,7 @@ func TestRegistriesLearnOfDepartures(t *testing.T) {
 		return slices.ContainsFunc(other.client.Routes(1).Places(), func(pl elliptics.Place) bool { return pl.ID == ids[0] })
 	},
 		testTimeout, time.Millisecond)
-	require.ErrorIs(t, other.store.Settled(t.Context(), 1), kv.ErrUnsettled, "it joins")
+	require.ErrorIs(t, other.store.CheckBalanced(t.Context(), 1), kv.ErrDegraded, "it joins")
 	other.add("users:1", "new", 300)
 	other.rebalance()
 	f.cluster.Stop(1)
@@ -109,7 +109,7 @@ func TestStoppedTooEarly(t *testing.T) {
 	other.await(1)
 	require.False(t, f.hasMissingNode())
 	require.True(t, other.hasMissingNode())
-	gone, err := other.store.Gone(t.Context(), 1)
+	gone, err := other.store.MarkLost(t.Context(), 1)
 	require.NoError(t, err)
 	require.Equal(t, []string{f.cluster.Remote(1)}, gone)
 	require.False(t, other.hasMissingNode())

@@ -38,7 +38,7 @@ var errNotCached = errors.New("the data is not in the page cache")
 
 // OpenLocal implements kv.LocalStore for the records of nodes whose files this process
 // can read.
-func (s *Store) OpenLocal(ctx context.Context, group uint32, key string, size int) (_ io.ReaderAt, err error) {
+func (s *KV) OpenLocal(ctx context.Context, group uint32, key string, size int) (_ io.ReaderAt, err error) {
 	n := &s.localNodes
 	if size < minLocalSize || !format.IsChunk(key) {
 		return nil, kv.ErrNotLocal
@@ -69,7 +69,7 @@ func (s *Store) OpenLocal(ctx context.Context, group uint32, key string, size in
 }
 
 // readable reports whether a node is on this machine and its files are not known to be unreadable.
-func (n *localNodes) readable(s *Store, address string) bool {
+func (n *localNodes) readable(s *KV, address string) bool {
 	n.mu.Lock()
 	known, ok := n.known[address]
 	n.mu.Unlock()

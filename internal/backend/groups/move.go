@@ -26,7 +26,7 @@ const (
 )
 
 // Strays implements kv.Placer.
-func (s *Store) Strays(ctx context.Context, group uint32, r kv.Range, seen func(done, total uint64), f func(kv.Stray) error) error {
+func (s *KV) Strays(ctx context.Context, group uint32, r kv.Range, seen func(done, total uint64), f func(kv.Stray) error) error {
 	p := s.placements[group]
 	v, err := p.view(ctx)
 	if err != nil {
@@ -44,7 +44,7 @@ func (s *Store) Strays(ctx context.Context, group uint32, r kv.Range, seen func(
 			if !ok || owner == ref || e.UserFlags == format.FlagsRoutes || e.RecordFlags&wire.RecordUncommitted != 0 || isMoved(&e) {
 				continue
 			}
-			if err := f(kv.Stray{Found: found(&e), Group: group, Remote: ref.Remote, Backend: ref.Backend}); err != nil {
+			if err := f(kv.Stray{RecordInfo: found(&e), Group: group, Remote: ref.Remote, Backend: ref.Backend}); err != nil {
 				return err
 			}
 		}
@@ -55,12 +55,12 @@ func (s *Store) Strays(ctx context.Context, group uint32, r kv.Range, seen func(
 // isMoved reports whether an entry is an empty record that Move has left.
 func isMoved(e *elliptics.Entry) bool { return e.UserFlags == format.FlagsMoved && e.Size == 0 }
 
-func found(e *elliptics.Entry) kv.Found {
-	return kv.Found{ID: e.Key, Timestamp: timestamp(e.Timestamp), Flags: e.UserFlags, Size: e.Size}
+func found(e *elliptics.Entry) kv.RecordInfo {
+	return kv.RecordInfo{ID: e.Key, Timestamp: timestamp(e.Timestamp), Flags: e.UserFlags, Size: e.Size}
 }
 
 // Sweep implements kv.Placer.
-func (s *Store) Sweep(ctx context.Context, group uint32) (n int, err error) {
+func (s *KV) Sweep(ctx context.Context, group uint32) (n int, err error) {
 	p := s.placements[group]
 	v, err := p.refresh(ctx)
 	if err != nil {
@@ -97,12 +97,12 @@ func backendOf(s kv.Stray) elliptics.BackendRef {
 }
 
 // ReadStray implements kv.Placer.
-func (s *Store) ReadStray(ctx context.Context, st kv.Stray, offset, size uint64) (kv.Value, error) {
+func (s *KV) ReadStray(ctx context.Context, st kv.Stray, offset, size uint64) (kv.Value, error) {
 	return value(s.sessions[st.Group].WithBackend(backendOf(st)).Read(ctx, st.ID, offset, size))
 }
 
 // Move implements kv.Placer.
-func (s *Store) Move(ctx context.Context, st kv.Stray) (moved int64, err error) {
+func (s *KV) Move(ctx context.Context, st kv.Stray) (moved int64, err error) {
 	p := s.placements[st.Group]
 	v, err := p.view(ctx)
 	if err != nil {

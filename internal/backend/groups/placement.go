@@ -78,7 +78,7 @@ func newPlacement(client *elliptics.Client, session *elliptics.Session, group ui
 
 // HasOneNode reports whether a group has exactly one node, and no missing node may still hold a
 // part of it.
-func (s *Store) HasOneNode(group uint32) bool {
+func (s *KV) HasOneNode(group uint32) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
 	if s.client.Wait(ctx, group) != nil {
@@ -265,13 +265,13 @@ func (p *placement) evaluate(v *view, places []elliptics.Place) {
 		if !ok || e.Dropped() || slices.Contains(present, id) {
 			continue
 		}
-		if l, ok := p.log[leaveEntry(id)]; ok && l.Timestamp > e.Timestamp && v.isConnected(string(e.Note)) {
+		if l, ok := p.log[leaveEntry(id)]; ok && l.Timestamp > e.Timestamp && v.isConnected(string(e.Value)) {
 			continue // the node is leaving, but still connected
 		}
 		v.ring = append(v.ring, id)
-		v.missingIDs[id] = string(e.Note)
-		if !slices.Contains(v.missing, string(e.Note)) {
-			v.missing = append(v.missing, string(e.Note))
+		v.missingIDs[id] = string(e.Value)
+		if !slices.Contains(v.missing, string(e.Value)) {
+			v.missing = append(v.missing, string(e.Value))
 		}
 	}
 	slices.SortFunc(v.ring, wire.ID.Compare)
@@ -283,9 +283,9 @@ func (p *placement) evaluate(v *view, places []elliptics.Place) {
 		v.pending = append(v.pending, p.entry(entryBalanced, v.fingerprint))
 		return
 	}
-	matches := !joined && len(v.missingIDs) == 0 && string(balanced.Note) == v.fingerprint
+	matches := !joined && len(v.missingIDs) == 0 && string(balanced.Value) == v.fingerprint
 	v.balanced = matches && balanced.Timestamp > changed.Timestamp && v.propagating == 0 && len(p.nodeLogs) > 0
-	if !matches && len(present) > 0 && (string(changed.Note) != v.fingerprint || changed.Timestamp <= balanced.Timestamp) {
+	if !matches && len(present) > 0 && (string(changed.Value) != v.fingerprint || changed.Timestamp <= balanced.Timestamp) {
 		v.pending = append(v.pending, p.changeEntries(v)...)
 	}
 	if len(v.missingIDs) > 0 {
@@ -320,7 +320,7 @@ func (p *placement) previousRing(v *view, places []elliptics.Place, balancedAt f
 		}
 		if i := slices.IndexFunc(places, func(pl elliptics.Place) bool { return pl.ID == id }); i >= 0 {
 			ring = append(ring, places[i])
-		} else if i := slices.IndexFunc(v.backends, func(ref elliptics.BackendRef) bool { return ref.Remote == string(e.Note) }); i >= 0 {
+		} else if i := slices.IndexFunc(v.backends, func(ref elliptics.BackendRef) bool { return ref.Remote == string(e.Value) }); i >= 0 {
 			ring = append(ring, elliptics.Place{ID: id, Backend: v.backends[i]}) // the node is leaving
 		}
 	}

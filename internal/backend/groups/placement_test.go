@@ -29,7 +29,7 @@ type fixture struct {
 	*testing.T
 	cluster *ellipticstest.Cluster
 	client  *elliptics.Client
-	store   *groups.Store
+	store   *groups.KV
 	check   time.Duration // CheckTimeout of the clients
 }
 
@@ -60,13 +60,13 @@ func startWith(t *testing.T, nodes, running int, check time.Duration) *fixture {
 }
 
 // open returns another store, like that of another registry.
-func (f *fixture) open() (*elliptics.Client, *groups.Store) { return f.openAs("TEST") }
+func (f *fixture) open() (*elliptics.Client, *groups.KV) { return f.openAs("TEST") }
 
-func (f *fixture) openAs(namespace string) (*elliptics.Client, *groups.Store) {
+func (f *fixture) openAs(namespace string) (*elliptics.Client, *groups.KV) {
 	return f.openTo(namespace, f.cluster.Remotes()...)
 }
 
-func (f *fixture) openTo(namespace string, remotes ...string) (*elliptics.Client, *groups.Store) {
+func (f *fixture) openTo(namespace string, remotes ...string) (*elliptics.Client, *groups.KV) {
 	client, err := elliptics.New(elliptics.Config{
 		Remotes: remotes, CheckTimeout: f.check, KnownOnly: len(remotes) < f.cluster.Len(), Logger: slog.New(slog.DiscardHandler),
 	})
@@ -119,7 +119,7 @@ func (f *fixture) rebalance() {
 	f.Helper()
 	_, err := f.scan(true)
 	require.NoError(f, err)
-	require.NoError(f, f.store.Settled(f.Context(), 1))
+	require.NoError(f, f.store.CheckBalanced(f.Context(), 1))
 }
 
 func (f *fixture) write(key string, w kv.Write) error {
@@ -202,13 +202,13 @@ func TestJoin(t *testing.T) {
 	for i := range keys {
 		f.add(fmt.Sprint("users:", i), "new", 200)
 	}
-	require.ErrorIs(t, f.store.Remove(t.Context(), 1, "blob:1"), kv.ErrUnsettled)
+	require.ErrorIs(t, f.store.Remove(t.Context(), 1, "blob:1"), kv.ErrDegraded)
 	found, err := f.scan(false)
 	require.NoError(t, err)
 	require.Greater(t, found, keys/2, "records are misplaced")
 	_, err = f.scan(true)
 	require.NoError(t, err)
-	require.NoError(t, f.store.Settled(t.Context(), 1))
+	require.NoError(t, f.store.CheckBalanced(t.Context(), 1))
 	requireReadable("moved")
 	for i := range keys {
 		require.Len(t, f.names(fmt.Sprint("users:", i)), 2)
@@ -223,7 +223,7 @@ func TestJoin(t *testing.T) {
 	// A new process sends requests only to the owner.
 	f.client, f.store = f.open()
 	f.await(3)
-	require.NoError(t, f.store.Settled(t.Context(), 1))
+	require.NoError(t, f.store.CheckBalanced(t.Context(), 1))
 	before := 0
 	for i := range 3 {
 		before += f.cluster.Requests(i, wire.CmdRead)
@@ -287,7 +287,7 @@ func TestJoinUnknownToOthers(t *testing.T) {
 		}
 	}
 	_, err = other.store.BeginScan(t.Context(), 1)
-	require.ErrorIs(t, err, kv.ErrYoung, "others may still write with the old routes")
+	require.ErrorIs(t, err, kv.ErrRingPropagating, "others may still write with the old routes")
 }
 
 // The keys that a leaving node owned are still written to it during the propagation window.
@@ -356,21 +356,21 @@ func TestUnreachableKeyIsNotReportedAsMissing(t *testing.T) {
 		f.add(fmt.Sprint("users:", i), "meanwhile", 200)
 	}
 	require.Positive(t, away)
-	err := f.store.Settled(t.Context(), 1)
-	require.ErrorIs(t, err, kv.ErrUnsettled)
+	err := f.store.CheckBalanced(t.Context(), 1)
+	require.ErrorIs(t, err, kv.ErrDegraded)
 	require.ErrorContains(t, err, f.cluster.Remote(1))
 	f.join(1)
-	require.ErrorIs(t, f.store.Settled(t.Context(), 1), kv.ErrUnsettled, "something was written meanwhile")
+	require.ErrorIs(t, f.store.CheckBalanced(t.Context(), 1), kv.ErrDegraded, "something was written meanwhile")
 	other, store := f.open()
 	require.Eventually(t, func() bool { return len(other.Backends(1)) == 2 }, testTimeout, time.Millisecond)
-	require.ErrorIs(t, store.Settled(t.Context(), 1), kv.ErrUnsettled, "others know it, too")
+	require.ErrorIs(t, store.CheckBalanced(t.Context(), 1), kv.ErrDegraded, "others know it, too")
 	for i := range keys {
 		require.Len(t, f.names(fmt.Sprint("users:", i)), 2)
 	}
 	found, err := f.scan(true)
 	require.NoError(t, err)
 	require.Positive(t, found)
-	require.NoError(t, store.Settled(t.Context(), 1))
+	require.NoError(t, store.CheckBalanced(t.Context(), 1))
 	for i := range keys {
 		require.Len(t, f.names(fmt.Sprint("users:", i)), 2)
 	}
@@ -411,7 +411,7 @@ func (f *fixture) left(i int) {
 	f.Helper()
 	holdings, err := f.store.Holdings(f.Context(), f.cluster.Remote(i))
 	require.NoError(f, err)
-	require.NoError(f, f.store.Left(f.Context(), 1, f.cluster.Remote(i), len(holdings) == 0))
+	require.NoError(f, f.store.FinishLeave(f.Context(), 1, f.cluster.Remote(i), len(holdings) == 0))
 }
 
 // A node that leaves permanently transfers all its records, and is not missing
@@ -441,14 +441,14 @@ func TestLeave(t *testing.T) {
 	found, err := f.scan(true)
 	require.NoError(t, err)
 	require.Positive(t, found)
-	require.NoError(t, f.store.Settled(t.Context(), 1))
+	require.NoError(t, f.store.CheckBalanced(t.Context(), 1))
 	f.leave(1) // again
-	require.NoError(t, f.store.Settled(t.Context(), 1))
+	require.NoError(t, f.store.CheckBalanced(t.Context(), 1))
 	requireReadable("moved")
 	f.left(1)
 	f.cluster.Stop(1)
 	f.await(2)
-	require.Eventually(t, func() bool { return f.store.Settled(t.Context(), 1) == nil }, testTimeout, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return f.store.CheckBalanced(t.Context(), 1) == nil }, testTimeout, 10*time.Millisecond)
 	requireReadable("gone")
 
 	require.NoError(t, f.store.Leave(t.Context(), 1, f.cluster.Remote(2)))
@@ -463,8 +463,8 @@ func TestUnreachableGroupIsNotDeclaredGone(t *testing.T) {
 	f := start(t, 1, 1)
 	f.cluster.Stop(0)
 	f.await(0)
-	err := f.store.Settled(t.Context(), 1)
-	require.ErrorIs(t, err, kv.ErrUnsettled)
+	err := f.store.CheckBalanced(t.Context(), 1)
+	require.ErrorIs(t, err, kv.ErrDegraded)
 	require.ErrorIs(t, err, elliptics.ErrNoRoute)
 	require.NotContains(t, err.Error(), "--gone")
 }
@@ -476,8 +476,8 @@ func TestGone(t *testing.T) {
 	f.populate()
 	f.cluster.Stop(1)
 	f.await(1)
-	require.ErrorContains(t, f.store.Settled(t.Context(), 1), "merge --gone")
-	gone, err := f.store.Gone(t.Context(), 1)
+	require.ErrorContains(t, f.store.CheckBalanced(t.Context(), 1), "merge --gone")
+	gone, err := f.store.MarkLost(t.Context(), 1)
 	require.NoError(t, err)
 	require.Equal(t, []string{f.cluster.Remote(1)}, gone)
 	f.rebalance()
@@ -491,7 +491,7 @@ func TestGone(t *testing.T) {
 	require.Positive(t, missing)
 	// If the node returns, it counts as a new one.
 	f.join(1)
-	require.ErrorIs(t, f.store.Settled(t.Context(), 1), kv.ErrUnsettled)
+	require.ErrorIs(t, f.store.CheckBalanced(t.Context(), 1), kv.ErrDegraded)
 	for i := range keys {
 		_, err := f.read(fmt.Sprint("blob:", i))
 		require.NoError(t, err)
@@ -504,7 +504,7 @@ func TestChangeFromTheFuture(t *testing.T) {
 	t.Parallel()
 	f := start(t, 2, 2)
 	note := format.Add("changed", format.Timestamp(time.Now().Add(8*time.Minute).UnixNano()))
-	note.Note = []byte("another ring")
+	note.Value = []byte("another ring")
 	session := f.client.NewSession(1).WithNamespace("TEST")
 	for _, ref := range f.client.Backends(1) {
 		_, err := session.WithBackend(ref).Write(t.Context(), session.Key("routes:"), elliptics.Write{
@@ -513,6 +513,6 @@ func TestChangeFromTheFuture(t *testing.T) {
 		require.NoError(t, err)
 	}
 	_, err := f.store.BeginScan(t.Context(), 1)
-	require.ErrorIs(t, err, kv.ErrYoung)
+	require.ErrorIs(t, err, kv.ErrRingPropagating)
 	f.rebalance()
 }

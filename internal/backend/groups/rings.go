@@ -68,7 +68,7 @@ func (p *placement) ringHistory(v *view, present []wire.ID) (rings [][]wire.ID, 
 	for name, e := range p.log {
 		wanted, ok := strings.CutPrefix(name, ringPrefix)
 		if name == entryChanged {
-			wanted, ok = string(e.Note), true
+			wanted, ok = string(e.Value), true
 		}
 		if !ok || e.Timestamp <= balanced {
 			continue
@@ -97,10 +97,10 @@ func (p *placement) members() []*member {
 		if !ok || e.Dropped() {
 			continue
 		}
-		m := byRemote[string(e.Note)]
+		m := byRemote[string(e.Value)]
 		if m == nil {
 			m = &member{joined: e.Timestamp}
-			byRemote[string(e.Note)] = m
+			byRemote[string(e.Value)] = m
 		}
 		m.ids, m.joined = append(m.ids, id), min(m.joined, e.Timestamp)
 	}

@@ -199,8 +199,8 @@ func TestStartWithoutTheOlderNode(t *testing.T) {
 			f.client, f.store = f.open()
 			f.await(1)
 			require.True(t, f.hasMissingNode())
-			require.ErrorContains(t, f.store.Settled(t.Context(), 1), f.cluster.Remote(0)+" is unreachable")
-			gone, err := f.store.Gone(t.Context(), 1)
+			require.ErrorContains(t, f.store.CheckBalanced(t.Context(), 1), f.cluster.Remote(0)+" is unreachable")
+			gone, err := f.store.MarkLost(t.Context(), 1)
 			require.NoError(t, err)
 			require.Equal(t, []string{f.cluster.Remote(0)}, gone)
 			f.rebalance()
@@ -218,5 +218,5 @@ func TestRestartWithoutWritesStaysBalanced(t *testing.T) {
 	f.await(1)
 	_, _ = f.read("blob:1")
 	f.join(1)
-	require.Eventually(t, func() bool { return f.store.Settled(t.Context(), 1) == nil }, testTimeout, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return f.store.CheckBalanced(t.Context(), 1) == nil }, testTimeout, 10*time.Millisecond)
 }

@@ -10,14 +10,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-var _ kv.Placer = (*Store)(nil)
+var _ kv.Placer = (*KV)(nil)
 
 // ID implements kv.Scanner. The id of a key is the same in all groups.
-func (s *Store) ID(key string) wire.ID { return s.sessions[s.groups[0]].Key(key) }
+func (s *KV) ID(key string) wire.ID { return s.sessions[s.groups[0]].Key(key) }
 
 // Scan implements kv.Scanner. It skips records on nodes that are not
 // connected, unless the context comes from kv.RequireAllNodes.
-func (s *Store) Scan(ctx context.Context, group uint32, first, last wire.ID, f func(kv.Found) error) error {
+func (s *KV) Scan(ctx context.Context, group uint32, first, last wire.ID, f func(kv.RecordInfo) error) error {
 	it := elliptics.Iteration{Keys: []elliptics.KeyRange{{First: first, Last: last}}}
 	entries := s.sessions[group].Iterate(ctx, group, it)
 	if kv.RequiresAllNodes(ctx) {
@@ -30,7 +30,7 @@ func (s *Store) Scan(ctx context.Context, group uint32, first, last wire.ID, f f
 		if e.RecordFlags&wire.RecordUncommitted != 0 {
 			continue
 		}
-		found := kv.Found{ID: e.Key, Timestamp: timestamp(e.Timestamp), Flags: e.UserFlags, Size: e.Size}
+		found := kv.RecordInfo{ID: e.Key, Timestamp: timestamp(e.Timestamp), Flags: e.UserFlags, Size: e.Size}
 		if err := f(found); err != nil {
 			return err
 		}
@@ -60,7 +60,7 @@ func (p *placement) iterateAll(ctx context.Context, it elliptics.Iteration) iter
 }
 
 // ReadID implements kv.Scanner.
-func (s *Store) ReadID(ctx context.Context, group uint32, id wire.ID, offset, size uint64) (kv.Value, error) {
+func (s *KV) ReadID(ctx context.Context, group uint32, id wire.ID, offset, size uint64) (kv.Value, error) {
 	p := s.placements[group]
 	v, err := p.view(ctx)
 	if err != nil {
@@ -80,7 +80,7 @@ func (s *Store) ReadID(ctx context.Context, group uint32, id wire.ID, offset, si
 
 // ForgetID implements kv.Scanner. It writes an empty record, because a
 // removal is unconditional.
-func (s *Store) ForgetID(ctx context.Context, group uint32, id wire.ID, ts format.Timestamp) error {
+func (s *KV) ForgetID(ctx context.Context, group uint32, id wire.ID, ts format.Timestamp) error {
 	v, err := s.placements[group].viewForWrite(ctx)
 	if err == nil {
 		err = v.checkBalanced()

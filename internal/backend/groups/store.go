@@ -11,9 +11,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Store is a kv.Store that keeps its records in groups of Elliptics nodes. It has a separate
+// KV is a kv.Store that keeps its records in groups of Elliptics nodes. It has a separate
 // session for each group, because package quorum forms the quorums.
-type Store struct {
+type KV struct {
 	*kv.Spaces
 	client     *elliptics.Client
 	groups     []uint32
@@ -26,7 +26,7 @@ type Store struct {
 	tracer     kv.Tracer // nil if there is none
 }
 
-// Options configure a Store.
+// Options configure a KV.
 type Options struct {
 	Groups    []uint32
 	Namespace string // prefixed to all keys
@@ -51,12 +51,12 @@ func OptionsFor(d config.Driver) Options {
 }
 
 // New returns a store that uses the client. It needs no Close.
-func New(client *elliptics.Client, opt Options) *Store {
+func New(client *elliptics.Client, opt Options) *KV {
 	var flags wire.IOFlags
 	if opt.NoChecksum {
 		flags = wire.IONoChecksum
 	}
-	s := &Store{
+	s := &KV{
 		client: client, groups: opt.Groups,
 		sessions: make(map[uint32]*elliptics.Session), raw: make(map[uint32]*elliptics.Session),
 		limiters: make(map[uint32]*limiter), placements: make(map[uint32]*placement),
@@ -75,29 +75,29 @@ func New(client *elliptics.Client, opt Options) *Store {
 	return s
 }
 
-func (s *Store) Groups() []uint32 { return s.groups }
+func (s *KV) Groups() []uint32 { return s.groups }
 
-func (s *Store) Read(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
+func (s *KV) Read(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
 	if size > 0 && format.IsChunk(key) {
 		// Package quorum verifies the blocks of a part of a chunk itself. A
 		// whole chunk is read to verify the data on disk, including the
 		// checksums of the node.
-		return s.ReadLeft(ctx, group, key, offset, size)
+		return s.Salvage(ctx, group, key, offset, size)
 	}
 	v, err := s.read(ctx, s.sessions[group], group, key, offset, size)
 	if kv.IsNotFound(err) && format.IsChunk(key) {
-		return s.ReadLeft(ctx, group, key, offset, size) // this makes a cluster member ask its peers
+		return s.Salvage(ctx, group, key, offset, size) // this makes a cluster member ask its peers
 	}
 	return v, err
 }
 
-// ReadLeft is Read for damaged records: it returns the damaged bytes as they
+// Salvage is Read for damaged records: it returns the damaged bytes as they
 // are, or as zeros. Values on several nodes are still verified.
-func (s *Store) ReadLeft(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
+func (s *KV) Salvage(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
 	return s.read(ctx, s.raw[group], group, key, offset, size)
 }
 
-func (s *Store) read(ctx context.Context, sess *elliptics.Session, group uint32, key string, offset, size uint64) (_ kv.Value, err error) {
+func (s *KV) read(ctx context.Context, sess *elliptics.Session, group uint32, key string, offset, size uint64) (_ kv.Value, err error) {
 	ctx, end := s.begin(ctx, "read", group, key)
 	defer func() { end(err) }()
 	release, err := s.limiters[group].acquire(ctx, group, key)
@@ -130,7 +130,7 @@ func value(rec *elliptics.Record, err error) (kv.Value, error) {
 	return kv.NewValue(rec.Data, rec.TotalSize, rec.Release), nil
 }
 
-func (s *Store) Write(ctx context.Context, group uint32, key string, w kv.Write) (err error) {
+func (s *KV) Write(ctx context.Context, group uint32, key string, w kv.Write) (err error) {
 	ctx, end := s.begin(ctx, "write", group, key)
 	defer func() {
 		s.Wrote(ctx, group, w.Data, err)
@@ -165,13 +165,13 @@ func (s *Store) Write(ctx context.Context, group uint32, key string, w kv.Write)
 	return writeBoth(ctx, sess, nodes, id, req)
 }
 
-func (s *Store) tryWrite(ctx context.Context, group uint32, size int64) error {
+func (s *KV) tryWrite(ctx context.Context, group uint32, size int64) error {
 	v, err := s.placements[group].viewForWrite(ctx)
 	if err != nil {
 		return err
 	}
 	sess := s.sessions[group]
-	id := sess.Key(kv.TriedKey)
+	id := sess.Key(kv.ProbeKey)
 	owner := v.owner(sess, id)
 	if _, err = owner.Write(ctx, id, elliptics.Write{Data: [][]byte{make([]byte, size)}}); err == nil {
 		_, _ = owner.Remove(ctx, id) // if this fails, the next probe overwrites the record
@@ -202,7 +202,7 @@ func request(ctx context.Context, w kv.Write) elliptics.Write {
 
 // Remove fails while the group is unbalanced, because the record may also be on a node other than
 // its owner and would reappear from there.
-func (s *Store) Remove(ctx context.Context, group uint32, key string) (err error) {
+func (s *KV) Remove(ctx context.Context, group uint32, key string) (err error) {
 	ctx, end := s.begin(ctx, "remove", group, key)
 	defer func() { end(err) }()
 	release, err := s.limiters[group].acquire(ctx, group, key)

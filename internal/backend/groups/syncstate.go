@@ -22,13 +22,13 @@ import (
 // new ids, none of them has the log, and the old topology is discarded.
 
 // SyncState implements kv.SyncTracker.
-func (s *Store) SyncState(ctx context.Context, group uint32) (kv.SyncState, error) {
+func (s *KV) SyncState(ctx context.Context, group uint32) (kv.SyncState, error) {
 	v, err := s.placements[group].view(ctx)
 	return v.knownSyncState(group, err)
 }
 
 // RefreshSyncState implements kv.SyncTracker.
-func (s *Store) RefreshSyncState(ctx context.Context, group uint32) (kv.SyncState, error) {
+func (s *KV) RefreshSyncState(ctx context.Context, group uint32) (kv.SyncState, error) {
 	v, err := s.placements[group].refresh(ctx)
 	return v.knownSyncState(group, err)
 }
@@ -49,7 +49,7 @@ func (v *view) knownSyncState(group uint32, err error) (state kv.SyncState, _ er
 }
 
 // MarkInSync implements kv.SyncTracker.
-func (s *Store) MarkInSync(ctx context.Context, group uint32, lost format.Timestamp, groupCount int) error {
+func (s *KV) MarkInSync(ctx context.Context, group uint32, lost format.Timestamp, groupCount int) error {
 	p := s.placements[group]
 	if _, err := p.viewForWrite(ctx); err != nil {
 		return err
@@ -90,11 +90,11 @@ func (p *placement) syncState(v *view) (state kv.SyncState) {
 		state.InSync = state.InSync || nodeLog[initialSyncPrefix+idEntry(pl.ID)].Timestamp > state.LostAt
 		if e := nodeLog[inSyncPrefix+idEntry(pl.ID)]; e.Timestamp > max(state.LostAt, newest) {
 			state.InSync, newest = true, e.Timestamp
-			state.GroupCount, _ = strconv.Atoi(string(e.Note))
+			state.GroupCount, _ = strconv.Atoi(string(e.Value))
 		}
 	}
 	if newest == 0 {
-		state.GroupCount, _ = strconv.Atoi(string(p.log[entryGroupCount].Note))
+		state.GroupCount, _ = strconv.Atoi(string(p.log[entryGroupCount].Value))
 	}
 	return state
 }

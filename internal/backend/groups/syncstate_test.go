@@ -35,7 +35,7 @@ func TestDiskIsReplacedDuringWrites(t *testing.T) {
 	}
 	open()
 	defer func() { _ = server.Close() }()
-	registries := make([]*groups.Store, 4)
+	registries := make([]*groups.KV, 4)
 	for i := range registries {
 		client, err := elliptics.New(elliptics.Config{Remotes: []string{server.Remote()}, CheckTimeout: 20 * time.Millisecond, Logger: slog.New(slog.DiscardHandler)})
 		require.NoError(t, err)
@@ -58,7 +58,7 @@ func TestDiskIsReplacedDuringWrites(t *testing.T) {
 		require.NoError(t, os.RemoveAll(dir))
 		open()
 		for _, s := range registries {
-			require.EventuallyWithT(t, func(t *assert.CollectT) { assert.NoError(t, s.Settled(ctx, 1)) }, testTimeout, time.Millisecond)
+			require.EventuallyWithT(t, func(t *assert.CollectT) { assert.NoError(t, s.CheckBalanced(ctx, 1)) }, testTimeout, time.Millisecond)
 		}
 	}
 }
@@ -67,7 +67,7 @@ func TestDiskIsReplacedDuringWrites(t *testing.T) {
 // not overwrite the entries of the faster one.
 func TestSlowRegistryKeepsGroupCount(t *testing.T) {
 	servers := ellipticstest.Start(t, 1, 2, 3)
-	open := func() *groups.Store {
+	open := func() *groups.KV {
 		client, err := elliptics.New(elliptics.Config{Remotes: servers.Remotes()})
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, client.Close()) })

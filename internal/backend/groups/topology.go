@@ -99,7 +99,7 @@ func parseIDEntry(name string) (id wire.ID, ok bool) {
 // differences. Called with p.lock held.
 func (p *placement) entry(name, note string) format.ListEntry {
 	e := format.Add(name, max(format.Timestamp(p.now().UnixNano()), p.log.newest()+1))
-	e.Note = []byte(note)
+	e.Value = []byte(note)
 	return e
 }
 
@@ -191,7 +191,7 @@ func (p *placement) changeEntries(v *view) []format.ListEntry {
 // drop returns an entry that revokes the named one. Called with p.lock held.
 func (p *placement) drop(name string) format.ListEntry {
 	e := p.entry(name, "")
-	e.Type, e.Note = format.ListDrop, nil
+	e.Type, e.Value = format.ListDrop, nil
 	return e
 }
 

@@ -9,10 +9,10 @@ import (
 
 // Trace sets the tracer for all requests. It must be called before the store is
 // used.
-func (s *Store) Trace(t kv.Tracer) { s.tracer = t }
+func (s *KV) Trace(t kv.Tracer) { s.tracer = t }
 
 // begin starts the trace of a request to a group.
-func (s *Store) begin(ctx context.Context, op string, group uint32, key string) (context.Context, func(error)) {
+func (s *KV) begin(ctx context.Context, op string, group uint32, key string) (context.Context, func(error)) {
 	if s.tracer == nil {
 		return ctx, func(error) {}
 	}

@@ -46,15 +46,15 @@ func (v *view) isConnected(remote string) bool {
 func (v *view) checkBalanced() error {
 	switch {
 	case v.readErr != nil:
-		return fmt.Errorf("a node of the group cannot be read: %w: %w", v.readErr, kv.ErrUnsettled)
+		return fmt.Errorf("a node of the group cannot be read: %w: %w", v.readErr, kv.ErrDegraded)
 	case len(v.backends) == 0:
-		return fmt.Errorf("%w: no node of the group is connected; start its nodes: %w", elliptics.ErrNoRoute, kv.ErrUnsettled)
+		return fmt.Errorf("%w: no node of the group is connected; start its nodes: %w", elliptics.ErrNoRoute, kv.ErrDegraded)
 	case len(v.missing) > 0:
 		return v.missingNodesError()
 	case v.propagating > 0:
-		return fmt.Errorf("other registries may not know the latest change for another %s: %w", v.propagating.Round(time.Second), kv.ErrYoung)
+		return fmt.Errorf("other registries may not know the latest change for another %s: %w", v.propagating.Round(time.Second), kv.ErrRingPropagating)
 	case !v.balanced:
-		return fmt.Errorf("nodes have joined or left; run elliptics-registry merge, which moves records to the nodes that own them now: %w", kv.ErrUnsettled)
+		return fmt.Errorf("nodes have joined or left; run elliptics-registry merge, which moves records to the nodes that own them now: %w", kv.ErrDegraded)
 	}
 	return nil
 }
@@ -65,10 +65,10 @@ func (v *view) missingNodesError() error {
 	unreachable := slices.DeleteFunc(slices.Clone(v.missing), v.isConnected)
 	if len(unreachable) > 0 {
 		return fmt.Errorf("%s is unreachable and may have data that the other nodes lack; start it or, if it is gone permanently, run elliptics-registry merge --gone: %w",
-			strings.Join(unreachable, " "), kv.ErrUnsettled)
+			strings.Join(unreachable, " "), kv.ErrDegraded)
 	}
 	return fmt.Errorf("%s is running with a different disk, and its previous disk may have data that the other nodes lack; mount that disk or, if it is gone permanently, run elliptics-registry merge --gone: %w",
-		strings.Join(v.missing, " "), kv.ErrUnsettled)
+		strings.Join(v.missing, " "), kv.ErrDegraded)
 }
 
 // notFound returns the error for a key that no connected node has. It is wire.ErrNotFound only if

@@ -207,7 +207,7 @@ func TestWipedNodeIsNotInSync(t *testing.T) {
 			f.restartRegistry(c.nodes)
 			require.Equal(t, wiped, f.state(), "the loss is recorded once, for all registries")
 			f.markInSync()
-			require.NoError(t, f.store.Settled(t.Context(), 1), "no record is misplaced, so no merge is needed")
+			require.NoError(t, f.store.CheckBalanced(t.Context(), 1), "no record is misplaced, so no merge is needed")
 			f.restartRegistry(c.nodes)
 			require.True(t, f.state().InSync)
 		})
@@ -259,7 +259,7 @@ func TestRestartedOrJoinedNodeStaysInSync(t *testing.T) {
 		remote := f.nodes[i].remote
 		require.NoError(t, f.store.Leave(t.Context(), 1, remote))
 		f.rebalance()
-		require.NoError(t, f.store.Left(t.Context(), 1, remote, true))
+		require.NoError(t, f.store.FinishLeave(t.Context(), 1, remote, true))
 		f.nodes[i].stop()
 		f.await(i)
 		require.Equal(t, before, f.state(), "after a departure")
@@ -276,7 +276,7 @@ func TestJoinedNodeIsWiped(t *testing.T) {
 	f.populate()
 	f.restart(1, true)
 	require.False(t, f.state().InSync)
-	require.ErrorContains(t, f.store.Settled(t.Context(), 1), "joined or left", "the merge is still needed")
+	require.ErrorContains(t, f.store.CheckBalanced(t.Context(), 1), "joined or left", "the merge is still needed")
 }
 
 // A replaced disk with new ids must not be reported as a node that needs to be started.
@@ -286,7 +286,7 @@ func TestReplacedDiskIsNamed(t *testing.T) {
 	f.nodes[1].id++
 	f.restart(1, true)
 	f.direct(1)
-	err := f.store.Settled(t.Context(), 1)
+	err := f.store.CheckBalanced(t.Context(), 1)
 	require.ErrorContains(t, err, fmt.Sprint(f.nodes[1].remote, " is running with a different disk"))
 	require.ErrorContains(t, err, "merge --gone")
 	require.NotContains(t, err.Error(), "unreachable")

@@ -24,7 +24,7 @@ var bounds = elliptics.LatencyBuckets()
 
 // Stats returns the call counters in the format of a client's request
 // statistics.
-func (s *Store) Stats() elliptics.RequestStats {
+func (s *KV) Stats() elliptics.RequestStats {
 	c := &s.calls
 	r := elliptics.RequestStats{
 		Requests: c.ended.Load(), Unanswered: c.unanswered.Load(), Refused: c.refused.Load(),
@@ -38,7 +38,7 @@ func (s *Store) Stats() elliptics.RequestStats {
 
 // call tracks one call to the node for metrics and tracing.
 type call struct {
-	store  *Store
+	store  *KV
 	op     string
 	id     wire.ID
 	began  time.Time
@@ -48,7 +48,7 @@ type call struct {
 }
 
 // begin starts tracking a call. The key is used only for tracing.
-func (s *Store) begin(ctx context.Context, op, key string, id wire.ID) call {
+func (s *KV) begin(ctx context.Context, op, key string, id wire.ID) call {
 	c := call{store: s, op: op, id: id, began: time.Now(), ctx: ctx}
 	if s.trace != nil {
 		c.ctx, c.traced = s.trace(ctx, op, s.group, format.KeyKind(key))
@@ -66,7 +66,7 @@ func (c *call) limit() context.Context {
 
 // Do runs call with Options.Timeout, and traces and counts it as an operation
 // on key. Package replicated uses it for operations that go through Raft.
-func (s *Store) Do(ctx context.Context, op, key string, call func(context.Context) error) error {
+func (s *KV) Do(ctx context.Context, op, key string, call func(context.Context) error) error {
 	c := s.begin(ctx, op, key, s.ID(key))
 	return c.end(call(c.limit()))
 }

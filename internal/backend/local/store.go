@@ -18,8 +18,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Store is a kv.Store on a group of an embedded node.
-type Store struct {
+// KV is a kv.Store on a group of an embedded node.
+type KV struct {
 	*kv.Spaces
 	node  *node.Node
 	group uint32
@@ -29,7 +29,7 @@ type Store struct {
 	trace kv.Tracer // nil without tracing
 }
 
-// Options configure a Store.
+// Options configure a KV.
 type Options struct {
 	Namespace string // the Elliptics namespace of all keys
 	// Timeout bounds each call. Default 5 s.
@@ -41,53 +41,53 @@ type Options struct {
 const defaultTimeout = 5 * time.Second
 
 var (
-	_ kv.Scanner     = (*Store)(nil)
-	_ kv.Salvager    = (*Store)(nil)
-	_ kv.LocalStore  = (*Store)(nil)
-	_ kv.LocalWriter = (*Store)(nil)
+	_ kv.Scanner     = (*KV)(nil)
+	_ kv.Salvager    = (*KV)(nil)
+	_ kv.LocalStore  = (*KV)(nil)
+	_ kv.LocalWriter = (*KV)(nil)
 )
 
 // New returns a store on a group for which the node has exactly one backend.
 // The store does not need to be closed.
-func New(n *node.Node, group uint32, opt Options) *Store {
+func New(n *node.Node, group uint32, opt Options) *KV {
 	if opt.Timeout == 0 {
 		opt.Timeout = defaultTimeout
 	}
-	s := &Store{node: n, group: group, opt: opt, late: fmt.Errorf("%w: waited %v", wire.ErrTimeout, opt.Timeout)}
+	s := &KV{node: n, group: group, opt: opt, late: fmt.Errorf("%w: waited %v", wire.ErrTimeout, opt.Timeout)}
 	s.Spaces = kv.NewSpaces(s.Groups(), s.tryWrite)
 	return s
 }
 
 // Trace sets the tracer for all calls. It must be called before the store is used.
-func (s *Store) Trace(t kv.Tracer) { s.trace = t }
+func (s *KV) Trace(t kv.Tracer) { s.trace = t }
 
-func (s *Store) Groups() []uint32 { return []uint32{s.group} }
+func (s *KV) Groups() []uint32 { return []uint32{s.group} }
 
 // ID implements kv.Scanner.
-func (s *Store) ID(key string) wire.ID { return wire.HashID(s.opt.Namespace, key) }
+func (s *KV) ID(key string) wire.ID { return wire.HashID(s.opt.Namespace, key) }
 
-func (s *Store) Read(ctx context.Context, _ uint32, key string, offset, size uint64) (kv.Value, error) {
+func (s *KV) Read(ctx context.Context, _ uint32, key string, offset, size uint64) (kv.Value, error) {
 	// For a partial read of a chunk, package quorum verifies the block checksums
 	// itself.
 	return s.read(ctx, key, s.ID(key), offset, size, size > 0 && format.IsChunk(key))
 }
 
-// ReadLeft implements kv.Salvager.
-func (s *Store) ReadLeft(ctx context.Context, _ uint32, key string, offset, size uint64) (kv.Value, error) {
+// Salvage implements kv.Salvager.
+func (s *KV) Salvage(ctx context.Context, _ uint32, key string, offset, size uint64) (kv.Value, error) {
 	return s.read(ctx, key, s.ID(key), offset, size, true)
 }
 
 // ReadLeftID returns all data of a record without verifying its checksums.
-func (s *Store) ReadLeftID(ctx context.Context, id wire.ID) (kv.Value, error) {
+func (s *KV) ReadLeftID(ctx context.Context, id wire.ID) (kv.Value, error) {
 	return s.read(ctx, "", id, 0, 0, true)
 }
 
 // ReadID implements kv.Scanner.
-func (s *Store) ReadID(ctx context.Context, _ uint32, id wire.ID, offset, size uint64) (kv.Value, error) {
+func (s *KV) ReadID(ctx context.Context, _ uint32, id wire.ID, offset, size uint64) (kv.Value, error) {
 	return s.read(ctx, "", id, offset, size, false)
 }
 
-func (s *Store) read(ctx context.Context, key string, id wire.ID, offset, size uint64, raw bool) (v kv.Value, err error) {
+func (s *KV) read(ctx context.Context, key string, id wire.ID, offset, size uint64, raw bool) (v kv.Value, err error) {
 	c := s.begin(ctx, "read", key, id)
 	defer func() { err = c.end(err) }()
 	io := wire.IOAttr{ID: id, Offset: offset, Size: size, Flags: s.flags(raw)}
@@ -105,14 +105,14 @@ func (s *Store) read(ctx context.Context, key string, id wire.ID, offset, size u
 	return kv.NewValue(data, io.TotalSize, free), nil
 }
 
-func (s *Store) flags(raw bool) wire.IOFlags {
+func (s *KV) flags(raw bool) wire.IOFlags {
 	if raw || s.opt.NoChecksum {
 		return wire.IONoChecksum
 	}
 	return 0
 }
 
-func (s *Store) Write(ctx context.Context, group uint32, key string, w kv.Write) error {
+func (s *KV) Write(ctx context.Context, group uint32, key string, w kv.Write) error {
 	w.Data = [][]byte{slices.Concat(w.Data...)} // Copy, because a stalled disk may use the data after Write returns.
 	wait, err := s.WriteLocal(ctx, group, key, w, func() {})
 	if err != nil {
@@ -122,7 +122,7 @@ func (s *Store) Write(ctx context.Context, group uint32, key string, w kv.Write)
 }
 
 // WriteLocal implements kv.LocalWriter.
-func (s *Store) WriteLocal(ctx context.Context, _ uint32, key string, w kv.Write, done func()) (wait func(context.Context) error, err error) {
+func (s *KV) WriteLocal(ctx context.Context, _ uint32, key string, w kv.Write, done func()) (wait func(context.Context) error, err error) {
 	io := wire.IOAttr{ID: s.ID(key), Timestamp: stamp(w.Timestamp), UserFlags: w.Flags, Flags: s.flags(w.Append)}
 	if w.Append {
 		io.Flags |= wire.IOAppend
@@ -162,14 +162,14 @@ func reserve(ctx context.Context) (flags wire.Flags) {
 	return flags
 }
 
-func (s *Store) Remove(ctx context.Context, _ uint32, key string) error {
+func (s *KV) Remove(ctx context.Context, _ uint32, key string) error {
 	id := s.ID(key)
 	c := s.begin(ctx, "remove", key, id)
 	return c.end(s.node.Remove(c.limit(), s.group, id))
 }
 
 // OpenLocal implements kv.LocalStore.
-func (s *Store) OpenLocal(ctx context.Context, _ uint32, key string, _ int) (io.ReaderAt, error) {
+func (s *KV) OpenLocal(ctx context.Context, _ uint32, key string, _ int) (io.ReaderAt, error) {
 	id := s.ID(key)
 	c := s.begin(ctx, "read", key, id)
 	r, err := s.node.OpenRecord(c.limit(), s.group, id)
@@ -177,19 +177,19 @@ func (s *Store) OpenLocal(ctx context.Context, _ uint32, key string, _ int) (io.
 }
 
 // Scan implements kv.Scanner.
-func (s *Store) Scan(ctx context.Context, _ uint32, first, last wire.ID, f func(kv.Found) error) error {
+func (s *KV) Scan(ctx context.Context, _ uint32, first, last wire.ID, f func(kv.RecordInfo) error) error {
 	return s.node.Scan(ctx, s.group, first, last, func(r *wire.IOAttr) error {
 		if r.RecordFlags&wire.RecordUncommitted != 0 {
 			return nil
 		}
-		return f(kv.Found{ID: r.ID, Timestamp: format.Timestamp(r.Timestamp.Sec*1e9 + r.Timestamp.Nsec), Flags: r.UserFlags, Size: r.TotalSize})
+		return f(kv.RecordInfo{ID: r.ID, Timestamp: format.Timestamp(r.Timestamp.Sec*1e9 + r.Timestamp.Nsec), Flags: r.UserFlags, Size: r.TotalSize})
 	})
 }
 
 // ForgetID implements kv.Scanner. It overwrites the record with an empty
 // one, because a write can be conditional on the timestamp and a removal
 // cannot.
-func (s *Store) ForgetID(ctx context.Context, _ uint32, id wire.ID, ts format.Timestamp) error {
+func (s *KV) ForgetID(ctx context.Context, _ uint32, id wire.ID, ts format.Timestamp) error {
 	c := s.begin(ctx, "forget", "", id)
 	return c.end(s.put(c.limit(), reserve(ctx), wire.IOAttr{
 		ID: id, Timestamp: stamp(ts), UserFlags: format.FlagsMoved,
@@ -198,7 +198,7 @@ func (s *Store) ForgetID(ctx context.Context, _ uint32, id wire.ID, ts format.Ti
 }
 
 // put writes a record and waits until it is stored.
-func (s *Store) put(ctx context.Context, flags wire.Flags, io wire.IOAttr, data ...[]byte) error {
+func (s *KV) put(ctx context.Context, flags wire.Flags, io wire.IOAttr, data ...[]byte) error {
 	wait, err := s.node.Write(ctx, s.group, flags, io, data, func() {})
 	if err != nil {
 		return err
@@ -206,10 +206,10 @@ func (s *Store) put(ctx context.Context, flags wire.Flags, io wire.IOAttr, data 
 	return wait(ctx)
 }
 
-func (s *Store) tryWrite(ctx context.Context, _ uint32, size int64) error {
+func (s *KV) tryWrite(ctx context.Context, _ uint32, size int64) error {
 	ctx, cancel := context.WithTimeout(ctx, s.opt.Timeout)
 	defer cancel()
-	id := s.ID(kv.TriedKey)
+	id := s.ID(kv.ProbeKey)
 	err := s.put(ctx, 0, wire.IOAttr{ID: id}, make([]byte, size))
 	if err == nil {
 		_ = s.node.Remove(ctx, s.group, id) // If this fails, the next probe overwrites the record.

@@ -26,7 +26,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // open returns two stores on the same node: one in its process, and one that connects
 // through its socket, as tools do.
-func open(t *testing.T, sync node.SyncMode) (n *node.Node, inside *local.Store, outside *groups.Store) {
+func open(t *testing.T, sync node.SyncMode) (n *node.Node, inside *local.KV, outside *groups.KV) {
 	n, err := node.OpenDir(t.TempDir(), []uint32{1}, node.Config{Sync: sync})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, n.Close()) })
@@ -43,7 +43,7 @@ func TestOneOrderForAll(t *testing.T) {
 	for _, mode := range []node.SyncMode{node.SyncAlways, node.SyncNone} {
 		t.Run(mode.String(), func(t *testing.T) {
 			_, inside, outside := open(t, mode)
-			kvtest.OneOrder(t, 80, func(int) bool { return false }, inside, outside)
+			kvtest.CheckLinearizable(t, 80, func(int) bool { return false }, inside, outside)
 		})
 	}
 }
@@ -74,21 +74,21 @@ func TestSameRecords(t *testing.T) {
 			require.ErrorIs(t, s.ForgetID(ctx, 1, s.ID(key), 5e9), wire.ErrConflict)
 		}
 	}
-	found := func(s kv.Scanner) (list []kv.Found) {
+	found := func(s kv.Scanner) (list []kv.RecordInfo) {
 		last := wire.ID(slices.Repeat([]byte{0xff}, wire.IDSize))
-		require.NoError(t, s.Scan(ctx, 1, wire.ID{}, last, func(f kv.Found) error {
+		require.NoError(t, s.Scan(ctx, 1, wire.ID{}, last, func(f kv.RecordInfo) error {
 			if f.Flags != format.FlagsRoutes {
 				list = append(list, f)
 			}
 			return nil
 		}))
-		slices.SortFunc(list, func(a, b kv.Found) int { return a.ID.Compare(b.ID) })
+		slices.SortFunc(list, func(a, b kv.RecordInfo) int { return a.ID.Compare(b.ID) })
 		return list
 	}
 	require.Len(t, found(inside), 2)
 	require.Equal(t, found(outside), found(inside))
 	stop := errors.New("enough")
-	require.ErrorIs(t, inside.Scan(ctx, 1, wire.ID{}, inside.ID("file:0"), func(kv.Found) error { return stop }), stop)
+	require.ErrorIs(t, inside.Scan(ctx, 1, wire.ID{}, inside.ID("file:0"), func(kv.RecordInfo) error { return stop }), stop)
 
 	require.NoError(t, inside.ForgetID(ctx, 1, inside.ID("file:0"), 6e9))
 	for _, s := range stores {
@@ -107,7 +107,7 @@ func TestLongScan(t *testing.T) {
 		require.NoError(t, s.Write(t.Context(), 1, key, kv.Write{Data: [][]byte{{1}}}))
 	}
 	last := wire.ID(slices.Repeat([]byte{0xff}, wire.IDSize))
-	require.NoError(t, s.Scan(t.Context(), 1, wire.ID{}, last, func(f kv.Found) error {
+	require.NoError(t, s.Scan(t.Context(), 1, wire.ID{}, last, func(f kv.RecordInfo) error {
 		require.True(t, want[f.ID])
 		delete(want, f.ID)
 		return nil

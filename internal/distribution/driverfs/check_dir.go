@@ -58,14 +58,14 @@ func (c *Checker) checkEntry(ctx context.Context, d directory, e Entry) (*check.
 	case rec.Unknown():
 		f = check.Finding{Problem: "unreadable record", Path: p, Detail: "damaged in too many groups",
 			Remedy: "push the file again, or delete it"}
-	case !rec.Alive():
+	case !rec.Exists():
 		if !c.Old(e.Mtime) {
 			return nil, nil
 		}
 		f = check.Finding{Problem: "dangling entry", Path: p, Detail: "listed, but missing", Remedy: check.RemedyRepair}
 		f = c.Repair(f, func() error {
 			rec, err := c.fs.groups.ReadRecord(ctx, p)
-			if err != nil || rec.Alive() {
+			if err != nil || rec.Exists() {
 				return err
 			}
 			return c.fs.unlink(ctx, p, e.Mtime) // use the entry's timestamp, so that a newer entry survives

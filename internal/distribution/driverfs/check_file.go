@@ -116,7 +116,7 @@ func (c *Checker) checkListed(ctx context.Context, rec *format.Record) (*check.F
 	f := check.Finding{Problem: "unlisted file", Path: rec.Name, Remedy: check.RemedyRepair}
 	f = c.Repair(f, func() error {
 		now, err := c.fs.groups.ReadRecord(ctx, rec.Name)
-		if err != nil || !now.Alive() {
+		if err != nil || !now.Exists() {
 			return err
 		}
 		if err := c.fs.relist(ctx, now, e.Timestamp); err != nil { // a concurrent deletion is newer

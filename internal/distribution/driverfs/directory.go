@@ -209,7 +209,7 @@ func (fs *FS) Unlist(ctx context.Context, p string) error {
 	if e, found := parent.Names[path.Base(p)]; !found || !parent.Visible(e) {
 		return nil
 	}
-	if err := fs.store.Follow(parent.Newest(), p); err != nil {
+	if err := fs.store.Observe(parent.Newest(), p); err != nil {
 		return err
 	}
 	return fs.unlink(ctx, p, fs.store.Now())

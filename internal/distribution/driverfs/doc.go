@@ -1,5 +1,5 @@
 // Package driverfs implements the file system that CNCF Distribution's storage driver
-// interface expects, on a store.Store. It has files at absolute paths, listable
+// interface expects, on a store.Records. It has files at absolute paths, listable
 // directories, a Move that copies no data, a recursive Delete, and writers that any
 // process can resume. The storage driver and its checking tools use it.
 //

@@ -19,7 +19,7 @@ type File struct {
 // written.
 func (fs *FS) Open(ctx context.Context, p string) (*File, error) {
 	rec, err := fs.groups.ReadRecord(ctx, p)
-	if err == nil && !rec.Alive() {
+	if err == nil && !rec.Exists() {
 		err = ErrNotExist
 	}
 	if err == nil {

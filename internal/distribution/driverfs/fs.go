@@ -13,7 +13,7 @@ import (
 // FS is a filesystem in a Store. It is safe for concurrent use. Any number of
 // them, in any number of processes, may use the same groups.
 type FS struct {
-	store   *store.Store
+	store   *store.Records
 	opt     store.Options
 	groups  *quorum.Groups
 	clock   *format.Clock
@@ -25,7 +25,7 @@ type FS struct {
 }
 
 // New returns the filesystem in a store. It does no I/O and needs no Close.
-func New(s *store.Store) *FS {
+func New(s *store.Records) *FS {
 	opt := s.Options()
 	return &FS{
 		store: s, opt: opt, groups: s.Groups(), clock: s.Groups().Clock,
@@ -59,7 +59,7 @@ func (fs *FS) Stat(ctx context.Context, p string) (Info, error) {
 		if err != nil {
 			return Info{}, pathError("stat", p, err)
 		}
-		if rec.Alive() {
+		if rec.Exists() {
 			return infoOf(rec), nil
 		}
 	}

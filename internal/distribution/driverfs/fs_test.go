@@ -336,7 +336,7 @@ func TestDirectoryLogsAreCompacted(t *testing.T) {
 			}
 		}
 		now = now.Add(48 * time.Hour)
-		_, err := fs.dir("/d").Tidy(ctx, func(before, after int) bool { return before > after })
+		_, err := fs.dir("/d").Compact(ctx, func(before, after int) bool { return before > after })
 		must(t, err)
 		for _, g := range s.Groups() {
 			if n := len(s.Values[g][format.DirKey("/d")].Data); n > 1000 {
@@ -376,7 +376,7 @@ func TestMinorityOfGroupsDown(t *testing.T) {
 		t.Fatalf("list: %v", names(entries))
 	}
 	s.SetDown(3, true)
-	var q *quorum.QuorumError
+	var q *quorum.Error
 	if _, err := fs.Get(ctx, "/d/old"); !errors.As(err, &q) || q.OK != 1 || q.Need != 2 {
 		t.Fatalf("get without a majority: %v", err)
 	}

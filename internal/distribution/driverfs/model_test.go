@@ -234,7 +234,7 @@ func (m *model) run() {
 			m.draining = true
 		}
 		if s.Chance(s.Faults.Pass) && s.OnlyBad() {
-			s.Note("time passes")
+			s.Logf("time passes")
 			time.Sleep([]time.Duration{time.Millisecond, 200 * time.Millisecond, 3 * time.Second, 7 * time.Second}[s.Rand.IntN(4)])
 			continue
 		}
@@ -275,7 +275,7 @@ func (m *model) start(u *user, c *call) {
 	c.begin = m.hist.Now()
 	c.answer = make(chan outcome, 1)
 	u.running = c
-	m.sim.Note("user %d: %s begins at registry %d", u.id, c.operation, c.registry.client.ID)
+	m.sim.Logf("user %d: %s begins at registry %d", u.id, c.operation, c.registry.client.ID)
 	ctx := context.WithValue(kvtest.WithUser(context.Background(), u.id), callKey{}, c)
 	fs := c.registry.fs
 	m.working.Go(func() {
@@ -293,7 +293,7 @@ func (m *model) end(u *user, c *call, a outcome) {
 	if err != nil {
 		how, _, _ = strings.Cut(err.Error(), ";") // omit which group failed last, because that is nondeterministic
 	}
-	m.sim.Note("user %d: %s: %s", u.id, c.operation, how)
+	m.sim.Logf("user %d: %s: %s", u.id, c.operation, how)
 	for _, s := range m.sessions {
 		s.failed = s.failed || m.sim.FellBack
 		s.contested = s.contested || m.sim.FellBack
@@ -307,7 +307,7 @@ func (m *model) end(u *user, c *call, a outcome) {
 
 // settle waits until every client is blocked, and records those that have finished.
 func (m *model) settle() (waiting bool) {
-	waiting = m.sim.Settle()
+	waiting = m.sim.RunUntilBlocked()
 	for _, u := range m.users {
 		if u.running == nil {
 			continue
@@ -347,7 +347,7 @@ func (m *model) passHours() {
 	if s.Chance(0.3) {
 		d = 30 * time.Hour
 	}
-	s.Note("%s pass", d)
+	s.Logf("%s pass", d)
 	time.Sleep(d)
 	for _, u := range m.users {
 		if s.Chance(0.5) {
@@ -363,7 +363,7 @@ func (m *model) passHours() {
 func (m *model) fail(format string, args ...any) {
 	if m.wrong == "" {
 		m.wrong = fmt.Sprintf(format, args...)
-		m.sim.Note("WRONG: %s", m.wrong)
+		m.sim.Logf("WRONG: %s", m.wrong)
 	}
 }
 
@@ -388,7 +388,7 @@ func (m *model) close() {
 
 // play runs a seed. It returns what went wrong, or "", and a hash of all
 // decisions.
-func play(t *testing.T, seed uint64, mutate func(m *model, s replica.Store) replica.Store, trace func(string, ...any)) (wrong string, m *model) {
+func play(t *testing.T, seed uint64, mutate func(m *model, s kv.Store) kv.Store, trace func(string, ...any)) (wrong string, m *model) {
 	cryptotest.SetGlobalRandom(t, seed) // makes content IDs deterministic
 	synctest.Test(t, func(t *testing.T) {
 		m = newModel(seed)

@@ -24,7 +24,7 @@ func (fs *FS) Move(ctx context.Context, from, to string) error {
 		if err != nil {
 			return err
 		}
-		if !src.Alive() {
+		if !src.Exists() {
 			if dir, err := fs.isDir(ctx, from); err != nil || !dir {
 				return errors.Join(err, ErrNotExist)
 			}
@@ -75,7 +75,7 @@ func (fs *FS) writeTombstone(ctx context.Context, rec *format.Record, ts format.
 	}
 	if lost.Empty() && e.Tombstone != "" {
 		// This is only cleanup, so it runs in the background.
-		fs.groups.Life.Start(fs.opt.Timeout, func(ctx context.Context) {
+		fs.groups.Tasks.Start(fs.opt.Timeout, func(ctx context.Context) {
 			ctx, cancel := fs.store.Detach(ctx) // Close waits for it
 			defer cancel()
 			if err := fs.store.AddTrash(ctx, e); err != nil {
@@ -95,7 +95,7 @@ func (fs *FS) Delete(ctx context.Context, p string) error {
 		if err != nil {
 			return err
 		}
-		if rec.Alive() {
+		if rec.Exists() {
 			if err := fs.precede(rec.Timestamp, ts, p); err != nil {
 				return err
 			}
@@ -124,18 +124,18 @@ func (fs *FS) Delete(ctx context.Context, p string) error {
 
 // deleteTree deletes a directory with everything that it contained at the start.
 func (fs *FS) deleteTree(ctx context.Context, p string, ts format.Timestamp) error {
-	alive, newest, err := fs.deleteDir(ctx, p, ts)
+	remaining, newest, err := fs.deleteDir(ctx, p, ts)
 	if err == nil && newest > ts {
 		// A newer entry may have been written before this call by a process whose clock
 		// is ahead, so try again with a later timestamp. Entries that are newer than that
 		// one are concurrent, and stay.
-		if err := fs.groups.Follow(newest, p); err != nil {
+		if err := fs.groups.Observe(newest, p); err != nil {
 			return err
 		}
 		ts = fs.clock.Next()
-		alive, _, err = fs.deleteDir(ctx, p, ts)
+		remaining, _, err = fs.deleteDir(ctx, p, ts)
 	}
-	if err != nil || alive || p == "/" {
+	if err != nil || remaining || p == "/" {
 		return err
 	}
 	return fs.unlink(ctx, p, ts)
@@ -144,13 +144,13 @@ func (fs *FS) deleteTree(ctx context.Context, p string, ts format.Timestamp) err
 // maxConcurrentDeletes limits the concurrent deletions in a directory.
 const maxConcurrentDeletes = 16
 
-// deleteDir deletes everything in a directory that is older than ts. alive
+// deleteDir deletes everything in a directory that is older than ts. remaining
 // reports whether something newer remains, so that the directory must stay
 // listed; newest is the newest timestamp in its journal and those below.
 //
 // A name is unlisted only after its record was deleted: an interruption leaves a
 // smaller directory, but no unlisted files.
-func (fs *FS) deleteDir(ctx context.Context, p string, ts format.Timestamp) (alive bool, newest format.Timestamp, err error) {
+func (fs *FS) deleteDir(ctx context.Context, p string, ts format.Timestamp) (remaining bool, newest format.Timestamp, err error) {
 	if err := fs.appendLog(ctx, p, ts, format.LogEntry{Type: format.EntryFence, Timestamp: ts}); err != nil {
 		return false, 0, err
 	}
@@ -188,9 +188,9 @@ func (fs *FS) deleteDir(ctx context.Context, p string, ts format.Timestamp) (ali
 				done = append(done, format.LogEntry{Type: format.EntryUnlink, Timestamp: ts, Name: e.Name})
 			}
 		}
-		alive = alive || !dead[i]
+		remaining = remaining || !dead[i]
 	}
-	return alive, newest, fs.appendLog(ctx, p, ts, done...)
+	return remaining, newest, fs.appendLog(ctx, p, ts, done...)
 }
 
 // deleteChild deletes a file in a directory that is being deleted. It returns
@@ -205,12 +205,12 @@ func (fs *FS) deleteChild(ctx context.Context, p string, e Entry, ts format.Time
 			return false, err
 		}
 		if rec != nil && rec.Timestamp >= ts {
-			if rec.Alive() && !stays {
+			if rec.Exists() && !stays {
 				return false, kv.ErrStale
 			}
 			return !stays, nil
 		}
-		if rec.Alive() && !rec.Content.Empty() {
+		if rec.Exists() && !rec.Content.Empty() {
 			if err := fs.store.AddTrash(ctx, format.TrashEntry{Content: rec.Content, Paths: []string{p}}); err != nil {
 				return false, err
 			}

@@ -16,7 +16,7 @@ import (
 // mutant wraps a Store so that a file system on it behaves as if its own code had a bug.
 // This plants bugs for the model to find without changing production code.
 type mutant struct {
-	replica.Store
+	kv.Store
 	tag format.Timestamp // the registry's timestamp tag
 
 	mu    sync.Mutex
@@ -141,9 +141,9 @@ func (m noClear) Read(ctx context.Context, g uint32, key string, offset, size ui
 	return m.without(format.EntryClear, ctx, g, key, offset, size)
 }
 
-func (m oneGroupRead) Read(ctx context.Context, _ uint32, key string, offset, size uint64) (v replica.Value, err error) {
+func (m oneGroupRead) Read(ctx context.Context, _ uint32, key string, offset, size uint64) (v kv.Value, err error) {
 	for _, g := range m.Groups() { // use the first group that has data
-		if v, err = m.Store.Read(ctx, g, key, offset, size); err == nil || replica.IsNotFound(err) || replica.IsBehindEnd(err) {
+		if v, err = m.Store.Read(ctx, g, key, offset, size); err == nil || kv.IsNotFound(err) || kv.IsPastEnd(err) {
 			break
 		}
 	}

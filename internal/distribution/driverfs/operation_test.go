@@ -136,7 +136,7 @@ func (o operation) bytes() []byte {
 
 // contentOf decodes the value from content made by operation.bytes. It returns
 // -1 for mixed content.
-func contentOf(b []byte) (v replicatest.Value) {
+func contentOf(b []byte) (v kvtest.Value) {
 	if len(b) < 8 || !bytes.Equal(b[8:], b[:len(b)-8]) || len(b)%8 != 0 {
 		return -1
 	}
@@ -203,7 +203,7 @@ func doMove(ctx context.Context, _ *model, fs *FS, c *call) (any, error) {
 
 func enterMove(m *model, c *call, err error) {
 	answer := m.hist.Now()
-	var moved []replicatest.Value
+	var moved []kvtest.Value
 	m.sim.Locked(func() { moved = slices.Clone(c.moved) }) // a killed registry's goroutines may still be running
 	if len(moved) > 0 {
 		m.hist.Add(c.to, kvtest.Access{What: c.String(), Call: c.begin, Answer: answer, Unknown: err != nil, Write: true, Values: moved})
@@ -212,7 +212,7 @@ func enterMove(m *model, c *call, err error) {
 		})
 	}
 	if len(moved) == 0 { // the move may only have linked the new name
-		m.hist.Add(c.to, replicatest.Access{What: c.String(), Call: c.begin, Answer: answer, Unknown: err != nil && !errors.Is(err, ErrNotExist), Write: true, Replace: []replicatest.Value{-1}})
+		m.hist.Add(c.to, kvtest.Access{What: c.String(), Call: c.begin, Answer: answer, Unknown: err != nil && !errors.Is(err, ErrNotExist), Write: true, Replace: []kvtest.Value{-1}})
 	}
 	switch {
 	case err == nil:
@@ -379,7 +379,7 @@ func doEmptyTrash(ctx context.Context, _ *model, fs *FS, _ *call) (any, error) {
 }
 
 func doCompact(ctx context.Context, _ *model, fs *FS, c *call) (any, error) {
-	return fs.dir(c.to).Tidy(ctx, func(int, int) bool { return true })
+	return fs.dir(c.to).Compact(ctx, func(int, int) bool { return true })
 }
 
 func enterNothing(m *model, c *call, err error) {
@@ -406,9 +406,9 @@ func (m *model) checkSessions(ctx context.Context, fs *FS) error {
 		}
 		isListed := slices.Contains(listed, path.Base(s.path))
 		switch {
-		case rec.Alive() && !isListed && !s.failed:
+		case rec.Exists() && !isListed && !s.failed:
 			return fmt.Errorf("upload %s is there and not listed", s.path)
-		case s.committed && !s.contested && (rec.Alive() || isListed):
+		case s.committed && !s.contested && (rec.Exists() || isListed):
 			return fmt.Errorf("upload %s was moved and is still there", s.path)
 		}
 	}

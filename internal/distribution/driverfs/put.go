@@ -83,7 +83,7 @@ func (fs *FS) precede(read, ts format.Timestamp, what string) error {
 	if read < ts {
 		return nil
 	}
-	return cmp.Or(fs.groups.Follow(read, what), kv.ErrStale)
+	return cmp.Or(fs.groups.Observe(read, what), kv.ErrStale)
 }
 
 // SetAttrs sets small named values of a file, or removes them (nil). If the file
@@ -97,7 +97,7 @@ func (fs *FS) SetAttrs(ctx context.Context, p string, attrs map[string][]byte, c
 		if err != nil {
 			return err
 		}
-		if rec.Alive() && !rec.Unknown() {
+		if rec.Exists() && !rec.Unknown() {
 			if !rec.SetAttrs(attrs) {
 				return nil
 			}
@@ -116,7 +116,7 @@ func (fs *FS) SetAttrs(ctx context.Context, p string, attrs map[string][]byte, c
 // Attrs returns the attributes and Info of a file, finished or not.
 func (fs *FS) Attrs(ctx context.Context, p string) (map[string][]byte, Info, error) {
 	rec, err := fs.groups.ReadRecord(ctx, p)
-	if err == nil && !rec.Alive() {
+	if err == nil && !rec.Exists() {
 		err = ErrNotExist
 	}
 	if err != nil {

@@ -52,7 +52,7 @@ func TestDeleteWithClockSkew(t *testing.T) {
 }
 
 func TestDeleteRacesWithLinkedFile(t *testing.T) {
-	s := replicatest.NewMem(1)
+	s := kvtest.NewMem(1)
 	ctx := context.Background()
 	other := newTestFS(t, s, ahead(time.Second))
 	b := &between{Store: s, match: func(key string, _ kv.Write) bool { return key == format.RecordKey("/d/f") }}
@@ -69,7 +69,7 @@ func TestDeleteRacesWithLinkedFile(t *testing.T) {
 }
 
 func TestDeleteAfterWriterCrash(t *testing.T) {
-	s := replicatest.NewMem(1)
+	s := kvtest.NewMem(1)
 	ctx := context.Background()
 	fs := newTestFS(t, s, store.Options{})
 	require.NoError(t, fs.Put(ctx, "/d/f", []byte("old")))
@@ -114,7 +114,7 @@ func TestANameWithoutAFileCanBeDeleted(t *testing.T) {
 }
 
 func TestMoveKeepsConcurrentPut(t *testing.T) {
-	s := replicatest.NewMem(1)
+	s := kvtest.NewMem(1)
 	ctx := context.Background()
 	other := newTestFS(t, s, store.Options{})
 	b := &between{Store: s, match: func(key string, _ kv.Write) bool { return key == format.RecordKey("/to") }}
@@ -168,7 +168,7 @@ func TestTwoMovesOfOneFile(t *testing.T) {
 // A failed Put has left its record in one group, and its content in the trash. Emptying
 // the trash must keep that content, because the next read may return the record.
 func TestTrashKeepsMinorityVersion(t *testing.T) {
-	s := replicatest.NewMem(1, 2, 3)
+	s := kvtest.NewMem(1, 2, 3)
 	ctx := context.Background()
 	now := time.Now()
 	fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }, Timeout: time.Second})

@@ -20,7 +20,7 @@ func (fs *FS) Renew(ctx context.Context, p string) error {
 		if err != nil {
 			return err
 		}
-		if !rec.Alive() {
+		if !rec.Exists() {
 			return ErrNotExist
 		}
 		if err := readable(rec); err != nil {
@@ -63,7 +63,7 @@ func (fs *FS) deleteOlder(ctx context.Context, p string, ts format.Timestamp) (g
 	if err != nil {
 		return false, err
 	}
-	if rec.Alive() {
+	if rec.Exists() {
 		if rec.Changed() >= ts {
 			return false, nil
 		}

@@ -14,7 +14,7 @@ import (
 )
 
 func TestDeleteOlderKeepsNewerFiles(t *testing.T) {
-	eachSetup(t, func(t *testing.T, s *replicatest.Mem) {
+	eachSetup(t, func(t *testing.T, s *kvtest.Mem) {
 		now := time.Now()
 		fs := newTestFS(t, s, store.Options{Now: func() time.Time { return now }})
 		ctx := context.Background()

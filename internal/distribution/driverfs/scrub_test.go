@@ -115,7 +115,7 @@ func TestScrub(t *testing.T) {
 }
 
 // one exposes only group 1 of a store.
-type one struct{ *replicatest.Mem }
+type one struct{ *kvtest.Mem }
 
 func (one) Groups() []uint32 { return []uint32{1} }
 

@@ -84,12 +84,12 @@ func (fs *FS) Create(ctx context.Context, p string) (*Writer, error) {
 		if err != nil {
 			return err
 		}
-		if old.Alive() && old.State == format.StateOpen && old.Size() == 0 {
+		if old.Exists() && old.State == format.StateOpen && old.Size() == 0 {
 			rec = old
 			return nil
 		}
 		rec = &format.Record{State: format.StateOpen, Timestamp: ts, Mtime: ts, Name: p}
-		if old.Alive() {
+		if old.Exists() {
 			rec.Attrs = old.Attrs
 		}
 		return fs.writeListed(ctx, rec)
@@ -104,7 +104,7 @@ func (fs *FS) Create(ctx context.Context, p string) (*Writer, error) {
 // finished file becomes unfinished from the next Close until Commit.
 func (fs *FS) Resume(ctx context.Context, p string) (*Writer, error) {
 	rec, err := fs.groups.ReadRecord(ctx, p)
-	if err == nil && !rec.Alive() {
+	if err == nil && !rec.Exists() {
 		err = ErrNotExist
 	}
 	if err != nil {
@@ -264,7 +264,7 @@ func (w *Writer) store(ctx context.Context, op string, state format.State) error
 		switch {
 		case err != nil:
 			return err
-		case !now.Alive():
+		case !now.Exists():
 			return ErrNotExist
 		case !now.Same(w.base):
 			return quorum.ErrConcurrent
@@ -342,7 +342,7 @@ func (w *Writer) Cancel(ctx context.Context) error {
 	if err != nil {
 		return pathError("cancel", w.path, err)
 	}
-	if !rec.Alive() || w.base == nil || rec.Sum() != w.base.Sum() {
+	if !rec.Exists() || w.base == nil || rec.Sum() != w.base.Sum() {
 		return nil
 	}
 	err = w.fs.Delete(ctx, w.path)

@@ -34,7 +34,7 @@ const (
 
 // Check returns ErrNeeded for a storage with images that must be converted. It costs
 // one read, and changes nothing.
-func Check(ctx context.Context, s *store.Store) error {
+func Check(ctx context.Context, s *store.Records) error {
 	names, err := newTree(s).list(ctx, "/")
 	if err == nil && slices.Contains(names, top) {
 		err = ErrNeeded
@@ -91,7 +91,7 @@ type converted struct {
 }
 
 // New returns a Converter; Run runs it.
-func New(s *store.Store, opt Options) (*Converter, error) {
+func New(s *store.Records, opt Options) (*Converter, error) {
 	if opt.Logger == nil {
 		opt.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -179,7 +179,7 @@ func (c *Converter) requireAllGroups(ctx context.Context) error {
 			return fmt.Errorf("the conversion needs every group: group %d: %w", p.Group, p.Err)
 		}
 	}
-	return c.tree.store.Settle(ctx)
+	return c.tree.store.VerifyBalanced(ctx)
 }
 
 // checkOrigin verifies that a store that becomes a pull-through cache was one before. A

@@ -49,7 +49,7 @@ func newFormer(t *testing.T, groups ...uint32) *former {
 }
 
 // open returns a new Store, as a restarted process would have.
-func (f *former) open() *store.Store {
+func (f *former) open() *store.Records {
 	s, err := store.New(f, store.Options{ChunkSize: 64 << 10})
 	require.NoError(f.t, err)
 	f.t.Cleanup(func() { require.NoError(f.t, s.Close()) })
@@ -164,13 +164,13 @@ func pull(t *testing.T, s *images.Store, p pushed) string {
 	return string(content)
 }
 
-func newImages(t *testing.T, s *store.Store) *images.Store {
+func newImages(t *testing.T, s *store.Records) *images.Store {
 	i, err := images.New(s, images.Options{})
 	require.NoError(t, err)
 	return i
 }
 
-func run(t *testing.T, s *store.Store) (*upgrade.Report, error) {
+func run(t *testing.T, s *store.Records) (*upgrade.Report, error) {
 	c, err := upgrade.New(s, upgrade.Options{})
 	require.NoError(t, err)
 	return c.Run(t.Context())

@@ -16,12 +16,12 @@ import (
 // tree reads and removes the files and directories of package driverfs, with a limit on
 // concurrent requests. Unlike driverfs.FS.Delete, it leaves no tombstones.
 type tree struct {
-	store *store.Store
+	store *store.Records
 	files *driverfs.FS
 	slots chan struct{} // semaphore for requests
 }
 
-func newTree(s *store.Store) *tree {
+func newTree(s *store.Records) *tree {
 	return &tree{store: s, files: driverfs.New(s), slots: make(chan struct{}, 128)}
 }
 
@@ -63,7 +63,7 @@ func (t *tree) file(ctx context.Context, p string) (rec *format.Record, err erro
 		rec, err = t.store.Read(ctx, p)
 		return err
 	})
-	if !rec.Alive() {
+	if !rec.Exists() {
 		rec = nil
 	}
 	return rec, err

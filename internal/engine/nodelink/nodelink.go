@@ -14,15 +14,15 @@ import (
 var Replicate func(node any, group uint32, r Replicator) (Records, error)
 
 // A Replicator keeps a group the same on several nodes. The node passes the changes of those who
-// connect to it on, and calls Settle before each read. Errors are of type wire.Status, or become
+// connect to it on, and calls ReadBarrier before each read. Errors are of type wire.Status, or become
 // wire.ErrIO.
 type Replicator interface {
 	// Write does what a WRITE with some flags does. Data is not used afterwards.
 	Write(ctx context.Context, flags wire.Flags, io wire.IOAttr, data []byte) error
 	// Remove does what a DEL does.
 	Remove(ctx context.Context, id wire.ID) error
-	// Settle returns once this node has all records that were acknowledged before.
-	Settle(ctx context.Context) error
+	// ReadBarrier returns once this node has all records that were acknowledged before.
+	ReadBarrier(ctx context.Context) error
 	// Restore fetches a damaged or missing record from another node. It fails with
 	// wire.ErrNotFound or wire.ErrChecksum only if none has it.
 	Restore(ctx context.Context, id wire.ID, damaged bool) error

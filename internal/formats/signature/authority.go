@@ -60,8 +60,8 @@ type Mistake struct {
 }
 
 // New reads the files of the sources. It fails if a source provides no usable key or CA.
-func New(sources []Source) (*Store, error) {
-	s := new(Store)
+func New(sources []Source) (*TrustStore, error) {
+	s := new(TrustStore)
 	for _, source := range sources {
 		a, err := load(source)
 		if err != nil {
@@ -73,7 +73,7 @@ func New(sources []Source) (*Store, error) {
 }
 
 // Mistakes returns the parts of the sources that New accepted but that have no effect.
-func (s *Store) Mistakes() (all []Mistake) {
+func (s *TrustStore) Mistakes() (all []Mistake) {
 	for _, a := range s.authorities {
 		all = append(all, a.mistakes...)
 	}

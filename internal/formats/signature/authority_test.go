@@ -28,7 +28,7 @@ func read(t testing.TB, path string) []byte {
 	return content
 }
 
-func newStore(t testing.TB, sources ...Source) *Store {
+func newStore(t testing.TB, sources ...Source) *TrustStore {
 	t.Helper()
 	s, err := New(sources)
 	require.NoError(t, err)

@@ -85,7 +85,7 @@ type bundleLogEntry struct {
 
 // Bundle verifies a Sigstore bundle, which is the default format of cosign 3. It returns
 // nil if content is not a bundle with a signature.
-func (s *Store) Bundle(now time.Time, content []byte) *Signature {
+func (s *TrustStore) Bundle(now time.Time, content []byte) *Signature {
 	var b bundle
 	result := &Signature{Format: FormatBundle}
 	err := jsonlimit.Unmarshal(content, &b, maxEntries)

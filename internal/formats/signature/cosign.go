@@ -23,7 +23,7 @@ const (
 
 // Cosign verifies a signature in cosign's legacy format, in which a layer is the payload
 // and its annotations hold the signature. It returns nil if the layer is not in that format.
-func (s *Store) Cosign(now time.Time, payload []byte, annotations map[string]string) *Signature {
+func (s *TrustStore) Cosign(now time.Time, payload []byte, annotations map[string]string) *Signature {
 	var doc struct {
 		Critical struct {
 			Image struct {

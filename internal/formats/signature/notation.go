@@ -23,7 +23,7 @@ const (
 
 // Notation verifies a Notary Project envelope of the media type application/jose+json or
 // application/cose. It returns nil if content is not such an envelope.
-func (s *Store) Notation(now time.Time, mediaType string, content []byte) *Signature {
+func (s *TrustStore) Notation(now time.Time, mediaType string, content []byte) *Signature {
 	result := &Signature{Format: FormatNotation}
 	if len(content) > maxEnvelope {
 		return result.reject(fmt.Errorf("the envelope was not read, because it is larger than %d KiB", maxEnvelope>>10))

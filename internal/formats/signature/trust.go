@@ -85,8 +85,8 @@ var (
 	errMismatch  = errors.New("it does not match its certificate")
 )
 
-// Store is a trust store. A nil Store trusts nothing.
-type Store struct{ authorities []*authority }
+// TrustStore is a trust store. A nil TrustStore trusts nothing.
+type TrustStore struct{ authorities []*authority }
 
 // evidence is the part of a signature that verification needs, in any format.
 type evidence struct {
@@ -104,7 +104,7 @@ type evidence struct {
 }
 
 // verify stores the verdict of the first authority that accepts e in result.
-func (s *Store) verify(now time.Time, e *evidence, result *Signature) *Signature {
+func (s *TrustStore) verify(now time.Time, e *evidence, result *Signature) *Signature {
 	if s == nil || len(s.authorities) == 0 {
 		return result.reject(errors.New("no keys are configured"))
 	}

@@ -41,7 +41,7 @@ func sourceFor(format signaturetest.Format, signed signaturetest.Signed) Source 
 	return Source{File: signed.TrustedRoot, Issuer: signaturetest.Issuer, Identities: []string{"https://git.example.com/shop/**"}}
 }
 
-func verifyCase(s *Store, format signaturetest.Format, signed signaturetest.Signed) *Signature {
+func verifyCase(s *TrustStore, format signaturetest.Format, signed signaturetest.Signed) *Signature {
 	switch format {
 	case signaturetest.Legacy:
 		return s.Cosign(time.Now(), signed.Content, signed.Annotations)
@@ -176,7 +176,7 @@ func TestJunkIsNotASignature(t *testing.T) {
 }
 
 func TestLimitsAreReported(t *testing.T) {
-	var s *Store
+	var s *TrustStore
 	many := `{"verificationMaterial":{"tlogEntries":[` + strings.Repeat("{},", maxEntries) + `{}]}}`
 	require.Contains(t, s.Bundle(time.Now(), []byte(many)).Problem, "too many entries")
 	require.Contains(t, s.Notation(time.Now(), typeJWS, make([]byte, maxEnvelope+1)).Problem, "larger than 256 KiB")

@@ -32,7 +32,7 @@ func (db *DB) AddToCatalog(ctx context.Context, repository string) error {
 	}
 	// Advance the clock, or a repository that was removed by a registry with a
 	// fast clock would stay out of the catalog.
-	if err := db.records.Follow(max(e.Timestamp, manifests.Fence()), "repository "+repository); err != nil {
+	if err := db.records.Observe(max(e.Timestamp, manifests.Fence()), "repository "+repository); err != nil {
 		return err
 	}
 	return db.records.Append(ctx, CatalogList, format.Add(repository, db.records.Now()))

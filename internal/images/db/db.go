@@ -73,7 +73,7 @@ type Platform struct{ OS, Architecture string }
 // Any number of DBs, in any number of processes, may use the same groups.
 type DB struct {
 	opt     *Options
-	records *store.Store
+	records *store.Records
 	// locks serializes the requests of this process that change the same record.
 	// Otherwise, their compare-and-swap operations would force each other to
 	// retry.
@@ -90,7 +90,7 @@ type DB struct {
 const defaultGrace = 24 * timescale.Hour
 
 // New returns a DB on records. It does no I/O.
-func New(records *store.Store, opt Options) (*DB, error) {
+func New(records *store.Records, opt Options) (*DB, error) {
 	opt.Grace = cmp.Or(opt.Grace, defaultGrace)
 	if opt.Renewal <= 0 || opt.Renewal > opt.Grace/20 {
 		opt.Renewal = opt.Grace / 20
@@ -121,7 +121,7 @@ func New(records *store.Store, opt Options) (*DB, error) {
 }
 
 // Records returns the underlying store.
-func (db *DB) Records() *store.Store { return db.records }
+func (db *DB) Records() *store.Records { return db.records }
 
 // Options returns the options with their defaults filled in.
 func (db *DB) Options() *Options { return db.opt }

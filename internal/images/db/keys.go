@@ -111,9 +111,9 @@ func ParseBackref(name string) (manifest digest.Digest, tag string, err error) {
 // is missing or empty if images are pushed.
 const OriginKey = "origin:"
 
-// AttrFormer is the attribute of the OriginKey record that names the legacy
+// AttrLegacyUpstream is the attribute of the OriginKey record that names the legacy
 // upstream: the registry that this storage mirrored before it accepted pushes.
-const AttrFormer = "former"
+const AttrLegacyUpstream = "former"
 
 // BlocksList is the key of the list of blocked upstream images.
 const BlocksList = "blocks:"

@@ -153,9 +153,9 @@ const (
 	// claimTries is the number of attempts to reserve quota. Retrying helps when
 	// competing claims, which will themselves be refused, briefly fill the quota.
 	claimTries = 6
-	// ClaimLife is how long a claim may wait for its item: a request may be
+	// ClaimTTL is how long a claim may wait for its item: a request may be
 	// executed an hour late.
-	ClaimLife = 2 * timescale.Hour
+	ClaimTTL = 2 * timescale.Hour
 )
 
 // Claim reserves space for items. It fails with *PolicyError if that would exceed

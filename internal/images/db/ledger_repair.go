@@ -188,7 +188,7 @@ func (db *DB) Reconcile(ctx context.Context, scope *policy.Scope) error {
 // its claim has expired. It returns none if e is valid.
 func (db *DB) LedgerCorrection(ctx context.Context, e *format.ListEntry) (changes []format.ListEntry, err error) {
 	t, id, ok := ParseItem(e.Name)
-	young := e.Timestamp.Time().Add(ClaimLife).After(db.opt.Now())
+	young := e.Timestamp.Time().Add(ClaimTTL).After(db.opt.Now())
 	if !ok || id != "" && young {
 		return nil, nil
 	}

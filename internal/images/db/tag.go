@@ -80,10 +80,10 @@ func (t *Tag) SetBefore(d digest.Digest) time.Time {
 	return time.Time{}
 }
 
-// TagNote encodes the time at which a tag was set as the value of its list
+// TagEntryValue encodes the time at which a tag was set as the value of its list
 // entry. It is needed when the entry's timestamp is not that time, as after a
 // conditional write or an undelete.
-func TagNote(set time.Time) []byte {
+func TagEntryValue(set time.Time) []byte {
 	if set.IsZero() {
 		return nil
 	}
@@ -99,7 +99,7 @@ func Announced(e *format.ListEntry) format.Timestamp {
 
 // TagSet returns when a tag in the list of tags was set. An undelete does not count.
 func TagSet(e format.ListEntry) time.Time {
-	if set, err := time.Parse(time.RFC3339Nano, string(e.Note)); err == nil {
+	if set, err := time.Parse(time.RFC3339Nano, string(e.Value)); err == nil {
 		return set
 	}
 	return e.Timestamp.Time()
@@ -120,7 +120,7 @@ func (db *DB) LastPush(ctx context.Context, repository, tag string, state TagCha
 	if !ok || e.Dropped() {
 		return time.Time{}, nil
 	}
-	if state.undeleted() && len(e.Note) == 0 && !e.Timestamp.Time().After(state.Set) { // earlier releases write no note
+	if state.undeleted() && len(e.Value) == 0 && !e.Timestamp.Time().After(state.Set) { // earlier releases write no note
 		return time.Time{}, nil
 	}
 	return TagSet(e), nil

@@ -315,5 +315,5 @@ func (c *Collector) CheckClock(ctx context.Context) error {
 	if err != nil || rec == nil {
 		return nil //nolint:nilerr // whether it answers is found out elsewhere
 	}
-	return c.records.Follow(rec.Timestamp, "the garbage collection lease")
+	return c.records.Observe(rec.Timestamp, "the garbage collection lease")
 }

@@ -84,7 +84,7 @@ func (c *Cache) lacks() (bytes int64) {
 
 // free evicts images to free the given number of bytes on the disk.
 func (c *Cache) free(ctx context.Context, bytes int64) error {
-	return c.inTurn(ctx, func() error {
+	return c.withLock(ctx, func() error {
 		_, err := c.evict(ctx, eviction{bytes: bytes, cut: true, by: "(disk full)"})
 		return err
 	})
@@ -103,7 +103,7 @@ func (c *Cache) enforce(ctx context.Context) error {
 			keep := c.limits.Keep(repository)
 			return keep > 0 && unused > keep
 		}
-		err := c.inTurn(ctx, func() error {
+		err := c.withLock(ctx, func() error {
 			_, err := c.evict(ctx, eviction{bytes: math.MaxInt64, expired: expired, by: "(mirror.keep)"})
 			return err
 		})

@@ -30,7 +30,7 @@ func (c *Cache) shrink(ctx context.Context) error {
 	if err != nil || used <= c.limits.Space {
 		return err
 	}
-	return c.inTurn(ctx, func() error {
+	return c.withLock(ctx, func() error {
 		for {
 			if used, err = c.size(ctx); err != nil || used <= c.limits.Space {
 				return err
@@ -48,8 +48,8 @@ func (c *Cache) shrink(ctx context.Context) error {
 	})
 }
 
-// inTurn runs f while holding this process's eviction lock.
-func (c *Cache) inTurn(ctx context.Context, f func() error) error {
+// withLock runs f while holding this process's eviction lock.
+func (c *Cache) withLock(ctx context.Context, f func() error) error {
 	select {
 	case c.turn <- struct{}{}:
 		defer func() { <-c.turn }()
@@ -81,7 +81,7 @@ type eviction struct {
 // list. c.turn must be held. Every group must answer.
 func (c *Cache) evict(ctx context.Context, e eviction) (freed int64, err error) {
 	ctx = kv.Reclaim(ctx)
-	if err := c.records.Settle(ctx); err != nil {
+	if err := c.records.VerifyBalanced(ctx); err != nil {
 		return 0, err
 	}
 	e.Cache, e.now, e.gone = c, c.opt.Now(), make(map[string]bool)

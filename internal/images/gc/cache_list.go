@@ -164,7 +164,7 @@ func (c *Cache) compare(ctx context.Context) error {
 	g.SetLimit(listReads)
 	for e := range list.All() {
 		t, _, ok := db.ParseItem(e.Name)
-		if !ok || e.Timestamp.Time().Add(db.ClaimLife).After(c.opt.Now()) { // the item may still be being fetched
+		if !ok || e.Timestamp.Time().Add(db.ClaimTTL).After(c.opt.Now()) { // the item may still be being fetched
 			continue
 		}
 		g.Go(func() error {

@@ -188,7 +188,7 @@ func (w *cacheModel) here(node cacheNode) map[string]time.Time {
 // that pushed and mirrored images share count only if shared is true.
 func (w *cacheModel) bytes(node cacheNode, shared bool) (sum int64) {
 	seen, mirrored := make(map[digest.Digest]bool), make(map[string][]byte) // manifests of each repository
-	for name := range w.Alive("manifest:docker.io/") {
+	for name := range w.Existing("manifest:docker.io/") {
 		repository, d, _ := strings.Cut(name, "@")
 		rec, err := w.DB().Records().Read(w.T.Context(), db.ManifestKey("docker.io/"+repository, digest.Digest(d)))
 		require.NoError(w.T, err)
@@ -208,7 +208,7 @@ func (w *cacheModel) bytes(node cacheNode, shared bool) (sum int64) {
 			sum += m.Size
 		}
 	}
-	for name := range w.Alive("member:docker.io/") {
+	for name := range w.Existing("member:docker.io/") {
 		repository, d, _ := strings.Cut(name, "@")
 		b, err := node.Blob(w.T.Context(), "docker.io/"+repository, digest.Digest(d))
 		if errors.Is(err, images.ErrBlobUnknown) { // the blob is condemned

@@ -106,7 +106,7 @@ func TestReviewOfAllKindsOfImages(t *testing.T) {
 				_, err := a.Manifest(t.Context(), "r", x.Digest)
 				require.ErrorIs(t, err, images.ErrManifestUnknown)
 			}
-			for d := range a.Alive("blob:") {
+			for d := range a.Existing("blob:") {
 				require.NotContains(t, m.blobs, digest.Digest(d))
 			}
 		})

@@ -43,7 +43,7 @@ func (w *wall) add(d time.Duration) {
 // begin starts a registry that uses this clock. Earlier registries must not be
 // used afterwards, because each process remembers the timestamps that it has
 // issued.
-func (w *wall) begin(t *testing.T, groups replica.Store) (*images.Store, *store.Store) {
+func (w *wall) begin(t *testing.T, groups kv.Store) (*images.Store, *store.Records) {
 	t.Helper()
 	fs, err := store.New(groups, store.Options{ChunkSize: 128 << 10, Now: w.Now})
 	require.NoError(t, err)
@@ -75,7 +75,7 @@ func runOnce(t *testing.T, s *images.Store) {
 // A registry ran garbage collection while its clock was a year ahead. After the
 // clock is corrected, garbage is still collected on time, not a year later.
 func TestCollectionAfterClockWasAhead(t *testing.T) {
-	eachMem(t, func(t *testing.T, groups *replicatest.Mem) {
+	eachMem(t, func(t *testing.T, groups *kvtest.Mem) {
 		w := &wall{now: time.Now()}
 		s, _ := w.begin(t, groups)
 		m := imagestest.PutImage(t, s, "r", 1, "v1")
@@ -111,7 +111,7 @@ func TestCollectionAfterClockWasAhead(t *testing.T) {
 // A store that was shut down before its first garbage collection still finds
 // its garbage years later.
 func TestCollectionAfterYears(t *testing.T) {
-	eachMem(t, func(t *testing.T, groups *replicatest.Mem) {
+	eachMem(t, func(t *testing.T, groups *kvtest.Mem) {
 		w := &wall{now: time.Now()}
 		s, _ := w.begin(t, groups)
 		m := imagestest.PutImage(t, s, "r", 1, "v1")
@@ -141,7 +141,7 @@ func TestCollectionAfterYears(t *testing.T) {
 }
 
 // rewrite performs fsck --rewrite-future.
-func rewrite(t *testing.T, w *wall, groups replica.Store) {
+func rewrite(t *testing.T, w *wall, groups kv.Store) {
 	t.Helper()
 	require.NoError(t, rewriteUntil(t.Context(), t, w, groups, nil))
 	require.Empty(t, future(t, w, groups))
@@ -149,7 +149,7 @@ func rewrite(t *testing.T, w *wall, groups replica.Store) {
 
 // rewriteUntil is like rewrite, but calls stop before each record and returns
 // its first error.
-func rewriteUntil(ctx context.Context, t *testing.T, w *wall, groups replica.Store, stop func() error) error {
+func rewriteUntil(ctx context.Context, t *testing.T, w *wall, groups kv.Store, stop func() error) error {
 	t.Helper()
 	_, fs := w.begin(t, groups)
 	c, err := check.NewChecker(fs, check.Options{Repair: true})
@@ -184,7 +184,7 @@ func rewriteUntil(ctx context.Context, t *testing.T, w *wall, groups replica.Sto
 }
 
 // future returns the names that fsck reports as having future timestamps.
-func future(t *testing.T, w *wall, groups replica.Store) (names []string) {
+func future(t *testing.T, w *wall, groups kv.Store) (names []string) {
 	t.Helper()
 	_, fs := w.begin(t, groups)
 	c, err := check.NewChecker(fs, check.Options{})

@@ -30,7 +30,7 @@ type Options struct {
 type Collector struct {
 	*db.DB
 	images     *images.Store
-	records    *store.Store
+	records    *store.Records
 	opt        *db.Options
 	background Options
 	stats      statsKeeper

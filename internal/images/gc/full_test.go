@@ -22,7 +22,7 @@ import (
 
 // fullStore simulates groups whose disks are full except for the reserve.
 type fullStore struct {
-	replica.Store
+	kv.Store
 	from atomic.Uint32 // the first full group, or 0 if none is full
 }
 

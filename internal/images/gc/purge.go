@@ -58,7 +58,7 @@ func (c *Collector) Purge(ctx context.Context, request Purge) (done Purged, err 
 	}
 	ctx = kv.Reclaim(ctx)
 	if !request.DryRun {
-		if err := c.records.Settle(ctx); err != nil {
+		if err := c.records.VerifyBalanced(ctx); err != nil {
 			return done, fmt.Errorf("purge: %w", err)
 		}
 	}

@@ -116,7 +116,7 @@ func TestPurgeNeedsEveryGroup(t *testing.T) {
 	_, err = gc.New(a.Store, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "r", Digest: m.Digest})
 	require.NoError(t, err)
 	blobs := 0
-	for range a.Alive("blob:") {
+	for range a.Existing("blob:") {
 		blobs++
 	}
 	require.Zero(t, blobs)

@@ -129,7 +129,7 @@ func (c *Collector) FreeQuota(ctx context.Context, repositories []string) (Resul
 		r.only[repository] = true
 	}
 	ctx = kv.Reclaim(ctx)
-	if err := c.records.Settle(ctx); err != nil {
+	if err := c.records.VerifyBalanced(ctx); err != nil {
 		return r.Result, fmt.Errorf("free quota: %w", err)
 	}
 	err := r.collectNow(ctx)

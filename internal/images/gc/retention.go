@@ -55,7 +55,7 @@ func (c *Collector) ApplyRetention(ctx context.Context, dry bool, report func(Ex
 	}
 	list := c.records.List
 	if !dry {
-		if err := c.records.Settled(ctx); err != nil {
+		if err := c.records.CheckHealthy(ctx); err != nil {
 			return err
 		}
 		if err := c.images.StorePulls(ctx); err != nil {

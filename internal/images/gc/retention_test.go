@@ -228,7 +228,7 @@ func TestDigestTagGoesWithItsImage(t *testing.T) {
 
 			require.NoError(t, a.DeleteManifest(t.Context(), "r", image.Digest, ""))
 			a.Pass(imagestest.Long)
-			require.Len(t, slices.Collect(a.Alive("manifest:")), 1)
+			require.Len(t, slices.Collect(a.Existing("manifest:")), 1)
 		}
 	}
 }
@@ -255,7 +255,7 @@ func TestCollectNowSparesExpiredTagOfPlatform(t *testing.T) {
 			require.NoError(t, a.DeleteTag(t.Context(), "r", "1-amd64", ""))
 			a.Pass(imagestest.Long)
 		}
-		require.Empty(t, slices.Collect(a.Alive("manifest:")))
+		require.Empty(t, slices.Collect(a.Existing("manifest:")))
 	}
 }
 

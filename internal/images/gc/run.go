@@ -102,7 +102,7 @@ func (c *Collector) Run(ctx context.Context, opt RunOptions) (Result, error) {
 		r.rate = rate.NewLimiter(rate.Limit(opt.Rate), 1)
 	}
 	if !r.dryRun {
-		if err := c.records.Settle(ctx); err != nil {
+		if err := c.records.VerifyBalanced(ctx); err != nil {
 			return r.Result, fmt.Errorf("garbage collection: %w", err)
 		}
 	}
@@ -405,7 +405,7 @@ func (r *collection) unanimous(ctx context.Context, rec *format.Record) (bool, e
 
 // remove replaces a condemned record by an empty tombstone.
 func (r *collection) remove(ctx context.Context, rec *format.Record) error {
-	if err := r.records.Settled(ctx); err != nil {
+	if err := r.records.CheckHealthy(ctx); err != nil {
 		return err
 	}
 	return r.records.Remove(ctx, db.Tombstone(rec, r.records.Now()), rec)
@@ -418,7 +418,7 @@ func (r *collection) condemn(ctx context.Context, review db.Review, rec *format.
 	if r.dryRun {
 		return nil
 	}
-	if err := r.records.Settled(ctx); err != nil {
+	if err := r.records.CheckHealthy(ctx); err != nil {
 		return err
 	}
 	if err := r.ScheduleReviews(ctx, r.records.Now(), review); err != nil {

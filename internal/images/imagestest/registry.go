@@ -186,7 +186,7 @@ func NewRegistry(t *testing.T, groups *MemStore) *Registry {
 // CollectedUntil marks the garbage as collected up to an hour before now,
 // unless a collection has already run. Otherwise the first run would look up
 // the lists of every hour since timescale.Epoch.
-func CollectedUntil(t testing.TB, records *store.Store, now time.Time) {
+func CollectedUntil(t testing.TB, records *store.Records, now time.Time) {
 	t.Helper()
 	hour := db.HourOf(now)
 	cursor, err := records.Read(t.Context(), db.CollectorCursorKey)
@@ -242,9 +242,9 @@ func (a *Registry) Keys(prefix string) (n int) {
 	return n
 }
 
-// Alive returns the names of the existing records with a prefix in the first
+// Existing returns the names of the existing records with a prefix in the first
 // group.
-func (a *Registry) Alive(prefix string) iter.Seq[string] {
+func (a *Registry) Existing(prefix string) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		a.Groups.Mu.Lock()
 		var keys []string

@@ -360,8 +360,8 @@ func (a *audit) report(f check.Finding, repair func() error) {
 	a.Found(f)
 }
 
-// settled reports whether ts is older than the grace period of the audit.
-func (a *audit) settled(ts format.Timestamp) bool {
+// stable reports whether ts is older than the grace period of the audit.
+func (a *audit) stable(ts format.Timestamp) bool {
 	return !ts.Time().Add(a.Grace).After(a.opt.Now())
 }
 

@@ -11,7 +11,7 @@ import (
 type Auditor struct {
 	*db.DB
 	collector *gc.Collector // finds garbage
-	records   *store.Store
+	records   *store.Records
 	opt       *db.Options
 }
 

@@ -274,7 +274,7 @@ func (a *audit) checkLinks(ctx context.Context, d digest.Digest, exists bool, na
 // set, it ignores a recent link, whose blob may still be being written.
 func (a *audit) reportLostBlob(ctx context.Context, repository string, d digest.Digest, certain bool) error {
 	link, err := a.records.Read(ctx, db.LinkKey(repository, d))
-	if err != nil || !db.Visible(link) || !certain && !a.settled(link.Timestamp) {
+	if err != nil || !db.Visible(link) || !certain && !a.stable(link.Timestamp) {
 		return err
 	}
 	list, err := a.records.List(ctx, db.BackrefList(repository, d))

@@ -47,7 +47,7 @@ func (a *audit) checkLedger(ctx context.Context, place []byte, names [][]byte) e
 			return err
 		}
 	}
-	return others.eachSettled(func(name string, m listEntry) error {
+	return others.eachStable(func(name string, m listEntry) error {
 		if name == "" || name[0] == db.LedgerRepositoryPrefix {
 			return nil
 		}
@@ -74,7 +74,7 @@ func (a *audit) reportUncounted(ctx context.Context, list, name string) error {
 		return nil
 	}
 	ts, there, err := a.ItemExists(ctx, &t)
-	if err != nil || !there || !a.settled(ts) && !a.isDamaged(list) {
+	if err != nil || !there || !a.stable(ts) && !a.isDamaged(list) {
 		return err
 	}
 	key := ""

@@ -47,12 +47,12 @@ func (u *unmatched) add(e *format.ListEntry) {
 	u.names[e.Name] = m
 }
 
-// eachSettled calls f for each name that has been listed for longer than the
+// eachStable calls f for each name that has been listed for longer than the
 // grace period.
-func (u *unmatched) eachSettled(f func(name string, m listEntry) error) error {
+func (u *unmatched) eachStable(f func(name string, m listEntry) error) error {
 	for _, name := range slices.Sorted(maps.Keys(u.names)) {
 		m := u.names[name]
-		if m.present() && u.settled(db.Announced(&format.ListEntry{Timestamp: m.ts, Size: m.size})) { // a real size is too small to be mistaken for a time
+		if m.present() && u.stable(db.Announced(&format.ListEntry{Timestamp: m.ts, Size: m.size})) { // a real size is too small to be mistaken for a time
 			if err := f(name, m); err != nil {
 				return err
 			}
@@ -100,7 +100,7 @@ func (a *audit) checkList(ctx context.Context, place []byte, names [][]byte) err
 				}
 			}
 		}
-		if err := others.eachSettled(func(name string, m listEntry) error { return a.reportOrphanedName(ctx, &k, name, m) }); err != nil {
+		if err := others.eachStable(func(name string, m listEntry) error { return a.reportOrphanedName(ctx, &k, name, m) }); err != nil {
 			return err
 		}
 		if !others.full || !a.Repair {
@@ -117,12 +117,12 @@ func (a *audit) checkList(ctx context.Context, place []byte, names [][]byte) err
 // have finished.
 func (a *audit) reportUnlisted(ctx context.Context, k *listKind, name string, m listEntry) error {
 	rec, err := a.records.Read(ctx, k.key(name))
-	if err != nil || !db.Visible(rec) || !a.settled(rec.Timestamp) && !a.isDamaged(k.list) {
+	if err != nil || !db.Visible(rec) || !a.stable(rec.Timestamp) && !a.isDamaged(k.list) {
 		return err
 	}
 	a.report(check.Finding{Problem: "unlisted " + k.item, Path: k.path(name)}, func() error {
 		if m.ts >= rec.Timestamp {
-			if !a.settled(m.ts) {
+			if !a.stable(m.ts) {
 				return db.ErrConflict
 			}
 			next := *rec
@@ -138,7 +138,7 @@ func (a *audit) reportUnlisted(ctx context.Context, k *listKind, name string, m 
 			if err != nil {
 				return err
 			}
-			e.Size, e.Note = uint64(m.Size), []byte(m.ArtifactType)
+			e.Size, e.Value = uint64(m.Size), []byte(m.ArtifactType)
 		}
 		return a.records.Append(ctx, k.list, e)
 	})
@@ -158,7 +158,7 @@ func (a *audit) removed(ctx context.Context, key string, name format.Timestamp) 
 	if db.Restorable(rec) && name == rec.Timestamp.Next() {
 		return false, nil
 	}
-	return (rec.State == format.StateDeleted || rec.State == format.StateTombstone) && a.settled(rec.Mtime), nil
+	return (rec.State == format.StateDeleted || rec.State == format.StateTombstone) && a.stable(rec.Mtime), nil
 }
 
 // reportOrphanedName reports a list entry that has no record. The repair drops
@@ -194,17 +194,17 @@ func (a *audit) checkCatalog(ctx context.Context, place []byte, names [][]byte) 
 		if err != nil {
 			return err
 		}
-		settled := false
+		stable := false
 		for e := range manifests.All() {
-			if settled = a.settled(e.Timestamp); settled {
+			if stable = a.stable(e.Timestamp); stable {
 				break
 			}
 		}
-		if settled {
+		if stable {
 			a.report(check.Finding{Problem: "unlisted repository", Path: repository}, func() error { return a.AddToCatalog(ctx, repository) })
 		}
 	}
-	return others.eachSettled(func(repository string, _ listEntry) error {
+	return others.eachStable(func(repository string, _ listEntry) error {
 		empty, left, err := a.isAbandoned(ctx, repository)
 		if err != nil || !empty {
 			return err
@@ -224,13 +224,13 @@ func (a *audit) checkCatalog(ctx context.Context, place []byte, names [][]byte) 
 // quorum read still returns.
 func (a *audit) isAbandoned(ctx context.Context, repository string) (empty bool, left []store.Entries, err error) {
 	manifests, tags, err := a.Lists(ctx, repository)
-	if err != nil || !a.settled(manifests.Fence()) {
+	if err != nil || !a.stable(manifests.Fence()) {
 		return false, nil, err
 	}
 	for i, list := range []*store.List{manifests, tags} {
 		k := listKindAt([]byte(placeOf([]byte{placeManifests, placeTags}[i], repository, "")))
 		for e := range list.ByAge() {
-			if !e.Dropped() && !a.settled(db.Announced(&e)) { // its record may not be written yet
+			if !e.Dropped() && !a.stable(db.Announced(&e)) { // its record may not be written yet
 				return false, nil, nil
 			}
 			if gone, err := a.removed(ctx, k.key(e.Name), e.Timestamp); err != nil || !gone {

@@ -15,11 +15,11 @@ import (
 
 // legacyCache reports whether the storage used to be a cache of this upstream registry
 // alone, and until when.
-func (m *Mirror) legacyCache(ctx context.Context) (f images.Former, ok bool) {
+func (m *Mirror) legacyCache(ctx context.Context) (f images.LegacyUpstream, ok bool) {
 	if m.cache.origin == "" {
 		return f, false
 	}
-	f, err := m.Former(ctx)
+	f, err := m.LegacyUpstream(ctx)
 	return f, err == nil && f.Origin == Origin(m.opt.URL)
 }
 

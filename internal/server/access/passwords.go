@@ -115,9 +115,9 @@ func (p *Passwords) Credential(user string) (string, error) {
 	return credentialOf(user, hash), nil
 }
 
-// settleTime is how long a file must be unchanged before it is assumed to be completely
+// debounceDelay is how long a file must be unchanged before it is assumed to be completely
 // written.
-const settleTime = time.Second
+const debounceDelay = time.Second
 
 // Removed reports whether a user who existed at the time since has been removed. A file
 // that is older than that, or that has no users, is assumed to be wrong and removes
@@ -129,7 +129,7 @@ func (p *Passwords) Removed(user string, since time.Time) bool {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.of.written.After(since) && time.Since(p.of.written) >= settleTime
+	return p.of.written.After(since) && time.Since(p.of.written) >= debounceDelay
 }
 
 // Check implements Source.

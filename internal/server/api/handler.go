@@ -29,7 +29,7 @@ const maxURL = 32 << 10
 
 // Handler serves a registry. It is safe for concurrent use.
 type Handler struct {
-	store          Store
+	store          ImageStore
 	opt            Options
 	open           func(b *images.Blob, ctx context.Context, offset, length int64) images.BlobReader
 	secret         atomic.Pointer[[]byte] // cached secret of the store
@@ -40,7 +40,7 @@ type Handler struct {
 }
 
 // New returns a Handler that serves the images in store.
-func New(store Store, opt Options) *Handler {
+func New(store ImageStore, opt Options) *Handler {
 	opt.fill()
 	most := max(largeBudget, 2*opt.MaxManifest)
 	return &Handler{

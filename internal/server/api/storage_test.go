@@ -21,7 +21,7 @@ import (
 
 // faulty is a store of images in memory that fails on demand.
 type faulty struct {
-	Store
+	ImageStore
 	group *group
 
 	mu      sync.Mutex
@@ -38,28 +38,28 @@ func newFaulty(t *testing.T) *faulty {
 	s, err := images.New(records, images.Options{})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, records.Close()) })
-	return &faulty{Store: s, group: g}
+	return &faulty{ImageStore: s, group: g}
 }
 
 func (f *faulty) Blob(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error) {
 	if f.fail != nil {
 		return nil, f.fail
 	}
-	return f.Store.Blob(ctx, repository, d)
+	return f.ImageStore.Blob(ctx, repository, d)
 }
 
 func (f *faulty) Tags(ctx context.Context, repository, after string, n int) ([]string, bool, error) {
 	if f.fail != nil {
 		return nil, false, f.fail
 	}
-	return f.Store.Tags(ctx, repository, after, n)
+	return f.ImageStore.Tags(ctx, repository, after, n)
 }
 
 func (f *faulty) PutManifest(ctx context.Context, repository string, put images.PutManifest) (*images.Manifest, error) {
 	if f.fail != nil {
 		return nil, f.fail
 	}
-	return f.Store.PutManifest(ctx, repository, put)
+	return f.ImageStore.PutManifest(ctx, repository, put)
 }
 
 func (f *faulty) SharedSecret(ctx context.Context) ([]byte, error) {

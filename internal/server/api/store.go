@@ -10,8 +10,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// Store is the part of *images.Store that the handlers use.
-type Store interface {
+// ImageStore is the part of *images.Store that the handlers use.
+type ImageStore interface {
 	Blob(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error)
 	DeleteBlob(ctx context.Context, repository string, d digest.Digest) error
 	Mount(ctx context.Context, repository, from string, d digest.Digest, by string) (*images.Blob, error)
@@ -37,11 +37,11 @@ type Store interface {
 	Referrers(ctx context.Context, repository string, d digest.Digest, artifactType string, after digest.Digest, n int) (page []v1.Descriptor, more bool, err error)
 }
 
-var _ Store = (*images.Store)(nil)
+var _ ImageStore = (*images.Store)(nil)
 
 // Proxy is a Store that serves images of other registries.
 type Proxy interface {
-	Store
+	ImageStore
 	// Namespace returns the context for a request for an image of the registry
 	// ns, which is not validated. has reports whether the Store serves that
 	// registry.

@@ -30,11 +30,11 @@ type client struct {
 	settings
 	header   http.Header
 	http     *http.Client
-	patience context.Context
+	retryCtx context.Context
 	pause    time.Duration // the delay before the first retry
 }
 
-func newClient(patience context.Context, s settings) *client {
+func newClient(retryCtx context.Context, s settings) *client {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.TLSClientConfig = s.tls
 	header := http.Header{"User-Agent": {"elliptics-registry otlptrace/" + otlptrace.Version()}}
@@ -52,7 +52,7 @@ func newClient(patience context.Context, s settings) *client {
 			header.Set("Content-Encoding", "gzip")
 		}
 	}
-	return &client{settings: s, header: header, http: &http.Client{Transport: transport}, patience: patience, pause: 5 * time.Second}
+	return &client{settings: s, header: header, http: &http.Client{Transport: transport}, retryCtx: retryCtx, pause: 5 * time.Second}
 }
 
 // Start does nothing: connections are opened when there are spans.
@@ -91,7 +91,7 @@ func (c *client) UploadTraces(ctx context.Context, spans []*tracepb.ResourceSpan
 	}
 	retrying, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(c.patience, cancel)()
+	defer context.AfterFunc(c.retryCtx, cancel)()
 	pauses := &backoff.ExponentialBackOff{
 		InitialInterval: c.pause, MaxInterval: maxPause, Multiplier: backoff.DefaultMultiplier, RandomizationFactor: backoff.DefaultRandomizationFactor,
 	}

@@ -13,12 +13,12 @@ import (
 )
 
 // New returns an exporter for the collector that the environment names. Once
-// patience is canceled, spans that the collector does not accept on the first
+// retryCtx is canceled, spans that the collector does not accept on the first
 // attempt are dropped.
-func New(patience context.Context) (*otlptrace.Exporter, error) {
+func New(retryCtx context.Context) (*otlptrace.Exporter, error) {
 	s, err := readSettings()
 	if err != nil {
 		return nil, err
 	}
-	return otlptrace.New(patience, newClient(patience, s))
+	return otlptrace.New(retryCtx, newClient(retryCtx, s))
 }

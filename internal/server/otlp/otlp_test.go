@@ -111,12 +111,12 @@ func TestRetries(t *testing.T) {
 			server.use(t)
 			s, err := readSettings()
 			require.NoError(t, err)
-			patience, cancel := context.WithCancel(t.Context())
+			retryCtx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			if c.impatient {
 				cancel()
 			}
-			client := newClient(patience, s)
+			client := newClient(retryCtx, s)
 			client.pause = time.Microsecond
 			sent := &tracepb.ResourceSpans{SchemaUrl: "https://example.com"}
 			err = client.UploadTraces(t.Context(), []*tracepb.ResourceSpans{sent})
@@ -141,8 +141,8 @@ func TestCollectorIsDown(t *testing.T) {
 		c := startCollector(t, grpc, false)
 		c.use(t)
 		c.Close()
-		patience, stop := context.WithCancel(t.Context())
-		exporter, err := New(patience)
+		retryCtx, stop := context.WithCancel(t.Context())
+		exporter, err := New(retryCtx)
 		require.NoError(t, err)
 		done := make(chan error, 1)
 		go func() { done <- exporter.ExportSpans(t.Context(), tracetest.SpanStubs{{Name: "a"}}.Snapshots()) }()

@@ -45,7 +45,7 @@ func (h *Handler) readDeleted(ctx context.Context) ([]gc.DeletedImage, error) {
 }
 
 func (h *Handler) deletedImages(r *request) (*page, error) {
-	now := h.deleted.get(r.Context(), r.patience(listPatience))
+	now := h.deleted.get(r.Context(), r.maxWait(listWait))
 	if now.Err != nil && now.At.IsZero() {
 		return nil, now.Err
 	}

@@ -68,7 +68,7 @@ func (h *Handler) goneImage(r *request, repository string, d digest.Digest, unkn
 		}
 		deleted.Deleted, deleted.By = versions[0].Set, versions[0].By
 	} else if !tooLate {
-		list := h.deleted.get(r.Context(), r.patience(listPatience)).Value
+		list := h.deleted.get(r.Context(), r.maxWait(listWait)).Value
 		if i := slices.IndexFunc(list, func(o gc.DeletedImage) bool { return o.Repository == repository && o.Digest == d }); i >= 0 {
 			deleted.Deleted, deleted.By = list[i].Deleted, list[i].By
 		}

@@ -44,9 +44,9 @@ type reading[T any] struct {
 	Old   bool      // it was invalidated, and a refresh is running
 }
 
-// listPatience is how long a browser waits for a slow list. The page then reloads itself
+// listWait is how long a browser waits for a slow list. The page then reloads itself
 // until the list is ready.
-const listPatience = 250 * time.Millisecond
+const listWait = 250 * time.Millisecond
 
 // get returns the value. If it is missing or was invalidated, get waits up to timeout
 // for a refresh.

@@ -101,11 +101,11 @@ func (h *Handler) spacePage(r *request) (*page, error) {
 			return &page{redirect: "space"}, nil
 		}
 	}
-	quotas := h.quotas.get(r.Context(), r.patience(listPatience))
+	quotas := h.quotas.get(r.Context(), r.maxWait(listWait))
 	if quotas.Err != nil && quotas.At.IsZero() {
 		return nil, quotas.Err
 	}
-	now := h.space.get(r.Context(), r.patience(listPatience))
+	now := h.space.get(r.Context(), r.maxWait(listWait))
 	if now.Err != nil && now.At.IsZero() {
 		return nil, now.Err
 	}

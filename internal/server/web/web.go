@@ -75,7 +75,7 @@ type Options struct {
 	// Cache returns the usage of the mirror cache. It is nil without a mirror.
 	Cache func() gc.CacheStats
 	// Trust verifies signatures. If it is nil, no signature is verified.
-	Trust *signature.Store
+	Trust *signature.TrustStore
 	// Tokens is nil if the registry has no authentication.
 	Tokens Tokens
 	// SharedStorage is true if other machines may serve the same registry. Each has its
@@ -202,9 +202,9 @@ type request struct {
 
 func (r *request) query(name string) string { return r.URL.Query().Get(name) }
 
-// patience returns how long a page waits for a slow value. A browser can reload, but a
+// maxWait returns how long a page waits for a slow value. A browser can reload, but a
 // script would mistake an empty result for the answer, so it waits as long as possible.
-func (r *request) patience(browser time.Duration) time.Duration {
+func (r *request) maxWait(browser time.Duration) time.Duration {
 	if r.wantsJSON() {
 		return pageTimeout
 	}

@@ -13,7 +13,7 @@ const backfillInterval = 5 * time.Second
 
 // StartBackfill runs Checker.Backfill in the background, whenever a group is not in sync, until
 // stop is called.
-func StartBackfill(s *store.Store) (stop func()) {
+func StartBackfill(s *store.Records) (stop func()) {
 	c, err := NewChecker(s, Options{Repair: true, Incomplete: true})
 	if err != nil || len(s.Groups().IDs) == 1 {
 		return func() {} // there is no source for a backfill

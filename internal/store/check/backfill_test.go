@@ -81,7 +81,7 @@ func startServers(t *testing.T, shared ...uint32) (servers []*server) {
 }
 
 // openRegistry opens a store on the given groups, and backfills them as a registry does.
-func openRegistry(t *testing.T, servers []*server, ids ...uint32) *store.Store {
+func openRegistry(t *testing.T, servers []*server, ids ...uint32) *store.Records {
 	var remotes []string
 	for _, s := range servers {
 		if slices.Contains(ids, s.group) {
@@ -101,7 +101,7 @@ func openRegistry(t *testing.T, servers []*server, ids ...uint32) *store.Store {
 }
 
 // areInSync reports whether the registries know that all their groups are in sync.
-func areInSync(registries ...*store.Store) bool {
+func areInSync(registries ...*store.Records) bool {
 	for _, s := range registries {
 		all, initialized, err := s.Groups().SyncStates(context.Background())
 		if err != nil || !initialized {
@@ -122,7 +122,7 @@ const patience, often = 2 * time.Minute, 20 * time.Millisecond
 // down, and the registries backfill the disk automatically.
 func TestNewDiskIsBackfilled(t *testing.T) {
 	servers := startServers(t)
-	registries := []*store.Store{openRegistry(t, servers, 1, 2, 3), openRegistry(t, servers, 1, 2, 3)}
+	registries := []*store.Records{openRegistry(t, servers, 1, 2, 3), openRegistry(t, servers, 1, 2, 3)}
 	ctx := t.Context()
 	inSync := func() bool { return areInSync(registries...) }
 	require.Eventually(t, inSync, patience, often)
@@ -264,7 +264,7 @@ type wipedAtScan struct {
 	once sync.Once
 }
 
-func (s *wipedAtScan) Scan(ctx context.Context, group uint32, first, last wire.ID, f func(kv.Found) error) error {
+func (s *wipedAtScan) Scan(ctx context.Context, group uint32, first, last wire.ID, f func(kv.RecordInfo) error) error {
 	s.once.Do(func() { s.ReplaceDisk(2) })
 	return s.Mem.Scan(ctx, group, first, last, f)
 }

@@ -68,7 +68,7 @@ func (c *Checker) checkNamed(ctx context.Context, name string) (findings []Findi
 		return nil, err
 	}
 	overlay := c.overlay(name)
-	if !rec.Alive() {
+	if !rec.Exists() {
 		if overlay == nil || !overlay.Unique(name) || !c.Old(rec.Changed()) || c.tombstoneInTrash(name) {
 			return nil, nil
 		}
@@ -118,13 +118,13 @@ func (c *Checker) checkOwned(ctx context.Context, rec *format.Record) (findings 
 		if err != nil {
 			return findings, err
 		}
-		if !src.Alive() || src.Content.ID != rec.Content.ID || !c.Old(src.Changed()) {
+		if !src.Exists() || src.Content.ID != rec.Content.ID || !c.Old(src.Changed()) {
 			continue
 		}
 		f := Finding{Problem: "half-done move", Path: q, Detail: "to " + rec.Name, Remedy: RemedyRepair}
 		findings = append(findings, c.Repair(f, func() error {
 			now, err := c.groups.ReadRecord(ctx, rec.Name)
-			if err != nil || !now.Alive() || now.Content.ID != rec.Content.ID {
+			if err != nil || !now.Exists() || now.Content.ID != rec.Content.ID {
 				return err
 			}
 			return c.writeTombstone(ctx, src, src.Timestamp.After())
@@ -151,7 +151,7 @@ func (c *Checker) origin(ctx context.Context, rec *format.Record) (string, error
 	x := rec.Content.Extents[0]
 	key := format.ChunkKey(x.ID, 0)
 	for _, g := range c.groups.IDs {
-		n, err := store.Identify(ctx, c.scanner, g, kv.Found{ID: c.scanner.ID(key), Flags: format.FlagsChunk})
+		n, err := store.Identify(ctx, c.scanner, g, kv.RecordInfo{ID: c.scanner.ID(key), Flags: format.FlagsChunk})
 		if err == nil {
 			return n.Path, nil
 		}
@@ -180,7 +180,7 @@ func (c *Checker) checkOwner(ctx context.Context, n store.Name) ([]Finding, erro
 		if err != nil {
 			return nil, err
 		}
-		if rec.Unknown() || rec.Alive() && rec.Content.ID == n.Content {
+		if rec.Unknown() || rec.Exists() && rec.Content.ID == n.Content {
 			return nil, nil
 		}
 	}

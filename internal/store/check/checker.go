@@ -43,7 +43,7 @@ type Options struct {
 // the repaired version, so that a concurrent writer wins. It is safe for concurrent use, except for
 // Backfill.
 type Checker struct {
-	store   *store.Store
+	store   *store.Records
 	groups  *quorum.Groups
 	scanner kv.Scanner
 	opt     Options
@@ -62,7 +62,7 @@ type Checker struct {
 const maxCached = 100_000
 
 // NewChecker returns a checker for a store whose groups can be scanned.
-func NewChecker(s *store.Store, opt Options) (*Checker, error) {
+func NewChecker(s *store.Records, opt Options) (*Checker, error) {
 	scanner, ok := s.Groups().Store.(kv.Scanner)
 	if !ok {
 		return nil, errors.New("this storage cannot list its records")
@@ -137,8 +137,8 @@ func (c *Checker) Throttle(ctx context.Context, n int) error {
 // Copies describes the replicas of one record.
 type Copies struct {
 	ID     wire.ID
-	copies []kv.Found // indexed like Groups.IDs; zero if the group has no replica
-	loaded []kv.Value // the data that Load has read, indexed like copies; nil if none
+	copies []kv.RecordInfo // indexed like Groups.IDs; zero if the group has no replica
+	loaded []kv.Value      // the data that Load has read, indexed like copies; nil if none
 }
 
 // Kind returns the kind of record according to its user flags.
@@ -194,7 +194,7 @@ func (c *Checker) Count(ctx context.Context, seen func(records int)) (Census, er
 	var mu sync.Mutex
 	total := 0
 	err := c.eachGroup(ctx, func(ctx context.Context, i int, g uint32) error {
-		return c.scanner.Scan(ctx, g, wire.ID{}, store.MaxID, func(f kv.Found) error {
+		return c.scanner.Scan(ctx, g, wire.ID{}, store.MaxID, func(f kv.RecordInfo) error {
 			if f.Kind() == format.RecordForeign {
 				return nil
 			}
@@ -232,9 +232,9 @@ func (c *Checker) eachGroup(ctx context.Context, f func(ctx context.Context, i i
 // of their ids. Every group must answer.
 func (c *Checker) Slice(ctx context.Context, slice, of int) ([]*Copies, error) {
 	first, last := sliceRange(slice, of)
-	found := make([][]kv.Found, len(c.groups.IDs))
+	found := make([][]kv.RecordInfo, len(c.groups.IDs))
 	err := c.eachGroup(ctx, func(ctx context.Context, i int, g uint32) error {
-		return c.scanner.Scan(ctx, g, first, last, func(f kv.Found) error {
+		return c.scanner.Scan(ctx, g, first, last, func(f kv.RecordInfo) error {
 			if f.Kind() != format.RecordForeign {
 				found[i] = append(found[i], f)
 			}
@@ -249,7 +249,7 @@ func (c *Checker) Slice(ctx context.Context, slice, of int) ([]*Copies, error) {
 		for _, f := range found[i] {
 			s := byID[f.ID]
 			if s == nil {
-				s = &Copies{ID: f.ID, copies: make([]kv.Found, len(found))}
+				s = &Copies{ID: f.ID, copies: make([]kv.RecordInfo, len(found))}
 				byID[f.ID] = s
 			}
 			s.copies[i] = f

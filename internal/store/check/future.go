@@ -132,7 +132,7 @@ func (c *Checker) NewRewriter(rename func(list string) string) *Rewriter {
 // answer.
 func (r *Rewriter) Load(ctx context.Context) error {
 	rec, err := r.c.groups.ReadRecordEverywhere(ctx, planKey)
-	if err != nil || !rec.Alive() || rec.Unknown() {
+	if err != nil || !rec.Exists() || rec.Unknown() {
 		return err
 	}
 	plan, err := decodePlan(rec.Inline)
@@ -231,7 +231,7 @@ func (r *Rewriter) Rewrite(ctx context.Context, s *Copies) ([]Finding, error) {
 }
 
 // rewrite applies the plan to one group's replica.
-func (r *Rewriter) rewrite(ctx context.Context, g uint32, n store.Name, at kv.Found) error {
+func (r *Rewriter) rewrite(ctx context.Context, g uint32, n store.Name, at kv.RecordInfo) error {
 	store := r.c.groups.Store
 	kind, ts := at.Kind(), r.plan.now(at.Timestamp)
 	if kind == format.RecordCursor {

@@ -97,5 +97,5 @@ func (s *Copies) hasNoContent() bool {
 		}
 	}
 	rec, err := format.DecodeRecord("", s.loaded[0].Data)
-	return err == nil && (!rec.Alive() || rec.Content.Empty())
+	return err == nil && (!rec.Exists() || rec.Content.Empty())
 }

@@ -17,7 +17,7 @@ func (c *Checker) syncOwners(ctx context.Context, id format.ContentID) ([]Findin
 	all := format.Owners{ID: id}
 	var damaged, lacking []uint32
 	for _, g := range c.groups.IDs {
-		b, err := c.groups.ReadLogOf(ctx, g, format.OwnerKey(id))
+		b, err := c.groups.ReadGroupLog(ctx, g, format.OwnerKey(id))
 		var o format.Owners
 		if err == nil {
 			logs[g] = b

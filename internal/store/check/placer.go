@@ -22,8 +22,8 @@ func (c *Checker) Placer() kv.Placer {
 	return p
 }
 
-// Settle calls store.Store.Settle.
-func (c *Checker) Settle(ctx context.Context) error { return c.store.Settle(ctx) }
+// VerifyBalanced calls store.Records.VerifyBalanced.
+func (c *Checker) VerifyBalanced(ctx context.Context) error { return c.store.VerifyBalanced(ctx) }
 
 // ReportOnly disables repairs. It must not be called concurrently with a check.
 func (c *Checker) ReportOnly() { c.opt.Repair = false }

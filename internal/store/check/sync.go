@@ -120,7 +120,7 @@ func (c *Checker) syncChunk(ctx context.Context, s *Copies, n store.Name) ([]Fin
 			v.Release()
 		case kv.IsNotFound(err):
 			missing = append(missing, g) // removed meanwhile, perhaps everywhere
-		case kv.IsDamage(err) || kv.IsBehindEnd(err):
+		case kv.IsDamage(err) || kv.IsPastEnd(err):
 			damaged = append(damaged, g)
 		default:
 			return nil, fmt.Errorf("group %d: %s: %w", g, n.Key, err)
@@ -158,7 +158,7 @@ func (c *Checker) lostChunk(ctx context.Context, n store.Name) (findings []Findi
 		if err != nil {
 			return findings, err
 		}
-		if !rec.Alive() || rec.Content.ID != n.Content || len(findings) > 0 && findings[len(findings)-1].Path == p {
+		if !rec.Exists() || rec.Content.ID != n.Content || len(findings) > 0 && findings[len(findings)-1].Path == p {
 			continue
 		}
 		f, err := c.lostContent(ctx, rec, n.Key)
@@ -232,7 +232,7 @@ func (c *Checker) syncNamed(ctx context.Context, p string) (findings []Finding, 
 				Remedy: "it reads as missing; push it again, or delete it"}}, nil
 		}
 	}
-	if o := c.overlay(p); !newest.Record.Alive() && len(missing) > 0 && o != nil && o.Unique(p) {
+	if o := c.overlay(p); !newest.Record.Exists() && len(missing) > 0 && o != nil && o.Unique(p) {
 		missing = nil // the tombstone is being removed
 	}
 	write := func(g uint32) error {
@@ -250,7 +250,7 @@ func (c *Checker) syncNamed(ctx context.Context, p string) (findings []Finding, 
 	for what, list := range map[string][]uint32{"missing record": missing, "outdated record": outdatedIn, "damaged record": bad} {
 		findings = append(findings, c.Restore(what, p, "", list, write)...)
 	}
-	if !newest.Record.Alive() || newest.Record.Content.Empty() {
+	if !newest.Record.Exists() || newest.Record.Content.Empty() {
 		return findings, nil
 	}
 	more, err := c.syncContent(ctx, newest.Record)
@@ -272,7 +272,7 @@ func (c *Checker) syncContent(ctx context.Context, rec *format.Record) ([]Findin
 				continue
 			}
 			now, err := c.groups.ReadRecord(ctx, rec.Name)
-			if err != nil || !now.Alive() || now.Timestamp != rec.Timestamp {
+			if err != nil || !now.Exists() || now.Timestamp != rec.Timestamp {
 				return nil, err // changed meanwhile
 			}
 			f, err := c.lostContent(ctx, rec, format.ChunkKey(x.ID, n))
@@ -335,7 +335,7 @@ func (c *Checker) syncTrash(ctx context.Context, key string) ([]Finding, error) 
 	}
 	for i, g := range c.groups.IDs {
 		if unreadable[i] {
-			left, err := c.groups.ReadLeftOf(ctx, g, key)
+			left, err := c.groups.SalvageLog(ctx, g, key)
 			if err != nil {
 				return nil, fmt.Errorf("group %d: %w", g, err)
 			}
@@ -385,7 +385,7 @@ func (c *Checker) syncSmallRecord(ctx context.Context, key string, s *Copies) ([
 		if err != nil {
 			return nil, fmt.Errorf("group %d: %s: %w", g, key, err)
 		}
-		if format.Sound(v.Data) {
+		if format.ValidFrame(v.Data) {
 			raws[i] = bytes.Clone(v.Data)
 			if at := s.copies[i].Timestamp; newest == nil || at > ts {
 				newest, ts = raws[i], at

@@ -16,7 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
-func newStore(t *testing.T, groups kv.Store) *store.Store {
+func newStore(t *testing.T, groups kv.Store) *store.Records {
 	t.Helper()
 	s, err := store.New(groups, store.Options{ChunkSize: 128 << 10})
 	require.NoError(t, err)

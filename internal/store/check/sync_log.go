@@ -37,7 +37,7 @@ type logCopy[S any] struct {
 // damage.
 func (c *Checker) readLogs(ctx context.Context, key string, take func(group int, raw []byte, unreadable bool)) error {
 	for i, g := range c.groups.IDs {
-		raw, err := c.groups.ReadLogOf(ctx, g, key)
+		raw, err := c.groups.ReadGroupLog(ctx, g, key)
 		if err != nil && !kv.IsDamage(err) {
 			return fmt.Errorf("group %d: %w", g, err)
 		}

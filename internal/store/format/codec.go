@@ -129,8 +129,8 @@ func appendBytes[T ~string | ~[]byte](dst []byte, v T) []byte {
 	return append(dst, v...)
 }
 
-// Sound reports whether b is a frame of any kind with a valid checksum and a known version.
-func Sound(b []byte) bool {
+// ValidFrame reports whether b is a frame of any kind with a valid checksum and a known version.
+func ValidFrame(b []byte) bool {
 	if len(b) < frameHeader {
 		return false
 	}

@@ -167,7 +167,7 @@ func FuzzDecode(f *testing.F) {
 			_, _ = ParseChunkName(b)
 			_ = CheckChunk(ContentID{}, 0, len(b)/2, b)
 			LogOwner(b)
-			Sound(b)
+			ValidFrame(b)
 		}
 	})
 }

@@ -14,8 +14,8 @@ const (
 	maxListEntry = 4096
 	// MaxListFrame is the maximum encoded length of an entry, in bytes.
 	MaxListFrame = maxListEntry + entryHeader
-	// MaxNote is the maximum length of an entry's note, in bytes. Longer notes are truncated.
-	MaxNote = 512
+	// MaxEntryValue is the maximum length of an entry's note, in bytes. Longer notes are truncated.
+	MaxEntryValue = 512
 )
 
 // ListType is the type of an entry of a list.
@@ -39,7 +39,7 @@ type ListEntry struct {
 	Timestamp Timestamp
 	Name      string
 	Size      uint64 // ListAdd only: a number for the caller's use, such as a size in bytes
-	Note      []byte // ListAdd only: a value for the caller's use, such as a media type
+	Value     []byte // ListAdd only: a value for the caller's use, such as a media type
 }
 
 // Add returns an entry that adds name at ts.
@@ -65,7 +65,7 @@ func (e *ListEntry) Wins(old *ListEntry) bool {
 	case e.Size != old.Size:
 		return e.Size > old.Size
 	}
-	return string(e.Note) > string(old.Note)
+	return string(e.Value) > string(old.Value)
 }
 
 // Append appends the entry to a log.
@@ -76,7 +76,7 @@ func (e *ListEntry) Append(dst []byte) []byte {
 	dst = appendBytes(dst, e.Name)
 	if e.Type == ListAdd {
 		dst = binary.AppendUvarint(dst, e.Size)
-		dst = appendBytes(dst, e.Note[:min(len(e.Note), MaxNote)])
+		dst = appendBytes(dst, e.Value[:min(len(e.Value), MaxEntryValue)])
 	}
 	return endEntry(dst, start)
 }
@@ -95,7 +95,7 @@ func nextListEntry(b []byte) (e ListEntry, n int) {
 	if e.Type == ListAdd {
 		e.Size = f.uint()
 		if note := f.bytes(); len(note) > 0 {
-			e.Note = append([]byte(nil), note...)
+			e.Value = append([]byte(nil), note...)
 		}
 	}
 	if f.err() != nil || e.Type < ListName || e.Type > ListFence {

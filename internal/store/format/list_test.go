@@ -16,9 +16,9 @@ func drawListEntry(t *rapid.T) ListEntry {
 	}
 	if e.Type == ListAdd {
 		e.Size = rapid.Uint64Range(0, 2).Draw(t, "size")
-		e.Note = rapid.SliceOfN(rapid.Byte(), 0, 2).Draw(t, "note")
-		if len(e.Note) == 0 {
-			e.Note = nil
+		e.Value = rapid.SliceOfN(rapid.Byte(), 0, 2).Draw(t, "note")
+		if len(e.Value) == 0 {
+			e.Value = nil
 		}
 	}
 	return e
@@ -85,7 +85,7 @@ func TestCompactedListMeansTheSame(t *testing.T) {
 }
 
 func FuzzListEntries(f *testing.F) {
-	f.Add((&ListEntry{Type: ListAdd, Timestamp: 1, Name: "a", Size: 2, Note: []byte("n")}).Append(nil))
+	f.Add((&ListEntry{Type: ListAdd, Timestamp: 1, Name: "a", Size: 2, Value: []byte("n")}).Append(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		used, _ := EachListEntry(b, func(e ListEntry, frame []byte) {
 			require.Equal(t, frame, e.Append(nil), "an entry is written in one way only")

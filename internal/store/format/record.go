@@ -114,8 +114,8 @@ func DecodeRecord(name string, b []byte) (*Record, error) {
 	return r, nil
 }
 
-// Alive reports whether the record exists and is not a tombstone.
-func (r *Record) Alive() bool { return r != nil && r.State != StateTombstone }
+// Exists reports whether the record exists and is not a tombstone.
+func (r *Record) Exists() bool { return r != nil && r.State != StateTombstone }
 
 // Unknown reports whether r is the placeholder for a record that is unreadable in every group.
 func (r *Record) Unknown() bool { return r != nil && r.State == StateQuarantined && r.Timestamp == 0 }

@@ -58,7 +58,7 @@ func TestRestamp(t *testing.T) {
 			return (&LogEntry{Type: EntryLink, Timestamp: ts, Kind: KindFile, Size: 3, Name: "f"}).Append(b)
 		}, noise)
 		values[RecordList] = log(func(b []byte, ts Timestamp) []byte {
-			return (&ListEntry{Type: ListAdd, Timestamp: ts, Name: "n", Size: 3, Note: []byte("t")}).Append(b)
+			return (&ListEntry{Type: ListAdd, Timestamp: ts, Name: "n", Size: 3, Value: []byte("t")}).Append(b)
 		}, noise)
 		values[RecordTrash] = log(func(b []byte, ts Timestamp) []byte {
 			return append(b, (&TrashEntry{Timestamp: ts, Paths: []string{"p"}, Tombstone: "t"}).Encode()...)

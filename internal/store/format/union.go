@@ -15,7 +15,7 @@ func Frames(flags uint64, log []byte) (frames [][]byte, intact bool) {
 	default: // length-prefixed records
 		for rest := log; len(rest) > 0; {
 			frame, more, err := cutLength(rest)
-			if err != nil || !Sound(frame) {
+			if err != nil || !ValidFrame(frame) {
 				break
 			}
 			n := len(rest) - len(more)

@@ -15,9 +15,9 @@ var (
 	ErrStale = errors.New("something newer is there")
 	// ErrCorrupt means that a group's copy is damaged.
 	ErrCorrupt = errors.New("is damaged")
-	// ErrNoMajority means that this machine has lost contact with the majority of its
+	// ErrNoQuorum means that this machine has lost contact with the majority of its
 	// cluster. The request had no effect.
-	ErrNoMajority = errors.New("too few machines of the cluster answer")
+	ErrNoQuorum = errors.New("too few machines of the cluster answer")
 )
 
 // IsNotFound reports whether a group has no value for a key.
@@ -26,8 +26,8 @@ func IsNotFound(err error) bool { return errors.Is(err, wire.ErrNotFound) }
 // IsConflict reports whether a group refused a conditional write.
 func IsConflict(err error) bool { return errors.Is(err, wire.ErrConflict) }
 
-// IsBehindEnd reports whether a read began at or after the end of a value.
-func IsBehindEnd(err error) bool { return errors.Is(err, wire.ErrTooBig) }
+// IsPastEnd reports whether a read began at or after the end of a value.
+func IsPastEnd(err error) bool { return errors.Is(err, wire.ErrTooBig) }
 
 // IsDamage reports whether an error means that a group's copy is corrupt.
 func IsDamage(err error) bool {
@@ -36,7 +36,7 @@ func IsDamage(err error) bool {
 
 // IsLost reports whether a group's copy is damaged, truncated or missing, so that a retry cannot
 // succeed.
-func IsLost(err error) bool { return IsDamage(err) || IsNotFound(err) || IsBehindEnd(err) }
+func IsLost(err error) bool { return IsDamage(err) || IsNotFound(err) || IsPastEnd(err) }
 
 // IsNoSpace reports whether a group had no space for a write.
 func IsNoSpace(err error) bool { return errors.Is(err, wire.ErrNoSpace) }

@@ -16,13 +16,13 @@ type Placer interface {
 	Scanner
 	// Nodes lists the nodes of a group that are connected.
 	Nodes(group uint32) []string
-	// Gaps returns the part of a group that cannot be read because nodes are missing. It
+	// Outage returns the part of a group that cannot be read because nodes are missing. It
 	// normally sends no requests.
-	Gaps(ctx context.Context, group uint32) (Gaps, error)
-	// Settled reads the topology log of a group from every node. It returns nil if the group is
-	// balanced, and otherwise an error that wraps ErrUnsettled and names the remedy.
-	Settled(ctx context.Context, group uint32) error
-	// BeginScan starts a search for misplaced records with Strays. It fails with ErrUnsettled if
+	Outage(ctx context.Context, group uint32) (Outage, error)
+	// CheckBalanced reads the topology log of a group from every node. It returns nil if the group is
+	// balanced, and otherwise an error that wraps ErrDegraded and names the remedy.
+	CheckBalanced(ctx context.Context, group uint32) error
+	// BeginScan starts a search for misplaced records with Strays. It fails with ErrDegraded if
 	// the search could miss records, because a node is missing or other registries may not know the
 	// latest ring change yet.
 	BeginScan(ctx context.Context, group uint32) (Scan, error)
@@ -45,15 +45,15 @@ type Placer interface {
 	// Holdings lists the groups that prevent stopping a node, because the node still owns keys or
 	// has records of any program there.
 	Holdings(ctx context.Context, remote string) ([]Holding, error)
-	// Left completes a departure after all records of this namespace were moved, so that the node
+	// FinishLeave completes a departure after all records of this namespace were moved, so that the node
 	// does not count as missing when it stops. If all is set, the node has no records at all, and
 	// the departure applies to every namespace.
-	Left(ctx context.Context, group uint32, remote string, all bool) error
-	// Gone records that all missing nodes are lost permanently, together with their records. It
+	FinishLeave(ctx context.Context, group uint32, remote string, all bool) error
+	// MarkLost records that all missing nodes are lost permanently, together with their records. It
 	// returns their addresses.
-	Gone(ctx context.Context, group uint32) (remotes []string, err error)
+	MarkLost(ctx context.Context, group uint32) (remotes []string, err error)
 	// EndScan marks a group as balanced after a search that has left no misplaced record. It fails
-	// with ErrUnsettled if the ring has changed during the search.
+	// with ErrDegraded if the ring has changed during the search.
 	EndScan(ctx context.Context, scan Scan) error
 }
 
@@ -74,30 +74,30 @@ type Holding struct {
 
 // Stray is a misplaced record.
 type Stray struct {
-	Found
+	RecordInfo
 	Group   uint32
 	Remote  string // the node that has it
 	Backend uint32
 }
 
 var (
-	// ErrUnsettled means that a record that is not found may still exist, because a group is
+	// ErrDegraded means that a record that is not found may still exist, because a group is
 	// unbalanced, misses a node, or is being backfilled.
-	ErrUnsettled = errors.New("nothing is removed or repaired meanwhile")
-	// ErrYoung means that the ring has changed so recently that other registries may not know it
-	// yet. It wraps ErrUnsettled.
-	ErrYoung = fmt.Errorf("nodes have joined or left a moment ago: %w", ErrUnsettled)
+	ErrDegraded = errors.New("nothing is removed or repaired meanwhile")
+	// ErrRingPropagating means that the ring has changed so recently that other registries may not know it
+	// yet. It wraps ErrDegraded.
+	ErrRingPropagating = fmt.Errorf("nodes have joined or left a moment ago: %w", ErrDegraded)
 	// ErrMoving means that concurrent writes have prevented the move of a record.
 	ErrMoving = errors.New("the record is being written concurrently")
 )
 
-// Gaps describes the part of a group that cannot be read because nodes are missing.
-type Gaps struct {
+// Outage describes the part of a group that cannot be read because nodes are missing.
+type Outage struct {
 	Nodes int // the number of missing nodes
-	// Keys samples the key space at GapSamples evenly spaced ids. Bit i is set if a read of
+	// Keys samples the key space at OutageSamples evenly spaced ids. Bit i is set if a read of
 	// sample i would fail.
 	Keys uint64
 }
 
-// GapSamples is the number of bits in Gaps.Keys.
-const GapSamples = 64
+// OutageSamples is the number of bits in Outage.Keys.
+const OutageSamples = 64

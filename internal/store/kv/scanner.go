@@ -15,7 +15,7 @@ type Scanner interface {
 	// Scan calls f, in any order, for every record of a group whose id is between first and last,
 	// inclusive. It stops at f's first error. Records that change during the scan may be skipped or
 	// repeated. Records of other namespaces and programs are included.
-	Scan(ctx context.Context, group uint32, first, last wire.ID, f func(Found) error) error
+	Scan(ctx context.Context, group uint32, first, last wire.ID, f func(RecordInfo) error) error
 	// ReadID is Read for a record whose key is not known.
 	ReadID(ctx context.Context, group uint32, id wire.ID, offset, size uint64) (Value, error)
 	// ForgetID makes a record whose key is unknown read as not found. It fails with
@@ -34,8 +34,8 @@ func RequireAllNodes(ctx context.Context) context.Context {
 // RequiresAllNodes reports whether a context is derived from RequireAllNodes.
 func RequiresAllNodes(ctx context.Context) bool { return ctx.Value(allNodesKey{}) != nil }
 
-// Found holds the metadata of a record that Scan has found.
-type Found struct {
+// RecordInfo holds the metadata of a record that Scan has found.
+type RecordInfo struct {
 	ID        wire.ID
 	Timestamp format.Timestamp
 	Flags     uint64
@@ -43,7 +43,7 @@ type Found struct {
 }
 
 // Kind returns the kind of record according to its user flags.
-func (f Found) Kind() format.RecordKind {
+func (f RecordInfo) Kind() format.RecordKind {
 	return format.RecordKindOf(f.Flags)
 }
 

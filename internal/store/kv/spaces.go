@@ -19,7 +19,7 @@ type Spaces struct {
 }
 
 // NewSpaces returns the Spaces for a Store, which must report each write to Wrote. try must write
-// and then remove a record of the given size under TriedKey.
+// and then remove a record of the given size under ProbeKey.
 func NewSpaces(groups []uint32, try func(ctx context.Context, group uint32, size int64) error) *Spaces {
 	s := &Spaces{groups: groups, spaces: make(map[uint32]*space, len(groups)), try: try}
 	for _, g := range groups {
@@ -28,9 +28,9 @@ func NewSpaces(groups []uint32, try func(ctx context.Context, group uint32, size
 	return s
 }
 
-// TriedKey is the key of the record that tests whether a group takes writes. The record's flags
+// ProbeKey is the key of the record that tests whether a group takes writes. The record's flags
 // mark it as foreign, so that scans ignore it.
-const TriedKey = "space:tried"
+const ProbeKey = "space:tried"
 
 // Wrote records the result of a write.
 func (s *Spaces) Wrote(ctx context.Context, group uint32, data [][]byte, err error) {

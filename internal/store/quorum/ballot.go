@@ -228,7 +228,7 @@ func (gs *Groups) nextNumber(key string, votes ballots) (n format.BallotNumber, 
 			highest = v.Promised
 		}
 	}
-	if err := gs.Follow(highest.Timestamp, key); err != nil {
+	if err := gs.Observe(highest.Timestamp, key); err != nil {
 		return n, err
 	}
 	return format.BallotNumber{Timestamp: gs.Clock.Next(), Proposer: rand.Uint64()}, nil

@@ -21,7 +21,7 @@ func proposers(t *testing.T, store kv.Store, n int) (list []*quorum.Groups) {
 	for range n {
 		gs, err := quorum.New(store, quorum.Options{})
 		require.NoError(t, err)
-		t.Cleanup(gs.Life.Close)
+		t.Cleanup(gs.Tasks.Close)
 		list = append(list, gs)
 	}
 	return list
@@ -65,7 +65,7 @@ func TestOneValueIsDecided(t *testing.T) {
 		if v, err := all[0].Decide(t.Context(), "ballot:x", []byte("late")); err == nil {
 			first = string(v)
 		} else {
-			require.ErrorIs(t, err, quorum.ErrNotEverywhere, "seed %d", seed)
+			require.ErrorIs(t, err, quorum.ErrGroupUnavailable, "seed %d", seed)
 		}
 		close(answers)
 		for a := range answers {

@@ -74,7 +74,7 @@ func (gs *Groups) ReadRecords(ctx context.Context, names ...string) ([]*format.R
 		if rec, ok := b.agreed(answers, i); ok {
 			records[i] = rec
 			if rec != nil {
-				_ = gs.Follow(rec.Timestamp, name) // a wrong clock must not fail a read
+				_ = gs.Observe(rec.Timestamp, name) // a wrong clock must not fail a read
 			}
 			continue
 		}
@@ -206,14 +206,14 @@ func (gs *Groups) Exist(ctx context.Context, want int, keys ...string) ([]bool, 
 		for i := range parts {
 			parts[i].Value.Release()
 			there[i] = !kv.IsNotFound(parts[i].Err)
-			if err := parts[i].Err; err != nil && there[i] && !kv.IsDamage(err) && !kv.IsBehindEnd(err) {
+			if err := parts[i].Err; err != nil && there[i] && !kv.IsDamage(err) && !kv.IsPastEnd(err) {
 				return nil, err
 			}
 		}
 		return there, nil
 	}, nil)
 	if err == nil && len(answers) < want {
-		err = ErrNotEverywhere
+		err = ErrGroupUnavailable
 	}
 	if err != nil {
 		return nil, err

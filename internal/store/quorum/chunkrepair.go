@@ -44,7 +44,7 @@ func (gs *Groups) repairChunkLater(id format.ContentID, n, size int, from uint32
 	if !gs.chunkRepairs.begin(key) {
 		return
 	}
-	gs.Life.Start(gs.opt.Timeout, func(ctx context.Context) {
+	gs.Tasks.Start(gs.opt.Timeout, func(ctx context.Context) {
 		defer gs.chunkRepairs.end(key)
 		v, err := gs.ReadChunk(ctx, from, id, n, size)
 		if err != nil {

@@ -31,10 +31,10 @@ func (e *ClockError) Is(target error) bool { return target == ErrClock }
 // Ahead returns how far the record is in the future.
 func (e *ClockError) Ahead() time.Duration { return e.Timestamp.Time().Sub(e.Now) }
 
-// Follow advances the hybrid logical clock to a timestamp that was read from the record or log
+// Observe advances the hybrid logical clock to a timestamp that was read from the record or log
 // named what. If the timestamp is too far in the future, it logs a warning and returns a
 // *ClockError instead.
-func (gs *Groups) Follow(ts format.Timestamp, what string) error {
+func (gs *Groups) Observe(ts format.Timestamp, what string) error {
 	if gs.Clock.Observe(ts) {
 		return nil
 	}
@@ -44,7 +44,7 @@ func (gs *Groups) Follow(ts format.Timestamp, what string) error {
 	return err
 }
 
-// FromTheFuture reports whether a timestamp is so far ahead of this machine's clock that Follow
+// FromTheFuture reports whether a timestamp is so far ahead of this machine's clock that Observe
 // rejects it.
 func (gs *Groups) FromTheFuture(ts format.Timestamp) bool {
 	return ts.Time().After(gs.opt.Now().Add(format.MaxAhead))

@@ -17,7 +17,7 @@ import (
 func newGroups(t *testing.T, store kv.Store) *quorum.Groups {
 	gs, err := quorum.New(store, quorum.Options{})
 	require.NoError(t, err)
-	t.Cleanup(gs.Life.Close)
+	t.Cleanup(gs.Tasks.Close)
 	return gs
 }
 
@@ -43,7 +43,7 @@ func TestLateWriteChangesNothing(t *testing.T) {
 	mem := kvtest.NewMem(1, 2, 3)
 	gs, other := newGroups(t, mem), newGroups(t, mem)
 	early := version(other, "early")
-	require.NoError(t, gs.Follow(early.Timestamp, early.Name)) // both may be of one microsecond
+	require.NoError(t, gs.Observe(early.Timestamp, early.Name)) // both may be of one microsecond
 	late := version(gs, "late")
 	mem.SetDown(3, true)
 	require.NoError(t, gs.WriteRecord(t.Context(), late))

@@ -9,16 +9,16 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// QuorumError is returned when too few groups have answered a read or accepted a write. The
+// Error is returned when too few groups have answered a read or accepted a write. The
 // operation was not acknowledged, but may have taken effect in some groups.
-type QuorumError struct {
+type Error struct {
 	Need   int
 	OK     int
 	Groups []uint32
 	Errs   []error // one for each group, nil where it succeeded
 }
 
-func (e *QuorumError) Error() string {
+func (e *Error) Error() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d of %d groups answered, %d needed", e.OK, len(e.Groups), e.Need)
 	for i, err := range e.Errs {
@@ -30,7 +30,7 @@ func (e *QuorumError) Error() string {
 }
 
 // Unwrap returns the errors of the groups.
-func (e *QuorumError) Unwrap() []error {
+func (e *Error) Unwrap() []error {
 	var errs []error
 	for _, err := range e.Errs {
 		if err != nil {
@@ -44,13 +44,13 @@ func (e *QuorumError) Unwrap() []error {
 // was acknowledged.
 var ErrConcurrent = errors.New("was changed by someone else at the same time")
 
-// ErrNotEverywhere is returned when an operation needs more groups than have answered, although
+// ErrGroupUnavailable is returned when an operation needs more groups than have answered, although
 // they may form a majority.
-var ErrNotEverywhere = errors.New("not every group can be read")
+var ErrGroupUnavailable = errors.New("not every group can be read")
 
 // LostEverywhere reports whether every group has answered and none had a valid copy. That proves a
-// loss only if Groups.Settled returns nil.
+// loss only if Groups.CheckHealthy returns nil.
 func LostEverywhere(err error) bool {
-	var q *QuorumError
+	var q *Error
 	return errors.As(err, &q) && !slices.ContainsFunc(q.Errs, func(err error) bool { return err == nil || !kv.IsLost(err) })
 }

@@ -21,7 +21,7 @@ type Options struct {
 	// AllGroups makes every operation need all groups instead of a majority. It is meant for tools
 	// that must not miss data that only a minority has.
 	AllGroups bool
-	// ReadOrder selects the group from which a chunk is read first. The default is InTurn.
+	// ReadOrder selects the group from which a chunk is read first. The default is RoundRobin.
 	ReadOrder ReadOrder
 	// Logger receives messages for operators. By default, nothing is logged.
 	Logger *slog.Logger
@@ -55,7 +55,7 @@ type Groups struct {
 	IDs   []uint32 // the result of Store.Groups
 	Need  int      // the quorum size: a majority, or all groups
 	Clock *format.Clock
-	Life  *Lifetime // tracks the background work
+	Tasks *Tasks // tracks the background work
 
 	opt          Options
 	tracker      kv.SyncTracker // nil if the store does not track sync states
@@ -71,7 +71,7 @@ type Groups struct {
 	warned map[string]time.Time
 }
 
-// New returns the Groups of a store without sending any request. The caller must close Life.
+// New returns the Groups of a store without sending any request. The caller must close Tasks.
 func New(store kv.Store, opt Options) (*Groups, error) {
 	opt.fill()
 	ids := store.Groups()
@@ -80,7 +80,7 @@ func New(store kv.Store, opt Options) (*Groups, error) {
 	}
 	gs := &Groups{
 		Store: store, IDs: ids, Need: len(ids)/2 + 1, Clock: opt.Clock,
-		opt: opt, Life: newLifetime(), health: newHealth(len(ids), opt.ReadOrder), warned: make(map[string]time.Time),
+		opt: opt, Tasks: newTasks(), health: newHealth(len(ids), opt.ReadOrder), warned: make(map[string]time.Time),
 		groupCounts: make([]groupCounts, len(ids)),
 	}
 	gs.tracker, _ = store.(kv.SyncTracker)

@@ -35,7 +35,7 @@ type verifiedRange struct {
 // chunk's data. from must be the start of a block, and to the end of a block or of the chunk. table
 // is the checksum table from an earlier read of the same chunk, or nil. The returned bytes belong
 // to the Value, which the caller must release. If no group can return them, the error is a
-// *QuorumError.
+// *Error.
 func (gs *Groups) ReadBlocks(ctx context.Context, id format.ContentID, n, size, from, to int, table *format.ChunkTable) (kv.Value, []byte, format.ChunkTable, error) {
 	groups := gs.IDs
 	errs := make([]error, len(groups))
@@ -47,7 +47,7 @@ func (gs *Groups) ReadBlocks(ctx context.Context, id format.ContentID, n, size, 
 		errs[0] = err
 		gs.Failed(groups[0], fmt.Errorf("chunk %s:%d: %w", id, n, err))
 		gs.failedQuorum(ctx, &gs.counts.readFailures, errs)
-		return kv.Value{}, nil, format.ChunkTable{}, &QuorumError{Need: 1, Groups: groups, Errs: errs}
+		return kv.Value{}, nil, format.ChunkTable{}, &Error{Need: 1, Groups: groups, Errs: errs}
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -56,9 +56,9 @@ func (gs *Groups) ReadBlocks(ctx context.Context, id format.ContentID, n, size, 
 	ask := func() {
 		at := order[asked]
 		asked, running = asked+1, running+1
-		gs.Life.Begin()
+		gs.Tasks.Begin()
 		go func() {
-			defer gs.Life.End()
+			defer gs.Tasks.End()
 			begun := time.Now()
 			v, data, t, err := gs.readBlocksFrom(ctx, groups[at], id, n, size, from, to, table)
 			switch {
@@ -75,9 +75,9 @@ func (gs *Groups) ReadBlocks(ctx context.Context, id format.ContentID, n, size, 
 		if running == 0 {
 			return
 		}
-		gs.Life.Begin()
+		gs.Tasks.Begin()
 		go func() {
-			defer gs.Life.End()
+			defer gs.Tasks.End()
 			for range running {
 				a := <-answers
 				a.Value.value.Release()
@@ -128,5 +128,5 @@ func (gs *Groups) ReadBlocks(ctx context.Context, id format.ContentID, n, size, 
 		}
 	}
 	gs.failedQuorum(ctx, &gs.counts.readFailures, errs)
-	return kv.Value{}, nil, format.ChunkTable{}, &QuorumError{Need: 1, Groups: groups, Errs: errs}
+	return kv.Value{}, nil, format.ChunkTable{}, &Error{Need: 1, Groups: groups, Errs: errs}
 }

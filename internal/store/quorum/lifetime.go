@@ -6,32 +6,32 @@ import (
 	"time"
 )
 
-// Lifetime tracks background goroutines so that Close can wait for them. It is safe for concurrent
+// Tasks tracks background goroutines so that Close can wait for them. It is safe for concurrent
 // use.
-type Lifetime struct {
+type Tasks struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 }
 
-func newLifetime() *Lifetime {
-	l := &Lifetime{}
+func newTasks() *Tasks {
+	l := &Tasks{}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	return l
 }
 
 // Closed reports whether Close was called.
-func (l *Lifetime) Closed() bool { return l.ctx.Err() != nil }
+func (l *Tasks) Closed() bool { return l.ctx.Err() != nil }
 
 // Begin makes Close wait until End is called.
-func (l *Lifetime) Begin() { l.wg.Add(1) }
+func (l *Tasks) Begin() { l.wg.Add(1) }
 
 // End marks the work of one call of Begin as done.
-func (l *Lifetime) End() { l.wg.Done() }
+func (l *Tasks) End() { l.wg.Done() }
 
 // Start runs f in the background with a context that ends with Close or after d.
 // After Close it does nothing.
-func (l *Lifetime) Start(d time.Duration, f func(ctx context.Context)) {
+func (l *Tasks) Start(d time.Duration, f func(ctx context.Context)) {
 	if l.Closed() {
 		return
 	}
@@ -45,7 +45,7 @@ func (l *Lifetime) Start(d time.Duration, f func(ctx context.Context)) {
 }
 
 // Close cancels the contexts of the functions passed to Start, and waits for all background work.
-func (l *Lifetime) Close() {
+func (l *Tasks) Close() {
 	l.cancel()
 	l.wg.Wait()
 }

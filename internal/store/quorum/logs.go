@@ -14,9 +14,9 @@ const (
 	logWindow = 1 << 20 // bytes of a log in one read
 	// CompactMin is the length below which a log is never compacted, bytes.
 	CompactMin = 32 << 10
-	// MaxTidying bounds the background jobs, running or waiting, that compact logs or reconcile
+	// MaxCompactions bounds the background jobs, running or waiting, that compact logs or reconcile
 	// their replicas. A job that exceeds the limit is dropped, and the next reader starts it again.
-	MaxTidying = 64
+	MaxCompactions = 64
 
 	// A log keeps the entry of a deleted name at least this long. With one group, the worst that a
 	// late request can do is to bring back a name without a record. With several groups, a group
@@ -41,8 +41,8 @@ type Mark struct {
 	Last []byte // the frame that ends at the offset, which proves that the log was not rewritten
 }
 
-// ReadLogOf reads an entire log from one group. A missing log is empty.
-func (gs *Groups) ReadLogOf(ctx context.Context, group uint32, key string) ([]byte, error) {
+// ReadGroupLog reads an entire log from one group. A missing log is empty.
+func (gs *Groups) ReadGroupLog(ctx context.Context, group uint32, key string) ([]byte, error) {
 	t, err := gs.ReadTail(ctx, group, key, Mark{})
 	return t.Data, err
 }
@@ -52,18 +52,18 @@ func (gs *Groups) ReadLogOf(ctx context.Context, group uint32, key string) ([]by
 // their union.
 func (gs *Groups) ReadLog(ctx context.Context, key string, want int) ([]Answer[[]byte], error) {
 	return AskN(ctx, gs, want, func(ctx context.Context, g uint32) ([]byte, error) {
-		return gs.ReadLogOf(ctx, g, key)
+		return gs.ReadGroupLog(ctx, g, key)
 	}, nil)
 }
 
-// ReadLeftOf reads a damaged log from one group, so that the caller can salvage the entries whose
+// SalvageLog reads a damaged log from one group, so that the caller can salvage the entries whose
 // checksums are valid.
-func (gs *Groups) ReadLeftOf(ctx context.Context, group uint32, key string) ([]byte, error) {
+func (gs *Groups) SalvageLog(ctx context.Context, group uint32, key string) ([]byte, error) {
 	s, ok := gs.Store.(kv.Salvager)
 	if !ok {
 		return nil, kv.ErrCorrupt
 	}
-	t, err := readTail(ctx, s.ReadLeft, group, key, Mark{})
+	t, err := readTail(ctx, s.Salvage, group, key, Mark{})
 	return t.Data, err
 }
 
@@ -71,9 +71,9 @@ func (gs *Groups) ReadLeftOf(ctx context.Context, group uint32, key string) ([]b
 type Tail struct {
 	From Mark   // the mark
 	Data []byte // From.Last, followed by the rest of the log
-	// Void is set if the log was rewritten, so that the caller must discard its cached state. Data
+	// Rewritten is set if the log was rewritten, so that the caller must discard its cached state. Data
 	// is then the entire log, and From is the zero Mark.
-	Void bool
+	Rewritten bool
 }
 
 // ReadTails reads the new entries of a log from want groups, as AskN does. known holds the mark for
@@ -89,7 +89,7 @@ func (gs *Groups) ReadTails(ctx context.Context, key string, known []Mark, want 
 	tails, err := ask(gs.Store.Read)
 	if s, ok := gs.Store.(kv.Salvager); ok && onlyDamage(err) {
 		gs.Warn("damaged "+key, "a list is damaged in too many groups; names may be missing in it until they are pushed again", "list", key)
-		return ask(s.ReadLeft)
+		return ask(s.Salvage)
 	}
 	return tails, err
 }
@@ -101,7 +101,7 @@ func sameTails(logs []Answer[Tail]) bool {
 	a := logs[0].Value
 	for _, l := range logs {
 		b := l.Value
-		if b.Void && len(b.Data) == 0 || b.From.Used != a.From.Used || !bytes.Equal(a.From.Last, b.From.Last) || !bytes.Equal(a.Data, b.Data) {
+		if b.Rewritten && len(b.Data) == 0 || b.From.Used != a.From.Used || !bytes.Equal(a.From.Last, b.From.Last) || !bytes.Equal(a.Data, b.Data) {
 			return false
 		}
 	}
@@ -120,11 +120,11 @@ func readTail(ctx context.Context, read readFunc, group uint32, key string, know
 		v, err := read(ctx, group, key, from, logWindow)
 		switch {
 		case kv.IsNotFound(err):
-			return Tail{Void: true}, nil
-		case kv.IsBehindEnd(err) && len(t.Data) == 0 && t.From.Used > 0:
-			t = Tail{Void: true} // the log is shorter than before, so it was rewritten
+			return Tail{Rewritten: true}, nil
+		case kv.IsPastEnd(err) && len(t.Data) == 0 && t.From.Used > 0:
+			t = Tail{Rewritten: true} // the log is shorter than before, so it was rewritten
 			continue
-		case kv.IsBehindEnd(err):
+		case kv.IsPastEnd(err):
 			return t, nil
 		case err != nil:
 			return t, err
@@ -137,7 +137,7 @@ func readTail(ctx context.Context, read readFunc, group uint32, key string, know
 			if t.From.Used == 0 {
 				return t, nil // impossible: the zero Mark fits every log
 			}
-			t = Tail{Void: true}
+			t = Tail{Rewritten: true}
 			continue
 		}
 		if end >= size {

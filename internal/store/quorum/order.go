@@ -11,8 +11,8 @@ import (
 type ReadOrder uint8
 
 const (
-	// InTurn selects the group round-robin by the chunk's number.
-	InTurn ReadOrder = iota
+	// RoundRobin selects the group round-robin by the chunk's number.
+	RoundRobin ReadOrder = iota
 	// AtRandom selects a group uniformly at random.
 	AtRandom
 	// BySpeed selects a group at random, weighted by its recent throughput.
@@ -38,7 +38,7 @@ func (h *health) order(n int) []int {
 		order[i] = i
 	}
 	switch h.readOrder {
-	case InTurn:
+	case RoundRobin:
 		for i := range order {
 			order[i] = (n + i) % len(order)
 		}

@@ -33,7 +33,7 @@ func TestOrderBySpeed(t *testing.T) {
 // A group that was late with a record or lost to a hedge is asked last for
 // content, in every order.
 func TestSlowGroupsComeLast(t *testing.T) {
-	for _, order := range []ReadOrder{InTurn, AtRandom, BySpeed} {
+	for _, order := range []ReadOrder{RoundRobin, AtRandom, BySpeed} {
 		h := newHealth(3, order)
 		h.late(1)
 		for n := range 30 {

@@ -13,8 +13,8 @@ type Probe struct {
 	Group uint32
 	Err   error // why the group does not answer; nil if it does
 	// State is the group's sync state. Its GroupCount is the largest that any group has reported.
-	State kv.SyncState
-	Gaps  kv.Gaps
+	State  kv.SyncState
+	Outage kv.Outage
 }
 
 // Backfilling reports whether the group answers, but is not part of the read quorum yet.
@@ -23,11 +23,11 @@ func (p Probe) Backfilling() bool { return p.Err == nil && p.State.GroupCount > 
 // CanRead reports whether the probed groups have a read quorum for every sampled key: a majority
 // answers, and enough of those groups are in sync.
 func CanRead(probes []Probe) bool {
-	for sample := range kv.GapSamples {
+	for sample := range kv.OutageSamples {
 		answering, inSync, groupCount := 0, 0, 0
 		for _, p := range probes {
 			groupCount = max(groupCount, p.State.GroupCount)
-			if p.Err != nil || p.Gaps.Keys&(1<<sample) != 0 {
+			if p.Err != nil || p.Outage.Keys&(1<<sample) != 0 {
 				continue
 			}
 			answering++
@@ -62,9 +62,9 @@ func (gs *Groups) Probe(ctx context.Context, key string) []Probe {
 	probes := make([]Probe, len(gs.IDs))
 	for i, g := range gs.IDs {
 		probes[i] = Probe{Group: g, Err: ErrSlow}
-		gs.Life.Begin()
+		gs.Tasks.Begin()
 		go func() {
-			defer gs.Life.End()
+			defer gs.Tasks.End()
 			answers <- answer{i, gs.probe(ctx, i, key)}
 		}()
 	}
@@ -97,7 +97,7 @@ func (gs *Groups) probe(ctx context.Context, i int, key string) Probe {
 	p := Probe{Group: gs.IDs[i]}
 	v, err := gs.Store.Read(ctx, p.Group, key, 0, 1)
 	v.Release()
-	if err != nil && !kv.IsNotFound(err) && !kv.IsBehindEnd(err) {
+	if err != nil && !kv.IsNotFound(err) && !kv.IsPastEnd(err) {
 		p.Err = err
 		return p
 	}
@@ -105,7 +105,7 @@ func (gs *Groups) probe(ctx context.Context, i int, key string) Probe {
 		p.State, p.Err = gs.refreshSyncState(ctx, i) // another registry may have finished the backfill
 	}
 	if placer, ok := gs.Store.(kv.Placer); ok && p.Err == nil {
-		p.Gaps, p.Err = placer.Gaps(ctx, p.Group)
+		p.Outage, p.Err = placer.Outage(ctx, p.Group)
 	}
 	return p
 }

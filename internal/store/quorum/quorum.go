@@ -29,7 +29,7 @@ type Answer[T any] struct {
 // Ask performs a quorum read. It calls read for all groups, and returns as soon as Groups.Need of
 // them have answered and enough accepts their answers. If enough does not, or is nil, Ask waits up
 // to StraggleGrace for the remaining groups that are not lagging. Groups that have not answered are
-// absent from the result. The error is a *QuorumError.
+// absent from the result. The error is a *Error.
 //
 // A majority has every acknowledged write. More answers still help if the answers differ or are all
 // empty, because one group may be stale and another may have lost its replica. Enough of the
@@ -77,9 +77,9 @@ func askOnce[T any](ctx context.Context, gs *Groups, want int, first []int, read
 				continue
 			}
 			asked[i] = true
-			gs.Life.Begin()
+			gs.Tasks.Begin()
 			go func() {
-				defer gs.Life.End()
+				defer gs.Tasks.End()
 				v, m, err := readWithSyncState(ctx, gs, i, read)
 				ch <- Answer[T]{i, v, m, err}
 			}()
@@ -157,7 +157,7 @@ func askOnce[T any](ctx context.Context, gs *Groups, want int, first []int, read
 }
 
 // Write performs a quorum write by calling write for all groups. It returns nil once Groups.Need
-// groups have succeeded and the rest have had StraggleGrace to follow. It returns a *QuorumError as
+// groups have succeeded and the rest have had StraggleGrace to follow. It returns a *Error as
 // soon as a quorum is impossible. Canceling ctx ends the wait, but not the writes. If done is not
 // nil, it is called when the last request has ended, which may be after Write has returned.
 func (gs *Groups) Write(ctx context.Context, write func(ctx context.Context, group uint32) error, done func()) error {
@@ -194,9 +194,9 @@ func (gs *Groups) writeParts(ctx context.Context, n int, write func(ctx context.
 	ch := make(chan result, len(gs.IDs))
 	undecided, decide := context.WithCancel(ctx)
 	defer decide()
-	gs.Life.Begin()
+	gs.Tasks.Begin()
 	go func() {
-		defer gs.Life.End()
+		defer gs.Tasks.End()
 		// The end of the caller's context must not cancel the writes that are
 		// still under way.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), gs.opt.Timeout)
@@ -327,5 +327,5 @@ func (gs *Groups) quorumError(ctx context.Context, count *atomic.Uint64, ok int,
 	if ctx.Err() != nil && ok == 0 && len(errs) == 1 {
 		return context.Cause(ctx)
 	}
-	return &QuorumError{Need: gs.Need, OK: ok, Groups: gs.IDs, Errs: errs}
+	return &Error{Need: gs.Need, OK: ok, Groups: gs.IDs, Errs: errs}
 }

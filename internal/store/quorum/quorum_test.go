@@ -22,7 +22,7 @@ func TestManyWritesOnSlowGroups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gs, err := New(noStore{}, Options{})
 		require.NoError(t, err)
-		defer gs.Life.Close()
+		defer gs.Tasks.Close()
 		for i := range gs.IDs {
 			gs.health.late(i)
 		}

@@ -15,8 +15,8 @@ import (
 // A shared read uses the latest ReadTime of its callers.
 func TestSharedReadTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		gs := &Groups{Life: newLifetime(), opt: Options{Timeout: time.Minute}}
-		defer gs.Life.Close()
+		gs := &Groups{Tasks: newTasks(), opt: Options{Timeout: time.Minute}}
+		defer gs.Tasks.Close()
 		var shared SharedReads
 		asked := make(chan time.Time)
 		start := time.Now()

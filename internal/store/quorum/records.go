@@ -121,7 +121,7 @@ func (gs *Groups) readRecordFrom(ctx context.Context, p string, want int, enough
 			return gs.readDamaged(ctx, p, gs.quorumError(ctx, &gs.counts.readFailures, 0, []error{err}))
 		}
 		if c.Record != nil {
-			_ = gs.Follow(c.Record.Timestamp, p) // a wrong clock must not fail a read
+			_ = gs.Observe(c.Record.Timestamp, p) // a wrong clock must not fail a read
 		}
 		return c.Record, nil
 	}
@@ -142,7 +142,7 @@ func (gs *Groups) readRecordFrom(ctx context.Context, p string, want int, enough
 	}
 	bad := damaged.list()
 	if len(copies)+len(bad) < want {
-		return nil, ErrNotEverywhere
+		return nil, ErrGroupUnavailable
 	}
 	newest := Copy{}
 	for _, c := range copies {
@@ -153,7 +153,7 @@ func (gs *Groups) readRecordFrom(ctx context.Context, p string, want int, enough
 	if newest.Record == nil {
 		return nil, nil
 	}
-	_ = gs.Follow(newest.Record.Timestamp, p) // a wrong clock must not fail a read
+	_ = gs.Observe(newest.Record.Timestamp, p) // a wrong clock must not fail a read
 	have := make(map[uint32]bool)
 	for _, c := range copies {
 		if !newest.Newer(c.Value) {
@@ -234,7 +234,7 @@ func (gs *Groups) checkReplaced(ctx context.Context, rec *format.Record) error {
 	case now == nil || now.Timestamp < rec.Timestamp:
 		return fmt.Errorf("%s: %w", rec.Name, kv.ErrCorrupt)
 	}
-	return gs.Follow(now.Timestamp, rec.Name)
+	return gs.Observe(now.Timestamp, rec.Name)
 }
 
 func checkSize(raw []byte) error {
@@ -294,7 +294,7 @@ func (gs *Groups) exchange(ctx context.Context, rec, base *format.Record) (n int
 
 // onlyDamage reports whether a quorum has failed solely because of damaged copies.
 func onlyDamage(err error) bool {
-	var q *QuorumError
+	var q *Error
 	if !errors.As(err, &q) {
 		return false
 	}

@@ -26,7 +26,7 @@ func (gs *Groups) ReadSame(ctx context.Context, size uint64, keys ...string) ([]
 		return values, nil
 	}, nil)
 	if err == nil && len(answers) < len(gs.IDs) {
-		err = ErrNotEverywhere
+		err = ErrGroupUnavailable
 	}
 	if err != nil {
 		return nil, err

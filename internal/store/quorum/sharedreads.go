@@ -71,9 +71,9 @@ func (s *SharedReads) run(ctx context.Context, gs *Groups, read func(ctx context
 	close(call.done)
 	if next != nil {
 		// The read serves all waiting callers, so no single caller's context may cancel it.
-		gs.Life.Begin()
+		gs.Tasks.Begin()
 		go func() {
-			defer gs.Life.End()
+			defer gs.Tasks.End()
 			ctx, cancel := context.WithTimeout(kv.AsOf(context.WithoutCancel(ctx), next.asOf), gs.opt.Timeout)
 			defer cancel()
 			s.run(kv.WithStaleReads(ctx, next.stale), gs, read, next)

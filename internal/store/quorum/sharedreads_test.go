@@ -24,7 +24,7 @@ func TestSharedReadsAreRepeatableInASimulation(t *testing.T) {
 			client := sim.Client(users, nil)
 			groups, err := quorum.New(client, quorum.Options{})
 			require.NoError(t, err)
-			defer groups.Life.Close()
+			defer groups.Tasks.Close()
 
 			var shared [logs]quorum.SharedReads
 			var done atomic.Int32
@@ -39,7 +39,7 @@ func TestSharedReadsAreRepeatableInASimulation(t *testing.T) {
 					done.Add(1)
 				}()
 			}
-			for sim.Settle() {
+			for sim.RunUntilBlocked() {
 				sim.Step()
 			}
 			require.EqualValues(t, users, done.Load())
@@ -60,7 +60,7 @@ func TestSharedReadsAndStaleReads(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			groups, err := quorum.New(oneGroup{}, quorum.Options{})
 			require.NoError(t, err)
-			defer groups.Life.Close()
+			defer groups.Tasks.Close()
 			var shared quorum.SharedReads
 			release := make(chan struct{})
 			read := func(ctx context.Context) error {

@@ -137,24 +137,24 @@ func (gs *Groups) MarkInSync(ctx context.Context, groups map[uint32]kv.SyncState
 	return nil
 }
 
-// checkInSync returns an error that wraps ErrUnsettled while any group is not in sync.
+// checkInSync returns an error that wraps ErrDegraded while any group is not in sync.
 func (gs *Groups) checkInSync(ctx context.Context) error {
 	all, initialized, err := gs.SyncStates(ctx)
 	if err != nil {
-		return fmt.Errorf("%w: %w", err, kv.ErrUnsettled)
+		return fmt.Errorf("%w: %w", err, kv.ErrDegraded)
 	}
 	for _, g := range gs.IDs {
 		if initialized && !all[g].InSync {
-			return fmt.Errorf("group %d %w: %w", g, ErrBackfilling, kv.ErrUnsettled)
+			return fmt.Errorf("group %d %w: %w", g, ErrBackfilling, kv.ErrDegraded)
 		}
 	}
 	return nil
 }
 
-// Settled returns nil if all groups are in sync and balanced, so that "not found" is reliable.
-// Otherwise it returns an error that wraps ErrUnsettled. It must be called before anything is
+// CheckHealthy returns nil if all groups are in sync and balanced, so that "not found" is reliable.
+// Otherwise it returns an error that wraps ErrDegraded. It must be called before anything is
 // removed or repaired.
-func (gs *Groups) Settled(ctx context.Context) error {
+func (gs *Groups) CheckHealthy(ctx context.Context) error {
 	if err := gs.checkInSync(ctx); err != nil {
 		return err
 	}
@@ -163,7 +163,7 @@ func (gs *Groups) Settled(ctx context.Context) error {
 		return nil
 	}
 	for _, g := range gs.IDs {
-		if err := p.Settled(ctx, g); err != nil {
+		if err := p.CheckBalanced(ctx, g); err != nil {
 			return fmt.Errorf("group %d: %w", g, err)
 		}
 	}

@@ -34,7 +34,7 @@ func TestWipedGroupIsNotInQuorum(t *testing.T) {
 		_, err = gs.ReadRecords(t.Context(), old.Name, "tag:r:v2", "tag:r:v3")
 		require.ErrorContains(t, err, "group 2: has a new or wiped disk")
 	}
-	require.ErrorIs(t, gs.Settled(t.Context()), kv.ErrUnsettled)
+	require.ErrorIs(t, gs.CheckHealthy(t.Context()), kv.ErrDegraded)
 	mem.SetDown(1, false)
 
 	for range 10 {

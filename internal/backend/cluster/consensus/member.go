@@ -378,7 +378,7 @@ func (m *Member) applyChanges(e *pb.Entry) error {
 		return err
 	}
 	for i := range changes {
-		m.noteChanged(changes[i].Key)
+		m.markChanged(changes[i].Key)
 	}
 	if m.requests.term == e.GetTerm() {
 		m.requests.uncommitted -= int64(len(e.GetData()))

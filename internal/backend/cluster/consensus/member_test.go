@@ -54,7 +54,7 @@ func TestRepairRecord(t *testing.T) {
 		drive(t, m, d, func(w Work) bool { return len(w.Results) > 0 })
 	}
 	at := d.now[keys[0]].Index
-	require.ErrorIs(t, m.RepairRecord(keys[0], Record{Index: at - 1, Data: []byte("old")}, at-1), ErrBehind)
+	require.ErrorIs(t, m.RepairRecord(keys[0], Record{Index: at - 1, Data: []byte("old")}, at-1), ErrCatchingUp)
 	require.NoError(t, m.RepairRecord(keys[0], Record{Index: at, Data: []byte("good")}, at))
 	require.Equal(t, "good", string(d.now[keys[0]].Data))
 }

@@ -14,8 +14,8 @@ import (
 var (
 	// ErrNotLeader means that the operation needs the leader.
 	ErrNotLeader = errors.New("is not the leader")
-	// ErrBehind means that a member has not caught up with the log.
-	ErrBehind = errors.New("is still catching up")
+	// ErrCatchingUp means that a member has not caught up with the log.
+	ErrCatchingUp = errors.New("is still catching up")
 	// ErrLastVoter means that the change would leave the group without a voter.
 	ErrLastVoter = errors.New("is the only voter")
 	// ErrNotMember means that the group has no member with the given ID.
@@ -42,7 +42,7 @@ func (m *Member) AddLearner(id uint64) error {
 
 // SetVoters promotes the listed learners and demotes every unlisted voter, including the leader, to a learner. If
 // more than one member changes, the group passes through a joint configuration (thesis, section 4.3) and leaves it
-// automatically. SetVoters fails with ErrBehind unless each new voter is responsive and receives the log.
+// automatically. SetVoters fails with ErrCatchingUp unless each new voter is responsive and receives the log.
 func (m *Member) SetVoters(voters []uint64) error {
 	switch {
 	case !m.IsLeader():
@@ -67,7 +67,7 @@ func (m *Member) SetVoters(voters []uint64) error {
 		case is:
 			kind = pb.ConfChangeAddLearnerNode
 		case !p.Replicating || !p.RecentlyActive:
-			return ErrBehind
+			return ErrCatchingUp
 		}
 		change.Changes = append(change.Changes, &pb.ConfChangeSingle{Type: kind.Enum(), NodeId: new(p.ID)})
 	}

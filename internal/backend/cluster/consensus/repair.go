@@ -3,14 +3,14 @@ package consensus
 import "cmp"
 
 // RepairRecord replaces a damaged record with the copy of another member, which had applied the log up to index. It
-// fails with ErrBehind if this member may have a later version of the record.
+// fails with ErrCatchingUp if this member may have a later version of the record.
 func (m *Member) RepairRecord(k Key, r Record, index uint64) error {
 	if IsReserved(&k) {
 		return errReserved
 	}
 	if index < m.log.applied.index {
 		if old, err := m.log.records.Info(k); err != nil || r.Removed || r.Index == 0 || r.Index != old.Index {
-			return cmp.Or(err, ErrBehind)
+			return cmp.Or(err, ErrCatchingUp)
 		}
 	}
 	m.markAhead(max(index, r.Index))

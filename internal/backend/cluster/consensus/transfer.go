@@ -178,8 +178,8 @@ func (m *Member) abortTransfer(to uint64) {
 	m.raft.ReportSnapshot(to, raft.SnapshotFailure)
 }
 
-// noteChanged records that an entry has changed a record.
-func (m *Member) noteChanged(k Key) {
+// markChanged records that an entry has changed a record.
+func (m *Member) markChanged(k Key) {
 	for _, t := range m.transfers {
 		if len(t.changed) == maxChangedKeys {
 			t.changed = nil

@@ -77,7 +77,7 @@ func TestNoReadsWithoutAMajority(t *testing.T) {
 		ms.stop(3)
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
-		_, err := readNumber(replica.AsOf(ctx, time.Now()), s, "file:x")
+		_, err := readNumber(kv.AsOf(ctx, time.Now()), s, "file:x")
 		require.Error(t, err)
 	})
 }

@@ -78,7 +78,7 @@ func (b *backfill) reset() {
 
 // Progress describes how complete this member's chunks are.
 type Progress struct {
-	// InSync is the result of Store.InSync.
+	// InSync is the result of KV.InSync.
 	InSync bool
 	// Done is the fraction of the running comparison that is finished, from 0 to 1.
 	Done float64
@@ -99,7 +99,7 @@ type Progress struct {
 }
 
 // Progress returns the state of the backfill.
-func (s *Store) Progress() Progress {
+func (s *KV) Progress() Progress {
 	b := &s.chunks.backfill
 	b.mu.Lock()
 	last := b.last
@@ -119,7 +119,7 @@ func (s *Store) Progress() Progress {
 
 // InSync reports whether this member has compared its chunks since it last had a reason to doubt them, and
 // has been in contact with a leader ever since.
-func (s *Store) InSync() bool {
+func (s *KV) InSync() bool {
 	b := &s.chunks.backfill
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -128,10 +128,10 @@ func (s *Store) InSync() bool {
 
 // Backfill makes this member compare its chunks with those of the other members, and fetch the missing ones.
 // It returns immediately. The member is not in sync until that comparison has finished.
-func (s *Store) Backfill() { s.chunks.backfill.request() }
+func (s *KV) Backfill() { s.chunks.backfill.request() }
 
 // RequestBackfill calls Backfill on a member, which can be this one.
-func (s *Store) RequestBackfill(ctx context.Context, member uint64) error {
+func (s *KV) RequestBackfill(ctx context.Context, member uint64) error {
 	if member == s.id() {
 		s.Backfill()
 		return nil
@@ -141,7 +141,7 @@ func (s *Store) RequestBackfill(ctx context.Context, member uint64) error {
 
 // watchContact requests a comparison after this member was cut off or suspended. The writers that noticed
 // its absence would tell it, but they may have crashed since.
-func (s *Store) watchContact() {
+func (s *KV) watchContact() {
 	b := &s.chunks.backfill
 	for sleep(s.ctx, contactInterval); s.ctx.Err() == nil; sleep(s.ctx, contactInterval) {
 		if m := s.Member(); m.Err() != nil || m.Leaderless() > contactInterval {
@@ -160,7 +160,7 @@ func (s *Store) watchContact() {
 }
 
 // runBackfill runs comparisons until the store is closed.
-func (s *Store) runBackfill() {
+func (s *KV) runBackfill() {
 	b := &s.chunks.backfill
 	routine := time.NewTicker(backfillInterval)
 	defer routine.Stop()

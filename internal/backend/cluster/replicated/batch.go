@@ -11,10 +11,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-var _ kv.Batcher = (*Store)(nil)
+var _ kv.Batcher = (*KV)(nil)
 
-// Batch implements replica.Batcher. The writes share one log entry unless they are large, and the reads share one read barrier.
-func (s *Store) Batch(ctx context.Context, group uint32, parts []replica.Part) {
+// Batch implements kv.Batcher. The writes share one log entry unless they are large, and the reads share one read barrier.
+func (s *KV) Batch(ctx context.Context, group uint32, parts []kv.Part) {
 	var changes []consensus.Change
 	keys := make(map[string]bool, len(parts))
 	reads := 0
@@ -52,7 +52,7 @@ func (s *Store) Batch(ctx context.Context, group uint32, parts []replica.Part) {
 	}
 }
 
-func (s *Store) changeOf(key string, w *kv.Write) consensus.Change {
+func (s *KV) changeOf(key string, w *kv.Write) consensus.Change {
 	return consensus.Change{
 		Key: consensus.Key(s.ID(key)), Append: w.Append, Timestamp: uint64(w.Timestamp), Flags: w.Flags, Data: slices.Concat(w.Data...),
 		IfNotNewer: w.IfNotNewer, IfSum: w.IfSum,
@@ -60,7 +60,7 @@ func (s *Store) changeOf(key string, w *kv.Write) consensus.Change {
 }
 
 // changeAll proposes changes of different records together, and returns an error for each.
-func (s *Store) changeAll(ctx context.Context, key string, changes []consensus.Change) []error {
+func (s *KV) changeAll(ctx context.Context, key string, changes []consensus.Change) []error {
 	var outcomes []consensus.Outcome
 	err := s.own.Do(ctx, "write", key, func(ctx context.Context) (err error) {
 		size := 0

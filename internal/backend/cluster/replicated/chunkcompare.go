@@ -30,7 +30,7 @@ var errTooFewLists = errors.New("too few voters listed their chunks")
 
 // compareChunks is one round of anti-entropy: it merges the sorted chunk lists of all reachable members, and
 // fetches the chunks that this member lacks.
-func (s *Store) compareChunks(ctx context.Context) (result comparisonResult, err error) {
+func (s *KV) compareChunks(ctx context.Context) (result comparisonResult, err error) {
 	// The barrier applies the tombstones of removed chunks, which must not be fetched again.
 	barrier, cancel := context.WithTimeout(ctx, chunkTimeout)
 	defer cancel()
@@ -72,7 +72,7 @@ func (s *Store) compareChunks(ctx context.Context) (result comparisonResult, err
 
 // openLists reads the first page from every member that answers. Each acknowledged chunk is on a majority of
 // the voters, so the lists are sufficient if they overlap with every majority.
-func (s *Store) openLists(ctx context.Context, voters []uint64) ([]*chunkList, error) {
+func (s *KV) openLists(ctx context.Context, voters []uint64) ([]*chunkList, error) {
 	var lists []*chunkList
 	var silent []uint64
 	for _, m := range append(s.others(), s.id()) {
@@ -102,7 +102,7 @@ type chunkList struct {
 	ended  bool
 }
 
-func (l *chunkList) nextPage(ctx context.Context, s *Store) (err error) {
+func (l *chunkList) nextPage(ctx context.Context, s *KV) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, chunkTimeout)
 	defer cancel()
 	if l.member == s.id() {
@@ -174,7 +174,7 @@ func isAbandoned(holders []uint64, lists []*chunkList, self uint64, voters int) 
 
 // reconcileChunks fetches the listed chunks that this member lacks, and discards old abandoned ones. It adds
 // the chunks without an intact copy to lost.
-func (s *Store) reconcileChunks(ctx context.Context, found []listedChunk, abandoned func(listedChunk) bool, lost *atomic.Uint64) error {
+func (s *KV) reconcileChunks(ctx context.Context, found []listedChunk, abandoned func(listedChunk) bool, lost *atomic.Uint64) error {
 	b := &s.chunks.backfill
 	var missing []listedChunk
 	for _, c := range found {
@@ -222,7 +222,7 @@ func (s *Store) reconcileChunks(ctx context.Context, found []listedChunk, abando
 // fetchListed stores a chunk from one of its holders, unless it is old and abandoned, or was removed since it
 // was listed. It fails with wire.ErrChecksum if all copies are damaged. It does not hedge, which would load a
 // slow link twice.
-func (s *Store) fetchListed(ctx context.Context, listed listedChunk, abandoned bool) (failed error) {
+func (s *KV) fetchListed(ctx context.Context, listed listedChunk, abandoned bool) (failed error) {
 	for _, i := range rand.Perm(len(listed.holders)) {
 		fetch, cancel := context.WithTimeout(ctx, chunkTimeout)
 		c, err := s.peers.FetchChunk(fetch, listed.holders[i], listed.id)
@@ -245,7 +245,7 @@ func (s *Store) fetchListed(ctx context.Context, listed listedChunk, abandoned b
 
 // List returns a page of the IDs of this member's chunks, beginning at first. The page is empty at the end of
 // the list. It also returns the result of InSync.
-func (s *Store) List(ctx context.Context, first wire.ID) (ids []wire.ID, inSync bool, err error) {
+func (s *KV) List(ctx context.Context, first wire.ID) (ids []wire.ID, inSync bool, err error) {
 	if err := s.stalled(); err != nil {
 		return nil, false, err
 	}

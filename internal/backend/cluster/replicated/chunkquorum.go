@@ -33,7 +33,7 @@ type announcement struct {
 // AnnounceVoters makes chunk writes wait for a majority of the given future voters as well. Only the leader
 // of the given term may call it; an empty list withdraws the announcement. A chunk comparison that reports at
 // least the returned index began after the announcement.
-func (s *Store) AnnounceVoters(ctx context.Context, term uint64, voters []uint64) (index uint64, err error) {
+func (s *KV) AnnounceVoters(ctx context.Context, term uint64, voters []uint64) (index uint64, err error) {
 	old, err := s.Metadata(ctx, announcementKey)
 	lost := kv.IsLost(err)
 	if err != nil && !lost {
@@ -76,7 +76,7 @@ type chunkQuorum struct {
 }
 
 // chunkQuorum returns the quorum according to the entries that this member has applied.
-func (s *Store) chunkQuorum(ctx context.Context) (q chunkQuorum, err error) {
+func (s *KV) chunkQuorum(ctx context.Context) (q chunkQuorum, err error) {
 	// The announcement is read first. In the other order, a change could finish between the two reads, and
 	// neither would show the new voters.
 	b, err := s.Metadata(ctx, announcementKey)

@@ -35,13 +35,13 @@ type Peers interface {
 	Format(member uint64) peers.Format
 	// SendChunk calls Store.StoreChunk on another member, with size bytes from data.
 	SendChunk(ctx context.Context, to uint64, id wire.ID, a Attributes, data io.Reader, size int64) error
-	// FetchChunk calls Store.LocalChunk on another member. It preserves wire.ErrNotFound and wire.ErrChecksum.
+	// FetchChunk calls KV.LocalChunk on another member. It preserves wire.ErrNotFound and wire.ErrChecksum.
 	FetchChunk(ctx context.Context, from uint64, id wire.ID) (Chunk, error)
-	// Record calls Store.Record on another member. It preserves wire.ErrChecksum.
+	// Record calls KV.Record on another member. It preserves wire.ErrChecksum.
 	Record(ctx context.Context, from uint64, id wire.ID) (r consensus.Record, index uint64, err error)
-	// List calls Store.List on another member.
+	// List calls KV.List on another member.
 	List(ctx context.Context, from uint64, first wire.ID) (ids []wire.ID, complete bool, err error)
-	// Missed calls Store.Backfill on another member.
+	// Missed calls KV.Backfill on another member.
 	Missed(ctx context.Context, to uint64) error
 }
 
@@ -101,13 +101,13 @@ func (c *chunkState) slots(member uint64) *semaphore.Weighted {
 
 // StoreChunk stores a chunk from another member, and returns when it is durable. Large chunks are dropped
 // from the page cache, or every push to the cluster would evict the data that this member's clients pull.
-func (s *Store) StoreChunk(ctx context.Context, id wire.ID, c Chunk) error {
+func (s *KV) StoreChunk(ctx context.Context, id wire.ID, c Chunk) error {
 	return s.putChunk(ctx, id, c.Attributes, [][]byte{c.Data}, len(c.Data) >= coldSize, func() {})
 }
 
 // putChunk stores a chunk locally, and returns when it is durable. It calls written before it waits for
 // the sync.
-func (s *Store) putChunk(ctx context.Context, id wire.ID, a Attributes, data [][]byte, cold bool, written func()) error {
+func (s *KV) putChunk(ctx context.Context, id wire.ID, a Attributes, data [][]byte, cold bool, written func()) error {
 	old, err := s.records.Get(ctx, id, false)
 	if err != nil || !old.Exists && old.Index > 0 { // it was removed meanwhile
 		return err
@@ -122,7 +122,7 @@ func (s *Store) putChunk(ctx context.Context, id wire.ID, a Attributes, data [][
 }
 
 // LocalChunk returns this member's copy of a chunk. It fails with wire.ErrNotFound or wire.ErrChecksum.
-func (s *Store) LocalChunk(ctx context.Context, id wire.ID) (Chunk, error) {
+func (s *KV) LocalChunk(ctx context.Context, id wire.ID) (Chunk, error) {
 	r, err := s.records.Get(ctx, id, true)
 	if err == nil && (!r.Exists || format.RecordKindOf(r.UserFlags) != format.RecordChunk) {
 		err = wire.ErrNotFound
@@ -131,7 +131,7 @@ func (s *Store) LocalChunk(ctx context.Context, id wire.ID) (Chunk, error) {
 }
 
 // others returns the IDs of the other voters and learners.
-func (s *Store) others() []uint64 {
+func (s *KV) others() []uint64 {
 	status := s.Member().Status()
 	return slices.DeleteFunc(slices.Concat(status.Voters, status.Learners), func(m uint64) bool { return m == s.id() })
 }
@@ -145,7 +145,7 @@ type missedChunks struct {
 
 // miss records that a member has missed a chunk. The member starts a backfill as soon as it can be
 // notified.
-func (s *Store) miss(member uint64) {
+func (s *KV) miss(member uint64) {
 	if member == s.id() {
 		s.Backfill()
 		return
@@ -166,7 +166,7 @@ func (s *Store) miss(member uint64) {
 }
 
 // notifyMissed retries until a member has been notified of the last chunk that it missed.
-func (s *Store) notifyMissed(member uint64, l *missedChunks) {
+func (s *KV) notifyMissed(member uint64, l *missedChunks) {
 	for wait := 100 * time.Millisecond; ; wait = min(2*wait, maxBackfillRetry) {
 		sleep(s.ctx, wait)
 		s.chunks.mu.Lock()
@@ -189,7 +189,7 @@ func (s *Store) notifyMissed(member uint64, l *missedChunks) {
 }
 
 // Missed returns the members that have missed a chunk and have not been notified yet.
-func (s *Store) Missed() (members []uint64) {
+func (s *KV) Missed() (members []uint64) {
 	others := s.others()
 	s.chunks.mu.Lock()
 	defer s.chunks.mu.Unlock()

@@ -21,7 +21,7 @@ const (
 
 // chunkWrite is the write of one chunk to all members.
 type chunkWrite struct {
-	store      *Store
+	store      *KV
 	id         wire.ID
 	attributes Attributes
 	data       [][]byte
@@ -44,7 +44,7 @@ type writeResult struct {
 
 // writeChunk writes a chunk to all members, and returns when a quorum has stored it. The data must not
 // change until done is called, which can be later, because the local disk may never answer.
-func (s *Store) writeChunk(ctx context.Context, id wire.ID, a Attributes, data [][]byte, done func()) error {
+func (s *KV) writeChunk(ctx context.Context, id wire.ID, a Attributes, data [][]byte, done func()) error {
 	w := &chunkWrite{
 		store: s, id: id, attributes: a, data: data, borrowed: borrow(data), done: done,
 		results: make(chan writeResult), returned: make(chan struct{}),
@@ -130,7 +130,7 @@ func (w *chunkWrite) start(queued context.Context, member uint64) bool {
 
 // withSlot calls write once fewer than maxSending chunks are on their way to a member. The end of queued
 // cancels the wait for a slot, but not a write that has begun.
-func (s *Store) withSlot(queued context.Context, member uint64, write func(context.Context) error) error {
+func (s *KV) withSlot(queued context.Context, member uint64, write func(context.Context) error) error {
 	slots := s.chunks.slots(member)
 	if err := slots.Acquire(queued, 1); err != nil {
 		return err

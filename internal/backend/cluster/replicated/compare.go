@@ -26,9 +26,9 @@ const (
 
 // Comparer reaches the other members for a comparison of records. Peers may implement it.
 type Comparer interface {
-	// Digest returns the result of Store.Digest on another member.
+	// Digest returns the result of KV.Digest on another member.
 	Digest(ctx context.Context, member uint64, first wire.ID) (*Digest, error)
-	// CheckRange has another member call Store.CheckRange.
+	// CheckRange has another member call KV.CheckRange.
 	CheckRange(ctx context.Context, member uint64, first wire.ID) error
 }
 
@@ -48,10 +48,10 @@ type Comparison struct {
 }
 
 // LastComparison returns the last pass that this member has finished since it started, or nil.
-func (s *Store) LastComparison() *Comparison { return s.lastComparison.Load() }
+func (s *KV) LastComparison() *Comparison { return s.lastComparison.Load() }
 
 // compareForever compares records until the store is closed.
-func (s *Store) compareForever(interval time.Duration) {
+func (s *KV) compareForever(interval time.Duration) {
 	var pass Comparison
 	for sleep(s.ctx, interval); s.ctx.Err() == nil; sleep(s.ctx, interval) {
 		if err := s.CompareNextRange(s.ctx, &pass, true); err != nil {
@@ -71,7 +71,7 @@ func (s *Store) compareForever(interval time.Duration) {
 
 // CompareNextRange advances a pass by one range. With enforce, every member that differs from the majority
 // stops with consensus.ErrDiverged. The pass ends early if that is this member.
-func (s *Store) CompareNextRange(ctx context.Context, pass *Comparison, enforce bool) error {
+func (s *KV) CompareNextRange(ctx context.Context, pass *Comparison, enforce bool) error {
 	first, self := pass.Next, s.id()
 	v, absent, err := s.compareRange(ctx, first)
 	if err != nil {
@@ -100,7 +100,7 @@ func (s *Store) CompareNextRange(ctx context.Context, pass *Comparison, enforce 
 
 // reportOutvoted asks the other members that differ from the majority to check themselves. A member
 // never stops on the word of one peer.
-func (s *Store) reportOutvoted(ctx context.Context, v verdict, first wire.ID) {
+func (s *KV) reportOutvoted(ctx context.Context, v verdict, first wire.ID) {
 	ctx, cancel := context.WithTimeout(ctx, 3*digestTimeout)
 	defer cancel()
 	for member := range v.outvoted {
@@ -114,7 +114,7 @@ func (s *Store) reportOutvoted(ctx context.Context, v verdict, first wire.ID) {
 }
 
 // CheckRange compares one range, and stops this member if it differs from the majority.
-func (s *Store) CheckRange(ctx context.Context, first wire.ID) error {
+func (s *KV) CheckRange(ctx context.Context, first wire.ID) error {
 	v, _, err := s.compareRange(ctx, first)
 	if example, diverged := v.outvoted[s.id()]; diverged {
 		return s.stopDiverged(example)
@@ -122,13 +122,13 @@ func (s *Store) CheckRange(ctx context.Context, first wire.ID) error {
 	return err
 }
 
-func (s *Store) stopDiverged(example wire.ID) error {
+func (s *KV) stopDiverged(example wire.ID) error {
 	return s.Member().Diverged("record " + example.Short() + " differs from the majority's")
 }
 
 // compareRange compares the range that starts at an ID, and lists the members that gave no digest. Because
 // the consequences are severe, it reports a difference only if a second round of digests confirms it.
-func (s *Store) compareRange(ctx context.Context, first wire.ID) (v verdict, absent []uint64, err error) {
+func (s *KV) compareRange(ctx context.Context, first wire.ID) (v verdict, absent []uint64, err error) {
 	v, absent, err = s.compareOnce(ctx, first)
 	if err != nil || len(v.differing) == 0 {
 		return v, absent, err
@@ -145,7 +145,7 @@ func (s *Store) compareRange(ctx context.Context, first wire.ID) (v verdict, abs
 	return v, absent, nil
 }
 
-func (s *Store) compareOnce(ctx context.Context, first wire.ID) (_ verdict, absent []uint64, _ error) {
+func (s *KV) compareOnce(ctx context.Context, first wire.ID) (_ verdict, absent []uint64, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, digestTimeout)
 	defer cancel()
 	others := s.others()

@@ -34,7 +34,7 @@ func (ms *machines) CheckRange(ctx context.Context, member uint64, first wire.ID
 }
 
 // compareAll runs a complete pass.
-func compareAll(t *testing.T, s *replicated.Store, enforce bool) (pass replicated.Comparison) {
+func compareAll(t *testing.T, s *replicated.KV, enforce bool) (pass replicated.Comparison) {
 	t.Helper()
 	for pass.Finished.IsZero() {
 		require.NoError(t, s.CompareNextRange(t.Context(), &pass, enforce))
@@ -43,7 +43,7 @@ func compareAll(t *testing.T, s *replicated.Store, enforce bool) (pass replicate
 }
 
 // writeOutsideLog adds a record to a member's directory, and starts the member again.
-func (ms *machines) writeOutsideLog(id uint64) *replicated.Store {
+func (ms *machines) writeOutsideLog(id uint64) *replicated.KV {
 	dir := ms.stop(id)
 	n, err := openNode(dir)
 	require.NoError(ms.t, err)
@@ -117,7 +117,7 @@ func TestDivergedMemberStaysStopped(t *testing.T) {
 		ctx, _ := permitStale(t.Context())
 		err := v.read(ctx, wrong)
 		require.Error(t, err)
-		require.False(t, replica.IsLost(err), err)
+		require.False(t, kv.IsLost(err), err)
 		kept, err := wrong.ReadLocal(t.Context(), "file:outside", 0, 0)
 		require.NoError(t, err, "its data can still be exported")
 		kept.Release()

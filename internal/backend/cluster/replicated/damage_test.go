@@ -88,7 +88,7 @@ func TestDamage(t *testing.T) {
 		ms := newMachines(t, 3)
 		ctx := t.Context()
 		seed := byte(0)
-		each := func(f func(v stored, reader replica.Store)) {
+		each := func(f func(v stored, reader kv.Store)) {
 			for _, isChunk := range []bool{true, false} {
 				for _, reader := range ms.readers(1) {
 					seed++
@@ -96,22 +96,22 @@ func TestDamage(t *testing.T) {
 				}
 			}
 		}
-		each(func(v stored, reader replica.Store) {
+		each(func(v stored, reader kv.Store) {
 			ms.damage(1, v)
 			ms.damage(2, v)
 			require.NoError(t, v.read(ctx, reader), v.key)
 			ms.damage(3, v)
 			require.NoError(t, v.read(ctx, reader), "%s was not repaired", v.key)
 		})
-		each(func(v stored, reader replica.Store) {
+		each(func(v stored, reader kv.Store) {
 			for _, id := range ms.ids() {
 				ms.damage(id, v)
 			}
 			err := v.read(ctx, reader)
-			require.True(t, replica.IsDamage(err), "%s: %v", v.key, err)
+			require.True(t, kv.IsDamage(err), "%s: %v", v.key, err)
 		})
 		var values []stored
-		each(func(v stored, _ replica.Store) { values = append(values, v) })
+		each(func(v stored, _ kv.Store) { values = append(values, v) })
 		ms.stop(3)
 		require.NoError(t, ms.store(1).Member().ReadBarrier(ctx))
 		for i, v := range values {
@@ -119,11 +119,11 @@ func TestDamage(t *testing.T) {
 			ms.damage(2, v)
 			err := v.read(ctx, ms.readers(1)[i%2])
 			require.Error(t, err, v.key)
-			require.False(t, replica.IsLost(err), "%s may be on the machine that is away: %v", v.key, err)
+			require.False(t, kv.IsLost(err), "%s may be on the machine that is away: %v", v.key, err)
 		}
 		for _, reader := range ms.readers(1) {
 			for _, key := range []string{"file:none", format.ChunkKey(format.ContentID{99}, 0)} {
-				require.True(t, replica.IsNotFound(stored{key: key}.read(ctx, reader)), key)
+				require.True(t, kv.IsNotFound(stored{key: key}.read(ctx, reader)), key)
 			}
 		}
 	})
@@ -137,9 +137,9 @@ func TestVerify(t *testing.T) {
 		lost := ms.storeEverywhere(4, true)
 		ms.config.VerifyInterval = time.Microsecond
 		store := ms.start(1, ms.stop(1)).store
-		groups, err := replica.New(store, replica.Options{})
+		groups, err := quorum.New(store, quorum.Options{})
 		require.NoError(t, err)
-		defer groups.Life.Close()
+		defer groups.Tasks.Close()
 		for _, id := range []uint64{3, 2, 1} {
 			require.Eventually(t, ms.store(id).InSync, time.Minute, 10*time.Millisecond)
 			ms.damage(id, lost)
@@ -181,9 +181,9 @@ func TestReadWithoutSpace(t *testing.T) {
 		ms := newMachines(t, 3)
 		disks[ms.all[3].node].noContent.Store(1 << 30)
 		v := ms.storeEverywhere(1, true)
-		require.True(t, replica.IsNoSpace(v.read(t.Context(), ms.all[3].outside)))
+		require.True(t, kv.IsNoSpace(v.read(t.Context(), ms.all[3].outside)))
 		_, err := ms.all[3].outside.Read(t.Context(), 1, v.key, 0, 0)
-		require.True(t, replica.IsNoSpace(err), err)
+		require.True(t, kv.IsNoSpace(err), err)
 	})
 }
 

@@ -70,7 +70,7 @@ func (d *Digest) UnmarshalBinary(b []byte) error {
 
 // Digest describes this member's records from an ID on, as far as one Digest reaches. It fails without a
 // quorum, and while the member receives a snapshot.
-func (s *Store) Digest(ctx context.Context, first wire.ID) (*Digest, error) {
+func (s *KV) Digest(ctx context.Context, first wire.ID) (*Digest, error) {
 	// The barrier keeps the members that are compared close together. Otherwise, one of them could have
 	// erased the tombstone of a record that the other still has.
 	m := s.Member()
@@ -81,7 +81,7 @@ func (s *Store) Digest(ctx context.Context, first wire.ID) (*Digest, error) {
 	if !m.Consistent() {
 		return nil, errInconsistent
 	}
-	spaceProbe := s.ID(kv.TriedKey) // Each member writes it to its own disk.
+	spaceProbe := s.ID(kv.ProbeKey) // Each member writes it to its own disk.
 	all := records{all: s.records, ctx: ctx}
 	err := all.scanStates(first, lastID, func(id wire.ID, r nodelink.State, _ func() ([]byte, error)) bool {
 		if len(d.Entries) == maxDigestEntries {

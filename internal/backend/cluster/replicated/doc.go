@@ -1,4 +1,4 @@
-// Package replicated replicates a registry's data to all members of a cluster. Its Store has one group,
+// Package replicated replicates a registry's data to all members of a cluster. Its KV has one group,
 // so package images sees a cluster as a single replica.
 //
 // Records and removals go through the Raft log of package consensus. A read waits for a read barrier,

@@ -16,7 +16,7 @@ const maxBatchSize = 8 << 20
 
 // propose commits changes of different records, in as few entries as their size allows. After an error, it returns the
 // outcomes of the leading changes that were committed.
-func (s *Store) propose(ctx context.Context, changes ...consensus.Change) (outcomes []consensus.Outcome, err error) {
+func (s *KV) propose(ctx context.Context, changes ...consensus.Change) (outcomes []consensus.Outcome, err error) {
 	for len(changes) > 0 {
 		n, size := 1, consensus.EntrySize(changes[0])
 		for ; n < len(changes) && size+consensus.EntrySize(changes[n]) <= maxBatchSize; n++ {
@@ -36,7 +36,7 @@ func (s *Store) propose(ctx context.Context, changes ...consensus.Change) (outco
 
 // checkReceivable returns an error unless every member can receive an entry of a size in bytes. An entry that a
 // majority cannot receive would block all later ones.
-func (s *Store) checkReceivable(size int64) error {
+func (s *KV) checkReceivable(size int64) error {
 	if size <= consensus.MaxPortableEntrySize {
 		return nil
 	}

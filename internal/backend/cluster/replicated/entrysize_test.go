@@ -9,7 +9,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/replica"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // During a rolling upgrade, a batch of any size is split into entries that the older version can receive. A single
@@ -20,9 +20,9 @@ func TestLargeWritesBesideOlderVersion(t *testing.T) {
 		ms.outdated.Store(2)
 		s, data := ms.store(1), make([]byte, consensus.MaxPortableEntrySize)
 		const small = 16
-		parts := make([]replica.Part, small+1)
+		parts := make([]kv.Part, small+1)
 		for i := range parts {
-			parts[i] = replica.Part{Key: fmt.Sprint("dir:", i), Write: &replica.Write{Data: [][]byte{data[:len(data)/small]}, Flags: format.FlagsList}}
+			parts[i] = kv.Part{Key: fmt.Sprint("dir:", i), Write: &kv.Write{Data: [][]byte{data[:len(data)/small]}, Flags: format.FlagsList}}
 		}
 		parts[small].Write.Data = [][]byte{data}
 		s.Batch(t.Context(), 1, parts)

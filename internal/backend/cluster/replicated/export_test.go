@@ -3,4 +3,4 @@ package replicated
 import "context"
 
 // SweepAll erases all tombstones.
-func (s *Store) SweepAll(ctx context.Context) error { return s.sweepOnce(ctx, 0, 0) }
+func (s *KV) SweepAll(ctx context.Context) error { return s.sweepOnce(ctx, 0, 0) }

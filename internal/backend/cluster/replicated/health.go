@@ -57,7 +57,7 @@ func (e *readErrors) replaced(id wire.ID) {
 }
 
 // Failure returns why this member cannot store changes, or nil.
-func (s *Store) Failure() error {
+func (s *KV) Failure() error {
 	if err := s.Member().Err(); err != nil || !s.hangs() {
 		return err
 	}
@@ -65,14 +65,14 @@ func (s *Store) Failure() error {
 }
 
 // hangs reports whether the disk has kept the member, or a probe, waiting for too long.
-func (s *Store) hangs() bool {
+func (s *KV) hangs() bool {
 	began := s.probing.Load()
 	return s.Member().Stalled() >= s.failFastAfter || began != nil && time.Since(*began) >= s.failFastAfter
 }
 
 // probe repeats a read that has timed out, without a deadline, to tell a slow disk from one that hangs.
 // One probe runs at a time.
-func (s *Store) probe(id wire.ID) {
+func (s *KV) probe(id wire.ID) {
 	if s.probing.CompareAndSwap(nil, new(time.Now())) {
 		s.chunks.start(func() {
 			defer s.probing.Store(nil)
@@ -82,7 +82,7 @@ func (s *Store) probe(id wire.ID) {
 }
 
 // ReadErrors returns how many reads the disk has failed since the start.
-func (s *Store) ReadErrors() uint64 {
+func (s *KV) ReadErrors() uint64 {
 	s.readErrors.mu.Lock()
 	defer s.readErrors.mu.Unlock()
 	return s.readErrors.count
@@ -92,9 +92,9 @@ func (s *Store) ReadErrors() uint64 {
 // damage, a disk error may be temporary, so it never counts as a loss.
 func unreadable(err error) bool { return kv.IsDamage(err) || errors.Is(err, wire.ErrIO) }
 
-// noteRead updates the disk's health from the result of a local read, and reports whether the record is
+// recordRead updates the disk's health from the result of a local read, and reports whether the record is
 // unreadable.
-func (s *Store) noteRead(id wire.ID, err error) bool {
+func (s *KV) recordRead(id wire.ID, err error) bool {
 	switch {
 	case errors.Is(err, wire.ErrIO):
 		s.readErrors.add(id)
@@ -106,18 +106,18 @@ func (s *Store) noteRead(id wire.ID, err error) bool {
 
 // checkAvailable returns an error if a request would wait in vain for the disk, or for a leader. Clients and proxies
 // can then try another member immediately.
-func (s *Store) checkAvailable() error {
+func (s *KV) checkAvailable() error {
 	if err := s.stalled(); err != nil {
 		return err
 	}
 	if m := s.Member(); m.Leaderless() >= s.failFastAfter && m.Err() == nil {
-		return s.explain(fmt.Errorf("%w: %w", wire.ErrNoRoute, kv.ErrNoMajority))
+		return s.explain(fmt.Errorf("%w: %w", wire.ErrNoRoute, kv.ErrNoQuorum))
 	}
 	return nil
 }
 
 // stalled returns an error if more work for the disk would only pile up in memory.
-func (s *Store) stalled() error {
+func (s *KV) stalled() error {
 	if s.hangs() {
 		return fmt.Errorf("%w: %w", wire.ErrTimeout, errStalled)
 	}
@@ -126,7 +126,7 @@ func (s *Store) stalled() error {
 
 // Admit waits until there is memory for an incoming chunk. Call it before receiving the chunk, and call
 // release after StoreChunk.
-func (s *Store) Admit(ctx context.Context) (release func(), err error) {
+func (s *KV) Admit(ctx context.Context) (release func(), err error) {
 	if err := s.stalled(); err != nil {
 		return nil, err
 	}

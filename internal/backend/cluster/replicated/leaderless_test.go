@@ -25,14 +25,14 @@ func TestRefusalWithoutMajority(t *testing.T) {
 		require.Eventually(t, func() bool {
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 			defer cancel()
-			return errors.Is(v.read(ctx, s), replica.ErrNoMajority)
+			return errors.Is(v.read(ctx, s), kv.ErrNoQuorum)
 		}, time.Minute, 10*time.Millisecond)
-		write := replica.Write{Data: [][]byte{[]byte("refused")}, Flags: format.FlagsFile, Timestamp: 6}
-		require.ErrorIs(t, s.Write(t.Context(), 1, v.key, write), replica.ErrNoMajority)
-		require.ErrorIs(t, s.Remove(t.Context(), 1, v.key), replica.ErrNoMajority)
-		parts := []replica.Part{{Key: v.key, Write: &write}}
+		write := kv.Write{Data: [][]byte{[]byte("refused")}, Flags: format.FlagsFile, Timestamp: 6}
+		require.ErrorIs(t, s.Write(t.Context(), 1, v.key, write), kv.ErrNoQuorum)
+		require.ErrorIs(t, s.Remove(t.Context(), 1, v.key), kv.ErrNoQuorum)
+		parts := []kv.Part{{Key: v.key, Write: &write}}
 		s.Batch(t.Context(), 1, parts)
-		require.ErrorIs(t, parts[0].Err, replica.ErrNoMajority)
+		require.ErrorIs(t, parts[0].Err, kv.ErrNoQuorum)
 
 		ms.start(2, dirs[1])
 		for _, id := range ms.ids() {

@@ -21,10 +21,10 @@ func metadataKey(name string) consensus.Key {
 // Metadata returns a metadata record as this member has applied it, without a read barrier, or nil if the
 // record does not exist. A damaged record is repaired from another member first. If no member has an intact
 // copy, kv.IsLost is true for the error.
-func (s *Store) Metadata(ctx context.Context, name string) ([]byte, error) {
+func (s *KV) Metadata(ctx context.Context, name string) ([]byte, error) {
 	id := wire.ID(metadataKey(name))
 	r, err := s.records.Get(ctx, id, true)
-	if s.noteRead(id, err) {
+	if s.recordRead(id, err) {
 		if err := s.repair(ctx, id); err != nil {
 			return nil, err
 		}
@@ -34,7 +34,7 @@ func (s *Store) Metadata(ctx context.Context, name string) ([]byte, error) {
 }
 
 // ReplaceMetadata replaces a metadata record. It fails with ErrChanged unless the record's content is old.
-func (s *Store) ReplaceMetadata(ctx context.Context, name string, old, next []byte) error {
+func (s *KV) ReplaceMetadata(ctx context.Context, name string, old, next []byte) error {
 	c := consensus.Change{Key: metadataKey(name), Data: next, IfSum: new([64]byte)}
 	if len(old) > 0 {
 		c.IfSum = new(sha512.Sum512(old))
@@ -48,6 +48,6 @@ func (s *Store) ReplaceMetadata(ctx context.Context, name string, old, next []by
 
 // OverwriteMetadata replaces a metadata record unconditionally. It is for records that are damaged on every
 // member, whose content cannot be compared.
-func (s *Store) OverwriteMetadata(ctx context.Context, name string, next []byte) error {
+func (s *KV) OverwriteMetadata(ctx context.Context, name string, next []byte) error {
 	return s.change(ctx, consensus.Change{Key: metadataKey(name), Data: next})
 }

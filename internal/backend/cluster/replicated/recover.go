@@ -38,7 +38,7 @@ type Offline struct {
 
 // OpenOffline takes over a group of a node, which then serves no requests for it.
 func OpenOffline(ctx context.Context, n *node.Node, group uint32) (*Offline, error) {
-	all, err := nodelink.Replicate(n, group, requests{&Store{ready: make(chan struct{}), ctx: ctx}})
+	all, err := nodelink.Replicate(n, group, requests{&KV{ready: make(chan struct{}), ctx: ctx}})
 	if err != nil {
 		return nil, err
 	}
@@ -98,7 +98,7 @@ func (r withoutData) Scan(from consensus.Key, f func(consensus.Key, consensus.Re
 
 // runOrSalvage starts the Raft member. If its log is damaged and the cluster has no other member, it
 // restarts the log from the records: no peer could repair it, and none can disagree with the result.
-func (s *Store) runOrSalvage() error {
+func (s *KV) runOrSalvage() error {
 	err := s.run()
 	if !kv.IsDamage(err) {
 		return err
@@ -125,7 +125,7 @@ func (s *Store) runOrSalvage() error {
 // If no member has a good copy, it stores the damaged bytes again under a valid checksum of the engine.
 // The registry's records and journals have checksums of their own, so readers still find the damage,
 // and fsck can still salvage a journal, exactly as in a standalone registry.
-func (s *Store) repairOrKeep(ctx context.Context, id wire.ID) error {
+func (s *KV) repairOrKeep(ctx context.Context, id wire.ID) error {
 	err := s.repair(ctx, id)
 	if !kv.IsDamage(err) {
 		return err

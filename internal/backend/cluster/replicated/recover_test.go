@@ -28,7 +28,7 @@ func TestOnlyMemberSurvivesDamagedLog(t *testing.T) {
 		s := ms.start(1, ms.stop(1)).store
 		require.NoError(t, before.read(t.Context(), s))
 		require.NoError(t, after.read(t.Context(), s))
-		require.True(t, replica.IsDamage(broken.read(t.Context(), s)))
+		require.True(t, kv.IsDamage(broken.read(t.Context(), s)))
 		ms.storeEverywhere(2, false)
 	})
 }
@@ -59,7 +59,7 @@ func TestConditionalWriteOfLostRecord(t *testing.T) {
 		}
 		ms.damage(1, broken)
 		s := ms.store(1)
-		require.Error(t, s.Write(t.Context(), 1, broken.key, replica.Write{Data: [][]byte{{1}}, Flags: format.FlagsFile, Timestamp: 6, IfSum: new([64]byte)}))
+		require.Error(t, s.Write(t.Context(), 1, broken.key, kv.Write{Data: [][]byte{{1}}, Flags: format.FlagsFile, Timestamp: 6, IfSum: new([64]byte)}))
 		require.Eventually(t, func() bool { return intact.read(t.Context(), s) == nil }, time.Minute, 10*time.Millisecond)
 	})
 }

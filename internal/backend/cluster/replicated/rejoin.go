@@ -14,7 +14,7 @@ const eraseBatch = 4096
 // EraseRecords durably erases the Raft log and all replicated records, so that this member can join a cluster
 // as a new member. Chunks stay: they are immutable and have unique IDs, so they are valid in any history.
 // The Raft member must not be running.
-func (s *Store) EraseRecords(ctx context.Context) error {
+func (s *KV) EraseRecords(ctx context.Context) error {
 	// The log goes first, so that a half-erased directory cannot be mistaken for an intact member.
 	for _, reserved := range []bool{true, false} {
 		err := s.eraseWhere(ctx, func(id wire.ID, r nodelink.State) bool {
@@ -38,7 +38,7 @@ func (s *Store) EraseRecords(ctx context.Context) error {
 }
 
 // eraseWhere erases the records and tombstones for which match returns true.
-func (s *Store) eraseWhere(ctx context.Context, match func(wire.ID, nodelink.State) bool) error {
+func (s *KV) eraseWhere(ctx context.Context, match func(wire.ID, nodelink.State) bool) error {
 	for from := (wire.ID{}); ; {
 		var batch []wire.ID
 		err := s.records.Scan(ctx, from, lastID, func(id wire.ID, r nodelink.State, _ func() ([]byte, error)) bool {
@@ -63,11 +63,11 @@ func (s *Store) eraseWhere(ctx context.Context, match func(wire.ID, nodelink.Sta
 }
 
 // id returns the Raft ID of this member. It changes when the member rejoins.
-func (s *Store) id() uint64 { return s.memberID.Load() }
+func (s *KV) id() uint64 { return s.memberID.Load() }
 
 // becomeNewMember replaces a member that has lost acknowledged entries, and therefore must never vote again. It
 // returns false if the member has to stay stopped.
-func (s *Store) becomeNewMember() bool {
+func (s *KV) becomeNewMember() bool {
 	s.Member().Close()
 	for s.rejoin != nil && s.ctx.Err() == nil {
 		id, err := s.rejoin(s.ctx)

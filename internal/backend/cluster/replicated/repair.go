@@ -23,13 +23,13 @@ func maybeElsewhere(err error) error {
 }
 
 // Repairs implements kv.SelfRepairer.
-func (s *Store) Repairs() (records, chunks uint64) {
+func (s *KV) Repairs() (records, chunks uint64) {
 	return s.replaced.records.Load(), s.replaced.chunks.Load()
 }
 
-// noteRepair records that a record was replaced. It logs a message, unless the disk is failing and would
+// recordRepair records that a record was replaced. It logs a message, unless the disk is failing and would
 // flood the log.
-func (s *Store) noteRepair(message string, id wire.ID) {
+func (s *KV) recordRepair(message string, id wire.ID) {
 	s.readErrors.replaced(id)
 	if s.ReadErrors() < FailingDisk {
 		s.log.Warn(message, "record", id.Short())
@@ -38,7 +38,7 @@ func (s *Store) noteRepair(message string, id wire.ID) {
 
 // restore replaces a damaged or missing record with another member's copy. It fails
 // with an error for which kv.IsLost is true if there is none.
-func (s *Store) restore(ctx context.Context, id wire.ID, damaged bool) error {
+func (s *KV) restore(ctx context.Context, id wire.ID, damaged bool) error {
 	here, err := s.records.Get(ctx, id, false)
 	switch {
 	case err != nil: // Damage to the local index says nothing about the copies of the other members.
@@ -61,10 +61,10 @@ func (s *Store) restore(ctx context.Context, id wire.ID, damaged bool) error {
 }
 
 // readChunk reads a part of a chunk, from another member if necessary.
-func (s *Store) readChunk(ctx context.Context, key string, offset, size uint64) (kv.Value, error) {
+func (s *KV) readChunk(ctx context.Context, key string, offset, size uint64) (kv.Value, error) {
 	id := s.ID(key)
 	v, err := s.own.ReadID(ctx, s.group, id, offset, size) // unlike Read, it finds damage
-	damaged, slow := s.noteRead(id, err), errors.Is(err, wire.ErrTimeout)
+	damaged, slow := s.recordRead(id, err), errors.Is(err, wire.ErrTimeout)
 	switch {
 	case slow: // Fetch the chunk instead of waiting for the disk.
 	case damaged, kv.IsNotFound(err):
@@ -101,18 +101,18 @@ func (s *Store) readChunk(ctx context.Context, key string, offset, size uint64) 
 }
 
 // storeFetched stores a chunk that a client is about to read, so the chunk stays in the page cache.
-func (s *Store) storeFetched(ctx context.Context, id wire.ID, c Chunk, damaged bool) error {
+func (s *KV) storeFetched(ctx context.Context, id wire.ID, c Chunk, damaged bool) error {
 	err := s.putChunk(ctx, id, c.Attributes, [][]byte{c.Data}, false, func() {})
 	if err == nil && damaged {
 		s.replaced.chunks.Add(1)
-		s.noteRepair("replaced a damaged chunk with the copy of another machine", id)
+		s.recordRepair("replaced a damaged chunk with the copy of another machine", id)
 	}
 	return err
 }
 
 // fetchChunk gets a chunk from another member. The local copy is damaged if damaged is set, and missing
 // otherwise. After delay, it also asks the next member.
-func (s *Store) fetchChunk(ctx context.Context, id wire.ID, damaged bool, delay time.Duration) (Chunk, error) {
+func (s *KV) fetchChunk(ctx context.Context, id wire.ID, damaged bool, delay time.Duration) (Chunk, error) {
 	voters, others := s.Member().Status().Voters, s.others()
 	rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
 	lack, lost := 0, error(wire.ErrNotFound)
@@ -140,7 +140,7 @@ func (s *Store) fetchChunk(ctx context.Context, id wire.ID, damaged bool, delay 
 
 // Record returns this member's copy of a record, and its applied index, for a peer that repairs its own
 // copy.
-func (s *Store) Record(ctx context.Context, id wire.ID) (consensus.Record, uint64, error) {
+func (s *KV) Record(ctx context.Context, id wire.ID) (consensus.Record, uint64, error) {
 	barrier, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	_ = s.Member().ReadBarrier(barrier) // There may be no quorum without the member that asks.
@@ -166,7 +166,7 @@ func (s *Store) Record(ctx context.Context, id wire.ID) (consensus.Record, uint6
 
 // repair replaces a damaged record with another member's copy. It fails with wire.ErrChecksum if every
 // copy is damaged.
-func (s *Store) repair(ctx context.Context, id wire.ID) error {
+func (s *KV) repair(ctx context.Context, id wire.ID) error {
 	member := s.Member()
 	var failed error
 	type version struct {
@@ -194,7 +194,7 @@ func (s *Store) repair(ctx context.Context, id wire.ID) error {
 		}
 		if err == nil {
 			s.replaced.records.Add(1)
-			s.noteRepair("replaced a damaged record with the copy of another machine", id)
+			s.recordRepair("replaced a damaged record with the copy of another machine", id)
 			return nil
 		}
 		if !kv.IsDamage(a.err) { // A local failure does not mean that the peer's copy is damaged.
@@ -209,7 +209,7 @@ func (s *Store) repair(ctx context.Context, id wire.ID) error {
 
 // repairSources returns the members that can have a copy of a record. The applied configuration does not say that:
 // a member that stops while it replays its log has the configuration of that old entry.
-func (s *Store) repairSources() ([]uint64, error) {
+func (s *KV) repairSources() ([]uint64, error) {
 	if s.members == nil {
 		return s.others(), nil
 	}
@@ -222,7 +222,7 @@ func (s *Store) repairSources() ([]uint64, error) {
 
 // repairLater repairs a record that has made a snapshot fail, in the background. Raft retries the
 // snapshot.
-func (s *Store) repairLater(id wire.ID) {
+func (s *KV) repairLater(id wire.ID) {
 	if !s.repairs.CompareAndSwap(false, true) {
 		return
 	}
@@ -238,9 +238,9 @@ func (s *Store) repairLater(id wire.ID) {
 }
 
 // readRepaired calls read. If the record is damaged, it repairs the record and calls read again.
-func (s *Store) readRepaired(ctx context.Context, id wire.ID, read func() (kv.Value, error)) (kv.Value, error) {
+func (s *KV) readRepaired(ctx context.Context, id wire.ID, read func() (kv.Value, error)) (kv.Value, error) {
 	v, err := read()
-	if !s.noteRead(id, err) {
+	if !s.recordRead(id, err) {
 		return v, err
 	}
 	if failed := s.restore(ctx, id, true); failed != nil && !kv.IsLost(failed) {

@@ -10,7 +10,7 @@ import (
 )
 
 // requests implements nodelink.Replicator, which serves the tools that connect to this member's node.
-type requests struct{ *Store }
+type requests struct{ *KV }
 
 func (r requests) Write(ctx context.Context, flags wire.Flags, io wire.IOAttr, data []byte) error {
 	if err := r.await(ctx); err != nil {
@@ -51,7 +51,7 @@ func (r requests) Remove(ctx context.Context, id wire.ID) error {
 	return r.remove(ctx, id, format.RecordKindOf(old.UserFlags) == format.RecordChunk)
 }
 
-func (r requests) Settle(ctx context.Context) error {
+func (r requests) ReadBarrier(ctx context.Context) error {
 	if err := r.await(ctx); err != nil {
 		return err
 	}

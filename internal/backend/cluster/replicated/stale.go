@@ -24,7 +24,7 @@ const (
 
 // readBarrier waits until this member has applied every write that was acknowledged before
 // kv.ReadTime (Raft's ReadIndex). Without a quorum, it returns nil at once if ctx permits stale reads.
-func (s *Store) readBarrier(ctx context.Context, key string) error {
+func (s *KV) readBarrier(ctx context.Context, key string) error {
 	t := kv.ReadTime(ctx)
 	if s.leaderIsSuspect() && s.fallsBack(ctx) {
 		return nil
@@ -41,14 +41,14 @@ func (s *Store) readBarrier(ctx context.Context, key string) error {
 	return err
 }
 
-func (s *Store) leaderIsSuspect() bool {
+func (s *KV) leaderIsSuspect() bool {
 	m := s.Member()
 	return m.Status().Leader == 0 || m.Leaderless() >= leaderSuspectAfter
 }
 
 // fallsBack reports whether a read is answered from local state. It waits for an election in progress,
 // because a member with a quorum must never serve stale data.
-func (s *Store) fallsBack(ctx context.Context) bool {
+func (s *KV) fallsBack(ctx context.Context) bool {
 	stale := kv.StaleReadsOf(ctx)
 	if stale == nil {
 		return false
@@ -68,7 +68,7 @@ func (s *Store) fallsBack(ctx context.Context) bool {
 
 // canServeStale reports whether the local records are a state that the cluster really had, and whether
 // this member may still serve them.
-func (s *Store) canServeStale() bool {
+func (s *KV) canServeStale() bool {
 	m := s.Member()
 	status := m.Status()
 	isMember := slices.Contains(slices.Concat(status.Voters, status.Learners), s.id())
@@ -76,7 +76,7 @@ func (s *Store) canServeStale() bool {
 }
 
 // noQuorum counts the voters that this member can reach.
-func (s *Store) noQuorum() *kv.NoQuorumError {
+func (s *KV) noQuorum() *kv.NoQuorumError {
 	voters := s.Member().Status().Voters
 	e := &kv.NoQuorumError{Voters: len(voters)}
 	for _, id := range voters {
@@ -97,7 +97,7 @@ func IsClusterError(err error) bool { return errors.As(err, &clusterError{}) }
 
 // explain marks the error of a write or a read barrier for IsClusterError. If the member has no leader,
 // it adds a kv.NoQuorumError.
-func (s *Store) explain(err error) error {
+func (s *KV) explain(err error) error {
 	if err == nil || IsClusterError(err) {
 		return err
 	}
@@ -113,17 +113,17 @@ func (s *Store) explain(err error) error {
 // linearizable reads, so such an operation must not write, even if the quorum is back.
 func refuseAfterStaleRead(ctx context.Context) error {
 	if cause := kv.StaleReadsOf(ctx).Used(); cause != nil {
-		return fmt.Errorf("%w: %w: %w", wire.ErrNoRoute, kv.ErrNoMajority, cause)
+		return fmt.Errorf("%w: %w: %w", wire.ErrNoRoute, kv.ErrNoQuorum, cause)
 	}
 	return nil
 }
 
 // CheckQuorum returns why this member cannot serve linearizable reads, or nil if it can.
-func (s *Store) CheckQuorum(ctx context.Context) error { return s.readBarrier(ctx, "") }
+func (s *KV) CheckQuorum(ctx context.Context) error { return s.readBarrier(ctx, "") }
 
 // ReadLocal is Read without a read barrier, so the result may be out of date. It also works on a member
 // that has stopped or diverged.
-func (s *Store) ReadLocal(ctx context.Context, key string, offset, size uint64) (kv.Value, error) {
+func (s *KV) ReadLocal(ctx context.Context, key string, offset, size uint64) (kv.Value, error) {
 	if format.IsChunk(key) {
 		return s.readChunk(ctx, key, offset, size)
 	}

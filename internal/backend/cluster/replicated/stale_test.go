@@ -37,7 +37,7 @@ func TestStaleReads(t *testing.T) {
 		require.NoError(t, chunk.read(ctx, s))
 		require.EqualError(t, reads.Used(), "no quorum: 1 of 3 machines is reachable, 2 are needed")
 		require.ErrorContains(t, record.read(t.Context(), s), "no quorum: 1 of 3", "a read without the permission")
-		require.False(t, replica.IsLost(stored{key: format.ChunkKey(format.ContentID{99}, 0)}.read(ctx, s)), "another member may have the chunk")
+		require.False(t, kv.IsLost(stored{key: format.ChunkKey(format.ContentID{99}, 0)}.read(ctx, s)), "another member may have the chunk")
 
 		excluded.Store(true)
 		require.Error(t, record.read(ctx, s), "a member that is leaving")
@@ -45,12 +45,12 @@ func TestStaleReads(t *testing.T) {
 
 		// An operation that has seen stale data must not write when the quorum is back.
 		ms.start(2, dirs[1])
-		write := replica.Write{Data: [][]byte{{1}}, Flags: format.FlagsFile, Timestamp: 6}
+		write := kv.Write{Data: [][]byte{{1}}, Flags: format.FlagsFile, Timestamp: 6}
 		require.Eventually(t, func() bool { return s.Write(t.Context(), 1, "file:new", write) == nil }, time.Minute, 10*time.Millisecond)
-		require.ErrorIs(t, s.Write(ctx, 1, "file:new", write), replica.ErrNoMajority)
-		parts := []replica.Part{{Key: "file:new", Write: &write}}
+		require.ErrorIs(t, s.Write(ctx, 1, "file:new", write), kv.ErrNoQuorum)
+		parts := []kv.Part{{Key: "file:new", Write: &write}}
 		s.Batch(ctx, 1, parts)
-		require.ErrorIs(t, parts[0].Err, replica.ErrNoMajority)
+		require.ErrorIs(t, parts[0].Err, kv.ErrNoQuorum)
 	})
 }
 

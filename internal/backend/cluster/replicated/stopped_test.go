@@ -24,7 +24,7 @@ func TestStoppedMemberReportsNothingAsLost(t *testing.T) {
 		ms.damage(3, broken)
 		ms.stop(2)
 		ms.hung.Store(1) // keeps member 3 from repairing the record
-		conditional := replica.Write{Data: [][]byte{{1}}, Flags: format.FlagsFile, Timestamp: 6, IfSum: new([64]byte)}
+		conditional := kv.Write{Data: [][]byte{{1}}, Flags: format.FlagsFile, Timestamp: 6, IfSum: new([64]byte)}
 		require.Eventually(t, func() bool {
 			_ = ms.store(1).Write(ctx, 1, broken.key, conditional)
 			return stopped.Member().Err() != nil
@@ -35,15 +35,15 @@ func TestStoppedMemberReportsNothingAsLost(t *testing.T) {
 		for i, reader := range ms.readers(3) {
 			errs[fmt.Sprint("reader ", i)] = intact.read(ctx, reader)
 		}
-		parts := []replica.Part{{Key: intact.key, Write: &conditional}, {Key: "file:other"}}
+		parts := []kv.Part{{Key: intact.key, Write: &conditional}, {Key: "file:other"}}
 		stopped.Batch(ctx, 1, parts)
 		errs["batch write"], errs["batch read"] = parts[0].Err, parts[1].Err
 		_, _, errs["peer"] = stopped.Record(ctx, stopped.ID(intact.key))
 		for name, err := range errs {
 			require.Error(t, err, name)
-			require.False(t, replica.IsLost(err), "%s: %v", name, err)
+			require.False(t, kv.IsLost(err), "%s: %v", name, err)
 		}
 		_, _, err := stopped.Record(ctx, stopped.ID(broken.key))
-		require.True(t, replica.IsDamage(err), "a peer must learn that this copy is damaged: %v", err)
+		require.True(t, kv.IsDamage(err), "a peer must learn that this copy is damaged: %v", err)
 	})
 }

@@ -57,9 +57,9 @@ type Config struct {
 	Reachable func(id uint64) bool
 }
 
-// Store is a kv.Store with one group that is replicated to all members of a cluster.
-type Store struct {
-	own           *local.Store // the local replica
+// KV is a kv.Store with one group that is replicated to all members of a cluster.
+type KV struct {
+	own           *local.KV // the local replica
 	group         uint32
 	memberID      atomic.Uint64 // see id
 	records       nodelink.Records
@@ -90,17 +90,17 @@ type Store struct {
 }
 
 var (
-	_ kv.Scanner      = (*Store)(nil)
-	_ kv.Salvager     = (*Store)(nil)
-	_ kv.SelfRepairer = (*Store)(nil)
-	_ kv.LocalStore   = (*Store)(nil)
-	_ kv.LocalWriter  = (*Store)(nil)
+	_ kv.Scanner      = (*KV)(nil)
+	_ kv.Salvager     = (*KV)(nil)
+	_ kv.SelfRepairer = (*KV)(nil)
+	_ kv.LocalStore   = (*KV)(nil)
+	_ kv.LocalWriter  = (*KV)(nil)
 )
 
 // New returns a store for a group of a node, which must have exactly one backend for it. Requests that
 // reach the group through the node wait until Start. Close the store before the node.
-func New(n *node.Node, group uint32, opts local.Options) (*Store, error) {
-	s := &Store{own: local.New(n, group, opts), group: group, ready: make(chan struct{})}
+func New(n *node.Node, group uint32, opts local.Options) (*KV, error) {
+	s := &KV{own: local.New(n, group, opts), group: group, ready: make(chan struct{})}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.chunks.init()
 	var err error
@@ -111,7 +111,7 @@ func New(n *node.Node, group uint32, opts local.Options) (*Store, error) {
 }
 
 // Start starts the Raft member and the background work. Only Close and EraseRecords may be called earlier.
-func (s *Store) Start(cfg Config) error {
+func (s *KV) Start(cfg Config) error {
 	s.memberID.Store(cfg.ID)
 	s.peers, s.log, s.rejoin = cfg.Peers, cfg.Logger, cfg.Rejoin
 	s.recovered = cfg.Recovered
@@ -132,7 +132,7 @@ func (s *Store) Start(cfg Config) error {
 }
 
 // run starts a Raft member on the stored log.
-func (s *Store) run() error {
+func (s *KV) run() error {
 	r, err := consensus.Run(s.config, s.peers)
 	if err == nil {
 		s.member.Store(r)
@@ -142,7 +142,7 @@ func (s *Store) run() error {
 
 // supervise restarts the Raft member after a storage failure, such as a full disk. A member stops in that
 // case because it may neither skip an entry nor refuse it. A member that has diverged stays stopped.
-func (s *Store) supervise() {
+func (s *KV) supervise() {
 	for {
 		select {
 		case <-s.Member().Done():
@@ -162,7 +162,7 @@ func (s *Store) supervise() {
 				continue
 			}
 			var damaged *consensus.RecordError
-			if errors.As(err, &damaged) && s.noteRead(wire.ID(damaged.Key), err) && s.repairOrKeep(s.ctx, wire.ID(damaged.Key)) == nil {
+			if errors.As(err, &damaged) && s.recordRead(wire.ID(damaged.Key), err) && s.repairOrKeep(s.ctx, wire.ID(damaged.Key)) == nil {
 				continue
 			}
 			s.log.Error("storage failed; this machine stays out of the cluster until it works again", "error", err)
@@ -179,7 +179,7 @@ func (s *Store) supervise() {
 const restartDelay = 5 * time.Second
 
 // Close stops the member. The node keeps running, but the group accepts no more changes.
-func (s *Store) Close() {
+func (s *KV) Close() {
 	s.cancel()
 	s.chunks.close()
 	if m := s.Member(); m != nil {
@@ -188,35 +188,35 @@ func (s *Store) Close() {
 }
 
 // Member returns the current Raft member. It is replaced after each restart.
-func (s *Store) Member() *consensus.Runner { return s.member.Load() }
+func (s *KV) Member() *consensus.Runner { return s.member.Load() }
 
 // Trace sets the tracer for all calls. It must be called before the store is used.
-func (s *Store) Trace(t kv.Tracer) { s.own.Trace(t) }
+func (s *KV) Trace(t kv.Tracer) { s.own.Trace(t) }
 
 // Stats returns the request counters of the group.
-func (s *Store) Stats() elliptics.RequestStats { return s.own.Stats() }
+func (s *KV) Stats() elliptics.RequestStats { return s.own.Stats() }
 
 // Full returns the group if this member has no space for writes.
-func (s *Store) Full() []uint32 { return s.own.Full() }
+func (s *KV) Full() []uint32 { return s.own.Full() }
 
 // ReadOnly returns the group if this member's disk refuses writes, as after an I/O error.
-func (s *Store) ReadOnly() []uint32 { return s.own.ReadOnly() }
+func (s *KV) ReadOnly() []uint32 { return s.own.ReadOnly() }
 
 // LastRefusal returns when a write last failed for lack of space, or the zero time.
-func (s *Store) LastRefusal() time.Time { return s.own.LastRefusal() }
+func (s *KV) LastRefusal() time.Time { return s.own.LastRefusal() }
 
 // RetryRefused tests whether a full or read-only disk accepts writes again.
-func (s *Store) RetryRefused(ctx context.Context) { s.own.RetryRefused(ctx) }
+func (s *KV) RetryRefused(ctx context.Context) { s.own.RetryRefused(ctx) }
 
 // Groups implements kv.Store.
-func (s *Store) Groups() []uint32 { return []uint32{s.group} }
+func (s *KV) Groups() []uint32 { return []uint32{s.group} }
 
 // ID implements kv.Scanner.
-func (s *Store) ID(key string) wire.ID { return s.own.ID(key) }
+func (s *KV) ID(key string) wire.ID { return s.own.ID(key) }
 
-func (s *Store) isOnlyVoter() bool { return slices.Equal(s.Member().Status().Voters, []uint64{s.id()}) }
+func (s *KV) isOnlyVoter() bool { return slices.Equal(s.Member().Status().Voters, []uint64{s.id()}) }
 
-func (s *Store) Read(ctx context.Context, group uint32, key string, offset, size uint64) (v kv.Value, err error) {
+func (s *KV) Read(ctx context.Context, group uint32, key string, offset, size uint64) (v kv.Value, err error) {
 	if format.IsChunk(key) {
 		return s.readChunk(ctx, key, offset, size)
 	}
@@ -226,16 +226,16 @@ func (s *Store) Read(ctx context.Context, group uint32, key string, offset, size
 	return s.readRepaired(ctx, s.ID(key), func() (kv.Value, error) { return s.own.Read(ctx, group, key, offset, size) })
 }
 
-// ReadLeft implements kv.Salvager.
-func (s *Store) ReadLeft(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
+// Salvage implements kv.Salvager.
+func (s *KV) Salvage(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
 	if err := s.readBarrier(ctx, key); err != nil {
 		return kv.Value{}, err
 	}
-	return s.own.ReadLeft(ctx, group, key, offset, size)
+	return s.own.Salvage(ctx, group, key, offset, size)
 }
 
 // ReadID implements kv.Scanner.
-func (s *Store) ReadID(ctx context.Context, group uint32, id wire.ID, offset, size uint64) (kv.Value, error) {
+func (s *KV) ReadID(ctx context.Context, group uint32, id wire.ID, offset, size uint64) (kv.Value, error) {
 	if err := s.readBarrier(ctx, ""); err != nil {
 		return kv.Value{}, err
 	}
@@ -243,7 +243,7 @@ func (s *Store) ReadID(ctx context.Context, group uint32, id wire.ID, offset, si
 }
 
 // OpenLocal implements kv.LocalStore.
-func (s *Store) OpenLocal(ctx context.Context, group uint32, key string, size int) (io.ReaderAt, error) {
+func (s *KV) OpenLocal(ctx context.Context, group uint32, key string, size int) (io.ReaderAt, error) {
 	if !format.IsChunk(key) {
 		return nil, kv.ErrNotLocal
 	}
@@ -251,7 +251,7 @@ func (s *Store) OpenLocal(ctx context.Context, group uint32, key string, size in
 }
 
 // Scan implements kv.Scanner.
-func (s *Store) Scan(ctx context.Context, group uint32, first, last wire.ID, f func(kv.Found) error) error {
+func (s *KV) Scan(ctx context.Context, group uint32, first, last wire.ID, f func(kv.RecordInfo) error) error {
 	if err := s.readBarrier(ctx, ""); err != nil {
 		return err
 	}
@@ -259,7 +259,7 @@ func (s *Store) Scan(ctx context.Context, group uint32, first, last wire.ID, f f
 }
 
 // WriteLocal implements kv.LocalWriter for chunks. It returns when a quorum has stored the chunk.
-func (s *Store) WriteLocal(ctx context.Context, _ uint32, key string, w kv.Write, done func()) (wait func(context.Context) error, err error) {
+func (s *KV) WriteLocal(ctx context.Context, _ uint32, key string, w kv.Write, done func()) (wait func(context.Context) error, err error) {
 	if !format.IsChunk(key) {
 		return nil, kv.ErrNotLocal
 	}
@@ -272,7 +272,7 @@ func (s *Store) WriteLocal(ctx context.Context, _ uint32, key string, w kv.Write
 	})
 }
 
-func (s *Store) Write(ctx context.Context, group uint32, key string, w kv.Write) error {
+func (s *KV) Write(ctx context.Context, group uint32, key string, w kv.Write) error {
 	if format.IsChunk(key) {
 		w.Data = [][]byte{slices.Concat(w.Data...)} // A hung disk may still read the data after Write has returned.
 		_, err := s.WriteLocal(ctx, group, key, w, func() {})
@@ -291,7 +291,7 @@ func (s *Store) Write(ctx context.Context, group uint32, key string, w kv.Write)
 	})
 }
 
-func (s *Store) Remove(ctx context.Context, _ uint32, key string) error {
+func (s *KV) Remove(ctx context.Context, _ uint32, key string) error {
 	return s.own.Do(ctx, "remove", key, func(ctx context.Context) error {
 		return s.remove(ctx, s.ID(key), format.IsChunk(key))
 	})
@@ -299,7 +299,7 @@ func (s *Store) Remove(ctx context.Context, _ uint32, key string) error {
 
 // remove replaces a record or a chunk with a tombstone. The tombstone's time and kind determine when it is
 // erased.
-func (s *Store) remove(ctx context.Context, id wire.ID, isChunk bool) error {
+func (s *KV) remove(ctx context.Context, id wire.ID, isChunk bool) error {
 	c := consensus.Change{Key: consensus.Key(id), Remove: true, Timestamp: uint64(time.Now().UnixNano())}
 	if isChunk {
 		c.Flags = format.FlagsChunk
@@ -308,7 +308,7 @@ func (s *Store) remove(ctx context.Context, id wire.ID, isChunk bool) error {
 }
 
 // ForgetID implements kv.Scanner.
-func (s *Store) ForgetID(ctx context.Context, _ uint32, id wire.ID, ts format.Timestamp) error {
+func (s *KV) ForgetID(ctx context.Context, _ uint32, id wire.ID, ts format.Timestamp) error {
 	return s.own.Do(ctx, "forget", "", func(ctx context.Context) error {
 		return s.change(ctx, consensus.Change{Key: consensus.Key(id), Timestamp: uint64(ts), Flags: format.FlagsMoved, IfNotNewer: true})
 	})
@@ -316,11 +316,11 @@ func (s *Store) ForgetID(ctx context.Context, _ uint32, id wire.ID, ts format.Ti
 
 // Refuse makes this member refuse the writes of its clients, with a reason. A nil reason accepts them
 // again.
-func (s *Store) Refuse(why error) { s.refuses.Store(&why) }
+func (s *KV) Refuse(why error) { s.refuses.Store(&why) }
 
 // checkWritable returns an error if writes are refused, or if the disk is full and ctx may not use the
 // reserve.
-func (s *Store) checkWritable(ctx context.Context, size int) error {
+func (s *KV) checkWritable(ctx context.Context, size int) error {
 	if err := s.refusal(); err != nil {
 		return err
 	}
@@ -330,7 +330,7 @@ func (s *Store) checkWritable(ctx context.Context, size int) error {
 	return nil
 }
 
-func (s *Store) refusal() error {
+func (s *KV) refusal() error {
 	if why := s.refuses.Load(); why != nil && *why != nil {
 		return fmt.Errorf("%w: %w", wire.ErrReadOnly, *why)
 	}
@@ -338,7 +338,7 @@ func (s *Store) refusal() error {
 }
 
 // change proposes a change, and returns when it is committed and applied on this member.
-func (s *Store) change(ctx context.Context, c consensus.Change) error {
+func (s *KV) change(ctx context.Context, c consensus.Change) error {
 	if err := cmp.Or(s.checkAvailable(), refuseAfterStaleRead(ctx)); err != nil {
 		return err
 	}

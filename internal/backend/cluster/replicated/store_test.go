@@ -51,8 +51,8 @@ type machines struct {
 type machine struct {
 	dir     string
 	node    *node.Node
-	store   *replicated.Store
-	outside *groups.Store // as tools connect to it
+	store   *replicated.KV
+	outside *groups.KV // as tools connect to it
 	client  *elliptics.Client
 }
 
@@ -123,7 +123,7 @@ func (ms *machines) stop(id uint64) string {
 	return m.dir
 }
 
-func (ms *machines) store(id uint64) *replicated.Store {
+func (ms *machines) store(id uint64) *replicated.KV {
 	ms.mu.Lock()
 	defer ms.mu.Unlock()
 	if m := ms.all[id]; m != nil {
@@ -214,7 +214,7 @@ func TestOneOrderOnAllMachines(t *testing.T) {
 	for _, id := range ms.ids() {
 		stores = append(stores, ms.all[id].store, ms.all[id].outside)
 	}
-	kvtest.OneOrder(t, 40, func(int) bool { return false }, stores...)
+	kvtest.CheckLinearizable(t, 40, func(int) bool { return false }, stores...)
 }
 
 // A client's note of the nodes that it knows is about one member. On another one, it would name a node that
@@ -251,7 +251,7 @@ func TestMachineReturns(t *testing.T) {
 		write := func(id uint64, i int) {
 			key, w := chunk(i)
 			require.NoError(t, ms.store(id).Write(ctx, 1, key, w))
-			require.NoError(t, ms.store(id).Write(ctx, 1, fmt.Sprint("file:", i), replica.Write{Data: w.Data, Timestamp: 5, Flags: format.FlagsFile}))
+			require.NoError(t, ms.store(id).Write(ctx, 1, fmt.Sprint("file:", i), kv.Write{Data: w.Data, Timestamp: 5, Flags: format.FlagsFile}))
 		}
 		const chunks = 40
 		for i := range chunks {
@@ -295,7 +295,7 @@ type current struct {
 func (c current) Groups() []uint32 { return []uint32{1} }
 
 func (c current) Read(ctx context.Context, group uint32, key string, offset, size uint64) (v kv.Value, err error) {
-	err = kvtest.ErrAway
+	err = kvtest.ErrUnavailable
 	if s := c.ms.store(c.id); s != nil {
 		v, err = s.Read(ctx, group, key, offset, size)
 	}
@@ -306,14 +306,14 @@ func (c current) Write(ctx context.Context, group uint32, key string, w kv.Write
 	if s := c.ms.store(c.id); s != nil {
 		return s.Write(ctx, group, key, w)
 	}
-	return kvtest.ErrAway
+	return kvtest.ErrUnavailable
 }
 
 func (c current) Remove(ctx context.Context, group uint32, key string) error {
 	if s := c.ms.store(c.id); s != nil {
 		return s.Remove(ctx, group, key)
 	}
-	return kvtest.ErrAway
+	return kvtest.ErrUnavailable
 }
 
 // One member after the other stops and starts, also the leader.
@@ -333,7 +333,7 @@ func TestOneOrderWhileMachinesRestart(t *testing.T) {
 			ms.start(id, ms.stop(id))
 		}
 	})
-	kvtest.OneOrder(t, 200, func(int) bool { return true }, current{ms, 1}, current{ms, 2}, current{ms, 3})
+	kvtest.CheckLinearizable(t, 200, func(int) bool { return true }, current{ms, 1}, current{ms, 2}, current{ms, 3})
 	close(over)
 	restarts.Wait()
 	require.NoError(t, ms.store(1).Write(t.Context(), 1, "file:end", kv.Write{Data: [][]byte{{1}}}))
@@ -392,7 +392,7 @@ func TestMachineWithoutSpace(t *testing.T) {
 		disks := fullDisks(t)
 		ms := newMachines(t, 3)
 		write := func(id uint64, i int) error {
-			return ms.store(id).Write(t.Context(), 1, fmt.Sprint("file:", i), replica.Write{Data: [][]byte{[]byte(fmt.Sprint(i))}, Flags: format.FlagsFile})
+			return ms.store(id).Write(t.Context(), 1, fmt.Sprint("file:", i), kv.Write{Data: [][]byte{[]byte(fmt.Sprint(i))}, Flags: format.FlagsFile})
 		}
 		require.NoError(t, write(3, 0))
 		disk := disks[ms.all[3].node]
@@ -449,14 +449,14 @@ func TestConditionOnADamagedRecord(t *testing.T) {
 		ms := newMachines(t, 3)
 		ctx := t.Context()
 		old := []byte("old")
-		require.NoError(t, ms.store(1).Write(ctx, 1, "file:x", replica.Write{Data: [][]byte{old}}))
+		require.NoError(t, ms.store(1).Write(ctx, 1, "file:x", kv.Write{Data: [][]byte{old}}))
 		require.NoError(t, ms.store(3).Member().ReadBarrier(ctx))
 		disk := disks[ms.all[3].node]
 		disk.mu.Lock()
 		disk.ids[ms.store(3).ID("file:x")] = true
 		disk.mu.Unlock()
 		sum := sha512.Sum512(old)
-		require.NoError(t, ms.store(1).Write(ctx, 1, "file:x", replica.Write{Data: [][]byte{[]byte("new")}, IfSum: &sum}))
+		require.NoError(t, ms.store(1).Write(ctx, 1, "file:x", kv.Write{Data: [][]byte{[]byte("new")}, IfSum: &sum}))
 		require.Eventually(t, func() bool {
 			v, err := ms.store(3).Read(ctx, 1, "file:x", 0, 0)
 			return err == nil && string(v.Data) == "new"
@@ -487,7 +487,7 @@ func TestRemovedContentDoesNotReturn(t *testing.T) {
 			require.NoError(t, ms.store(1).Remove(ctx, 1, key))
 		}
 		for i := range 200 {
-			require.NoError(t, ms.store(2).Write(ctx, 1, fmt.Sprint("file:", i), replica.Write{Data: [][]byte{{1}}}))
+			require.NoError(t, ms.store(2).Write(ctx, 1, fmt.Sprint("file:", i), kv.Write{Data: [][]byte{{1}}}))
 		}
 		for _, id := range ms.ids() {
 			require.NoError(t, ms.store(id).SweepAll(ctx))

@@ -21,7 +21,7 @@ const (
 )
 
 // sweep periodically erases expired tombstones.
-func (s *Store) sweep() {
+func (s *KV) sweep() {
 	for sleep(s.ctx, sweepInterval); s.ctx.Err() == nil; sleep(s.ctx, sweepInterval) {
 		if err := s.sweepOnce(s.ctx, recordTombstoneLifetime, chunkTombstoneLifetime); err != nil && s.ctx.Err() == nil {
 			s.log.Warn("cannot erase tombstones; will try again", "error", err)
@@ -30,7 +30,7 @@ func (s *Store) sweep() {
 }
 
 // sweepOnce erases the tombstones of records and of chunks that are older than the given lifetimes.
-func (s *Store) sweepOnce(ctx context.Context, records, chunks time.Duration) error {
+func (s *KV) sweepOnce(ctx context.Context, records, chunks time.Duration) error {
 	for from, more := (wire.ID{}), true; more; {
 		var old []consensus.Key
 		n := 0

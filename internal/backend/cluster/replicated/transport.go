@@ -187,8 +187,8 @@ func readAll(r io.Reader, length int64) ([]byte, error) {
 
 // Handle adds the handlers that a Transport calls. The function whenReady must keep requests from them
 // until the store has started.
-func Handle(mux *http.ServeMux, store *Store, whenReady func(http.HandlerFunc) http.HandlerFunc) {
-	handle := func(pattern string, f func(s *Store, id wire.ID, w http.ResponseWriter, r *http.Request) error) {
+func Handle(mux *http.ServeMux, store *KV, whenReady func(http.HandlerFunc) http.HandlerFunc) {
+	handle := func(pattern string, f func(s *KV, id wire.ID, w http.ResponseWriter, r *http.Request) error) {
 		mux.HandleFunc(pattern, whenReady(func(w http.ResponseWriter, r *http.Request) {
 			var id wire.ID
 			if s := r.PathValue("id"); len(s) != hex.EncodedLen(len(id)) && s != "" {
@@ -210,7 +210,7 @@ func Handle(mux *http.ServeMux, store *Store, whenReady func(http.HandlerFunc) h
 			}
 		}))
 	}
-	handle("GET "+chunkPath+"{id}", func(s *Store, id wire.ID, w http.ResponseWriter, r *http.Request) error {
+	handle("GET "+chunkPath+"{id}", func(s *KV, id wire.ID, w http.ResponseWriter, r *http.Request) error {
 		content, err := s.LocalChunk(r.Context(), id)
 		if err != nil {
 			return err
@@ -220,7 +220,7 @@ func Handle(mux *http.ServeMux, store *Store, whenReady func(http.HandlerFunc) h
 		_, _ = w.Write(content.Data) // The peer notices a truncated response.
 		return nil
 	})
-	handle("POST "+chunkPath+"{id}/{attributes}", func(s *Store, id wire.ID, _ http.ResponseWriter, r *http.Request) error {
+	handle("POST "+chunkPath+"{id}/{attributes}", func(s *KV, id wire.ID, _ http.ResponseWriter, r *http.Request) error {
 		content, err := parseAttributes(r.PathValue("attributes"))
 		if err != nil {
 			return err
@@ -236,7 +236,7 @@ func Handle(mux *http.ServeMux, store *Store, whenReady func(http.HandlerFunc) h
 		defer Free(content.Data) // StoreChunk does not keep the data.
 		return s.StoreChunk(r.Context(), id, content)
 	})
-	handle("GET "+recordPath+"{id}", func(s *Store, id wire.ID, w http.ResponseWriter, r *http.Request) error {
+	handle("GET "+recordPath+"{id}", func(s *KV, id wire.ID, w http.ResponseWriter, r *http.Request) error {
 		rec, index, err := s.Record(r.Context(), id)
 		if err == nil {
 			w.Header().Set("Content-Type", "application/json")
@@ -244,7 +244,7 @@ func Handle(mux *http.ServeMux, store *Store, whenReady func(http.HandlerFunc) h
 		}
 		return err
 	})
-	handle("GET "+listPath+"{id}", func(s *Store, first wire.ID, w http.ResponseWriter, r *http.Request) error {
+	handle("GET "+listPath+"{id}", func(s *KV, first wire.ID, w http.ResponseWriter, r *http.Request) error {
 		ids, complete, err := s.List(r.Context(), first)
 		if err != nil {
 			return err
@@ -260,11 +260,11 @@ func Handle(mux *http.ServeMux, store *Store, whenReady func(http.HandlerFunc) h
 		_, _ = w.Write(b)
 		return nil
 	})
-	handle("POST "+missedPath, func(s *Store, _ wire.ID, _ http.ResponseWriter, _ *http.Request) error {
+	handle("POST "+missedPath, func(s *KV, _ wire.ID, _ http.ResponseWriter, _ *http.Request) error {
 		s.Backfill()
 		return nil
 	})
-	handle("GET "+digestPath+"{id}", func(s *Store, first wire.ID, w http.ResponseWriter, r *http.Request) error {
+	handle("GET "+digestPath+"{id}", func(s *KV, first wire.ID, w http.ResponseWriter, r *http.Request) error {
 		d, err := s.Digest(r.Context(), first)
 		if err != nil {
 			return err
@@ -273,7 +273,7 @@ func Handle(mux *http.ServeMux, store *Store, whenReady func(http.HandlerFunc) h
 		_, _ = w.Write(b) // The peer refuses a truncated digest.
 		return err
 	})
-	handle("POST "+checkRangePath+"{id}", func(s *Store, first wire.ID, _ http.ResponseWriter, r *http.Request) error {
+	handle("POST "+checkRangePath+"{id}", func(s *KV, first wire.ID, _ http.ResponseWriter, r *http.Request) error {
 		return s.CheckRange(r.Context(), first)
 	})
 }

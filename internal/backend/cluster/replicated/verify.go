@@ -19,7 +19,7 @@ const defaultVerifyInterval = 40 * time.Second
 
 // verify checks the slices in turn until the store is closed. The clock chooses the first, so no
 // state is stored. Slices that were due while the member was off wait for the next pass.
-func (s *Store) verify(interval time.Duration) {
+func (s *KV) verify(interval time.Duration) {
 	ticks := time.NewTicker(interval)
 	defer ticks.Stop()
 	for slice := uint16(time.Now().UnixNano() / int64(interval)); ; slice++ {
@@ -45,13 +45,13 @@ func boundsOf(slice uint16) (first, last wire.ID) {
 
 // verifyRange reads the records and chunks in a range of IDs, and replaces unreadable ones with the copy of
 // another member. It logs those that it cannot replace.
-func (s *Store) verifyRange(ctx context.Context, first, last wire.ID) error {
+func (s *KV) verifyRange(ctx context.Context, first, last wire.ID) error {
 	var damaged []wire.ID
 	err := s.records.Scan(ctx, first, last, func(id wire.ID, r nodelink.State, data func() ([]byte, error)) bool {
 		if !r.Exists || r.UserFlags == format.FlagsRoutes || consensus.IsReserved((*consensus.Key)(&id)) {
 			return true // no other member has it
 		}
-		if _, err := data(); s.noteRead(id, err) {
+		if _, err := data(); s.recordRead(id, err) {
 			damaged = append(damaged, id)
 		}
 		return true

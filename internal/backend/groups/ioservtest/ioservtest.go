@@ -35,8 +35,8 @@ type server struct {
 	ended chan struct{} // closed when it has ended
 }
 
-// patience bounds the start and the stop of a server.
-const patience = 30 * time.Second
+// timeout bounds the start and the stop of a server.
+const timeout = 30 * time.Second
 
 // Start runs one server for each group, and stops all of them at the end of the
 // test. Those of one group have equal shares of its keys. Without a program the
@@ -116,7 +116,7 @@ func (c *Cluster) Stop(i int) {
 	_ = s.cmd.Process.Signal(syscall.SIGTERM) // it may have ended
 	select {
 	case <-s.ended:
-	case <-time.After(patience):
+	case <-time.After(timeout):
 		_ = s.cmd.Process.Kill()
 		<-s.ended
 		c.t.Errorf("ioservtest: server %d does not stop", i)
@@ -150,7 +150,7 @@ func (c *Cluster) Restart(i int) {
 		defer close(s.ended)
 		_ = cmd.Wait()
 	}()
-	for end := time.Now().Add(patience); ; time.Sleep(10 * time.Millisecond) {
+	for end := time.Now().Add(timeout); ; time.Sleep(10 * time.Millisecond) {
 		conn, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", s.port))
 		if err == nil {
 			conn.Close()

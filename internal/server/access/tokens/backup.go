@@ -21,7 +21,7 @@ func (s *Store) Save(ctx context.Context, f func(stored []byte) error) error {
 		if err != nil {
 			return err
 		}
-		if !alive(rec) {
+		if !committed(rec) {
 			continue
 		}
 		if err := f(rec.Inline); err != nil {
@@ -51,7 +51,7 @@ func (s *Store) Restore(ctx context.Context, stored []byte) (restored bool, err 
 		return false, err
 	}
 	entry := format.Add(id, s.records.Now())
-	entry.Note = []byte(t.For.Name)
+	entry.Value = []byte(t.For.Name)
 	if !t.Expires.IsZero() {
 		entry.Size = uint64(t.Expires.Unix())
 	}

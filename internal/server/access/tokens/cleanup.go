@@ -59,7 +59,7 @@ func (s *Store) removeExpired(ctx context.Context) error {
 	}
 	now := s.opt.Now()
 	for e := range list.All() {
-		s.revokeIfOwnerRemoved(ctx, e.Name, string(e.Note), e.Timestamp.Time())
+		s.revokeIfOwnerRemoved(ctx, e.Name, string(e.Value), e.Timestamp.Time())
 		end := time.Unix(int64(e.Size), 0)
 		if e.Size > 0 && now.Sub(end) < expiredRetention || now.Sub(e.Timestamp.Time()) < cleanupInterval {
 			continue

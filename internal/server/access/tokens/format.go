@@ -62,8 +62,8 @@ type storedSignIn struct {
 // errUnreadable is returned for a record with unexpected content.
 var errUnreadable = errors.New("a stored token cannot be used")
 
-// alive reports whether a record exists and is not a tombstone.
-func alive(rec *format.Record) bool { return rec != nil && rec.State == format.StateFile }
+// committed reports whether a record exists and is not a tombstone.
+func committed(rec *format.Record) bool { return rec != nil && rec.State == format.StateFile }
 
 // known is a stored token.
 type known struct {

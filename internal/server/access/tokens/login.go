@@ -148,7 +148,7 @@ func (s *Store) recordUse(c *cachedToken, now time.Time) {
 // read reads a token; nil if there is none.
 func (s *Store) read(ctx context.Context, id string) (*known, error) {
 	rec, err := s.records.Read(ctx, tokenPrefix+id)
-	if err != nil || !alive(rec) {
+	if err != nil || !committed(rec) {
 		return nil, err
 	}
 	t, err := parseToken(id, rec)

@@ -48,7 +48,7 @@ func (s *Store) SignedIn(ctx context.Context, who access.Identity) error {
 // lastSignIn returns the last sign-in with a name; nil if there is none.
 func (s *Store) lastSignIn(ctx context.Context, name string) (*storedSignIn, error) {
 	rec, err := s.records.Read(ctx, signInPrefix+name)
-	if err != nil || !alive(rec) {
+	if err != nil || !committed(rec) {
 		return nil, err
 	}
 	last, err := parseSignIn(name, rec)
@@ -95,7 +95,7 @@ func (s *Store) limitPersonal(ctx context.Context, name string) error {
 	}
 	left := maxPersonal
 	for e := range list.ByAge() {
-		if e.Dropped() || string(e.Note) != name {
+		if e.Dropped() || string(e.Value) != name {
 			continue
 		}
 		if left--; left >= 0 {

@@ -75,7 +75,7 @@ func (s *Store) SignedOut(ctx context.Context, session access.Session) (bool, er
 }
 
 func parseSignOuts(user string, rec *format.Record) (o storedSignOuts, err error) {
-	if alive(rec) {
+	if committed(rec) {
 		err = json.Unmarshal(rec.Inline, &o)
 	}
 	if err != nil || o.Version > version {

@@ -81,14 +81,14 @@ type Options struct {
 // storage.
 type Store struct {
 	opt     Options
-	records *store.Store
+	records *store.Records
 	cache   cache
 	reading singleflight.Group // by id
 	cleanup cleanup
 }
 
 // New returns a Store on records.
-func New(records *store.Store, opt Options) *Store {
+func New(records *store.Records, opt Options) *Store {
 	if opt.Check == nil {
 		opt.Check = func(context.Context, access.Identity) error { return nil }
 	}
@@ -106,7 +106,7 @@ func New(records *store.Store, opt Options) *Store {
 
 // maxName limits the owner's name, in bytes: it must fit into the note of a list
 // entry.
-const maxName = format.MaxNote
+const maxName = format.MaxEntryValue
 
 // maxLabel limits Token.Name, in bytes.
 const maxLabel = 100
@@ -168,7 +168,7 @@ func (s *Store) Create(ctx context.Context, t Token) (Token, string, error) {
 	defer cancel()
 	// The list comes first, so that it never lacks a token.
 	entry := format.Add(id, s.records.Now())
-	entry.Note = []byte(t.For.Name)
+	entry.Value = []byte(t.For.Name)
 	if !t.Expires.IsZero() {
 		entry.Size = uint64(t.Expires.Unix())
 	}
@@ -275,7 +275,7 @@ func (s *Store) remove(ctx context.Context, id string) (removed *Token, err erro
 	name := tokenPrefix + id
 	err = s.records.Retry(ctx, "revoke", name, func(format.Timestamp) error {
 		rec, err := s.records.Read(ctx, name)
-		if err != nil || !alive(rec) {
+		if err != nil || !committed(rec) {
 			return err
 		}
 		ts := s.records.Now() // newer than what was read

@@ -143,12 +143,12 @@ func (s *Mem) Remove(ctx context.Context, group uint32, key string) error {
 func (s *Mem) ID(key string) wire.ID { return wire.HashID("", key) }
 
 // Scan implements kv.Scanner.
-func (s *Mem) Scan(ctx context.Context, group uint32, first, last wire.ID, f func(kv.Found) error) error {
-	var found []kv.Found
+func (s *Mem) Scan(ctx context.Context, group uint32, first, last wire.ID, f func(kv.RecordInfo) error) error {
+	var found []kv.RecordInfo
 	err := s.do(ctx, group, "scan", "", func(m Values) error {
 		for key, v := range m {
 			if id := s.ID(key); first.Compare(id) <= 0 && id.Compare(last) <= 0 {
-				found = append(found, kv.Found{ID: id, Timestamp: v.Timestamp, Flags: v.Flags, Size: uint64(len(v.Data))})
+				found = append(found, kv.RecordInfo{ID: id, Timestamp: v.Timestamp, Flags: v.Flags, Size: uint64(len(v.Data))})
 			}
 		}
 		return nil

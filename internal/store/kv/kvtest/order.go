@@ -87,13 +87,13 @@ func execute(ctx context.Context, s kv.Store, op operation) (string, error) {
 	return "", err
 }
 
-// ErrAway is returned by a store that does nothing now.
-var ErrAway = errors.New("is away")
+// ErrUnavailable is returned by a store that does nothing now.
+var ErrUnavailable = errors.New("is away")
 
-// OneOrder has users of the same records, some at each of the stores, read and change them, and
+// CheckLinearizable has users of the same records, some at each of the stores, read and change them, and
 // requires that they see one order of all changes. After an error, mayFail says whether the store
 // was allowed to fail; then nobody knows whether the change was made.
-func OneOrder(t *testing.T, each int, mayFail func(store int) bool, stores ...kv.Store) {
+func CheckLinearizable(t *testing.T, each int, mayFail func(store int) bool, stores ...kv.Store) {
 	t.Helper()
 	var mu sync.Mutex
 	var history []porcupine.Operation
@@ -119,7 +119,7 @@ func OneOrder(t *testing.T, each int, mayFail func(store int) bool, stores ...kv
 				call := time.Since(began)
 				out, err := execute(t.Context(), stores[at], op)
 				end := int64(time.Since(began))
-				if errors.Is(err, ErrAway) {
+				if errors.Is(err, ErrUnavailable) {
 					time.Sleep(10 * time.Millisecond)
 					continue
 				}

@@ -23,7 +23,7 @@ import (
 // testing/synctest: a step begins when every goroutine waits, and time passes
 // only when the scheduler lets it.
 //
-// The test is the scheduler: again and again it calls Settle, and then either
+// The test is the scheduler: again and again it calls RunUntilBlocked, and then either
 // Step, if that reports true, or Wait, or begins something, or kills a registry
 // (Kill), or disturbs a group (Disturb), or sleeps.
 type Sim struct {
@@ -105,8 +105,8 @@ func NewSim(seed uint64, groups int, f Faults) *Sim {
 	return s
 }
 
-// Note adds to the trace and to Hash.
-func (s *Sim) Note(format string, args ...any) {
+// Logf adds to the trace and to Hash.
+func (s *Sim) Logf(format string, args ...any) {
 	s.noting.Lock()
 	defer s.noting.Unlock()
 	h := fnv.New64a()
@@ -129,9 +129,9 @@ func (s *Sim) Signal() {
 	}
 }
 
-// Settle waits until every goroutine waits. It reports whether
+// RunUntilBlocked waits until every goroutine waits. It reports whether
 // requests wait for a decision.
-func (s *Sim) Settle() bool {
+func (s *Sim) RunUntilBlocked() bool {
 	synctest.Wait()
 	for s.giveTurn() {
 		synctest.Wait()
@@ -219,7 +219,7 @@ func (s *Sim) Step() {
 			s.late = append(s.late, r)
 		}
 	}
-	s.Note("%d: %s %s%s in %d: %s", r.who, r.op, r.key, r.detail, g.ID, what)
+	s.Logf("%d: %s %s%s in %d: %s", r.who, r.op, r.key, r.detail, g.ID, what)
 	if len(s.late) > 0 && s.Chance(0.1) {
 		s.runLate(s.Rand.IntN(len(s.late)))
 	}
@@ -251,7 +251,7 @@ func (s *Sim) runLate(i int) {
 	s.late = slices.Delete(s.late, i, i+1)
 	if g := s.Groups[r.group]; !g.Down && !r.read {
 		err := r.run(g.Values)
-		s.Note("%d: %s %s in %d, late: %v", r.who, r.op, r.key, g.ID, err)
+		s.Logf("%d: %s %s in %d, late: %v", r.who, r.op, r.key, g.ID, err)
 	}
 }
 
@@ -291,10 +291,10 @@ func (s *Sim) Disturb() {
 	switch {
 	case g.Down:
 		g.Down = false
-		s.Note("group %d is back", g.ID)
+		s.Logf("group %d is back", g.ID)
 	case down < (len(s.Groups)-1)/2 || s.Chance(0.1):
 		g.Down = true
-		s.Note("group %d is down", g.ID)
+		s.Logf("group %d is down", g.ID)
 	}
 }
 
@@ -308,9 +308,9 @@ func (s *Sim) spoil(g *Group) {
 	switch s.Rand.IntN(5) {
 	case 0, 1:
 		g.Down = !g.Down
-		s.Note("group %d down: %v", g.ID, g.Down)
+		s.Logf("group %d down: %v", g.ID, g.Down)
 	case 2:
-		s.Note("group %d loses keys", g.ID)
+		s.Logf("group %d loses keys", g.ID)
 		for _, k := range keys {
 			if s.Chance(0.5) {
 				delete(g.Values, k)
@@ -318,7 +318,7 @@ func (s *Sim) spoil(g *Group) {
 		}
 	case 3:
 		if g.old != nil {
-			s.Note("group %d falls back", g.ID)
+			s.Logf("group %d falls back", g.ID)
 			g.Values, g.old = g.old, nil
 			s.FellBack = true
 			return
@@ -338,7 +338,7 @@ func (s *Sim) spoil(g *Group) {
 			v.Data[s.Rand.IntN(len(v.Data))] ^= 1 << s.Rand.IntN(8)
 		}
 		g.Values[k] = v
-		s.Note("group %d rots at %s", g.ID, k)
+		s.Logf("group %d rots at %s", g.ID, k)
 	}
 }
 
@@ -393,7 +393,7 @@ func (s *Sim) Kill(c *Client) {
 	if c.dead {
 		return
 	}
-	s.Note("registry %d is killed", c.ID)
+	s.Logf("registry %d is killed", c.ID)
 	s.mu.Lock()
 	c.dead = true
 	var rest []*request
@@ -427,7 +427,7 @@ func (c *Client) sender(ctx context.Context) int {
 	return c.ID
 }
 
-// WaitTurn implements kv.Sequencer. Turns are given by Settle.
+// WaitTurn implements kv.Sequencer. Turns are given by RunUntilBlocked.
 func (c *Client) WaitTurn(ctx context.Context) {
 	s, who := c.sim, c.sender(ctx)
 	s.mu.Lock()
