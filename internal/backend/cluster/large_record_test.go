@@ -22,10 +22,13 @@ func TestRecordLargerThan64MiB(t *testing.T) {
 		s.restart(added, s.names...)
 		s.requireComplete(s.names...)
 		for _, name := range s.names {
-			v, err := s.disk(name).Read(t.Context(), 1, "dir:large", 0, 0)
-			require.NoError(t, err)
-			require.True(t, bytes.Equal(list, v.Data), name)
-			v.Release()
+			const window = 1 << 20
+			for at := uint64(0); at < uint64(len(list)); at += window {
+				v, err := s.disk(name).Read(t.Context(), 1, "dir:large", at, window)
+				require.NoError(t, err, name)
+				require.True(t, bytes.Equal(list[at:at+window], v.Data), name)
+				v.Release()
+			}
 		}
 	})
 }
