@@ -174,6 +174,9 @@ func (m *Member) step(msg *pb.Message) error {
 		if !m.knowsCommitted() {
 			return nil // The sender retries.
 		}
+		if m.answerConfirmedRead(msg) {
+			return nil
+		}
 	case pb.MsgApp:
 		// Entries must not overwrite the slots of entries after the checkpoint. The leader resends the excess.
 		limit := m.log.state.applied.index + m.log.capacity

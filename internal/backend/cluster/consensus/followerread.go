@@ -1,0 +1,31 @@
+package consensus
+
+import (
+	"slices"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+)
+
+// ReadIndex needs a quorum to confirm that it was still in the leader's term after the read began (thesis, section
+// 6.4). Raft collects these confirmations with a round of heartbeats. But a follower's request is itself such a
+// confirmation, because the follower sends it after the read has begun, and its summary has the follower's term. If
+// that follower and the leader are a quorum, as with three voters, the read takes one round trip instead of two.
+// This does not depend on clocks.
+
+// answerConfirmedRead answers a MsgReadIndex that needs no heartbeats, and reports whether it has done so. The caller
+// must have checked knowsCommitted.
+func (m *Member) answerConfirmedRead(request *pb.Message) bool {
+	s, c := m.raft.BasicStatus(), m.log.applied.members
+	sender, ok, _ := summaryOf(request) // admit has dropped messages with a malformed summary.
+	if !m.IsLeader() || !ok || sender.term != s.GetTerm() || request.GetFrom() == m.id {
+		return false
+	}
+	if v := c.GetVoters(); len(v) > 3 || len(c.GetVotersOutgoing()) > 0 || !slices.Contains(v, m.id) || !slices.Contains(v, request.GetFrom()) {
+		return false
+	}
+	m.work.Send = append(m.work.Send, &pb.Message{
+		Type: pb.MsgReadIndexResp.Enum(), From: new(m.id), To: request.From, Term: new(s.GetTerm()),
+		Index: new(s.GetCommit()), Entries: request.GetEntries(),
+	})
+	return true
+}
