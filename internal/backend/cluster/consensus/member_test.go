@@ -75,8 +75,8 @@ func TestSnapshotPartSizes(t *testing.T) {
 	for i := range records {
 		require.NoError(t, d.Apply(Key{byte(i >> 8), byte(i), 1}, Record{Index: 1, Data: []byte("x")}, false))
 	}
-	require.NoError(t, d.Apply(Key{3}, Record{Index: 1, Data: make([]byte, partSize+1)}, false))
-	require.NoError(t, d.Apply(Key{4}, Record{Index: 1}, false))
+	require.NoError(t, d.Apply(Key{0xf0}, Record{Index: 1, Data: make([]byte, partSize+1)}, false))
+	require.NoError(t, d.Apply(Key{0xf1}, Record{Index: 1}, false))
 	var sizes []int
 	for p := (SnapshotPart{}); !p.Last; sizes = append(sizes, len(p.Keys)) {
 		task := &SnapshotTask{records: d, from: p.To}

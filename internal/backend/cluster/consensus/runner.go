@@ -72,6 +72,9 @@ const (
 	// maxEvents bounds the queue of the member's goroutine, and maxWrites the queue of its disk.
 	maxEvents = 4096
 	maxWrites = 256
+	// installStep is the number of snapshot records that the member's goroutine stores before it handles messages
+	// again.
+	installStep = 256
 	// markTimeout bounds the wait for the sync of the divergence mark.
 	markTimeout = 10 * time.Second
 )
@@ -214,6 +217,16 @@ func (r *Runner) InstallSnapshotPart(ctx context.Context, p SnapshotPart) error 
 	if err := r.Err(); err != nil {
 		return err
 	}
+	stored := 0
+	for ; len(p.Keys)-stored > installStep; stored += installStep {
+		err := r.Do(ctx, func(m *Member) error {
+			_, err := m.storeRecords(&p, stored, stored+installStep)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
 	applied := r.Status().Applied
 	obsolete, err := obsoleteKeys(r.member.log.records, &p)
 	if err != nil {
@@ -223,7 +236,7 @@ func (r *Runner) InstallSnapshotPart(ctx context.Context, p SnapshotPart) error 
 		if m.log.applied.index != applied { // Entries have changed the records during the scan.
 			return m.InstallSnapshotPart(p)
 		}
-		return m.installPart(&p, obsolete)
+		return m.installPart(&p, stored, obsolete)
 	})
 }
 

@@ -70,7 +70,7 @@ func (m *Member) InstallSnapshotPart(p SnapshotPart) error {
 	if err != nil {
 		return err
 	}
-	return m.installPart(&p, obsolete)
+	return m.installPart(&p, 0, obsolete)
 }
 
 // obsoleteKeys returns the keys of the local records that a part removes. It reads the part's whole range, so a
@@ -97,25 +97,12 @@ func obsoleteKeys(records Records, p *SnapshotPart) (obsolete []Key, err error) 
 
 func compareKeys(a, b Key) int { return bytes.Compare(a[:], b[:]) }
 
-// installPart stores the records of a part, and replaces the obsolete ones with tombstones.
-func (m *Member) installPart(p *SnapshotPart, obsolete []Key) error {
-	c, err := m.checkPart(p)
+// installPart stores the records of a part from the position first on, and replaces the obsolete ones with tombstones.
+// The caller has stored the preceding records with storeRecords.
+func (m *Member) installPart(p *SnapshotPart, first int, obsolete []Key) error {
+	c, err := m.storeRecords(p, first, len(p.Keys))
 	if err != nil {
 		return err
-	}
-	m.markAhead(c.horizon.index)
-	if c.horizon.index > m.log.horizon.index {
-		previous := m.log.horizon
-		m.log.horizon = c.horizon
-		if err := m.log.saveHistory(); err != nil {
-			m.log.horizon = previous
-			return err
-		}
-	}
-	for i, k := range p.Keys {
-		if err := m.storeIfNewer(k, p.Records[i]); err != nil {
-			return err
-		}
 	}
 	for _, k := range obsolete {
 		if err := m.storeIfNewer(k, Record{Index: p.Index, Removed: true}); err != nil {
@@ -124,6 +111,30 @@ func (m *Member) installPart(p *SnapshotPart, obsolete []Key) error {
 	}
 	m.received = transferPosition{c.transfer, c.parts + 1}
 	return nil
+}
+
+// storeRecords stores the records of a part at the positions from first to end, exclusive. It returns the part's
+// context.
+func (m *Member) storeRecords(p *SnapshotPart, first, end int) (partContext, error) {
+	c, err := m.checkPart(p)
+	if err != nil {
+		return c, err
+	}
+	m.markAhead(c.horizon.index)
+	if c.horizon.index > m.log.horizon.index {
+		previous := m.log.horizon
+		m.log.horizon = c.horizon
+		if err := m.log.saveHistory(); err != nil {
+			m.log.horizon = previous
+			return c, err
+		}
+	}
+	for i := first; i < end; i++ {
+		if err := m.storeIfNewer(p.Keys[i], p.Records[i]); err != nil {
+			return c, err
+		}
+	}
+	return c, nil
 }
 
 func (m *Member) storeIfNewer(k Key, r Record) error {

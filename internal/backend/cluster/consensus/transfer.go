@@ -16,8 +16,9 @@ import (
 
 const (
 	// partSize and maxPartRecords bound a part. A record that is larger than partSize gets a part of its own.
-	partSize       = 1 << 20 // bytes
-	maxPartRecords = 256
+	// One part is in flight at a time, so a transfer advances by one part per round trip.
+	partSize       = 4 << 20 // bytes
+	maxPartRecords = 4096
 	// maxChangedKeys bounds the memory of a transfer. If more records change during a pass, the next pass sends
 	// every record again.
 	maxChangedKeys = 1 << 18

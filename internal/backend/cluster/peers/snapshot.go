@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// maxPart bounds a snapshot part, in bytes. Parts normally have about 1 MiB, but a record is never split, and a
+	// maxPart bounds a snapshot part, in bytes. Parts normally have at most 4 MiB, but a record is never split, and a
 	// list can grow to any size through appends.
 	maxPart = math.MaxInt32
 	// partHeader is the length of an encoded part without records: From, To, Last, Index, and the checksum.
