@@ -9,8 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -19,8 +17,6 @@ import (
 )
 
 const (
-	// parallelFetches bounds the chunks that a backfill downloads at once.
-	parallelFetches = 3
 	// abandonedAfter is the age at which an abandoned chunk is discarded. It leaves the other members time to
 	// backfill a chunk that they merely missed, and it is shorter than the lifetime of a chunk's tombstone.
 	abandonedAfter = 7 * 24 * timescale.Hour
@@ -195,11 +191,10 @@ func (s *KV) reconcileChunks(ctx context.Context, found []listedChunk, abandoned
 		}
 	}
 	b.missing.Store(int64(len(missing)))
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(parallelFetches)
+	fetches, ctx := newFetchWindow(ctx)
 	for _, c := range missing {
 		b.position.Store(binary.BigEndian.Uint64(c.id[:]))
-		g.Go(func() error {
+		fetches.start(func() error {
 			err := s.fetchListed(ctx, c, abandoned(c))
 			if kv.IsDamage(err) {
 				lost.Add(1)
@@ -210,7 +205,7 @@ func (s *KV) reconcileChunks(ctx context.Context, found []listedChunk, abandoned
 			return nil
 		})
 	}
-	if err := g.Wait(); err != nil {
+	if err := fetches.wait(); err != nil {
 		return err
 	}
 	if len(found) > 0 {

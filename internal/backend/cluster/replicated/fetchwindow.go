@@ -1,0 +1,51 @@
+package replicated
+
+import (
+	"context"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+)
+
+const (
+	// minFetches and maxFetches bound the chunks, of up to 4 MiB each, that a backfill downloads at once.
+	minFetches = 3
+	maxFetches = 16
+	// slowFetch is the duration of a download that indicates a saturated link or disk.
+	slowFetch = time.Second
+)
+
+// fetchWindow runs the downloads of a backfill concurrently. A long link needs many of them, because each waits for
+// a round trip. On a slow link, that many would exceed chunkTimeout. So the window grows with each quick download,
+// and shrinks with each slow one. Only one goroutine may use it.
+type fetchWindow struct {
+	group         *errgroup.Group
+	size, running int
+	durations     chan time.Duration // of the downloads that have ended and still count as running
+}
+
+// newFetchWindow returns a window, and a context that ends when a download fails.
+func newFetchWindow(ctx context.Context) (*fetchWindow, context.Context) {
+	g, ctx := errgroup.WithContext(ctx)
+	return &fetchWindow{group: g, size: minFetches, durations: make(chan time.Duration, maxFetches)}, ctx
+}
+
+// start waits for room in the window, and then calls fetch in a new goroutine.
+func (w *fetchWindow) start(fetch func() error) {
+	for ; w.running >= w.size; w.running-- {
+		if <-w.durations < slowFetch {
+			w.size = min(w.size+1, maxFetches)
+		} else {
+			w.size = max(w.size-1, minFetches)
+		}
+	}
+	w.running++
+	w.group.Go(func() error {
+		began := time.Now()
+		defer func() { w.durations <- time.Since(began) }()
+		return fetch()
+	})
+}
+
+// wait waits for all downloads, and returns the first error.
+func (w *fetchWindow) wait() error { return w.group.Wait() }
