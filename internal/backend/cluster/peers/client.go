@@ -86,8 +86,10 @@ func (c *Client) call(ctx context.Context, to uint64, address, path string, body
 	if to != 0 {
 		r.Header.Set(toHeader, strconv.FormatUint(to, 16))
 	}
-	if body != nil && body != http.NoBody {
-		r.Header.Set("Expect", "100-continue") // A refusal then arrives before the body is sent.
+	// Expect makes a refusal arrive before the body is sent, but costs a round trip. Chunks and snapshot parts do
+	// without it: they go to a known member, whose message stream reports a refusal.
+	if isTransfer := to != 0 && r.ContentLength > 0; body != nil && body != http.NoBody && !isTransfer {
+		r.Header.Set("Expect", "100-continue")
 	}
 	resp, err := c.transport().RoundTrip(r)
 	if errors.Is(err, io.EOF) {
