@@ -18,13 +18,13 @@ func TestNewRefusesMistakes(t *testing.T) {
 	t.Parallel()
 	n, _ := client(t, ellipticstest.Start(t), nil, nil)
 	for want, p := range map[string]driver.Parameters{
-		"groups [1 2 1]: numbers from 1 on":          {Groups: []uint32{1, 2, 1}},
-		"groups [0]: numbers from 1 on":              {Groups: []uint32{0}},
-		"namespace \"a\\x00b\": a name without NUL":  {Namespace: "a\x00b"},
-		"IOThreads of -1: a positive number":         {IOThreads: -1},
-		"TrashGrace of -1000000000: a positive":      {TrashGrace: -time.Second},
-		"chunk size of 1 bytes":                      {ChunkSize: 1},
-		"unknown flag mix_stats; did you mean mix_s": {NodeFlags: []string{"mix_stats"}},
+		"groups [1 2 1]: expected distinct positive numbers": {Groups: []uint32{1, 2, 1}},
+		"groups [0]: expected distinct positive numbers":     {Groups: []uint32{0}},
+		"namespace \"a\\x00b\": a name without NUL":          {Namespace: "a\x00b"},
+		"IOThreads of -1: a positive number":                 {IOThreads: -1},
+		"TrashGrace of -1000000000: a positive":              {TrashGrace: -time.Second},
+		"chunk size of 1 bytes":                              {ChunkSize: 1},
+		"unknown flag mix_stats; did you mean mix_s":         {NodeFlags: []string{"mix_stats"}},
 	} {
 		_, err := driver.New(context.Background(), n, p, driver.Options{})
 		require.ErrorContains(t, err, "storage.elliptics: "+want)

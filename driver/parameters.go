@@ -47,7 +47,7 @@ type Parameters struct {
 func (p Parameters) check() error {
 	for i, g := range p.Groups {
 		if g == 0 || slices.Contains(p.Groups[:i], g) {
-			return fmt.Errorf("groups %v: numbers from 1 on are expected, each of them once", p.Groups)
+			return fmt.Errorf("groups %v: expected distinct positive numbers", p.Groups)
 		}
 	}
 	if strings.Contains(p.Namespace, "\x00") {

@@ -35,7 +35,7 @@ func (d *fileDriver) startTrash(ctx context.Context) {
 			r, err := d.store.EmptyTrash(ctx)
 			switch {
 			case err != nil && !errors.Is(err, context.Canceled):
-				d.logger.Warn("could not empty the trash; it is tried again", "error", err)
+				d.logger.Warn("could not empty the trash; will try again", "error", err)
 			case r.Chunks > 0:
 				d.logger.Info("emptied the trash", "chunks", r.Chunks)
 			}

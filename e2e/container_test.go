@@ -76,7 +76,7 @@ func TestContainerImage(t *testing.T) {
 	empty()
 	must(t, env, "docker", "start", "registry")
 	require.Equal(t, "1\n", must(t, env, "docker", "wait", "registry"))
-	require.Contains(t, must(t, env, "sh", "-c", "docker logs registry 2>&1"), "had a store and is empty now")
+	require.Contains(t, must(t, env, "sh", "-c", "docker logs registry 2>&1"), "held a store before, but is now empty")
 }
 
 // The steps of the CI example work with an engine that has the image.

@@ -148,7 +148,7 @@ chmod +x /usr/local/bin/systemctl`)
 	h.run("sh", "-ec", "mkdir /disk; mv /var/lib/elliptics-registry/* /disk")
 	words := append(h.as("elliptics-registry"), h.execStart("elliptics-registry.service")...)
 	_, err := command(t, nil, words[0], words[1:]...)
-	require.ErrorContains(t, err, "/var/lib/elliptics-registry had a store and is empty now: mount its disk")
+	require.ErrorContains(t, err, "/var/lib/elliptics-registry held a store before, but is now empty: mount its disk")
 	h.run("sh", "-c", "mv /disk/* /var/lib/elliptics-registry")
 
 	h.run("dpkg", "--remove", "elliptics-registry")

@@ -70,7 +70,7 @@ func TestInvalidReplies(t *testing.T) {
 			copy(b[112:], "\xff\xff\xff\xff\xff\xff\xff\xff")
 			return b
 		}, "the node announces a packet of 18446744073709551615 bytes", elliptics.ErrProtocol},
-		"large": {func(h wire.Header) []byte { return readAnswer(h, 0, strings.Repeat("x", 100<<10)) }, "too large for the client: 102608 bytes, at most 65536 are taken", elliptics.ErrTooLarge},
+		"large": {func(h wire.Header) []byte { return readAnswer(h, 0, strings.Repeat("x", 100<<10)) }, "too large for the client: 102608 bytes exceed the limit of 65536", elliptics.ErrTooLarge},
 		"without an end": {func(h wire.Header) []byte {
 			return []byte(strings.Repeat(string(readAnswer(h, wire.FlagMore, "data")), 1000))
 		}, "too large for the client: more than 65536 bytes in several packets", elliptics.ErrTooLarge},

@@ -83,5 +83,5 @@ func sourceError(key Key, from, size uint64, err error) error {
 	if errors.Is(err, io.EOF) {
 		err = io.ErrUnexpectedEOF
 	}
-	return fmt.Errorf("write %s: reading the source behind byte %d of %d: %w", key.Short(), from, size, err)
+	return fmt.Errorf("write %s: reading the source after byte %d of %d: %w", key.Short(), from, size, err)
 }

@@ -249,7 +249,7 @@ func (c *conn) awaitWriter(p *call) {
 	if !c.isWriting(p) {
 		return
 	}
-	stuck := time.AfterFunc(time.Second, func() { c.close(errors.New("the node does not take what it is sent")) })
+	stuck := time.AfterFunc(time.Second, func() { c.close(errors.New("the node does not read its requests")) })
 	for c.isWriting(p) {
 		c.wrote.Wait()
 	}
@@ -290,7 +290,7 @@ func (c *conn) read() error {
 		}
 		c.mu.Unlock()
 		if p != nil && h.Size > uint64(limit) {
-			p.finish(fmt.Errorf("%w: %d bytes, at most %d are taken", ErrTooLarge, h.Size, limit))
+			p.finish(fmt.Errorf("%w: %d bytes exceed the limit of %d", ErrTooLarge, h.Size, limit))
 		}
 		if p == nil || p.finished.Load() {
 			if _, err := io.CopyN(io.Discard, c.br, int64(h.Size)); err != nil {
@@ -402,7 +402,7 @@ func (c *conn) ping() {
 		h := wire.Header{Command: wire.CmdBackendStatus, Flags: wire.FlagNeedAck | wire.FlagDirect}
 		_, err := c.send(ctx, h, nil, [][]byte{wire.QueryNodeStatus.Append(nil)}, 2*n.cfg.WaitTimeout)
 		if err != nil && n.ctx.Err() == nil && c.lastHeard.Load() < asked.UnixNano() {
-			c.close(fmt.Errorf("no sign of life for %v", n.cfg.WaitTimeout))
+			c.close(fmt.Errorf("no response for %v", n.cfg.WaitTimeout))
 		}
 	})
 }

@@ -188,7 +188,7 @@ func TestFrozenNodeIsDetected(t *testing.T) {
 		began := time.Now()
 		_, err := s.Read(t.Context(), id(1), 0, 0)
 		require.ErrorIs(t, err, elliptics.ErrConnectionReset)
-		require.ErrorContains(t, err, "no sign of life for 5s")
+		require.ErrorContains(t, err, "no response for 5s")
 		require.Less(t, time.Since(began), 2*time.Minute)
 		require.Eventually(t, func() bool { return connected(n) == 0 }, 2*time.Minute, time.Second)
 		require.Greater(t, f.dials.Load(), dials, "it is tried again")

@@ -283,7 +283,7 @@ func (st *stream) next() (e Entry, last bool, err error) {
 			if err := st.skip(data); err != nil {
 				return e, true, streamError(st.ctx, err)
 			}
-			return e, false, fmt.Errorf("%w: %d bytes, at most %d are taken", ErrTooLarge, data, st.limit)
+			return e, false, fmt.Errorf("%w: %d bytes exceed the limit of %d", ErrTooLarge, data, st.limit)
 		}
 		if data > 0 {
 			e.Data = make([]byte, data)

@@ -174,7 +174,7 @@ func (r *remote) connect(ctx context.Context) (*conn, hello, error) {
 			return nil, hello{}, err
 		}
 	}
-	return nil, hello{}, fmt.Errorf("%w: the server takes neither protocol version 2.26 nor 3.0", wire.ErrProtocol)
+	return nil, hello{}, fmt.Errorf("%w: the server accepts neither protocol version 2.26 nor 3.0", wire.ErrProtocol)
 }
 
 func (r *remote) tryVersion(ctx context.Context, v wire.Version) (*conn, hello, error) {

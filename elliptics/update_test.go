@@ -173,7 +173,7 @@ func TestWriteChunkedFails(t *testing.T) {
 	key := s.Key("k")
 	_, err := s.WriteChunked(t.Context(), key, strings.NewReader("short"), 10, 4)
 	require.ErrorIs(t, err, io.ErrUnexpectedEOF)
-	require.ErrorContains(t, err, "behind byte 4 of 10")
+	require.ErrorContains(t, err, "after byte 4 of 10")
 	_, err = s.Read(t.Context(), key, 0, 0)
 	require.True(t, elliptics.Missing(err), "nothing is visible")
 	why := errors.New("broken source")

@@ -66,7 +66,7 @@ func (s *Store) grow(ctx context.Context, path string, groups []uint32, data []b
 	results, err := s.write.WithGroups(groups...).WithChecker(elliptics.All).Append(ctx, s.write.Key(path), data)
 	whole, all := succeeded(results), s.write.Groups()
 	if need := elliptics.Quorum.Need(len(all)); len(whole) < need {
-		return nil, fmt.Errorf("%d of %d groups took the piece, %d needed: %w", len(whole), len(all), need, err)
+		return nil, fmt.Errorf("%d of %d groups stored the part, %d needed: %w", len(whole), len(all), need, err)
 	}
 	return whole, nil
 }
@@ -76,7 +76,7 @@ func (s *Store) undo(ctx context.Context, path string) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
 	defer cancel()
 	if err := s.removeFile(ctx, path); err != nil && !errors.Is(err, ErrNotExist) {
-		return fmt.Errorf("the part that was written is still there: %w", err)
+		return fmt.Errorf("the partly written file could not be removed: %w", err)
 	}
 	return nil
 }

@@ -31,7 +31,7 @@ all registries first.` + cli.ExitHelp,
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			switch {
 			case repairs && dryRun:
-				return cli.Usagef("--repair and --dry-run exclude each other")
+				return cli.Usagef("--repair and --dry-run cannot be combined")
 			case tool.options.Grace < store.MinContentGrace && !tool.options.Offline:
 				return cli.Usagef("--grace: %s is too short while a registry runs, at least %s is needed; if no registry is running, add --offline", tool.options.Grace, store.MinContentGrace)
 			}

@@ -162,7 +162,7 @@ func (f *importV1Flags) options() (importv1.Options, error) {
 		return opt, cli.Usagef("--library: bad value %q; expected short, full or both", f.library)
 	}
 	if f.sourceConfig != "" && len(f.sourceNodes) > 0 {
-		return opt, cli.Usagef("--source-config and --source-nodes exclude each other")
+		return opt, cli.Usagef("--source-config and --source-nodes cannot be combined")
 	}
 	if f.jobs < 1 || f.jobs > 64 {
 		return opt, cli.Usagef("--jobs: bad value %d; expected a number from 1 to 64", f.jobs)

@@ -42,7 +42,7 @@ Only the records of this registry are moved, unless --all-namespaces is given.` 
 				return cli.Usagef("--parallel: bad value %d; expected a number from 1 to 64", opt.Parallel)
 			}
 			if opt.DryRun && (opt.Gone || len(opt.Leaving) > 0) {
-				return cli.Usagef("--dry-run and --gone or --leave exclude each other")
+				return cli.Usagef("--dry-run cannot be combined with --gone or --leave")
 			}
 			if cmd.Flags().Changed("leave") && len(opt.Leaving) == 0 {
 				return cli.Usagef("--leave: no node was given")

@@ -53,7 +53,7 @@ func TestMirror(t *testing.T) {
 	require.NoError(t, err)
 	none := runIn(t, dir, "mirror", "pull", "docker.io/app")
 	require.Equal(t, cli.StatusUsage, none.status)
-	require.Contains(t, none.message(t), "this registry mirrors no other")
+	require.Contains(t, none.message(t), "this registry is not a mirror")
 	audit := filepath.Join(dir, "audit.log")
 	text = bytes.Replace(text, []byte("log: {"), []byte("log: {audit: "+audit+", "), 1)
 	require.NoError(t, os.WriteFile(file, fmt.Appendf(text, "\nmirror: {registries: [{name: docker.io, url: '%s', repositories: ['library/*', 'team/*']}]}\n", address), 0o600))
@@ -118,7 +118,7 @@ func TestMirror(t *testing.T) {
 		{"mirror pull docker.io/App", cli.StatusUsage, "expected an image, such as docker.io/library/alpine:3"},
 		{"mirror pull docker.io/app --platform amd64", cli.StatusUsage, `--platform: "amd64" is not a platform; expected one such as linux/amd64`},
 		{"mirror block shop/app", cli.StatusUsage, "shop/app is not mirrored"},
-		{"mirror block docker.io/app --reason " + strings.Repeat("x", 201), cli.StatusUsage, "at most 200"},
+		{"mirror block docker.io/app --reason " + strings.Repeat("x", 201), cli.StatusUsage, "the maximum is 200"},
 		{"mirror unblock docker.io/library/app:1.0", cli.StatusProblems, "docker.io/library/app:1.0: it is not blocked"},
 	} {
 		r := runIn(t, dir, strings.Fields(c.args)...)

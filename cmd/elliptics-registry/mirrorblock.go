@@ -68,7 +68,7 @@ not stopped: block their way to it.` + cli.ExitHelp,
 				return cli.UsageError{Err: err}
 			}
 			if len(reason) > images.MaxReason {
-				return cli.Usagef("--reason: it has %d bytes; at most %d are possible", len(reason), images.MaxReason)
+				return cli.Usagef("--reason: it has %d bytes; the maximum is %d", len(reason), images.MaxReason)
 			}
 			settings, err := flags.loadExisting()
 			if err != nil {

@@ -37,7 +37,7 @@ func (m markerFile) check(dir string) error {
 	if absolute(dir) != strings.TrimSpace(string(known)) {
 		return nil
 	}
-	return fmt.Errorf("%s had a store and is empty now: mount its disk or restore it; for a new, empty store, remove %s", dir, m)
+	return fmt.Errorf("%s held a store before, but is now empty: mount its disk or restore it; for a new, empty store, remove %s", dir, m)
 }
 
 // write records dir, which must hold a store, in the marker file.

@@ -38,7 +38,7 @@ func TestUnmountedDisk(t *testing.T) {
 				t.Helper()
 				r := runProgram(t, nil, args...)
 				require.Equal(t, cli.StatusProblems, r.status)
-				require.Contains(t, r.errOut, data+" had a store and is empty now: mount its disk or restore it; for a new, empty store, remove "+file)
+				require.Contains(t, r.errOut, data+" held a store before, but is now empty: mount its disk or restore it; for a new, empty store, remove "+file)
 			}
 			starts()
 			starts()

@@ -58,7 +58,7 @@ Registries can run meanwhile.` + cli.ExitHelp,
 					return err
 				}
 				if wanted[i].Tag == "" && wanted[i].Digest == "" {
-					return cli.Usagef("%q names no image; expected REPOSITORY:TAG or REPOSITORY@DIGEST; to remove all of it, use repository rm %s", arg, arg)
+					return cli.Usagef("%q names no image; expected REPOSITORY:TAG or REPOSITORY@DIGEST; to remove the entire repository, use repository rm %s", arg, arg)
 				}
 			}
 			settings, err := flags.loadFor(&report)

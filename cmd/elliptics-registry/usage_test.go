@@ -50,7 +50,7 @@ func TestUsageErrors(t *testing.T) {
 		{[]string{"fsck", "--config", other, "--data", dir}, `--config and --data exclude each other: the data directory is storage.elliptics.embedded in the configuration`},
 		{[]string{"fsck", "--config", other}, other + `:2: storage.elliptics.nodse: unknown key; did you mean nodes?`},
 		{[]string{"scrub", "--config", filepath.Join(dir, "none.yml")}, `configuration: open ` + filepath.Join(dir, "none.yml") + `: no such file or directory`},
-		{[]string{"import-v1", "--data", dir, "--source-config", other, "--source-nodes", "a:1:2"}, `--source-config and --source-nodes exclude each other`},
+		{[]string{"import-v1", "--data", dir, "--source-config", other, "--source-nodes", "a:1:2"}, `--source-config and --source-nodes cannot be combined`},
 	} {
 		r := runCommand(t, c.args...)
 		require.Equal(t, cli.StatusUsage, r.status, c.args)

@@ -173,7 +173,7 @@ func (c Config) withDefaults() (Config, error) {
 	case len(c.Backends) == 0:
 		return c, errors.New("node: no backends; at least one group with its directory is needed")
 	case c.IndexShards < 0 || c.IndexShards > 1<<16:
-		return c, fmt.Errorf("node: %d index shards; 1 to 65536 are possible", c.IndexShards)
+		return c, fmt.Errorf("node: %d index shards; expected 1 to 65536", c.IndexShards)
 	case c.MaxRequest < minMaxRequest:
 		return c, fmt.Errorf("node: MaxRequest of %d bytes; at least %d are needed", c.MaxRequest, minMaxRequest)
 	case c.MaxMemory < c.MaxRequest:
@@ -183,7 +183,7 @@ func (c Config) withDefaults() (Config, error) {
 	case c.MaxRecord < c.MaxRequest:
 		return c, fmt.Errorf("node: MaxRecord of %d bytes is less than MaxRequest, %d bytes", c.MaxRecord, c.MaxRequest)
 	case len(c.AuthCookie) >= wire.AuthCookieSize:
-		return c, fmt.Errorf("node: AuthCookie has %d bytes; at most %d are possible", len(c.AuthCookie), wire.AuthCookieSize-1)
+		return c, fmt.Errorf("node: AuthCookie has %d bytes; the maximum is %d", len(c.AuthCookie), wire.AuthCookieSize-1)
 	}
 	seen := make(map[uint32]bool)
 	dirs := make(map[string]uint32)
@@ -191,7 +191,7 @@ func (c Config) withDefaults() (Config, error) {
 		other, used := dirs[b.Dir]
 		switch {
 		case b.ID >= maxBackend:
-			return c, fmt.Errorf("node: backend number %d; numbers below %d are possible", b.ID, maxBackend)
+			return c, fmt.Errorf("node: backend number %d; expected a number below %d", b.ID, maxBackend)
 		case seen[b.ID]:
 			return c, fmt.Errorf("node: backend %d is configured twice", b.ID)
 		case b.Group == 0:

@@ -171,7 +171,7 @@ func openDir(dir string, groups []uint32, cfg Config) (*Node, error) {
 		return n, nil
 	}
 	if len(held.existing)+len(held.listed) == 0 {
-		n.log.Info("the data directory was empty: a new store begins", "directory", dir)
+		n.log.Info("the data directory was empty; creating a new store", "directory", dir)
 	}
 	if err := held.write(abs, groups); err != nil {
 		n.log.Warn("cannot write the list of groups: the loss of a group's directory may go unnoticed", "directory", dir, "error", err)

@@ -26,17 +26,17 @@ func TestConfigErrors(t *testing.T) {
 		"backends 1 and 2 have the same directory": func(c *Config) {
 			c.Backends = append(c.Backends, Backend{ID: 2, Group: 2, Dir: backend.Dir})
 		},
-		"index shards":                 func(c *Config) { c.IndexShards = -1 },
-		"MaxRequest of 5 bytes":        func(c *Config) { c.MaxRequest = 5 },
-		"less than MaxRequest":         func(c *Config) { c.MaxMemory = 2 << 20 },
-		"AuthCookie has 32 bytes":      func(c *Config) { c.AuthCookie = strings.Repeat("x", 32) },
-		"other machines cannot use it": func(c *Config) { c.Peers = []string{"unix:/x"} },
-		"peers: remote":                func(c *Config) { c.Peers = []string{"x"} },
-		"expected host:port":           func(c *Config) { c.Listen = "127.0.0.1" },
-		"bad port":                     func(c *Config) { c.Listen = "127.0.0.1:x" },
-		"must be an IP address":        func(c *Config) { c.Listen = "example.org:1" },
-		"other machines can reach it":  func(c *Config) { c.Listen = "0.0.0.0:0" },
-		`":0": other machines`:         func(c *Config) { c.Listen = ":0" },
+		"index shards":                                   func(c *Config) { c.IndexShards = -1 },
+		"MaxRequest of 5 bytes":                          func(c *Config) { c.MaxRequest = 5 },
+		"less than MaxRequest":                           func(c *Config) { c.MaxMemory = 2 << 20 },
+		"AuthCookie has 32 bytes":                        func(c *Config) { c.AuthCookie = strings.Repeat("x", 32) },
+		"other machines cannot connect to a unix socket": func(c *Config) { c.Peers = []string{"unix:/x"} },
+		"peers: remote":                                  func(c *Config) { c.Peers = []string{"x"} },
+		"expected host:port":                             func(c *Config) { c.Listen = "127.0.0.1" },
+		"bad port":                                       func(c *Config) { c.Listen = "127.0.0.1:x" },
+		"must be an IP address":                          func(c *Config) { c.Listen = "example.org:1" },
+		"other machines can reach it":                    func(c *Config) { c.Listen = "0.0.0.0:0" },
+		`":0": other machines`:                           func(c *Config) { c.Listen = ":0" },
 	} {
 		t.Run(want, func(t *testing.T) {
 			cfg := Config{Backends: []Backend{backend}, Logger: testLog(t)}

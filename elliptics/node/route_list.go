@@ -57,7 +57,7 @@ func parsePeers(list []string) (peers []wire.Remote, err error) {
 	for _, s := range list {
 		p, err := wire.ParseRemote(s)
 		if err == nil && p.Family == wire.FamilyUnix {
-			err = fmt.Errorf("remote %q: other machines cannot use it", s)
+			err = fmt.Errorf("remote %q: other machines cannot connect to a unix socket", s)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("node: peers: %w", err)

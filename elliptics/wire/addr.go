@@ -98,7 +98,7 @@ func ParseRemote(s string) (Remote, error) {
 		return Remote{Family: FamilyUnix, Path: path}, nil
 	}
 	if strings.Contains(s, "/") {
-		return fail("a URL or a path, where an address is needed")
+		return fail("it is a URL or a path, not an address")
 	}
 	host, port, family, given := "", "", "", true
 	if strings.Count(s, ":") == 1 || strings.HasSuffix(s[:strings.LastIndexByte(s, ':')+1], "]:") {

@@ -52,7 +52,7 @@ func TestTolerated(t *testing.T) {
 		"http: {secret: “abc”}":                                                  "http.secret: the quotes are those of a word processor, and a part of the value",
 		"http: {maxchunk: 100}":                                                  "http.maxchunk: 100 is 100 bytes",
 
-		in("['shop/-app']"): "no component of a repository name begins like this",
+		in("['shop/-app']"): "a component of a repository name cannot start with",
 		"mirror: {platforms: [linux/amd46], registries: [{name: quay.io}]}":                                         "mirror.platforms: no image is for amd46; did you mean amd64?",
 		"validation: {manifests: {indexes: {platforms: list, platformlist: [{os: linux, architecture: x86_64}]}}}":  "write amd64",
 		"validation: {manifests: {indexes: {platforms: list, platformlist: [{os: Linux, architecture: arm64}]}}}":   "did you mean linux?",

@@ -80,7 +80,7 @@ func newDebugServer(settings *config.Settings, checks *health.Registry, state de
 			path += "/" // Match the whole subtree.
 		}
 		if _, taken := mux.Handler(&http.Request{Method: http.MethodGet, URL: &url.URL{Path: path}}); taken == path {
-			return nil, fmt.Errorf("http.debug.prometheus.path: %s has something else; choose another path, such as /metrics", p.Path)
+			return nil, fmt.Errorf("http.debug.prometheus.path: %s is already in use; choose another path, such as /metrics", p.Path)
 		}
 		mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) { d.metrics.ServeHTTP(w, r) })
 	}

@@ -80,7 +80,7 @@ func (e *endpoint) queue(event *event) {
 		e.lost++
 		e.onLoss()
 		if now := time.Now(); now.Sub(e.logged) > time.Minute {
-			e.log.Warn("events are lost: the notification endpoint accepts none, and the queue is full", "lost", e.lost)
+			e.log.Warn("events are lost: the notification endpoint does not accept them, and the queue is full", "lost", e.lost)
 			e.lost, e.logged = 0, now
 		}
 		return
@@ -198,6 +198,6 @@ func (e *endpoint) end() {
 		e.log.Warn("unsent event", "event", string(body))
 	}
 	if n := len(e.waiting); n > 0 {
-		e.log.Warn("events were not sent before the shutdown", "events", n, "error", errors.New("the endpoint accepts none"))
+		e.log.Warn("events were not sent before the shutdown", "events", n, "error", errors.New("the endpoint does not accept events"))
 	}
 }

@@ -22,7 +22,7 @@ func OpenMirror(s *config.Settings, store *images.Store, log *slog.Logger) (mirr
 		space := gc.NewCache(gc.New(store, gc.Options{}), cacheOptions(c))
 		return mirror.NewRegistries(store, mirroredRegistries(c, space, log))
 	}
-	return nil, errors.New("this registry mirrors no other: list some in mirror.registries")
+	return nil, errors.New("this registry is not a mirror; add an upstream to mirror.registries")
 }
 
 // FullName returns the name under which a repository is stored, such as
@@ -56,7 +56,7 @@ func prefetched(c *config.Config) ([]mirror.Pull, error) {
 		return nil, nil
 	}
 	if len(c.Mirror.Registries) == 0 {
-		return nil, errors.New("mirror.images: list their registries in mirror.registries")
+		return nil, errors.New("mirror.images needs the images' registries in mirror.registries")
 	}
 	registries, err := mirror.NewRegistries(nil, mirroredRegistries(c, nil, slog.New(slog.DiscardHandler)))
 	if err != nil {

@@ -52,7 +52,7 @@ func Listen(path string) (*Listener, error) {
 	case err != nil:
 		return nil, err
 	case info.Mode().Type() != fs.ModeSocket:
-		return nil, fmt.Errorf("%s is there and is not a socket", path)
+		return nil, fmt.Errorf("%s exists and is not a socket", path)
 	default:
 		if nc, err := Dial(context.Background(), path); err == nil {
 			nc.Close()

@@ -54,7 +54,7 @@ func TestDamage(t *testing.T) {
 			img.JSON = map[string]any{"id": img.ID(), "config": map[string]any{"Env": "not a list"}}
 			put(dir+"/json", string(img.Description(t)))
 			remove(dir + "/_checksum")
-		}, "no client could read its configuration"},
+		}, "its configuration is invalid for any client"},
 	}
 	names := []string{"team/good:1"}
 	want := map[string]Status{"team/good:1": Imported}

@@ -83,7 +83,7 @@ var ErrNoSpace = errors.New("no space for it among the mirrored images")
 
 // errSpaceUsed is the ErrNoSpace for a cache that is full of recently pulled
 // images.
-var errSpaceUsed = fmt.Errorf("%w: those pulled in the last minutes use up mirror.space", ErrNoSpace)
+var errSpaceUsed = fmt.Errorf("%w: images pulled in the last few minutes use up mirror.space", ErrNoSpace)
 
 // reserveTime limits how long a client waits for an eviction. After a timeout,
 // the next client benefits from the space that was freed.
@@ -161,7 +161,7 @@ func (c *Cache) Release(ctx context.Context, p Part) {
 // corrects the list.
 func (c *Cache) account(p Part, err error) {
 	if err != nil {
-		c.opt.Logger.Debug("the list of what is mirrored is wrong for a day", "repository", p.Repository, "digest", p.Digest, "error", err)
+		c.opt.Logger.Debug("cannot update the list of mirrored content; its size may be wrong for up to a day", "repository", p.Repository, "digest", p.Digest, "error", err)
 	}
 }
 

@@ -25,7 +25,7 @@ func Listener() (net.Listener, error) {
 		f.Close()
 		if err != nil {
 			closeAll(found)
-			return nil, fmt.Errorf("socket activation: %s is no listening stream socket: %w", f.Name(), err)
+			return nil, fmt.Errorf("socket activation: %s is not a listening stream socket: %w", f.Name(), err)
 		}
 		found = append(found, ln)
 	}
@@ -71,7 +71,7 @@ func notify(fields ...string) error {
 		fields[i] = strings.ReplaceAll(strings.TrimSpace(f), "\n", " ") // fields are separated by newlines
 	}
 	if _, err := daemon.SdNotify(false, strings.Join(fields, "\n")); err != nil {
-		return fmt.Errorf("notice to the service manager (NOTIFY_SOCKET): %w", err)
+		return fmt.Errorf("cannot notify the service manager (NOTIFY_SOCKET): %w", err)
 	}
 	return nil
 }

@@ -83,7 +83,7 @@ type Stray struct {
 var (
 	// ErrDegraded means that a record that is not found may still exist, because a group is
 	// unbalanced, misses a node, or is being backfilled.
-	ErrDegraded = errors.New("nothing is removed or repaired meanwhile")
+	ErrDegraded = errors.New("removals and repairs are paused until this is resolved")
 	// ErrRingPropagating means that the ring has changed so recently that other registries may not know it
 	// yet. It wraps ErrDegraded.
 	ErrRingPropagating = fmt.Errorf("nodes have joined or left a moment ago: %w", ErrDegraded)

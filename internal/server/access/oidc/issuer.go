@@ -57,7 +57,7 @@ func (i *Issuer) identity(c claims) (id access.Identity, err error) {
 	}
 	// Some issuers let users enter any email address, so it counts only if it is verified.
 	if verified := c.texts("email_verified"); claim == "email" && !slices.Equal(verified, []string{"true"}) {
-		return refused("claim email is not verified; choose another claim for the user if the issuer does not do that")
+		return refused("claim email is not verified; if the issuer does not verify addresses, use another claim for the user name")
 	}
 	id.User = policy.User{Name: i.Name + ":" + user[0]}
 	if i.Groups != "" {

@@ -224,7 +224,7 @@ func newMetadata(of *oidc.Provider, text []byte) (*metadata, error) {
 		d.keyIDs[key.KeyID] = true
 	}
 	if len(d.keys) == 0 {
-		return nil, errors.New("no key for signatures")
+		return nil, errors.New("the key set has no signing key")
 	}
 	return d, nil
 }

@@ -316,7 +316,7 @@ func TestKeysFromElsewhere(t *testing.T) {
 		require.NoError(t, login())
 	}
 	require.NoError(t, os.WriteFile(keys, []byte("{}"), 0o600))
-	require.ErrorContains(t, CheckKeys(keys), "keys.json: no key for signatures")
+	require.ErrorContains(t, CheckKeys(keys), "keys.json: the key set has no signing key")
 }
 
 // Forged tokens cannot make the registry flood the issuer with requests.
@@ -352,7 +352,7 @@ func TestBadIssuer(t *testing.T) {
 			w.Header().Set("Content-Type", "application/json")
 			fmt.Fprint(w, `{"issuer":"https://evil.example.com"}`)
 		},
-		"no key for signatures": func(w http.ResponseWriter, _ *http.Request) {
+		"the key set has no signing key": func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", "application/json")
 			fmt.Fprintf(w, `{"issuer":%q,"jwks_uri":%q,"keys":[{"kty":"oct","k":"c2VjcmV0"},{"kty":"new"},{}]}`, github, github+"/keys")
 		},
