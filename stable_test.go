@@ -15,7 +15,7 @@ import (
 // For compatibility with scripts and unit files, no environment variable that
 // the program reads is removed. Variables that override a configuration key are
 // derived from the keys.
-func TestVariablesStay(t *testing.T) {
+func TestVariablesAreStable(t *testing.T) {
 	variable := regexp.MustCompile(`^[A-Z][A-Z0-9]*(_[A-Z0-9]+)*$`)
 	text := func(e ast.Expr) string {
 		if l, ok := e.(*ast.BasicLit); ok && l.Kind == token.STRING {

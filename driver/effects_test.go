@@ -27,7 +27,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// effects has a test for each key that its value affects the driver.
+// effects has one test for each configuration key, which checks that its value
+// affects the driver.
 var effects = map[string]func(*testing.T){
 	"nodes":                  nodesAreReached,
 	"groups":                 groupsHoldReplicas,
@@ -48,10 +49,10 @@ var effects = map[string]func(*testing.T){
 	"chunksize":              contentIsCut,
 	"trashgrace":             trashIsKept,
 	"stalltimeout":           func(*testing.T) {}, // used by serve only: see the tests of package server
-	"hosts":                  func(*testing.T) {}, // likewise
+	"hosts":                  func(*testing.T) {}, // also used only by serve
 	"writememory":            func(*testing.T) {},
 	"readmemory":             func(*testing.T) {},
-	"keepdeleted":            func(*testing.T) {}, // likewise, and used by the tools for its images
+	"keepdeleted":            func(*testing.T) {}, // used only by serve and the maintenance commands
 	"reviewwindow":           func(*testing.T) {},
 	"reviewrate":             func(*testing.T) {},
 	"verbosity":              func(t *testing.T) { levelsFilter(t, "verbosity") },
@@ -320,7 +321,7 @@ func logGoesToItsFile(t *testing.T) {
 	require.NoError(t, err)
 	cfg.Logger.Warn("one")
 	cfg.Logger.Info("too quiet for a log without a level")
-	require.NoError(t, os.Rename(p.LogFile, p.LogFile+".1")) // as a rotation does
+	require.NoError(t, os.Rename(p.LogFile, p.LogFile+".1")) // simulate log rotation
 	cfg.Logger.Warn("two")
 	for file, want := range map[string]string{p.LogFile + ".1": "msg=one\n", p.LogFile: "msg=two\n"} {
 		b, err := os.ReadFile(file)
@@ -437,8 +438,9 @@ func shares(t *testing.T, flags string, n int) (fast, slow int) {
 	return fast, slow
 }
 
-// requireShares repeats shares until it returns what is expected. A machine that
-// stalls makes a group look slow, and then others are asked first for a while.
+// requireShares repeats shares until it returns the expected result. A stall on
+// a busy machine makes a group look slow, and other groups are then preferred
+// for a while.
 func requireShares(t *testing.T, flags string, n int, expected func(fast, slow int) bool) {
 	t.Helper()
 	var fast, slow int
@@ -452,7 +454,7 @@ func requireShares(t *testing.T, flags string, n int, expected func(fast, slow i
 
 func randomizeStates(t *testing.T) {
 	requireShares(t, "randomize_states", 60, func(fast, slow int) bool { return fast > 10 && slow > 10 })
-	// Without the flag, the chunk's number chooses.
+	// Without the flag, the chunk's number selects the group.
 	requireShares(t, "", 60, func(fast, slow int) bool { return fast > 5*slow })
 }
 

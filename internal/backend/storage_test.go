@@ -33,8 +33,8 @@ func parameters(t *testing.T, m map[string]any) config.Parameters {
 	return p
 }
 
-// What storage.elliptics.embedded names is a node in this process, which keeps
-// its data there.
+// storage.elliptics.embedded starts an in-process node that keeps its data in
+// the given directory.
 func TestEmbedded(t *testing.T) {
 	p := parameters(t, map[string]any{"embedded": t.TempDir(), "sync": "none", "groups": "1 2"})
 	ctx := context.Background()
@@ -63,8 +63,8 @@ func TestEmbedded(t *testing.T) {
 	}
 }
 
-// The embedded node listens on TCP when it is asked to, and serves the registry
-// as without.
+// The embedded node can also listen on TCP, and serves the registry the same
+// way.
 func TestEmbeddedListens(t *testing.T) {
 	p := parameters(t, map[string]any{"embedded": t.TempDir(), "sync": "none", "listen": "127.0.0.1:0"})
 	s, err := Open(t.Context(), p, log)
@@ -81,7 +81,7 @@ func TestEmbeddedListens(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-func TestSyncIsTheNodes(t *testing.T) {
+func TestSyncModeReachesNode(t *testing.T) {
 	for value, want := range map[string]node.SyncMode{"": node.SyncAlways, "always": node.SyncAlways, "interval": node.SyncInterval, "none": node.SyncNone} {
 		m := map[string]any{"embedded": t.TempDir()}
 		if value != "" {
@@ -93,8 +93,8 @@ func TestSyncIsTheNodes(t *testing.T) {
 	}
 }
 
-// A group that no node has is said, with what that means; one that a node may
-// have that is away, too.
+// A group without any node is reported with the consequences. So is a group
+// that may be on an unreachable node.
 func TestMissingGroups(t *testing.T) {
 	c := ellipticstest.Start(t, 1, 2, 3)
 	open := func(groups string) *Storage {
@@ -121,7 +121,7 @@ func TestMissingGroups(t *testing.T) {
 	require.Eventually(t, func() bool { return len(s.MissingGroups()) == 0 }, 30*time.Second, 10*time.Millisecond)
 }
 
-func TestReasonOfAClock(t *testing.T) {
+func TestReasonForClockSkew(t *testing.T) {
 	now := time.Date(2026, 11, 28, 1, 2, 3, 0, time.UTC)
 	for ahead, words := range map[time.Duration]string{365 * 24 * time.Hour: "365 days", 3 * time.Hour: "3 hours", 11 * time.Minute: "11 minutes"} {
 		err := &quorum.ClockError{Record: "tag:r:v", Timestamp: format.Timestamp(now.Add(ahead).UnixNano()), Now: now}
@@ -131,18 +131,17 @@ func TestReasonOfAClock(t *testing.T) {
 	}
 }
 
-// A request for which every group must answer gets 503 while one is away, as
-// others do without a majority.
-func TestReasonOfOneGroupAway(t *testing.T) {
+// A request that needs every group gets 503 while one is unreachable, as other
+// requests do without a majority.
+func TestReasonForUnreachableGroup(t *testing.T) {
 	err := fmt.Errorf("decide ballot:r:v1: %w", quorum.ErrGroupUnavailable)
 	require.Equal(t, "a group does not answer, and this needs all of them", Reason(err))
 	require.Empty(t, Reason(io.ErrUnexpectedEOF))
 }
 
-// Content of the embedded node, or of another one on this machine, is read without
-// requests for it. A byte that changed on the disk is nevertheless noticed before it is
-// sent.
-func TestContentOfThisMachine(t *testing.T) {
+// Content on the embedded node, or on another local node, is read directly
+// without requests. A corrupted byte is still detected before it is sent.
+func TestLocalContent(t *testing.T) {
 	t.Run("embedded", func(t *testing.T) {
 		dir := t.TempDir()
 		testContentOfThisMachine(t, dir, map[string]any{"embedded": dir, "sync": "none"})
@@ -210,7 +209,8 @@ func testContentOfThisMachine(t *testing.T, dir string, storage map[string]any) 
 	require.True(t, bytes.HasPrefix(data, got))
 }
 
-// What a machine has lost comes from the others of its cluster. It must not go on without.
+// A cluster member must recover lost data from its peers, so it refuses to
+// accept a loss.
 func TestClusterAcceptsNoLoss(t *testing.T) {
 	dir := t.TempDir()
 	_, err := Open(t.Context(), config.Parameters{Embedded: dir, Cluster: []string{"one"}, Secret: "secret", AcceptLoss: true}, slog.New(slog.DiscardHandler))

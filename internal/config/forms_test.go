@@ -338,7 +338,7 @@ func TestManyKeys(t *testing.T) {
 
 // An error gives the line of its key, the line of the section if the key is
 // missing, or the environment variable.
-func TestPlacesOfMistakes(t *testing.T) {
+func TestErrorLocations(t *testing.T) {
 	path := file(t, `version: 0.1
 storage: {elliptics: {embedded: /data}}
 http:

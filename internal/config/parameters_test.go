@@ -313,7 +313,7 @@ func TestBothNames(t *testing.T) {
 	require.Equal(t, time.Minute, p.WaitTimeout)
 }
 
-func TestWhatDoesNotGoTogether(t *testing.T) {
+func TestConflictingParameters(t *testing.T) {
 	for want, m := range map[string]map[string]any{
 		"storage.elliptics.nodes: missing": {},
 		"are both given":                   {"nodes": "a:1:2", "embedded": "/data"},

@@ -16,7 +16,7 @@ import (
 
 // For compatibility, no key is removed or accepts fewer values. The names of
 // the REGISTRY_ variables are derived from the keys.
-func TestKeysStay(t *testing.T) {
+func TestKeysAreStable(t *testing.T) {
 	var schema map[string]any
 	require.NoError(t, json.Unmarshal(config.Schema(), &schema))
 	lines := keys(nil, schema, "")

@@ -95,7 +95,7 @@ func TestTolerated(t *testing.T) {
 }
 
 // Valid settings that have no effect cause a warning.
-func TestWarningsOfWhatHasNoEffect(t *testing.T) {
+func TestWarningsForIneffectiveSettings(t *testing.T) {
 	for text, want := range map[string]string{
 		"policy: {retention: [{name: a, repositories: ['**'], tags: ['nightly-*'], newest: 1, except: ['*-1', Nightly-base]}]}":                           "except: Nightly-base has no effect, since tags does not match it",
 		issuers + "http: {host: 'https://r.example.com'}\npolicy: {access: [{name: a, repositories: [b], delete: [users]}]}":                              "delete: no effect without storage.delete.enabled",

@@ -93,7 +93,7 @@ func (s *Store) Block(ctx context.Context, b Block) error {
 		return err
 	}
 	if list.Len() >= maxBlocks && !list.Has(b.Image) {
-		return fmt.Errorf("%d images are blocked, and no more are possible: block whole repositories", maxBlocks)
+		return fmt.Errorf("%d images are blocked, which is the maximum; block entire repositories instead", maxBlocks)
 	}
 	e := format.Add(b.Image, s.records.Now())
 	if e.Value, err = json.Marshal(blockEntry{b.Digest, b.Reason, b.By[:min(len(b.By), 40)]}); err != nil {

@@ -12,7 +12,7 @@ import (
 
 // ErrOrigin means that a mirror was given storage that holds pushed images, or
 // images of another upstream registry. The mirror would delete them.
-var ErrOrigin = errors.New("a mirror needs a data directory, or a namespace, of its own")
+var ErrOrigin = errors.New("a mirror needs its own data directory or namespace")
 
 // CheckOrigin returns ErrOrigin unless the stored images come from
 // Options.Origin. Empty storage is assigned to the first mirror that uses it.

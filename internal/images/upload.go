@@ -375,7 +375,7 @@ func (s *Store) hasher(algorithm digest.Algorithm, base *format.Record) (hash.Ha
 		return nil, nil
 	}
 	if err := u.UnmarshalBinary(state); err != nil {
-		return nil, fmt.Errorf("upload %s: state of the hash: %w", base.Name, err)
+		return nil, fmt.Errorf("upload %s: invalid hash state: %w", base.Name, err)
 	}
 	return h, nil
 }
@@ -478,7 +478,7 @@ func (s *Store) endUpload(ctx context.Context, rec *format.Record, b *Blob) {
 		Attrs: map[string][]byte{db.AttrRepository: rec.Attrs[db.AttrRepository], db.AttrDigest: []byte(b.Digest)},
 	}
 	if err := s.records.Write(ctx, tombstone); err != nil {
-		s.opt.Logger.Debug("cannot remove a completed upload; garbage collection will", "upload", rec.Name, "error", err)
+		s.opt.Logger.Debug("cannot remove a completed upload; garbage collection will remove it", "upload", rec.Name, "error", err)
 	}
 }
 

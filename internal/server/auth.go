@@ -215,7 +215,7 @@ func plainFile(file string, change func([]byte) []byte) (plain string, remove fu
 	}
 	f, err := os.CreateTemp("", "elliptics-registry-")
 	if err != nil {
-		return "", remove, fmt.Errorf("%s: cannot write a copy that can be read: %w", file, err)
+		return "", remove, fmt.Errorf("%s: cannot write a temporary, re-encoded copy: %w", file, err)
 	}
 	remove = func() { _ = os.Remove(f.Name()) }
 	_, err = f.Write(text)

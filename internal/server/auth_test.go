@@ -12,7 +12,7 @@ import (
 )
 
 // A byte-order mark in the key file neither hides a key nor prevents startup.
-func TestTokenKeysWithAMark(t *testing.T) {
+func TestTokenKeysWithByteOrderMark(t *testing.T) {
 	dir := t.TempDir()
 	file := func(name, text string) string {
 		t.Helper()

@@ -12,7 +12,7 @@ import (
 
 // While the storage is unreachable, concurrent requests share one compatibility
 // check instead of queueing for their own.
-func TestRequestsShareTheCheckOfTheModel(t *testing.T) {
+func TestRequestsShareCompatibilityCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tests, away := 0, true
 		m := newCompatibilityCheck(func(ctx context.Context) error {

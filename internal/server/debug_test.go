@@ -54,7 +54,7 @@ func TestDebugEndpoints(t *testing.T) {
 
 // The health check reports a group without nodes, which the registry tolerates,
 // and the loss of the quorum.
-func TestHealthSaysHowTheStorageIs(t *testing.T) {
+func TestHealthReportsStorageState(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
 	debug := freeAddress(t)
@@ -82,7 +82,7 @@ func TestHealthSaysHowTheStorageIs(t *testing.T) {
 	}, "health does not recover")
 }
 
-func TestMissingGroupIsSaidAtTheStart(t *testing.T) {
+func TestMissingGroupIsLoggedAtStartup(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
 	log := logged(t, configFile{elliptics: onCluster(c, 1, 2, 4)}.load(t))

@@ -134,7 +134,7 @@ func logged(t *testing.T, s *config.Settings) string {
 	return log.String()
 }
 
-func TestOpenDoorsAreSaid(t *testing.T) {
+func TestInsecureSettingsAreLogged(t *testing.T) {
 	const warning = "NO AUTHENTICATION"
 	load := func(http, more string) *config.Settings {
 		return configFile{http: http, elliptics: "embedded: " + t.TempDir(), more: more}.load(t)

@@ -150,7 +150,7 @@ func TestAccessLog(t *testing.T) {
 
 // Addresses and request IDs in headers are logged only if they come from a
 // trusted proxy.
-func TestAccessLogBelievesProxiesOnly(t *testing.T) {
+func TestAccessLogTrustsOnlyProxies(t *testing.T) {
 	_, stdout := capture(t)
 	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t)), more: "log: {formatter: json}"}.load(t))
 	resp, _ := request(t, "GET", r.url+"/v2/", nil, "X-Forwarded-For", "203.0.113.9", "X-Request-Id", "of-the-client")

@@ -50,7 +50,7 @@ func helper(t *testing.T, script string) string {
 
 // Some registries' passwords expire after hours. The credential helper is then
 // asked for a new one.
-func TestPasswordsThatEnd(t *testing.T) {
+func TestExpiringPasswords(t *testing.T) {
 	t.Parallel()
 	address, password := withPassword(t)
 	file := filepath.Join(t.TempDir(), "password")
@@ -141,7 +141,7 @@ func TestAMirrorNeedsItsOwnStorage(t *testing.T) {
 	mirror := configFile{elliptics: onCluster(c), more: "proxy: {remoteurl: '" + address + "'}"}
 	_, err := server.New(t.Context(), mirror.load(t), log)
 	require.ErrorIs(t, err, images.ErrOrigin)
-	require.ErrorContains(t, err, "the storage has images that were pushed, such as app: a mirror needs a data directory, or a namespace, of its own")
+	require.ErrorContains(t, err, "the storage has images that were pushed, such as app: a mirror needs its own data directory or namespace")
 	mirror.elliptics += "\nnamespace: mirror"
 	s, err := server.New(t.Context(), mirror.load(t), log)
 	require.NoError(t, err)

@@ -13,7 +13,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// All reads of a request share one confirmation by a cluster, which is no older than the request.
+// All reads of a request share one read barrier, which is no older than the
+// request.
 func TestReadsAreAsOfTheirRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var asOf time.Time

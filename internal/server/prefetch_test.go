@@ -20,7 +20,7 @@ func mirrorOf(address, more string) string {
 
 // Images named in the configuration are fetched before any client requests
 // them.
-func TestImagesInAdvance(t *testing.T) {
+func TestPrefetchedImages(t *testing.T) {
 	t.Parallel()
 	upstream := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))
 	pushImage(t, upstream.url, "", "library/app", "1")

@@ -30,7 +30,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
-func TestStopLetsRequestsEnd(t *testing.T) {
+func TestShutdownDrainsRequests(t *testing.T) {
 	t.Parallel()
 	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t))}.load(t))
 	resp, _ := request(t, "POST", r.url+"/v2/hello/blobs/uploads/", nil)
@@ -68,7 +68,7 @@ func TestStopLetsRequestsEnd(t *testing.T) {
 	require.NoError(t, <-answered)
 }
 
-func TestStopLosesPatience(t *testing.T) {
+func TestShutdownTimesOut(t *testing.T) {
 	t.Parallel()
 	r := run(t, configFile{http: "draintimeout: 200ms", elliptics: onCluster(ellipticstest.Start(t))}.load(t))
 	resp, _ := request(t, "POST", r.url+"/v2/hello/blobs/uploads/", nil)
@@ -283,7 +283,7 @@ func file(t *testing.T, text string) string {
 
 // An upload interrupted by a shutdown resumes after the restart, from the last
 // byte received.
-func TestStopStoresWhatCame(t *testing.T) {
+func TestShutdownStoresReceivedBytes(t *testing.T) {
 	t.Parallel()
 	data := t.TempDir()
 	settings := configFile{http: "draintimeout: 2s", elliptics: "embedded: " + data}

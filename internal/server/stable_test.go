@@ -18,7 +18,7 @@ import (
 
 // For compatibility with probes and scripts, no path and no field of /readyz is
 // removed. internal/server/api checks the paths of the registry API.
-func TestPathsStay(t *testing.T) {
+func TestPathsAreStable(t *testing.T) {
 	files, err := filepath.Glob("*.go")
 	require.NoError(t, err)
 	path := regexp.MustCompile(`^/([a-z]+(/[a-z]+)*/?)?$`)

@@ -34,7 +34,7 @@ func TestIdentifyRecords(t *testing.T) {
 	require.NoError(t, fs.SetAttrs(ctx, "/u/session", map[string][]byte{"startedat": {1}}, true))
 	require.NoError(t, fs.Delete(ctx, "/u/session"))
 	require.NoError(t, s.Write(ctx, 1, format.CursorKey, kv.Write{Data: [][]byte{format.EncodeCursor(1)}, Timestamp: 1, Flags: format.FlagsCursor}))
-	kept.Close() // ends what runs in the background
+	kept.Close() // stops the background work
 	kinds := make(map[format.RecordKind]int)
 	require.NoError(t, s.Scan(ctx, 1, wire.ID{}, lastID, func(f kv.RecordInfo) error {
 		kinds[f.Kind()]++
@@ -43,7 +43,7 @@ func TestIdentifyRecords(t *testing.T) {
 		if want := s.KeyOf(f.ID); n.Key != want {
 			t.Errorf("%s says that it is %q", want, n.Key)
 		}
-		// The same record under an id of another namespace.
+		// Present the same record under an ID from another namespace.
 		foreign := f
 		foreign.ID = wire.HashID("other", n.Key)
 		if f.Kind() != format.RecordCursor && n.Path != "/" {

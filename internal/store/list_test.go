@@ -33,7 +33,8 @@ func namesIn(t testing.TB, r *Records, name string) (names []string) {
 	return names
 }
 
-// appendAll appends entries in few requests: a store in memory copies the list for each.
+// appendAll appends entries in a few large requests, because the in-memory
+// store copies the whole list for each request.
 func appendAll(t testing.TB, r *Records, list string, entries []format.ListEntry) {
 	t.Helper()
 	for part := range slices.Chunk(entries, 500) {
@@ -73,7 +74,7 @@ func TestListsOfTwoRegistries(t *testing.T) {
 				require.Equal(t, e.Name, names[i])
 			}
 		}
-		// An older entry that comes late changes nothing.
+		// An older entry that arrives late changes nothing.
 		require.NoError(t, a.Append(t.Context(), "l", format.Add("0-007", 1)))
 		require.Len(t, namesIn(t, b, "l"), 99)
 	}
@@ -169,8 +170,9 @@ func TestCompactedListIsNeverEmpty(t *testing.T) {
 	require.Positive(t, reads)
 }
 
-// A reader may know a name from one group only. The name disappears even if all groups have
-// dropped and forgotten it, and that group does not answer.
+// A reader may have seen a name in only one group. Once all groups have dropped
+// and forgotten the name, it must disappear from the reader's cache, even if
+// that group is unreachable.
 func TestForgottenNameDoesNotStayInMemory(t *testing.T) {
 	store := kvtest.NewMem(1, 2, 3)
 	now := time.Now()
@@ -301,7 +303,7 @@ type renewing struct {
 }
 
 func (s *renewing) Write(ctx context.Context, group uint32, key string, w kv.Write) error {
-	if w.IfSum == nil { // no compaction
+	if w.IfSum == nil { // not a compaction
 		return s.Mem.Write(ctx, group, key, w)
 	}
 	if group == 1 {

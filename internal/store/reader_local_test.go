@@ -18,7 +18,7 @@ import (
 // nearby simulates groups on an embedded node.
 type nearby struct {
 	*kvtest.Mem
-	// spoil, if not nil, changes what is read, or fails.
+	// spoil, if not nil, corrupts the data that is read, or returns an error.
 	spoil func(p []byte) error
 }
 

@@ -40,7 +40,7 @@ func randomBytes(n int, seed uint64) []byte {
 	return b
 }
 
-// write stores a record with some content.
+// write stores a record with the given content.
 func write(t testing.TB, s *Records, name string, data []byte) *format.Record {
 	t.Helper()
 	w := s.NewWriter(t.Context(), name)

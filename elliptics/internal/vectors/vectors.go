@@ -1,10 +1,9 @@
-// Package vectors reads the packets that were captured between real Elliptics
-// clients and servers, for the golden tests of this repository. Nothing but
-// tests imports it.
+// Package vectors reads packets captured between real Elliptics clients and
+// servers, for this repository's golden tests. Only tests import it.
 //
-// The captures are in wire/testdata/vectors, a file for each operation. Their
-// headers and payloads are what went over the wire; paths and addresses are
-// those of the servers that were captured.
+// The captures are in wire/testdata/vectors, one file per operation. Headers
+// and payloads are exactly as they were sent, including the paths and addresses
+// of the captured servers.
 package vectors
 
 import (
@@ -23,7 +22,7 @@ import (
 // Packet is one captured packet.
 type Packet struct {
 	Op        string // command name
-	Note      string // what it shows
+	Note      string // what the packet demonstrates
 	Direction string // Request, Reply or Notify
 	Node      string // address of the server
 	Conn      int    // number of the connection within the capture
@@ -31,17 +30,18 @@ type Packet struct {
 	Header    wire.Header
 }
 
-// Directions: from a client to a server, back, and without being asked.
+// These are the directions of a packet: from a client to a server, in reply,
+// and pushed by a server.
 const (
 	Request = "request"
 	Reply   = "reply"
 	Notify  = "notify"
 )
 
-// Payload is what follows the header.
+// Payload returns the bytes after the header.
 func (p *Packet) Payload() []byte { return p.Bytes[wire.HeaderSize:] }
 
-// idsFile has another form than the captures.
+// idsFile is the one file that has a different format than the captures.
 const idsFile = "ids"
 
 // Names lists all captures of dir, the path of wire/testdata/vectors.
@@ -59,7 +59,7 @@ func Names(t testing.TB, dir string) []string {
 	return names
 }
 
-// Load reads a capture, its packets in the order in which they were seen.
+// Load reads the packets of a capture, in their original order.
 func Load(t testing.TB, dir, name string) []Packet {
 	t.Helper()
 	b, err := os.ReadFile(filepath.Join(dir, name+".json"))
@@ -81,7 +81,7 @@ func Load(t testing.TB, dir, name string) []Packet {
 	return packets
 }
 
-// IDs is what follows from the id of a key, as an object and as a tag.
+// IDs holds the IDs derived from a key, both as an object and as a tag.
 type IDs struct {
 	Namespace   string
 	Key         string

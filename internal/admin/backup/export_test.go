@@ -63,7 +63,7 @@ func TestExportAndImport(t *testing.T) {
 		imported := runImport(t, openSource(t, name), next, ImportOptions{})
 		require.Empty(t, imported.Problems)
 		require.Equal(t, want, contentsOf(t, next, untagged...))
-		s = next // and once more
+		s = next // repeat the round trip with the imported registry
 	}
 }
 
@@ -101,7 +101,7 @@ func TestExportOfEmptyRegistry(t *testing.T) {
 	}
 }
 
-// Equal blobs are one file, in all layouts and snapshots.
+// Identical blobs share one file across all layouts and snapshots.
 func TestSnapshots(t *testing.T) {
 	s := registry(t)
 	fill(t, s)

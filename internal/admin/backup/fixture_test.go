@@ -25,10 +25,10 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/docker/go-events.(*Broadcaster).run")) // Distribution never ends it
+	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/docker/go-events.(*Broadcaster).run")) // Distribution never stops this goroutine
 }
 
-// open returns the images in some groups.
+// open returns an image store on the given groups.
 func open(t testing.TB, groups *kvtest.Mem, opt images.Options) *images.Store {
 	t.Helper()
 	records, err := store.New(groups, store.Options{Logger: slog.New(slog.DiscardHandler)})
@@ -69,7 +69,8 @@ func (p pusher) put(manifest any, tags ...string) v1.Descriptor {
 	return v1.Descriptor{MediaType: m.MediaType, Digest: m.Digest, Size: m.Size}
 }
 
-// image pushes an image with a layer; with a subject it is a signature.
+// image pushes an image with one layer. With a subject, it pushes a signature
+// instead.
 func (p pusher) image(layer string, subject *v1.Descriptor, tags ...string) v1.Descriptor {
 	p.t.Helper()
 	m := image(p.blob(`{"os":"linux"}`), p.blob(layer))
@@ -88,8 +89,8 @@ func indexOf(children ...v1.Descriptor) v1.Index {
 	return v1.Index{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageIndex, Manifests: children}
 }
 
-// contents is all that clients can see of a registry: by repository, what each tag
-// points to, and each manifest with its bytes, its referrers, and its blobs.
+// contents is everything that clients can see of a registry, by repository: the
+// tags, and each manifest with its bytes, referrers, and blobs.
 type contents map[string]repository
 
 type repository struct {
@@ -100,11 +101,12 @@ type repository struct {
 type manifest struct {
 	MediaType string
 	Content   string
-	Blobs     []digest.Digest // that were read whole
+	Blobs     []digest.Digest // the blobs that were read completely
 	Referrers []digest.Digest
 }
 
-// contentsOf reads all that tags lead to, and the given manifests.
+// contentsOf reads everything reachable from the tags and from the given
+// untagged manifests.
 func contentsOf(t testing.TB, s *images.Store, untagged ...v1.Descriptor) contents {
 	t.Helper()
 	ctx := t.Context()
@@ -177,7 +179,7 @@ func readBlob(t testing.TB, s *images.Store, name string, d digest.Digest) []byt
 	return []byte(content.String())
 }
 
-// runImport imports a source, and fails if the storage does.
+// runImport imports a source, and fails the test on a storage error.
 func runImport(t testing.TB, source Source, target *images.Store, opt ImportOptions) *ImportReport {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -196,7 +198,8 @@ func openSource(t testing.TB, name string) Source {
 	return s
 }
 
-// layout is an OCI layout that a test writes itself, as other programs do.
+// layout is an OCI layout written by the test, standing in for those of other
+// programs.
 type layout struct {
 	t       testing.TB
 	dir     string

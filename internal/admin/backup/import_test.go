@@ -24,7 +24,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
-// counted counts what is read of blobs.
+// counted counts the blob reads from a source.
 type counted struct {
 	Source
 	opened atomic.Int64
@@ -194,7 +194,7 @@ func TestImportKeepsTags(t *testing.T) {
 	require.Equal(t, map[string]digest.Digest{"pushed": second.Digest, "imported": second.Digest}, contentsOf(t, target)["app"].Tags)
 }
 
-// Only the repositories that are named are imported, with all below them.
+// Only the named repositories, and those nested under them, are imported.
 func TestImportSome(t *testing.T) {
 	dir := t.TempDir()
 	for _, name := range []string{"team", "team/app", "teams", "other"} {
@@ -283,8 +283,8 @@ func (s *stopping) Open(ctx context.Context, repository string, d digest.Digest)
 	return s.Source.Open(ctx, repository, d)
 }
 
-// For rules of retention, imported tags are set and pulled on the day of the import,
-// in the order of the source.
+// For retention rules, imported tags count as pushed and pulled on the day of
+// the import, in the source's order.
 func TestImportForRetention(t *testing.T) {
 	dir := t.TempDir()
 	l := newLayout(t, dir)
@@ -309,8 +309,8 @@ func TestImportForRetention(t *testing.T) {
 	}
 }
 
-// docker save and ctr write the tag of an image in one annotation, and its whole name in
-// another one: images with the same tag keep their names.
+// docker save and ctr put an image's tag in one annotation and its full name in
+// another. Images with the same tag must keep their separate names.
 func TestImportArchiveWithOneTagTwice(t *testing.T) {
 	dir := t.TempDir()
 	l := newLayout(t, dir)
@@ -320,7 +320,7 @@ func TestImportArchiveWithOneTagTwice(t *testing.T) {
 		return m.Digest
 	}
 	archive := func() string {
-		l.manifest(image(l.blob("{}"), l.blob("without a tag")), digest.SHA256) // and what was added before
+		l.manifest(image(l.blob("{}"), l.blob("without a tag")), digest.SHA256) // an untagged image in the same archive
 		return writeTar(t, dir)
 	}
 	imported := func(name string) (tags map[string]digest.Digest, r *ImportReport) {
@@ -353,7 +353,8 @@ func TestImportArchiveWithOneTagTwice(t *testing.T) {
 	require.Contains(t, report.Problems[0].Reason, "another image in the source has the same tag")
 }
 
-// A running zot has unfinished copies of other registries' images beside its own.
+// A running zot keeps unfinished copies of mirrored images next to its own
+// images.
 func TestImportFromRunningZot(t *testing.T) {
 	dir := t.TempDir()
 	for _, name := range []string{"app", "app/.sync/7f3a/app", ".trash/app"} {
@@ -419,7 +420,7 @@ func TestImportSparseTar(t *testing.T) {
 	index := filepath.Join(dir, "app", "index.json")
 	text, err := os.ReadFile(index)
 	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(index, append([]byte("\ufeff"), text...), 0o600)) // as some editors do
+	require.NoError(t, os.WriteFile(index, append([]byte("\ufeff"), text...), 0o600)) // some editors add a byte-order mark
 	target := registry(t)
 	report := runImport(t, openSource(t, sparseTar(t, dir)), target, ImportOptions{Verify: true})
 	require.Empty(t, report.Problems)

@@ -15,7 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// served is what a registry keeps its images in.
+// served is a target together with its image store.
 type served struct {
 	target
 	*images.Store
@@ -47,14 +47,15 @@ func (s *served) push(t *testing.T, repository, tag string, layer []byte) (manif
 	return m.Digest, blob
 }
 
-// replace writes over a record as nobody should.
+// replace overwrites a record directly, bypassing the registry.
 func (s *served) replace(t *testing.T, name string, state format.State, inline []byte) {
 	t.Helper()
 	ts := s.records.Now()
 	require.NoError(t, s.records.Write(t.Context(), &format.Record{State: state, Timestamp: ts, Mtime: ts, Name: name, Inline: inline}))
 }
 
-// What a registry serves is compared with itself, mended, and as it was then.
+// fsck checks a registry's images for consistency, and its repairs restore
+// them.
 func TestFsckOfServedImages(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -63,7 +64,7 @@ func TestFsckOfServedImages(t *testing.T) {
 	d := open(t, ellipticstest.Start(t, 1, 2), "1 2")
 	d.noTrash(t)
 	s := serve(t, d)
-	_, err := gc.New(s.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{}) // notes that nothing was to be collected
+	_, err := gc.New(s.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{}) // records that there is no earlier garbage
 	require.NoError(t, err)
 	layer := bytes.Repeat([]byte("layer"), 100_000)
 	manifest, blob := s.push(t, "shop/app", "1", layer)
@@ -73,8 +74,8 @@ func TestFsckOfServedImages(t *testing.T) {
 	require.NoError(t, err)
 	require.Empty(t, r.Findings)
 
-	// A registry was killed in the middle of an upload, of which the trash knows; a
-	// membership was lost.
+	// Simulate a registry killed during an upload, whose chunks are listed in
+	// the trash, and a lost link.
 	w := s.records.NewWriter(t.Context(), "upload:killed")
 	_, err = w.Write(layer)
 	require.NoError(t, err)
@@ -93,8 +94,8 @@ func TestFsckOfServedImages(t *testing.T) {
 	_, err = s.Blob(t.Context(), "shop/app", blob)
 	require.NoError(t, err)
 
-	// Content that is not what its name says reads as missing, so that a push
-	// mends it.
+	// Content that does not match its digest reads as missing, so that a push
+	// can repair it.
 	s.replace(t, "blob:"+string(other), format.StateFile, []byte("something else"))
 	r, err = d.fsck(t.Context(), opt)
 	require.NoError(t, err)

@@ -36,7 +36,7 @@ func onDisk(t *testing.T, dir string, do func(s *served, groups *groups.KV)) {
 	require.NoError(t, s.Close())
 }
 
-// flip damages what is stored last under each key.
+// flip corrupts the latest stored version of each key.
 func flip(t *testing.T, data string, keys ...string) {
 	t.Helper()
 	segments, err := filepath.Glob(filepath.Join(data, "group-1", "*.seg"))
@@ -59,8 +59,9 @@ func flip(t *testing.T, data string, keys ...string) {
 	require.NoError(t, os.WriteFile(segments[0], b, 0o600))
 }
 
-// A manifest that cannot be read may have been in a damaged list, and may come back
-// with a disk: until it is pushed again, the list keeps what it names.
+// An unreadable manifest may belong in a damaged list, and may come back when a
+// disk does. Until it is pushed again, the list keeps protecting its
+// references.
 func TestDamagedListOfADamagedManifest(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -94,8 +95,9 @@ func TestDamagedListOfADamagedManifest(t *testing.T) {
 	})
 }
 
-// What is lost with its name is reported until it is accepted; then nothing is left to
-// be said about it, and what it kept from being mended is mended.
+// A record whose name is also lost is reported until the loss is accepted.
+// After that it is no longer reported, and the repairs that it blocked are
+// carried out.
 func TestAcceptedLoss(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -139,8 +141,8 @@ func TestAcceptedLoss(t *testing.T) {
 	})
 }
 
-// One flipped byte on the only disk costs one thing at most: fsck mends the rest,
-// and garbage is collected as before.
+// One flipped byte on the only disk loses at most one object. fsck repairs the
+// rest, and garbage collection keeps working.
 func TestOneDamagedRecordOfOneGroup(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -198,7 +200,7 @@ func TestOneDamagedRecordOfOneGroup(t *testing.T) {
 	}
 }
 
-// A group whose disk has lost everything but its index is mended by one scrub.
+// A single scrub repairs a group that has lost everything except its index.
 func TestScrubAfterAGroupLostItsFiles(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {

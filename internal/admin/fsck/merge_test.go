@@ -23,7 +23,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// openSoon is openNodes with a client that looks for other nodes all the time.
+// openSoon is like openNodes, but its client discovers new nodes quickly.
 func openSoon(t *testing.T, nodes []string, groups, namespace string) target {
 	t.Helper()
 	p, err := config.ParseParameters(map[string]any{"nodes": nodes, "groups": groups, "namespace": namespace, "checktimeout": "50ms", "chunksize": "64KiB"})
@@ -42,14 +42,14 @@ func (t target) merge(tt *testing.T, opt Options) *MergeReport {
 	return r
 }
 
-// connected waits until the client knows so many nodes of a group.
+// connected waits until the client knows n nodes of a group.
 func (t target) connected(tt *testing.T, group uint32, n int) {
 	tt.Helper()
 	require.Eventually(tt, func() bool { return len(t.storage.Client.Backends(group)) == n }, 20*time.Second, time.Millisecond)
 }
 
-// One group of one node grows to three, and shrinks again. Nothing is lost, and
-// nothing is removed before everything has been moved.
+// A group grows from one node to three, and shrinks again. Nothing is lost, and
+// nothing is removed before all records have moved.
 func TestMerge(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -83,7 +83,7 @@ func TestMerge(t *testing.T) {
 		require.NoError(t, err, state)
 		require.Empty(t, r.Findings, state)
 	}
-	d.merge(t, Options{}) // the group was never seen in order
+	d.merge(t, Options{}) // the group has never been marked as balanced
 	d.noTrash(t)
 	whole("one node")
 
@@ -108,7 +108,7 @@ func TestMerge(t *testing.T) {
 	require.NoError(t, err)
 	require.Zero(t, d.merge(t, Options{}).Moved)
 
-	// The other namespace is whole, and waits for its own turn.
+	// The other namespace is intact, but its records have not moved yet.
 	r = d.merge(t, Options{DryRun: true})
 	require.Positive(t, r.Others)
 	r = other.merge(t, Options{AllNamespaces: true})
@@ -131,7 +131,7 @@ func TestMerge(t *testing.T) {
 	require.ErrorContains(t, err, "no group has a node with this address")
 }
 
-// A group that is away cannot be searched, not even in a dry run.
+// A merge fails for an unreachable group, even in a dry run.
 func TestMergeWithoutAGroup(t *testing.T) {
 	c := ellipticstest.Start(t, 1, 2)
 	d := openSoon(t, c.Remotes(), "[1, 2]", "MERGED")
@@ -142,7 +142,7 @@ func TestMergeWithoutAGroup(t *testing.T) {
 	require.ErrorIs(t, err, kv.ErrDegraded)
 }
 
-// What belongs to other programs is moved as it is.
+// Records of other programs are moved unchanged.
 func TestMergeOfOtherPrograms(t *testing.T) {
 	c := ellipticstest.Start(t, 1, 1)
 	c.Stop(1)
@@ -169,9 +169,9 @@ func TestMergeOfOtherPrograms(t *testing.T) {
 	}
 }
 
-// A merge that is interrupted goes on, and one that meets a node that fails says
-// what it could not move.
-func TestMergeGoesOn(t *testing.T) {
+// An interrupted merge resumes. If a node fails, the merge reports the records
+// that it could not move.
+func TestMergeResumes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
@@ -198,7 +198,7 @@ func TestMergeGoesOn(t *testing.T) {
 	require.Empty(t, fsck.Findings)
 }
 
-// What could not be moved at first is tried again.
+// Records that fail to move are retried.
 func TestMergeTriesAgain(t *testing.T) {
 	c := ellipticstest.Start(t, 1, 1)
 	c.Stop(1)
@@ -216,7 +216,7 @@ func TestMergeTriesAgain(t *testing.T) {
 	require.Empty(t, r.Findings)
 }
 
-// Scrub moves what is misplaced, and then makes the groups equal.
+// Scrub first moves misplaced records, and then makes the groups equal.
 func TestScrubMergesFirst(t *testing.T) {
 	c := ellipticstest.Start(t, 1, 2, 1, 2)
 	c.Stop(2)
@@ -240,8 +240,8 @@ func TestScrubMergesFirst(t *testing.T) {
 	require.Empty(t, r.Problems)
 }
 
-// A check of a group that a node has just joined finds what it found before: the
-// lists that several nodes hold together are lists like all others.
+// fsck gives the same result just after a node has joined, because lists that
+// are split across nodes are read like any other.
 func TestFsckBeforeMerge(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -276,8 +276,8 @@ func TestFsckBeforeMerge(t *testing.T) {
 	require.Empty(t, r.Findings)
 }
 
-// A node that still holds data, whoever wrote it, is never called free; the
-// findings say what moves it.
+// A node that still holds data from any program is never reported as safe to
+// stop. The findings name the command that moves the data.
 func TestLeavingNodeHoldsData(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -319,8 +319,8 @@ func TestLeavingNodeHoldsData(t *testing.T) {
 	}
 }
 
-// A node can leave while images are pushed: what is written to it until all know
-// that it leaves is moved as well.
+// A node can leave during pushes. Records written to it before all registries
+// know of its departure are moved too.
 func TestNodeLeavesDuringPushes(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 1)
@@ -341,7 +341,7 @@ func TestNodeLeavesDuringPushes(t *testing.T) {
 			}
 		}
 	}()
-	// Longer than it takes until all know that the node leaves.
+	// Delay writes for longer than the propagation window.
 	c.FailIf(1, 30, node.Fault{Delay: 250 * time.Millisecond}, func(h wire.Header) bool { return h.Command == wire.CmdWrite })
 	r := d.merge(t, Options{Leaving: []string{c.Remote(1)}})
 	close(stop)

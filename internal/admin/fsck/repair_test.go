@@ -28,13 +28,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// The tests keep little and throw away much, which need not be collected as often.
+// The tests create much garbage and keep little, so the garbage collector can
+// run less often.
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(400)
 	goleak.VerifyTestMain(m)
 }
 
-// target is what the tools go over.
+// target is the storage that the commands under test work on.
 type target struct {
 	*driver.Driver
 	storage *backend.Storage
@@ -63,7 +64,8 @@ func openNodes(t *testing.T, nodes []string, groups string) target {
 	return newTarget(t, s)
 }
 
-// newTarget returns a target on a storage, with a driver that ends before it.
+// newTarget returns a target on a storage. Its driver is closed before the
+// storage.
 func newTarget(t *testing.T, s *backend.Storage) target {
 	t.Helper()
 	require.NoError(t, s.WaitForTool(t.Context()))
@@ -73,18 +75,18 @@ func newTarget(t *testing.T, s *backend.Storage) target {
 	return target{d, s}
 }
 
-// noTrash notes that there is no trash of earlier days, where each run would look for
-// some.
+// noTrash records that earlier days have no trash, so that runs do not scan
+// them.
 func (t target) noTrash(tt *testing.T) {
 	tt.Helper()
 	_, err := t.EmptyTrash(tt.Context())
-	if !errors.Is(err, kv.ErrRingPropagating) { // nodes that have just joined: the runs take longer
+	if !errors.Is(err, kv.ErrRingPropagating) { // this fails if nodes have just joined, which only makes the runs slower
 		require.NoError(tt, err)
 	}
 }
 
-// put stores what a push would have stored: the files are what is checked, not
-// the way in which they came.
+// put writes a file directly, since only the stored files matter here and not
+// how they were pushed.
 func put(t *testing.T, d target, p string, content []byte) {
 	t.Helper()
 	require.NoError(t, d.PutContent(context.Background(), p, content))
@@ -92,12 +94,13 @@ func put(t *testing.T, d target, p string, content []byte) {
 
 func link(t *testing.T, d target, p string, to digest.Digest) { put(t, d, p, []byte(to)) }
 
-// blobData is where the content of a blob is.
+// blobData returns the path of a blob's content.
 func blobData(d digest.Digest) string {
 	return distpath.BlobData(distpath.Digest{Algorithm: string(d.Algorithm()), Hex: d.Encoded()})
 }
 
-// pushImage stores an image of one layer and returns where its parts are.
+// pushImage stores an image with one layer, and returns the digests of its
+// manifest and layer.
 func pushImage(t *testing.T, d target, repository, tag string, layer []byte) (manifest, blob digest.Digest) {
 	t.Helper()
 	repo := path.Join(distpath.Repositories, repository)
@@ -173,7 +176,7 @@ func TestFsckChecksImages(t *testing.T) {
 	var notFound storagedriver.PathNotFoundError
 	require.ErrorAs(t, err, &notFound, "a blob that is not what its name says must read as missing")
 
-	// What can be pushed again is pushed again.
+	// Push the damaged images again.
 	for i := range layers {
 		pushImage(t, d, fmt.Sprint("a/repo", i), "1", layers[i])
 	}
@@ -188,8 +191,8 @@ func TestGraceIsNotTooShort(t *testing.T) {
 	require.ErrorContains(t, err, "at least 24h0m0s is needed")
 }
 
-// A new group gets a copy of everything, and is as good as the others then.
-func TestScrubFillsANewGroup(t *testing.T) {
+// Scrub backfills a new group, which then counts like any other.
+func TestScrubBackfillsNewGroup(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
 	d := open(t, c, "1 2")
@@ -222,8 +225,8 @@ func TestScrubFillsANewGroup(t *testing.T) {
 	require.Equal(t, append(layer, 4), got)
 }
 
-// A run that begins while most nodes are still being connected to waits for
-// them, and calls none of them away.
+// A run that starts while most nodes are still connecting waits for them, and
+// reports none as unreachable.
 func TestNodesAreAwaited(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 1, 2, 1, 2)
@@ -238,7 +241,7 @@ func TestNodesAreAwaited(t *testing.T) {
 	}
 	c.Stop(3)
 	r, err := open(t, c, "1 2").fsck(t.Context(), Options{})
-	if err != nil { // what only that node can know was wanted
+	if err != nil { // the run needed data that only that node has
 		require.ErrorContains(t, err, "unreachable")
 	}
 	require.Equal(t, []string{c.Remote(3)}, r.Unreachable)
@@ -254,8 +257,8 @@ func TestEveryGroupMustAnswer(t *testing.T) {
 	require.ErrorContains(t, err, "group 2")
 }
 
-// An interrupted run goes on where it ended, and keeps what it has found.
-func TestInterruptedRunGoesOn(t *testing.T) {
+// An interrupted run resumes where it stopped, and keeps its findings.
+func TestInterruptedRunResumes(t *testing.T) {
 	t.Parallel()
 	for _, command := range []func(target, context.Context, Options) (*Report, error){target.fsck, target.scrub} {
 		c := ellipticstest.Start(t, 1, 2)

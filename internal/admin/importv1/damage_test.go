@@ -87,7 +87,7 @@ func TestDamage(t *testing.T) {
 }
 
 // Unusual but harmless images are imported with a warning.
-func TestStrange(t *testing.T) {
+func TestUnusualImages(t *testing.T) {
 	t.Parallel()
 	f := start(t, 1)
 	img := func(name string) *v1test.Image {

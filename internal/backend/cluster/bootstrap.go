@@ -107,7 +107,7 @@ func decide(own hello, answers []answer) decision {
 // requestJoin asks the member at an address to add this one under a name.
 func (c *Cluster) requestJoin(ctx context.Context, address, name string) (r joinResponse, err error) {
 	if name == "" {
-		return r, errors.New("none of the listed names leads to this machine")
+		return r, errors.New("none of the listed names resolves to this machine")
 	}
 	own := c.identity()
 	_, err = callJSON(ctx, c.prober, address, joinPath, joinRequest{Member: own.Member, Name: name, Replaces: own.Replaces}, &r)

@@ -103,7 +103,7 @@ func TestStoppedTooEarly(t *testing.T) {
 	other.rebalance()
 	other.populate()
 	f.leave(1)
-	f.left(1) // it has no records of f
+	f.left(1) // the node holds no records of f's namespace
 	f.cluster.Stop(1)
 	f.await(1)
 	other.await(1)

@@ -442,7 +442,7 @@ func TestLeave(t *testing.T) {
 	require.NoError(t, err)
 	require.Positive(t, found)
 	require.NoError(t, f.store.CheckBalanced(t.Context(), 1))
-	f.leave(1) // again
+	f.leave(1) // leaving twice is harmless
 	require.NoError(t, f.store.CheckBalanced(t.Context(), 1))
 	requireReadable("moved")
 	f.left(1)

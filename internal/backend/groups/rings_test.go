@@ -22,7 +22,7 @@ var (
 // writes holds the valid versions of a key: the last acknowledged one, and those of later writes
 // that failed but may have been stored.
 type writes struct {
-	last  format.Timestamp // 0: none
+	last  format.Timestamp // 0 if no write was acknowledged
 	maybe map[format.Timestamp]bool
 }
 

@@ -24,8 +24,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// open returns two stores on the same node: one in its process, and one that connects
-// through its socket, as tools do.
+// open returns two stores on the same node: one in process, and one that
+// connects through the socket, as commands do.
 func open(t *testing.T, sync node.SyncMode) (n *node.Node, inside *local.KV, outside *groups.KV) {
 	n, err := node.OpenDir(t.TempDir(), []uint32{1}, node.Config{Sync: sync})
 	require.NoError(t, err)
@@ -38,8 +38,9 @@ func open(t *testing.T, sync node.SyncMode) (n *node.Node, inside *local.KV, out
 		groups.New(client, groups.Options{Groups: []uint32{1}, Namespace: "TEST", ContentRequests: 64, OtherRequests: 256})
 }
 
-// Users of the same records in the process and outside see one order of their changes.
-func TestOneOrderForAll(t *testing.T) {
+// In-process and socket clients see changes to the same records in the same
+// order.
+func TestLinearizableAcrossClients(t *testing.T) {
 	for _, mode := range []node.SyncMode{node.SyncAlways, node.SyncNone} {
 		t.Run(mode.String(), func(t *testing.T) {
 			_, inside, outside := open(t, mode)
@@ -48,7 +49,8 @@ func TestOneOrderForAll(t *testing.T) {
 	}
 }
 
-// Whatever one store writes, the other one finds, with the same errors for what is not there.
+// Each store reads what the other has written, and both return the same errors
+// for missing records.
 func TestSameRecords(t *testing.T) {
 	_, inside, outside := open(t, node.SyncNone)
 	ctx := t.Context()
@@ -97,7 +99,7 @@ func TestSameRecords(t *testing.T) {
 	}
 }
 
-// A scan goes on where a batch has ended, and finds every record once.
+// A scan continues across batches, and finds every record exactly once.
 func TestLongScan(t *testing.T) {
 	_, s, _ := open(t, node.SyncNone)
 	want := make(map[wire.ID]bool)
@@ -115,7 +117,7 @@ func TestLongScan(t *testing.T) {
 	require.Empty(t, want)
 }
 
-// A disk that does not answer ends each call after Options.Timeout.
+// If the disk does not respond, each call fails after Options.Timeout.
 func TestSlowDisk(t *testing.T) {
 	n, fast, _ := open(t, node.SyncNone)
 	write := kv.Write{Data: [][]byte{{1}}}
@@ -134,7 +136,7 @@ func TestSlowDisk(t *testing.T) {
 	require.ErrorIs(t, slow.Remove(t.Context(), 1, "k"), wire.ErrTimeout)
 }
 
-// A store whose node has stopped says so, and counts what it was asked.
+// A store whose node has stopped reports that, and still counts its requests.
 func TestStoppedNode(t *testing.T) {
 	n, s, _ := open(t, node.SyncNone)
 	require.NoError(t, s.Write(t.Context(), 1, "k", kv.Write{Data: [][]byte{bytes.Repeat([]byte("x"), 100)}}))

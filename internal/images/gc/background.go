@@ -229,7 +229,7 @@ func (c *Collector) storeLastPulls() {
 const storePullsTimeout = 3 * time.Second
 
 // errWindowOver ends a run at the end of its window.
-var errWindowOver = errors.New("the garbage collection window is over; the next one continues")
+var errWindowOver = errors.New("the garbage collection window is over; will continue in the next window")
 
 // runOnce collects garbage once and logs the result.
 func (c *Collector) runOnce(ctx context.Context) {

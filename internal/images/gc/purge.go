@@ -222,7 +222,7 @@ func (p *purge) scheduleReferrers(ctx context.Context) error {
 }
 
 // errPushed means that a client has pushed a manifest that was mirrored.
-var errPushed = errors.New("it has been pushed")
+var errPushed = errors.New("a client has pushed the mirrored manifest")
 
 // checkEvictable fails with errPushed if the purge is an eviction and the
 // manifest was pushed rather than mirrored.

@@ -205,9 +205,9 @@ func testTokenByForm(t *testing.T) {
 }
 
 // A token stops working when the rules or the user's password change.
-func TestTokensEndEarly(t *testing.T) { synctest.Test(t, testTokensEndEarly) }
+func TestTokensAreInvalidated(t *testing.T) { synctest.Test(t, testTokensAreInvalidated) }
 
-func testTokensEndEarly(t *testing.T) {
+func testTokensAreInvalidated(t *testing.T) {
 	f := newFixture(t, nil)
 	token := f.token(t, "bob:bob", "repository:shop/app:pull")
 	other := newFixture(t, func(o *Options) { o.Sources = f.opt.Sources })

@@ -120,7 +120,7 @@ func TestGuessesThroughProxy(t *testing.T) {
 
 // Guesses for nonexistent users do not affect real users, even those who have
 // not logged in yet.
-func TestMadeUpNames(t *testing.T) {
+func TestNonexistentUsers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, nil)
 		var waits atomic.Int64
@@ -181,7 +181,7 @@ func (tokenSource) Check(_ context.Context, id Identity) error {
 
 // A valid token works with any user name, even a throttled one. An invalid
 // token does not count as a wrong password for that user.
-func TestTokensAreNoGuesses(t *testing.T) {
+func TestTokensDoNotCountAsGuesses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, nil)
 		f.opt.Sources = append([]Source{tokenSource{}}, f.opt.Sources...)

@@ -343,7 +343,7 @@ func TestDeletionOfAPartOfAnIndexSaysWhatToDo(t *testing.T) {
 	require.Equal(t, http.StatusOK, g.do("GET", "/v2/a/manifests/"+child.String(), nil).StatusCode)
 }
 
-func TestInUseSaysBy(t *testing.T) {
+func TestInUseErrorNamesReferrer(t *testing.T) {
 	g := newRegistry(t)
 	d := g.push("a", "v", g.image("a"), v1.MediaTypeImageManifest)
 	a := g.do("DELETE", "/v2/a/blobs/"+digest.FromString("{}").String(), nil)

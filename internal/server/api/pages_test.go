@@ -113,7 +113,7 @@ func TestPagesAreAsLongAsAskedFor(t *testing.T) {
 }
 
 // Distribution redirects paths with an extra slash.
-func TestASlashTooMany(t *testing.T) {
+func TestExtraSlash(t *testing.T) {
 	g := newRegistry(t, func(o *Options) { o.Prefix = "/registry/" })
 	d := digest.FromString("x").String()
 	for _, path := range []string{"/v2/_catalog", "/v2/a/b/tags/list", "/v2/a/manifests/v", "/v2/a/blobs/" + d, "/v2/a/referrers/" + d} {

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestPathsLeadWhereTheyShould(t *testing.T) {
+func TestRouting(t *testing.T) {
 	for path, want := range map[string]route{
 		"/v2":                                   {kind: kindBase},
 		"/v2/":                                  {kind: kindBase},

@@ -11,7 +11,7 @@ import (
 )
 
 // For compatibility with clients, no path, method, or error field is removed.
-func TestRoutesStay(t *testing.T) {
+func TestRoutesAreStable(t *testing.T) {
 	paths := []string{
 		"/v2", "/v2/", "/v2/_catalog", "/v2/NAME/tags/list", "/v2/NAME/manifests/REFERENCE", "/v2/NAME/blobs/DIGEST",
 		"/v2/NAME/blobs/uploads", "/v2/NAME/blobs/uploads/", "/v2/NAME/blobs/uploads/ID", "/v2/NAME/referrers/DIGEST",

@@ -234,7 +234,7 @@ func (d *deadlines) SetReadDeadline(t time.Time) error { d.read = t; return nil 
 
 // Time that the registry makes a client wait does not count towards the
 // client's stall timeout.
-func TestAPauseOfTheRegistryIsNoStall(t *testing.T) {
+func TestServerDelayIsNotAStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := new(deadlines)
 		b := &body{r: strings.NewReader("0123"), control: http.NewResponseController(d), stall: 4 * time.Second, size: -1}

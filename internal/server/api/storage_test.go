@@ -19,16 +19,16 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// faulty is a store of images in memory that fails on demand.
+// faulty is an in-memory image store that fails on demand.
 type faulty struct {
 	ImageStore
 	group *group
 
 	mu      sync.Mutex
-	fail    error // what lookups return, if not nil
-	readErr error // what reading a blob ends with after readMax bytes
+	fail    error // if not nil, lookups return this error
+	readErr error // blob reads fail with this error after readMax bytes
 	readMax int64
-	read    int64 // bytes that were read of blobs
+	read    int64 // the number of blob bytes read
 }
 
 func newFaulty(t *testing.T) *faulty {
@@ -66,7 +66,7 @@ func (f *faulty) SharedSecret(ctx context.Context) ([]byte, error) {
 	if f.fail != nil {
 		return nil, f.fail
 	}
-	return []byte("0123456789abcdef0123456789abcdef"), nil // the same for two stores
+	return []byte("0123456789abcdef0123456789abcdef"), nil // all test stores share this secret
 }
 
 func (f *faulty) open(b *images.Blob, ctx context.Context, offset, length int64) images.BlobReader {
@@ -105,7 +105,7 @@ type group struct {
 	mu     sync.Mutex
 	values map[string]value
 	ops    atomic.Int64
-	bytes  atomic.Int64 // that were read
+	bytes  atomic.Int64 // the number of bytes read
 }
 
 type value struct {

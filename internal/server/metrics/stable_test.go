@@ -12,7 +12,7 @@ import (
 
 // No metric is removed or changes its labels, so that dashboards and alerts
 // keep working.
-func TestNamesStay(t *testing.T) {
+func TestNamesAreStable(t *testing.T) {
 	ch := make(chan *prometheus.Desc)
 	go func() {
 		New(Sources{Version: "1", Commit: "2"}, 1).registry.Describe(ch)

@@ -24,17 +24,17 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
-// site is a Handler on images in memory.
+// site is a Handler on an in-memory image store.
 type site struct {
 	t       testing.TB
 	images  *images.Store
 	handler *Handler
 	people  *people
 	log     *bytes.Buffer
-	ago     atomic.Int64 // how far the clock of the images is behind, in nanoseconds
+	ago     atomic.Int64 // how far the store's clock is behind, in nanoseconds
 }
 
-// people are the sessions of a site: the viewer is who the test says.
+// people is a fake session store that returns the viewer chosen by the test.
 type people struct{ viewer Viewer }
 
 func (p *people) Viewer(*http.Request) *Viewer { v := p.viewer; return &v }
@@ -54,7 +54,7 @@ func (p *people) Login(_ http.ResponseWriter, _ *http.Request, name, password st
 	return nil
 }
 
-// everything may be done by this viewer.
+// everything returns a viewer with all permissions.
 func everything(name string) Viewer {
 	return Viewer{Name: name, May: func(string, string) bool { return true }, Admin: true}
 }
@@ -112,7 +112,7 @@ func (s *site) put(repository string, manifest any, by string, tags ...string) v
 	return v1.Descriptor{MediaType: m.MediaType, Digest: m.Digest, Size: m.Size}
 }
 
-// image pushes an image whose layers have some bytes each.
+// image pushes an image with the given layers.
 func (s *site) image(repository, by string, platform v1.Platform, commands []string, layers [][]byte, tags ...string) v1.Descriptor {
 	s.t.Helper()
 	created := time.Now().Add(-time.Hour)
@@ -134,7 +134,7 @@ func (s *site) image(repository, by string, platform v1.Platform, commands []str
 	return d
 }
 
-// refer attaches something to a manifest.
+// refer attaches an artifact to a manifest.
 func (s *site) refer(repository string, subject v1.Descriptor, artifactType, content string) v1.Descriptor {
 	subject.Platform = nil
 	return s.put(repository, v1.Manifest{
@@ -144,7 +144,7 @@ func (s *site) refer(repository string, subject v1.Descriptor, artifactType, con
 	}, "ci")
 }
 
-// spdx is an SBOM with a version of zlib.
+// spdx returns an SBOM that lists the given version of zlib.
 func spdx(zlib string) string {
 	return fmt.Sprintf(`{"spdxVersion":"SPDX-2.3","packages":[
 		{"name":"zlib","versionInfo":%q,"licenseDeclared":"Zlib","externalRefs":[{"referenceType":"purl","referenceLocator":"pkg:deb/debian/zlib@1"}]},
@@ -169,13 +169,14 @@ func (s *site) attest(repository string, image v1.Descriptor, statements map[str
 	return d
 }
 
-// bundle is what cosign attaches, with a statement of a type.
+// bundle returns a Sigstore bundle, as cosign attaches it, with a statement of
+// the given type.
 func bundle(predicateType string) string {
 	statement := base64.StdEncoding.EncodeToString(fmt.Appendf(nil, `{"_type":"https://in-toto.io/Statement/v1","predicateType":%q}`, predicateType))
 	return fmt.Sprintf(`{"mediaType":%q,"verificationMaterial":{},"dsseEnvelope":{"payload":%q,"payloadType":"application/vnd.in-toto+json","signatures":[{"sig":"MEUCIQ=="}]}}`, bundleType, statement)
 }
 
-// cosignPredicate is the type of a statement that is a signature.
+// cosignPredicate is the predicate type of a cosign signature.
 const cosignPredicate = "https://sigstore.dev/cosign/sign/v1"
 
 const bundleType = "application/vnd.dev.sigstore.bundle.v0.3+json"
@@ -185,8 +186,8 @@ var (
 	arm64 = v1.Platform{OS: "linux", Architecture: "arm64"}
 )
 
-// fill pushes what a team has: services for two platforms with signatures and SBOMs,
-// base images that they share, charts, and a few deletions.
+// fill pushes a typical team's images: signed two-platform services with SBOMs,
+// shared base images, charts, and a few deletions.
 func (s *site) fill(repositories int) {
 	random := rand.New(rand.NewPCG(1, 2))
 	bytesOf := func(n int) []byte {
@@ -203,7 +204,7 @@ func (s *site) fill(repositories int) {
 	authors := []string{"ci-shop", "ci-platform", "alice", "bob"}
 	const versions = 5
 	for n := range versions * repositories {
-		// From a quarter of a year ago to now, more and more often.
+		// Spread the pushes over the last 90 days, with increasing frequency.
 		left := 1 - float64(n)/float64(versions*repositories)
 		s.ago.Store(int64(left * left * 90 * 24 * float64(time.Hour)))
 		i, version := n*7%repositories, n/repositories

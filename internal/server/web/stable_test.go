@@ -17,7 +17,7 @@ var documentTypes = map[string]any{
 
 // For compatibility with scripts, no JSON field of a page is removed or changes
 // its type.
-func TestDocumentsStay(t *testing.T) {
+func TestJSONIsStable(t *testing.T) {
 	var lines []string
 	for path, view := range documentTypes {
 		for _, f := range stabletest.Fields(reflect.TypeOf(view)) {

@@ -145,7 +145,7 @@ func TestUndoRestoration(t *testing.T) {
 
 // The page of a deleted image reports the deletion only to users who may
 // restore it.
-func TestGone(t *testing.T) {
+func TestDeletedImagePage(t *testing.T) {
 	s := newSite(t)
 	tagged := s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("1")}, "1", "latest")
 	untagged := s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("2")})
@@ -195,7 +195,7 @@ func TestGone(t *testing.T) {
 
 // Notices are signed, so that a forged link cannot trick a user into making a
 // change.
-func TestNotesAreSealed(t *testing.T) {
+func TestNoticesAreSigned(t *testing.T) {
 	s := newSite(t)
 	s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("1")}, "1")
 	_, location, _ := s.post("/ui/delete", url.Values{"repository": {"app"}, "tag": {"1"}})

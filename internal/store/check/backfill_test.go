@@ -162,7 +162,7 @@ func TestNewDiskIsBackfilled(t *testing.T) {
 	servers[0].stop()
 	servers[1].start()
 	servers[2].start()
-	require.Eventually(t, func() bool { // no read returns an old version, even before each registry has noticed the new disk
+	require.Eventually(t, func() bool { // no read returns an old version, even before the registries notice the new disk
 		failed := read()
 		for _, s := range registries {
 			if _, _, err := s.Groups().SyncStates(ctx); err == nil {

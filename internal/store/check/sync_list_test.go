@@ -82,7 +82,7 @@ func TestScrubOfUnlistedRecords(t *testing.T) {
 	require.NoError(t, reader.Close())
 }
 
-// oneGroup is a store that knows one of the groups.
+// oneGroup exposes only one group of a store.
 type oneGroup struct {
 	*kvtest.Mem
 	group uint32

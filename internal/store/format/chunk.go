@@ -50,7 +50,7 @@ func ParseChunk(id ContentID, n, want int, b []byte) (ChunkTable, error) {
 	}
 	h := b[:ChunkDataAt(want)]
 	if string(h[:3]) == chunkMagic && h[3] != formatVersion {
-		return ChunkTable{}, fmt.Errorf("chunk has format version %d, this program knows %d: use a newer one", h[3], formatVersion)
+		return ChunkTable{}, fmt.Errorf("chunk has format version %d, but this program supports only version %d; upgrade it", h[3], formatVersion)
 	}
 	if string(h[:3]) != chunkMagic || binary.LittleEndian.Uint32(h[4:]) != crc32.Checksum(h[8:], castagnoli) ||
 		ContentID(h[8:24]) != id || binary.LittleEndian.Uint32(h[40:]) != uint32(n) ||

@@ -57,8 +57,8 @@ func TestClock(t *testing.T) {
 				for ts := range all {
 					require.GreaterOrEqual(t, ts.After(), ts)
 					for i := range clocks {
-						// No process's own timestamp lies within another's
-						// version.
+						// No process issues a timestamp within the range that
+						// another process's version reserves.
 						require.False(t, ts < last[i] && last[i] <= ts.After())
 					}
 				}
@@ -99,7 +99,7 @@ func TestClocksDivergeAfterObserve(t *testing.T) {
 			met++
 		}
 	}
-	require.Less(t, met, 10) // one in a thousand
+	require.Less(t, met, 10) // the chance of a collision is one in a thousand
 }
 
 func TestSpreadStaysBelowItsLimit(t *testing.T) {

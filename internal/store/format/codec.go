@@ -43,7 +43,7 @@ func openFrame(magic string, b []byte) (*fields, error) {
 		return nil, fmt.Errorf("%w: unexpected kind of record", ErrDamaged)
 	}
 	if b[3] != formatVersion {
-		return nil, fmt.Errorf("record has format version %d, this program knows %d: use a newer one", b[3], formatVersion)
+		return nil, fmt.Errorf("record has format version %d, but this program supports only version %d; upgrade it", b[3], formatVersion)
 	}
 	return &fields{b: b[frameHeader:]}, nil
 }

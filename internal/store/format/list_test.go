@@ -45,7 +45,8 @@ func TestListEntries(t *testing.T) {
 	})
 }
 
-// A flipped byte costs one entry, and is noticed unless it is the last one.
+// A flipped byte loses one entry, and is detected unless it is in the last
+// entry.
 func TestDamagedListEntry(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		e := drawListEntry(t)

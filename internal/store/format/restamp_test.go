@@ -78,7 +78,7 @@ func TestRestamp(t *testing.T) {
 	})
 }
 
-// A list that is named after a time gets another name with it.
+// A list whose name contains a time is renamed to match the new time.
 func TestRestampRenamesLists(t *testing.T) {
 	b := (&ListEntry{Type: ListName, Timestamp: 5, Name: "review:9:1"}).Append(nil)
 	e := Add("n", 7)

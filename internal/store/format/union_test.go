@@ -59,7 +59,7 @@ func TestLacking(t *testing.T) {
 		require.True(t, sound)
 		require.Empty(t, format.Lacking(flags, merged, b))
 		require.Empty(t, format.Lacking(flags, merged, a))
-		if len(b) > 3 { // damage stays, and is not appended again and again
+		if len(b) > 3 { // damaged bytes stay in place, and are not appended repeatedly
 			b[r.IntN(len(b))] ^= 0x55
 			merged = append(a[:len(a):len(a)], format.Lacking(flags, a, b)...)
 			if _, sound := format.Frames(flags, b); !sound {

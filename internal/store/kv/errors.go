@@ -12,12 +12,12 @@ var (
 	// ErrStale means that a write was refused because a newer or different version is stored. A
 	// retry with a newer timestamp may succeed. A minority of the groups may have accepted the
 	// write.
-	ErrStale = errors.New("something newer is there")
+	ErrStale = errors.New("a newer version is stored")
 	// ErrCorrupt means that a group's copy is damaged.
 	ErrCorrupt = errors.New("is damaged")
 	// ErrNoQuorum means that this machine has lost contact with the majority of its
 	// cluster. The request had no effect.
-	ErrNoQuorum = errors.New("too few machines of the cluster answer")
+	ErrNoQuorum = errors.New("too few machines of the cluster are reachable")
 )
 
 // IsNotFound reports whether a group has no value for a key.

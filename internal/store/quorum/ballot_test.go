@@ -16,7 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// proposers are registries that work on the same groups.
+// proposers returns n registries that share the same groups.
 func proposers(t *testing.T, store kv.Store, n int) (list []*quorum.Groups) {
 	for range n {
 		gs, err := quorum.New(store, quorum.Options{})
@@ -77,7 +77,7 @@ func TestOneValueIsDecided(t *testing.T) {
 			v, err := all[1].Decide(t.Context(), "ballot:x", []byte("later"))
 			require.NoError(t, err)
 			require.Equal(t, first, string(v), "seed %d: group %d has lost its disk", seed, g+1)
-			// It has a ballot again.
+			// This gives the group a ballot again.
 			_, err = all[2].Decide(t.Context(), "ballot:x", []byte("later"))
 			require.NoError(t, err)
 		}
@@ -173,7 +173,7 @@ func TestRepairedBallotsDecideAnew(t *testing.T) {
 				return nil, nil
 			}, nil)
 		}
-		// Groups 1 and 2 accept a value; group 3 has only promised to.
+		// Groups 1 and 2 accept a value, while group 3 has only made a promise.
 		writes(func(g uint32, n int) bool { return g == 3 && n > 1 })
 		v, err := gs.Decide(t.Context(), "ballot:x", []byte("a"))
 		require.NoError(t, err)

@@ -37,13 +37,14 @@ func readEachMajority(t *testing.T, mem *kvtest.Mem, gs *quorum.Groups, name str
 	return found
 }
 
-// A push through one registry was acknowledged by two groups. An earlier one that arrives
-// late, in the third group first, has no effect, and succeeds: it was replaced at once.
+// Two groups have acknowledged a push. An earlier push then arrives late, at
+// the third group first. It succeeds without any effect, as if it had been
+// overwritten immediately.
 func TestLateWriteChangesNothing(t *testing.T) {
 	mem := kvtest.NewMem(1, 2, 3)
 	gs, other := newGroups(t, mem), newGroups(t, mem)
 	early := version(other, "early")
-	require.NoError(t, gs.Observe(early.Timestamp, early.Name)) // both may be of one microsecond
+	require.NoError(t, gs.Observe(early.Timestamp, early.Name)) // the two timestamps may fall into the same microsecond
 	late := version(gs, "late")
 	mem.SetDown(3, true)
 	require.NoError(t, gs.WriteRecord(t.Context(), late))

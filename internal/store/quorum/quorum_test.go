@@ -12,7 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// noStore is a Store of which only the groups matter.
+// noStore is a kv.Store that only reports its groups.
 type noStore struct{ kv.Store }
 
 func (noStore) Groups() []uint32 { return []uint32{1, 2, 3} }

@@ -1,6 +1,7 @@
-// Package ioservtest runs clusters of real Elliptics servers for tests, where
-// ELLIPTICS_TEST_IOSERV names a dnet_ioserv. It is used as ellipticstest is, and
-// can spoil nothing. The servers listen on all interfaces, without a password.
+// Package ioservtest runs clusters of real Elliptics servers for tests, using
+// the dnet_ioserv that ELLIPTICS_TEST_IOSERV names. It is used like
+// ellipticstest, but cannot inject faults. The servers listen on all
+// interfaces, without a password.
 package ioservtest
 
 import (
@@ -16,7 +17,7 @@ import (
 	"time"
 )
 
-// Variable names the program in the environment.
+// Variable is the environment variable that holds the path of dnet_ioserv.
 const Variable = "ELLIPTICS_TEST_IOSERV"
 
 // Cluster is a set of servers that know each other. Its methods fail the test
@@ -31,16 +32,16 @@ type server struct {
 	dir   string
 	group uint32
 	port  int
-	cmd   *exec.Cmd     // nil: stopped
-	ended chan struct{} // closed when it has ended
+	cmd   *exec.Cmd     // nil while the server is stopped
+	ended chan struct{} // closed when the process has exited
 }
 
-// timeout bounds the start and the stop of a server.
+// timeout limits the time for a server to start or stop.
 const timeout = 30 * time.Second
 
-// Start runs one server for each group, and stops all of them at the end of the
-// test. Those of one group have equal shares of its keys. Without a program the
-// test is skipped.
+// Start runs one server per group, and stops them all at the end of the test.
+// Servers of the same group own equal shares of its keys. The test is skipped
+// if Variable is not set.
 func Start(t testing.TB, groups ...uint32) *Cluster {
 	t.Helper()
 	program := os.Getenv(Variable)
@@ -106,14 +107,14 @@ func (c *Cluster) Remotes() []string {
 	return remotes
 }
 
-// Stop ends server i with SIGTERM. A stopped server stays so.
+// Stop stops server i with SIGTERM. It does nothing if the server is stopped.
 func (c *Cluster) Stop(i int) {
 	c.t.Helper()
 	s := c.servers[i]
 	if s.cmd == nil {
 		return
 	}
-	_ = s.cmd.Process.Signal(syscall.SIGTERM) // it may have ended
+	_ = s.cmd.Process.Signal(syscall.SIGTERM) // the process may have exited
 	select {
 	case <-s.ended:
 	case <-time.After(timeout):
@@ -167,7 +168,7 @@ func (c *Cluster) Restart(i int) {
 	}
 }
 
-// log returns the end of what a server has logged.
+// log returns the tail of a server's log.
 func (s *server) log() string {
 	b, err := os.ReadFile(filepath.Join(s.dir, "log"))
 	if err != nil {

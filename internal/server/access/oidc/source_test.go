@@ -320,7 +320,7 @@ func TestKeysFromElsewhere(t *testing.T) {
 }
 
 // Forged tokens cannot make the registry flood the issuer with requests.
-func TestForgedKeysAskSeldom(t *testing.T) {
+func TestForgedKeysDoNotFloodIssuer(t *testing.T) {
 	server, now := oidctest.Start(t, github), new(clock)
 	s := source(t, server, now, acme)
 	stranger, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

@@ -99,7 +99,7 @@ func (s *site) get(t *testing.T, address string) (status int, body string, r *ht
 
 var secret = regexp.MustCompile(`ellreg_[A-Z2-7]{33}`)
 
-// Somebody signs in with the provider and gets a password that works.
+// A user signs in with the provider and receives a working password.
 func TestSignIn(t *testing.T) {
 	s := newSite(t)
 	status, body, resp := s.get(t, s.url+"/login")
@@ -127,7 +127,8 @@ func TestSignIn(t *testing.T) {
 	require.Empty(t, secret.FindString(body))
 }
 
-// Somebody who gets the name of another person gets none of its tokens.
+// A person who takes over another person's user name does not inherit that
+// person's tokens.
 func TestNameChangesHands(t *testing.T) {
 	s := newSite(t)
 	signIn := func(subject string) string {
@@ -144,7 +145,8 @@ func TestNameChangesHands(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// Some issuers name the user and the groups only when they are asked.
+// Some issuers provide the user name and groups only through the user info
+// endpoint.
 func TestUserInfo(t *testing.T) {
 	s := newSite(t)
 	s.issuer.Person = func() oidctest.Claims { return oidctest.Claims{"sub": "1"} }
@@ -161,7 +163,7 @@ func TestUserInfo(t *testing.T) {
 	require.Empty(t, secret.FindString(body))
 }
 
-// Nobody is signed in with what another browser, page or issuer has begun.
+// A sign-in started by another browser, page, or issuer cannot be completed.
 func TestForeignSignIns(t *testing.T) {
 	s := newSite(t)
 	stop := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
@@ -232,7 +234,8 @@ func TestForeignSignIns(t *testing.T) {
 	require.Equal(t, http.StatusFound, status, "its addresses are known")
 }
 
-// A job exchanges its token for one that lasts an hour, and that cannot be exchanged.
+// A job exchanges its token for one that lasts an hour and cannot be exchanged
+// again.
 func TestExchange(t *testing.T) {
 	s := newSite(t)
 	post := func(body, accept string) (*http.Response, string) {
@@ -261,7 +264,7 @@ func TestExchange(t *testing.T) {
 	require.Equal(t, "ci:build", answer.User)
 
 	for want, password := range map[int]string{
-		http.StatusForbidden:             body, // what lasts an hour does not last for ever
+		http.StatusForbidden:             body, // an exchanged token cannot be renewed
 		http.StatusUnauthorized:          "wrong",
 		http.StatusRequestEntityTooLarge: strings.Repeat("x", 1<<20),
 	} {

@@ -62,7 +62,7 @@ func (s *Store) checkPerson(ctx context.Context, id access.Identity) error {
 		return err
 	}
 	if last != nil && last.Person != "" && last.Person != id.Credential {
-		return fmt.Errorf("%w: %s is somebody else now", access.ErrRefused, id.Name)
+		return fmt.Errorf("%w: %s now belongs to a different person", access.ErrRefused, id.Name)
 	}
 	return s.opt.Check(ctx, access.Identity{User: id.User})
 }

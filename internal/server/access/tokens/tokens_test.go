@@ -30,7 +30,8 @@ var began = time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC)
 func (c *clock) now() time.Time          { return began.Add(time.Duration(c.passed.Load())) }
 func (c *clock) advance(d time.Duration) { c.passed.Add(int64(d)) }
 
-// registries returns the tokens of n registries on the same groups.
+// registries returns the token stores of n registries that share the same
+// groups.
 func registries(t *testing.T, groups *kvtest.Mem, n int, opt Options) (list []*Store, c *clock) {
 	t.Helper()
 	c = new(clock)
@@ -64,7 +65,7 @@ func TestSecret(t *testing.T) {
 	}
 }
 
-// People tell their tokens apart by names, which change nothing else.
+// Token names are only labels for users, and affect nothing else.
 func TestNames(t *testing.T) {
 	list, _ := registries(t, kvtest.NewMem(1), 1, Options{})
 	made, secret, err := list[0].Create(t.Context(), Token{Name: "laptop, 2026", For: robot("ci")})
@@ -81,7 +82,7 @@ func TestNames(t *testing.T) {
 	}
 }
 
-// What is stored stays readable: this is the form of version 1.
+// Tokens stored in format version 1 stay readable.
 func TestStoredForm(t *testing.T) {
 	groups := kvtest.NewMem(1)
 	list, _ := registries(t, groups, 1, Options{})
@@ -100,7 +101,7 @@ func TestStoredForm(t *testing.T) {
 		Limits: &access.Limits{Repositories: policy.Patterns{"shop/**"}, Actions: []policy.Action{policy.Push}},
 	}, got)
 
-	// A program does not accept what it does not understand.
+	// A token in an unknown format version is refused.
 	later := strings.Replace(body, `"version":1`, `"version":2`, 1)
 	ts = records.Now()
 	require.NoError(t, records.Write(t.Context(), &format.Record{State: format.StateFile, Timestamp: ts, Mtime: ts, Name: "token:" + id, Inline: []byte(later)}))
@@ -114,7 +115,7 @@ func TestStoredForm(t *testing.T) {
 	require.NoError(t, err, "but it can be revoked")
 }
 
-func TestLifeOfAToken(t *testing.T) {
+func TestTokenLifecycle(t *testing.T) {
 	groups := kvtest.NewMem(1, 2, 3)
 	list, now := registries(t, groups, 2, Options{})
 	a, b := list[0], list[1]
@@ -159,7 +160,8 @@ func TestLifeOfAToken(t *testing.T) {
 	require.ErrorContains(t, err, "expired")
 	require.ErrorIs(t, b.Check(t.Context(), id), access.ErrRefused)
 
-	// It is listed for another week, even if no other token is created.
+	// An expired token stays listed for a week, even if no other token is
+	// created.
 	now.advance(expiredRetention - time.Second)
 	all, err = b.List(t.Context())
 	require.NoError(t, err)
@@ -216,7 +218,7 @@ func TestCreateRefuses(t *testing.T) {
 	}
 }
 
-// The day of the last use is written once a day, whatever is asked in between.
+// A token's last use is written at most once a day, however often it is used.
 func TestLastUse(t *testing.T) {
 	groups := kvtest.NewMem(1, 2, 3)
 	var writes atomic.Int64
@@ -252,7 +254,8 @@ func TestLastUse(t *testing.T) {
 	}
 }
 
-// Tokens of a person end 30 days after the last sign-in, and have its groups.
+// A person's tokens expire 30 days after the last sign-in, and carry the groups
+// from that sign-in.
 func TestSignIn(t *testing.T) {
 	list, now := registries(t, kvtest.NewMem(1, 2, 3), 2, Options{})
 	ann := policy.User{Name: "company:ann", Groups: []string{"company:staff"}}
@@ -292,7 +295,8 @@ func TestSignIn(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// A token of a user who is gone is refused; robots are nobody's users.
+// The token of a removed user is refused. Robot tokens have no owner, and are
+// unaffected.
 func TestOwnerIsGone(t *testing.T) {
 	var gone error
 	list, _ := registries(t, kvtest.NewMem(1), 1, Options{Check: func(_ context.Context, id access.Identity) error {
@@ -328,8 +332,8 @@ func TestOwnerIsGone(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// Tokens do not pass to the next user with the name: they are revoked once a registry
-// has noticed that theirs was removed.
+// A new user does not inherit the tokens of a removed user with the same name.
+// They are revoked once a registry notices the removal.
 func TestNextUserWithTheName(t *testing.T) {
 	users, removed := map[string]string{"bob": "password:1"}, false
 	list, now := registries(t, kvtest.NewMem(1, 2, 3), 2, Options{
@@ -383,8 +387,8 @@ func TestNextUserWithTheName(t *testing.T) {
 	refused(bound, earlier, unused)
 }
 
-// The tokens of a person who signs in with an issuer do not pass to the next one with the
-// name.
+// The tokens of a person who signs in through an issuer do not pass to the next
+// person with the same name.
 func TestNextPersonWithTheName(t *testing.T) {
 	const company = "https://id.example.com"
 	list, now := registries(t, kvtest.NewMem(1, 2, 3), 1, Options{})
@@ -403,7 +407,7 @@ func TestNextPersonWithTheName(t *testing.T) {
 		require.True(t, err == nil || errors.Is(err, access.ErrRefused), err)
 		return err == nil
 	}
-	signedInEarlier := func() { // as earlier versions store it
+	signedInEarlier := func() { // the format of earlier versions
 		ts := s.records.Now()
 		body := `{"version":1,"at":"` + now.now().Format(time.RFC3339Nano) + `","groups":["company:1"]}`
 		require.NoError(t, s.records.Write(t.Context(), &format.Record{State: format.StateFile, Timestamp: ts, Mtime: ts, Name: "signin:company:ann", Inline: []byte(body)}))
@@ -432,8 +436,8 @@ func TestNextPersonWithTheName(t *testing.T) {
 	require.True(t, works(first))
 }
 
-// A session that was ended on one registry is refused by the others, and users cannot
-// fill the storage with ended sessions.
+// A session signed out on one registry is refused by all registries, and users
+// cannot fill the storage by signing out repeatedly.
 func TestSignOut(t *testing.T) {
 	list, now := registries(t, kvtest.NewMem(1, 2, 3), 2, Options{})
 	session := func(i int) access.Session {
@@ -476,8 +480,8 @@ func TestSignOut(t *testing.T) {
 	require.Len(t, o.Sessions, 1, "the others have expired")
 }
 
-// Expired tokens leave the storage after a while.
-func TestTidy(t *testing.T) {
+// Expired tokens are eventually removed from the storage.
+func TestExpiredTokensAreRemoved(t *testing.T) {
 	groups := kvtest.NewMem(1, 2, 3)
 	list, now := registries(t, groups, 1, Options{})
 	s := list[0]
@@ -500,8 +504,9 @@ func TestTidy(t *testing.T) {
 	require.Equal(t, 2, log.Len())
 }
 
-// Without the storage, nobody can tell whether a token is good: that is no refusal.
-func TestStorageAway(t *testing.T) {
+// If the storage is unavailable, a token cannot be checked. That is an error,
+// not an authentication failure.
+func TestStorageUnavailable(t *testing.T) {
 	groups := kvtest.NewMem(1, 2, 3)
 	list, now := registries(t, groups, 1, Options{})
 	_, secret, err := list[0].Create(t.Context(), Token{For: robot("ci")})
@@ -517,7 +522,7 @@ func TestStorageAway(t *testing.T) {
 	require.NotErrorIs(t, err, access.ErrUnknown)
 }
 
-// Whatever is lost and whoever uses a token meanwhile: once it is revoked, it stays so.
+// A revoked token stays revoked, despite lost writes and concurrent use.
 func TestRevokedStaysRevoked(t *testing.T) {
 	for seed := range uint64(60) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -531,7 +536,7 @@ func TestRevokedStaysRevoked(t *testing.T) {
 			groups.SetFaults(func(group uint32, op, _ string) (before, after error) {
 				mu.Lock()
 				defer mu.Unlock()
-				if group != uint32(seed%3)+1 || op != "write" { // of a minority
+				if group != uint32(seed%3)+1 || op != "write" { // only writes to one group are lost
 					return nil, nil
 				}
 				switch r.IntN(3) {
@@ -546,7 +551,7 @@ func TestRevokedStaysRevoked(t *testing.T) {
 			for _, s := range list {
 				users.Go(func() {
 					for range 5 {
-						_, _ = s.Login(t.Context(), "", secret) // notes its use
+						_, _ = s.Login(t.Context(), "", secret) // records the last use
 					}
 				})
 			}

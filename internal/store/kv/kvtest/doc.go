@@ -1,10 +1,9 @@
-// Package kvtest has Stores for tests of what is kept in groups: Mem,
-// groups in memory that can be down, slow, damaged or forgetful, and Sim, a
-// cluster in which a seed decides when each request is executed, lost, delayed
-// or repeated, and which registry dies. History judges the answers that the
-// users of a Sim got.
+// Package kvtest provides in-memory implementations of kv.Store for tests. Mem
+// is a set of groups that can be down, slow, corrupted, or wiped. Sim is a
+// deterministic simulation in which a seed decides when each request is
+// executed, lost, delayed, or duplicated, and which registry crashes. History
+// checks the responses of a Sim's clients for linearizability.
 //
-// A bug is planted by a Store around a Client that twists requests, so that the
-// code under test behaves as if it had that bug, without a line for it. Only
-// tests import this package.
+// To plant a bug without changing production code, a test wraps a Client in a
+// store that alters its requests. Only tests import this package.
 package kvtest

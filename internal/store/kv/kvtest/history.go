@@ -7,65 +7,64 @@ import (
 	"strings"
 )
 
-// A History is what the users of some registries asked for and got. It
-// is judged path by path: a path is a variable that is written (put, moved to,
-// deleted) and read, and every operation must seem to have happened at one
-// moment between its call and its answer. That is linearizability, which holds
-// for all paths together if it holds for each; only a Move is two operations
-// (the new path, then the old one), and so is the deletion of a tree one for
-// each path in it.
+// History records the operations of clients and checks them for
+// linearizability: every operation must appear to take effect at one instant
+// between its call and its response. Each path is a separate register, and is
+// checked on its own. A Move is therefore two operations (on the new path, then
+// on the old one), and deleting a tree is one operation per path.
 //
-// An operation that was not acknowledged may have happened, or happen at any
-// later time, or never. One that is still running may happen several times: it
-// starts over when another one was faster.
+// An unacknowledged operation may take effect at any later time, or never. A
+// running operation may take effect several times, because it retries after
+// losing a race.
 type History struct {
 	clock int
 	paths map[string][]*Access
 }
 
-// A value is the number of a content; 0: there is no file.
+// Value identifies the content of a file. 0 means that the file does not exist.
 type Value = int
 
 // Access is an operation on one path.
 type Access struct {
-	What    string // for people who read a violation
-	Call    int    // the moment when it began
-	Answer  int    // the moment when it ended
-	Unknown bool   // not acknowledged
+	What    string // a description for violation reports
+	Call    int    // the logical time of the call
+	Answer  int    // the logical time of the response
+	Unknown bool   // the operation was not acknowledged
 
 	Write    bool
-	Values   []Value // that it may write, or may have read
-	Not      bool    // it read anything but Values
-	Replace  []Value // not nil: it writes only if it finds one of these
-	Optional bool    // it may leave things as they are
+	Values   []Value // the values that it may write, or may have read
+	Not      bool    // it read some value that is not in Values
+	Replace  []Value // if not nil, it writes only if it finds one of these values
+	Optional bool    // the write may have no effect
 }
 
 // NewHistory returns an empty history.
 func NewHistory() *History { return &History{paths: make(map[string][]*Access)} }
 
-// Now returns the next moment.
+// Now advances the logical clock and returns its time.
 func (h *History) Now() int { h.clock++; return h.clock }
 
-// Add enters an access to a path.
+// Add records an access to a path.
 func (h *History) Add(path string, a Access) {
 	h.paths[path] = append(h.paths[path], &a)
 }
 
-// Linked reports whether a listing between two moments may show the path
-// although no file is there: its name comes before its record and goes after.
+// Linked reports whether a listing between two logical times may show the path
+// although the file does not exist. A name is listed before its record is
+// written, and unlisted after the record is deleted.
 func (h *History) Linked(path string, from, to int) bool {
 	return slices.ContainsFunc(h.paths[path], func(a *Access) bool {
 		return a.Write && a.Call <= to && (a.Answer >= from || a.Unknown)
 	})
 }
 
-// state is one thing that may be true at one time.
+// state is one possible state of a path during the check.
 type state struct {
 	value   Value
-	applied uint64 // of the open accesses
+	applied uint64 // bit set of the open accesses that have taken effect
 }
 
-// Check returns why a history is impossible, or "".
+// Check describes why the history is not linearizable, or returns "" if it is.
 func (h *History) Check() string {
 	paths := make([]string, 0, len(h.paths))
 	for p := range h.paths {
@@ -104,14 +103,15 @@ func describe(list []*Access) string {
 	return b.String()
 }
 
-// checkPath follows all the states that are possible, from event to event.
+// checkPath tracks all possible states of one path from event to event. It
+// returns the first access that no state explains, or nil.
 func checkPath(list []*Access) *Access {
 	list = slices.Clone(list)
 	sort.SliceStable(list, func(i, j int) bool { return list[i].Call < list[j].Call })
 	var (
 		states = map[state]bool{{}: true}
-		open   []*Access // at most 64; the index is the bit
-		once   uint64    // of them, those that were answered without acknowledgement
+		open   []*Access // at most 64, because each index is a bit in a set
+		once   uint64    // bit set of the open accesses that ended unacknowledged
 	)
 	slot := func(a *Access) int {
 		if i := slices.Index(open, nil); i >= 0 {
@@ -122,7 +122,7 @@ func checkPath(list []*Access) *Access {
 		return len(open) - 1
 	}
 	for len(list) > 0 || len(open) > 0 {
-		// The next event: a call, or the answer of an open access.
+		// Find the next event: a call, or the response to an open access.
 		next := -1
 		for i, a := range open {
 			if a != nil && once&(1<<i) == 0 && (next < 0 || a.Answer < open[next].Answer) {
@@ -160,7 +160,7 @@ func checkPath(list []*Access) *Access {
 	return nil
 }
 
-// spread adds the states that open accesses can lead to.
+// spread adds all states that are reachable by applying open accesses.
 func spread(states map[state]bool, open []*Access, once uint64) {
 	queue := make([]state, 0, len(states))
 	for s := range states {
@@ -185,8 +185,8 @@ func spread(states map[state]bool, open []*Access, once uint64) {
 	}
 }
 
-// results are the values after an access that finds v; none if it cannot have
-// found that.
+// results returns the possible values after the access finds v, or none if the
+// access cannot have found v.
 func (a *Access) results(v Value) []Value {
 	switch {
 	case !a.Write && slices.Contains(a.Values, v) == a.Not:

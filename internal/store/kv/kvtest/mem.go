@@ -13,13 +13,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Mem is a kv.Scanner in memory that behaves like real groups do: each key
-// is atomic within a group, nothing is shared between groups, and a group may be
-// down, slow, or lose the answer to a request that it executed.
+// Mem is an in-memory kv.Scanner that behaves like real groups. Each key is
+// atomic within a group, groups share nothing, and a group can be down, slow,
+// or lose the reply to a request that it has executed.
 type Mem struct {
-	sync.Mutex                   // guards what follows
+	sync.Mutex                   // guards the following fields
 	Values     map[uint32]Values // by group
-	Calls      int               // requests so far
+	Calls      int               // the number of requests so far
 
 	order      []uint32
 	syncStates map[uint32]kv.SyncState
@@ -31,7 +31,7 @@ type Mem struct {
 // ErrDown is the error of a group that is down.
 var ErrDown = errors.New("connection refused")
 
-// NewMem returns empty groups.
+// NewMem returns a Mem with the given groups, all empty.
 func NewMem(groups ...uint32) *Mem {
 	s := &Mem{Values: make(map[uint32]Values), order: groups, syncStates: make(map[uint32]kv.SyncState), down: make(map[uint32]bool)}
 	for _, g := range groups {
@@ -43,7 +43,7 @@ func NewMem(groups ...uint32) *Mem {
 // Groups implements kv.Store.
 func (s *Mem) Groups() []uint32 { return s.order }
 
-// SetDown makes a group answer nothing but ErrDown, or ends that.
+// SetDown controls whether a group fails every request with ErrDown.
 func (s *Mem) SetDown(group uint32, down bool) {
 	s.Lock()
 	defer s.Unlock()
@@ -81,9 +81,10 @@ func (s *Mem) MarkInSync(ctx context.Context, group uint32, lost format.Timestam
 	})
 }
 
-// SetFaults has fault asked about each request ("read", "write", "remove",
-// "scan"), which fails with the error that it returns, before or after it is
-// executed, and delay asked how long the request takes; nil: none.
+// SetFaults installs two hooks, either of which may be nil. fault is called for
+// each request, with op "read", "write", "remove", or "scan", and returns the
+// errors to inject before and after it is executed. delay returns how long a
+// request takes.
 func (s *Mem) SetFaults(fault func(group uint32, op, key string) (before, after error), delay func() time.Duration) {
 	s.Lock()
 	defer s.Unlock()
@@ -161,7 +162,7 @@ func (s *Mem) Scan(ctx context.Context, group uint32, first, last wire.ID, f fun
 	return err
 }
 
-// KeyOf returns the key of an id; empty if no group has it.
+// KeyOf returns the key with the given ID, or "" if no group has it.
 func (s *Mem) KeyOf(id wire.ID) string {
 	s.Lock()
 	defer s.Unlock()
@@ -218,7 +219,7 @@ func (s *Mem) Damage(group uint32, prefix string) {
 	}
 }
 
-// Snapshot returns the values of a group under the keys with a prefix.
+// Snapshot returns a group's values for all keys with a prefix.
 func (s *Mem) Snapshot(group uint32, prefix string) map[string]string {
 	s.Lock()
 	defer s.Unlock()

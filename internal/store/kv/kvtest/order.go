@@ -18,19 +18,19 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// operation is a read, or a change to a value; a removal if that is empty.
+// operation is a read or a write. Writing the empty value is a removal.
 type operation struct {
 	key     string
 	read    bool
 	value   string
-	replace string // if not empty, only this value is replaced
+	replace string // if not empty, the write requires this current value
 }
 
-// lost is the outcome of an operation that may have happened.
+// lost is the output of an operation whose outcome is unknown.
 const lost = "lost"
 
-// register is a record as the operations see it; "" means that there is none. A condition
-// holds for a record that is missing.
+// register is the sequential model of a record, where "" means that it is
+// missing. A condition always holds for a missing record.
 var register = porcupine.Model{
 	Partition: func(history []porcupine.Operation) [][]porcupine.Operation {
 		byKey := make(map[string][]porcupine.Operation)
@@ -87,12 +87,13 @@ func execute(ctx context.Context, s kv.Store, op operation) (string, error) {
 	return "", err
 }
 
-// ErrUnavailable is returned by a store that does nothing now.
-var ErrUnavailable = errors.New("is away")
+// ErrUnavailable is returned by a store that is temporarily unavailable.
+var ErrUnavailable = errors.New("is unavailable")
 
-// CheckLinearizable has users of the same records, some at each of the stores, read and change them, and
-// requires that they see one order of all changes. After an error, mayFail says whether the store
-// was allowed to fail; then nobody knows whether the change was made.
+// CheckLinearizable runs each clients per store, which concurrently read and
+// write the same records, and requires their history to be linearizable. After
+// an error, mayFail reports whether that store was allowed to fail. If so, the
+// operation's outcome counts as unknown.
 func CheckLinearizable(t *testing.T, each int, mayFail func(store int) bool, stores ...kv.Store) {
 	t.Helper()
 	var mu sync.Mutex
@@ -103,7 +104,7 @@ func CheckLinearizable(t *testing.T, each int, mayFail func(store int) bool, sto
 		at := user % len(stores)
 		rng := rand.New(rand.NewPCG(uint64(user), 7))
 		users.Go(func() {
-			last, client := "", user // last is the value that it saw
+			last, client := "", user // last is the value that this client saw most recently
 			for i := range each {
 				op := operation{key: fmt.Sprint("k", rng.IntN(3))}
 				switch rng.IntN(8) {
@@ -131,7 +132,7 @@ func CheckLinearizable(t *testing.T, each int, mayFail func(store int) bool, sto
 					if op.read {
 						continue
 					}
-					out, end = lost, math.MaxInt64 // it may still happen
+					out, end = lost, math.MaxInt64 // the write may still take effect
 					client += 1000 * (i + 1)
 				} else if op.read {
 					last = out

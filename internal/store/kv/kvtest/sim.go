@@ -18,76 +18,79 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// A Sim is a cluster of which every request waits until the scheduler, driven by
-// one seed, executes, loses, delays or repeats it. It lives in a bubble of
-// testing/synctest: a step begins when every goroutine waits, and time passes
-// only when the scheduler lets it.
+// Sim is a deterministic simulation of groups. Every request waits until a
+// seeded scheduler executes, loses, delays, or duplicates it. A Sim runs in a
+// testing/synctest bubble: a step begins when all goroutines are blocked, and
+// time advances only when the scheduler allows it.
 //
-// The test is the scheduler: again and again it calls RunUntilBlocked, and then either
-// Step, if that reports true, or Wait, or begins something, or kills a registry
-// (Kill), or disturbs a group (Disturb), or sleeps.
+// The test acts as the scheduler. In a loop, it calls RunUntilBlocked, and then
+// does one of the following: Step if a request is pending, Wait, start an
+// operation, Kill a registry, Disturb a group, or sleep.
 type Sim struct {
-	// Rand is the only source of chance. Nothing but the scheduler may use it.
+	// Rand is the only source of randomness. Only the scheduler may use it.
 	Rand   *rand.Rand
 	Faults Faults
 	Groups []*Group
-	// Priority is that of each sender, by the id of WithUser or Client: the
-	// highest goes first, and now and then one changes. nil: any of them.
+	// Priority holds each sender's priority, indexed by the ID given to
+	// WithUser or Client. The highest goes first, and priorities change
+	// occasionally. If it is nil, requests are chosen at random.
 	Priority []int
-	Steps    int                              // so far
-	Trace    func(format string, args ...any) // gets each step; nil: not wanted
-	Hash     uint64                           // of all decisions
-	FellBack bool                             // a group has come back as it was earlier
+	Steps    int                              // the number of steps so far
+	Trace    func(format string, args ...any) // if not nil, receives a line for each step
+	Hash     uint64                           // a hash of all scheduling decisions
+	FellBack bool                             // a group has been rolled back to an earlier state
 
 	mu      sync.Mutex
 	arrived []*request
 	pending []*request
 	number  int
-	late    []*request            // given up by their clients; they may still be executed
+	late    []*request            // abandoned by their clients, but may still be executed
 	turns   map[int]chan struct{} // by sender; closed when it is that sender's turn
 	wake    chan struct{}
 	noting  sync.Mutex
 }
 
-// Faults are the probabilities of what can go wrong.
+// Faults holds the probabilities of the faults that a Sim injects.
 type Faults struct {
-	// Of each request: it is lost; its answer is lost; it is executed when its
-	// client has given up; it is executed twice.
+	// These are the probabilities that a request is lost, that its reply is
+	// lost, that it is executed after its client has timed out, and that it is
+	// executed twice.
 	Lost, Unanswered, Late, Twice float64
-	// Down is the probability, at each Disturb, that a group changes its state.
+	// Down is the probability that a call of Disturb changes a group's state.
 	Down float64
-	// Crash and Pass are for the scheduler's own use: a registry dies, time
-	// passes.
+	// Crash and Pass are the probabilities that a registry crashes and that
+	// time advances. Only the test's scheduler uses them.
 	Crash, Pass float64
-	// Bad is the index of the only group to which anything happens; it may also
-	// lose keys, fall back to an older state, or rot. Negative: all groups.
+	// Bad is the index of the only faulty group, which may also lose keys, be
+	// rolled back, or be corrupted. If it is negative, all groups can be
+	// faulty.
 	Bad int
 }
 
-// Group is a group of a Sim.
+// Group is one simulated group.
 type Group struct {
 	ID     uint32
 	Values Values
 	Down   bool
-	old    Values // a state that it may fall back to
+	old    Values // an earlier state that the group may be rolled back to
 }
 
 type request struct {
 	client *Client
-	who    int // whose priority counts
-	number int // in the order in which they were seen
+	who    int // the sender whose priority applies
+	number int // the sequence number, in order of arrival
 	group  int
 	op     string
 	key    string
-	data   []byte // of a write
-	detail string // for the trace
+	data   []byte // the payload of a write
+	detail string // a description for the trace
 	run    func(m Values) error
 	read   bool
 	done   chan error
 }
 
 var (
-	// ErrKilled is what the requests of a killed registry end with.
+	// ErrKilled is returned by the requests of a killed registry.
 	ErrKilled   = errors.New("the registry was killed")
 	errLost     = errors.New("connection reset")
 	errTimedOut = errors.New("no answer in time")
@@ -105,7 +108,7 @@ func NewSim(seed uint64, groups int, f Faults) *Sim {
 	return s
 }
 
-// Logf adds to the trace and to Hash.
+// Logf adds a line to the trace, and mixes it into Hash.
 func (s *Sim) Logf(format string, args ...any) {
 	s.noting.Lock()
 	defer s.noting.Unlock()
@@ -118,10 +121,11 @@ func (s *Sim) Logf(format string, args ...any) {
 	}
 }
 
-// Chance reports true with a probability.
+// Chance returns true with probability p.
 func (s *Sim) Chance(p float64) bool { return p > 0 && s.Rand.Float64() < p }
 
-// Signal ends Wait. Whatever the scheduler started calls it at its end.
+// Signal wakes Wait. Every goroutine that the scheduler starts calls it on
+// exit.
 func (s *Sim) Signal() {
 	select {
 	case s.wake <- struct{}{}:
@@ -129,8 +133,8 @@ func (s *Sim) Signal() {
 	}
 }
 
-// RunUntilBlocked waits until every goroutine waits. It reports whether
-// requests wait for a decision.
+// RunUntilBlocked waits until all goroutines are blocked. It reports whether
+// any request is pending.
 func (s *Sim) RunUntilBlocked() bool {
 	synctest.Wait()
 	for s.giveTurn() {
@@ -138,8 +142,8 @@ func (s *Sim) RunUntilBlocked() bool {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// Goroutines that woke together send in any order; the seed alone shall
-	// decide.
+	// Goroutines that woke together send in any order. Sort their requests, so
+	// that only the seed determines the schedule.
 	sort.SliceStable(s.arrived, func(i, j int) bool { return s.arrived[i].less(s.arrived[j]) })
 	for _, r := range s.arrived {
 		s.number++
@@ -165,8 +169,8 @@ func (s *Sim) giveTurn() bool {
 	return true
 }
 
-// sortLate is called with s.mu held. Requests that were given up together come
-// in any order.
+// sortLate sorts the late requests, because those abandoned together arrive in
+// any order. The caller must hold s.mu.
 func (s *Sim) sortLate() {
 	sort.SliceStable(s.late, func(i, j int) bool { return s.late[i].number < s.late[j].number })
 }
@@ -188,8 +192,8 @@ func (r *request) less(o *request) bool {
 // Wait lets time pass until a request arrives, or Signal is called.
 func (s *Sim) Wait() { <-s.wake }
 
-// Step decides about one request. The answer comes last: its client goes on at
-// once.
+// Step decides the fate of one request. It sends the reply last, because the
+// client resumes immediately.
 func (s *Sim) Step() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -228,7 +232,7 @@ func (s *Sim) Step() {
 
 func (r *request) answer(err error) { r.done <- err }
 
-// choose takes one of the pending requests.
+// choose removes one of the pending requests and returns it.
 func (s *Sim) choose() *request {
 	at := s.Rand.IntN(len(s.pending))
 	if s.Priority != nil {
@@ -255,8 +259,7 @@ func (s *Sim) runLate(i int) {
 	}
 }
 
-// Calm executes or forgets what is still on its way although its client has
-// given up.
+// Calm executes or drops all requests that their clients have abandoned.
 func (s *Sim) Calm() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -298,7 +301,8 @@ func (s *Sim) Disturb() {
 	}
 }
 
-// spoil does harm to the bad group that a minority of groups may suffer.
+// spoil damages the bad group in a way that a minority of groups must be able
+// to tolerate.
 func (s *Sim) spoil(g *Group) {
 	keys := make([]string, 0, len(g.Values))
 	for k := range g.Values {
@@ -342,8 +346,7 @@ func (s *Sim) spoil(g *Group) {
 	}
 }
 
-// OnlyBad reports whether no other group than the bad one has requests that
-// wait.
+// OnlyBad reports whether all pending requests are for the bad group.
 func (s *Sim) OnlyBad() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -359,36 +362,38 @@ type Client struct {
 	onWrite func(ctx context.Context, key string, w kv.Write)
 }
 
-// Client returns the Store of a registry. id is whose priority counts, unless
-// the context says otherwise. onWrite, if not nil, sees every write before it
-// is sent, one at a time.
+// Client returns the kv.Store for one registry. id selects its priority, unless
+// WithUser overrides it. onWrite, if not nil, is called for every write before
+// it is sent, never concurrently.
 func (s *Sim) Client(id int, onWrite func(ctx context.Context, key string, w kv.Write)) *Client {
 	return &Client{sim: s, ID: id, onWrite: onWrite}
 }
 
 type whoKey struct{}
 
-// WithUser returns a context whose requests have the priority of a user.
+// WithUser returns a context whose requests have the priority of the given
+// user.
 func WithUser(ctx context.Context, id int) context.Context {
 	return context.WithValue(ctx, whoKey{}, id)
 }
 
-// Locked calls f while no onWrite runs.
+// Locked calls f while holding the lock that serializes onWrite.
 func (s *Sim) Locked(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f()
 }
 
-// Outranked reports whether a request of a sender with a higher priority waits.
+// Outranked reports whether a sender with a higher priority has a pending
+// request.
 func (s *Sim) Outranked(id int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.ContainsFunc(s.pending, func(r *request) bool { return s.Priority[r.who] > s.Priority[id] })
 }
 
-// Kill ends a registry: its requests end with ErrKilled, and are executed later
-// or never.
+// Kill crashes a registry. Its requests return ErrKilled, and are executed
+// later or never.
 func (s *Sim) Kill(c *Client) {
 	if c.dead {
 		return
@@ -419,7 +424,7 @@ func (c *Client) Groups() (ids []uint32) {
 	return ids
 }
 
-// sender returns the id whose priority counts for a request.
+// sender returns the ID whose priority applies to a request.
 func (c *Client) sender(ctx context.Context) int {
 	if who, ok := ctx.Value(whoKey{}).(int); ok {
 		return who
@@ -483,7 +488,7 @@ func (c *Client) do(ctx context.Context, group uint32, op, key, detail string, d
 func (c *Client) Read(ctx context.Context, group uint32, key string, offset, size uint64) (v kv.Value, err error) {
 	err = c.do(ctx, group, "read", key, "", nil, func(m Values) error {
 		data, total, err := m.read(key, offset, size)
-		v = kv.NewValue(data, total, nil) // stored bytes never change
+		v = kv.NewValue(data, total, nil) // safe without a copy, because stored bytes are never modified
 		return err
 	})
 	return v, err

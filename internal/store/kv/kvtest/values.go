@@ -16,7 +16,7 @@ type Stored struct {
 	Flags     uint64
 }
 
-// Values are what a group holds, by key.
+// Values holds a group's contents by key.
 type Values map[string]Stored
 
 func (v Values) read(key string, offset, size uint64) (data []byte, total uint64, err error) {
@@ -35,8 +35,8 @@ func (v Values) read(key string, offset, size uint64) (data []byte, total uint64
 	return data, total, nil
 }
 
-// write stores w, of which data is the content. A condition holds where there is
-// no value, as it does on real servers.
+// write stores w with data as its content. As on real servers, a condition
+// always holds for a missing key.
 func (v Values) write(key string, data []byte, w kv.Write) error {
 	old, ok := v[key]
 	if ok && w.IfNotNewer && old.Timestamp > w.Timestamp {
