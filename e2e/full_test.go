@@ -16,8 +16,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The disk of the embedded node is full: pushes fail with a clear message,
-// pulls go on, and nothing half-written is visible.
+// While the embedded node's disk is full, pushes fail with a clear message,
+// pulls still work, and no partial data is visible.
 func TestDiskFull(t *testing.T) {
 	t.Parallel()
 	dir := smallDisk(t, 256<<20)

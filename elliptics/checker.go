@@ -30,7 +30,7 @@ func (c Checker) Need(total int) int {
 // GroupResult is the result of a request in one group.
 type GroupResult struct {
 	Group uint32
-	Info  FileInfo // of writes and lookups that succeeded
+	Info  FileInfo // set for successful writes and lookups
 	Err   error
 }
 

@@ -227,8 +227,8 @@ type RemoteStatus struct {
 	Address     string       // host:port:family or unix:PATH, as dialed
 	Configured  bool         // in Config.Remotes, not discovered
 	Connections int          // established ones
-	Version     wire.Version // of the protocol; zero if never connected
-	IndexShards int          // of secondary indexes; 0 if the node has no indexes
+	Version     wire.Version // the protocol version; zero if never connected
+	IndexShards int          // the shards of secondary indexes; 0 if the node has no indexes
 	Backends    []wire.BackendIDs
 	Err         error // why the last attempt to connect failed; nil when up
 	Stats       RequestStats

@@ -36,7 +36,7 @@ type Entry struct {
 	Key         Key
 	Timestamp   Time
 	UserFlags   uint64
-	Size        uint64 // of the record, bytes
+	Size        uint64 // the record's size in bytes
 	RecordFlags uint64 // see wire.RecordUncommitted: uncommitted records are included
 	Data        []byte // with Iteration.Data; owned by the caller
 	Backend     BackendRef

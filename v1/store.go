@@ -215,7 +215,7 @@ func (s *Store) addToIndex(ctx context.Context, path string) error {
 // Copy is the copy of a file in one group.
 type Copy struct {
 	Group uint32
-	Size  int64 // of the record, bytes
+	Size  int64 // the record's size in bytes
 	time  elliptics.Time
 }
 

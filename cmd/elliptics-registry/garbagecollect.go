@@ -27,7 +27,7 @@ type collectReport struct {
 	Notes       int       `json:"notes"`       // checks that were due
 	Memberships int       `json:"memberships"` // blobs removed from a repository
 	Blobs       int       `json:"blobs"`
-	Bytes       int64     `json:"bytes"` // of the removed blobs
+	Bytes       int64     `json:"bytes"` // the size of the removed blobs
 	Manifests   int       `json:"manifests"`
 	Forgotten   int       `json:"forgotten"` // deleted manifests that can no longer be restored
 	Uploads     int       `json:"uploads"`

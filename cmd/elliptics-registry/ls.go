@@ -27,7 +27,7 @@ type listedTag struct {
 	Name      string        `json:"name"`
 	Digest    digest.Digest `json:"digest"`
 	MediaType string        `json:"media_type"`
-	Size      int64         `json:"size"` // of its manifests and their blobs, in bytes
+	Size      int64         `json:"size"` // the size of its manifests and their blobs, in bytes
 	Set       time.Time     `json:"set"`
 	By        string        `json:"by,omitempty"`
 }

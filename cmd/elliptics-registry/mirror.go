@@ -26,7 +26,7 @@ type pulledImage struct {
 	Image     string        `json:"image"`
 	Digest    digest.Digest `json:"digest,omitempty"`
 	Manifests int           `json:"manifests"` // with those of its platforms
-	Bytes     int64         `json:"bytes"`     // of all blobs
+	Bytes     int64         `json:"bytes"`     // the size of all blobs
 	Error     string        `json:"error,omitempty"`
 }
 

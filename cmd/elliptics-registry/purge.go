@@ -26,7 +26,7 @@ type purgeReport struct {
 	Tags      []string        `json:"tags"`     // removed with the manifest
 	Blobs     []digest.Digest `json:"blobs"`    // removed from the repository
 	Gone      []digest.Digest `json:"gone"`     // those of Blobs whose content was removed
-	Bytes     int64           `json:"bytes"`    // of Gone
+	Bytes     int64           `json:"bytes"`    // the total size of the objects in Gone
 	Shared    []sharedBlob    `json:"shared"`   // blobs that are still used
 }
 

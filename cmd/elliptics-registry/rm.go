@@ -23,7 +23,7 @@ type imageRemovalReport struct {
 	DryRun    bool          `json:"dry_run"`
 	Reference string        `json:"reference"`
 	Complete  bool          `json:"complete"`
-	Digest    digest.Digest `json:"digest"`              // of the image
+	Digest    digest.Digest `json:"digest"`              // the image's digest
 	Removed   bool          `json:"removed"`             // the image itself, not just a tag
 	NeededBy  string        `json:"needed_by,omitempty"` // the tag or index that still uses it
 	Tags      []string      `json:"tags"`                // removed tags
@@ -76,8 +76,8 @@ Registries can run meanwhile.` + cli.ExitHelp,
 	return cmd
 }
 
-// removeImages goes on after a problem with one of the images, but not after a
-// failure that the others would have, too.
+// removeImages continues after a problem with one image, but stops at a failure
+// that would affect all remaining images.
 func removeImages(cmd *cobra.Command, settings *config.Settings, store *images.Store, wanted []images.Undelete, dry bool, flags *cli.ReportFlags) error {
 	var reports []any
 	var failed []error

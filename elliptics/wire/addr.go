@@ -74,7 +74,7 @@ type Remote struct {
 	Host   string // empty for FamilyUnix
 	Port   uint16 // 0 for FamilyUnix
 	Family int    // FamilyIPv4, FamilyIPv6 or FamilyUnix; 0 for a name: whichever it resolves to
-	Path   string // of a unix socket; empty for the other families
+	Path   string // a unix socket's path; empty for the other families
 }
 
 // unixPrefix is the prefix of a Remote that names a Unix socket.

@@ -3,7 +3,7 @@ package wire
 // Notification is the payload that a subscriber (NOTIFY) receives for each
 // write to the id: the address of the writer and the attributes of the write.
 type Notification struct {
-	Addr Addr // of the writer
+	Addr Addr // the writer's address
 	IO   IOAttr
 }
 

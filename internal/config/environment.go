@@ -148,7 +148,7 @@ func (o *overrider) unknown(section reflect.Type, path []string, where string) e
 	}
 	rest := strings.Join(path, "_")
 	begin := strings.TrimSuffix(o.name, rest)
-	index := "0" // of an entry of a list
+	index := "0" // the index of a list entry
 	if i := slices.IndexFunc(path, func(s string) bool { return number.MatchString(s) }); i >= 0 {
 		index = path[i]
 	}
@@ -223,7 +223,7 @@ func (o *overrider) value(f field, where string) (*yaml.Node, error) {
 	switch {
 	case o.payload == "null":
 		n = toNode(nil)
-	case f.typ.Kind() == reflect.Interface: // of log.fields
+	case f.typ.Kind() == reflect.Interface: // the free-form values of log.fields
 		n = &yaml.Node{Kind: yaml.ScalarNode, Value: o.payload}
 		if read, err := readDocument([]byte(o.payload)); err == nil && read != nil {
 			n = read

@@ -38,7 +38,7 @@ type manifest struct {
 	policies     []networkingv1.NetworkPolicy
 	budgets      []policyv1.PodDisruptionBudget
 	sets         []appsv1.StatefulSet
-	pods         []corev1.PodTemplateSpec // of all objects that run pods
+	pods         []corev1.PodTemplateSpec // the pod templates of all objects that run pods
 	volumeClaims map[string]bool          // the claims of pod templates, by app name and volume name
 }
 

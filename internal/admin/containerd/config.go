@@ -50,9 +50,9 @@ type configFile struct {
 	}
 }
 
-// ReadConfig has the program containerd merge a config.toml with its imports and defaults.
-// An empty file stands for containerd's default file. The error says what to change if
-// containerd would not read any hosts.toml.
+// ReadConfig runs containerd to merge a config.toml with its imports and
+// defaults. An empty file name selects containerd's default file. The error
+// says what to change if containerd would not read any hosts.toml.
 func ReadConfig(ctx context.Context, file string) (Config, error) {
 	args := []string{"config", "dump"}
 	if file != "" {

@@ -102,7 +102,7 @@ func asList(value any) []any {
 
 // host is a server that containerd queries for an image.
 type host struct {
-	url          *url.URL // of its API; nil for the image's own registry
+	url          *url.URL // the API endpoint; nil for the image's own registry
 	capabilities []string // in lower case; empty means all
 	header       http.Header
 	tls          *tls.Config

@@ -163,7 +163,7 @@ func (b *builder) finish() *Document {
 	slices.SortFunc(doc.Packages, func(a, b Package) int {
 		return cmp.Or(strings.Compare(strings.ToLower(a.Name), strings.ToLower(b.Name)), strings.Compare(a.Name, b.Name),
 			strings.Compare(a.Version, b.Version), strings.Compare(a.Type, b.Type),
-			strings.Compare(b.License, a.License)) // Of duplicates, one with a license is kept.
+			strings.Compare(b.License, a.License)) // Among duplicates, prefer one that has a license.
 	})
 	doc.Packages = slices.CompactFunc(doc.Packages, func(a, b Package) bool {
 		return a.Name == b.Name && a.Version == b.Version && a.Type == b.Type

@@ -17,7 +17,7 @@ import (
 // Purge is a request to remove a manifest or blob immediately and permanently.
 type Purge struct {
 	Repository string
-	Digest     digest.Digest // of a manifest or a blob
+	Digest     digest.Digest // the digest of a manifest or a blob
 	By         string        // the user; "" if unknown
 	DryRun     bool
 }

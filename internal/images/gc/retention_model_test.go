@@ -41,7 +41,7 @@ type retentionHistory struct {
 	rules []policy.Retention
 
 	tags     map[string]modelTag
-	children map[digest.Digest]digest.Digest // of the indexes
+	children map[digest.Digest]digest.Digest // the child of each index
 	pulled   map[digest.Digest]time.Time
 }
 

@@ -54,7 +54,7 @@ type Decision struct {
 	Done  string // Removed, Condemned, or Kept
 	Kind  string // "manifest", "blob" or "upload"
 	Name  string
-	Bytes int64     // of a removed blob
+	Bytes int64     // the size of a removed blob
 	Until time.Time // the next review; for a deleted manifest, until when it can be restored at least
 }
 

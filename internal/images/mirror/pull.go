@@ -102,9 +102,9 @@ type Pull struct {
 
 // Pulled is the result of Pull.
 type Pulled struct {
-	Digest    digest.Digest   // of the image or the index
+	Digest    digest.Digest   // the digest of the image or the index
 	Manifests []digest.Digest // Digest, followed by the manifests of the selected platforms
-	Size      int64           // of all blobs, in bytes
+	Size      int64           // the size of all blobs, in bytes
 }
 
 // ErrNotKept means that content was fetched, but cannot be stored.

@@ -61,7 +61,7 @@ type upstream struct {
 	limits       limits
 
 	mu     sync.Mutex
-	login  auth.Credential // of client
+	login  auth.Credential // the credentials that client uses
 	client *auth.Client    // caches bearer tokens
 }
 

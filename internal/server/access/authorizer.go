@@ -115,7 +115,7 @@ type authentication struct {
 	Identity
 	header bool    // credentials were sent
 	token  bool    // the credentials were a bearer token from ServeHTTP
-	scopes []Scope // of the token
+	scopes []Scope // the token's scopes
 }
 
 // Identify authenticates a request with a password. It refuses tokens of

@@ -77,7 +77,7 @@ func newThrottle(log *slog.Logger) *throttle {
 // attempt is a password that a client has sent.
 type attempt struct {
 	user, password string
-	hash           []byte // of the user's password; nil if the user does not exist
+	hash           []byte // the user's password hash; nil if the user does not exist
 	sum            sum    // HMAC of the other fields
 }
 

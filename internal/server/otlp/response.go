@@ -22,7 +22,7 @@ func checkResponse(message []byte) error {
 // field is the value of a field of a protobuf message.
 type field struct {
 	varint uint64
-	bytes  []byte // of a string or message
+	bytes  []byte // the value of a string or message field
 }
 
 // first returns the first field with the given number in the message f, or the

@@ -30,7 +30,7 @@ type Access struct {
 	AuditNotices Notices `json:"audit_notices,omitempty"`
 	// MayCreate reports whether the viewer can create at least personal tokens.
 	MayCreate bool   `json:"may_create"`
-	Secret    string `json:"secret,omitempty"` // of a new token; it is shown only once
+	Secret    string `json:"secret,omitempty"` // a new token's secret, which is shown only once
 	For       string `json:"for,omitempty"`    // the owner of the new token
 }
 

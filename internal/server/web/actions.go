@@ -149,7 +149,7 @@ func (h *Handler) confirmDelete(r *request) (*page, error) {
 			continue
 		}
 		entry.Digest, entry.Tags, entry.Stays, v.Until = plan.Digest, plan.Tags, plan.User, plan.Until
-		// An image stays for a tag only if that is not selected as well.
+		// Keep an image for another tag only if that tag is not also selected.
 		if slices.ContainsFunc(list, func(o removal) bool { return o.Tag != "" && o.Tag == plan.User }) {
 			entry.Stays = ""
 		}

@@ -23,7 +23,7 @@ type catalog struct {
 	lines map[string]*line
 }
 
-// line is what the list of repositories shows of one.
+// line is one repository's row in the list of repositories.
 type line struct {
 	images.Overview
 	bytes   int64 // -1: not added up yet

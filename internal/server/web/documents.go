@@ -17,7 +17,7 @@ import (
 // Document is a file with an SBOM or with provenance.
 type Document struct {
 	Kind   string        `json:"kind"`   // "SBOM" or "provenance"
-	Digest digest.Digest `json:"digest"` // of the file
+	Digest digest.Digest `json:"digest"` // the file's digest
 	Bytes  int64         `json:"bytes"`
 	Format string        `json:"format,omitempty"` // "SPDX" or "CycloneDX", if the media types declare it
 }
@@ -139,8 +139,8 @@ func (h *Handler) readSBOM(ctx context.Context, repository string, d digest.Dige
 type Packages struct {
 	Repository string        `json:"repository"`
 	Tag        string        `json:"tag,omitempty"`
-	Digest     digest.Digest `json:"digest"`             // of the image, even if the tag points to an index
-	Platform   string        `json:"platform,omitempty"` // of the image
+	Digest     digest.Digest `json:"digest"`             // the image's digest, even if the tag points to an index
+	Platform   string        `json:"platform,omitempty"` // the image's platform
 	Platforms  []Platform    `json:"platforms,omitempty"`
 	// SBOMs are all SBOMs of the image, and Selected is the one that is shown.
 	SBOMs    []Document    `json:"sboms"`

@@ -21,7 +21,7 @@ import (
 type Image struct {
 	Repository string        `json:"repository"`
 	Tag        string        `json:"tag,omitempty"`
-	Digest     digest.Digest `json:"digest"` // of the image, or of the index that the tag points to
+	Digest     digest.Digest `json:"digest"` // the digest of the image, or of the index that the tag points to
 	MediaType  string        `json:"media_type"`
 	Kind       string        `json:"kind"` // see artifact
 	// ArtifactType is the type as it was pushed, or "" for an image.
@@ -36,7 +36,7 @@ type Image struct {
 	Platform string `json:"platform,omitempty"`
 	// Platforms are the images of an index. The page shows the selected one.
 	Platforms []Platform `json:"platforms,omitempty"`
-	Bytes     int64      `json:"bytes"` // that a pull of the image transfers
+	Bytes     int64      `json:"bytes"` // the bytes that a pull of the image transfers
 	Layers    []Layer    `json:"layers"`
 	Config    []Field    `json:"config,omitempty"`
 	// Annotations are those of the index and of the image, and labels.
@@ -91,7 +91,7 @@ type Layer struct {
 	// Repositories are the other repositories that have it and that the viewer may pull.
 	Images       int      `json:"images"`
 	Repositories []string `json:"repositories,omitempty"`
-	Share        int64    `json:"-"` // of the image, in percent
+	Share        int64    `json:"-"` // the percentage of the image's size
 	IsFile       bool     `json:"-"` // it can be downloaded
 }
 

@@ -22,13 +22,13 @@ type Repositories struct {
 	Namespace string `json:"namespace,omitempty"` // with a slash at the end
 	// Sort is "pushed", the newest first, "name", or "size", the largest first.
 	Sort  string `json:"sort"`
-	Total int    `json:"total"` // that match
+	Total int    `json:"total"` // the number of matching repositories
 	// Namespaces are the folders in Namespace.
 	Namespaces   []Namespace  `json:"namespaces,omitempty"`
 	Repositories []Repository `json:"repositories"`
 	// Letters lead to the first name with each letter, if there are several pages.
 	Letters []Letter `json:"-"`
-	Rows    int      `json:"-"` // of a page
+	Rows    int      `json:"-"` // rows per page
 	Paging
 	// Incomplete says that not all repositories have been read yet: some have no
 	// size, and the order by time or size may be wrong.
@@ -67,7 +67,7 @@ type Repository struct {
 	Pushed  time.Time `json:"pushed"`
 	// Pulled is the day of the last pull.
 	Pulled *time.Time `json:"pulled,omitempty"`
-	Share  int64      `json:"-"` // of the largest on the page, in percent
+	Share  int64      `json:"-"` // the size as a percentage of the largest on the page
 }
 
 var sorts = []string{"pushed", "name", "size"}

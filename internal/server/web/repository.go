@@ -31,7 +31,7 @@ type RepositoryPage struct {
 
 	MayDelete bool   `json:"may_delete"`
 	Command   string `json:"command,omitempty"`
-	// Description is what the newest image on the page says about itself.
+	// Description is the description of the newest image on the page.
 	Description string `json:"description,omitempty"`
 }
 
@@ -53,7 +53,7 @@ type TagLine struct {
 // maxAlso bounds TagLine.Also.
 const maxAlso = 5
 
-// joinTags tells each line of the others for the same image.
+// joinTags adds to each line the other tags that point to the same image.
 func joinTags(lines []TagLine) {
 	of := make(map[digest.Digest][]string)
 	for _, l := range lines {

@@ -24,7 +24,7 @@ type snapshot[T any] struct {
 	changes  int           // how often changed was called
 	included int           // the number of changes that value reflects
 	reading  chan struct{} // closed when the running refresh ends; nil if none is running
-	err      error         // of the last refresh
+	err      error         // the error of the last refresh
 }
 
 // snapshotTimeout bounds one refresh.

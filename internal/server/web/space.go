@@ -13,7 +13,8 @@ import (
 // SpacePage says where the space goes. Sizes are those of the images, however many
 // replicas there are.
 type SpacePage struct {
-	// Read is when the space was added up; zero: that is still under way.
+	// Read is when the sizes were computed. It is zero while they are being
+	// computed.
 	Read time.Time `json:"read,omitzero"`
 	// Total counts what several repositories share once. Only those who may
 	// manage the registry see it.
@@ -48,16 +49,16 @@ type SpaceTotal struct {
 // SpaceLine is the space of a repository or a namespace.
 type SpaceLine struct {
 	Name         string `json:"name"`
-	Repositories int    `json:"repositories,omitempty"` // of a namespace
+	Repositories int    `json:"repositories,omitempty"` // the number of repositories in a namespace
 	Bytes        int64  `json:"bytes"`
-	// Unique is what none of the others has that the viewer may pull; -1 if that is
-	// unknown.
+	// Unique is the size of the data shared with no other repository that the
+	// viewer may pull, or -1 if that is unknown.
 	Unique int64 `json:"unique"`
 	Hidden bool  `json:"-"` // an administrator sees its size, but may not pull from it
-	Share  int64 `json:"-"` // of the largest, in percent
+	Share  int64 `json:"-"` // the size as a percentage of the largest
 }
 
-// spaceReport is what the page is made of.
+// spaceReport holds the data for the space page.
 type spaceReport struct {
 	shares   *gc.Shares
 	freeBy   time.Time // see SpaceTotal

@@ -15,10 +15,10 @@ import (
 // target is the image or artifact that a page shows.
 type target struct {
 	repository, tag string
-	digest          digest.Digest // of the index that the tag points to, or of the image
+	digest          digest.Digest // the digest of the index that the tag points to, or of the image
 	manifest        *images.Manifest
 	parsed          *manifest
-	platforms       []Platform // of an index, the selected one marked
+	platforms       []Platform // an index's platforms, with the selected one marked
 	// image is the selected image of an index, or the same as parsed.
 	image   *manifest
 	shown   digest.Digest // the digest of image; "" if it was never pushed

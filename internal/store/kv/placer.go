@@ -69,7 +69,7 @@ type Holding struct {
 	Group   uint32
 	Listed  bool  // the group is one of Store.Groups
 	Owner   bool  // the node owns keys of the group; then its records are not counted
-	Records int64 // of all programs and namespaces
+	Records int64 // counts the records of all programs and namespaces
 }
 
 // Stray is a misplaced record.

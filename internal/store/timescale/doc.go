@@ -1,7 +1,6 @@
-// Package timescale says how long an hour is for everything that waits for hours before
-// it is removed, such as deleted manifests and trash.
-//
-// It is an hour, except in the program that the end-to-end tests build with the tag
-// shorthours. That has hours of a second, so that a test sees garbage collected. Its
-// requests must not take as long as some of these hours.
+// Package timescale defines the length of an hour for all grace periods, such
+// as those of deleted manifests and of the trash. It is a real hour, except in
+// the program that the end-to-end tests build with the tag shorthours. There an
+// hour lasts one second, so that a test can watch garbage being collected.
+// Requests to that program must finish within a few of these hours.
 package timescale

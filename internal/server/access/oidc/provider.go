@@ -44,7 +44,7 @@ type provider struct {
 
 	mu        sync.Mutex
 	known     *metadata     // nil until the first success
-	err       error         // of the last attempt
+	err       error         // the error of the last attempt
 	requested time.Time     // when the last attempt began
 	done      chan struct{} // closed when the running attempt ends; nil if none is running
 }

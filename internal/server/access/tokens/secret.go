@@ -20,7 +20,7 @@ import (
 // for leaked secrets find it with ellreg_[A-Z2-7]{33}, without false positives.
 const (
 	secretPrefix = access.SecretPrefix
-	sumLength    = 7 // of 32 bits in base32
+	sumLength    = 7 // the length of a 32-bit checksum in base32
 	secretLength = len(secretPrefix) + 26 + sumLength
 )
 
