@@ -43,7 +43,8 @@ SIGHUP; then remove the first line everywhere, and reload again.`,
 	}
 }
 
-// controlOf returns the control of the registry that runs with the given settings.
+// controlOf returns a client for controlling the cluster member that runs with
+// the given settings.
 func controlOf(flags *settingsFlags) (cluster.Control, error) {
 	settings, err := flags.loadExisting()
 	if err != nil {

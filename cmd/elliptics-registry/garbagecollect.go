@@ -115,7 +115,8 @@ restorable for their full day, unless you add --include-expired.` + cli.ExitHelp
 	}
 	flags.add(cmd.Flags())
 	report.AddFlags(cmd, "print nothing")
-	// Other registries need to be offline for this, and scripts say so.
+	// Other registries must be offline for garbage collection, so existing
+	// scripts pass this flag.
 	cmd.Flags().Bool("offline", false, "")
 	_ = cmd.Flags().MarkDeprecated("offline", "clients can push and pull meanwhile") // fails for unknown flags only
 	cmd.Flags().BoolVarP(&dry, "dry-run", "d", false, "only list what would be removed")

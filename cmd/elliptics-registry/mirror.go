@@ -25,7 +25,7 @@ type mirrorPullReport struct {
 type pulledImage struct {
 	Image     string        `json:"image"`
 	Digest    digest.Digest `json:"digest,omitempty"`
-	Manifests int           `json:"manifests"` // with those of its platforms
+	Manifests int           `json:"manifests"` // including the manifests of its platforms
 	Bytes     int64         `json:"bytes"`     // the size of all blobs
 	Error     string        `json:"error,omitempty"`
 }

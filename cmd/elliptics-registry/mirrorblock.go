@@ -122,7 +122,7 @@ func blockImage(ctx context.Context, store *images.Store, image mirror.Image, re
 		return done, err
 	}
 	done = entryOfBlock(&block)
-	if err := awaitBlocks(ctx); err != nil { // otherwise one that serves it would fetch it again
+	if err := awaitBlocks(ctx); err != nil { // otherwise a running registry could fetch it again
 		return done, fmt.Errorf("%s is blocked, but was not removed: %w", block.Image, err)
 	}
 	d := image.Digest
@@ -138,7 +138,7 @@ func blockImage(ctx context.Context, store *images.Store, image mirror.Image, re
 	case image.Tag == "":
 		_, err = store.RemoveRepository(ctx, images.RemoveRepository{Repository: image.Repository, By: "(mirror block)"})
 	default:
-		return done, nil // a tag that is not here
+		return done, nil // the tag is not cached
 	}
 	var used *images.InUseError
 	switch {
@@ -186,7 +186,7 @@ a cluster follow within seconds.` + cli.ExitHelp,
 				return err
 			}
 			return withMirror(cmd, settings, func(store *images.Store, cache mirror.Cache) error {
-				if name, err := cache.Mirrored(image.Repository); err == nil { // or it was
+				if name, err := cache.Mirrored(image.Repository); err == nil { // ignore the error, because the repository may no longer be mirrored
 					image.Repository = name
 				}
 				record := &access.Record{Action: access.ActionUnblock, Repository: image.Repository, Digest: image.Digest}

@@ -110,7 +110,8 @@ func removeImages(cmd *cobra.Command, settings *config.Settings, store *images.S
 	return errors.Join(append(failed, flags.Write(cmd.OutOrStdout(), reports...))...)
 }
 
-// removeImage returns no report if it is not known which image is meant.
+// removeImage removes one image. It returns no report if the image cannot be
+// identified.
 func removeImage(cmd *cobra.Command, store *images.Store, request images.RemoveImage, flags *cli.ReportFlags) (report *imageRemovalReport, err error) {
 	ctx := cmd.Context()
 	if request.Digest, err = cli.ExpandDigest(request.Digest, func(found func(digest.Digest)) error {

@@ -250,7 +250,7 @@ password.` + cli.ExitHelp,
 	return cmd
 }
 
-// rows are the list as a table.
+// rows returns the list as a table.
 func (l *tokenList) rows() [][]string {
 	rows := [][]string{{"ID", "FOR", "EXPIRES", "LAST USE", "ONLY FOR"}}
 	named := slices.ContainsFunc(l.Tokens, func(t tokenEntry) bool { return t.Name != "" })

@@ -15,7 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
-// The kinds of things in a registry, as pages name them.
+// These are the kinds of artifacts, as the pages name them.
 const (
 	kindImage       = "image"
 	kindChart       = "Helm chart"

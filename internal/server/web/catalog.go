@@ -11,10 +11,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// catalog remembers a line for each repository, so that a page can be sorted by
-// time and show sizes without reading everything. What this process changes is
-// read again at once; what other registries of a cluster change, within
-// catalogAge.
+// catalog caches one line per repository, so that a page can sort by time and
+// show sizes without reading everything. This process's changes appear
+// immediately, and those of other registries within catalogAge.
 type catalog struct {
 	images Images
 	names  *snapshot[[]string]
@@ -26,7 +25,7 @@ type catalog struct {
 // line is one repository's row in the list of repositories.
 type line struct {
 	images.Overview
-	bytes   int64 // -1: not added up yet
+	bytes   int64 // -1 if not computed yet
 	partial bool  // bytes is a lower bound
 	changed bool  // it must be read again
 }
@@ -50,7 +49,7 @@ func newCatalog(store Images, now func() time.Time) *catalog {
 
 func (c *catalog) close() { c.names.close() }
 
-// changed has the line of a repository read again before it is shown.
+// changed marks a repository's line to be read again before it is shown.
 func (c *catalog) changed(repository string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -100,8 +99,8 @@ func (c *catalog) refresh(ctx context.Context) ([]string, error) {
 	return names, nil
 }
 
-// read reads the line of a repository, and its size if that was asked for and
-// anything has changed.
+// read reads a repository's line. It also computes the size, if size is true
+// and the repository has changed.
 func (c *catalog) read(ctx context.Context, name string, size bool) error {
 	o, err := c.images.Overview(ctx, name)
 	if errors.Is(err, images.ErrNameUnknown) {
@@ -129,7 +128,7 @@ func (c *catalog) read(ctx context.Context, name string, size bool) error {
 	return nil
 }
 
-// line returns what is known of a repository.
+// line returns the cached line of a repository.
 func (c *catalog) line(name string) (line, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
