@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// pageSize is how many repositories or tags a page lists, and largePage what else one can
-// choose for repositories.
+// pageSize is the default number of repositories or tags on a page, and
+// largePage is the alternative for repositories.
 const (
 	pageSize  = 50
 	largePage = 500
@@ -20,13 +20,14 @@ const (
 type Repositories struct {
 	Search    string `json:"search,omitempty"`
 	Namespace string `json:"namespace,omitempty"` // with a slash at the end
-	// Sort is "pushed", the newest first, "name", or "size", the largest first.
+	// Sort is "pushed" (newest first), "name", or "size" (largest first).
 	Sort  string `json:"sort"`
 	Total int    `json:"total"` // the number of matching repositories
 	// Namespaces are the folders in Namespace.
 	Namespaces   []Namespace  `json:"namespaces,omitempty"`
 	Repositories []Repository `json:"repositories"`
-	// Letters lead to the first name with each letter, if there are several pages.
+	// Letters link to the first name with each initial letter, if there are
+	// several pages.
 	Letters []Letter `json:"-"`
 	Rows    int      `json:"-"` // rows per page
 	Paging
@@ -39,18 +40,18 @@ type Repositories struct {
 type Paging struct {
 	Page     int    `json:"page"` // from 1
 	Pages    int    `json:"pages"`
-	Previous string `json:"previous,omitempty"` // query of the page; "" for none
+	Previous string `json:"previous,omitempty"` // the query string of the previous page, or "" if there is none
 	Next     string `json:"next,omitempty"`
 	Last     string `json:"-"`
 }
 
-// Letter leads to the first name with a letter.
+// Letter links to the first name with an initial letter.
 type Letter struct {
 	Letter string
 	Query  string
 }
 
-// Namespace is the beginning of names of repositories.
+// Namespace is a common prefix of repository names.
 type Namespace struct {
 	Name         string `json:"name"`
 	Repositories int    `json:"repositories"`
@@ -61,7 +62,7 @@ type Repository struct {
 	Name   string `json:"name"`
 	Tags   int    `json:"tags"`
 	Newest string `json:"newest,omitempty"` // the tag that was set last
-	Bytes  *int64 `json:"bytes"`            // null: not added up yet
+	Bytes  *int64 `json:"bytes"`            // null if not computed yet
 	// Partial means that Bytes is a lower bound, because the repository has too many manifests to read.
 	Partial bool      `json:"partial,omitempty"`
 	Pushed  time.Time `json:"pushed"`
@@ -79,7 +80,7 @@ func (h *Handler) repositories(r *request) (*page, error) {
 	}
 	known := h.catalog.names.get(r.Context(), 50*time.Millisecond)
 	v.Incomplete = known.At.IsZero()
-	names, err := h.catalog.all(r.Context()) // those of this moment
+	names, err := h.catalog.all(r.Context()) // list the current names, not cached ones
 	if err != nil {
 		return nil, err
 	}
@@ -124,7 +125,7 @@ func (h *Handler) repositories(r *request) (*page, error) {
 	return &page{Title: "Repositories", Section: "repositories", template: "repositories.html", view: v}, nil
 }
 
-// sort sorts names by what is known of the repositories.
+// sort sorts repository names by their cached data.
 func (h *Handler) sort(names []string, by string) {
 	if by == "name" {
 		return
@@ -137,7 +138,7 @@ func (h *Handler) sort(names []string, by string) {
 		switch {
 		case x == nil && y == nil:
 			return 0
-		case x == nil: // new ones are the newest
+		case x == nil: // repositories that are not cached yet count as the newest
 			return -1
 		case y == nil:
 			return 1
@@ -148,8 +149,8 @@ func (h *Handler) sort(names []string, by string) {
 	})
 }
 
-// letters finds the first of some sorted names with each letter, which follows a
-// namespace.
+// letters returns a link to the first of the sorted names for each initial
+// letter. namespace is the length of the prefix to skip.
 func letters(query url.Values, names []string, namespace, rows int) (list []Letter) {
 	for i, name := range names {
 		letter := name[namespace : namespace+1]
@@ -162,8 +163,8 @@ func letters(query url.Values, names []string, namespace, rows int) (list []Lett
 	return list
 }
 
-// namespaces counts the repositories in each folder below a namespace. A folder
-// that has all of them says nothing.
+// namespaces counts the repositories in each folder under a namespace. A folder
+// that contains all of them is omitted.
 func namespaces(names []string, within string) (list []Namespace) {
 	counts := make(map[string]int)
 	for _, name := range names {

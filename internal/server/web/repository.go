@@ -19,11 +19,11 @@ import (
 type RepositoryPage struct {
 	Name    string    `json:"name"`
 	Tags    int       `json:"tags"`
-	Bytes   *int64    `json:"bytes"`             // null: not added up yet
+	Bytes   *int64    `json:"bytes"`             // null if not computed yet
 	Partial bool      `json:"partial,omitempty"` // see Repository
 	Pushed  time.Time `json:"pushed"`
 	Search  string    `json:"search,omitempty"`
-	Sort    string    `json:"sort"` // "pushed", the newest first, or "version", the highest first
+	Sort    string    `json:"sort"` // "pushed" (newest first) or "version" (highest first)
 	Matches int       `json:"matches"`
 	Images  []TagLine `json:"images"`
 
@@ -42,8 +42,8 @@ type TagLine struct {
 	Kind      string        `json:"kind"` // see artifact
 	Platforms []string      `json:"platforms,omitempty"`
 	Bytes     int64         `json:"bytes"`
-	Signed    bool          `json:"signed,omitempty"`    // a signature is attached, whosever it is
-	Verified  bool          `json:"verified,omitempty"`  // one is of a signer that this registry trusts
+	Signed    bool          `json:"signed,omitempty"`    // a signature is attached, from any signer
+	Verified  bool          `json:"verified,omitempty"`  // a signature is from a trusted signer
 	Immutable bool          `json:"immutable,omitempty"` // a rule forbids changing or deleting the tag
 	Set       time.Time     `json:"set"`
 	By        string        `json:"by,omitempty"` // who set the tag
@@ -118,7 +118,7 @@ func (h *Handler) repository(r *request) (*page, error) {
 	return &page{Title: name, Section: "repositories", template: "repository.html", view: v}, nil
 }
 
-// signatureTags returns the tags that attach a signature by their name.
+// signatureTags returns cosign's signature tags, by the digest that they sign.
 func signatureTags(tags []images.TagEntry) map[digest.Digest]string {
 	names := make(map[digest.Digest]string)
 	for _, t := range tags {
@@ -129,8 +129,8 @@ func signatureTags(tags []images.TagEntry) map[digest.Digest]string {
 	return names
 }
 
-// tagLines reads the images that some tags point to. Tags that are gone by now are
-// left out.
+// tagLines reads the images that the given tags point to. It skips tags that
+// have been deleted meanwhile.
 func (h *Handler) tagLines(ctx context.Context, repository string, tags []images.TagEntry, signatures map[digest.Digest]string) ([]TagLine, error) {
 	lines := make([]TagLine, len(tags))
 	g, ctx := errgroup.WithContext(ctx)
@@ -166,11 +166,11 @@ func (h *Handler) tagLines(ctx context.Context, repository string, tags []images
 	return slices.DeleteFunc(lines, func(l TagLine) bool { return l.Tag == "" }), err
 }
 
-// first moves the n first entries, in the order of compare, to the front and sorts
-// them: of 100,000 tags, a page shows 50.
+// first moves the n smallest entries to the front and sorts only those, because
+// a page shows 50 of up to 100,000 tags.
 func first(tags []images.TagEntry, n int, compare func(a, b images.TagEntry) int) {
 	n = min(n, len(tags))
-	low, high := 0, len(tags) // the n-th is in this part, and all before it belong to the front
+	low, high := 0, len(tags) // the nth entry is in this range, and all entries before the range belong at the front
 	for high-low > 64 && n > low && n < high {
 		pivot := tags[low+(high-low)/2]
 		before, after := low, high

@@ -10,21 +10,20 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 )
 
-// SpacePage says where the space goes. Sizes are those of the images, however many
-// replicas there are.
+// SpacePage shows the space usage. Sizes are per replica.
 type SpacePage struct {
 	// Read is when the sizes were computed. It is zero while they are being
 	// computed.
 	Read time.Time `json:"read,omitzero"`
-	// Total counts what several repositories share once. Only those who may
-	// manage the registry see it.
+	// Total counts data shared between repositories once. Only administrators
+	// see it.
 	Total *SpaceTotal `json:"total,omitempty"`
 	// Quotas are those of the repositories that the viewer may push to, the fullest first.
 	Quotas     []Quota `json:"quotas,omitempty"`
 	MoreQuotas int     `json:"more_quotas,omitempty"`
 	Refreshing bool    `json:"-"` // newer numbers are being calculated
-	// Namespaces are the first parts of names, the largest first. What their repositories
-	// share counts once.
+	// Namespaces are the first components of repository names, largest first.
+	// Data shared within a namespace counts once.
 	Namespaces   []SpaceLine `json:"namespaces"`
 	Repositories []SpaceLine `json:"repositories"`
 	// Expiring is what the retention rules remove next.
@@ -32,16 +31,16 @@ type SpacePage struct {
 	MoreExpiring int          `json:"more_expiring,omitempty"`
 }
 
-// SpaceTotal is the space of everything.
+// SpaceTotal is the space usage of the entire registry.
 type SpaceTotal struct {
 	Bytes int64 `json:"bytes"`
 	// Unused are bytes that no image uses, or not yet. They are removed
 	// automatically.
 	Unused int64 `json:"unused"`
-	// FreeBy is when the space of everything that is unused now is free.
+	// FreeBy is when all currently unused space will have been freed.
 	FreeBy time.Time `json:"free_by"`
-	// Mirrored are bytes of images of other registries, which may have up to
-	// MirrorSpace; 0: any number.
+	// Mirrored is the size of the mirrored images in bytes. MirrorSpace is its
+	// limit, or 0 for none.
 	Mirrored    int64 `json:"mirrored,omitempty"`
 	MirrorSpace int64 `json:"mirror_space,omitempty"`
 }
@@ -73,7 +72,7 @@ const (
 	maxExpiring   = 20_000
 )
 
-// readSpace adds up the space of everything.
+// readSpace computes the space usage of the entire registry.
 func (h *Handler) readSpace(ctx context.Context) (r spaceReport, err error) {
 	if r.shares, err = h.opt.Collector.Shares(ctx); err != nil {
 		return r, err
