@@ -13,9 +13,10 @@ type model struct {
 	scenario
 	first  world
 	nodes  []node
-	edges  map[edge]int32
 	judged map[history]string
-	down   int8 // the unresponsive replica, or -1 for none
+	valid  history // the history that was last found valid; most moves do not change it
+	path   []move  // the moves of the current walk
+	down   int8    // the unresponsive replica, or -1 for none
 }
 
 type scenario struct {
@@ -30,7 +31,7 @@ type scenario struct {
 func (s *scenario) planted(mistake string) bool { return s.mistake == mistake }
 
 func newModel(s scenario) *model {
-	m := &model{scenario: s, down: -1, edges: make(map[edge]int32), judged: make(map[history]string)}
+	m := &model{scenario: s, down: -1, judged: make(map[history]string)}
 	m.nodes = []node{{next: next{op: -1}}} // node 0 is the dead client
 	for r := range m.first.store {
 		store := &m.first.store[r]
@@ -62,6 +63,15 @@ type trail struct {
 	move   move
 }
 
+// moves returns the moves of the trail, oldest first.
+func (t *trail) moves() (moves []move) {
+	for ; t != nil; t = t.before {
+		moves = append(moves, t.move)
+	}
+	slices.Reverse(moves)
+	return moves
+}
+
 // visit explores all reachable worlds breadth-first and returns their number.
 // It stops at the first violation, or after most worlds if most is not 0.
 func (m *model) visit(most int) (worlds int, err error) {
@@ -84,7 +94,7 @@ func (m *model) visit(most int) (worlds int, err error) {
 				}
 				seen[h] = struct{}{}
 				if wrong := m.wrong(&p.world); wrong != "" {
-					return len(seen), m.explain(p.came, wrong)
+					return len(seen), m.explain(p.came.moves(), wrong)
 				}
 				if len(seen) == most {
 					return most, nil
@@ -132,8 +142,8 @@ func (m *model) walk(rng *rand.Rand) error {
 		m.down = int8(rng.IntN(replicas))
 	}
 	w, turn := m.first, 0
-	var came *trail
-	var moves []move
+	m.path = m.path[:0]
+	moves := make([]move, 0, (clients+1)*replicas+lates)
 	for range longest {
 		if moves = m.moves(&w, moves[:0]); len(moves) == 0 {
 			break
@@ -146,14 +156,14 @@ func (m *model) walk(rng *rand.Rand) error {
 		}
 		turn = int(e.client)
 		m.apply(&w, e)
-		came = &trail{came, e}
+		m.path = append(m.path, e)
 		if wrong := m.wrong(&w); wrong != "" {
-			return m.explain(came, wrong)
+			return m.explain(m.path, wrong)
 		}
 	}
 	for i, o := range m.ops {
 		if w.ops[i].status < ended && w.clients[o.by].knows != dead {
-			return m.explain(came, fmt.Sprintf("%d does not end", i))
+			return m.explain(m.path, fmt.Sprintf("%d does not end", i))
 		}
 	}
 	return nil
@@ -161,14 +171,10 @@ func (m *model) walk(rng *rand.Rand) error {
 
 // explain formats a counterexample: the requests that each operation sent to
 // each replica.
-func (m *model) explain(came *trail, wrong string) error {
-	var moves []move
-	for ; came != nil; came = came.before {
-		moves = append(moves, came.move)
-	}
+func (m *model) explain(moves []move, wrong string) error {
 	var b strings.Builder
 	w := m.first
-	for _, e := range slices.Backward(moves) {
+	for _, e := range moves {
 		if e.late == loss {
 			fmt.Fprintf(&b, "\n  %c loses its disk", 'A'+e.replica)
 			m.apply(&w, e)

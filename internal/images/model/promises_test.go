@@ -34,13 +34,16 @@ func yes(ok bool) int8 {
 
 // wrong describes the violated invariant, or returns "" if there is none.
 func (m *model) wrong(w *world) string {
-	wrong, ok := m.judged[w.ops]
-	if !ok {
-		wrong = m.judge(&w.ops)
-		m.judged[w.ops] = wrong
-	}
-	if wrong != "" {
-		return wrong
+	if w.ops != m.valid {
+		wrong, ok := m.judged[w.ops]
+		if !ok {
+			wrong = m.judge(&w.ops)
+			m.judged[w.ops] = wrong
+		}
+		if wrong != "" {
+			return wrong
+		}
+		m.valid = w.ops
 	}
 	for i := range m.ops {
 		if w.ops[i].status < ended {

@@ -197,10 +197,11 @@ func (m *model) needed(w *world, q *request) int {
 // moves appends all possible next moves to the slice.
 func (m *model) moves(w *world, to []move) []move {
 	old := false
-	for _, c := range w.clients {
-		old = old || c.old
+	for i := range w.clients {
+		old = old || w.clients[i].old
 	}
-	for i, c := range w.clients {
+	for i := range w.clients {
+		c := &w.clients[i]
 		q := m.nodes[c.knows].next.ask
 		if q == nil || q.old && (w.lost == 0 || old && !m.planted("a disk is filled at once")) {
 			continue
@@ -214,8 +215,8 @@ func (m *model) moves(w *world, to []move) []move {
 	for r := int8(0); r < replicas && w.disk; r++ {
 		to = append(to, move{-1, r, loss})
 	}
-	for l, late := range w.late {
-		if late.to != 0 && late.to-1 != m.down {
+	for l := range w.late {
+		if late := &w.late[l]; late.to != 0 && late.to-1 != m.down {
 			to = append(to, move{-1, late.to - 1, int8(l)})
 		}
 	}
@@ -277,7 +278,10 @@ func (w *world) begin(op int8) {
 // answered.
 func (w *world) delay(q *request, answered uint8) {
 	for r := range int8(replicas) {
-		if l := slices.IndexFunc(w.late[:], func(m message) bool { return m.to == 0 }); l >= 0 && answered>>r&1 == 0 {
+		if answered>>r&1 != 0 {
+			continue
+		}
+		if l := slices.IndexFunc(w.late[:], func(m message) bool { return m.to == 0 }); l >= 0 {
 			w.late[l] = message{r + 1, *q}
 		}
 	}
@@ -305,6 +309,8 @@ type node struct {
 	parent int32
 	got    summary
 	next   next
+
+	firstChild, sibling int32 // the children form a linked list that ends with dead
 }
 
 // next is a client's next step. If ask is unset, the client has finished
@@ -316,19 +322,17 @@ type next struct {
 
 const dead = 0 // the node of a crashed or finished client
 
-type edge struct {
-	parent int32
-	got    summary
-}
-
+// child returns the node that a client reaches from parent with a reply, and creates it if needed.
 func (m *model) child(parent int32, got summary) int32 {
 	got.from = 0
-	e := edge{parent, got}
-	id, ok := m.edges[e]
-	if !ok {
-		id = m.add(node{client: m.nodes[parent].client, parent: parent, got: got})
-		m.edges[e] = id
+	first := m.nodes[parent].firstChild
+	for id := first; id != dead; id = m.nodes[id].sibling {
+		if m.nodes[id].got == got {
+			return id
+		}
 	}
+	id := m.add(node{client: m.nodes[parent].client, parent: parent, got: got, sibling: first})
+	m.nodes[parent].firstChild = id
 	return id
 }
 
