@@ -165,13 +165,20 @@ func TestOmissionsAreReported(t *testing.T) {
 	require.Equal(t, strings.Repeat("ä", 248)+"…", got.Packages[0].Name)
 }
 
+func TestDocumentTooLarge(t *testing.T) {
+	if testing.Short() {
+		t.Skip("the race detector checks the decoder's whole buffer at each read, which takes minutes")
+	}
+	_, err := Read(strings.NewReader(`{"x":"` + strings.Repeat("a", MaxBytes) + `"}`))
+	require.ErrorIs(t, err, ErrTooLarge)
+}
+
 func TestUnreadableDocuments(t *testing.T) {
 	wrapped := spdx
 	for range maxWrappers {
 		wrapped = envelope(wrapped)
 	}
 	for want, texts := range map[error][]string{
-		ErrTooLarge:    {`{"x":"` + strings.Repeat("a", MaxBytes) + `"}`},
 		ErrUnsupported: {`<?xml version="1.0"?><bom/>`, "\x1f\x8b\x08", "{\x00}\x00", "spdxVersion: SPDX-2.3", statement(`"text"`), wrapped, strings.Repeat(`{"predicate":`, 100_000)},
 		ErrInvalid: {
 			``, `{`, `{"packages":[`, `{"packages":[{"name":`, `{"payload":"e30","x`, `{"payload":"%"}`, spdx + "}", envelope("{"), "SPDXVersion: SPDX-2.3\nA: <text>",
