@@ -216,9 +216,9 @@ func (s *siege) round(n int) error {
 }
 
 // All of a client's pushes and pulls succeed while 64 connections of each
-// hostile kind are open.
+// hostile kind are open. The test is not parallel, because its busy goroutines
+// would make the short timeouts of other tests expire.
 func TestHostileNeighbours(t *testing.T) {
-	t.Parallel()
 	count, rounds := 64, 3
 	if testing.Short() {
 		count, rounds = 16, 1
