@@ -82,7 +82,7 @@ func (n *Node) changeTable(store *engine.DB, key wire.ID, empty wire.IndexTable,
 		return &engine.Change{
 			Data:      [][]byte{b},
 			Size:      uint64(len(b)),
-			Timestamp: engine.Time(wire.TimeOf(time.Now())),
+			Timestamp: wire.TimeOf(time.Now()),
 			Flags:     wire.RecordExtHeader | wire.RecordChunkedCsum | wire.RecordNoChecksum,
 		}, nil
 	})

@@ -202,7 +202,7 @@ func (w *walk) record(key engine.Key, snap *engine.Snapshot) error {
 		w.total.Store(uint64(w.store.Stats().Records))
 	}
 	info := snap.Info()
-	stamp := wire.Time(info.Timestamp)
+	stamp := info.Timestamp
 	if w.ask.Flags&wire.IteratorTimeRange != 0 && (stamp.Compare(w.ask.Begin) < 0 || stamp.Compare(w.ask.End) > 0) {
 		return nil
 	}
@@ -215,7 +215,7 @@ func (w *walk) record(key engine.Key, snap *engine.Snapshot) error {
 		}
 	}
 	a := w.reply(int32(w.conn.node.statusOf(w.request, err)))
-	a.Key, a.Timestamp, a.UserFlags, a.Size, a.RecordFlags = wire.ID(key), wire.Time(info.Timestamp), info.UserFlags, info.Size, info.Flags
+	a.Key, a.Timestamp, a.UserFlags, a.Size, a.RecordFlags = wire.ID(key), info.Timestamp, info.UserFlags, info.Size, info.Flags
 	if p.data == nil && p.stream == nil && !w.fault.affectsAnswer() {
 		if !w.gather(&a) {
 			return context.Canceled

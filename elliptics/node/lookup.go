@@ -45,7 +45,7 @@ func (r *request) describe(info engine.Info, position func() (file string, offse
 		RecordFlags: info.Flags,
 		Size:        info.Size,
 		Offset:      offset,
-		Timestamp:   wire.Time(info.Timestamp),
+		Timestamp:   info.Timestamp,
 		Path:        file,
 	}
 }

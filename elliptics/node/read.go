@@ -110,7 +110,7 @@ func describeRead(io *wire.IOAttr, info engine.Info) wire.Status {
 	if io.Size != 0 {
 		size = min(size, io.Size)
 	}
-	io.Timestamp = wire.Time(info.Timestamp)
+	io.Timestamp = info.Timestamp
 	io.UserFlags = info.UserFlags
 	io.TotalSize = total
 	io.RecordFlags = info.Flags

@@ -78,7 +78,7 @@ func (g *rangeRead) record(key engine.Key, snap *engine.Snapshot) error {
 		return err
 	}
 	g.io = wire.IOAttr{
-		Parent: g.ask.Parent, ID: wire.ID(key), Timestamp: wire.Time(info.Timestamp), UserFlags: info.UserFlags,
+		Parent: g.ask.Parent, ID: wire.ID(key), Timestamp: info.Timestamp, UserFlags: info.UserFlags,
 		TotalSize: info.Size, RecordFlags: info.Flags, Offset: g.ask.Offset, Size: info.Size - g.ask.Offset,
 	}
 	p.hdr, p.body = g.answer(), &g.io

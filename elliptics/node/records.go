@@ -177,7 +177,7 @@ func (n *Node) Scan(ctx context.Context, group uint32, first, last wire.ID, f fu
 				err := r.store.Iterate(ctx, engine.Key(from), engine.Key(last), func(key engine.Key, snap *engine.Snapshot) error {
 					info := snap.Info()
 					batch = append(batch, wire.IOAttr{
-						ID: wire.ID(key), Timestamp: wire.Time(info.Timestamp), UserFlags: info.UserFlags, TotalSize: info.Size, RecordFlags: info.Flags,
+						ID: wire.ID(key), Timestamp: info.Timestamp, UserFlags: info.UserFlags, TotalSize: info.Size, RecordFlags: info.Flags,
 					})
 					if len(batch) == ownBatch {
 						return errBatchFull

@@ -35,7 +35,7 @@ func (n *Node) replicate(group uint32, r nodelink.Replicator) (nodelink.Records,
 	return nil, fmt.Errorf("node: group %d is replicated already", group)
 }
 
-func (r *records) Get(ctx context.Context, id wire.ID, data bool) (s nodelink.State, err error) {
+func (r *records) Get(ctx context.Context, id wire.ID, data bool) (s nodelink.Record, err error) {
 	err = r.use(func(store *engine.DB) error {
 		snap, err := store.Newest(ctx, engine.Key(id))
 		if errors.Is(err, engine.ErrNotFound) {
@@ -45,59 +45,42 @@ func (r *records) Get(ctx context.Context, id wire.ID, data bool) (s nodelink.St
 			return err
 		}
 		defer snap.Close()
-		s, err = stateOf(snap, data)
+		s, err = recordOf(snap, data)
 		return err
 	})
 	return s, err
 }
 
-func stateOf(snap *engine.Snapshot, data bool) (s nodelink.State, err error) {
-	info := snap.Info()
-	s = nodelink.State{
-		Index: info.Index, Exists: info.Flags&wire.RecordUncommitted == 0,
-		Timestamp: wire.Time(info.Timestamp), UserFlags: info.UserFlags, Size: info.Size,
+func recordOf(snap *engine.Snapshot, withData bool) (rec nodelink.Record, err error) {
+	rec.Info = snap.Info()
+	rec.Exists = rec.Flags&wire.RecordUncommitted == 0
+	if withData && rec.Exists {
+		rec.Data = make([]byte, rec.Size)
+		err = snap.ReadAt(rec.Data, 0)
 	}
-	if data && s.Exists {
-		s.Data = make([]byte, info.Size)
-		err = snap.ReadAt(s.Data, 0)
-	}
-	return s, err
+	return rec, err
 }
 
-func (r *records) Put(ctx context.Context, id wire.ID, s nodelink.State, more, lazy bool) (wait func(context.Context) error, err error) {
-	c := engine.Change{
-		Size: uint64(len(s.Data)), Timestamp: engine.Time(s.Timestamp), UserFlags: s.UserFlags,
-		Flags: wire.RecordExtHeader | wire.RecordChunkedCsum, Index: s.Index, Lazy: lazy,
-		// The change is already committed, so every replica must store it, even on a full disk.
-		UseReserve: true, Reclaim: true,
-	}
-	if s.Exists {
-		c.Data = [][]byte{s.Data}
-	} else {
-		c.Flags, c.Size = wire.RecordUncommitted, 0
-	}
-	return r.update(ctx, id, func(old *engine.Snapshot) (*engine.Change, error) {
-		if more && old != nil && old.Info().Flags&wire.RecordUncommitted == 0 {
-			c.Offset = old.Info().Size
-			c.Size = c.Offset + uint64(len(s.Data))
-			c.Flags |= wire.RecordAppended
+func (r *records) Put(ctx context.Context, id wire.ID, c engine.Change, appendData bool) (wait func(context.Context) error, err error) {
+	err = r.use(func(store *engine.DB) error {
+		if r.backend.readOnly.Load() || r.node.readOnly.Load() {
+			return wire.ErrReadOnly
 		}
-		return &c, nil
+		commit, err := store.Update(ctx, engine.Key(id), func(old *engine.Snapshot) (*engine.Change, error) {
+			c := c // Update may call this function again.
+			if appendData && old != nil && old.Info().Flags&wire.RecordUncommitted == 0 {
+				c.Offset = old.Info().Size
+				c.Size += c.Offset
+				c.Flags |= wire.RecordAppended
+			}
+			return &c, nil
+		})
+		if err == nil {
+			wait = commit.Wait
+		}
+		return err
 	})
-}
-
-func (r *records) PutContent(ctx context.Context, id wire.ID, content nodelink.Content) (wait func(context.Context) error, err error) {
-	c := engine.Change{
-		Data: content.Data, Timestamp: engine.Time(content.Timestamp), UserFlags: content.UserFlags,
-		Flags: wire.RecordExtHeader | wire.RecordChunkedCsum, Cold: content.Cold, UseReserve: true, Reclaim: true,
-	}
-	for _, d := range c.Data {
-		c.Size += uint64(len(d))
-	}
-	if !r.HasRoom(int(c.Size)) {
-		return nil, wire.ErrNoSpace
-	}
-	return r.update(ctx, id, func(*engine.Snapshot) (*engine.Change, error) { return &c, nil })
+	return wait, err
 }
 
 func (r *records) HasRoom(size int) (has bool) {
@@ -113,31 +96,17 @@ func (r *records) Err() error {
 }
 
 func (r *records) Erase(ctx context.Context, id wire.ID) error {
-	_, err := r.update(ctx, id, func(*engine.Snapshot) (*engine.Change, error) { return &engine.Change{Delete: true, Lazy: true}, nil })
+	_, err := r.Put(ctx, id, engine.Change{Delete: true, Lazy: true}, false)
 	return err
 }
 
-func (r *records) update(ctx context.Context, id wire.ID, change func(*engine.Snapshot) (*engine.Change, error)) (wait func(context.Context) error, err error) {
-	err = r.use(func(store *engine.DB) error {
-		if r.backend.readOnly.Load() || r.node.readOnly.Load() {
-			return wire.ErrReadOnly
-		}
-		commit, err := store.Update(ctx, engine.Key(id), change)
-		if err == nil {
-			wait = commit.Wait
-		}
-		return err
-	})
-	return wait, err
-}
-
-func (r *records) Scan(ctx context.Context, first, last wire.ID, f func(id wire.ID, s nodelink.State, data func() ([]byte, error)) bool) error {
-	errEnd := errors.New("the end")
+func (r *records) Scan(ctx context.Context, first, last wire.ID, f func(id wire.ID, s nodelink.Record, data func() ([]byte, error)) bool) error {
+	errEnd := errors.New("the scan was stopped")
 	err := r.use(func(store *engine.DB) error {
 		return store.Iterate(ctx, engine.Key(first), engine.Key(last), func(key engine.Key, snap *engine.Snapshot) error {
-			s, _ := stateOf(snap, false)
+			s, _ := recordOf(snap, false)
 			data := func() ([]byte, error) {
-				s, err := stateOf(snap, true)
+				s, err := recordOf(snap, true)
 				return s.Data, withStatus(err)
 			}
 			if !f(wire.ID(key), s, data) {
@@ -200,7 +169,7 @@ func (r *request) replicated() (s wire.Status, done bool) {
 			err = (*by).Write(ctx, r.hdr.Flags, r.io, r.payload()[:r.io.Size])
 		}
 		if err == nil && r.hdr.Command == wire.CmdWrite && r.io.Flags&wire.IOWriteNoFileInfo == 0 {
-			r.describe(engine.Info{Size: r.io.Size, Timestamp: engine.Time(r.io.Timestamp)}, func() (string, uint64) { return "", 0 })
+			r.describe(engine.Info{Size: r.io.Size, Timestamp: r.io.Timestamp}, func() (string, uint64) { return "", 0 })
 			r.send(packet{hdr: r.answer(), body: &r.info})
 		}
 		return r.conn.node.statusOf(r, err), true

@@ -40,7 +40,7 @@ func write(r *request) wire.Status {
 	if io.Flags&wire.IOWriteNoFileInfo != 0 {
 		return wire.OK
 	}
-	r.describe(engine.Info{Size: w.answer, Timestamp: engine.Time(io.Timestamp), Flags: w.change.Flags}, w.position)
+	r.describe(engine.Info{Size: w.answer, Timestamp: io.Timestamp, Flags: w.change.Flags}, w.position)
 	r.info.Checksum = sum
 	r.send(packet{hdr: r.answer(), body: &r.info})
 	return wire.OK
@@ -106,7 +106,7 @@ func (n *Node) checkConditions(io *wire.IOAttr, old *engine.Snapshot, known *che
 	if info.Flags&wire.RecordUncommitted != 0 {
 		return nil
 	}
-	if io.Flags&wire.IOCASTimestamp != 0 && wire.Time(info.Timestamp).Compare(io.Timestamp) > 0 {
+	if io.Flags&wire.IOCASTimestamp != 0 && info.Timestamp.Compare(io.Timestamp) > 0 {
 		return wire.ErrConflict
 	}
 	if io.Flags&wire.IOCompareAndSwap != 0 {
@@ -222,7 +222,7 @@ func planWrite(old *engine.Info, io *wire.IOAttr) (w writePlan, s wire.Status) {
 		change: engine.Change{
 			Offset:    io.Offset,
 			Size:      end,
-			Timestamp: engine.Time(io.Timestamp),
+			Timestamp: io.Timestamp,
 			UserFlags: io.UserFlags,
 			Flags:     wire.RecordExtHeader | wire.RecordChunkedCsum,
 		},

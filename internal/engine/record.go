@@ -165,7 +165,7 @@ func decodeRecord(b []byte) (*record, error) {
 		return v
 	}
 	r := &record{}
-	r.info = Info{Size: next(), Reserved: next(), Timestamp: Time{next(), next()}, UserFlags: next()}
+	r.info = Info{Size: next(), Reserved: next(), Timestamp: Time{Sec: next(), Nsec: next()}, UserFlags: next()}
 	r.info.setFlagsAndIndex(next())
 	r.version, r.segment, r.pos = next(), next(), next()
 	count := next()

@@ -12,13 +12,15 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sync/semaphore"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
 // Key names a record.
 type Key [64]byte
 
 // Time is a record's timestamp. The engine does not interpret it.
-type Time struct{ Sec, Nsec uint64 }
+type Time = wire.Time
 
 // Info describes a record.
 type Info struct {

@@ -14,9 +14,9 @@ import (
 func TestRecordSurvivesReopen(t *testing.T) {
 	fs := vfs.NewMem()
 	s := newStore(t, Options{FS: fs})
-	info := Info{Size: 5, Reserved: 7, Timestamp: Time{1, 2}, UserFlags: 3, Flags: 4}
+	info := Info{Size: 5, Reserved: 7, Timestamp: Time{Sec: 1, Nsec: 2}, UserFlags: 3, Flags: 4}
 	require.NoError(t, update(s, key(1), func(*Snapshot) *Change {
-		return &Change{Data: [][]byte{[]byte("he"), []byte("llo")}, Size: 5, Reserved: 7, Timestamp: Time{1, 2}, UserFlags: 3, Flags: 4}
+		return &Change{Data: [][]byte{[]byte("he"), []byte("llo")}, Size: 5, Reserved: 7, Timestamp: Time{Sec: 1, Nsec: 2}, UserFlags: 3, Flags: 4}
 	}))
 	require.NoError(t, set(s, key(2), nil))
 	require.NoError(t, set(s, key(3), []byte("gone")))

@@ -244,7 +244,7 @@ func (s *KV) List(ctx context.Context, first wire.ID) (ids []wire.ID, inSync boo
 	if err := s.stalled(); err != nil {
 		return nil, false, err
 	}
-	err = s.records.Scan(ctx, first, lastID, func(id wire.ID, r nodelink.State, _ func() ([]byte, error)) bool {
+	err = s.records.Scan(ctx, first, lastID, func(id wire.ID, r nodelink.Record, _ func() ([]byte, error)) bool {
 		if r.Exists && format.RecordKindOf(r.UserFlags) == format.RecordChunk {
 			ids = append(ids, id)
 		}

@@ -12,7 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
-	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -112,13 +112,27 @@ func (s *KV) putChunk(ctx context.Context, id wire.ID, a Attributes, data [][]by
 	if err != nil || !old.Exists && old.Index > 0 { // it was removed meanwhile
 		return err
 	}
-	wait, err := s.records.PutContent(ctx, id, nodelink.Content{Timestamp: timeOf(a.Timestamp), UserFlags: a.Flags, Data: data, Cold: cold})
+	wait, err := s.appendChunk(ctx, id, a, data, cold)
 	written()
 	if err == nil {
 		err = wait(ctx)
 	}
 	s.own.Wrote(ctx, s.group, data, err)
 	return err
+}
+
+// appendChunk adds a chunk to the engine's log, unless that would need the disk's reserve.
+func (s *KV) appendChunk(ctx context.Context, id wire.ID, a Attributes, data [][]byte, cold bool) (wait func(context.Context) error, err error) {
+	c := engine.Change{
+		Data: data, Timestamp: timeOf(a.Timestamp), UserFlags: a.Flags, Flags: checksummed, Cold: cold, UseReserve: true, Reclaim: true,
+	}
+	for _, d := range data {
+		c.Size += uint64(len(d))
+	}
+	if !s.records.HasRoom(int(c.Size)) {
+		return nil, wire.ErrNoSpace
+	}
+	return s.records.Put(ctx, id, c, false)
 }
 
 // LocalChunk returns this member's copy of a chunk. It fails with wire.ErrNotFound or wire.ErrChecksum.

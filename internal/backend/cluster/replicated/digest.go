@@ -83,7 +83,7 @@ func (s *KV) Digest(ctx context.Context, first wire.ID) (*Digest, error) {
 	}
 	spaceProbe := s.ID(kv.ProbeKey) // Each member writes it to its own disk.
 	all := records{all: s.records, ctx: ctx}
-	err := all.scanStates(first, lastID, func(id wire.ID, r nodelink.State, _ func() ([]byte, error)) bool {
+	err := all.scanStates(first, lastID, func(id wire.ID, r nodelink.Record, _ func() ([]byte, error)) bool {
 		if len(d.Entries) == maxDigestEntries {
 			d.Last = d.Entries[len(d.Entries)-1].ID
 			return false

@@ -7,6 +7,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -38,7 +39,7 @@ func (r records) get(k consensus.Key, data bool) (consensus.Record, error) {
 	return r.recordOf(s), err
 }
 
-func (r records) recordOf(s nodelink.State) consensus.Record {
+func (r records) recordOf(s nodelink.Record) consensus.Record {
 	if s.Exists && s.Index == 0 && (r.bootstrap || !isReplicated(s.UserFlags)) {
 		s.Index = beforeLog
 	}
@@ -47,9 +48,21 @@ func (r records) recordOf(s nodelink.State) consensus.Record {
 	}
 }
 
-func stateOf(r consensus.Record) nodelink.State {
-	return nodelink.State{Index: r.Index, Exists: !r.Removed, Timestamp: timeOf(format.Timestamp(r.Timestamp)), UserFlags: r.Flags, Data: r.Data}
+// changeOf returns the engine's change that stores a record or its tombstone. The change may use the
+// disk's reserve: it is already committed, so every replica must store it, even on a full disk.
+func changeOf(r consensus.Record) engine.Change {
+	c := engine.Change{
+		Timestamp: timeOf(format.Timestamp(r.Timestamp)), UserFlags: r.Flags, Index: r.Index,
+		Flags: wire.RecordUncommitted, UseReserve: true, Reclaim: true,
+	}
+	if !r.Removed {
+		c.Flags, c.Data, c.Size = checksummed, [][]byte{r.Data}, uint64(len(r.Data))
+	}
+	return c
 }
+
+// checksummed holds the flags that Elliptics reports for a record with block checksums.
+const checksummed = wire.RecordExtHeader | wire.RecordChunkedCsum
 
 func timestampOf(t wire.Time) format.Timestamp { return format.Timestamp(t.Sec*1e9 + t.Nsec) }
 
@@ -62,12 +75,14 @@ type waitFunc func(context.Context) error
 func (w waitFunc) Wait(ctx context.Context) error { return w(ctx) }
 
 func (r records) Put(k consensus.Key, rec consensus.Record) (consensus.Sync, error) {
-	wait, err := r.all.Put(r.ctx, wire.ID(k), stateOf(rec), false, false)
+	wait, err := r.all.Put(r.ctx, wire.ID(k), changeOf(rec), false)
 	return waitFunc(wait), err
 }
 
 func (r records) Apply(k consensus.Key, rec consensus.Record, more bool) error {
-	_, err := r.all.Put(r.ctx, wire.ID(k), stateOf(rec), more, true)
+	c := changeOf(rec)
+	c.Lazy = true // The log entry is already durable.
+	_, err := r.all.Put(r.ctx, wire.ID(k), c, more)
 	return err
 }
 
@@ -75,7 +90,7 @@ func (r records) Erase(k consensus.Key) error { return r.all.Erase(r.ctx, wire.I
 
 func (r records) Scan(from consensus.Key, f func(consensus.Key, consensus.Record) bool) error {
 	var failed error
-	err := r.scanStates(wire.ID(from), lastID, func(id wire.ID, s nodelink.State, data func() ([]byte, error)) bool {
+	err := r.scanStates(wire.ID(from), lastID, func(id wire.ID, s nodelink.Record, data func() ([]byte, error)) bool {
 		if s.Exists {
 			if s.Data, failed = data(); failed != nil {
 				if unreadable(failed) {
@@ -90,8 +105,8 @@ func (r records) Scan(from consensus.Key, f func(consensus.Key, consensus.Record
 }
 
 // scanStates calls f for the replicated records and tombstones from first to last, until it returns false.
-func (r records) scanStates(first, last wire.ID, f func(wire.ID, nodelink.State, func() ([]byte, error)) bool) error {
-	return r.all.Scan(r.ctx, first, last, func(id wire.ID, s nodelink.State, data func() ([]byte, error)) bool {
+func (r records) scanStates(first, last wire.ID, f func(wire.ID, nodelink.Record, func() ([]byte, error)) bool) error {
+	return r.all.Scan(r.ctx, first, last, func(id wire.ID, s nodelink.Record, data func() ([]byte, error)) bool {
 		if s.Index == 0 && !s.Exists || s.Exists && !isReplicated(s.UserFlags) || consensus.IsReserved((*consensus.Key)(&id)) {
 			return true
 		}

@@ -76,7 +76,7 @@ func (o *Offline) report(r consensus.Recovery) (Recovery, error) {
 	if r.Newest != 0 {
 		report.Newest = time.Unix(0, int64(r.Newest))
 	}
-	err := o.records.scanStates(wire.ID{}, lastID, func(_ wire.ID, s nodelink.State, data func() ([]byte, error)) bool {
+	err := o.records.scanStates(wire.ID{}, lastID, func(_ wire.ID, s nodelink.Record, data func() ([]byte, error)) bool {
 		if s.Exists {
 			if _, err := data(); err != nil {
 				report.DamagedRecords++
@@ -91,7 +91,7 @@ func (o *Offline) report(r consensus.Recovery) (Recovery, error) {
 type withoutData struct{ records }
 
 func (r withoutData) Scan(from consensus.Key, f func(consensus.Key, consensus.Record) bool) error {
-	return r.scanStates(wire.ID(from), lastID, func(id wire.ID, s nodelink.State, _ func() ([]byte, error)) bool {
+	return r.scanStates(wire.ID(from), lastID, func(id wire.ID, s nodelink.Record, _ func() ([]byte, error)) bool {
 		return f(consensus.Key(id), r.recordOf(s))
 	})
 }

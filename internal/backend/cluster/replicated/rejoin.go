@@ -17,7 +17,7 @@ const eraseBatch = 4096
 func (s *KV) EraseRecords(ctx context.Context) error {
 	// The log goes first, so that a half-erased directory cannot be mistaken for an intact member.
 	for _, reserved := range []bool{true, false} {
-		err := s.eraseWhere(ctx, func(id wire.ID, r nodelink.State) bool {
+		err := s.eraseWhere(ctx, func(id wire.ID, r nodelink.Record) bool {
 			return consensus.IsReserved((*consensus.Key)(&id)) == reserved && (!r.Exists || isReplicated(r.UserFlags))
 		})
 		if err != nil {
@@ -26,7 +26,7 @@ func (s *KV) EraseRecords(ctx context.Context) error {
 	}
 	// Erasures are lazy. A later write that is synced makes them durable.
 	marker := wire.ID(metadataKey("erased"))
-	wait, err := s.records.Put(ctx, marker, nodelink.State{}, false, false)
+	wait, err := s.records.Put(ctx, marker, changeOf(consensus.Record{Removed: true}), false)
 	if err != nil {
 		return err
 	}
@@ -38,10 +38,10 @@ func (s *KV) EraseRecords(ctx context.Context) error {
 }
 
 // eraseWhere erases the records and tombstones for which match returns true.
-func (s *KV) eraseWhere(ctx context.Context, match func(wire.ID, nodelink.State) bool) error {
+func (s *KV) eraseWhere(ctx context.Context, match func(wire.ID, nodelink.Record) bool) error {
 	for from := (wire.ID{}); ; {
 		var batch []wire.ID
-		err := s.records.Scan(ctx, from, lastID, func(id wire.ID, r nodelink.State, _ func() ([]byte, error)) bool {
+		err := s.records.Scan(ctx, from, lastID, func(id wire.ID, r nodelink.Record, _ func() ([]byte, error)) bool {
 			if match(id, r) {
 				batch = append(batch, id)
 			}

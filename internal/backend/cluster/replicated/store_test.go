@@ -26,6 +26,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/local"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -348,11 +349,18 @@ type fullDisk struct {
 	hang      atomic.Pointer[chan struct{}] // syncs of records wait until it is closed
 }
 
-func (d *fullDisk) Put(ctx context.Context, id wire.ID, s nodelink.State, more, lazy bool) (func(context.Context) error, error) {
+func (d *fullDisk) Put(ctx context.Context, id wire.ID, c engine.Change, more bool) (func(context.Context) error, error) {
 	if d.full.Load() {
 		return nil, wire.ErrNoSpace
 	}
-	wait, err := d.Records.Put(ctx, id, s, more, lazy)
+	if c.Index == 0 && format.RecordKindOf(c.UserFlags) == format.RecordChunk {
+		if d.noContent.Add(-1) >= 0 {
+			return nil, wire.ErrNoSpace
+		}
+		time.Sleep(time.Duration(d.delay.Load()))
+		return d.Records.Put(ctx, id, c, more)
+	}
+	wait, err := d.Records.Put(ctx, id, c, more)
 	return func(ctx context.Context) error {
 		if hang := d.hang.Load(); hang != nil {
 			select {
@@ -362,14 +370,6 @@ func (d *fullDisk) Put(ctx context.Context, id wire.ID, s nodelink.State, more, 
 		}
 		return wait(ctx)
 	}, err
-}
-
-func (d *fullDisk) PutContent(ctx context.Context, id wire.ID, c nodelink.Content) (func(context.Context) error, error) {
-	if d.full.Load() || d.noContent.Add(-1) >= 0 {
-		return nil, wire.ErrNoSpace
-	}
-	time.Sleep(time.Duration(d.delay.Load()))
-	return d.Records.PutContent(ctx, id, c)
 }
 
 // fullDisks gives the members that start afterwards disks that can be full.
@@ -419,20 +419,20 @@ type damaged struct {
 	ids map[wire.ID]bool
 }
 
-func (d *damaged) Get(ctx context.Context, id wire.ID, data bool) (nodelink.State, error) {
+func (d *damaged) Get(ctx context.Context, id wire.ID, data bool) (nodelink.Record, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if data && d.ids[id] {
-		return nodelink.State{}, wire.ErrChecksum
+		return nodelink.Record{}, wire.ErrChecksum
 	}
 	return d.Records.Get(ctx, id, data)
 }
 
-func (d *damaged) Put(ctx context.Context, id wire.ID, s nodelink.State, more, lazy bool) (func(context.Context) error, error) {
+func (d *damaged) Put(ctx context.Context, id wire.ID, c engine.Change, more bool) (func(context.Context) error, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	delete(d.ids, id)
-	return d.Records.Put(ctx, id, s, more, lazy)
+	return d.Records.Put(ctx, id, c, more)
 }
 
 // A member decides a condition on a damaged record like the others, with the copy of one of them.

@@ -34,7 +34,7 @@ func (s *KV) sweepOnce(ctx context.Context, records, chunks time.Duration) error
 	for from, more := (wire.ID{}), true; more; {
 		var old []consensus.Key
 		n := 0
-		err := s.records.Scan(ctx, from, lastID, func(id wire.ID, r nodelink.State, _ func() ([]byte, error)) bool {
+		err := s.records.Scan(ctx, from, lastID, func(id wire.ID, r nodelink.Record, _ func() ([]byte, error)) bool {
 			if n++; n > sweepBatch {
 				from = id
 				return false

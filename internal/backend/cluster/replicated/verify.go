@@ -47,7 +47,7 @@ func boundsOf(slice uint16) (first, last wire.ID) {
 // another member. It logs those that it cannot replace.
 func (s *KV) verifyRange(ctx context.Context, first, last wire.ID) error {
 	var damaged []wire.ID
-	err := s.records.Scan(ctx, first, last, func(id wire.ID, r nodelink.State, data func() ([]byte, error)) bool {
+	err := s.records.Scan(ctx, first, last, func(id wire.ID, r nodelink.Record, data func() ([]byte, error)) bool {
 		if !r.Exists || r.UserFlags == format.FlagsRoutes || consensus.IsReserved((*consensus.Key)(&id)) {
 			return true // no other member has it
 		}
