@@ -20,6 +20,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distlog"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
@@ -83,10 +84,7 @@ func awaitMajority(ctx context.Context, client *elliptics.Client, s *store.Recor
 		if err == nil || waitCtx.Err() != nil {
 			return err
 		}
-		select {
-		case <-time.After(50 * time.Millisecond):
-		case <-waitCtx.Done():
-		}
+		_ = sleep.For(waitCtx, 50*time.Millisecond)
 	}
 }
 

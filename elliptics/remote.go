@@ -15,6 +15,7 @@ import (
 	"github.com/cenkalti/backoff/v5"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
 // remote is one server: its connections, and the data of its handshake.
@@ -75,10 +76,7 @@ func (r *remote) stayConnected(slot int) {
 				continue
 			}
 		}
-		select {
-		case <-time.After(pause.NextBackOff()):
-		case <-r.ctx.Done():
-		}
+		_ = sleep.For(r.ctx, pause.NextBackOff())
 	}
 }
 
@@ -280,10 +278,7 @@ func (r *remote) watch() {
 			}
 			r.client.markListed()
 		}
-		select {
-		case <-time.After(jitter(r.client.cfg.CheckTimeout)):
-		case <-r.ctx.Done():
-		}
+		_ = sleep.For(r.ctx, jitter(r.client.cfg.CheckTimeout))
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
@@ -85,9 +86,7 @@ func waitToStop(ctx context.Context, control cluster.Control, machine string, ti
 		if !temporary || !time.Now().Before(deadline) {
 			return s, err
 		}
-		select {
-		case <-time.After(statusPollInterval):
-		case <-ctx.Done():
+		if sleep.For(ctx, statusPollInterval) != nil {
 			return s, err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/idspace"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
@@ -178,18 +179,8 @@ func eachRecord(ctx context.Context, store *engine.DB, rg wire.IDRange, next fun
 		if last == rg.Last {
 			return nil
 		}
-		rg.First = successor(last)
+		rg.First = idspace.Next(last)
 	}
-}
-
-// successor returns the next id after id, which is not the last one.
-func successor(id wire.ID) wire.ID {
-	for i := len(id) - 1; i >= 0; i-- {
-		if id[i]++; id[i] != 0 {
-			break
-		}
-	}
-	return id
 }
 
 // record sends a record if it matches the request.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/idspace"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
@@ -198,7 +199,7 @@ func (n *Node) Scan(ctx context.Context, group uint32, first, last wire.ID, f fu
 				}
 			}
 			if more = len(batch) == ownBatch && batch[ownBatch-1].ID != last; more {
-				from = successor(batch[ownBatch-1].ID)
+				from = idspace.Next(batch[ownBatch-1].ID)
 			}
 		}
 	}

@@ -284,10 +284,7 @@ func (s *DB) compactSegment(ctx context.Context, g *segment, rate int64) error {
 		if moved += n; rate > 0 && err == nil {
 			ahead := time.Duration(float64(moved)/float64(rate)*float64(time.Second)) - time.Since(begin)
 			if ahead > 0 {
-				select {
-				case <-time.After(ahead):
-				case <-ctx.Done():
-				}
+				_ = sleep.For(ctx, ahead)
 			}
 		}
 		return err

@@ -144,7 +144,7 @@ func (f *frame) decode(h []byte, salt uint32) error {
 	f.offset = le.Uint64(h[96:])
 	f.info = Info{
 		Size: le.Uint64(h[104:]), Reserved: le.Uint64(h[112:]),
-		Timestamp: Time{le.Uint64(h[120:]), le.Uint64(h[128:])},
+		Timestamp: Time{Sec: le.Uint64(h[120:]), Nsec: le.Uint64(h[128:])},
 		UserFlags: le.Uint64(h[136:]),
 	}
 	f.info.setFlagsAndIndex(le.Uint64(h[144:]))

@@ -13,6 +13,7 @@ import (
 	"github.com/docker/docker-credential-helpers/client"
 	"github.com/docker/docker-credential-helpers/credentials"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
@@ -65,22 +66,20 @@ type credentialHelper struct {
 	names    []string       // names of the upstream registry, tried in order
 	lifetime *time.Duration // how long credentials are cached; nil means until they are rejected
 
-	turn           chan struct{} // a cancelable lock that guards the fields below
+	mu             ctxlock.Mutex // guards the fields below
 	asked          time.Time     // when the helper last succeeded; zero if never
 	user, password string
 }
 
 func newCredentialHelper(command string, names []string, lifetime *time.Duration) *credentialHelper {
-	return &credentialHelper{key: "proxy.exec.command", command: command, names: names, lifetime: lifetime, turn: make(chan struct{}, 1)}
+	return &credentialHelper{key: "proxy.exec.command", command: command, names: names, lifetime: lifetime, mu: ctxlock.New()}
 }
 
 func (h *credentialHelper) get(ctx context.Context, refused bool) (user, password string, err error) {
-	select {
-	case h.turn <- struct{}{}:
-		defer func() { <-h.turn }()
-	case <-ctx.Done():
-		return "", "", fmt.Errorf("%s: %w", h.key, ctx.Err())
+	if err := h.mu.LockContext(ctx); err != nil {
+		return "", "", fmt.Errorf("%s: %w", h.key, err)
 	}
+	defer h.mu.Unlock()
 	age := time.Since(h.asked)
 	if h.asked.IsZero() || h.lifetime != nil && age >= *h.lifetime || refused && age >= helperRetryInterval {
 		ctx, cancel := context.WithTimeout(ctx, helperTimeout)

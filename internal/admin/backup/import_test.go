@@ -108,7 +108,7 @@ func TestImportProblems(t *testing.T) {
 	l.manifest(`nonsense`, digest.SHA256, "nonsense")
 	gone := l.manifest(`{"schemaVersion":2}`, digest.SHA256, "gone")
 	require.NoError(t, os.Remove(filepath.Join(l.dir, blobPath(gone.Digest))))
-	l.manifest(`{"schemaVersion":2,"padding":"`+strings.Repeat("x", maxManifest)+`"}`, digest.SHA256, "large")
+	l.manifest(`{"schemaVersion":2,"padding":"`+strings.Repeat("x", db.DefaultMaxManifest)+`"}`, digest.SHA256, "large")
 	directory := l.manifest(`{"schemaVersion":2,"no":"file"}`, digest.SHA256, "directory")
 	require.NoError(t, os.Remove(filepath.Join(l.dir, blobPath(directory.Digest))))
 	require.NoError(t, os.Mkdir(filepath.Join(l.dir, blobPath(directory.Digest)), 0o755))

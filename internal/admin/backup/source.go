@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/ocilayout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
 // catalog lists the images that an Importer copies. It is safe for concurrent use.
@@ -95,9 +96,6 @@ func Open(ctx context.Context, name string) (Source, error) {
 	return r, state.Close() // the export of an empty registry
 }
 
-// maxManifest bounds a manifest that is read, in bytes: what the registry accepts.
-const maxManifest = 4 << 20
-
 // fileContent adapts a Source to transfer.Source.
 type fileContent struct{ Source }
 
@@ -107,10 +105,10 @@ func (f fileContent) Manifest(ctx context.Context, repository string, d digest.D
 		return nil, "", err
 	}
 	defer func() { _ = r.Close() }()
-	if size > maxManifest {
-		return nil, "", fmt.Errorf("%w: it has %d bytes, but the limit is %d", images.ErrTooLarge, size, maxManifest)
+	if size > db.DefaultMaxManifest {
+		return nil, "", fmt.Errorf("%w: it has %d bytes, but the limit is %d", images.ErrTooLarge, size, db.DefaultMaxManifest)
 	}
-	content, err = io.ReadAll(io.LimitReader(r, maxManifest+1))
+	content, err = io.ReadAll(io.LimitReader(r, db.DefaultMaxManifest+1))
 	return content, "", err
 }
 

@@ -132,9 +132,6 @@ func (r *run) isRecentTag(ctx context.Context, dir string) (bool, error) {
 // emptyDirTimeout is how long a push may leave a directory empty.
 const emptyDirTimeout = time.Second
 
-// maxManifest is the maximum size of a manifest, as in Distribution.
-const maxManifest = 4 << 20
-
 func (r *run) checkDistributionManifest(ctx context.Context, repository string, dgst distpath.Digest, link string) error {
 	name := repository + "@" + dgst.String()
 	report := func(f check.Finding) error {
@@ -151,7 +148,7 @@ func (r *run) checkDistributionManifest(ctx context.Context, repository string, 
 	if !there {
 		return report(check.Finding{Problem: "manifest without content", Path: name, Key: distpath.BlobData(dgst), Remedy: "push the image again, or delete the manifest"})
 	}
-	if size > maxManifest {
+	if size > db.DefaultMaxManifest {
 		return report(check.Finding{Problem: "unreadable manifest", Path: name, Detail: fmt.Sprintf("%d bytes", size), Remedy: "delete the manifest"})
 	}
 	b, err := r.files.Get(ctx, distpath.BlobData(dgst))

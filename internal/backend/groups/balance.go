@@ -59,8 +59,8 @@ func (s *KV) BeginScan(ctx context.Context, group uint32) (scan kv.Scan, err err
 	if v.readErr != nil || len(v.missing) > 0 || v.propagating > 0 || len(v.backends) == 0 {
 		return scan, v.checkBalanced()
 	}
-	p.lock <- struct{}{}
-	defer func() { <-p.lock }()
+	p.lock.Lock()
+	defer p.lock.Unlock()
 	return kv.Scan{Group: group, Routes: v.fingerprint, Newest: p.log[entryChanged].Timestamp}, nil
 }
 
@@ -69,8 +69,8 @@ var errChangedMeanwhile = fmt.Errorf("nodes have joined or left in the meantime;
 // EndScan implements kv.Placer.
 func (s *KV) EndScan(ctx context.Context, scan kv.Scan) error {
 	p := s.placements[scan.Group]
-	p.lock <- struct{}{}
-	defer func() { <-p.lock }()
+	p.lock.Lock()
+	defer p.lock.Unlock()
 	v := p.update(ctx, true)
 	same := func() bool {
 		return v.readErr == nil && v.fingerprint == scan.Routes && len(v.missing) == 0 && p.log[entryChanged].Timestamp == scan.Newest

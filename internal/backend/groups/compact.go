@@ -9,6 +9,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
 // compactPoll is the interval between checks whether a compaction has finished.
@@ -34,10 +35,8 @@ func Compact(ctx context.Context, client *elliptics.Client, groups []uint32) err
 func compactBackend(ctx context.Context, client *elliptics.Client, remote string, backend uint32) error {
 	_, err := client.ControlBackend(ctx, remote, elliptics.BackendControl{Backend: backend, Command: wire.BackendStartDefrag})
 	for err == nil || errors.Is(err, wire.ErrAlready) || errors.Is(err, wire.ErrInProgress) {
-		select {
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-time.After(compactPoll):
+		if err := sleep.For(ctx, compactPoll); err != nil {
+			return err
 		}
 		var list []elliptics.BackendStatus
 		if list, err = client.BackendStatus(ctx, remote); err != nil {

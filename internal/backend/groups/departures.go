@@ -10,6 +10,8 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/idspace"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -39,8 +41,8 @@ func (p *placement) recordShared(ctx context.Context, v *view, entries ...format
 // FinishLeave implements kv.Placer.
 func (s *KV) FinishLeave(ctx context.Context, group uint32, remote string, all bool) error {
 	p := s.placements[group]
-	p.lock <- struct{}{}
-	defer func() { <-p.lock }()
+	p.lock.Lock()
+	defer p.lock.Unlock()
 	v := p.update(ctx, true)
 	var entries []format.ListEntry
 	for name, e := range p.log {
@@ -138,8 +140,8 @@ func (s *KV) Leave(ctx context.Context, group uint32, remotes ...string) error {
 	if _, err := p.viewForWrite(ctx); err != nil {
 		return err
 	}
-	p.lock <- struct{}{}
-	defer func() { <-p.lock }()
+	p.lock.Lock()
+	defer p.lock.Unlock()
 	for _, remote := range remotes {
 		if err := p.leave(ctx, remote, remotes); err != nil {
 			return err
@@ -183,7 +185,7 @@ func (p *placement) leave(ctx context.Context, remote string, leaving []string) 
 	place, chosen := *successor, make([]wire.ID, len(backends))
 	var entries []format.ListEntry
 	for i := range chosen {
-		for place = before(place); taken[place]; place = before(place) {
+		for place = idspace.Previous(place); taken[place]; place = idspace.Previous(place) {
 		}
 		chosen[i] = place
 		entries = append(entries, p.drop(idEntry(place)))
@@ -216,10 +218,8 @@ func (p *placement) awaitPlaces(ctx context.Context, ids []wire.ID) error {
 		}) {
 			return nil
 		}
-		select {
-		case <-time.After(10 * time.Millisecond):
-		case <-ctx.Done():
-			return fmt.Errorf("the node has not announced its new ids: %w", context.Cause(ctx))
+		if err := sleep.For(ctx, 10*time.Millisecond); err != nil {
+			return fmt.Errorf("the node has not announced its new ids: %w", err)
 		}
 	}
 }
@@ -230,8 +230,8 @@ func (s *KV) MarkLost(ctx context.Context, group uint32) ([]string, error) {
 	if _, err := p.viewForWrite(ctx); err != nil {
 		return nil, err
 	}
-	p.lock <- struct{}{}
-	defer func() { <-p.lock }()
+	p.lock.Lock()
+	defer p.lock.Unlock()
 	v := p.update(ctx, true)
 	if len(v.missingIDs) == 0 {
 		return nil, nil

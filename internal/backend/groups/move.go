@@ -10,6 +10,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -56,7 +57,7 @@ func (s *KV) Strays(ctx context.Context, group uint32, r kv.Range, seen func(don
 func isMoved(e *elliptics.Entry) bool { return e.UserFlags == format.FlagsMoved && e.Size == 0 }
 
 func found(e *elliptics.Entry) kv.RecordInfo {
-	return kv.RecordInfo{ID: e.Key, Timestamp: timestamp(e.Timestamp), Flags: e.UserFlags, Size: e.Size}
+	return kv.RecordInfo{ID: e.Key, Timestamp: kv.TimestampOf(e.Timestamp), Flags: e.UserFlags, Size: e.Size}
 }
 
 // Sweep implements kv.Placer.
@@ -66,9 +67,9 @@ func (s *KV) Sweep(ctx context.Context, group uint32) (n int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	p.lock <- struct{}{}
+	p.lock.Lock()
 	moved, ok := p.log[entryMoved]
-	<-p.lock
+	p.lock.Unlock()
 	if !ok || p.now().Sub(moved.Timestamp.Time()) < emptyRecordTTL {
 		return 0, nil
 	}
@@ -118,10 +119,8 @@ func (s *KV) Move(ctx context.Context, st kv.Stray) (moved int64, err error) {
 	from, to := p.session.WithBackend(backendOf(st)), p.session.WithBackend(owner)
 	for attempt := range moveAttempts {
 		if attempt > 0 {
-			select {
-			case <-time.After(time.Millisecond << attempt):
-			case <-ctx.Done():
-				return moved, context.Cause(ctx)
+			if err := sleep.For(ctx, time.Millisecond<<attempt); err != nil {
+				return moved, err
 			}
 		}
 		n, err := moveOnce(ctx, st.ID, from, to)
@@ -136,12 +135,10 @@ func (s *KV) Move(ctx context.Context, st kv.Stray) (moved int64, err error) {
 // recordMove logs the current time as that of the last move. It does so before the first move, and
 // then every moveLogInterval.
 func (p *placement) recordMove(ctx context.Context, v *view) error {
-	select {
-	case p.lock <- struct{}{}:
-	case <-ctx.Done():
-		return context.Cause(ctx)
+	if err := p.lock.LockContext(ctx); err != nil {
+		return err
 	}
-	defer func() { <-p.lock }()
+	defer p.lock.Unlock()
 	if p.now().Sub(p.moveLoggedAt) < moveLogInterval {
 		return nil
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -34,7 +35,7 @@ type placement struct {
 	current atomic.Pointer[view]
 
 	// lock guards all fields below. It is a channel so that a context can end the wait for it.
-	lock chan struct{}
+	lock ctxlock.Mutex
 
 	log      topologyLog                          // the merged logs of all nodes
 	lastLog  topologyLog                          // log when all nodes were last readable
@@ -72,7 +73,7 @@ func newPlacement(client *elliptics.Client, session *elliptics.Session, group ui
 		client: client, session: session, group: group,
 		logKey: session.Key(topologyKey), sharedLogKey: client.NewSession(group).Key(departuresKey),
 		propagationWindow: 3 * client.CheckTimeout(), now: time.Now,
-		lock: make(chan struct{}, 1), nodeLogs: make(map[elliptics.BackendRef]topologyLog), log: make(topologyLog),
+		lock: ctxlock.New(), nodeLogs: make(map[elliptics.BackendRef]topologyLog), log: make(topologyLog),
 	}
 }
 
@@ -96,20 +97,16 @@ func (p *placement) view(ctx context.Context) (*view, error) {
 		if p.now().Before(v.expires) {
 			return v, nil
 		}
-		select { // one caller refreshes the view, the others use the old one
-		case p.lock <- struct{}{}:
-			defer func() { <-p.lock }()
-			return p.update(ctx, true), context.Cause(ctx)
-		default:
-			return v, nil
+		if !p.lock.TryLock() {
+			return v, nil // Another caller is refreshing the view.
 		}
+		defer p.lock.Unlock()
+		return p.update(ctx, true), context.Cause(ctx)
 	}
-	select {
-	case p.lock <- struct{}{}:
-	case <-ctx.Done():
-		return nil, context.Cause(ctx)
+	if err := p.lock.LockContext(ctx); err != nil {
+		return nil, err
 	}
-	defer func() { <-p.lock }()
+	defer p.lock.Unlock()
 	if v := p.current.Load(); v != nil && v.routes.Is(p.client.Routes(p.group)) {
 		return v, nil // another caller has updated the view
 	}
@@ -119,12 +116,10 @@ func (p *placement) view(ctx context.Context) (*view, error) {
 // refresh reads the logs of all nodes and returns a new view.
 func (p *placement) refresh(ctx context.Context) (*view, error) {
 	begun := p.now()
-	select {
-	case p.lock <- struct{}{}:
-	case <-ctx.Done():
-		return nil, context.Cause(ctx)
+	if err := p.lock.LockContext(ctx); err != nil {
+		return nil, err
 	}
-	defer func() { <-p.lock }()
+	defer p.lock.Unlock()
 	if v := p.current.Load(); v != nil && p.refreshedAt.After(begun) && v.routes.Is(p.client.Routes(p.group)) {
 		return v, nil // another caller has read the logs in the meantime
 	}
@@ -139,12 +134,10 @@ func (p *placement) viewForWrite(ctx context.Context) (*view, error) {
 		return v, err
 	}
 	begun := p.now()
-	select {
-	case p.lock <- struct{}{}:
-	case <-ctx.Done():
-		return nil, context.Cause(ctx)
+	if err := p.lock.LockContext(ctx); err != nil {
+		return nil, err
 	}
-	defer func() { <-p.lock }()
+	defer p.lock.Unlock()
 	if p.appendFailedAt.After(begun) {
 		return v, p.appendErr // callers that waited share the failure instead of retrying one by one
 	}

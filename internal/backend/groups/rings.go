@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/idspace"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -121,24 +122,4 @@ func fingerprint(ids []wire.ID) string {
 }
 
 // isNext reports whether b directly follows a.
-func isNext(a, b wire.ID) bool { return after(a) == b }
-
-// after returns the id that follows id, wrapping around at the end of the ring.
-func after(id wire.ID) wire.ID {
-	for i := len(id) - 1; i >= 0; i-- {
-		if id[i]++; id[i] != 0 {
-			break
-		}
-	}
-	return id
-}
-
-// before returns the id that precedes id, wrapping around at the start of the ring.
-func before(id wire.ID) wire.ID {
-	for i := len(id) - 1; i >= 0; i-- {
-		if id[i]--; id[i] != 0xff {
-			break
-		}
-	}
-	return id
-}
+func isNext(a, b wire.ID) bool { return idspace.Next(a) == b }

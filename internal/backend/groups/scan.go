@@ -30,7 +30,7 @@ func (s *KV) Scan(ctx context.Context, group uint32, first, last wire.ID, f func
 		if e.RecordFlags&wire.RecordUncommitted != 0 {
 			continue
 		}
-		found := kv.RecordInfo{ID: e.Key, Timestamp: timestamp(e.Timestamp), Flags: e.UserFlags, Size: e.Size}
+		found := kv.RecordInfo{ID: e.Key, Timestamp: kv.TimestampOf(e.Timestamp), Flags: e.UserFlags, Size: e.Size}
 		if err := f(found); err != nil {
 			return err
 		}
@@ -89,7 +89,7 @@ func (s *KV) ForgetID(ctx context.Context, group uint32, id wire.ID, ts format.T
 		return err
 	}
 	_, err = v.owner(s.sessions[group], id).Write(ctx, id, elliptics.Write{
-		Timestamp: stamp(ts), UserFlags: format.FlagsMoved,
+		Timestamp: kv.WireTime(ts), UserFlags: format.FlagsMoved,
 		Flags: wire.IOPrepare | wire.IOCommit | wire.IOPlainWrite | wire.IOCASTimestamp,
 	})
 	return err

@@ -182,7 +182,7 @@ func (s *KV) tryWrite(ctx context.Context, group uint32, size int64) error {
 func request(ctx context.Context, w kv.Write) elliptics.Write {
 	req := elliptics.Write{
 		Data:       w.Data,
-		Timestamp:  stamp(w.Timestamp),
+		Timestamp:  kv.WireTime(w.Timestamp),
 		UserFlags:  w.Flags,
 		IfChecksum: w.IfSum,
 		UseReserve: kv.UsesReserve(ctx),

@@ -54,8 +54,8 @@ func (s *KV) MarkInSync(ctx context.Context, group uint32, lost format.Timestamp
 	if _, err := p.viewForWrite(ctx); err != nil {
 		return err
 	}
-	p.lock <- struct{}{}
-	defer func() { <-p.lock }()
+	p.lock.Lock()
+	defer p.lock.Unlock()
 	switch v := p.update(ctx, true); {
 	case v.readErr != nil || len(v.backends) == 0:
 		return v.checkBalanced()

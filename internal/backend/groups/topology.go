@@ -171,16 +171,10 @@ func (p *placement) appendTo(ctx context.Context, ref elliptics.BackendRef, key 
 	}
 	_, err := p.session.WithBackend(ref).Write(ctx, key, elliptics.Write{
 		Data: [][]byte{b}, UserFlags: format.FlagsRoutes, Flags: wire.IOAppend | wire.IONoChecksum,
-		Timestamp: stamp(entries[0].Timestamp), UseReserve: kv.UsesReserve(ctx), Reclaim: kv.Reclaims(ctx),
+		Timestamp: kv.WireTime(entries[0].Timestamp), UseReserve: kv.UsesReserve(ctx), Reclaim: kv.Reclaims(ctx),
 	})
 	return err
 }
-
-func stamp(ts format.Timestamp) elliptics.Time {
-	return elliptics.Time{Sec: uint64(ts) / 1e9, Nsec: uint64(ts) % 1e9}
-}
-
-func timestamp(t elliptics.Time) format.Timestamp { return format.Timestamp(t.Sec*1e9 + t.Nsec) }
 
 // changeEntries returns the entries that announce writes with the ring of v. Called with p.lock
 // held.

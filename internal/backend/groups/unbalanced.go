@@ -12,6 +12,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -129,9 +130,7 @@ func (p *placement) awaitChange(ctx context.Context, v *view) (next *view, chang
 		if err == nil && !slices.Equal(next.backends, v.backends) {
 			return next, true
 		}
-		select {
-		case <-time.After(time.Millisecond):
-		case <-ctx.Done():
+		if sleep.For(ctx, time.Millisecond) != nil {
 			return nil, false
 		}
 	}
@@ -235,7 +234,7 @@ func release(list []nodeRecord) {
 
 // compare orders versions of a record by age, oldest first.
 func compare(a, b *elliptics.Record) int {
-	return format.CompareVersions(a.UserFlags, timestamp(a.Timestamp), a.Data, timestamp(b.Timestamp), b.Data)
+	return format.CompareVersions(a.UserFlags, kv.TimestampOf(a.Timestamp), a.Data, kv.TimestampOf(b.Timestamp), b.Data)
 }
 
 // newest returns the index of the newest version, or -1 if there is none. Of

@@ -123,7 +123,7 @@ func (s *KV) Write(ctx context.Context, group uint32, key string, w kv.Write) er
 
 // WriteLocal implements kv.LocalWriter.
 func (s *KV) WriteLocal(ctx context.Context, _ uint32, key string, w kv.Write, done func()) (wait func(context.Context) error, err error) {
-	io := wire.IOAttr{ID: s.ID(key), Timestamp: stamp(w.Timestamp), UserFlags: w.Flags, Flags: s.flags(w.Append)}
+	io := wire.IOAttr{ID: s.ID(key), Timestamp: kv.WireTime(w.Timestamp), UserFlags: w.Flags, Flags: s.flags(w.Append)}
 	if w.Append {
 		io.Flags |= wire.IOAppend
 	}
@@ -182,7 +182,7 @@ func (s *KV) Scan(ctx context.Context, _ uint32, first, last wire.ID, f func(kv.
 		if r.RecordFlags&wire.RecordUncommitted != 0 {
 			return nil
 		}
-		return f(kv.RecordInfo{ID: r.ID, Timestamp: format.Timestamp(r.Timestamp.Sec*1e9 + r.Timestamp.Nsec), Flags: r.UserFlags, Size: r.TotalSize})
+		return f(kv.RecordInfo{ID: r.ID, Timestamp: kv.TimestampOf(r.Timestamp), Flags: r.UserFlags, Size: r.TotalSize})
 	})
 }
 
@@ -192,7 +192,7 @@ func (s *KV) Scan(ctx context.Context, _ uint32, first, last wire.ID, f func(kv.
 func (s *KV) ForgetID(ctx context.Context, _ uint32, id wire.ID, ts format.Timestamp) error {
 	c := s.begin(ctx, "forget", "", id)
 	return c.end(s.put(c.limit(), reserve(ctx), wire.IOAttr{
-		ID: id, Timestamp: stamp(ts), UserFlags: format.FlagsMoved,
+		ID: id, Timestamp: kv.WireTime(ts), UserFlags: format.FlagsMoved,
 		Flags: wire.IOPrepare | wire.IOCommit | wire.IOPlainWrite | wire.IOCASTimestamp,
 	}))
 }
@@ -215,8 +215,4 @@ func (s *KV) tryWrite(ctx context.Context, _ uint32, size int64) error {
 		_ = s.node.Remove(ctx, s.group, id) // If this fails, the next probe overwrites the record.
 	}
 	return err
-}
-
-func stamp(ts format.Timestamp) wire.Time {
-	return wire.Time{Sec: uint64(ts) / 1e9, Nsec: uint64(ts) % 1e9}
 }

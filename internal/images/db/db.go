@@ -20,6 +20,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
+// DefaultMaxManifest is the default limit for the size of a manifest, in bytes. Distribution has the same limit.
+const DefaultMaxManifest = 4 << 20
+
 // Options configure a DB. The zero value of each field selects its default.
 type Options struct {
 	// Grace is how long unreferenced data is kept, and how long deleted images
@@ -96,7 +99,7 @@ func New(records *store.Records, opt Options) (*DB, error) {
 		opt.Renewal = opt.Grace / 20
 	}
 	if opt.MaxManifest == 0 {
-		opt.MaxManifest = 4 << 20
+		opt.MaxManifest = DefaultMaxManifest
 	}
 	if opt.UploadExpiry == 0 {
 		opt.UploadExpiry = 7 * 24 * time.Hour

@@ -3,6 +3,8 @@ package db
 import (
 	"context"
 	"sync"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
 )
 
 // Lock waits until no other request of this process holds a key. The caller must
@@ -18,7 +20,7 @@ type keyLocks struct {
 }
 
 type keyLock struct {
-	turn    chan struct{} // holds one token while the key is free
+	ctxlock.Mutex
 	waiting int
 }
 
@@ -29,8 +31,7 @@ func (l *keyLocks) lock(ctx context.Context, key string) (unlock func(), err err
 		if l.held == nil {
 			l.held = make(map[string]*keyLock)
 		}
-		k = &keyLock{turn: make(chan struct{}, 1)}
-		k.turn <- struct{}{}
+		k = &keyLock{Mutex: ctxlock.New()}
 		l.held[key] = k
 	}
 	k.waiting++
@@ -42,11 +43,9 @@ func (l *keyLocks) lock(ctx context.Context, key string) (unlock func(), err err
 			delete(l.held, key)
 		}
 	}
-	select {
-	case <-k.turn:
-		return func() { k.turn <- struct{}{}; leave() }, nil
-	case <-ctx.Done():
+	if err := k.LockContext(ctx); err != nil {
 		leave()
-		return nil, context.Cause(ctx)
+		return nil, err
 	}
+	return func() { k.Unlock(); leave() }, nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -44,8 +45,8 @@ type CacheOptions struct {
 // The methods of a nil Cache do nothing.
 type Cache struct {
 	*Collector
-	limits CacheOptions
-	turn   chan struct{} // a lock that is held during an eviction
+	limits   CacheOptions
+	evicting ctxlock.Mutex // held during an eviction
 
 	mu     sync.Mutex
 	pulls  map[string]format.Timestamp // pull times that are not stored yet, by list entry
@@ -57,7 +58,7 @@ type Cache struct {
 
 // NewCache returns a Cache. It does no I/O.
 func NewCache(c *Collector, opt CacheOptions) *Cache {
-	return &Cache{Collector: c, limits: opt, turn: make(chan struct{}, 1), pulls: make(map[string]format.Timestamp), pulled: make(chan struct{}, 1)}
+	return &Cache{Collector: c, limits: opt, evicting: ctxlock.New(), pulls: make(map[string]format.Timestamp), pulled: make(chan struct{}, 1)}
 }
 
 // Part is a manifest or a blob of a mirrored image.

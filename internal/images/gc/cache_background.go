@@ -6,6 +6,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
@@ -51,10 +52,8 @@ func (c *Cache) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-c.pulled:
-			select {
-			case <-ctx.Done():
+			if sleep.For(ctx, pullDelay) != nil {
 				return
-			case <-time.After(pullDelay):
 			}
 			err = c.storePulls(ctx)
 		case <-disk.C:

@@ -50,13 +50,11 @@ func (c *Cache) shrink(ctx context.Context) error {
 
 // withLock runs f while holding this process's eviction lock.
 func (c *Cache) withLock(ctx context.Context, f func() error) error {
-	select {
-	case c.turn <- struct{}{}:
-		defer func() { <-c.turn }()
-		return f()
-	case <-ctx.Done():
-		return context.Cause(ctx)
+	if err := c.evicting.LockContext(ctx); err != nil {
+		return err
 	}
+	defer c.evicting.Unlock()
+	return f()
 }
 
 // eviction is one pass over the mirrored images, which removes the least
@@ -78,7 +76,7 @@ type eviction struct {
 }
 
 // evict runs an eviction and returns the bytes that it dropped from the mirror
-// list. c.turn must be held. Every group must answer.
+// list. c.evicting must be held. Every group must answer.
 func (c *Cache) evict(ctx context.Context, e eviction) (freed int64, err error) {
 	ctx = kv.Reclaim(ctx)
 	if err := c.records.VerifyBalanced(ctx); err != nil {

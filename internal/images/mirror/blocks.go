@@ -10,6 +10,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
@@ -20,12 +21,7 @@ const blocksTTL = 3 * time.Second
 // AwaitBlocks waits until all registries on a storage have read the current list of
 // blocked images, so that none of them fetches a blocked image again.
 func AwaitBlocks(ctx context.Context) error {
-	select {
-	case <-time.After(blocksTTL + time.Second): // One second is allowed for reading the list.
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	return sleep.For(ctx, blocksTTL+time.Second) // One second is allowed for reading the list.
 }
 
 // blocks caches the list of blocked images for all mirrors on a storage.

@@ -22,6 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/jsonlimit"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
 const (
@@ -33,7 +34,7 @@ const (
 	firstRetryPause = 250 * time.Millisecond
 	// minClientProgress is how many bytes of a blob must arrive within stallTimeout.
 	minClientProgress = 16 << 10
-	maxManifest       = 4 << 20
+	maxManifest       = db.DefaultMaxManifest
 )
 
 var (

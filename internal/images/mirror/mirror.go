@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 )
 
@@ -105,7 +106,7 @@ type Mirror struct {
 // New returns a Mirror that caches content in store.
 func New(store *images.Store, opt Options) (*Mirror, error) {
 	if opt.MaxManifest <= 0 {
-		opt.MaxManifest = 4 << 20
+		opt.MaxManifest = db.DefaultMaxManifest
 	}
 	if opt.Logger == nil {
 		opt.Logger = slog.New(slog.DiscardHandler)

@@ -10,6 +10,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
 // MaxHeaderBytes is the value for http.Server.MaxHeaderBytes in a server that
@@ -99,7 +100,7 @@ func (o *Options) fill() {
 	}
 	o.Header = header
 	if o.MaxManifest <= 0 {
-		o.MaxManifest = 4 << 20
+		o.MaxManifest = db.DefaultMaxManifest
 	}
 	if o.TagsMax <= 0 {
 		o.TagsMax = defaultListSize

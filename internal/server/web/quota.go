@@ -125,12 +125,10 @@ func (h *Handler) free(r *request) (*page, error) {
 			return nil, err
 		}
 	}
-	select {
-	case h.freeing <- struct{}{}:
-		defer func() { <-h.freeing }()
-	case <-r.Context().Done():
+	if h.freeing.LockContext(r.Context()) != nil {
 		return nil, &Problem{http.StatusServiceUnavailable, "Another request is freeing space. Try again in a moment."}
 	}
+	defer h.freeing.Unlock()
 	done, err := h.opt.Collector.FreeQuota(r.Context(), repositories)
 	v := &Freed{Manifests: done.Erased, Blobs: done.Memberships}
 	if err == nil || v.Manifests+v.Blobs > 0 { // an interrupted request may have removed something

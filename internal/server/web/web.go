@@ -20,6 +20,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
@@ -117,7 +118,7 @@ type Handler struct {
 	deleted   *snapshot[[]gc.DeletedImage]
 	space     *snapshot[spaceReport]
 	quotas    *snapshot[[]gc.QuotaUsage]
-	freeing   chan struct{} // holds an entry while a quota is being freed
+	freeing   ctxlock.Mutex // held while a quota is being freed
 }
 
 // New returns a Handler. The caller must call Close.
@@ -138,7 +139,7 @@ func New(opt Options) *Handler {
 	h.catalog = newCatalog(opt.Images, opt.Now)
 	h.deleted = newSnapshot(opt.Now, deletedAge, h.readDeleted)
 	h.space = newSnapshot(opt.Now, spaceAge, h.readSpace)
-	h.quotas, h.freeing = newSnapshot(opt.Now, quotaAge, h.readQuotas), make(chan struct{}, 1)
+	h.quotas, h.freeing = newSnapshot(opt.Now, quotaAge, h.readQuotas), ctxlock.New()
 
 	h.page("GET /ui/{$}", h.repositories)
 	h.page("GET /ui/repository/{name...}", limited(h.readers.imagePages, h.repository))

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -85,10 +86,8 @@ func (c *Checker) backfill(ctx context.Context, all map[uint32]kv.SyncState, tar
 			c.store.Options().Logger.Info("a group was added or has a new or wiped disk; it is not part of the quorum until it is backfilled", "group", g)
 		}
 	}
-	select {
-	case <-time.After(time.Until(c.lossSeenAt.Add(c.store.Options().Timeout))):
-	case <-ctx.Done():
-		return nil, context.Cause(ctx)
+	if err := sleep.For(ctx, time.Until(c.lossSeenAt.Add(c.store.Options().Timeout))); err != nil {
+		return nil, err
 	}
 	// A missing node may hold the only remaining copy of an acknowledged write.
 	ctx = kv.RequireAllNodes(ctx)

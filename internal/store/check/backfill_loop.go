@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
@@ -33,10 +34,7 @@ func StartBackfill(s *store.Records) (stop func()) {
 			case len(backfilled) > 0:
 				log.Info("everything was copied to the new disks", "groups", backfilled)
 			}
-			select {
-			case <-ctx.Done():
-			case <-time.After(backfillInterval):
-			}
+			_ = sleep.For(ctx, backfillInterval)
 		}
 	}()
 	return func() { cancel(); <-ended }

@@ -5,8 +5,8 @@ import (
 	"crypto/sha512"
 	"fmt"
 	"slices"
-	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
@@ -132,12 +132,10 @@ func SyncLog[S store.State[S]](ctx context.Context, c *Checker, l Log[S]) ([]Fin
 		}
 		// The difference may come from a write in progress, so compare once more.
 		if len(lacking) > 0 && attempt == 0 && !c.Old(merged.Newest()) {
-			select {
-			case <-time.After(2 * quorum.StraggleGrace):
-				continue
-			case <-ctx.Done():
-				return nil, context.Cause(ctx)
+			if err := sleep.For(ctx, 2*quorum.StraggleGrace); err != nil {
+				return nil, err
 			}
+			continue
 		}
 		return slices.Concat(l.repair(ctx, c, copies), c.Restore("incomplete "+l.What, l.Name, "", lacking, func(g uint32) error {
 			return c.groups.Store.Write(ctx, g, l.Key, kv.Write{

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -60,10 +61,8 @@ func (gs *Groups) change(ctx context.Context, key string, f func(value []byte) [
 		if !kv.IsConflict(err) {
 			return nil, err
 		}
-		select { // exponential backoff with jitter
-		case <-time.After(rand.N(time.Millisecond << min(attempt, 7))):
-		case <-ctx.Done():
-			return nil, context.Cause(ctx)
+		if err := sleep.For(ctx, rand.N(time.Millisecond<<min(attempt, 7))); err != nil { // exponential backoff with jitter
+			return nil, err
 		}
 	}
 	return nil, fmt.Errorf("%s: competing proposals won in all %d attempts", key, voteAttempts)

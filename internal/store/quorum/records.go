@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -52,10 +53,8 @@ const tornReads = 3
 func (gs *Groups) ReadCopy(ctx context.Context, group uint32, p string) (c Copy, err error) {
 	for attempt := range tornReads {
 		if attempt > 0 {
-			select {
-			case <-time.After(time.Millisecond << attempt):
-			case <-ctx.Done():
-				return c, context.Cause(ctx)
+			if err := sleep.For(ctx, time.Millisecond<<attempt); err != nil {
+				return c, err
 			}
 		}
 		v, err := gs.Store.Read(ctx, group, format.RecordKey(p), 0, kv.MaxRecord)

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
 )
 
 // Network connects a Runner with the other members.
@@ -28,7 +30,7 @@ type Runner struct {
 	events     chan func(*Member) // run by the member's goroutine
 	writes     chan Write         // waiting for their sync
 	written    chan Write         // synced
-	installing chan struct{}      // semaphore that admits one incoming snapshot part at a time
+	installing ctxlock.Mutex      // admits one incoming snapshot part at a time
 	ctx        context.Context    // canceled when the member stops
 	cancel     context.CancelCauseFunc
 	goroutines sync.WaitGroup
@@ -88,7 +90,7 @@ func Run(cfg Config, network Network) (*Runner, error) {
 	}
 	r := &Runner{
 		member: m, network: network, events: make(chan func(*Member), maxEvents), writes: make(chan Write, maxWrites), written: make(chan Write, maxWrites),
-		waiting: map[uint64]chan<- answer{}, installing: make(chan struct{}, 1),
+		waiting: map[uint64]chan<- answer{}, installing: ctxlock.New(),
 	}
 	r.status.Store(m.status())
 	r.ctx, r.cancel = context.WithCancelCause(context.Background())
@@ -208,12 +210,10 @@ func (r *Runner) Receive(msg *pb.Message) {
 
 // InstallSnapshotPart stores a part of the leader's snapshot. An error does not stop the member.
 func (r *Runner) InstallSnapshotPart(ctx context.Context, p SnapshotPart) error {
-	select {
-	case r.installing <- struct{}{}:
-		defer func() { <-r.installing }()
-	case <-ctx.Done():
-		return context.Cause(ctx)
+	if err := r.installing.LockContext(ctx); err != nil {
+		return err
 	}
+	defer r.installing.Unlock()
 	if err := r.Err(); err != nil {
 		return err
 	}

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
 const (
@@ -230,9 +231,7 @@ func (n *Network) connect(ctx context.Context, s *stream) {
 		if time.Since(began) > maxBackoff {
 			backoff = minBackoff
 		}
-		select {
-		case <-time.After(backoff):
-		case <-ctx.Done():
+		if sleep.For(ctx, backoff) != nil {
 			return
 		}
 	}

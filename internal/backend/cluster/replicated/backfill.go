@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
@@ -143,7 +144,7 @@ func (s *KV) RequestBackfill(ctx context.Context, member uint64) error {
 // its absence would tell it, but they may have crashed since.
 func (s *KV) watchContact() {
 	b := &s.chunks.backfill
-	for sleep(s.ctx, contactInterval); s.ctx.Err() == nil; sleep(s.ctx, contactInterval) {
+	for sleep.For(s.ctx, contactInterval) == nil {
 		if m := s.Member(); m.Err() != nil || m.Leaderless() > contactInterval {
 			continue
 		}
@@ -176,7 +177,7 @@ func (s *KV) runBackfill() {
 		b.mu.Unlock()
 		result, err := s.compareChunks(s.ctx)
 		if err != nil {
-			sleep(s.ctx, retry)
+			_ = sleep.For(s.ctx, retry)
 			retry = min(2*retry, maxBackfillRetry)
 			b.signal()
 			continue

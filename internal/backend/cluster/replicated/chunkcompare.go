@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/idspace"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -110,7 +111,7 @@ func (l *chunkList) nextPage(ctx context.Context, s *KV) (err error) {
 		return err
 	}
 	if l.ended = len(l.ids) == 0; !l.ended {
-		l.from = successor(l.ids[len(l.ids)-1])
+		l.from = idspace.Next(l.ids[len(l.ids)-1])
 	}
 	return nil
 }
@@ -225,7 +226,7 @@ func (s *KV) fetchListed(ctx context.Context, listed listedChunk, abandoned bool
 		switch {
 		case err == nil:
 			defer Free(c.Data)
-			if abandoned && age(timeOf(c.Timestamp)) > abandonedAfter {
+			if abandoned && age(kv.WireTime(c.Timestamp)) > abandonedAfter {
 				return nil
 			}
 			s.chunks.backfill.fetched.Add(uint64(len(c.Data)))
@@ -251,14 +252,4 @@ func (s *KV) List(ctx context.Context, first wire.ID) (ids []wire.ID, inSync boo
 		return len(ids) < listLength
 	})
 	return ids, s.InSync(), err
-}
-
-// successor returns the ID that follows id.
-func successor(id wire.ID) wire.ID {
-	for i := len(id) - 1; i >= 0; i-- {
-		if id[i]++; id[i] != 0 {
-			break
-		}
-	}
-	return id
 }

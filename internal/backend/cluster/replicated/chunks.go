@@ -12,8 +12,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Chunk is a part of a blob. It is written once and never changes.
@@ -124,7 +126,7 @@ func (s *KV) putChunk(ctx context.Context, id wire.ID, a Attributes, data [][]by
 // appendChunk adds a chunk to the engine's log, unless that would need the disk's reserve.
 func (s *KV) appendChunk(ctx context.Context, id wire.ID, a Attributes, data [][]byte, cold bool) (wait func(context.Context) error, err error) {
 	c := engine.Change{
-		Data: data, Timestamp: timeOf(a.Timestamp), UserFlags: a.Flags, Flags: checksummed, Cold: cold, UseReserve: true, Reclaim: true,
+		Data: data, Timestamp: kv.WireTime(a.Timestamp), UserFlags: a.Flags, Flags: checksummed, Cold: cold, UseReserve: true, Reclaim: true,
 	}
 	for _, d := range data {
 		c.Size += uint64(len(d))
@@ -141,7 +143,7 @@ func (s *KV) LocalChunk(ctx context.Context, id wire.ID) (Chunk, error) {
 	if err == nil && (!r.Exists || format.RecordKindOf(r.UserFlags) != format.RecordChunk) {
 		err = wire.ErrNotFound
 	}
-	return Chunk{Attributes{timestampOf(r.Timestamp), r.UserFlags}, r.Data}, err
+	return Chunk{Attributes{kv.TimestampOf(r.Timestamp), r.UserFlags}, r.Data}, err
 }
 
 // others returns the IDs of the other voters and learners.
@@ -182,7 +184,7 @@ func (s *KV) miss(member uint64) {
 // notifyMissed retries until a member has been notified of the last chunk that it missed.
 func (s *KV) notifyMissed(member uint64, l *missedChunks) {
 	for wait := 100 * time.Millisecond; ; wait = min(2*wait, maxBackfillRetry) {
-		sleep(s.ctx, wait)
+		_ = sleep.For(s.ctx, wait)
 		s.chunks.mu.Lock()
 		count := l.count
 		s.chunks.mu.Unlock()
@@ -213,13 +215,4 @@ func (s *KV) Missed() (members []uint64) {
 		}
 	}
 	return members
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
 }

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/idspace"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
 // Raft assumes that members which applied the same entries have the same records. A rolled-back disk, a
@@ -53,7 +55,7 @@ func (s *KV) LastComparison() *Comparison { return s.lastComparison.Load() }
 // compareForever compares records until the store is closed.
 func (s *KV) compareForever(interval time.Duration) {
 	var pass Comparison
-	for sleep(s.ctx, interval); s.ctx.Err() == nil; sleep(s.ctx, interval) {
+	for sleep.For(s.ctx, interval) == nil {
 		if err := s.CompareNextRange(s.ctx, &pass, true); err != nil {
 			s.log.Debug("cannot compare records with the other machines; will try again", "error", err)
 		}
@@ -61,9 +63,9 @@ func (s *KV) compareForever(interval time.Duration) {
 		case pass.Finished.IsZero():
 			continue
 		case len(pass.NotCompared) > 0:
-			sleep(s.ctx, pauseAfterPartialPass*interval)
+			_ = sleep.For(s.ctx, pauseAfterPartialPass*interval)
 		default:
-			sleep(s.ctx, pauseAfterPass*interval)
+			_ = sleep.For(s.ctx, pauseAfterPass*interval)
 		}
 		pass = Comparison{}
 	}
@@ -88,7 +90,7 @@ func (s *KV) CompareNextRange(ctx context.Context, pass *Comparison, enforce boo
 	if enforce {
 		s.reportOutvoted(ctx, v, first)
 	}
-	if pass.Next = successor(v.last); v.last == lastID || diverged && enforce {
+	if pass.Next = idspace.Next(v.last); v.last == lastID || diverged && enforce {
 		pass.Finished = time.Now()
 		s.lastComparison.Store(new(*pass))
 	}

@@ -91,7 +91,7 @@ func (s *KV) Digest(ctx context.Context, first wire.ID) (*Digest, error) {
 		e := DigestEntry{ID: id, Index: max(r.Index, beforeLog)}
 		// A forgotten record counts as removed: a member may have stored a chunk in its place.
 		if r.Exists && r.UserFlags != format.FlagsMoved {
-			e.Live, e.Timestamp, e.Flags, e.Size = true, uint64(timestampOf(r.Timestamp)), r.UserFlags, r.Size
+			e.Live, e.Timestamp, e.Flags, e.Size = true, uint64(kv.TimestampOf(r.Timestamp)), r.UserFlags, r.Size
 		}
 		if id != spaceProbe {
 			d.Entries = append(d.Entries, e)

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
 // Whatever the delays are, each member is asked once, in order, and none holds up the next for
@@ -27,7 +29,7 @@ func TestHedged(t *testing.T) {
 			wanted := 1 + rng.IntN(4)
 			for a := range hedged(t.Context(), members, hedgeAfter, func(ctx context.Context, m uint64) (uint64, error) {
 				askedAt[m] = time.Now()
-				sleep(ctx, delays[m])
+				_ = sleep.For(ctx, delays[m])
 				return 10 * m, ctx.Err()
 			}) {
 				require.NoError(t, a.err)

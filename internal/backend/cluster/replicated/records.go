@@ -10,6 +10,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // records implements consensus.Records. Its Scan leaves out chunks and the records that are local to this
@@ -44,7 +45,7 @@ func (r records) recordOf(s nodelink.Record) consensus.Record {
 		s.Index = beforeLog
 	}
 	return consensus.Record{
-		Index: s.Index, Removed: !s.Exists && s.Index > 0, Timestamp: uint64(timestampOf(s.Timestamp)), Flags: s.UserFlags, Data: s.Data,
+		Index: s.Index, Removed: !s.Exists && s.Index > 0, Timestamp: uint64(kv.TimestampOf(s.Timestamp)), Flags: s.UserFlags, Data: s.Data,
 	}
 }
 
@@ -52,7 +53,7 @@ func (r records) recordOf(s nodelink.Record) consensus.Record {
 // disk's reserve: it is already committed, so every replica must store it, even on a full disk.
 func changeOf(r consensus.Record) engine.Change {
 	c := engine.Change{
-		Timestamp: timeOf(format.Timestamp(r.Timestamp)), UserFlags: r.Flags, Index: r.Index,
+		Timestamp: kv.WireTime(format.Timestamp(r.Timestamp)), UserFlags: r.Flags, Index: r.Index,
 		Flags: wire.RecordUncommitted, UseReserve: true, Reclaim: true,
 	}
 	if !r.Removed {
@@ -63,12 +64,6 @@ func changeOf(r consensus.Record) engine.Change {
 
 // checksummed holds the flags that Elliptics reports for a record with block checksums.
 const checksummed = wire.RecordExtHeader | wire.RecordChunkedCsum
-
-func timestampOf(t wire.Time) format.Timestamp { return format.Timestamp(t.Sec*1e9 + t.Nsec) }
-
-func timeOf(ts format.Timestamp) wire.Time {
-	return wire.Time{Sec: uint64(ts) / 1e9, Nsec: uint64(ts) % 1e9}
-}
 
 type waitFunc func(context.Context) error
 

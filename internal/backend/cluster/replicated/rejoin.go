@@ -5,6 +5,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
 )
 
@@ -78,7 +79,7 @@ func (s *KV) becomeNewMember() bool {
 		}
 		if s.ctx.Err() == nil {
 			s.log.Error("this machine cannot rejoin its cluster; will try again", "error", err)
-			sleep(s.ctx, restartDelay)
+			_ = sleep.For(s.ctx, restartDelay)
 		}
 	}
 	return false

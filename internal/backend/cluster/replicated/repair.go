@@ -10,6 +10,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -232,7 +233,7 @@ func (s *KV) repairLater(id wire.ID) {
 		defer cancel()
 		if err := s.repairOrKeep(ctx, id); err != nil && s.ctx.Err() == nil {
 			s.log.Error("a damaged record blocks a snapshot for another machine; start all machines of the cluster, so that it can be repaired", "record", id.Short(), "error", err)
-			sleep(s.ctx, restartDelay)
+			_ = sleep.For(s.ctx, restartDelay)
 		}
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // requests implements nodelink.Replicator, which serves the tools that connect to this member's node.
@@ -19,7 +20,7 @@ func (r requests) Write(ctx context.Context, flags wire.Flags, io wire.IOAttr, d
 	if err := r.refusal(); err != nil {
 		return err
 	}
-	ts := timestampOf(io.Timestamp)
+	ts := kv.TimestampOf(io.Timestamp)
 	if !isReplicated(io.UserFlags) {
 		a := Attributes{ts, io.UserFlags}
 		if format.RecordKindOf(io.UserFlags) == format.RecordChunk {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -57,7 +58,7 @@ func (s *KV) fallsBack(ctx context.Context) bool {
 		if !s.leaderIsSuspect() || s.Member().Err() != nil || ctx.Err() != nil || time.Now().After(end) {
 			return false
 		}
-		sleep(ctx, leaderPollInterval)
+		_ = sleep.For(ctx, leaderPollInterval)
 	}
 	if !s.canServeStale() {
 		return false

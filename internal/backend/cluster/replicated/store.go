@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/local"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -167,9 +168,9 @@ func (s *KV) supervise() {
 			}
 			s.log.Error("storage failed; this machine stays out of the cluster until it works again", "error", err)
 			s.Member().Close()
-			sleep(s.ctx, restartDelay)
+			_ = sleep.For(s.ctx, restartDelay)
 			for s.records.Err() != nil && s.ctx.Err() == nil { // on a read-only disk, a restarted member would look healthy
-				sleep(s.ctx, restartDelay)
+				_ = sleep.For(s.ctx, restartDelay)
 			}
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
@@ -22,7 +23,7 @@ const (
 
 // sweep periodically erases expired tombstones.
 func (s *KV) sweep() {
-	for sleep(s.ctx, sweepInterval); s.ctx.Err() == nil; sleep(s.ctx, sweepInterval) {
+	for sleep.For(s.ctx, sweepInterval) == nil {
 		if err := s.sweepOnce(s.ctx, recordTombstoneLifetime, chunkTombstoneLifetime); err != nil && s.ctx.Err() == nil {
 			s.log.Warn("cannot erase tombstones; will try again", "error", err)
 		}

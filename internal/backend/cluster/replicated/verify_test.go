@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/idspace"
 )
 
 func TestSlicesCoverAllIDs(t *testing.T) {
@@ -15,7 +16,7 @@ func TestSlicesCoverAllIDs(t *testing.T) {
 		first, last := boundsOf(uint16(slice))
 		require.Equal(t, next, first)
 		require.Positive(t, last.Compare(first))
-		next = successor(last)
+		next = idspace.Next(last)
 	}
 	require.Zero(t, next)
 }
