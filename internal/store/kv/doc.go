@@ -9,7 +9,7 @@
 //	Scanner       enumerate all records                    yes    yes      yes
 //	LocalStore    read a chunk without a request           yes    yes      yes
 //	LocalWriter   write a chunk without copying it         yes    yes      no
-//	Salvager      read the intact parts of a damaged log   yes    yes      no
+//	Salvager      read the intact parts of a damaged log   yes    yes      yes
 //	Batcher       send several requests at once            no     yes      yes
 //	SelfRepairer  count the backend's own repairs          no     yes      no
 //	Placer        move records when nodes join or leave    no     no       yes

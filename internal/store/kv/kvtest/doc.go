@@ -1,4 +1,5 @@
-// Package kvtest provides in-memory implementations of kv.Store for tests. Mem
+// Package kvtest has the contract tests that every backend passes (Contract), and
+// in-memory implementations of kv.Store for tests. Mem
 // is a set of groups that can be down, slow, corrupted, or wiped. Sim is a
 // deterministic simulation in which a seed decides when each request is
 // executed, lost, delayed, or duplicated, and which registry crashes. History

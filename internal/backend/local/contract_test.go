@@ -1,0 +1,13 @@
+package local_test
+
+import (
+	"testing"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
+)
+
+func TestContract(t *testing.T) {
+	_, inside, _ := open(t, node.SyncNone)
+	kvtest.Contract(t, inside)
+}
