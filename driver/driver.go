@@ -316,7 +316,7 @@ func (d *fileDriver) Writer(ctx context.Context, p string, appending bool) (stor
 	// When a client disconnects, the registry may never close the writer.
 	stop := context.AfterFunc(ctx, func() {
 		if err := w.Close(); err != nil {
-			d.logger.Warn("could not keep the end of an interrupted upload", "path", p, "error", err)
+			d.logger.Warn("could not store the last bytes of an interrupted upload", "path", p, "error", err)
 		}
 	})
 	return &fileWriter{w, stop}, nil

@@ -36,7 +36,7 @@ type blocks struct {
 // blockList is a snapshot of the blocked images.
 type blockList struct {
 	at      time.Time
-	names   map[string]*images.Block // of repositories, and of tags as REPOSITORY:TAG
+	names   map[string]*images.Block // blocked repositories, and blocked tags as REPOSITORY:TAG
 	digests map[digest.Digest]*images.Block
 	// algorithms holds the algorithms that occur in digests.
 	algorithms map[digest.Algorithm]bool

@@ -34,7 +34,7 @@ type Options struct {
 	// Dial replaces the dialer, and Lookup the resolver, in tests.
 	Dial   func(ctx context.Context, network, address string) (net.Conn, error)
 	Lookup func(ctx context.Context, network, host string) ([]netip.Addr, error)
-	URL    string // of the upstream registry, such as https://registry-1.docker.io
+	URL    string // the upstream registry's URL, such as https://registry-1.docker.io
 	// Aliases are other hosts, with optional ports, that clients may name for upstream.
 	// They are needed if upstream is itself a mirror.
 	Aliases []string
@@ -93,7 +93,7 @@ type Mirror struct {
 	knownTagTimeout, resumeTimeout, mismatchTTL time.Duration // tests override these constants
 	partWait                                    time.Duration // maxPartWait, unless a test overrides it
 
-	ctx  context.Context // of background work; canceled by Close
+	ctx  context.Context // the context of background work; canceled by Close
 	stop context.CancelFunc
 
 	mu        sync.Mutex

@@ -38,7 +38,7 @@ type FreeRepository struct {
 type Freed struct {
 	Manifests int     `json:"manifests"`
 	Blobs     int     `json:"blobs"`
-	Quotas    []Quota `json:"quotas"` // of the selected repositories, afterwards
+	Quotas    []Quota `json:"quotas"` // the quotas of the selected repositories after the operation
 }
 
 const (

@@ -360,9 +360,9 @@ type frame struct {
 	Host      string
 	Version   string
 	Viewer    *Viewer
-	Path      string // of this page, to return to after signing in
+	Path      string // this page's path, to return to after signing in
 	SignIn    bool   // signing in may show more
-	Condition string // of the cluster: ok, degraded or unavailable
+	Condition string // the cluster's condition: ok, degraded, or unavailable
 	Summary   string // such as "3 of 3 replicas" for administrators
 	Note      note   // about the last change
 	Assets    string // see assetsVersion
