@@ -136,3 +136,22 @@ func TestCompareInBackground(t *testing.T) {
 		require.Equal(t, []uint64{3}, wrong.LastComparison().Diverged)
 	})
 }
+
+// A record differs only in its bytes, as a list does after two members have missed different appends.
+func TestCompareFindsDifferentData(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ms := newMachines(t, 3)
+		v, damaged := ms.storeEverywhere(1, false), ms.storeEverywhere(2, false)
+		ms.damage(2, damaged)
+		require.Empty(t, compareAll(t, ms.store(1), true).Differing, "damage is not divergence")
+
+		wrong := ms.store(3)
+		r, index, err := wrong.Record(t.Context(), wrong.ID(v.key))
+		require.NoError(t, err)
+		r.Data[0]++
+		require.NoError(t, wrong.Member().Do(t.Context(), func(m *consensus.Member) error {
+			return m.RepairRecord(consensus.Key(wrong.ID(v.key)), r, index)
+		}))
+		require.Equal(t, []uint64{3}, compareAll(t, ms.store(1), true).Diverged)
+	})
+}

@@ -6,6 +6,9 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
+	"math"
+	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
@@ -16,28 +19,36 @@ import (
 const (
 	// maxDigestEntries limits the records and tombstones in one Digest.
 	maxDigestEntries = 2048
+	// A Digest also ends when reading the data has reached one of these limits, so that it does not occupy the disk.
+	maxDigestData = 8 << 20 // bytes
+	maxDigestTime = 500 * time.Millisecond
 	// MaxDigestSize is an upper bound for the size of an encoded Digest, in bytes.
 	MaxDigestSize = 128 * (maxDigestEntries + 1)
 )
 
 var errInconsistent = errors.New("the member is receiving a snapshot")
 
-// Digest describes a member's replicated records in a range of IDs. It is built from the engine's index
-// alone. The data is covered by checksums, which verifyRange checks.
+// Digest describes a member's replicated records in a range of IDs.
 type Digest struct {
 	Applied uint64  // The entries up to this index were applied before the scan began.
 	Last    wire.ID // last ID of the range, inclusive
 	Entries []DigestEntry
 }
 
-// DigestEntry identifies the version of one record. Timestamps have nanosecond resolution, so two different
-// writes of a record differ here even if a rollback has given them the same index.
+// DigestEntry identifies the version of one record. The metadata describes only the last change, so lists that
+// differ in an earlier append differ only in Sum.
 type DigestEntry struct {
 	ID                     wire.ID
 	Index                  uint64 // of the entry that changed the record last
 	Live                   bool   // false for a tombstone, whose remaining fields are 0
 	Timestamp, Flags, Size uint64
+	Sum                    uint32 // CRC-32C of the data
 }
+
+// notComparable is the index of a record that a member cannot read. Like a record that has just changed, it is skipped.
+const notComparable = math.MaxUint64
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // digestHeader is the start of an encoded Digest.
 type digestHeader struct {
@@ -83,8 +94,9 @@ func (s *KV) Digest(ctx context.Context, first wire.ID) (*Digest, error) {
 	}
 	spaceProbe := s.ID(kv.ProbeKey) // Each member writes it to its own disk.
 	all := records{all: s.records, ctx: ctx}
-	err := all.scanStates(first, lastID, func(id wire.ID, r nodelink.Record, _ func() ([]byte, error)) bool {
-		if len(d.Entries) == maxDigestEntries {
+	began, read := time.Now(), 0
+	err := all.scanStates(first, lastID, func(id wire.ID, r nodelink.Record, data func() ([]byte, error)) bool {
+		if n := len(d.Entries); n == maxDigestEntries || n > 0 && (read >= maxDigestData || time.Since(began) >= maxDigestTime) {
 			d.Last = d.Entries[len(d.Entries)-1].ID
 			return false
 		}
@@ -92,6 +104,10 @@ func (s *KV) Digest(ctx context.Context, first wire.ID) (*Digest, error) {
 		// A forgotten record counts as removed: a member may have stored a chunk in its place.
 		if r.Exists && r.UserFlags != format.FlagsMoved {
 			e.Live, e.Timestamp, e.Flags, e.Size = true, uint64(kv.TimestampOf(r.Timestamp)), r.UserFlags, r.Size
+			b, err := data()
+			if e.Sum, read = crc32.Checksum(b, castagnoli), read+len(b); err != nil {
+				e.Index = notComparable // Damage is not divergence. Readers and verifyRange repair it.
+			}
 		}
 		if id != spaceProbe {
 			d.Entries = append(d.Entries, e)
