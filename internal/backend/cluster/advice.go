@@ -23,6 +23,7 @@ const (
 	ActionSwitchOff    Action = "switch-off"
 	ActionSetClock     Action = "set-clock"
 	ActionCopyConfig   Action = "copy-configuration"
+	ActionUpgrade      Action = "upgrade"
 	ActionFsck         Action = "fsck"
 )
 
@@ -123,6 +124,7 @@ func (s *Status) problems() []problem {
 	}
 	return []problem{
 		{(*State).isUnreachable, ActionStart, unreachable},
+		{func(m *State) bool { return m.Outdated }, ActionUpgrade, "Upgrade the registry on NAMES to the version of the other machines."},
 		{func(m *State) bool { return m.diskFails() && !m.Full }, ActionRepairDisk, "Repair the disk of NAMES, then restart the registry there."},
 		{func(m *State) bool { return m.Full }, ActionFreeSpace, full},
 		{func(m *State) bool {

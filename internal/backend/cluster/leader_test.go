@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"slices"
 	"testing"
 	"time"
@@ -148,5 +149,18 @@ func TestDistantLeaderHandsOver(t *testing.T) {
 		term := s.at(far).Self().Term
 		time.Sleep(2 * time.Minute)
 		require.Equal(t, term, s.at(far).Self().Term, "the leadership stays there")
+	})
+}
+
+// A member does not rewrite a membership that has fields of a newer version, because it would drop them.
+func TestMembershipOfNewerVersionIsKept(t *testing.T) {
+	simulate(t, 2, func(t *testing.T, s *site) {
+		s.form(s.names...)
+		c := s.at(s.withRole(RoleLeader)[0])
+		old, err := c.Store().Metadata(t.Context(), membershipKey)
+		require.NoError(t, err)
+		require.NoError(t, c.Store().ReplaceMetadata(t.Context(), membershipKey, old, bytes.Replace(old, []byte(`"name"`), []byte(`"zone":"a","name"`), 1)))
+		require.ErrorContains(t, c.Remove(t.Context(), "reg2"), "written by a newer version")
+		s.write(s.names[0], 0)
 	})
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -8,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -53,6 +55,13 @@ func parseMembership(b []byte) (ms membership, err error) {
 		err = json.Unmarshal(b, &ms)
 	}
 	return ms, err
+}
+
+// hasUnknownFields reports whether a stored membership, which parseMembership accepts, has fields of a newer version.
+func hasUnknownFields(b []byte) bool {
+	d := json.NewDecoder(bytes.NewReader(b))
+	d.DisallowUnknownFields()
+	return len(b) > 0 && d.Decode(new(membership)) != nil
 }
 
 // find returns the member with an ID, or nil.
@@ -228,6 +237,9 @@ func (c *Cluster) changeMembership(ctx context.Context, change func(*membership)
 		ms.Members, ms.Removed = slices.Clone(ms.Members), slices.Clone(ms.Removed)
 		if err := change(&ms); err != nil {
 			return err
+		}
+		if hasUnknownFields(old) { // The change would drop them.
+			return fmt.Errorf("the membership was %w", consensus.ErrUnknownFormat)
 		}
 		ms.Version++
 		b, err := json.Marshal(ms)

@@ -42,6 +42,7 @@ type State struct {
 	Error    string `json:"error,omitempty"`
 	Failed   bool   `json:"failed,omitempty"`   // it runs, but its storage has failed
 	Diverged bool   `json:"diverged,omitempty"` // its history contradicts the cluster's
+	Outdated bool   `json:"outdated,omitempty"` // it has met data that only a newer version understands
 	Replaced bool   `json:"replaced,omitempty"` // a machine with another data directory answers at its address
 	Replaces ID     `json:"replaces,omitempty"` // it is rejoining, and had this ID before
 	// Waits names the machines that its start is blocked on.
@@ -117,7 +118,7 @@ func (s *State) diskFails() bool { return s.Failed || s.ReadErrors >= replicated
 func (s *State) isLost() bool { return s.Diverged || s.Replaced || s.Replaces != 0 }
 
 // isUnreachable reports whether the member does not answer, or refuses to.
-func (s *State) isUnreachable() bool { return s.Error != "" && !s.Failed && !s.isLost() }
+func (s *State) isUnreachable() bool { return s.Error != "" && !s.Failed && !s.Outdated && !s.isLost() }
 
 // disagreesWith reports whether the member's records differ from those of a machine, and no majority could decide
 // which of the two is right.
@@ -158,6 +159,8 @@ func (s *State) condition() string {
 		return "diverged: " + strings.TrimPrefix(s.Error, consensus.ErrDiverged.Error()+": ")
 	case s.Failed:
 		return "storage failed: " + s.Error
+	case s.Outdated:
+		return "outdated: " + s.Error
 	case s.isLost():
 		return s.Error
 	case s.Error != "":
@@ -231,7 +234,8 @@ func (c *Cluster) addRaftState(s *State) {
 	if err := c.store.Failure(); err != nil {
 		s.Error, s.Complete, s.Leads = strings.TrimPrefix(err.Error(), consensus.ErrStopped.Error()+": "), false, false
 		s.Diverged = errors.Is(err, consensus.ErrDiverged)
-		s.Failed = !s.Diverged
+		s.Outdated = errors.Is(err, consensus.ErrUnknownFormat)
+		s.Failed = !s.Diverged && !s.Outdated
 		s.Full = s.Full || errors.Is(err, wire.ErrNoSpace)
 	}
 	s.setRole()

@@ -50,6 +50,7 @@ func TestToleranceAndNextStep(t *testing.T) {
 		"full":                 {statusOf(3, inSync, inSync, State{Complete: true, Full: true}), 0, ActionFreeSpace, "reg3"},
 		"a few bad sectors":    {statusOf(3, inSync, inSync, State{Complete: true, ReadErrors: 3}), 1, ActionNone, ""},
 		"failing disk":         {statusOf(3, inSync, inSync, State{Complete: true, ReadErrors: 500}), 0, ActionRepairDisk, "reg3"},
+		"outdated":             {statusOf(3, inSync, inSync, State{Error: "x", Outdated: true}), 0, ActionUpgrade, "reg3"},
 		"diverged":             {statusOf(3, inSync, inSync, State{Error: "x", Diverged: true}), 0, ActionRejoin, "reg3"},
 		"lost and leaving":     {statusOf(3, inSync, inSync, State{Error: "timeout", Leaving: true}), 0, ActionWait, "reg3"},
 		"two disks replaced":   {statusOf(3, replaced, isolated, replaced), -2, ActionRecover, "reg2"},

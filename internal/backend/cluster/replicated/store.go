@@ -142,7 +142,8 @@ func (s *KV) run() error {
 }
 
 // supervise restarts the Raft member after a storage failure, such as a full disk. A member stops in that
-// case because it may neither skip an entry nor refuse it. A member that has diverged stays stopped.
+// case because it may neither skip an entry nor refuse it. A member that has diverged, or needs an
+// upgrade, stays stopped.
 func (s *KV) supervise() {
 	for {
 		select {
@@ -153,6 +154,11 @@ func (s *KV) supervise() {
 		for err := s.Member().Err(); err != nil && s.ctx.Err() == nil; err = s.runOrSalvage() {
 			if errors.Is(err, consensus.ErrDiverged) {
 				s.log.Error("this machine has diverged from its cluster and has stopped; it may hold pushes that the other machines lack, so save them with cluster rejoin --export", "error", err)
+				s.Member().Close()
+				return
+			}
+			if errors.Is(err, consensus.ErrUnknownFormat) {
+				s.log.Error("this machine has stopped because it runs an older version than its cluster", "error", err)
 				s.Member().Close()
 				return
 			}
