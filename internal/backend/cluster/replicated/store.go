@@ -127,6 +127,7 @@ func (s *KV) Start(cfg Config) error {
 	s.chunks.start(s.runBackfill)
 	s.chunks.start(s.watchContact)
 	s.chunks.start(s.sweep)
+	s.chunks.start(s.expireLog)
 	s.chunks.start(func() { s.compareForever(cmp.Or(cfg.CompareInterval, defaultCompareInterval)) })
 	s.chunks.start(func() { s.verify(cmp.Or(cfg.VerifyInterval, defaultVerifyInterval)) })
 	return nil

@@ -15,6 +15,7 @@ import (
 // The tombstone of a record keeps a replayed entry from restoring it. The tombstone of a chunk keeps a
 // backfill from fetching it from a member that missed the removal, so it must last much longer.
 const (
+	firstSweep              = timescale.Hour / 6 // after the start, because a member may never run for a whole interval
 	sweepInterval           = 6 * timescale.Hour
 	recordTombstoneLifetime = timescale.Hour
 	chunkTombstoneLifetime  = abandonedAfter + 24*timescale.Hour
@@ -23,7 +24,7 @@ const (
 
 // sweep periodically erases expired tombstones.
 func (s *KV) sweep() {
-	for sleep.For(s.ctx, sweepInterval) == nil {
+	for wait := firstSweep; sleep.For(s.ctx, wait) == nil; wait = sweepInterval {
 		if err := s.sweepOnce(s.ctx, recordTombstoneLifetime, chunkTombstoneLifetime); err != nil && s.ctx.Err() == nil {
 			s.log.Warn("cannot erase tombstones; will try again", "error", err)
 		}
@@ -60,6 +61,19 @@ func (s *KV) sweepOnce(ctx context.Context, records, chunks time.Duration) error
 		}
 	}
 	return nil
+}
+
+// logRetention is how long an applied entry stays in the log, at least. It stays at most twice as long.
+const logRetention = 12 * time.Hour
+
+// expireLog periodically discards old log entries. In a quiet cluster, the log would otherwise keep a copy of each
+// purged manifest or small blob for months.
+func (s *KV) expireLog() {
+	for applied := s.Member().Status().Applied; sleep.For(s.ctx, logRetention) == nil; applied = s.Member().Status().Applied {
+		if err := s.Member().DiscardEntries(s.ctx, applied); err != nil && s.ctx.Err() == nil {
+			s.log.Warn("cannot discard old entries of the Raft log; will try again", "error", err)
+		}
+	}
 }
 
 // age returns the time since a timestamp.

@@ -1,0 +1,40 @@
+package consensus
+
+import "context"
+
+// discardBatch is the number of slots that one event of the member's goroutine erases.
+const discardBatch = 256
+
+// DiscardEntries erases the applied log entries up to an index from the disk. A member that still needs them gets a
+// snapshot instead.
+func (r *Runner) DiscardEntries(ctx context.Context, upTo uint64) error {
+	for slot := uint64(0); slot < r.member.log.capacity; slot += discardBatch {
+		if err := r.Do(ctx, func(m *Member) error { return m.log.discard(upTo, slot, slot+discardBatch) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// discard drops the applied entries up to an index from the log, and erases those in a range of slots, whose end is
+// exclusive. It also erases the leftovers of truncations and snapshots.
+func (l *log) discard(upTo, firstSlot, endSlot uint64) error {
+	upTo = min(upTo, l.applied.index)
+	if upTo >= l.first {
+		// The checkpoint is written first, so that no crash leaves a log that needs an erased entry.
+		if err := l.checkpoint(); err != nil {
+			return err
+		}
+		l.first, l.terms = upTo+1, l.terms[upTo+1-l.first:]
+	}
+	for slot := firstSlot; slot < min(endSlot, l.capacity); slot++ {
+		r, err := l.records.Info(reservedKey(slot))
+		if err == nil && r.Index != 0 && r.Index <= upTo {
+			err = l.records.Erase(reservedKey(slot))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
