@@ -12,10 +12,12 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/opencontainers/go-digest"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/crypto/bcrypt"
 )
@@ -260,6 +262,18 @@ func TestQuorumLossManual(t *testing.T) {
 		require.Equal(t, want, status, path)
 		require.Contains(t, body, noQuorum, path)
 	}
+
+	// Commands that need a quorum give the advice of cluster status.
+	var commands sync.WaitGroup
+	for _, args := range [][]string{{"ls"}, {"rm", "app:latest"}, {"fsck"}, {"fsck", "--repair"}, {"scrub"}, {"token", "list"}} {
+		commands.Go(func() {
+			r := runProgram(t, []string{"REGISTRY_STORAGE_ELLIPTICS_WAITTIMEOUT=300ms"}, append(args, "--config", m.config)...)
+			assert.Equal(t, 3, r.status, args)
+			assert.Contains(t, r.errOut, "The cluster has no quorum", args)
+			assert.NotContains(t, r.errOut, "group", args)
+		})
+	}
+	commands.Wait()
 
 	rescued := filepath.Join(t.TempDir(), "rescued")
 	here := strings.NewReplacer("/var/backups/rescued", rescued, "/etc/elliptics-registry/config.yml", m.config)

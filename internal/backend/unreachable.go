@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
@@ -60,13 +62,17 @@ func (s *Storage) Unreachable() error {
 // Explain returns the error that a command should print. If err is a consequence of unreachable
 // nodes, the result names those nodes instead. Errors about an unbalanced or backfilling group are
 // kept, because they name their own remedy, and a node that is down may have left permanently.
+// On a machine that does not take part in its cluster, the result is the cluster's advice.
 func (s *Storage) Explain(err error) error {
 	var failed *quorum.Error
-	if !errors.As(err, &failed) && !errors.Is(err, quorum.ErrGroupUnavailable) && !errors.Is(err, elliptics.ErrNoRoute) && !errors.Is(err, elliptics.ErrConnectionReset) {
-		return err
-	}
-	if down := s.Unreachable(); down != nil {
+	unavailable := errors.As(err, &failed) || errors.Is(err, quorum.ErrGroupUnavailable) || errors.Is(err, elliptics.ErrNoRoute) || errors.Is(err, elliptics.ErrConnectionReset)
+	if down := s.Unreachable(); unavailable && down != nil {
 		return startNodes(down)
+	}
+	if dir := s.Parameters.Embedded; (unavailable || errors.Is(err, elliptics.ErrTimeout)) && !errors.Is(err, context.Canceled) && dir != "" && s.Node == nil && cluster.Belongs(dir) {
+		if status, failed := (cluster.Control{Dir: dir}).Status(context.Background()); failed == nil {
+			return cmp.Or(status.CheckSelf(), err)
+		}
 	}
 	return err
 }

@@ -182,7 +182,11 @@ func (r *readiness) condition(ctx context.Context) Condition {
 		if len(readOnly) > 0 {
 			lack = "take writes"
 		}
-		c.Reasons = append(c.Reasons, "too few groups "+lack+": only pulls work")
+		reason := "too few groups " + lack + ": only pulls work"
+		if r.cluster != nil { // The other members may store what this one cannot.
+			reason = "pushes through this machine can fail"
+		}
+		c.Reasons = append(c.Reasons, reason)
 	}
 	if r.cluster != nil {
 		c.Reasons = append(c.Reasons, clusterProblems(r.cluster.Watched())...)

@@ -114,6 +114,15 @@ func (s *Status) disagreesWithLeader(m *State) bool {
 	return slices.ContainsFunc(s.Machines, func(leader State) bool { return leader.Leads && m.disagreesWith(leader.Name) })
 }
 
+// CheckSelf returns an error with the next step if the member that made the status does not take part in its cluster.
+func (s *Status) CheckSelf() error {
+	self := s.find(s.Self)
+	if self == nil || self.participates() {
+		return nil
+	}
+	return fmt.Errorf("this machine does not take part in its cluster (%s). %s", self.condition(), s.Advice())
+}
+
 // IsSplit reports whether a recovered cluster and its predecessor are both running.
 func (s *Status) IsSplit() bool { return len(s.Predecessors)+len(s.Successors) > 0 }
 
