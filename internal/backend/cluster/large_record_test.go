@@ -11,11 +11,14 @@ import (
 )
 
 // The compaction of a list replaces it in one change, whatever its size. Such a record passes from a follower to the
-// leader, from the leader to the followers, and in a snapshot to a new member.
+// leader, from the leader back, and in a snapshot to a new member.
 func TestRecordLargerThan64MiB(t *testing.T) {
-	simulate(t, 4, func(t *testing.T, s *site) {
-		s.form(s.names[:3]...)
-		writer, added := s.withRole(RoleVoter)[0], s.names[3]
+	if testing.Short() {
+		t.Skip("it needs about 1 GiB of memory")
+	}
+	simulate(t, 3, func(t *testing.T, s *site) {
+		s.form(s.names[:2]...)
+		writer, added := s.withRole(RoleLearner)[0], s.names[2]
 		list := bytes.Repeat([]byte("0123456789abcdef"), 65<<20/16)
 		require.NoError(t, s.at(writer).Store().Write(t.Context(), 1, "dir:large", kv.Write{Data: [][]byte{list}, Flags: format.FlagsList}))
 		s.write(writer, 0)

@@ -31,6 +31,7 @@ import (
 
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(400)
+	debug.SetMemoryLimit(768 << 20)
 	goleak.VerifyTestMain(m)
 }
 

@@ -112,17 +112,15 @@ func readMessages(r io.Reader, receive func(*pb.Message)) error {
 	}
 }
 
-// readExactly reads size bytes, into buffer if they fit. For a large message, it allocates memory only as the data
-// arrives.
+// readExactly reads size bytes, into buffer if they fit. A length prefix alone makes it allocate at most maxBuffer.
 func readExactly(r io.Reader, size int, buffer []byte) ([]byte, error) {
-	if size <= maxBuffer {
-		b := slices.Grow(buffer[:0], size)[:size]
-		_, err := io.ReadFull(r, b)
-		return b, err
+	b := buffer[:0]
+	for _, end := range []int{min(size, maxBuffer), size} {
+		start := len(b)
+		b = slices.Grow(b, end-start)[:end]
+		if _, err := io.ReadFull(r, b[start:]); err != nil {
+			return nil, err
+		}
 	}
-	b, err := io.ReadAll(io.LimitReader(r, int64(size)))
-	if err == nil && len(b) < size {
-		err = io.ErrUnexpectedEOF
-	}
-	return b, err
+	return b, nil
 }
