@@ -88,8 +88,8 @@ func Belongs(dir string) bool {
 	return err == nil && id.Cluster != 0
 }
 
-// Alone returns an error if a data directory belongs to a cluster: changes that the others do not see
-// would make its copy another one.
+// Alone returns an error if a data directory belongs to a cluster, because a change outside the Raft log
+// would make the member diverge.
 func Alone(dir string) error {
 	id, err := loadIdentity(dir)
 	if err == nil && id.Cluster != 0 {

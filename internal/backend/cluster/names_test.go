@@ -35,7 +35,7 @@ func forward(t *testing.T, to *atomic.Value) string {
 	return l.Addr().String()
 }
 
-// A name that leads to the wrong machine can be corrected while the registries run.
+// A name that resolves to the wrong machine can be corrected while the registries run.
 func TestNameIsCorrected(t *testing.T) {
 	s := newSite(t, 2)
 	var to atomic.Value

@@ -10,51 +10,51 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// store is a member in a simulation of what is kept, fetched, and given up.
-type store struct {
-	id             uint64
-	content        map[int]bool
-	removed        map[int]bool
-	votes, away    bool
-	complete, lost bool
+// member is a member in a model of how chunks are stored, backfilled, and discarded.
+type member struct {
+	id                 uint64
+	chunks             map[int]bool
+	removed            map[int]bool
+	votes, unreachable bool
+	inSync, lost       bool
 }
 
-// world has the members of a cluster. Those that are away miss what happens.
+// world is a model of a cluster. Unreachable members miss writes and removals.
 type world struct {
-	rng      *rand.Rand
-	machines []*store
-	acked    map[int]bool
-	next     int
-	ids      uint64
-	careless bool // the planted mistake: whatever a single member has is given up
+	rng     *rand.Rand
+	members []*member
+	acked   map[int]bool
+	next    int
+	ids     uint64
+	planted bool // the planted bug: every chunk with a single copy is discarded
 }
 
-func (w *world) join(votes bool) *store {
+func (w *world) join(votes bool) *member {
 	w.ids++
-	m := &store{id: w.ids, content: map[int]bool{}, removed: map[int]bool{}, votes: votes, complete: votes}
-	w.machines = append(w.machines, m)
+	m := &member{id: w.ids, chunks: map[int]bool{}, removed: map[int]bool{}, votes: votes, inSync: votes}
+	w.members = append(w.members, m)
 	return m
 }
 
-func (w *world) voters() (all, here int) {
-	for _, m := range w.machines {
+func (w *world) voters() (all, reachable int) {
+	for _, m := range w.members {
 		if m.votes {
 			all++
-			if !m.away && !m.lost {
-				here++
+			if !m.unreachable && !m.lost {
+				reachable++
 			}
 		}
 	}
-	return all, here
+	return all, reachable
 }
 
-func (w *world) fill(m *store) {
+func (w *world) backfill(m *member) {
 	all, _ := w.voters()
 	enough := all/2 + all%2
 	var lists []*chunkList
-	for _, o := range w.machines {
-		if !o.away && !o.lost {
-			lists = append(lists, &chunkList{member: o.id, voter: o.votes, inSync: o.complete})
+	for _, o := range w.members {
+		if !o.unreachable && !o.lost {
+			lists = append(lists, &chunkList{member: o.id, voter: o.votes, inSync: o.inSync})
 			if o.votes {
 				enough--
 			}
@@ -64,98 +64,98 @@ func (w *world) fill(m *store) {
 		return
 	}
 	for c := range w.next {
-		var members []uint64
-		for _, o := range w.machines {
-			if !o.away && !o.lost && o.content[c] {
-				members = append(members, o.id)
+		var holders []uint64
+		for _, o := range w.members {
+			if !o.unreachable && !o.lost && o.chunks[c] {
+				holders = append(holders, o.id)
 			}
 		}
-		abandoned := isAbandoned(members, lists, m.id, all)
-		if w.careless {
-			abandoned = len(members) == 1
+		abandoned := isAbandoned(holders, lists, m.id, all)
+		if w.planted {
+			abandoned = len(holders) == 1
 		}
 		switch {
 		case abandoned:
-			delete(m.content, c)
-		case len(members) > 0 && !m.removed[c]:
-			m.content[c] = true
+			delete(m.chunks, c)
+		case len(holders) > 0 && !m.removed[c]:
+			m.chunks[c] = true
 		}
 	}
-	m.complete = true
+	m.inSync = true
 }
 
 func (w *world) step() {
-	all, here := w.voters()
-	m := w.machines[w.rng.IntN(len(w.machines))]
+	all, reachable := w.voters()
+	m := w.members[w.rng.IntN(len(w.members))]
 	switch w.rng.IntN(10) {
-	case 0, 1, 2: // a client writes a chunk, on a majority and perhaps more
-		if here <= all/2 {
+	case 0, 1, 2: // a client writes a chunk to at least a majority
+		if reachable <= all/2 {
 			return
 		}
 		need := all/2 + 1
-		for _, i := range w.rng.Perm(len(w.machines)) {
-			o := w.machines[i]
+		for _, i := range w.rng.Perm(len(w.members)) {
+			o := w.members[i]
 			switch {
-			case !o.away && !o.lost && (need > 0 && o.votes || w.rng.IntN(2) == 0):
-				o.content[w.next] = true
+			case !o.unreachable && !o.lost && (need > 0 && o.votes || w.rng.IntN(2) == 0):
+				o.chunks[w.next] = true
 				if o.votes {
 					need--
 				}
 			default:
-				o.complete = false // the writer knows, and tells it
+				o.inSync = false // the writer notifies the member
 			}
 		}
 		w.acked[w.next] = need <= 0
 		w.next++
 	case 3: // a chunk is removed
-		if w.next > 0 && here > all/2 {
+		if w.next > 0 && reachable > all/2 {
 			c := w.rng.IntN(w.next)
 			delete(w.acked, c)
-			for _, o := range w.machines {
-				if !o.away {
-					delete(o.content, c)
+			for _, o := range w.members {
+				if !o.unreachable {
+					delete(o.chunks, c)
 					o.removed[c] = true
 				}
 			}
 		}
 	case 4:
-		m.away = !m.away && !m.lost
+		m.unreachable = !m.unreachable && !m.lost
 	case 5, 6, 7:
-		if !m.away && !m.lost {
-			w.fill(m)
+		if !m.unreachable && !m.lost {
+			w.backfill(m)
 		}
-	case 8: // a disk is lost while everything is well, and the member joins as a new one
-		if all >= 3 && m.votes && !slices.ContainsFunc(w.machines, func(o *store) bool { return !o.votes || o.away || o.lost || !o.complete }) {
+	case 8: // a healthy cluster loses a disk, and the machine joins as a new member
+		if all >= 3 && m.votes && !slices.ContainsFunc(w.members, func(o *member) bool { return !o.votes || o.unreachable || o.lost || !o.inSync }) {
 			m.lost = true
 			w.join(false)
-			for _, o := range w.machines {
-				o.complete = false // nobody knows whom the lost one wanted to tell
+			for _, o := range w.members {
+				o.inSync = false // every member compares its chunks when another one becomes unreachable
 			}
 		}
-	case 9: // a new member gets the vote of the lost one, or grows the cluster
-		if !m.votes && m.complete && !m.away {
+	case 9: // a new member replaces the lost voter, or the cluster grows
+		if !m.votes && m.inSync && !m.unreachable {
 			m.votes = true
-			w.machines = slices.DeleteFunc(w.machines, func(o *store) bool { return o.lost })
-		} else if len(w.machines) < 3 {
+			w.members = slices.DeleteFunc(w.members, func(o *member) bool { return o.lost })
+		} else if len(w.members) < 3 {
 			w.join(false)
 		}
 	}
 }
 
-// missing returns an acknowledged chunk that nobody has any more; -1: none.
+// missing returns an acknowledged chunk that no member has, or -1 if there is none.
 func (w *world) missing() int {
 	for _, c := range slices.Sorted(maps.Keys(w.acked)) {
-		if w.acked[c] && !slices.ContainsFunc(w.machines, func(m *store) bool { return !m.lost && m.content[c] }) {
+		if w.acked[c] && !slices.ContainsFunc(w.members, func(m *member) bool { return !m.lost && m.chunks[c] }) {
 			return c
 		}
 	}
 	return -1
 }
 
-// Whatever members miss, lose, and give up: what was acknowledged stays.
+// An acknowledged chunk survives missed writes, lost disks, and the discarding of abandoned chunks.
 func TestNothingAcknowledgedIsAbandoned(t *testing.T) {
-	run := func(seed uint64, careless bool) error {
-		w := &world{rng: rand.New(rand.NewPCG(seed, 1)), acked: map[int]bool{}, careless: careless}
+	run := func(seed uint64, planted bool) error {
+		w := &world{rng: rand.New(rand.NewPCG(seed, 1)), acked: map[int]bool{}, planted: planted}
 		w.join(true)
 		for step := range 150 {
 			if w.step(); w.missing() >= 0 {
@@ -169,5 +169,5 @@ func TestNothingAcknowledgedIsAbandoned(t *testing.T) {
 		require.NoError(t, run(seed, false))
 		found = found || run(seed, true) != nil
 	}
-	require.True(t, found, "the planted mistake is found")
+	require.True(t, found, "the planted bug is found")
 }

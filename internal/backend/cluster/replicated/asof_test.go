@@ -34,8 +34,8 @@ func readNumber(ctx context.Context, s kv.Store, key string) (int, error) {
 	return strconv.Atoi(string(v.Data))
 }
 
-// Operations on different members each announce something, and then read what the others have announced.
-// Of any two, at least one sees the other; and each sees all that had ended before it began.
+// Operations on different members each write their own record, and then read the records of all members. Of any
+// two concurrent operations, at least one sees the other's write. Each also sees all writes that ended before it began.
 func TestAnnounceThenRead(t *testing.T) {
 	t.Parallel()
 	ms := newMachines(t, 3)
@@ -67,7 +67,7 @@ func TestAnnounceThenRead(t *testing.T) {
 	}
 }
 
-// A member without a majority answers no operation from what an earlier one has confirmed.
+// Without a quorum, a new operation cannot reuse the read barrier of an earlier one.
 func TestNoReadsWithoutAMajority(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ms := newMachines(t, 3)
@@ -82,7 +82,7 @@ func TestNoReadsWithoutAMajority(t *testing.T) {
 	})
 }
 
-// The records and the lists of a step are one entry of the log.
+// The records and the list entries of one WriteAll share a log entry.
 func TestStepIsOneEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ms := newMachines(t, 3)

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Readers get the data whenever the borrowing ends and the writer reuses its memory, or a part of it if they are closed.
+// Readers get all data, no matter when the writer takes its memory back. A reader that is closed early gets a prefix.
 func TestBorrowedBuffer(t *testing.T) {
 	for seed := range uint64(500) {
 		rng := rand.New(rand.NewPCG(seed, 1))

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A slow member does not keep the writer's memory, and gets the content nevertheless.
+// A slow member does not hold on to the writer's memory, and still gets the chunk.
 func TestSlowMachineKeepsNoMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ms := newMachines(t, 3)
@@ -45,9 +45,9 @@ func TestSlowMachineKeepsNoMemory(t *testing.T) {
 	})
 }
 
-// A member whose write of a chunk has failed fetches it, also if it is the writer's own, and if the others
-// get the chunk only after it has compared its content with theirs.
-func TestFailedWriteIsMadeUpFor(t *testing.T) {
+// A member that fails to store a chunk fetches it later, even if that member is the writer, and even if the other
+// members store the chunk only after its first comparison.
+func TestFailedChunkWriteIsBackfilled(t *testing.T) {
 	for name, failing := range map[string]uint64{"own": 1, "other": 3} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

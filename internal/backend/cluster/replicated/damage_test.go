@@ -21,7 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// stored is a value on all members.
+// stored is a value that all members have.
 type stored struct {
 	key  string
 	data []byte
@@ -41,7 +41,7 @@ func (ms *machines) storeEverywhere(seed byte, isChunk bool) stored {
 	return v
 }
 
-// read reads a part, as a pull does, and returns kv.ErrCorrupt if it is wrong.
+// read reads a part, as a pull does, and returns kv.ErrCorrupt if the data is wrong.
 func (v stored) read(ctx context.Context, s kv.Store) error {
 	got, err := s.Read(ctx, 1, v.key, 100, 5000)
 	if err != nil {
@@ -76,13 +76,13 @@ func (ms *machines) damage(id uint64, v stored) {
 	require.Positive(ms.t, found)
 }
 
-// readers returns how the registry of a member reads, and how a tool does.
+// readers returns the two ways to read from a member: as its registry, and as a tool.
 func (ms *machines) readers(id uint64) []kv.Store {
 	return []kv.Store{ms.all[id].store, ms.all[id].outside}
 }
 
-// What is damaged on one member is read from another one, and repaired. It counts as lost only if it is
-// on all of them: then a registry hides the blob from the whole cluster.
+// A damaged value is read from another member, and repaired. It counts as lost only if all copies are damaged,
+// because a registry then hides the blob from the whole cluster.
 func TestDamage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ms := newMachines(t, 3)
@@ -119,7 +119,7 @@ func TestDamage(t *testing.T) {
 			ms.damage(2, v)
 			err := v.read(ctx, ms.readers(1)[i%2])
 			require.Error(t, err, v.key)
-			require.False(t, kv.IsLost(err), "%s may be on the machine that is away: %v", v.key, err)
+			require.False(t, kv.IsLost(err), "%s may be on the machine that is stopped: %v", v.key, err)
 		}
 		for _, reader := range ms.readers(1) {
 			for _, key := range []string{"file:none", format.ChunkKey(format.ContentID{99}, 0)} {
@@ -158,7 +158,7 @@ func TestVerify(t *testing.T) {
 	})
 }
 
-// A member that hangs does not keep another from getting a good copy from the third.
+// A hung member does not block a repair from the remaining member.
 func TestRepairPastAHungMachine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ms := newMachines(t, 3)
@@ -174,7 +174,7 @@ func TestRepairPastAHungMachine(t *testing.T) {
 	})
 }
 
-// A member without room for a chunk serves it from the others, and tells no tool that it is lost.
+// A member without room for a chunk serves it from the other members, and does not report it to tools as lost.
 func TestReadWithoutSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disks := fullDisks(t)
@@ -201,17 +201,17 @@ func TestDamagedOldEntry(t *testing.T) {
 	})
 }
 
-// Damage in a record, and in the log, does not keep a member from copying everything to one that is far behind.
-func TestCopyOfDamagedRecords(t *testing.T) {
+// A leader with a damaged record and a damaged log entry can still send a snapshot.
+func TestSnapshotOfDamagedRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const places = 64
-		ms := newMachinesWith(t, 3, replicated.Config{LogCapacity: places})
+		const capacity = 64
+		ms := newMachinesWith(t, 3, replicated.Config{LogCapacity: capacity})
 		dir := ms.stop(3)
-		for i := range 2 * places {
+		for i := range 2 * capacity {
 			require.NoError(t, writeNumber(t.Context(), ms.store(1), "file:earlier", i))
 		}
 		v := ms.storeEverywhere(1, false)
-		for i := range places / 2 {
+		for i := range capacity / 2 {
 			require.NoError(t, writeNumber(t.Context(), ms.store(1), "file:later", i))
 		}
 		ms.damage(ms.store(1).Member().Status().Leader, v)

@@ -32,7 +32,7 @@ func digestOfHistory(random *rand.Rand, history []DigestEntry, applied, erasedBe
 }
 
 // Members at different points of one history never differ. A member with one wrong record is outvoted,
-// and nobody else.
+// and no other member is.
 func TestJudge(t *testing.T) {
 	found := 0
 	for seed := range uint64(2000) {

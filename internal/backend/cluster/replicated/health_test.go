@@ -10,7 +10,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// A member whose syncs hang reports it, and lets no more work pile up. It recovers with its disk.
+// A member whose syncs hang reports the failure and refuses further work, until its disk answers again.
 func TestHungDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disks := fullDisks(t)

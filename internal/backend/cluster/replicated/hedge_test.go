@@ -13,8 +13,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
-// Whatever the delays are, each member is asked once, in order, and none holds up the next for
-// longer than the patience. The bubble fails the test if a call outlives the loop.
+// With any delays, each member is asked once, in order, and none delays the next request for
+// longer than hedgeAfter. The bubble fails the test if a call outlives the loop.
 func TestHedged(t *testing.T) {
 	for seed := range uint64(300) {
 		synctest.Test(t, func(t *testing.T) {

@@ -9,14 +9,14 @@ import (
 )
 
 // Many pulls of one bad sector do not make a disk look like a failing one.
-func TestReadErrorsCountPlaces(t *testing.T) {
+func TestReadErrorsCountEachRecordOnce(t *testing.T) {
 	var e readErrors
 	for range 2 * FailingDisk {
 		e.add(wire.ID{1})
 	}
 	require.EqualValues(t, 1, e.count)
 	e.replaced(wire.ID{1})
-	e.add(wire.ID{1}) // its new place is bad, too
+	e.add(wire.ID{1}) // the replacement is on a bad sector too
 	require.EqualValues(t, 2, e.count)
 	for i := range 2 * FailingDisk {
 		e.add(wire.ID{2, byte(i)})

@@ -49,7 +49,7 @@ func TestDamagedLogWithPeers(t *testing.T) {
 	})
 }
 
-// A conditional write needs the data of its record. Without a good copy, the member must go on anyway.
+// A conditional write needs the data of its record. Without a good copy, the member must continue anyway.
 func TestConditionalWriteOfLostRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ms := newMachinesWith(t, 1, replicated.Config{OnlyMember: onlyMember})

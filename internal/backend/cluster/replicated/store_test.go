@@ -35,11 +35,11 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// members are those of a cluster, in one process.
+// machines are the members of a cluster in one process. They call each other directly.
 type machines struct {
 	t      *testing.T
 	voters []uint64
-	config replicated.Config // what all members share
+	config replicated.Config // shared by all members
 	mu     sync.Mutex
 	all    map[uint64]*machine
 
@@ -53,7 +53,7 @@ type machine struct {
 	dir     string
 	node    *node.Node
 	store   *replicated.KV
-	outside *groups.KV // as tools connect to it
+	outside *groups.KV // connects to the node, as tools do
 	client  *elliptics.Client
 }
 
@@ -207,7 +207,7 @@ func (ms *machines) Missed(_ context.Context, to uint64) error {
 	return wire.ErrNoRoute
 }
 
-// Users of all members, and tools that connect to their nodes, see one order of all changes.
+// Clients of all members, and tools that connect to their nodes, see one order of all changes.
 func TestOneOrderOnAllMachines(t *testing.T) {
 	t.Parallel()
 	ms := newMachines(t, 3)
@@ -218,9 +218,9 @@ func TestOneOrderOnAllMachines(t *testing.T) {
 	kvtest.CheckLinearizable(t, 40, func(int) bool { return false }, stores...)
 }
 
-// A client's note of the nodes that it knows is about one member. On another one, it would name a node that
-// is unreachable there, and nothing would be removed any more.
-func TestNotesOfNodesStay(t *testing.T) {
+// A topology log describes the node of one member, so it is not replicated. On another member it would name an
+// unreachable node, which would block garbage collection.
+func TestTopologyLogIsNotReplicated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ms := newMachines(t, 3)
 		id := wire.ID{1}
@@ -244,7 +244,7 @@ func requireChunk(t *testing.T, s kv.Store, i int) {
 	v.Release()
 }
 
-// A member that was away has everything afterwards, and nothing that was removed meanwhile.
+// A member that was stopped backfills the chunks that it missed, and drops those that were removed meanwhile.
 func TestMachineReturns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ms := newMachines(t, 3)
@@ -267,7 +267,7 @@ func TestMachineReturns(t *testing.T) {
 			require.NoError(t, ms.store(1).Remove(ctx, 1, key))
 		}
 		back := ms.start(3, dir)
-		requireChunk(t, back.store, chunks) // at once
+		requireChunk(t, back.store, chunks) // before the backfill
 		require.Eventually(t, back.store.InSync, time.Minute, 10*time.Millisecond)
 		ms.stop(1)
 		ms.stop(2)
@@ -287,7 +287,7 @@ func TestMachineReturns(t *testing.T) {
 	})
 }
 
-// current is the store of a member that may be away, or come back as another one.
+// current is the store of a member that may be stopped or restarted.
 type current struct {
 	ms *machines
 	id uint64
@@ -317,7 +317,7 @@ func (c current) Remove(ctx context.Context, group uint32, key string) error {
 	return kvtest.ErrUnavailable
 }
 
-// One member after the other stops and starts, also the leader.
+// The history stays linearizable while the members, including the leader, restart in turn.
 func TestOneOrderWhileMachinesRestart(t *testing.T) {
 	t.Parallel()
 	ms := newMachines(t, 3)
@@ -344,8 +344,8 @@ func TestOneOrderWhileMachinesRestart(t *testing.T) {
 type fullDisk struct {
 	nodelink.Records
 	full      atomic.Bool
-	noContent atomic.Int32                  // so many more writes of content fail
-	delay     atomic.Int64                  // of the others, in nanoseconds
+	noContent atomic.Int32                  // number of chunk writes that will fail
+	delay     atomic.Int64                  // of the remaining chunk writes, in nanoseconds
 	hang      atomic.Pointer[chan struct{}] // syncs of records wait until it is closed
 }
 
@@ -386,7 +386,7 @@ func fullDisks(t *testing.T) map[*node.Node]*fullDisk {
 	return disks
 }
 
-// A member that cannot store what the others have decided stops, and goes on later with everything.
+// A member that cannot store a committed entry stops, and catches up when it has space again.
 func TestMachineWithoutSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disks := fullDisks(t)
@@ -435,7 +435,7 @@ func (d *damaged) Put(ctx context.Context, id wire.ID, c engine.Change, more boo
 	return d.Records.Put(ctx, id, c, more)
 }
 
-// A member decides a condition on a damaged record like the others, with the copy of one of them.
+// A member repairs a damaged record before it evaluates a condition on it, so all members get the same outcome.
 func TestConditionOnADamagedRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disks := map[*node.Node]*damaged{}
@@ -464,8 +464,8 @@ func TestConditionOnADamagedRecord(t *testing.T) {
 	})
 }
 
-// A member that was away for very long gets a copy of all records, and gives up content that was removed
-// meanwhile. It does not return elsewhere, either.
+// A member that was stopped for very long gets a snapshot, and discards the chunks that were removed meanwhile.
+// No other member backfills them from it.
 func TestRemovedContentDoesNotReturn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ms := newMachinesWith(t, 3, replicated.Config{LogCapacity: 64})
