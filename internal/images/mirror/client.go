@@ -3,6 +3,7 @@ package mirror
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
 	"errors"
@@ -14,6 +15,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -64,6 +66,7 @@ type ClientOptions struct {
 type Client struct {
 	up       *upstream
 	attempts int
+	harbor   atomic.Pointer[bool] // see isHarbor
 }
 
 // NewClient returns a Client. It does no I/O.
@@ -92,9 +95,8 @@ func (c *Client) Repositories(ctx context.Context) ([]string, error) {
 		return names, err
 	})
 	var refused *Error
-	if errors.Is(err, errNotFound) || errors.As(err, &refused) && refused.Status != 0 && !refused.isLimit() &&
-		(refused.Status < http.StatusInternalServerError || refused.Status == http.StatusNotImplemented) {
-		return nil, fmt.Errorf("%w: %w", ErrNoCatalog, err)
+	if errors.Is(err, errNotFound) || errors.As(err, &refused) && (refused.isFinal() || refused.Status == http.StatusNotImplemented) {
+		return nil, fmt.Errorf("%w: %w", ErrNoCatalog, c.unexplained(err))
 	}
 	return names, err
 }
@@ -106,10 +108,10 @@ func (c *Client) Tags(ctx context.Context, repository string) ([]string, error) 
 		return nil, err
 	}
 	tags, err := c.list(ctx, repository, "tags/list", parseTagList)
-	if errors.Is(err, errNotFound) {
+	if errors.Is(err, errNotFound) && !errors.Is(err, errProxyNotFound) {
 		return nil, fmt.Errorf("%w in %s", images.ErrNameUnknown, c.up.url.Host)
 	}
-	return tags, err
+	return tags, c.unexplained(err)
 }
 
 func (c *Client) list(ctx context.Context, repository, path string, parse func([]byte) ([]string, error)) (all []string, err error) {
@@ -305,7 +307,11 @@ func (c *Client) call(ctx context.Context, timeout time.Duration, request func(c
 		switch {
 		case err != nil && ctx.Err() != nil:
 			return context.Cause(ctx)
-		case !errors.As(err, &failed) || failed.sent != "" || !failed.isTransient() && failed.Status != http.StatusTooManyRequests:
+		case !errors.As(err, &failed) || failed.isFinal():
+			return err
+		}
+		var untrusted *tls.CertificateVerificationError
+		if errors.As(err, &untrusted) {
 			return err
 		}
 		requested, _ := parseRetryAfter(failed.RetryAfter)

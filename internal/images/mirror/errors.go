@@ -120,6 +120,11 @@ func (e *Error) isTransient() bool {
 	return e.Status == 0 || e.Status >= http.StatusInternalServerError
 }
 
+// isFinal reports whether the same request would fail again, even after a pause.
+func (e *Error) isFinal() bool {
+	return e.sent != "" || !e.isTransient() && e.Status != http.StatusTooManyRequests
+}
+
 func (e *Error) denied() bool {
 	return e.Status == http.StatusUnauthorized || e.Status == http.StatusForbidden
 }

@@ -10,9 +10,9 @@ import (
 	"oras.land/oras-go/v2/registry/remote/auth"
 )
 
-// identityToken is the user name with which credential helpers and docker login
+// IdentityToken is the user name with which credential helpers and docker login
 // mark an identity token.
-const identityToken = "<token>"
+const IdentityToken = "<token>"
 
 // authorized returns an authenticating client. It discards cached tokens when the
 // credentials change. refused is passed to Options.Credentials.
@@ -24,7 +24,7 @@ func (u *upstream) authorized(ctx context.Context, refused bool) (*auth.Client, 
 			return nil, u.failed(err)
 		}
 		login = auth.Credential{Username: user, Password: password}
-		if user == identityToken {
+		if user == IdentityToken {
 			login = auth.Credential{RefreshToken: password}
 		}
 	}

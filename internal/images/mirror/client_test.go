@@ -1,0 +1,69 @@
+package mirror_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
+)
+
+// Callers delete tags and skip children that are missing, so no other failure may look alike.
+func TestClientReportsAbsenceOnlyWithProof(t *testing.T) {
+	t.Parallel()
+	o := newOrigin(t)
+	d, layer := o.image(t, "app:1.0", []byte("a layer"))
+	var loginErr error
+	client, err := mirror.NewClient(mirror.ClientOptions{
+		URL: o.url, Credentials: func(context.Context, bool) (string, string, error) { return "", "", loginErr },
+	})
+	require.NoError(t, err)
+	t.Cleanup(client.Close)
+	check := func(absent bool) {
+		t.Helper()
+		_, err := client.Resolve(t.Context(), "app", "1.0")
+		require.Error(t, err)
+		require.Equal(t, absent, errors.Is(err, images.ErrManifestUnknown), err)
+		_, _, err = client.Manifest(t.Context(), "app", d)
+		require.Error(t, err)
+		require.Equal(t, absent, errors.Is(err, fs.ErrNotExist), err)
+	}
+	for body, absent := range map[string]bool{
+		`{"errors":[{"code":"MANIFEST_UNKNOWN"}]}`: true,
+		`{"errors":[{"code":"NAME_UNKNOWN"}]}`:     false,
+		"404 page not found":                       false,
+	} {
+		o.setFault(func(w http.ResponseWriter, _ *http.Request) bool {
+			http.Error(w, body, http.StatusNotFound)
+			return true
+		})
+		check(absent)
+	}
+	loginErr = fmt.Errorf("the password file: %w", fs.ErrNotExist)
+	check(false)
+	_, err = client.Blob(t.Context(), "app", images.Reference{Digest: layer.Digest}, 0)
+	require.ErrorContains(t, err, "the password file")
+	require.NotErrorIs(t, err, fs.ErrNotExist)
+}
+
+func TestSortByPushOrdersVersions(t *testing.T) {
+	var want []mirror.Tag
+	for _, name := range []string{"1", "1-rc", "01.2", "1.2", "1.7.0", "1.10", "1.10.0", "9", "99999999999999999999", "latest", "v2", "v10"} {
+		want = append(want, mirror.Tag{Name: name})
+	}
+	random := rand.New(rand.NewPCG(1, 2))
+	for range 100 {
+		tags := slices.Clone(want)
+		random.Shuffle(len(tags), func(i, j int) { tags[i], tags[j] = tags[j], tags[i] })
+		mirror.SortByPush(tags)
+		require.Equal(t, want, tags)
+	}
+}
