@@ -3,44 +3,125 @@
 package e2e
 
 import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
+	"time"
 
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 )
 
-// With the files from the manual, regsync copies everything from a running
-// registry, and picks up new images on its next run.
-func TestMoveFromRunningRegistry(t *testing.T) {
+var zotProgram = flag.String("zot", "", "zot `program` that TestImportFromRunningRegistry also imports from")
+
+// Images, signatures, SBOMs, and charts keep their digests, and cosign verifies the copies.
+// Distribution has no referrers API, so its clients use fallback tags.
+func TestImportFromRunningRegistry(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile("../docs/migration.md")
-	require.NoError(t, err)
-	_, config, ok := strings.Cut(string(text), "```yaml\nversion: 1\n")
-	require.True(t, ok)
-	config, _, _ = strings.Cut(config, "```")
-	_, single, ok := strings.Cut(string(text), "  - {source: docker.io/team/app,")
-	require.True(t, ok)
-	single, _, _ = strings.Cut(single, "\n")
+	t.Run("distribution", func(t *testing.T) {
+		t.Parallel()
+		const config = "version: 0.1\nhttp: {addr: '127.0.0.1:%s'}\nstorage: {filesystem: {rootdirectory: %q}}\n"
+		checkImport(t, serveOther(t, program(t, "distribution"), "config.yml", config))
+	})
+	t.Run("zot", func(t *testing.T) {
+		if *zotProgram == "" {
+			t.Skip("needs -zot, because zot cannot be built with this version of Go")
+		}
+		t.Parallel()
+		const config = `{"http":{"address":"127.0.0.1","port":%q},"storage":{"rootDirectory":%q}}`
+		checkImport(t, serveOther(t, *zotProgram, "config.json", config))
+	})
+}
 
-	old, other, p := serve(t, "--data", t.TempDir()), serve(t, "--data", t.TempDir()), serve(t, "--data", t.TempDir())
-	image := imageTar(t)
-	must(t, nil, "crane", "push", image, old.addr+"/shop/web:1")
-	must(t, nil, "crane", "push", image, other.addr+"/team/app:1")
-	note := filepath.Join(t.TempDir(), "note")
-	require.NoError(t, os.WriteFile(note, []byte("reviewed"), 0o600))
-	must(t, nil, "oras", "attach", "--plain-http", "--disable-path-validation", "--artifact-type", "example/review", old.addr+"/shop/web:1", note+":text/plain")
+// serveOther starts another registry and returns its address. config is a format for the
+// port and the data directory.
+func serveOther(t *testing.T, path, name, config string) string {
+	port, file := freePort(t), filepath.Join(t.TempDir(), name)
+	require.NoError(t, os.WriteFile(file, fmt.Appendf(nil, config, port, t.TempDir()), 0o600))
+	cmd := exec.Command(path, "serve", file)
+	cmd.Env = append(os.Environ(), "OTEL_TRACES_EXPORTER=none")
+	p := begin(t, regexp.MustCompile(`()`), cmd)
+	p.addr = "127.0.0.1:" + port
+	require.Eventually(t, func() bool {
+		response, err := http.Get(p.url("/v2/"))
+		return err == nil && response.Body.Close() == nil
+	}, time.Minute, 50*time.Millisecond)
+	return p.addr
+}
 
-	file := filepath.Join(t.TempDir(), "move.yml")
-	here := strings.NewReplacer("{registry: old.example.com}", "{registry: '"+old.addr+"', tls: disabled}\n  - {registry: '"+other.addr+"', tls: disabled}",
-		"old.example.com", "'"+old.addr+"'", "docker.io/team", other.addr+"/team", "localhost:5000/", p.addr+"/", "localhost:5000", "'"+p.addr+"'")
-	require.NoError(t, os.WriteFile(file, []byte(here.Replace("version: 1\n"+config+"  - {source: docker.io/team/app,"+single+"\n")), 0o600))
-	move := func() { must(t, []string{"HOME=" + t.TempDir()}, "regsync", "-c", file, "once") }
-	move()
-	require.Contains(t, must(t, nil, "oras", "discover", "--plain-http", p.addr+"/shop/web:1"), "example/review")
-	require.Equal(t, must(t, nil, "crane", "digest", other.addr+"/team/app:1"), must(t, nil, "crane", "digest", p.addr+"/team/app:1"))
-	must(t, nil, "crane", "tag", old.addr+"/shop/web:1", "2")
-	move()
-	require.Equal(t, "1\n2\n", must(t, nil, "crane", "ls", p.addr+"/shop/web"))
+func checkImport(t *testing.T, source string) {
+	dir := t.TempDir()
+	file := func(name, content string) string {
+		require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600))
+		return filepath.Join(dir, name)
+	}
+	push := func(reference, config, layer string, flags ...string) {
+		must(t, nil, "oras", append([]string{"push", "--plain-http", "--disable-path-validation", "--config", config, source + "/" + reference, layer}, flags...)...)
+	}
+	digestOf := func(reference string) string { return strings.TrimSpace(must(t, nil, "crane", "digest", reference)) }
+	key, sbom := filepath.Join(dir, "release"), file("sbom.json", `{"spdxVersion":"SPDX-2.3","packages":[]}`)
+	require.NoError(t, runCosign(t, "generate-key-pair", "--output-key-prefix", key))
+	root := signaturetest.Cases()[0].Sign(t, v1.Descriptor{}).TrustedRoot // cosign would download one otherwise.
+
+	formats := map[string]string{"shop/bundle": "--new-bundle-format=true", "shop/legacy": "--new-bundle-format=false"}
+	for name, format := range formats {
+		for _, arch := range []string{"amd64", "arm64"} {
+			config := file("config", `{"os":"linux","architecture":"`+arch+`","rootfs":{"type":"layers","diff_ids":[]}}`)
+			push(name+":"+arch, config+":"+v1.MediaTypeImageConfig, file("layer", strings.Repeat(arch, 2<<20))+":"+v1.MediaTypeImageLayer)
+		}
+		image := source + "/" + name
+		must(t, nil, "oras", "manifest", "index", "create", "--plain-http", image+":1.0", "amd64", "arm64")
+		sign := []string{"sign", "--key", key + ".key", "--yes", "--allow-http-registry", "--use-signing-config=false", "--tlog-upload=false", format}
+		if name == "shop/bundle" {
+			sign = append(sign, "--trusted-root", root)
+		}
+		require.NoError(t, runCosign(t, append(sign, image+"@"+digestOf(image+":1.0"))...))
+		must(t, nil, "oras", "attach", "--plain-http", "--disable-path-validation", "--artifact-type", "application/spdx+json", image+":arm64", sbom)
+	}
+	file("Chart.yaml", "apiVersion: v2\nname: shop\nversion: 1.0.0\n")
+	chart := filepath.Join(dir, "shop-1.0.0.tgz")
+	must(t, nil, "tar", "-C", dir, "--transform", "s,^,shop/,", "-czf", chart, "Chart.yaml")
+	push("charts/shop:1.0.0", file("config", `{"apiVersion":"v2","name":"shop","version":"1.0.0"}`)+":application/vnd.cncf.helm.config.v1+json",
+		chart+":application/vnd.cncf.helm.chart.content.v1.tar+gzip")
+
+	data := t.TempDir()
+	p := serve(t, "--data", data)
+	t.Log(must(t, []string{"DOCKER_CONFIG=" + t.TempDir()}, "elliptics-registry", "import", "--data", data, "http://"+source))
+
+	require.Equal(t, "charts/shop\nshop/bundle\nshop/legacy\n", must(t, nil, "crane", "catalog", p.addr))
+	for _, name := range []string{"/charts/shop", "/shop/bundle", "/shop/legacy"} {
+		tags := strings.Fields(must(t, nil, "crane", "ls", source+name))
+		require.ElementsMatch(t, tags, strings.Fields(must(t, nil, "crane", "ls", p.addr+name)))
+		for _, tag := range tags {
+			reference := name + ":" + tag
+			require.Equal(t, digestOf(source+reference), digestOf(p.addr+reference), reference)
+			require.ElementsMatch(t, referrerDigests(t, source+reference), referrerDigests(t, p.addr+reference), reference)
+			// oras reads every manifest, blob, and referrer, and verifies their digests.
+			must(t, nil, "oras", "cp", "-r", "--from-plain-http", "--to-oci-layout", p.addr+reference, t.TempDir()+":copy")
+		}
+	}
+	for name, format := range formats {
+		require.Len(t, referrerDigests(t, p.addr+"/"+name+":arm64"), 1, "the SBOM")
+		verify := []string{"verify", "--key", key + ".pub", "--allow-http-registry", "--trusted-root", root, "--insecure-ignore-tlog", format}
+		require.NoError(t, runCosign(t, append(verify, p.addr+"/"+name+":1.0")...))
+		require.Error(t, runCosign(t, append(verify, p.addr+"/"+name+":amd64")...), "it is not signed")
+	}
+}
+
+func referrerDigests(t *testing.T, reference string) (digests []string) {
+	var found struct{ Referrers []struct{ Digest string } }
+	require.NoError(t, json.Unmarshal([]byte(must(t, nil, "oras", "discover", "--plain-http", "--format", "json", reference)), &found))
+	for _, r := range found.Referrers {
+		digests = append(digests, r.Digest)
+	}
+	return digests
 }

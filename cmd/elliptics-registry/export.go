@@ -30,6 +30,9 @@ For backups, use --snapshot. Each run then creates a new directory in DESTINATIO
 which unchanged blobs are hard links to the previous snapshot. Only new blobs take
 space, and any snapshot can be deleted with rm -r.
 
+For air gaps, --since leaves out the blobs that an earlier export contains. Import the
+exports in the order in which they were made.
+
 The registry need not be running, and its data is not changed. If other replicas are
 lost, --group exports from a single one. On a cluster machine that is stopped or has no
 quorum, the command exports that machine's data, which may be out of date.
@@ -39,6 +42,7 @@ Anything that cannot be read is listed, and makes the exit status 1.` + cli.Exit
 const exportExamples = `  elliptics-registry export images
   elliptics-registry export team.tar team
   elliptics-registry export /backup --snapshot --keep 14 --verify
+  elliptics-registry export week2.tar --since week1.tar
   elliptics-registry export rescued --data /var/lib/elliptics --group 2`
 
 // exportFlags are the flags of export.
@@ -47,6 +51,7 @@ type exportFlags struct {
 	report     cli.ReportFlags
 	rate       cli.ByteRate
 	options    backup.ExportOptions
+	since      string
 	groups     []uint
 	acceptLoss bool
 }
@@ -67,6 +72,7 @@ func exportCommand() *cobra.Command {
 	fs := cmd.Flags()
 	fs.BoolVar(&f.options.Snapshots, "snapshot", false, "create a new directory in DESTINATION, with hard links to the previous snapshot")
 	fs.IntVar(&f.options.Keep, "keep", 0, "with --snapshot, keep only this `number` of snapshots (default: all)")
+	fs.StringVar(&f.since, "since", "", "leave out the blobs of this earlier `export`, and those that it left out")
 	fs.BoolVar(&f.options.Verify, "verify", false, "read back and verify everything that was written")
 	fs.BoolVarP(&f.options.DryRun, "dry-run", "d", false, "only count what would be exported")
 	fs.UintSliceVar(&f.groups, "group", nil, "read only these `groups` (replicas); they may lack the latest changes")
@@ -86,6 +92,8 @@ func (f *exportFlags) run(cmd *cobra.Command, destination string, repositories [
 		return cli.Usagef("--keep: bad value %d; expected a positive number", f.options.Keep)
 	case f.options.Keep > 0 && !f.options.Snapshots:
 		return cli.Usagef("--keep is for snapshots; add --snapshot")
+	case f.since != "" && f.options.Snapshots:
+		return cli.Usagef("--since cannot be used with --snapshot, because every snapshot must be complete")
 	}
 	if err := errors.Join(checkJobs(f.options.Jobs), f.report.Check()); err != nil {
 		return err
@@ -94,6 +102,11 @@ func (f *exportFlags) run(cmd *cobra.Command, destination string, repositories [
 	settings, err := f.load()
 	if err != nil {
 		return err
+	}
+	if f.since != "" {
+		if f.options.Since, err = backup.ReadBase(cmd.Context(), f.since); err != nil {
+			return cli.Usagef("--since: %v", explainPermission(err))
+		}
 	}
 	return withReplicas(cmd, settings, func(store *images.Store, tokens *tokens.Store) error {
 		f.options.Tokens, f.options.NoSync = tokens.Save, settings.Storage.Sync == "none"
@@ -168,6 +181,9 @@ func printExported(w io.Writer, r *backup.ExportReport, quiet bool) {
 	}
 	fmt.Fprintf(w, "%s %s and %s of %s, as of %s\n", verb, cli.Plural(r.Manifests, "manifest"), cli.Plural(r.Tags, "tag"), cli.Plural(r.Repositories, "repository"), r.Moment.Format(time.RFC3339))
 	fmt.Fprintf(w, "copied %s, %s\n", cli.Plural(r.Blobs, "blob"), cli.Size(r.Bytes))
+	if r.Omitted > 0 {
+		fmt.Fprintf(w, "left out %s of earlier exports\n", cli.Plural(r.Omitted, "blob"))
+	}
 	if r.Partial > 0 {
 		fmt.Fprintf(w, "incomplete: %s, with layers that were never pulled; only a mirror of the same registry can fetch them\n", cli.Plural(r.Partial, "mirrored manifest"))
 	}

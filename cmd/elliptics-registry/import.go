@@ -21,6 +21,7 @@ import (
 
 const importHelp = `Import images with their digests, tags, and referrers. SOURCE is one of:
 
+  - the URL of a running registry, such as Harbor, Distribution, or zot
   - a directory or a tar archive with one or more OCI image layouts, as written by
     "export", zot, skopeo, or docker save
   - a directory with snapshots from "export --snapshot", of which the newest is used
@@ -36,6 +37,10 @@ layout has no repository name, so REPOSITORY gives it one. If several images in 
 layout have the same tag, each is imported below REPOSITORY under its own name, such as
 team/alpine and team/busybox.
 
+From a running registry, only tagged images and their referrers are imported. If it does
+not list its repositories, name each of them. The login comes from "docker login", or
+from --username and --password-file.
+
 Tags that were pushed to this registry are kept, unless --overwrite is given. Importing
 a backup also restores tag histories and, with --tokens, the tokens. Anything that
 cannot be imported is listed, and makes the exit status 1.
@@ -44,7 +49,8 @@ Without SOURCE, the command converts the registry's own storage in place from th
 of CNCF Distribution, which early versions and the storage driver use. Layers are not
 copied. The conversion cannot be undone, so copy the data first.` + cli.ExitHelp
 
-const importExamples = `  elliptics-registry import /var/lib/registry --dry-run
+const importExamples = `  elliptics-registry import https://harbor.example.com shop --tags 'v*'
+  elliptics-registry import /var/lib/registry --dry-run
   elliptics-registry import backup/2026-12-20T03-00-00Z team/app
   elliptics-registry import image.tar team/app
   elliptics-registry import --config config.yml`
@@ -55,6 +61,7 @@ type importFlags struct {
 	report   cli.ReportFlags
 	rate     cli.ByteRate
 	options  backup.ImportOptions
+	registry registryFlags
 	tokens   bool
 }
 
@@ -62,10 +69,15 @@ func importCommand() *cobra.Command {
 	var f importFlags
 	cmd := &cobra.Command{
 		Use:     "import [SOURCE] [REPOSITORY ...]",
-		Short:   "Import images from OCI layouts, a backup, or another registry's storage",
+		Short:   "Import images from another registry, OCI layouts, or a backup",
 		Long:    importHelp,
 		Example: importExamples,
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
+			if len(args) == 0 || !isURL(args[0]) {
+				if err := f.registry.checkUnused(); err != nil {
+					return err
+				}
+			}
 			if len(args) == 0 || len(args) == 1 && f.isOwnStore(args[0]) {
 				return f.convert(cmd)
 			}
@@ -75,6 +87,7 @@ func importCommand() *cobra.Command {
 	f.settings.add(cmd.Flags())
 	f.report.AddFlags(cmd, "print only what failed")
 	f.rate.AddFlags(cmd, "the source")
+	f.registry.add(cmd)
 	fs := cmd.Flags()
 	fs.BoolVar(&f.options.Overwrite, "overwrite", false, "also replace tags that were pushed to this registry")
 	fs.BoolVarP(&f.options.DryRun, "dry-run", "d", false, "only list what would be imported")
@@ -93,6 +106,10 @@ func (f *importFlags) run(cmd *cobra.Command, name string, repositories []string
 	if err := errors.Join(checkJobs(f.options.Jobs), f.report.Check()); err != nil {
 		return err
 	}
+	f.options.Repositories, f.options.Rate = repositories, int64(f.rate)
+	if isURL(name) {
+		return f.importRegistry(cmd, name)
+	}
 	name = backup.Newest(name)
 	source, err := backup.Open(cmd.Context(), name)
 	if err != nil {
@@ -103,13 +120,17 @@ func (f *importFlags) run(cmd *cobra.Command, name string, repositories []string
 	if err != nil {
 		return explainPermission(err)
 	}
-	f.options.Repositories, f.options.Rate = repositories, int64(f.rate)
 	if len(names) > 0 && backup.IsUnnamed(names[len(names)-1]) { // names are sorted, and Unnamed sorts before any valid name
 		if len(repositories) != 1 {
 			return cli.Usagef("%s is a single layout without a name; choose one: import %s team/app", name, name)
 		}
 		f.options.Repositories, f.options.As = nil, repositories[0]
 	}
+	return f.importInto(cmd, func(store *images.Store) *backup.Importer { return backup.NewImporter(source, store, f.options) })
+}
+
+// importInto opens the registry's storage, and runs an importer on it.
+func (f *importFlags) importInto(cmd *cobra.Command, importer func(*images.Store) *backup.Importer) (err error) {
 	load := f.settings.loadExisting
 	if f.settings.given("data") || f.settings.given("config") || f.options.DryRun { // a restore may create a new store
 		f.settings.findInstalled()
@@ -130,7 +151,7 @@ func (f *importFlags) run(cmd *cobra.Command, name string, repositories []string
 		if f.tokens {
 			f.options.Tokens = tokens.New(s.Store(), tokens.Options{}).Restore
 		}
-		return f.runImport(cmd, backup.NewImporter(source, store, f.options))
+		return f.runImport(cmd, importer(store))
 	})
 }
 
@@ -164,7 +185,9 @@ func (f *importFlags) runImport(cmd *cobra.Command, im *backup.Importer) error {
 	if errors.Is(ended, context.Canceled) {
 		ended = errors.New("interrupted; to continue, run the same command again")
 	}
-	printImported(f.report.Text(cmd.OutOrStdout()), report, f.report.Quiet)
+	if ended == nil || len(report.Repositories) > 0 || report.ProblemCount > 0 {
+		printImported(f.report.Text(cmd.OutOrStdout()), report, f.report.Quiet)
+	}
 	if err := f.report.Write(cmd.OutOrStdout(), report); err != nil || ended != nil {
 		return errors.Join(ended, err)
 	}
@@ -174,10 +197,10 @@ func (f *importFlags) runImport(cmd *cobra.Command, im *backup.Importer) error {
 	return nil
 }
 
-// jobsVar defines --jobs.
 // defaultJobs is the number of blobs that a command transfers in parallel.
 const defaultJobs = 4
 
+// jobsVar defines --jobs.
 func jobsVar(flags *pflag.FlagSet, jobs *int) {
 	flags.IntVar(jobs, "jobs", defaultJobs, "`number` of blobs to transfer in parallel")
 }
@@ -221,6 +244,9 @@ func printImported(w io.Writer, r *backup.ImportReport, quiet bool) {
 				line(i.Repository, i)
 				listed++
 			}
+		}
+		for _, note := range r.Notes {
+			fmt.Fprintln(w, "note:", note)
 		}
 		for _, k := range r.Kept {
 			fmt.Fprintf(w, "kept: %s:%s, since %s; --overwrite replaces it\n", k.Repository, k.Tag, k.Reason)

@@ -32,8 +32,9 @@ type capture struct {
 	state   *stateWriter
 
 	mu       sync.Mutex
-	names    []string        // repositories that are not empty
-	mirrored map[string]bool // set of mirrored manifests, as REPOSITORY@DIGEST
+	names    []string               // repositories that are not empty
+	mirrored map[string]bool        // set of mirrored manifests, as REPOSITORY@DIGEST
+	omitted  map[digest.Digest]bool // blobs that were left out; see ExportOptions.Since
 }
 
 // maxCaptures limits how often the capture restarts because a tag changes too quickly.
@@ -67,7 +68,7 @@ func (ex *Exporter) retry(ctx context.Context, try func() error) error {
 }
 
 func (ex *Exporter) captureOnce(ctx context.Context, dir string, earlier []string, busy []images.BusyTagError) (_ *capture, err error) {
-	c := &capture{Exporter: ex, mirrored: make(map[string]bool)}
+	c := &capture{Exporter: ex, mirrored: make(map[string]bool), omitted: make(map[digest.Digest]bool)}
 	if c.moment, err = ex.store.Snapshot(ctx, busy...); err != nil {
 		return nil, err
 	}
@@ -304,6 +305,9 @@ func (c *capture) blobs(ctx context.Context, name string, f func(ctx context.Con
 			}
 			seen[ref.Digest] = true
 			g.Go(func() error {
+				if omitted, err := c.omit(ref.Digest); omitted {
+					return err
+				}
 				err := c.retry(gctx, func() error {
 					b, err := c.moment.Blob(gctx, ref.Digest)
 					if err != nil {

@@ -29,6 +29,8 @@ type ExportOptions struct {
 	// Keep is the number of snapshots to keep, including the new one; 0 keeps all. No
 	// snapshot is removed if the export is empty or has problems.
 	Keep int
+	// Since, if not nil, makes the export incremental: it leaves out these blobs.
+	Since Base
 	// DryRun only counts what would be exported.
 	DryRun bool
 	// Verify reads back every exported blob and checks its digest.

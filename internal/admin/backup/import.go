@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 )
 
@@ -58,12 +59,14 @@ type Importer struct {
 	target *images.Store
 	copier *transfer.Copier
 	opt    ImportOptions
+	filter Filter
 	// salvage imports an index even if some of its children are damaged. Files may be the
 	// last copy of an image, whereas a registry's failure is usually temporary.
 	salvage bool
 	// origins maps the mirrored manifests of a backup, as REPOSITORY@DIGEST, to their
 	// upstream registries.
 	origins  map[string]string
+	omitted  Base // blobs that an incremental export leaves out
 	badState bool // corruption of the state file was already reported
 
 	progress progress
@@ -74,8 +77,9 @@ type Importer struct {
 
 // NewImporter returns an importer that reads files; Run runs it.
 func NewImporter(source Source, target *images.Store, opt ImportOptions) *Importer {
-	im := newImporter(source, fileContent{source}, target, opt)
-	im.salvage = true
+	omitted := Base{}
+	im := newImporter(source, fileContent{source, omitted}, target, opt)
+	im.salvage, im.omitted = true, omitted
 	return im
 }
 
@@ -141,9 +145,11 @@ func within(name string, some []string) bool {
 // repositoryImport is the state of importing one repository.
 type repositoryImport struct {
 	*Importer
-	name string // in the target
-	copy *transfer.Repository
-	tags []tag
+	name    string // in the target
+	copy    *transfer.Repository
+	tags    []tag
+	tagged  map[string]digest.Digest // the same tags by name
+	started map[digest.Digest]bool   // manifests whose import has begun
 
 	mu      sync.Mutex
 	refused map[digest.Digest]string // reasons why manifests could not be imported
@@ -158,7 +164,10 @@ type tag struct {
 }
 
 func (im *Importer) repository(ctx context.Context, from string) error {
-	r := &repositoryImport{Importer: im, name: from, refused: make(map[digest.Digest]string)}
+	r := &repositoryImport{
+		Importer: im, name: from, refused: make(map[digest.Digest]string),
+		tagged: make(map[string]digest.Digest), started: make(map[digest.Digest]bool),
+	}
 	if IsUnnamed(from) {
 		r.name = path.Join(im.opt.As, from)
 	}
@@ -172,32 +181,8 @@ func (im *Importer) repository(ctx context.Context, from string) error {
 	if im.salvage {
 		r.copy.Salvage = r.refuse
 	}
-	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(manifestsAtOnce)
-	tagged, started := make(map[string]digest.Digest), make(map[digest.Digest]bool)
-	err := im.source.Entries(ctx, from, func(d digest.Digest, mediaType, name string) error {
-		switch err := images.CheckTag(name); {
-		case name == "":
-		case err != nil:
-			im.problem(Problem{Repository: r.name, Digest: d, Reason: err.Error()})
-		case tagged[name] == "":
-			tagged[name] = d
-			r.tags = append(r.tags, tag{name, d})
-		case tagged[name] != d:
-			im.problem(Problem{Repository: r.name, Tag: name, Digest: d, Reason: "imported without its tag, because another image in the source has the same tag"})
-		}
-		if !started[d] {
-			started[d] = true
-			g.Go(func() error { return r.manifest(gctx, d, mediaType) })
-		}
-		return context.Cause(gctx)
-	})
-	stopped := g.Wait()
-	if stopped == nil && err != nil && ctx.Err() == nil {
-		im.problem(Problem{Repository: r.name, Reason: err.Error()})
-		err = nil
-	}
-	if err = cmp.Or(stopped, err); err == nil {
+	err := r.copyImages(ctx, from)
+	if err == nil {
 		err = r.setTags(ctx)
 	}
 	if len(r.pulled) > 0 {
@@ -209,7 +194,69 @@ func (im *Importer) repository(ctx context.Context, from string) error {
 	im.mu.Lock()
 	defer im.mu.Unlock()
 	im.report.add(r.done)
+	if err != nil && ctx.Err() == nil {
+		return fmt.Errorf("%s: %w", r.name, err)
+	}
 	return err
+}
+
+// copyImages imports the manifests of the source's repository, and collects their tags.
+func (r *repositoryImport) copyImages(ctx context.Context, from string) error {
+	var attached []tag
+	g, gctx := errgroup.WithContext(ctx)
+	g.SetLimit(manifestsAtOnce)
+	err := r.source.Entries(ctx, from, func(d digest.Digest, mediaType, name string) error {
+		if !r.filter.selects(name) {
+			attached = append(attached, tag{name, d})
+		} else if r.add(tag{name, d}) {
+			g.Go(func() error { return r.manifest(gctx, d, mediaType) })
+		}
+		return context.Cause(gctx)
+	})
+	stopped := g.Wait()
+	if stopped == nil && err != nil && !isFatal(ctx, err) {
+		r.problem(Problem{Repository: r.name, Reason: err.Error()})
+		err = nil
+	}
+	if err = cmp.Or(stopped, err); err != nil {
+		return err
+	}
+	return r.copyAttached(ctx, attached)
+}
+
+// add records an entry of the source, whose name may be empty. It reports whether this is the
+// first entry for its manifest.
+func (r *repositoryImport) add(t tag) (first bool) {
+	switch err := images.CheckTag(t.name); {
+	case t.name == "":
+	case err != nil:
+		r.problem(Problem{Repository: r.name, Digest: t.digest, Reason: err.Error()})
+	case r.tagged[t.name] == "":
+		r.tagged[t.name] = t.digest
+		r.tags = append(r.tags, t)
+	case r.tagged[t.name] != t.digest:
+		r.problem(Problem{Repository: r.name, Tag: t.name, Digest: t.digest, Reason: "imported without its tag, because another image in the source has the same tag"})
+	}
+	first = !r.started[t.digest]
+	r.started[t.digest] = true
+	return first
+}
+
+// copyAttached imports the attached tags whose images the target has. It makes two passes,
+// because an attachment such as an SBOM can have a signature of its own.
+func (r *repositoryImport) copyAttached(ctx context.Context, tags []tag) error {
+	for range 2 {
+		for _, t := range tags {
+			wanted, err := r.copy.Has(ctx, images.AttachedTo(t.name))
+			if wanted && r.add(t) {
+				err = r.manifest(ctx, t.digest, "")
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // tagsInOrder is how many of the newest tags are set sequentially, in source order.
@@ -249,7 +296,7 @@ func (r *repositoryImport) manifest(ctx context.Context, d digest.Digest, mediaT
 func (r *repositoryImport) refuse(d digest.Digest, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.refused[d] = err.Error()
+	r.refused[d] = shorten(err.Error())
 }
 
 // reportRefused adds the manifests that could not be imported, with their tags, to the report.
@@ -335,5 +382,10 @@ func (r *repositoryImport) count(f func(done *ImportedRepository)) {
 
 // isProblem reports whether an error affects only one item, so that the import can continue.
 func isProblem(ctx context.Context, err error) bool {
-	return ctx.Err() == nil && transfer.IsRefusal(err)
+	return transfer.IsRefusal(err) && !isFatal(ctx, err)
+}
+
+// isFatal reports whether an error of the source must end the import.
+func isFatal(ctx context.Context, err error) bool {
+	return ctx.Err() != nil || errors.Is(err, mirror.ErrUnavailable)
 }

@@ -31,6 +31,10 @@ func (im *Importer) readState(ctx context.Context, names []string) error {
 		if t := l.Tag; t != nil && len(t.States) > 0 && !there[t.Repository] && within(t.Repository, im.opt.Repositories) {
 			missing[t.Repository] = true
 		}
+		if o := l.Omitted; o != nil {
+			im.omitted[o.Digest] = o.Export
+			im.salvage = false // A child that lacks the earlier export is not lost.
+		}
 		if l.End != nil {
 			total = l.End.Repositories
 		}

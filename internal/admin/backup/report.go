@@ -3,6 +3,7 @@ package backup
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -16,6 +17,8 @@ type ImportReport struct {
 	Repositories []ImportedRepository `json:"repositories"`
 	Total        ImportedRepository   `json:"total"`
 	Tokens       int                  `json:"tokens,omitempty"` // number of restored tokens
+	// Notes describes limits of the source that did not make the import fail.
+	Notes []string `json:"notes,omitempty"`
 	// Kept lists the tags that were left unchanged because a client had pushed them to
 	// the target.
 	Kept []Problem `json:"kept,omitempty"`
@@ -60,6 +63,7 @@ func (r *ImportReport) sort() {
 	slices.SortFunc(r.Repositories, func(a, b ImportedRepository) int { return cmp.Compare(a.Repository, b.Repository) })
 	slices.SortFunc(r.Problems, Problem.Compare)
 	slices.SortFunc(r.Kept, Problem.Compare)
+	slices.Sort(r.Notes)
 }
 
 func (im *Importer) problem(p Problem) {
@@ -68,7 +72,25 @@ func (im *Importer) problem(p Problem) {
 	im.progress.problems.Add(1)
 	im.report.ProblemCount++
 	if len(im.report.Problems) < maxListed {
+		p.Repository, p.Tag, p.Reason = shorten(p.Repository), shorten(p.Tag), shorten(p.Reason)
 		im.report.Problems = append(im.report.Problems, p)
+	}
+}
+
+// shorten limits the length of a text that may come from the source.
+func shorten(text string) string {
+	const limit = 2000
+	if len(text) <= limit {
+		return text
+	}
+	return strings.ToValidUTF8(text[:limit], "") + "..."
+}
+
+func (im *Importer) note(text string) {
+	im.mu.Lock()
+	defer im.mu.Unlock()
+	if text = shorten(text); len(im.report.Notes) < maxListed && !slices.Contains(im.report.Notes, text) {
+		im.report.Notes = append(im.report.Notes, text)
 	}
 }
 
@@ -124,6 +146,8 @@ type ExportCounts struct {
 	Tags         int   `json:"tags"`
 	Blobs        int   `json:"blobs"` // blobs that were copied instead of linked
 	Bytes        int64 `json:"bytes"` // total size of the copied blobs
+	// Omitted counts the blobs that were left out because an earlier export has them.
+	Omitted int `json:"omitted,omitempty"`
 }
 
 func (ex *Exporter) count(f func(*ExportCounts)) {

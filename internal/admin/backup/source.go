@@ -1,6 +1,6 @@
 // Package backup exports a registry to OCI image layouts, and imports images from OCI
-// image layouts or from the storage of CNCF Distribution. Registries may keep serving
-// during both.
+// image layouts, the storage of CNCF Distribution, or a running registry. Registries may
+// keep serving during both.
 package backup
 
 import (
@@ -97,7 +97,18 @@ func Open(ctx context.Context, name string) (Source, error) {
 }
 
 // fileContent adapts a Source to transfer.Source.
-type fileContent struct{ Source }
+type fileContent struct {
+	Source
+	omitted Base
+}
+
+// open opens a blob, or names the export that has it.
+func (f fileContent) open(ctx context.Context, repository string, d digest.Digest) (io.ReadCloser, int64, error) {
+	if export, omitted := f.omitted[d]; omitted {
+		return nil, 0, export.explain()
+	}
+	return f.Open(ctx, repository, d)
+}
 
 func (f fileContent) Manifest(ctx context.Context, repository string, d digest.Digest) (content []byte, mediaType string, err error) {
 	r, size, err := f.Open(ctx, repository, d)
@@ -113,7 +124,7 @@ func (f fileContent) Manifest(ctx context.Context, repository string, d digest.D
 }
 
 func (f fileContent) Blob(ctx context.Context, repository string, blob images.Reference, offset int64) (io.ReadCloser, error) {
-	r, size, err := f.Open(ctx, repository, blob.Digest)
+	r, size, err := f.open(ctx, repository, blob.Digest)
 	if err != nil {
 		return nil, err
 	}
@@ -124,7 +135,7 @@ func (f fileContent) Blob(ctx context.Context, repository string, blob images.Re
 }
 
 func (f fileContent) Size(ctx context.Context, repository string, blob images.Reference) (int64, error) {
-	r, size, err := f.Open(ctx, repository, blob.Digest)
+	r, size, err := f.open(ctx, repository, blob.Digest)
 	if err != nil {
 		return 0, err
 	}

@@ -34,6 +34,8 @@ type stateLine struct {
 	Mirrored *stateMirrored `json:"mirrored,omitempty"`
 	// Blocked describes an image that the mirror refuses to serve.
 	Blocked *stateBlock `json:"blocked,omitempty"`
+	// Omitted describes a blob that an incremental export leaves out.
+	Omitted *stateOmitted `json:"omitted,omitempty"`
 	// Token is a token in the stored form of package tokens, with the hash of its secret.
 	Token json.RawMessage `json:"token,omitempty"`
 	End   *ExportCounts   `json:"end,omitempty"` // last line only; proves that the file is complete

@@ -38,6 +38,11 @@ func (r *Reader) Verify(ctx context.Context, read io.Writer, damaged func(name s
 	})
 }
 
+// Blobs calls f at least once for each blob and manifest in the layouts.
+func (r *Reader) Blobs(ctx context.Context, f func(digest.Digest)) error {
+	return r.files.blobs(ctx, func(_ string, d digest.Digest) error { f(d); return nil })
+}
+
 func (d directory) blobs(ctx context.Context, f func(name string, d digest.Digest) error) error {
 	top := string(d)
 	return filepath.WalkDir(top, func(p string, e fs.DirEntry, err error) error {

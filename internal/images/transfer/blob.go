@@ -48,7 +48,10 @@ func (r *Repository) blob(ctx context.Context, ref images.Reference) error {
 		defer r.copier.slots.Release(1)
 		switch {
 		case there:
-			return r.verify(ctx, ref)
+			if err := r.verify(ctx, ref); !errors.Is(err, ErrOmitted) {
+				return err
+			}
+			return nil
 		case r.copier.opt.DryRun:
 			return r.plan(ctx, ref)
 		}

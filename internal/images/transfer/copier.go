@@ -34,6 +34,10 @@ type Source interface {
 	Referrers(ctx context.Context, repository string, d digest.Digest) ([]v1.Descriptor, error)
 }
 
+// ErrOmitted is returned by a Source for a blob that it leaves out on purpose, because it expects
+// the target to have the blob.
+var ErrOmitted = errors.New("it was left out")
+
 // Options configure a Copier.
 type Options struct {
 	// By is the user that the records of the copied content show.
@@ -128,6 +132,15 @@ func (r *Repository) count(f func(*Counts)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	f(&r.counts)
+}
+
+// Has reports whether the target has a manifest, or would have it after a real run.
+func (r *Repository) Has(ctx context.Context, d digest.Digest) (bool, error) {
+	if planned, _ := r.planned.get(d); planned {
+		return true, nil
+	}
+	m, err := r.stored(ctx, d)
+	return m != nil, err
 }
 
 // SetTag points a tag to a stored manifest. It fails with images.ErrPrecondition unless the

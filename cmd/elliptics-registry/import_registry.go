@@ -1,0 +1,184 @@
+package main
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	docker "oras.land/oras-go/v2/registry/remote/credentials"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/backup"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
+)
+
+const (
+	// importAttempts lets a request outlast a failure of the source for about eight seconds.
+	importAttempts = 6
+	// credentialHelperTimeout limits a run of a credential helper, which may ask for a passphrase.
+	credentialHelperTimeout = time.Minute
+)
+
+// registryFlags are the flags of import that apply only to a running registry.
+type registryFlags struct {
+	set                        *pflag.FlagSet
+	username, passwordFile, ca string
+	filter                     backup.Filter
+}
+
+func (f *registryFlags) add(cmd *cobra.Command) {
+	f.set = pflag.NewFlagSet("registry", pflag.ContinueOnError)
+	f.set.StringVar(&f.username, "username", "", "`name` to log in to a registry with (default: from docker login)")
+	f.set.StringVar(&f.passwordFile, "password-file", "", "`file` with the password or token for --username")
+	f.set.StringVar(&f.ca, "ca", "", "`file` with additional CA certificates for a registry")
+	f.set.StringArrayVar((*[]string)(&f.filter.Tags), "tags", nil, "import only a registry's tags that match this `pattern`, such as 'v*'; can be repeated")
+	f.set.StringArrayVar((*[]string)(&f.filter.Exclude), "exclude", nil, "skip a registry's repositories that match this `pattern`, such as 'ci/**'; can be repeated")
+	cmd.Flags().AddFlagSet(f.set)
+}
+
+// checkUnused fails if one of the flags was given.
+func (f *registryFlags) checkUnused() (err error) {
+	f.set.VisitAll(func(flag *pflag.Flag) {
+		if flag.Changed {
+			err = cli.Usagef("--%s needs a running registry as the SOURCE, such as https://registry.example.com", flag.Name)
+		}
+	})
+	return err
+}
+
+func isURL(source string) bool { return strings.Contains(source, "://") }
+
+// importRegistry imports from the running registry at address.
+func (f *importFlags) importRegistry(cmd *cobra.Command, address string) error {
+	if f.tokens {
+		return cli.Usagef("--tokens needs a backup as the SOURCE")
+	}
+	client, err := f.registry.client(cmd.Context(), address)
+	if err != nil {
+		return cli.UsageError{Err: err}
+	}
+	defer client.Close()
+	err = f.importInto(cmd, func(store *images.Store) *backup.Importer {
+		return backup.NewRegistryImporter(client, f.registry.filter, store, f.options)
+	})
+	var untrusted *tls.CertificateVerificationError
+	switch {
+	case errors.Is(err, mirror.ErrNoCatalog):
+		return cli.Usagef("%v; log in as a user who may list them, or name them: import %s team/app team/web", err, address)
+	case errors.As(err, &untrusted):
+		return fmt.Errorf("%w; if it has a private CA, pass the CA's certificate with --ca", err)
+	case errors.Is(err, mirror.ErrUnavailable):
+		return fmt.Errorf("%w; to continue, run the same command again later", err)
+	}
+	return err
+}
+
+func (f *registryFlags) client(ctx context.Context, address string) (*mirror.Client, error) {
+	u, err := url.Parse(address)
+	switch {
+	case err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Host == "" || u.RawQuery != "":
+		return nil, errors.New("the SOURCE is not the URL of a registry, such as https://registry.example.com") // It may contain a password.
+	case u.User != nil:
+		return nil, errors.New("the URL must not contain a login; use --username and --password-file, or docker login")
+	case (f.username == "") != (f.passwordFile == ""):
+		return nil, errors.New("--username and --password-file must be given together")
+	}
+	for _, pattern := range f.filter.Tags {
+		if err := policy.CheckTags(pattern); err != nil {
+			return nil, fmt.Errorf("--tags %q: %w", pattern, err)
+		}
+	}
+	for _, pattern := range f.filter.Exclude {
+		if err := policy.CheckRepositories(pattern); err != nil {
+			return nil, fmt.Errorf("--exclude %q: %w", pattern, err)
+		}
+	}
+	opt := mirror.ClientOptions{URL: address, Attempts: importAttempts, LoginHint: "use docker login, or --username and --password-file"}
+	if f.ca != "" {
+		if opt.RootCAs, err = x509.SystemCertPool(); err != nil {
+			opt.RootCAs = x509.NewCertPool()
+		}
+		if err := credentials.AddCertificates(opt.RootCAs, f.ca); err != nil {
+			return nil, fmt.Errorf("--ca: %w", err)
+		}
+	}
+	login := &cachedLogin{read: f.readPassword}
+	if f.username == "" {
+		login.read = func(ctx context.Context) (string, string, error) { return dockerLogin(ctx, address) }
+	}
+	if _, _, err := login.get(ctx, false); err != nil {
+		return nil, err
+	}
+	opt.Credentials = login.get
+	return mirror.NewClient(opt)
+}
+
+func (f *registryFlags) readPassword(context.Context) (user, password string, err error) {
+	text, err := credentials.ReadText(f.passwordFile)
+	if err != nil {
+		return "", "", fmt.Errorf("--password-file: %w", err)
+	}
+	return f.username, strings.TrimRight(string(text), "\r\n"), nil
+}
+
+// dockerLogin returns the credentials that docker login has stored for a registry, if any.
+func dockerLogin(ctx context.Context, address string) (user, password string, err error) {
+	if _, err := os.UserHomeDir(); err != nil && os.Getenv("DOCKER_CONFIG") == "" {
+		return "", "", nil //nolint:nilerr // A service without a home directory has no login.
+	}
+	ctx, cancel := context.WithTimeout(ctx, credentialHelperTimeout)
+	defer cancel()
+	failed := func(err error) (string, string, error) {
+		return "", "", fmt.Errorf("cannot read the credentials of docker login: %w; use --username and --password-file instead", err)
+	}
+	store, err := docker.NewStoreFromDocker(docker.StoreOptions{})
+	if err != nil {
+		return failed(err)
+	}
+	for _, name := range mirror.LoginNames(address) {
+		switch found, err := store.Get(ctx, name); {
+		case err != nil:
+			return failed(err)
+		case found.RefreshToken != "":
+			return mirror.IdentityToken, found.RefreshToken, nil
+		case found.Password != "":
+			return found.Username, found.Password, nil
+		}
+	}
+	return "", "", nil
+}
+
+// cachedLogin reads credentials again after they were refused, because they can expire during
+// a long import. It does so at most once a minute.
+type cachedLogin struct {
+	read func(context.Context) (user, password string, err error)
+
+	mu             sync.Mutex
+	at             time.Time
+	user, password string
+}
+
+func (l *cachedLogin) get(ctx context.Context, refused bool) (user, password string, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.at.IsZero() || refused && time.Since(l.at) > time.Minute {
+		l.at = time.Now()
+		if user, password, err = l.read(ctx); err != nil {
+			return "", "", err
+		}
+		l.user, l.password = user, password
+	}
+	return l.user, l.password, nil
+}

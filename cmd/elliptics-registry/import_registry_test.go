@@ -1,0 +1,117 @@
+package main
+
+import (
+	"encoding/base64"
+	"encoding/pem"
+	"fmt"
+	"io"
+	"log"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+)
+
+// privateRegistry serves two images over TLS. Its token server requires a password, and
+// grants the catalog only to the user admin.
+func privateRegistry(t *testing.T) *httptest.Server {
+	address, err := url.Parse(upstream(t, func(p *pusher) {
+		p.image("shop/app", "v1", "", "a release", nil)
+		p.image("shop/app", "nightly", "", "a nightly build", nil)
+	}))
+	require.NoError(t, err)
+	registry := httputil.NewSingleHostReverseProxy(address)
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		user, password, _ := r.BasicAuth()
+		token, hasToken := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
+		switch {
+		case r.URL.Path == "/token" && password == "secret":
+			_, _ = io.WriteString(w, map[string]string{"admin": `{"token":"admin"}`, "robot": `{"token":"robot"}`}[user])
+		case !hasToken || r.URL.Path == "/v2/_catalog" && token != "admin":
+			w.Header().Set("WWW-Authenticate", `Bearer realm="https://`+r.Host+`/token"`)
+			w.WriteHeader(http.StatusUnauthorized)
+		default:
+			r.Header.Del("Authorization")
+			registry.ServeHTTP(w, r)
+		}
+	}))
+	server.Config.ErrorLog = log.New(io.Discard, "", 0)
+	server.StartTLS()
+	t.Cleanup(server.Close)
+	return server
+}
+
+func TestImportFromRunningRegistry(t *testing.T) {
+	source, dir := privateRegistry(t), t.TempDir()
+	t.Setenv("DOCKER_CONFIG", dir)
+	write := func(name string, content []byte) {
+		require.NoError(t, os.WriteFile(filepath.Join(dir, name), content, 0o600))
+	}
+	write("ca", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: source.Certificate().Raw}))
+	write("password", []byte("secret\n"))
+	run := func(args string) result {
+		args = strings.NewReplacer("DIR", dir, "URL", source.URL).Replace("import --data DIR/data " + args)
+		return runCommand(t, strings.Fields(args)...)
+	}
+	const robot = " --ca DIR/ca --username robot --password-file DIR/password"
+	for args, want := range map[string]string{
+		"URL" + robot:                              "or name them: import " + source.URL + " team/app",
+		"URL --username robot":                     "must be given together",
+		"URL --username a --password-file DIR/no":  "--password-file: open",
+		"URL --ca DIR/password":                    "--ca: ",
+		"URL --tags [":                             "check its brackets",
+		"URL --exclude ci/":                        "--exclude",
+		"URL --tokens":                             "needs a backup",
+		"DIR --tags v*":                            "--tags needs a running registry",
+		"oci://127.0.0.1:1":                        "not the URL of a registry",
+		"https://robot:secret@127.0.0.1:1":         "must not contain a login",
+		"https://robot:secret@127.0.0.1:port/path": "not the URL of a registry",
+	} {
+		r := run(args)
+		require.Equal(t, cli.StatusUsage, r.status, args)
+		require.Contains(t, r.message(t), want)
+		require.NotContains(t, r.errOut, "secret")
+	}
+	require.Contains(t, run("URL shop/app").message(t), "pass the CA's certificate with --ca")
+
+	r := run("URL shop/app --ca DIR/ca")
+	require.Equal(t, cli.StatusProblems, r.status)
+	require.Contains(t, r.out, "failed: shop/app: ")
+	require.Contains(t, r.out, "Unauthorized")
+
+	r = run("URL shop/app --tags v*" + robot)
+	require.Zero(t, r.status, r.errOut)
+	require.Contains(t, r.out, "shop/app: imported 1 manifest and 1 tag")
+	require.Contains(t, r.out, "note: the source does not list its repositories")
+
+	login := base64.StdEncoding.EncodeToString([]byte("admin:secret"))
+	write("config.json", fmt.Appendf(nil, `{"auths":{%q:{"auth":%q}}}`, source.Listener.Addr(), login))
+	r = run("URL --ca DIR/ca")
+	require.Zero(t, r.status, r.errOut)
+	require.Contains(t, r.out, "1 tag unchanged")
+}
+
+func TestExportSince(t *testing.T) {
+	t.Parallel()
+	dir, _ := stopped(t, func(p *pusher) { p.image("shop/app", "1.0", "anna", "the app", nil) })
+	run := func(args string) result {
+		return runCommand(t, strings.Fields(strings.ReplaceAll(args, "DIR", dir))...)
+	}
+	const export = "export --config DIR/registry.yml "
+	require.Zero(t, run(export+"DIR/week1.tar").status)
+	require.Contains(t, run(export+"DIR/week2.tar --since DIR/week1.tar").out, "left out 2 blobs of earlier exports")
+	require.Contains(t, run(export+"DIR/backup --snapshot --since DIR/week1.tar").message(t), "every snapshot must be complete")
+	require.Equal(t, cli.StatusUsage, run(export+"DIR/week3.tar --since DIR/nowhere").status)
+
+	r := run("import --data DIR/inside DIR/week2.tar")
+	require.Equal(t, cli.StatusProblems, r.status)
+	require.Contains(t, r.out, "it is in the earlier export week1.tar")
+}

@@ -1,0 +1,84 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/ocilayout"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
+)
+
+// stateOmitted names a blob that an incremental export leaves out, and the export that has it.
+type stateOmitted struct {
+	Digest digest.Digest `json:"digest"`
+	Export exportName    `json:"export"`
+}
+
+// exportName identifies an export for a person.
+type exportName struct {
+	File   string    `json:"file"` // without its directory
+	Moment time.Time `json:"moment"`
+}
+
+// explain returns the error for a blob that is only in this export.
+func (e exportName) explain() error {
+	return fmt.Errorf("%w, because it is in the earlier export %s of %s; import that export first", transfer.ErrOmitted, e.File, e.Moment.Format(time.RFC3339))
+}
+
+// Base maps the blobs that an incremental export can leave out to the exports that have them.
+type Base map[digest.Digest]exportName
+
+// ReadBase lists the blobs of an export. If that export is incremental too, the result includes
+// the blobs that it left out.
+func ReadBase(ctx context.Context, name string) (_ Base, err error) {
+	if name, err = filepath.Abs(Newest(name)); err != nil {
+		return nil, err
+	}
+	target, err := filepath.EvalSymlinks(name)
+	if err != nil {
+		return nil, err
+	}
+	r, err := ocilayout.Open(ctx, target)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, r.Close()) }()
+	base, self := Base{}, exportName{File: filepath.Base(target)}
+	err = readState(ctx, r, func(l stateLine) error {
+		if l.Moment != nil {
+			self.Moment = *l.Moment
+		}
+		if l.Omitted != nil {
+			base[l.Omitted.Digest] = l.Omitted.Export
+		}
+		return nil
+	})
+	if errors.Is(err, errNoState) {
+		return nil, fmt.Errorf("%s is not a complete export, because it has no %s", name, stateFile)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return base, r.Blobs(ctx, func(d digest.Digest) { base[d] = self })
+}
+
+// omit reports whether a blob is left out of the export, and records that in the state file.
+func (c *capture) omit(d digest.Digest) (bool, error) {
+	export, omitted := c.opt.Since[d]
+	if !omitted {
+		return false, nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.omitted[d] {
+		return true, nil
+	}
+	c.omitted[d] = true
+	c.count(func(n *ExportCounts) { n.Omitted++ })
+	return true, c.state.write(stateLine{Omitted: &stateOmitted{Digest: d, Export: export}})
+}
