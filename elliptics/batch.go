@@ -10,8 +10,8 @@ import (
 // Op is a read or a write of a Batch, and its result.
 type Op struct {
 	Key Key
-	// Write is what to write; nil reads up to Size bytes from Offset, as
-	// Session.Read does.
+	// Write is the write to perform. If it is nil, the operation reads up to Size bytes from Offset, as Session.Read
+	// does.
 	Write        *Write
 	Offset, Size uint64
 

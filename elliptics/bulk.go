@@ -14,10 +14,9 @@ import (
 // maxBulk bounds the keys in one BULK_READ, and so the memory of its reply.
 const maxBulk = 1000
 
-// BulkRead reads many small records in full. The result has an entry for each
-// record that was found. The groups are tried in turn for the records still
-// missing. An error means that some group could not be read; the result then
-// holds the records of the others.
+// BulkRead reads many small records in full. The result has an entry for each record that was found. The groups are
+// tried in turn for the records still missing. An error means that some group could not be read; the result then
+// holds the records of the other groups.
 func (s *Session) BulkRead(ctx context.Context, keys []Key) (map[Key]*Record, error) {
 	found := make(map[Key]*Record, len(keys))
 	missing := slices.Clone(keys)

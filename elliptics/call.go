@@ -18,9 +18,9 @@ type call struct {
 	timer      *time.Timer
 	finished   atomic.Bool // the result is final, or the caller has stopped waiting
 	done       chan struct{}
-	lastPacket atomic.Int64 // when the last packet of the reply arrived, ns
+	lastPacket atomic.Int64 // when the last packet of the reply arrived, in nanoseconds
 	packets    []packet
-	bytes      int64 // size of packets
+	bytes      int64 // total size of the reply packets
 	err        error
 
 	// Preallocated storage that suffices for nearly every request.
@@ -106,9 +106,8 @@ type packet struct {
 // payload.
 const packetOverhead = 512
 
-// maxSkipFactor times MaxReply is the largest packet that is skipped to keep
-// the connection. A larger announced size is a protocol error, which closes the
-// connection.
+// The client skips an oversized packet and keeps the connection if the packet is at most maxSkipFactor times
+// MaxReply. A larger announced size is a protocol error, which closes the connection.
 const maxSkipFactor = 64
 
 func release(packets []packet) {

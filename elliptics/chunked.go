@@ -12,11 +12,10 @@ import (
 // DefaultChunk is the default chunk size of WriteChunked, in bytes.
 const DefaultChunk = 4 << 20
 
-// WriteChunked writes one record of size bytes from r in chunks of chunk bytes
-// (0: DefaultChunk), so that neither side holds it all in memory. A record of
-// one chunk takes an ordinary write; a larger one takes a prepare, plain writes
-// and a commit. It reads exactly size bytes; if r ends earlier, the error is
-// io.ErrUnexpectedEOF.
+// WriteChunked writes one record of size bytes from r in several requests. The parameter chunk is the number of bytes
+// per request; 0 means DefaultChunk. This way, neither side holds all data in memory. A record of one chunk takes an
+// ordinary write; a larger one takes a prepare, plain writes and a commit. It reads exactly size bytes; if r ends
+// earlier, the error is io.ErrUnexpectedEOF.
 //
 // Groups that fail get no further chunks, and the write fails once too few are
 // left for the session's checker. From the first chunk to the commit the record

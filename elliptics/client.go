@@ -97,7 +97,7 @@ type Client struct {
 	wg     sync.WaitGroup
 	trans  atomic.Uint64
 	routes atomic.Pointer[routeTable]
-	calls  sync.Pool // calls with complete replies, which nothing else refers to
+	calls  sync.Pool // pool of finished calls that nothing else refers to
 
 	mu      sync.Mutex // guards the fields below and the state of each remote; locked before conn.mu
 	remotes []*remote
@@ -226,7 +226,7 @@ func (c *Client) unreachable() error {
 type RemoteStatus struct {
 	Address     string       // host:port:family or unix:PATH, as dialed
 	Configured  bool         // in Config.Remotes, not discovered
-	Connections int          // established ones
+	Connections int          // number of established connections
 	Version     wire.Version // the protocol version; zero if never connected
 	IndexShards int          // the shards of secondary indexes; 0 if the node has no indexes
 	Backends    []wire.BackendIDs

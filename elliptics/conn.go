@@ -29,14 +29,14 @@ type conn struct {
 	br        *bufio.Reader
 	budget    *semaphore.Weighted // bytes of unanswered requests
 	wake      chan struct{}       // signals that queue is not empty
-	lastHeard atomic.Int64        // when the last packet arrived, ns
+	lastHeard atomic.Int64        // when the last packet arrived, in nanoseconds
 	pinging   atomic.Bool         // a ping is in flight
 
 	mu      sync.Mutex
 	pending map[uint64]*call
 	queue   []*call
 	writing []*call    // the batch that is being sent
-	wrote   *sync.Cond // a batch was sent
+	wrote   *sync.Cond // signaled when a batch has been sent
 	err     error      // why the connection closed; nil while it is open
 	waiting int64      // cost of the requests whose callers wait for a reply
 	silent  bool       // a call was abandoned, and no reply has arrived since
@@ -122,9 +122,8 @@ func (c *conn) send(ctx context.Context, h wire.Header, attr *wire.IOAttr, data 
 	return answer, err
 }
 
-// sendAll is like send for several requests, which are written to the socket
-// together. It calls done with the reply or the error of each request, in
-// order.
+// sendAll is like send for several requests, which are written to the socket together. It calls the function done
+// with the reply or the error of each request, in order.
 func (c *conn) sendAll(ctx context.Context, requests []outgoing, timeout time.Duration, done func(i int, answer *call, err error)) {
 	failed := func(err error) {
 		for i := range requests {
@@ -226,7 +225,7 @@ func (c *conn) await(ctx context.Context, p *call, timeout time.Duration) (*call
 func (c *conn) abandon(p *call, err error) (*call, error) {
 	abandoned := p.finished.CompareAndSwap(false, true)
 	if !abandoned {
-		<-p.done // it finished just now
+		<-p.done // the call has finished just now
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -54,8 +54,7 @@
 //   - [ErrClosed]: the Client was closed.
 //   - the context's error or cause, if the context ended first.
 //
-// If a write succeeds in too few groups for the checker, it is not rolled back
-// in those.
+// If a write succeeds in too few groups for the checker, it is not rolled back in the groups where it succeeded.
 //
 // # What is safe to retry
 //

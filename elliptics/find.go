@@ -129,7 +129,7 @@ func (f *search) group(ctx context.Context, group uint32) error {
 // part searches some shards in one backend.
 func (f *search) part(ctx context.Context, group uint32, shards []uint32) error {
 	var req wire.IndexFind
-	shardOf := make(map[wire.ID]uint32, len(shards)) // by the id in the reply
+	shardOf := make(map[wire.ID]uint32, len(shards)) // maps the id in a reply to its shard number
 	tagOf := make(map[wire.ID]Key)
 	for _, shard := range shards {
 		b := wire.IndexRequest{ID: f.tags[0].IndexShard(shard, f.count), Group: group, Flags: f.flags}

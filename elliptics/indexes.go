@@ -10,8 +10,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// ErrNoIndexes is returned when the servers do not support secondary indexes,
-// which 2.27.0.6 and later, including 3.0, do not. It wraps ErrNotSupported.
+// ErrNoIndexes is returned when the servers do not support secondary indexes, as is the case for 2.27.0.6 and later,
+// including 3.0. It wraps ErrNotSupported.
 var ErrNoIndexes = fmt.Errorf("%w: these servers have no secondary indexes", wire.ErrNotSupported)
 
 // Index is a tag of an object, with the data stored for this pair. The names of

@@ -79,13 +79,11 @@ func (c *Client) Backends(group uint32) []BackendRef {
 // Iterate visits all records of a group, one backend after the other. It
 // ignores the groups of the session.
 //
-// The records of a backend arrive in storage order and are not a snapshot:
-// records written during the iteration may be missing, and records moved during
-// it may appear twice. An error stands for the records that could not be read:
-// a single one that is too large for Config.MaxReply (its Key and Size are
-// set), the rest of a backend, or, with ErrNoRoute, the whole group. The
-// iteration then continues. It skips backends of nodes that are not connected,
-// see Client.Backends.
+// The records of a backend arrive in storage order and are not a snapshot: records written during the iteration may
+// be missing, and records moved during it may appear twice. An error stands for the records that could not be read: a
+// single record that is too large for Config.MaxReply (its Key and Size are set), the rest of a backend, or, with
+// ErrNoRoute, the whole group. The iteration then continues. It skips backends of nodes that are not connected, see
+// Client.Backends.
 //
 // Each backend is read over a separate connection, one record per iteration of
 // the loop. So the server waits for a slow loop, and the client holds one
@@ -230,8 +228,7 @@ func (it *Iteration) request() wire.IteratorRequest {
 	return req
 }
 
-// streamError returns the cause of a failed read or write: that of the context,
-// if it has ended.
+// streamError returns the cause of a failed read or write, which is the context's cause if the context has ended.
 func streamError(ctx context.Context, err error) error {
 	var status wire.Status
 	switch {
@@ -245,9 +242,8 @@ func streamError(ctx context.Context, err error) error {
 	return lostError(err)
 }
 
-// next returns the next record. If last is true, the iteration is over, and a
-// non-nil err says why it failed. If last is false, an error applies only to
-// this record.
+// next returns the next record. If the result last is true, the iteration is over, and a non-nil err says why it
+// failed. If last is false, an error applies only to this record.
 func (st *stream) next() (e Entry, last bool, err error) {
 	var buf [wire.IteratorReplySize]byte
 	for {

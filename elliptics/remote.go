@@ -26,10 +26,10 @@ type remote struct {
 	ctx        context.Context
 	cancel     context.CancelFunc
 	conns      []atomic.Pointer[conn]
-	version    atomic.Int32 // index in versions of the version that the server last accepted
+	version    atomic.Int32 // the protocol version that the server last accepted, as an index into versions
 	stats      requestStats
 
-	// guarded by Client.mu
+	// Client.mu guards the following fields.
 	up         int // number of open connections
 	lastErr    error
 	handshake  wire.Handshake
@@ -156,9 +156,8 @@ type hello struct {
 // the handshake, which is how it refuses a version.
 var errHungUp = errors.New("hung up during the handshake")
 
-// connect dials the server and performs the handshake, with the last accepted
-// version first. If the server hangs up on it, connect tries the other
-// versions.
+// connect dials the server and performs the handshake, with the last accepted version first. If the server closes the
+// connection, connect tries the other versions.
 func (r *remote) connect(ctx context.Context) (*conn, hello, error) {
 	first := int(r.version.Load())
 	for i := range versions {

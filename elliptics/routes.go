@@ -67,8 +67,8 @@ func newRouteTable(remotes []*remote) *routeTable {
 	return t
 }
 
-// owner returns the entry with the greatest id not above the given one or,
-// since ids form a ring, the last entry if there is none.
+// owner returns the entry with the greatest id not above the given id or, since ids form a ring, the last entry if
+// there is none.
 func (t *routeTable) owner(group uint32, id wire.ID) (route, bool) {
 	list := t.groups[group]
 	if len(list) == 0 {

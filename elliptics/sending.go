@@ -129,7 +129,7 @@ func (c *conn) writeCalls(calls []*call) error {
 	}
 	c.out.scratch, c.out.batch = scratch, batch
 	defer clear(batch) // drops the references to payloads
-	// Moving the deadline for each write would cost as much as a small write.
+	// Move the deadline only when necessary, because moving it for each write would cost as much as a small write.
 	timeout := c.remote.client.cfg.WaitTimeout + 10*time.Second
 	if now := time.Now(); c.out.deadline.Sub(now) < timeout {
 		c.out.deadline = now.Add(timeout + timeout/4)

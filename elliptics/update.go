@@ -15,13 +15,12 @@ import (
 // updateAttempts is the default number of attempts of Update.
 const updateAttempts = 10
 
-// Update changes a record atomically within each group. It passes the newest
-// contents (nil if no group has the record) to change, and writes the result to
-// each group with a compare-and-swap. Groups whose record changed in between
-// are retried, with increasing pauses, up to attempts times in total (0 means
-// 10); after that they fail with ErrConflict. change is called up to once per
-// attempt and must not keep or modify its argument. If it fails, Update returns
-// its error; if it returns the same contents, nothing is written.
+// Update changes a record atomically within each group. It passes the newest contents (nil if no group has the
+// record) to the function change, and writes the result to each group with a compare-and-swap. Groups whose record
+// changed in between are retried, with increasing pauses, and fail with ErrConflict after the last attempt. The
+// parameter attempts is the total number of attempts; 0 means 10. The function change is called up to once per
+// attempt and must not keep or modify its argument. If it fails, Update returns its error; if it returns the same
+// contents, nothing is written.
 //
 // The update is not atomic across groups: two writers can each win in one
 // group, and then each retries in the other. A group without the record accepts
@@ -89,8 +88,8 @@ func (s *Session) updateOnce(ctx context.Context, key Key, change func([]byte) (
 			return false, err
 		}
 		old = rec.Data
-		// The record may have changed since the lookup, so the checksum must be
-		// that of the contents that were read.
+		// The record may have changed since the lookup, so the checksum must be computed from the contents that were
+		// read.
 		checksums[rec.Group] = [64]byte{}
 		if len(old) > 0 {
 			checksums[rec.Group] = sha512.Sum512(old)

@@ -22,10 +22,10 @@ type Write struct {
 	// group where the SHA-512 of the record differs. All zero matches a missing
 	// or empty record. A group without the record accepts any write.
 	IfChecksum *[64]byte
-	// Timestamp of the record; zero means that of the session or, if that is
-	// zero too, the time of the call.
+	// Timestamp is the record's timestamp. Zero means the session's timestamp or, if that is zero too, the time of
+	// the call.
 	Timestamp Time
-	// UserFlags of the record; zero means those of the session.
+	// UserFlags are the record's user flags. Zero means the session's user flags.
 	UserFlags uint64
 	// Lifetime in the server's memory cache, in seconds, with wire.IOCache.
 	Lifetime uint64
@@ -132,9 +132,9 @@ func (s *Session) Append(ctx context.Context, key Key, data []byte) ([]GroupResu
 	return s.Write(ctx, key, Write{Data: [][]byte{data}, Flags: wire.IOAppend})
 }
 
-// Prepare starts a record that is written in several parts: it reserves reserve
-// bytes, writes data at offset, and leaves the record invisible until Commit.
-// An existing record becomes invisible too.
+// Prepare starts a record that is written in several parts. It reserves the number of bytes given by the parameter
+// reserve, writes data at offset, and leaves the record invisible until Commit. An existing record becomes invisible
+// too.
 func (s *Session) Prepare(ctx context.Context, key Key, data []byte, offset, reserve uint64) ([]GroupResult, error) {
 	return s.Write(ctx, key, Write{Data: [][]byte{data}, Offset: offset, Num: reserve, Flags: wire.IOPrepare | wire.IOPlainWrite})
 }
@@ -144,9 +144,8 @@ func (s *Session) PlainWrite(ctx context.Context, key Key, data []byte, offset u
 	return s.Write(ctx, key, Write{Data: [][]byte{data}, Offset: offset, Num: offset + uint64(len(data)), Flags: wire.IOPlainWrite})
 }
 
-// Commit writes the last part, which may be empty, and makes a prepared record
-// visible with size bytes. All of them must have been written, within the
-// reservation.
+// Commit writes the last part, which may be empty, and makes a prepared record visible with size bytes. All of those
+// bytes must have been written, within the reservation.
 func (s *Session) Commit(ctx context.Context, key Key, data []byte, offset, size uint64) ([]GroupResult, error) {
 	return s.Write(ctx, key, Write{Data: [][]byte{data}, Offset: offset, Num: size, Flags: wire.IOCommit | wire.IOPlainWrite})
 }

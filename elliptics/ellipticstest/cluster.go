@@ -210,8 +210,8 @@ func (c *Cluster) Fail(i int, cmd wire.Command, n int, f node.Fault) *Failure {
 	return c.FailIf(i, n, f, func(h wire.Header) bool { return cmd == AnyCommand || h.Command == cmd })
 }
 
-// FailIf is Fail for the requests that match accepts. The node calls match from
-// several goroutines.
+// FailIf is like Fail, but applies only to requests for which the function match returns true. The node calls that
+// function from several goroutines.
 func (c *Cluster) FailIf(i, n int, f node.Fault, match func(wire.Header) bool) *Failure {
 	return c.members[i].injector.add(n, f, match)
 }

@@ -15,7 +15,7 @@ type Failure struct {
 	owner *injector
 	fault node.Fault
 	match func(wire.Header) bool
-	left  int // negative: no limit
+	left  int // remaining number of requests to fail; negative means no limit
 	hits  int
 }
 

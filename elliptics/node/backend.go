@@ -31,9 +31,9 @@ type backend struct {
 	replicator atomic.Pointer[nodelink.Replicator] // nil unless the group is replicated
 
 	mu       sync.Mutex
-	store    *engine.DB // nil: disabled or closing
-	users    int        // reference count of store
-	unused   sync.Cond  // signaled when users reaches 0
+	store    *engine.DB // nil while the backend is disabled or closing
+	users    int        // reference count of the field store
+	unused   sync.Cond  // signaled when the reference count reaches 0
 	ids      []wire.ID
 	state    wire.BackendState
 	started  time.Time // when the backend was last opened
@@ -54,7 +54,7 @@ func newBackend(n *Node, cfg Backend) *backend {
 	return b
 }
 
-// open opens the store. The caller announces it to clients.
+// open opens the store. The caller must then announce the backend to clients.
 func (b *backend) open() error {
 	b.setState(wire.BackendActivating)
 	err := b.openStore()
@@ -89,7 +89,7 @@ func (b *backend) openStore() error {
 		Logger:       b.node.log.With("backend", b.id, "group", b.group),
 	}
 	if b.node.cfg.readOnly {
-		opt.ReadOnly, opt.MinFree = true, 1 // no reserve
+		opt.ReadOnly, opt.MinFree = true, 1 // a MinFree of one byte disables the disk reserve
 	}
 	if report := b.node.cfg.Progress; report != nil {
 		opt.Progress = func(done, total int64) { report(b.group, done, total) }
@@ -139,8 +139,8 @@ func (b *backend) setState(s wire.BackendState) {
 	b.state = s
 }
 
-// acquire returns the store, which stays open until release; nil if the backend
-// is disabled or closing.
+// acquire returns the store, which stays open until release is called. It returns nil if the backend is disabled or
+// closing.
 func (b *backend) acquire() *engine.DB {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -170,7 +170,7 @@ func (b *backend) startCompaction() wire.Status {
 	b.compact = cancel
 	b.users++
 	store := b.store
-	go func() { // close cancels it, and waits for it
+	go func() { // the method close cancels this goroutine, and waits for it
 		defer b.release()
 		err := store.Compact(ctx)
 		cancel()

@@ -89,8 +89,8 @@ type Config struct {
 	// tests of clients: see package ellipticstest.
 	Intercept func(wire.Header) Fault
 
-	// Starting cancels Open and OpenDir, which take long if an index must be rebuilt. By
-	// default, they have no time limit.
+	// Starting is a context whose cancellation aborts Open and OpenDir, which take long if an index must be rebuilt.
+	// By default, they have no time limit.
 	Starting context.Context
 	// Progress, if set, is called about once a second while Open or OpenDir replays the
 	// log of a group, with the bytes read and the total.
@@ -108,10 +108,10 @@ type Config struct {
 	readOnly bool
 	// used lists the groups that the data directory has held before.
 	used []uint32
-	// tcp is the listener of Listen if it is open already.
+	// tcp is the listener for the address Listen, if the caller has already opened it.
 	tcp net.Listener
 
-	// Tests override the constants of the same names with these.
+	// Tests use the following fields to override the constants of the same names.
 	receiveTimeout time.Duration
 	maxConnections int
 	// engineOptions changes how a backend is stored, for tests of this package.

@@ -17,7 +17,7 @@ import (
 const (
 	// readBuffer is the size of the read buffer of a connection.
 	readBuffer = 32 << 10
-	// receiveTimeout is how long each receiveStep bytes of a payload may take.
+	// receiveTimeout is how long a client may take to send each receiveStep bytes of a payload.
 	receiveTimeout = 60 * time.Second
 	receiveStep    = 64 << 10
 	// After an oversized request, input is drained for a limited time and size before the
@@ -41,13 +41,13 @@ type conn struct {
 
 	v3             atomic.Bool // the client uses protocol 3.0
 	receivedPacket atomic.Bool // at least one complete packet has arrived
-	since          int64       // when the connection was accepted; see clock
+	since          int64       // when the connection was accepted, as returned by the function clock
 
 	// keepsUp is set once the client has proved to be fast enough; see isFast.
 	keepsUp  atomic.Bool
 	incoming pace
-	// longRead is held while a long record is read for this connection, so that a
-	// client cannot occupy all lanes.
+	// longRead is held while a long record is read for this connection, so that a client cannot occupy all buffers of
+	// the lane (see type lane).
 	longRead chan struct{}
 
 	// notify is set once the node's IDs were sent to the client, which must then be told
@@ -66,7 +66,7 @@ type conn struct {
 
 	mu       sync.Mutex
 	stopping bool
-	yielding bool // the reader must release its buffer
+	yielding bool // set when the reader must release its buffer
 
 	// Only the reader uses the fields below.
 	br       *bufio.Reader // allocated after the first header, so that a silent client needs little memory

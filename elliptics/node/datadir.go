@@ -70,15 +70,14 @@ type dataDir struct {
 	path      string
 	locks     dirLocks
 	announced bool
-	// socketDir contains the socket if the data directory cannot.
+	// socketDir is a temporary directory for the socket, used if the data directory cannot hold a socket.
 	socketDir string
 	// links is a temporary directory with links to the files; "" unless the file system
 	// is read-only.
 	links string
 }
 
-// lockTimeout is how long OpenDir waits for the lock, which Running takes
-// briefly.
+// lockTimeout is how long OpenDir waits for the lock, which the function Running holds briefly.
 const lockTimeout = 300 * time.Millisecond
 
 // OpenDir opens a node on the data directory dir, with one backend for each of groups,
@@ -219,7 +218,7 @@ func lockDir(path string) (*dataDir, error) {
 // dirLocks holds the open directory and its open lock file.
 type dirLocks []*os.File
 
-// openLocks opens the directory and its lock file. how holds the flags for opening the lock file.
+// openLocks opens the directory and its lock file. The parameter how holds the flags for opening the lock file.
 func openLocks(path string, how int) (dirLocks, error) {
 	for _, p := range []string{path, filepath.Join(path, lockFile)} {
 		if err := engine.CheckPlain(p); err != nil {
@@ -241,7 +240,7 @@ func openLocks(path string, how int) (dirLocks, error) {
 	return dirLocks{dir, f}, nil
 }
 
-// tryLock takes both locks or none; false if another process holds one.
+// tryLock takes both locks or neither. It returns false if another process holds one of them.
 func (l dirLocks) tryLock(exclusive bool) (bool, error) {
 	for i, f := range l {
 		ok, err := tryLock(f, exclusive)
@@ -262,9 +261,8 @@ func (l dirLocks) close() {
 	}
 }
 
-// socket returns the path for the node's socket: in the data directory, or, if
-// its file system has no sockets, in a private temporary directory; "" if neither
-// works.
+// socket returns the path for the node's socket. The path is in the data directory or, if that file system does not
+// support sockets, in a private temporary directory. It is "" if neither works.
 func (d *dataDir) socket(log *slog.Logger) string {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
@@ -297,7 +295,7 @@ func checkSocket(path string) error {
 	return l.Close()
 }
 
-// announce publishes the address of the node.
+// announce publishes the address of the node in node.json.
 func (d *dataDir) announce(socket string) error {
 	a := announcement{PID: os.Getpid()}
 	if socket != "" {

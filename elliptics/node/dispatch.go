@@ -108,7 +108,7 @@ func (n *Node) dispatch(r *request) {
 // start executes r on another goroutine.
 func (r *request) start() { r.conn.node.start(r.execute) }
 
-// start calls do on an idle goroutine if there is one, else on a new one.
+// start calls the function do on an idle goroutine if there is one, else on a new one.
 func (n *Node) start(do func()) {
 	select {
 	case n.idle <- do:
@@ -120,8 +120,8 @@ func (n *Node) start(do func()) {
 // maxIdle limits the idle goroutines.
 const maxIdle = 64
 
-// work calls do and then waits for more functions. Reusing the goroutine avoids growing a
-// new stack for each request.
+// work calls the function do and then waits for more functions. Reusing the goroutine avoids growing a new stack for
+// each request.
 func (n *Node) work(do func()) {
 	for {
 		do()
@@ -204,7 +204,7 @@ func (n *Node) statusOf(r *request, err error) wire.Status {
 	default:
 		s = wire.ErrIO
 	}
-	n.failures.Do(func() { // a lost file affects many requests
+	n.failures.Do(func() { // rate-limit the log, because a lost file affects many requests
 		n.log.Error("request failed", "command", r.hdr.Command, "key", r.hdr.ID.Short(),
 			"group", r.hdr.Group, "backend", r.hdr.Backend, "status", int(s), "error", err)
 	})

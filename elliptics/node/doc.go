@@ -21,10 +21,9 @@
 // log level. It refuses IOCompareAndSwap on a record that is larger than
 // [Config.MaxRequest].
 //
-// dnet_ioserv returns stale bytes for gaps past the old end of a record, accepts commits
-// beyond the reservation that make a record unreadable, and loses concurrent changes of
-// an object's tags. In these cases the node returns zeros, returns an error, and loses
-// nothing, respectively.
+// dnet_ioserv returns stale bytes for gaps past the old end of a record, where the node returns zeros. dnet_ioserv
+// accepts commits beyond the reservation that make a record unreadable, where the node returns an error. dnet_ioserv
+// loses concurrent changes of an object's tags, where the node loses none.
 //
 // A prepare whose data does not fit changes nothing. A prepared record keeps the bytes of
 // its previous version, but not its size. Further writes to it therefore report size 0,

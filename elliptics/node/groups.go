@@ -17,8 +17,8 @@ import (
 // of a group's directory is noticed.
 const groupsFile = "groups"
 
-// groupList contains the groups with a directory, and those that had one when the
-// last node ran.
+// groupList holds the groups that have a directory now, and the groups that had a directory when a node last ran
+// here.
 type groupList struct {
 	existing []uint32
 	listed   []uint32
@@ -89,7 +89,7 @@ func (h groupList) check(dir string, asked []uint32, acceptLoss bool, log *slog.
 	return nil
 }
 
-// isDir follows links: a group may have its own disk.
+// isDir reports whether path is a directory. It follows symbolic links, because a group may have its own disk.
 func isDir(path string) bool {
 	info, err := os.Stat(path)
 	return err == nil && info.IsDir()

@@ -31,8 +31,8 @@ const maxIDs = 1 << 14
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// loadIDs reads the IDs of the backend in dir, or creates one for a new backend.
-// It repairs either file from the other.
+// loadIDs reads the IDs of the backend in dir, or creates an ID for a new backend. It repairs either file from the
+// other.
 func loadIDs(dir string, log *slog.Logger) ([]wire.ID, error) {
 	name := filepath.Join(dir, idsFile)
 	b, err := readFile(name)

@@ -44,8 +44,8 @@ const (
 	editNone
 )
 
-// changeTable performs a read-modify-write of the table at key. empty is used if the
-// record is missing. more is the number of bytes that the change may add.
+// changeTable performs a read-modify-write of the table at key. The table empty is used if the record is missing. The
+// parameter more is the number of bytes that the change may add.
 func (n *Node) changeTable(store *engine.DB, key wire.ID, empty wire.IndexTable, more int, change func(*wire.IndexTable) edit) (*engine.Commit, error) {
 	var buf *buffer
 	defer func() { buf.free() }() // the store uses buf until Update returns
@@ -111,8 +111,8 @@ type shardChange struct {
 	data   []byte
 }
 
-// changeShard changes an index shard. It appends the objects that were evicted from a
-// capped collection to out. Removing a shard that does not exist is an error.
+// changeShard changes an index shard. It appends the objects that were evicted from a capped collection to the
+// parameter out. Removing a shard that does not exist is an error.
 func (n *Node) changeShard(store *engine.DB, shard wire.ID, number, count uint32, c *shardChange, out *[]wire.IndexResult) (*engine.Commit, error) {
 	if c.flags&wire.EntryDropAll != 0 {
 		return n.remove(store, shard)

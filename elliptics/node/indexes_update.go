@@ -96,8 +96,8 @@ func (r *request) updateIndexes(ask *wire.IndexRequest, reply *wire.IndexReply) 
 	return failed
 }
 
-// sortedTags converts entries to a sorted object table. If a tag occurs twice, the last
-// entry wins. more is an upper bound for the encoded size, in bytes.
+// sortedTags converts entries to a sorted object table. If a tag occurs twice, the last entry wins. The result more
+// is an upper bound for the encoded size, in bytes.
 func sortedTags(entries []wire.IndexEntry) (given []wire.TableEntry, more int) {
 	given = make([]wire.TableEntry, 0, len(entries))
 	for _, e := range slices.Backward(entries) {
@@ -108,7 +108,7 @@ func sortedTags(entries []wire.IndexEntry) (given []wire.TableEntry, more int) {
 	return slices.CompactFunc(given, func(a, b wire.TableEntry) bool { return a.ID == b.ID }), more
 }
 
-// without returns the entries of old whose tags are not in given.
+// without returns the entries of the table old whose tags are not in the table given.
 func without(old, given []wire.TableEntry) []wire.TableEntry {
 	rest := make([]wire.TableEntry, 0, len(old))
 	for _, e := range old {
@@ -119,7 +119,7 @@ func without(old, given []wire.TableEntry) []wire.TableEntry {
 	return rest
 }
 
-// union returns the sorted entries of both tables. For a tag that is in both, given wins.
+// union returns the sorted entries of both tables. For a tag that is in both, the entry from the table given wins.
 func union(old, given []wire.TableEntry) []wire.TableEntry {
 	all := append(without(old, given), given...)
 	slices.SortFunc(all, func(a, b wire.TableEntry) int { return a.ID.Compare(b.ID) })

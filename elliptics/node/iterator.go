@@ -17,8 +17,8 @@ const (
 	// iteratorBatch is how many records are read before the engine's iterator is closed
 	// and reopened, so that slow or paused clients pin no resources.
 	iteratorBatch = 4096
-	// keepAliveInterval is how often a running iterator sends a packet at least, so that
-	// clients do not time out.
+	// keepAliveInterval is the longest time between two packets of a running iterator, so that clients do not time
+	// out.
 	keepAliveInterval = time.Second
 )
 
@@ -152,9 +152,8 @@ func (w *walk) sendBatch() (sent bool) {
 	return sent
 }
 
-// eachRecord calls f for the records in a range, in batches. f can end a batch early by
-// returning errBatchFull. next is called before each batch, while no engine iterator is
-// open, so it may block.
+// eachRecord calls f for the records in a range, in batches. f can end a batch early by returning errBatchFull. The
+// function next is called before each batch, while no engine iterator is open, so it may block.
 func eachRecord(ctx context.Context, store *engine.DB, rg wire.IDRange, next func() error, f func(engine.Key, *engine.Snapshot) error) error {
 	for {
 		if err := next(); err != nil {
@@ -262,16 +261,15 @@ func (r *request) recordData(key engine.Key, snap *engine.Snapshot, offset uint6
 	return packet{stream: s, streamed: info.Size - offset}, info, nil
 }
 
-// keepAlive sends a packet whenever the iterator was silent for a while: it may
-// be skipping records, or waiting for a disk or its turn. After end, it sends
-// nothing.
+// keepAlive sends a packet whenever the iterator was silent for a while: it may be skipping records, or waiting for a
+// disk or its turn. It sends nothing after the returned function end has been called.
 func (w *walk) keepAlive() (end func()) {
 	if w.fault.affectsAnswer() {
 		return func() {}
 	}
 	hdr, out := *w.answer(), w.conn.out
 	hdr.Flags |= wire.FlagMore
-	var mu sync.Mutex // nothing may follow the last packet
+	var mu sync.Mutex // keeps a keep-alive from following the last packet
 	ended := false
 	var timer *time.Timer
 	beat := func() {

@@ -20,7 +20,7 @@ type iterators struct {
 
 	mu     sync.Mutex
 	byID   map[uint64]*iterator
-	closed bool // until the backend is opened again
+	closed bool // set until the backend is opened again
 }
 
 // iterator is a running ITERATOR or READ_RANGE request. Other requests can pause,
@@ -29,15 +29,15 @@ type iterator struct {
 	number uint64
 	owner  *iterators
 	conn   *conn
-	ctx    context.Context // ends with the connection, or by cancel
+	ctx    context.Context // ends when the connection closes or the iterator is canceled
 	cancel context.CancelCauseFunc
 
 	mu     sync.Mutex
-	resume chan struct{} // closed to resume; nil: not paused
+	resume chan struct{} // closed to resume the iterator; nil while it is not paused
 }
 
-// begin starts an iterator with the lowest free number; nil if there are too
-// many, or the backend is closing.
+// begin starts an iterator with the lowest free number. It returns nil if there are too many, or the backend is
+// closing.
 func (s *iterators) begin(c *conn) *iterator {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -33,7 +33,7 @@ type lockMode uint8
 
 const (
 	lockNone   lockMode = iota
-	lockShared          // with other readers
+	lockShared          // held together with other readers
 	lockExclusive
 )
 

@@ -94,7 +94,7 @@ func (n *Node) accept(l net.Listener) {
 			if errors.Is(err, net.ErrClosed) {
 				return
 			}
-			// For example, too many open files.
+			// The error may be temporary, for example too many open files.
 			n.log.Warn("cannot accept a connection", "listen", l.Addr(), "error", err)
 			n.pause(100 * time.Millisecond)
 			continue

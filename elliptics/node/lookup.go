@@ -8,8 +8,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// lookup executes LOOKUP, which rebuffers the location and attributes of a record.
-// Uncommitted and empty records count as missing, as in dnet_ioserv.
+// lookup executes LOOKUP, which returns the location and attributes of a record. Uncommitted and empty records count
+// as missing, as in dnet_ioserv.
 func lookup(r *request) wire.Status {
 	n := r.conn.node
 	snap, err := r.store.Get(r.conn.ctx, engine.Key(r.hdr.ID))
@@ -69,8 +69,7 @@ func newLane(n int) lane {
 	return l
 }
 
-// checksum rebuffers the SHA-512 of a whole record; 64 zero bytes for an empty
-// one.
+// checksum returns the SHA-512 of an entire record, or 64 zero bytes for an empty record.
 func (c *conn) checksum(snap *engine.Snapshot) (sum [64]byte, err error) {
 	size := snap.Info().Size
 	if size == 0 {
@@ -141,7 +140,7 @@ func (n *Node) readAt(snap *engine.Snapshot, p []byte, offset uint64) error {
 	return n.withDiskSlot(func() error { return snap.ReadAt(p, int64(offset)) })
 }
 
-// withDiskSlot calls read, within the limit on concurrent disk reads.
+// withDiskSlot calls the function read, within the limit on concurrent disk reads.
 func (n *Node) withDiskSlot(read func() error) error {
 	n.disk <- struct{}{}
 	defer func() { <-n.disk }()

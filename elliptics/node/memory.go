@@ -36,7 +36,7 @@ type buffer struct {
 	class  int
 	owner  *memory
 	holder *conn
-	// ahead is the connection's own budget, to which part bytes were charged as well: see
+	// ahead is the connection's own budget. The field part is the number of bytes that were also charged to it; see
 	// outbox.allocate.
 	ahead *semaphore.Weighted
 	part  int64
@@ -134,12 +134,12 @@ func (m *memory) reclaim() {
 // budgets holds the memory for one class of connections, either in-process or external.
 type budgets struct {
 	requests *memory // request payloads; external clients use it once they have proved to be fast
-	replies  *memory // reply payloads, under the same condition
+	replies  *memory // reply payloads; external clients use it once they have proved to be fast
 
-	// The remaining budgets are only for external clients that have not proved to be
-	// fast, so that these compete only with each other. small holds the first bytes of a
-	// request, so a waiting request holds no other memory. newRequests holds the rest,
-	// and huge does so for payloads above hugeRequest. newReplies holds replies.
+	// The remaining budgets are only for external clients that have not proved to be fast, so that these compete only
+	// with each other. The budget small covers the first bytes of a request, so a waiting request holds no other
+	// memory. newRequests covers the rest of a request, except that the budget huge covers payloads above
+	// hugeRequest. newReplies holds replies.
 	small, newRequests, huge, newReplies *memory
 }
 

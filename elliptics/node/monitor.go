@@ -84,7 +84,7 @@ type (
 		Summary monitorSummary `json:"summary_stats"`
 		Config  monitorConfig  `json:"config"`
 		VFS     monitorVFS     `json:"vfs"`
-		// Error says why the store refuses changes; empty: it accepts them.
+		// Error says why the store refuses changes. It is empty if the store accepts them.
 		Error string `json:"error,omitempty"`
 	}
 	monitorSummary struct {

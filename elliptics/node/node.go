@@ -24,8 +24,8 @@ type Node struct {
 	log      *slog.Logger
 	failures rate.Sometimes     // rate-limits the logging of failed requests
 	addr     wire.Addr          // advertised address; zero if it depends on the connection
-	listener net.Listener       // TCP; nil: none
-	socket   *unixsock.Listener // nil: none
+	listener net.Listener       // the TCP listener, or nil
+	socket   *unixsock.Listener // the Unix socket listener, or nil
 	dir      *dataDir           // set by OpenDir; nil for Open
 
 	peerAddrs atomic.Pointer[[]wire.Addr] // resolved addresses of Config.Peers
@@ -40,7 +40,7 @@ type Node struct {
 	externalLane       lane     // buffers for long reads of external clients
 	disk               chan struct{}
 	cpuSlots           chan struct{} // see request.acquireSlot
-	ownRequest         atomic.Int64  // time of the last in-process request; see clock
+	ownRequest         atomic.Int64  // time of the last in-process request, as returned by the function clock
 	owedRest           atomic.Int64  // accumulated pause that external clients must take, in nanoseconds
 	stats              *stats
 	started            time.Time
@@ -90,7 +90,7 @@ func Open(cfg Config) (*Node, error) {
 	return n, nil
 }
 
-// open is Open without starting to serve.
+// open is like Open, but does not start to serve.
 func open(cfg Config) (*Node, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {

@@ -23,13 +23,13 @@ type outbox struct {
 	step   int    // maximum bytes in one write
 	broken func() // called once, when the connection breaks
 
-	// For external clients, pace tracks how fast they read, and taken counts the bytes.
+	// For external clients, pace tracks how fast they read, and the field taken counts the bytes that they have read.
 	external bool
 	pace     pace
 	taken    atomic.Int64
 
 	mu       sync.Mutex
-	changed  sync.Cond // inflight or queued went down, or err was set
+	changed  sync.Cond // signaled when a request finishes, the queue shrinks, or err is set
 	queued   batch     // the next batch to send
 	sending  bool
 	ahead    *semaphore.Weighted // this connection's budget for reply payloads
@@ -49,11 +49,11 @@ type outbox struct {
 type batch struct {
 	inline   []byte
 	parts    []part
-	finished int // requests whose last packet is in here
+	finished int // number of requests whose last packet is in this batch
 }
 
-// part is a large payload, either a buffer or a stream, that is inserted at offset at of
-// the batch's inline data.
+// part is a large payload, either a buffer or a stream, that is inserted into the batch's inline data. The field at
+// is the offset.
 type part struct {
 	at     int
 	buf    *buffer
@@ -153,7 +153,8 @@ type packet struct {
 	hdr  *wire.Header // nil if the stream includes the header
 	body appender     // optional
 	data *buffer      // optional; the outbox takes ownership
-	// stream produces streamed more bytes of payload. The outbox takes ownership.
+	// stream produces the rest of the payload, whose length in bytes is in the field streamed. The outbox takes
+	// ownership.
 	stream   stream
 	streamed uint64
 	last     bool // the last packet of its request
@@ -417,7 +418,7 @@ func (o *outbox) writeVec(vec [][]byte) error {
 	if len(vec) == 0 {
 		return nil
 	}
-	// Moving the deadline for each write would cost more than a small write.
+	// Move the deadline only when necessary, because moving it for each write would cost more than a small write.
 	if now := time.Now(); o.deadline.Sub(now) < sendTimeout {
 		o.deadline = now.Add(sendTimeout + sendTimeout/4)
 		if err := o.nc.SetWriteDeadline(o.deadline); err != nil {

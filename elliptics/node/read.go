@@ -97,7 +97,7 @@ func (r *request) readStored(io *wire.IOAttr) (packet, wire.Status) {
 	return p, wire.OK
 }
 
-// describeRead turns the I/O attribute of a request into that of the reply.
+// describeRead turns the I/O attribute of a request into the attribute of the reply.
 func describeRead(io *wire.IOAttr, info engine.Info) wire.Status {
 	total := info.Size
 	switch {

@@ -33,8 +33,8 @@ func openReadOnly(path string) (*dataDir, error) {
 	return d, nil
 }
 
-// linkFiles mirrors the directory from in to, with symbolic links in place of files. It
-// skips locks, sockets, and reserve files, which are recreated anyway.
+// linkFiles recreates the directory tree at the path from under the path to, with symbolic links in place of files.
+// It skips locks, sockets, and reserve files, which are recreated anyway.
 func linkFiles(from, to string) error {
 	return filepath.WalkDir(from, func(path string, e fs.DirEntry, err error) error {
 		if err != nil {

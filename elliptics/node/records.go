@@ -27,9 +27,9 @@ var ErrNeedsRequest = errors.New("node: this needs a request")
 // ErrNotCached means that ReadCached would have to wait.
 var ErrNotCached = engine.ErrNotCached
 
-// Read is the in-process equivalent of READ. It updates io to describe the result.
-// Calling free, which is optional, returns the memory of data to a pool. Ranges longer
-// than Config.MaxRequest must be read in parts.
+// Read is the in-process equivalent of READ. It updates io to describe the result. Calling the returned function
+// free, which is optional, returns the memory of data to a pool. Ranges longer than Config.MaxRequest must be read in
+// parts.
 func (n *Node) Read(ctx context.Context, group uint32, io *wire.IOAttr) (data []byte, free func(), err error) {
 	if data, free, err = n.ReadCached(group, io); !errors.Is(err, ErrNotCached) {
 		return data, free, err
@@ -107,13 +107,11 @@ func (r *request) readAll(snap *engine.Snapshot) (*buffer, error) {
 // the kind of write, and io.Size is ignored. wire.FlagUseReserve and wire.FlagReclaim in
 // flags let the write use reserved disk space.
 //
-// Write returns once the write is ordered in the log: after a power failure, no later
-// write to the group survives without it. The write is durable when wait has returned
-// nil.
+// Write returns once the write is ordered in the log: after a power failure, no later write to the group survives
+// without it. The write is durable when the returned function wait has returned nil.
 //
-// The caller must not modify data until done is called. That may be after Write has
-// returned, because the disk may still be writing it. done is always called, unless the
-// error is ErrNeedsRequest.
+// The caller must not modify data until the callback done is called. That may be after Write has returned, because
+// the disk may still be writing it. done is always called, unless the error is ErrNeedsRequest.
 func (n *Node) Write(ctx context.Context, group uint32, flags wire.Flags, io wire.IOAttr, data [][]byte, done func()) (wait func(context.Context) error, err error) {
 	io.Size = 0
 	for _, d := range data {
@@ -236,8 +234,8 @@ func (r *request) finish(err error) error {
 	return s
 }
 
-// await runs do, which may block on the disk, on another goroutine and then finishes the
-// request. It returns early if ctx ends.
+// await runs the function do, which may block on the disk, on another goroutine and then finishes the request. It
+// returns early if ctx ends.
 func (r *request) await(ctx context.Context, do func() error) error {
 	n := r.conn.node
 	ended := make(chan error, 1)

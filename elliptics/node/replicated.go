@@ -67,7 +67,7 @@ func (r *records) Put(ctx context.Context, id wire.ID, c engine.Change, appendDa
 			return wire.ErrReadOnly
 		}
 		commit, err := store.Update(ctx, engine.Key(id), func(old *engine.Snapshot) (*engine.Change, error) {
-			c := c // Update may call this function again.
+			c := c // Copy the change, because Update may call this function again.
 			if appendData && old != nil && old.Info().Flags&wire.RecordUncommitted == 0 {
 				c.Offset = old.Info().Size
 				c.Size += c.Offset
@@ -144,9 +144,8 @@ func withStatus(err error) error {
 	return err
 }
 
-// replicated passes writes and deletions to the Replicator of the request's group, and
-// runs a read barrier before other commands. done is false if the node must execute the
-// command itself.
+// replicated passes writes and deletions to the Replicator of the request's group, and runs a read barrier before
+// other commands. The result done is false if the node must execute the command itself.
 func (r *request) replicated() (s wire.Status, done bool) {
 	if r.backend == nil {
 		return wire.OK, false

@@ -32,7 +32,7 @@ type request struct {
 	fault    Fault
 	answered bool
 	hasSlot  bool  // see acquireSlot
-	since    int64 // when the slot was acquired; see clock
+	since    int64 // when the slot was acquired, as returned by the function clock
 
 	// Scratch space for building replies.
 	reply wire.Header
@@ -104,8 +104,8 @@ func (r *request) release() {
 	}
 }
 
-// answer returns the header for a reply: that of the request, with REPLY instead of
-// NEED_ACK. It clears MORE, because the reply would otherwise never end.
+// answer returns the header for a reply. It is a copy of the request's header, with REPLY instead of NEED_ACK. It
+// clears MORE, because the reply would otherwise never end.
 func (r *request) answer() *wire.Header {
 	r.reply = r.hdr
 	r.reply.Flags = r.hdr.Flags&^(wire.FlagNeedAck|wire.FlagMore) | wire.FlagReply

@@ -76,7 +76,8 @@ func (n *Node) pushIDs(b *backend) {
 	defer n.mu.Unlock()
 	for c := range n.conns {
 		if c.notify.Load() {
-			// A client that does not read must not delay the notifications of other clients.
+			// Send in a goroutine, so that a client that does not read cannot delay the notifications of other
+			// clients.
 			n.running.Go(func() { c.push(b) })
 		}
 	}

@@ -71,8 +71,8 @@ func (c *conn) gather(r *request, snap *engine.Snapshot) bool {
 	return true
 }
 
-// mayGather reports whether the batch can wait for the next request, which is the case if
-// that is a READ that has already been received completely.
+// mayGather reports whether the batch can wait for the next request, which is the case if that request is a READ that
+// has already been received completely.
 func (c *conn) mayGather() bool {
 	if c.gathered.n >= maxGathered || len(c.gathered.encoded) >= gatheredBytes || c.br == nil || c.br.Buffered() < wire.HeaderSize+wire.IOAttrSize {
 		return false

@@ -7,7 +7,7 @@ import "time"
 // slots. They release it after each record, and while they wait for memory or for their
 // client.
 
-// newCPUSlots returns a semaphore with a slot for every second CPU.
+// newCPUSlots returns a semaphore with one slot for every two CPUs.
 func newCPUSlots(processors int) chan struct{} { return make(chan struct{}, max(1, processors/2)) }
 
 // acquireSlot waits for a CPU slot. It returns false if the connection is closed.
@@ -56,9 +56,9 @@ const (
 	maxRest = int64(100 * time.Millisecond)
 )
 
-// yieldToOwn pauses in proportion to worked, in nanoseconds, if there were recent
-// in-process requests. The caller keeps its slot, so the pause throttles all external
-// clients.
+// yieldToOwn gives priority to in-process requests. If there were any recently, it sleeps in proportion to the
+// parameter worked, which is the request's working time in nanoseconds. The caller keeps its slot, so the pause
+// throttles all external clients.
 func (n *Node) yieldToOwn(worked int64) {
 	if clock()-n.ownRequest.Load() > int64(ownPriorityTime) {
 		return

@@ -3,13 +3,13 @@ package node
 // StoreStatus describes the store of a backend.
 type StoreStatus struct {
 	Group     uint32
-	Open      bool // false: the backend is disabled; the other fields are unknown
+	Open      bool // false if the backend is disabled, in which case the other fields are unknown
 	Records   int64
 	Bytes     int64 // total size of data files
 	LiveBytes int64 // used by records; compaction frees the rest
 	DiskBytes int64 // size of the file system
-	FreeBytes int64 // in the file system, for this user
-	ReadOnly  error // why the store is read-only; nil: it is not
+	FreeBytes int64 // free space in the file system that this user may use
+	ReadOnly  error // why the store is read-only; nil if it is writable
 }
 
 // Stores describes the stores of all backends, in the order of the

@@ -145,7 +145,7 @@ type checksummed struct {
 	sum     [64]byte
 }
 
-// readCurrent hashes the current version of the request's record into known.
+// readCurrent hashes the current version of the request's record and stores the result in the parameter known.
 func (r *request) readCurrent(known *checksummed) error {
 	snap, err := r.store.Get(r.conn.ctx, engine.Key(r.hdr.ID))
 	if errors.Is(err, engine.ErrNotFound) {
@@ -203,10 +203,9 @@ type writePlan struct {
 // planWrite computes the effect of a write on old, which is nil for a missing record. It
 // implements all I/O flags except the conditions.
 //
-// In an uncommitted record, Info.Size is the end of the written data, and Info.Reserved
-// is the limit for further writes. Unwritten ranges keep the bytes of the previous
-// version, or are zero beyond those. A committed record keeps its reservation until it
-// outgrows it.
+// In an uncommitted record, Info.Size is the end of the written data, and Info.Reserved is the limit for further
+// writes. Unwritten ranges keep the bytes of the previous version, or are zero beyond the end of that version. A
+// committed record keeps its reservation until it outgrows it.
 func planWrite(old *engine.Info, io *wire.IOAttr) (w writePlan, s wire.Status) {
 	end := io.Offset + io.Size
 	if end < io.Offset || end > math.MaxInt64 || io.Num > math.MaxInt64 {
@@ -264,8 +263,8 @@ func planWrite(old *engine.Info, io *wire.IOAttr) (w writePlan, s wire.Status) {
 		case committed:
 			return w, wire.ErrPermission
 		case commit && io.Num > old.Reserved:
-			// dnet_ioserv accepts a little more than was reserved, and cannot read the
-			// record afterwards.
+			// Refuse the commit. dnet_ioserv accepts a little more than was reserved, but cannot read the record
+			// afterwards.
 			return w, wire.ErrRange
 		case commit:
 			c.Size, c.Reserved = io.Num, old.Reserved
@@ -311,8 +310,8 @@ func planWrite(old *engine.Info, io *wire.IOAttr) (w writePlan, s wire.Status) {
 	return w, wire.OK
 }
 
-// reservation returns the reservation after a write: room if size fits in it, and
-// otherwise 0, because dnet_ioserv would relocate the record.
+// reservation returns the reserved size of a record after a write. That is the record's current capacity (room) if
+// the new size fits in it, and otherwise 0, because dnet_ioserv would relocate the record.
 func reservation(room, size uint64) uint64 {
 	if size > room {
 		return 0

@@ -71,20 +71,20 @@ func (a Addr) String() string {
 
 // Remote is an address as configured, before names are resolved.
 type Remote struct {
-	Host   string // empty for FamilyUnix
-	Port   uint16 // 0 for FamilyUnix
-	Family int    // FamilyIPv4, FamilyIPv6 or FamilyUnix; 0 for a name: whichever it resolves to
+	Host string // empty for FamilyUnix
+	Port uint16 // 0 for FamilyUnix
+	// Family is FamilyIPv4, FamilyIPv6 or FamilyUnix. It is 0 for a host name that may resolve to either IP family.
+	Family int
 	Path   string // a unix socket's path; empty for the other families
 }
 
 // unixPrefix is the prefix of a Remote that names a Unix socket.
 const unixPrefix = "unix:"
 
-// ParseRemote reads `host:port:family` (family 2 is IPv4, 10 is IPv6), or
-// `unix:PATH` for the unix socket of a node on this machine, which only
-// embedded nodes have. The first form is split at its last two colons, so an
-// IPv6 literal needs no brackets. `host:port` and `[::1]:port` are accepted
-// without a family; that of a name is determined when it is resolved.
+// ParseRemote reads `host:port:family` (family 2 is IPv4, 10 is IPv6), or `unix:PATH` for the unix socket of a node
+// on this machine, which only embedded nodes have. The first form is split at its last two colons, so an IPv6 literal
+// needs no brackets. `host:port` and `[::1]:port` are accepted without a family; the family of a host name is
+// determined when it is resolved.
 func ParseRemote(s string) (Remote, error) {
 	fail := func(why string) (Remote, error) {
 		return Remote{}, fmt.Errorf("remote %q: %s; expected host:port:family with family 2 (IPv4) or 10 (IPv6), as in 127.0.0.1:1025:2, or unix:PATH", s, why)

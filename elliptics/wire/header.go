@@ -76,8 +76,8 @@ const (
 	// space. On a full disk the embedded node serves it from its reserved
 	// space. dnet_ioserv ignores the bit, and header flags are never stored.
 	FlagUseReserve Flags = 1 << 40
-	// FlagReclaim, with FlagUseReserve, says that the operation frees space by
-	// its end, and not only after a grace period. It may use more of the reserve.
+	// FlagReclaim, with FlagUseReserve, says that the operation frees space by the time it completes, rather than
+	// after a grace period. Such a request may use more of the reserve.
 	FlagReclaim Flags = 1 << 41
 )
 

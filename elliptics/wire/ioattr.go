@@ -20,7 +20,7 @@ const (
 	IOCacheOnly           IOFlags = 1 << 11 // cache only, never disk
 	IOCacheRemoveFromDisk IOFlags = 1 << 12 // WRITE: when the cache entry expires, delete the record from disk too
 	IOCompareAndSwap      IOFlags = 1 << 13 // WRITE: refuse unless the record's SHA-512 is Parent
-	IOChecksum            IOFlags = 1 << 14 // READ: SHA-512 of the returned bytes into Parent
+	IOChecksum            IOFlags = 1 << 14 // READ: return the SHA-512 of the returned bytes in Parent
 	IOWriteNoFileInfo     IOFlags = 1 << 14 // WRITE: reply with an acknowledgement only
 	IOCASTimestamp        IOFlags = 1 << 15 // WRITE: refuse a timestamp older than the record's
 	IONoCache             IOFlags = 1 << 28 // skip the cache

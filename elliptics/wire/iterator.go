@@ -3,7 +3,7 @@ package wire
 // IteratorAction is the action of an ITERATOR request.
 type IteratorAction uint32
 
-// Actions. All but the first refer to a running iterator by number.
+// These are the iterator actions. All but the first refer to a running iterator by number.
 const (
 	IteratorStart    IteratorAction = 1
 	IteratorPause    IteratorAction = 2
@@ -14,7 +14,7 @@ const (
 // IteratorType is the destination of an iterator's records.
 type IteratorType uint32
 
-// Types. Servers reject IteratorDisk with status -95.
+// These are the iterator types. Servers reject IteratorDisk with status -95.
 const (
 	IteratorDisk       IteratorType = 1
 	IteratorNetwork    IteratorType = 2 // to the client

@@ -23,7 +23,7 @@ const (
 	packArray16  = 0xdc
 	packArray32  = 0xdd
 
-	// maxArray is the limit for arrays without a specific one.
+	// maxArray is the limit for arrays that have no specific limit.
 	maxArray = math.MaxInt32
 )
 
@@ -114,7 +114,7 @@ func (u *unpacker) first() byte {
 	return 0
 }
 
-// array returns the length of an array, which must be between least and most.
+// array returns the length of an array, which must be in the range [least, most].
 func (u *unpacker) array(least, most int) int {
 	var n uint64
 	switch c := u.first(); {

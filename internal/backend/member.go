@@ -33,7 +33,8 @@ func openForWriting(ctx context.Context, p config.Parameters, allowReadOnly bool
 	if p.AcceptLoss && !onlyMember {
 		return nil, fmt.Errorf("--accept-loss would let this machine diverge from its cluster; %s", cluster.DamageAdvice)
 	}
-	if err := cluster.Check(p.Cluster, p.Secret); err != nil { // A failed start must not create the directory.
+	// Check first, so that a failed start does not create the directory.
+	if err := cluster.Check(p.Cluster, p.Secret); err != nil {
 		return nil, err
 	}
 	if cluster.IsRejoining(p.Embedded) { // Lost records do not matter, and a backfill fetches lost chunks.

@@ -14,7 +14,7 @@ import (
 // repairs. A tool that sees only some of the replicas must not decide what is lost. Close the store
 // before the storage.
 //
-// Beside a running cluster member that cannot reach a quorum, the store reads that member's local
+// If a cluster member runs on the data directory and cannot reach a quorum, the store reads that member's local
 // state, and a warning is logged.
 func (s *Storage) ReadOnly(ctx context.Context) (*store.Records, error) {
 	if own, ok := s.groups.(*local.KV); ok {

@@ -7,8 +7,8 @@ import (
 	"syscall"
 )
 
-// bytesOnDisk returns the allocated size of a file. It returns 0 if that is much less
-// than want, and want if it is unknown.
+// bytesOnDisk returns the allocated size of a file. The parameter want is the expected size. The result is 0 if the
+// allocated size is much less than that, and the expected size if the allocated size is unknown.
 func bytesOnDisk(info os.FileInfo, want int64) int64 {
 	st, ok := info.Sys().(*syscall.Stat_t)
 	if !ok {

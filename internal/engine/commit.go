@@ -42,7 +42,7 @@ func (s *DB) append(ctx context.Context, old *record, f *frame, data [][]byte) (
 	}
 	s.seq++
 	f.seq, f.durable, c.seq = s.seq, s.durable, s.seq
-	if f.version == 0 { // otherwise compaction has set it
+	if f.version == 0 { // a nonzero version was set by compaction
 		f.version = f.seq
 	}
 	c.segment, c.pos, c.end = g, pos, pos+size
@@ -57,7 +57,7 @@ func (s *DB) append(ctx context.Context, old *record, f *frame, data [][]byte) (
 		err = s.diskReserve.useUpTo(f.reserve, func() error { return g.write(pos, f, data) })
 	}
 	if err != nil {
-		// Readers of the log must be able to skip this frame.
+		// Replace the failed frame with a void, so that readers of the log can skip it.
 		if verr := s.diskReserve.use(func() error { return g.void(pos, *f) }); verr != nil {
 			err = s.fail(fmt.Errorf("%w; undoing it failed, too: %w", err, verr))
 		} else {
@@ -96,8 +96,8 @@ func (s *DB) append(ctx context.Context, old *record, f *frame, data [][]byte) (
 // lazySync is the longest delay before a lazy change is synced.
 const lazySync = time.Second
 
-// requestSync makes the syncer sync without delay until done is called. A single
-// sync would not be enough, since writes may still be in progress.
+// requestSync makes the syncer sync without delay until the returned function done is called. A single sync would not
+// be enough, since writes may still be in progress.
 func (s *DB) requestSync() (done func()) {
 	s.syncRequests.Add(1)
 	s.wakeSyncer()

@@ -70,10 +70,10 @@ func (s *DB) Compact(ctx context.Context) error {
 	return err
 }
 
-// retireActive closes the active segment, so that it can be compacted, if it has more
-// than dead bytes of garbage. On a small disk, it is a large part of the store.
+// retireActive closes the active segment, so that it can be compacted, if its garbage exceeds the number of bytes in
+// the parameter dead. This matters on a small disk, where the active segment is a large part of the store.
 func (s *DB) retireActive(ctx context.Context, dead int64) error {
-	if err := s.flush(ctx); err != nil { // unsynced data would count as dead
+	if err := s.flush(ctx); err != nil { // flush first, because unsynced data would be counted as garbage
 		return err
 	}
 	s.mu.Lock()
@@ -117,10 +117,9 @@ func (s *DB) hasRoomFor(n spaceRequest) bool {
 	return s.freed.Load() != n.freed && ok && spare >= int64(n.size)
 }
 
-// makeRoom compacts segments, most dead bytes first, until there is room for a
-// change that frees space. It returns false if that is impossible. If no segment is
-// worth compacting, it waits for a compaction of the index, which can grow to several
-// times its size in between.
+// makeRoom compacts segments, most dead bytes first, until there is room for a change that frees space. It returns
+// false if that is impossible. If no segment is worth compacting, it waits for a compaction of the index, which can
+// grow to several times its size between compactions.
 func (s *DB) makeRoom(ctx context.Context, n spaceRequest) bool {
 	wait, cancel := context.WithTimeout(ctx, roomTimeout)
 	defer cancel()
@@ -131,7 +130,7 @@ func (s *DB) makeRoom(ctx context.Context, n spaceRequest) bool {
 		case s.compacting <- struct{}{}:
 			defer func() { <-s.compacting }()
 			ours = true
-		case <-look.C: // another compaction may take long
+		case <-look.C: // check periodically, because the compaction that holds the lock may take long
 			if s.hasRoomFor(n) {
 				return true
 			}
@@ -212,7 +211,7 @@ func (s *DB) fits(g *segment) bool {
 	return !ok || live == 0 || spare > live+s.diskReserve.fileSize // one reserve file is left for the index
 }
 
-// compactSegments compacts the segments with less than percent live bytes.
+// compactSegments compacts each segment whose percentage of live bytes is below the parameter percent.
 func (s *DB) compactSegments(ctx context.Context, percent int64, rate int64) error {
 	select {
 	case s.compacting <- struct{}{}:
@@ -274,7 +273,7 @@ func (s *DB) compactSegment(ctx context.Context, g *segment, rate int64) error {
 			return err
 		}
 		needed := false
-		if f.kind == kindDelete { // without the key's lock, because it may be slow
+		if f.kind == kindDelete { // check without the key's lock, because the check may be slow
 			var err error
 			if needed, err = s.mayBeOlder(ctx, g.id, &f.key); err != nil {
 				return err
@@ -298,7 +297,7 @@ func (s *DB) compactSegment(ctx context.Context, g *segment, rate int64) error {
 	s.copied.Add(moved)
 	s.mu.Lock()
 	if g.refs--; errors.Is(err, ErrCorrupt) {
-		s.lost[g.id] = struct{}{} // keep it for its readable records
+		s.lost[g.id] = struct{}{} // keep the segment, because some of its records are readable
 	}
 	s.mu.Unlock()
 	if err != nil {
@@ -344,8 +343,8 @@ func (s *DB) flush(ctx context.Context) error {
 	}
 }
 
-// move copies the live data that the key of f has in segment g to the end of the log, and
-// returns the number of bytes copied. needed reports whether a tombstone must be kept.
+// move copies the live data that the key of f has in segment g to the end of the log, and returns the number of bytes
+// copied. The parameter needed says whether a tombstone must be kept.
 func (s *DB) move(ctx context.Context, g *segment, f *frame, needed bool) (moved int64, err error) {
 	if f.kind == kindVoid {
 		return 0, nil
@@ -361,7 +360,7 @@ func (s *DB) move(ctx context.Context, g *segment, f *frame, needed bool) (moved
 		if f.kind != kindDelete || !needed {
 			return 0, nil
 		}
-		// The deletion must survive a loss of the index.
+		// Copy the tombstone, because the deletion must survive a loss of the index.
 		d := frame{key: f.key, kind: kindDelete, version: f.version, reserve: reserveForStore}
 		_, err := s.append(ctx, nil, &d, nil)
 		return headerSize, err
@@ -455,7 +454,7 @@ type Stats struct {
 	FreeBytes int64 // free space in the file system
 	DiskBytes int64 // size of the file system
 	Copied    int64 // bytes written by compaction since Open
-	ReadOnly  error // why the store is read-only; nil: it is not
+	ReadOnly  error // why the store is read-only; nil if it is writable
 }
 
 // Stats returns the current statistics.

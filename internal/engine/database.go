@@ -56,7 +56,7 @@ func (db pebbleDB) shrinks() bool {
 func (db pebbleDB) newIter(ctx context.Context, o *pebble.IterOptions) (iterator, error) {
 	it, err := db.NewIterWithContext(ctx, o)
 	if err != nil {
-		return nil, err // not a nil *pebble.Iterator in an interface
+		return nil, err // return an untyped nil, not a nil *pebble.Iterator in an interface
 	}
 	return it, nil
 }

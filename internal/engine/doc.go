@@ -44,14 +44,13 @@
 // For frames over 128 KiB, the header and the table are written last, because the
 // checksums are computed while the data is written.
 //
-// A put truncates the record to keep bytes, overlays the data, and sets the new
-// size; gaps read as zeros. (If damage has destroyed the version that it changes,
-// the kept bytes are lost, and not replaced by those of another version.) So an
-// append never rewrites the record, which becomes a list of extents in several
-// frames. A copy is written by compaction: the same bytes in another place. If
-// parts of the record stay where they are, a map with the location of each part
-// follows, since the remaining frames would not yield the record's last state. A
-// void replaces a frame that could not be written, or that recovery has dropped.
+// A put frame truncates the record to the length in its keep field, overlays the data, and sets the new size; gaps
+// read as zeros. (If damage has destroyed the version that the put changes, the kept bytes are lost. They are not
+// replaced by the bytes of another version.) So an append never rewrites the record, which becomes a list of extents
+// in several frames. A copy frame is written by compaction, and holds the same bytes in another place. If parts of
+// the record stay where they are, a map frame with the location of each part follows, since the remaining frames
+// would not yield the record's last state. A void frame replaces a frame that could not be written, or that recovery
+// has dropped.
 //
 // The salt is a random number in the name of each segment. Without it, a client
 // could store frames inside a record, and recovery would find them when it
@@ -80,14 +79,12 @@
 // Compaction moves the live data of a segment to the end of the log. Tombstones
 // are live as long as an older segment may contain their key.
 //
-// On a full disk, the store still opens, reads, deletes and closes, and
-// compaction frees space: these operations use the reserve, file by file. So do
-// writes that belong to an operation that frees space. Each kind of change leaves
-// a part of the reserve to those that free more, and half of it to compaction and
-// the index, which never need more than that at once, whatever the size of the
-// store. So nothing can use up the room that is needed to free space. A change
-// without room waits for compaction. Close takes at most ten seconds, whatever
-// the disk does.
+// On a full disk, the store still opens, reads, deletes and closes, and compaction frees space. These operations use
+// the reserve, a set of preallocated files that are removed one at a time. So do writes that belong to an operation
+// that frees space. Each kind of change leaves a part of the reserve for the kinds that free more space. Half of the
+// reserve is left for compaction and the index, which never need more than that at once, whatever the size of the
+// store. So nothing can use up the room that is needed to free space. A change without room waits for compaction.
+// Close takes at most ten seconds, whatever the disk does.
 //
 // A change is acknowledged when all frames up to its own are on stable storage.
 // After a crash, an unacknowledged change may exist or not, but never partially.
@@ -96,6 +93,5 @@
 // acknowledged, and is dropped. Otherwise the disk has lost it: the rest is kept,
 // and the missing bytes are reported as damaged.
 //
-// Locks: a key's lock is taken before DB.mu, under which files are only used
-// to start a segment.
+// Locks: a key's lock is taken before DB.mu. The only file I/O under DB.mu is to start a segment.
 package engine

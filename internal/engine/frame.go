@@ -38,7 +38,7 @@ type frame struct {
 	offset   uint64
 	info     Info
 	keep     uint64 // put only: bytes of the previous version that are kept
-	prev     uint64 // put with keep > 0: tag of the version that it changes; 0 if unknown
+	prev     uint64 // for a put with keep > 0, the tag of the version that the put changes; 0 if unknown
 	version  uint64 // sequence number of the change that a delete or copy refers to; equal to seq for a put
 	durable  uint64 // frames up to this sequence number were durable when this frame was written
 	tableSum uint32
@@ -48,8 +48,8 @@ type frame struct {
 	cold     bool    // see Change.Cold; not stored
 }
 
-// markVersion distinguishes a marker, which is written as a void from the start, from a
-// void that replaces another frame and keeps its version.
+// markVersion is the version of a marker, which is a void frame that replaces nothing. A void that replaces another
+// frame keeps the version of that frame instead.
 const markVersion = 1
 
 // isMark reports whether the frame is a void that replaces nothing.
@@ -93,8 +93,8 @@ func (t *table) end() {
 // maxBehind is the largest value of seq - durable that fits in a header.
 const maxBehind = 1<<24 - 1
 
-// The lowest lengthBits of the header's length field are the length; the rest
-// is prev.
+// The header's length field holds the data length in its lowest lengthBits bits, and frame.prev in the remaining
+// bits.
 const lengthBits = 40
 
 // tagOf returns the 24 bits with which a put identifies the version that it
@@ -159,8 +159,8 @@ func (f *frame) decode(h []byte, salt uint32) error {
 	return nil
 }
 
-// checkBlocks verifies whole blocks of data against a frame's table; first is
-// the number of the first block.
+// checkBlocks verifies whole blocks of data against a frame's table. The parameter first is the number of the first
+// block.
 func checkBlocks(table []byte, first uint64, data []byte) error {
 	for i := uint64(0); i*blockSize < uint64(len(data)); i++ {
 		block := data[i*blockSize : min((i+1)*blockSize, uint64(len(data)))]

@@ -19,8 +19,8 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// index is the pebble database with the locations of records. Its memory use does
-// not depend on their number, and its errors never end the process.
+// index is the pebble database with the locations of records. Its memory use does not depend on the number of
+// records, and its errors never end the process.
 type index struct {
 	db      database
 	recent  recentRecords
@@ -37,8 +37,7 @@ const (
 	keySources  = 'b' // → the source segments of a rebuild in progress
 )
 
-// The directories of the index. A rebuilt one replaces the old one only when
-// complete.
+// The directories of the index. A rebuilt index replaces the old index only when it is complete.
 const (
 	indexDir    = "index"
 	indexNewDir = "index-new"
@@ -74,7 +73,8 @@ func (s *DB) openIndex(name string, create bool) (x *index, err error) {
 	}
 	indexSizes(opt, s.diskReserve.fileSize*reserveFiles)
 	var once sync.Once
-	failures := rate.Sometimes{First: 20, Interval: 10 * time.Second} // pebble retries without a pause
+	// rate-limits the log, because pebble retries without a pause.
+	failures := rate.Sometimes{First: 20, Interval: 10 * time.Second}
 	opt.EventListener = &pebble.EventListener{
 		DataCorruption: func(info pebble.DataCorruptionInfo) {
 			once.Do(func() {
@@ -117,8 +117,8 @@ func indexSizes(opt *pebble.Options, reserve int64) {
 	}
 }
 
-// guard converts a panic of pebble into an error. Every call of pebble needs it;
-// pebbleLogger.Fatalf looks for its name on the stack.
+// guard converts a panic of pebble into an error. Every call into pebble must go through guard, because
+// pebbleLogger.Fatalf looks for this function's name on the stack.
 func guard(do func() error) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -151,8 +151,7 @@ func (s *DB) markDamaged(path string, why error) {
 	}
 }
 
-// reportDamage calls OnDamage if the index is damaged. Damage found during Open
-// is reported at its end.
+// reportDamage calls OnDamage if the index is damaged. Damage found during Open is reported when Open ends.
 func (s *DB) reportDamage(x *index) {
 	if s.opened.Load() && x.damaged.Load() {
 		s.reportOnce.Do(func() { go s.opt.OnDamage() })

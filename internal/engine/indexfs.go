@@ -31,15 +31,15 @@ type indexFS struct {
 	// ErrClosed.
 	onDetach func(error)
 
-	starting      atomic.Bool // during Open, waiting for room is pointless
-	noCompactions atomic.Bool // no more compactions
+	starting      atomic.Bool // set during Open, when waiting for disk space is pointless
+	noCompactions atomic.Bool // set when no further compactions may start
 	waiting       atomic.Int32
 	delayed       atomic.Int32 // compactions waiting for room
 
 	mu           sync.Mutex
 	detachReason error
 	detachedCh   chan struct{} // closed when detached
-	ending       chan struct{} // closed before the database
+	ending       chan struct{} // closed before the database is closed
 	memory       map[string]*partialFile
 	size         int64 // total bytes in memory
 }
@@ -58,7 +58,7 @@ func newIndexFS(fs vfs.FS, dir string, reserve *diskReserve, log *slog.Logger, o
 	}
 }
 
-// detach stops all writes to the disk. Only the first reason counts.
+// detach stops all writes to the disk. Only the reason from the first call is kept.
 func (fsys *indexFS) detach(why error) {
 	fsys.mu.Lock()
 	defer fsys.mu.Unlock()
@@ -72,7 +72,7 @@ func (fsys *indexFS) detach(why error) {
 	}
 }
 
-// detached returns the reason, or nil if writes reach the disk.
+// detached returns why the index was detached from the disk, or nil if writes still reach the disk.
 func (fsys *indexFS) detached() error {
 	fsys.mu.Lock()
 	defer fsys.mu.Unlock()
@@ -161,8 +161,7 @@ func (fsys *indexFS) once(do func() error) {
 	}
 }
 
-// toMemory makes further writes to a file go to memory. disk is the number of bytes
-// already on disk.
+// toMemory makes further writes to a file go to memory. The parameter disk is the number of bytes already on disk.
 func (fsys *indexFS) toMemory(name string, disk int64) *partialFile {
 	r := &partialFile{path: name, disk: disk}
 	fsys.mu.Lock()
@@ -222,8 +221,7 @@ func (fsys *indexFS) awaitCompactionRoom() bool {
 	}
 }
 
-// ReuseForWrite is Create: pebble only reuses files of its log, which is
-// disabled.
+// ReuseForWrite just calls Create, because pebble only reuses files of its log, which is disabled.
 func (fsys *indexFS) ReuseForWrite(_, newname string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	return fsys.Create(newname, category)
 }
@@ -258,7 +256,8 @@ func (fsys *indexFS) OpenDir(name string) (vfs.File, error) {
 	return f, nil
 }
 
-// Remove only logs most errors, because the next start removes leftover files.
+// Remove removes a file. It logs most errors instead of returning them, because the next start removes leftover
+// files.
 func (fsys *indexFS) Remove(name string) error {
 	fsys.mu.Lock()
 	detached := fsys.detachReason != nil
@@ -268,7 +267,7 @@ func (fsys *indexFS) Remove(name string) error {
 	}
 	fsys.mu.Unlock()
 	if detached {
-		return nil // the index on disk may still need it
+		return nil // keep the file, because the index on disk may still need it
 	}
 	if err := fsys.FS.Remove(name); err != nil {
 		if isNotExist(err) {
@@ -279,7 +278,7 @@ func (fsys *indexFS) Remove(name string) error {
 	return nil
 }
 
-// RemoveAll is Remove of a directory.
+// RemoveAll calls Remove for a directory.
 func (fsys *indexFS) RemoveAll(name string) error { return fsys.Remove(name) }
 
 // Rename moves a file, on the disk or in memory.
@@ -373,9 +372,9 @@ func (i partialFileInfo) DeviceID() vfs.DeviceID { return vfs.DeviceID{} }
 type indexFile struct {
 	fsys *indexFS
 	name string
-	file vfs.File     // nil: nothing is on disk
+	file vfs.File     // nil if no part of the file is on disk
 	disk int64        // bytes written to the disk
-	rest *partialFile // nil: everything is on disk
+	rest *partialFile // the part of the file that is in memory; nil if everything is on disk
 	at   int64        // position of Read
 	// compacts is set for output files of a compaction, whose writes are allowed to fail.
 	compacts bool
@@ -403,7 +402,7 @@ func (f *indexFile) Write(p []byte) (int, error) {
 			case err == nil:
 				return total, nil
 			case isNoSpace(err):
-				select { // pebble would retry at once
+				select { // wait before failing, because pebble would retry at once
 				case <-f.fsys.ending:
 				case <-time.After(roomRetryInterval):
 				}
@@ -465,7 +464,7 @@ func (f *indexFile) Close() error {
 	return nil
 }
 
-// Preallocate is only a hint: a write reports a full disk.
+// Preallocate is only a hint. A full disk is reported by the following write instead.
 func (f *indexFile) Preallocate(offset, length int64) error {
 	if f.rest == nil && f.fsys.detached() == nil {
 		_ = f.file.Preallocate(offset, length)

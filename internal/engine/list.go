@@ -16,8 +16,8 @@ import (
 //
 //	number salt size
 //
-// where size is the minimum length of the file. The last line is a checksum. A segment is
-// listed before any change in it is acknowledged, and until its file is removed.
+// where size is the minimum length of the file. The last line is a checksum. A segment is added to the list before
+// any change in it is acknowledged, and stays there until its file is removed.
 const listFile = "segments"
 
 // listEntry is one line of listFile.
@@ -57,7 +57,7 @@ func (s *DB) readList() (map[uint64]listEntry, error) {
 // maxSmallFile limits how much readSmall reads, in bytes.
 const maxSmallFile = 64 << 20
 
-// readSmall reads a whole file; nil if there is none.
+// readSmall reads an entire file. It returns nil if the file does not exist.
 func (s *DB) readSmall(name string) ([]byte, error) {
 	path := filepath.Join(s.dir, name)
 	if _, err := s.opt.FS.Stat(path); isNotExist(err) {

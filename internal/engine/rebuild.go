@@ -14,9 +14,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// finishReplacement completes or undoes the replacement of an index that a crash
-// has interrupted. If the old index was moved away, the new one is complete;
-// otherwise it is an unfinished rebuild.
+// finishReplacement completes or undoes the replacement of an index that a crash has interrupted. If the old index
+// was moved away, the new index is complete; otherwise the new index is an unfinished rebuild.
 func (s *DB) finishReplacement() error {
 	rename := func(from, to string) error {
 		if err := s.opt.FS.Rename(filepath.Join(s.dir, from), filepath.Join(s.dir, to)); err != nil {
@@ -109,7 +108,7 @@ func (s *DB) resumeRebuild() (from position, err error) {
 // sourceSize is the length of one entry in the result of sources, in bytes.
 const sourceSize = 20
 
-// sources encodes the number, salt, and size of each segment up to number last. A resumed
+// sources encodes the number, salt, and size of each segment up to the segment number given by last. A resumed
 // rebuild compares them to detect changes.
 func (s *DB) sources(last uint64) (list []byte, err error) {
 	for _, id := range s.segmentIDs() {
@@ -182,9 +181,8 @@ func (s *DB) openExistingIndex(from *position) (why error) {
 	return nil
 }
 
-// checkAccess returns an error if this user cannot read or change a directory of
-// the store. For the index, this would otherwise only show later, and make the
-// store read-only.
+// checkAccess returns an error if this user cannot read or change a directory of the store. Without this check, a
+// lack of permissions on the index would show only later, and would make the store read-only.
 func (s *DB) checkAccess(name string) error {
 	dir := filepath.Join(s.dir, name)
 	names, err := s.opt.FS.List(dir)
@@ -204,14 +202,13 @@ func (s *DB) checkAccess(name string) error {
 		if errors.Is(err, fs.ErrPermission) {
 			return err
 		}
-		return nil // for example, a full disk
+		return nil // other errors, such as a full disk, are not about permissions
 	}
 	f.Close()
 	return s.opt.FS.Remove(probe)
 }
 
-// finishIndex makes the index durable after a replay. A rebuilt one now replaces
-// the old one.
+// finishIndex makes the index durable after a replay. A rebuilt index now replaces the old index.
 func (s *DB) finishIndex() error {
 	x := s.index
 	defer func() {
@@ -243,7 +240,7 @@ func (s *DB) finishIndex() error {
 			return err
 		}
 	} else {
-		_ = fs.Remove(at(indexDir)) // a dangling link
+		_ = fs.Remove(at(indexDir)) // removes a dangling link, if there is one
 	}
 	if err := fs.Rename(at(indexNewDir), at(indexDir)); err != nil {
 		return err

@@ -24,8 +24,8 @@ func (r *recentRecords) slot(key *Key) *atomic.Pointer[recentRecord] {
 	return &r[int(n)%len(r)]
 }
 
-// get returns a cached record, or calls read and caches the result unless the record has
-// changed in the meantime.
+// get returns a cached record, or calls the function read and caches the result unless the record has changed in the
+// meantime.
 func (r *recentRecords) get(key Key, read func() (*record, error)) (*record, error) {
 	place := r.slot(&key)
 	old := place.Load()
@@ -47,7 +47,7 @@ func (r *recentRecords) peek(key *Key) (rec *record, known bool) {
 	return nil, false
 }
 
-// changed updates the cache after a change of the index, or forgets the key if that failed.
+// changed updates the cache after a change of the index, or evicts the key if the change failed.
 func (r *recentRecords) changed(c *recentRecord, err error) {
 	place := r.slot(&c.key)
 	if err != nil || !c.record.isShort() {

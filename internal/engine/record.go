@@ -79,7 +79,7 @@ func overlay(extents []extent, e extent) []extent {
 	return out
 }
 
-// apply returns the record after a frame; nil for a deletion. It returns false if
+// apply returns the record that results from applying a frame, or nil if the frame is a deletion. It returns false if
 // the frame is outdated.
 func (r *record) apply(f *frame, segment, pos uint64) (*record, bool) {
 	var have record
@@ -102,7 +102,7 @@ func (r *record) apply(f *frame, segment, pos uint64) (*record, bool) {
 		}
 		next.extents = truncate(have.extents, f.keep)
 		switch {
-		case f.keep > 0 && f.prev != 0 && f.prev != tagOf(have.version): // the version that it changed is missing
+		case f.keep > 0 && f.prev != 0 && f.prev != tagOf(have.version): // the version that this frame changes is missing
 			next.extents = []extent{{n: f.keep}}
 		case have.info.Size < f.keep:
 			next.extents = append(next.extents, extent{at: have.info.Size, n: f.keep - have.info.Size})
@@ -223,8 +223,8 @@ type part struct{ from, to uint64 }
 // matters.
 const smallExtent = 64 << 10
 
-// runsIn returns the ranges to move when a segment is compacted: its extents,
-// joined with small adjacent ones, so that many small appends become one piece.
+// runsIn returns the ranges to move when a segment is compacted. They are the record's extents in that segment,
+// joined with small adjacent extents, so that many small appends become one piece.
 func (r *record) runsIn(segment uint64) (runs []part) {
 	var last part
 	used := false // whether the last run has data in the segment

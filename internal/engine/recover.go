@@ -66,9 +66,8 @@ func (s *DB) recover() error {
 	return nil
 }
 
-// openAndReplay opens the index and replays the log after its position. If rebuildReason
-// is not nil, it rebuilds the index instead, because an earlier replay found it
-// corrupted.
+// openAndReplay opens the index and replays the log after its position. If rebuildReason is not nil, it rebuilds the
+// index instead, because an earlier replay found the index corrupted.
 func (s *DB) openAndReplay(ids []uint64, rebuildReason error) (unread bool, err error) {
 	from, err := s.startIndex(ids, rebuildReason)
 	if err != nil {
@@ -151,8 +150,8 @@ func (s *DB) openSegments() error {
 	return nil
 }
 
-// addSegment adds an existing segment. If creating a segment fails, its file is removed and
-// its number used again, but a power failure can bring the file back. It is empty.
+// addSegment adds an existing segment. If creating a segment fails, its file is removed and its number used again,
+// but a power failure can bring the file back. Such a file is empty.
 func (s *DB) addSegment(g *segment) error {
 	other := s.segments[g.id]
 	if other == nil {
@@ -197,9 +196,9 @@ func makeDir(fs vfs.FS, dir string) error {
 	return nil
 }
 
-// startIndex opens the index, or starts a rebuild if it is unusable, and returns
-// the position to replay from. If data is missing, it returns an error, unless
-// the index knows all affected records: reading those then fails.
+// startIndex opens the index, or starts a rebuild if it is unusable, and returns the position to replay from. If data
+// is missing, it returns an error, unless the index knows all affected records, in which case reading those records
+// fails.
 func (s *DB) startIndex(ids []uint64, why error) (from position, err error) {
 	if err := s.finishReplacement(); err != nil {
 		return from, err
@@ -225,7 +224,7 @@ func (s *DB) startIndex(ids []uint64, why error) (from position, err error) {
 	if had || len(ids) > 0 {
 		s.opt.Logger.Warn("the index is unusable; rebuilding it from the segments", "directory", s.dir, "segments", len(ids), "reason", why)
 	}
-	for id := range s.missing { // nothing refers to them without an index
+	for id := range s.missing { // without an index, nothing refers to the missing segments
 		s.lastID = max(s.lastID, id)
 	}
 	clear(s.missing)
@@ -317,7 +316,7 @@ func (s *DB) checkLosses(losses []loss, empty, wasUsed bool) error {
 	case s.opt.AcceptLoss:
 		s.opt.Logger.Error("segments are missing or truncated: their records are lost, as accepted with --accept-loss", "directory", s.dir, "lost", text)
 		return nil
-	case s.opt.NoGaps: // the caller knows how to replace a replica
+	case s.opt.NoGaps: // refuse, because the caller can replace this replica from its peers
 		return fmt.Errorf("%w: %s", ErrLoss, text)
 	}
 	return fmt.Errorf("%w: %s. Restore the files, or start once with --accept-loss to continue with the remaining data", ErrLoss, text)

@@ -62,7 +62,7 @@ type replay struct {
 	durable   uint64 // highest number that any frame confirms as durable
 	truncated bool   // a crash has truncated the log: drop the rest
 	unread    bool   // after a read error, missing frames may still exist
-	failed    error  // why frames cannot be rewritten
+	failed    error  // the error that prevents rewriting frames
 
 	done, total uint64 // progress in bytes
 	reported    time.Time
@@ -173,7 +173,7 @@ func (l *replay) segment(g *segment, pos uint64) error {
 	if err := commit(end); err != nil {
 		return err
 	}
-	if g.allocated = end; !l.unread { // otherwise the rest may be readable later
+	if g.allocated = end; !l.unread { // after a read error, the rest of the file may become readable later
 		if g.end = end; l.failed == nil {
 			g.synced = end
 		}
@@ -226,8 +226,8 @@ func (s *DB) failReads(keys []Key, states map[Key]*record, why error) {
 }
 
 const (
-	// progressEvery is how often a replay reports its progress, and
-	// progressLogged how often it logs it.
+	// progressEvery is how often a replay reports its progress to the callback. progressLogged is how often it logs
+	// its progress.
 	progressEvery  = time.Second
 	progressLogged = 10 * time.Second
 )

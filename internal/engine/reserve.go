@@ -22,7 +22,7 @@ type diskReserve struct {
 	fs       vfs.FS
 	dir      string
 	log      *slog.Logger
-	fileSize int64 // bytes per file; 0: no reserve
+	fileSize int64 // bytes per file; 0 if there is no reserve
 	existed  bool  // an earlier run had created reserve files
 
 	mu        sync.Mutex
@@ -31,7 +31,7 @@ type diskReserve struct {
 
 const (
 	reserveFiles = 8
-	// ReservePrefix begins the names of the files.
+	// ReservePrefix is the prefix of the names of the reserve files.
 	ReservePrefix = "reserve-"
 
 	// These are the numbers of reserve files that each kind of change may use. Each kind
@@ -44,9 +44,8 @@ const (
 	reserveForTables  = 5            // start of an index compaction
 	reserveForStore   = reserveFiles // compaction, the index, and the list of segments
 
-	// maxReserveWrite is the largest write that may use the reserve, in bytes.
-	// maxReserveMerge limits how many preceding bytes such an append may rewrite to merge
-	// extents.
+	// maxReserveWrite is the largest write that may use the disk reserve, in bytes. maxReserveMerge limits how many
+	// preceding bytes such an append may rewrite to merge extents.
 	maxReserveWrite = 1 << 20
 	maxReserveMerge = 64 << 10
 	// maxReserveShare limits the reserve to 1/16 of the file system.
@@ -63,9 +62,9 @@ const (
 	reserveSegments = 4    // size of the reserve, in segments
 )
 
-// setSizes sets the default sizes. A segment is 1/2048 of the file system, between 32 and
-// 256 MiB, and the reserve is four segments. On a small file system, the reserve is at
-// most 1/16 of it, and a segment is 1/8 of the reserve.
+// setSizes sets the default sizes. A segment is 1/2048 of the file system, between 32 and 256 MiB, and the reserve is
+// four segments. On a small file system, the reserve is at most 1/16 of the file system, and a segment is 1/8 of the
+// reserve.
 func (o *Options) setSizes(dir string) {
 	total := diskSize(o.FS, dir)
 	segment := min(max(minSegment, total/segmentShare), maxSegment)
@@ -82,8 +81,8 @@ func (o *Options) setSizes(dir string) {
 	}
 }
 
-// diskSize returns the size of the file system for a directory that may not exist
-// yet; 0: unknown.
+// diskSize returns the size of the file system for a directory that may not exist yet. It returns 0 if the size is
+// unknown.
 func diskSize(fs vfs.FS, dir string) int64 {
 	for {
 		if du, err := fs.GetDiskUsage(dir); err == nil {
@@ -148,8 +147,8 @@ func (r *diskReserve) missing() (n int64) {
 	return n
 }
 
-// available returns how many bytes a change may write if it may use this many reserve
-// files. ok is false if the file system does not report its free space.
+// available returns how many bytes a change may write if it may use the given number of reserve files. The result ok
+// is false if the file system does not report its free space.
 func (r *diskReserve) available(files int) (n int64, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -167,7 +166,7 @@ func (r *diskReserve) available(files int) (n int64, ok bool) {
 // releaseFile removes one reserve file. It returns false if none is left.
 func (r *diskReserve) releaseFile() bool { return r.releaseUpTo(reserveFiles) }
 
-// releaseUpTo removes one reserve file, unless this many have been removed already.
+// releaseUpTo removes one reserve file, unless the given number of files have been removed already.
 func (r *diskReserve) releaseUpTo(files int) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -189,10 +188,10 @@ func (r *diskReserve) releaseUpTo(files int) bool {
 	return false
 }
 
-// use runs do, and frees reserve files and retries while it fails for lack of space.
+// use calls the function do. As long as that fails for lack of space, use frees a reserve file and calls it again.
 func (r *diskReserve) use(do func() error) error { return r.useUpTo(reserveFiles, do) }
 
-// useUpTo is like use, but frees at most the given number of files in total.
+// useUpTo is like the method use, but frees at most the given number of files in total.
 func (r *diskReserve) useUpTo(files int, do func() error) error {
 	for {
 		err := do()
@@ -256,7 +255,7 @@ func (r *diskReserve) allocate(path string) error {
 // compressible.
 func (r *diskReserve) write(f vfs.File) error {
 	b := make([]byte, min(writePiece, r.fileSize))
-	x := rand.Uint64() | 1 // different for each file, because of deduplication
+	x := rand.Uint64() | 1 // a different seed for each file, so that the file system cannot deduplicate them
 	for n := int64(0); n < r.fileSize; n += int64(len(b)) {
 		for i := range b {
 			x ^= x << 13

@@ -10,13 +10,12 @@ import (
 	"time"
 )
 
-// eachFrame calls f for the valid frames of a segment, and returns the end offset of the
-// last one. It verifies the data of the frames for which verify returns true. If verify
-// is nil, it verifies no data and logs no corruption.
+// eachFrame calls f for the valid frames of a segment, and returns the end offset of the last one. It verifies the
+// data of the frames for which the function verify returns true. If verify is nil, it verifies no data and logs no
+// corruption.
 //
-// Corrupted frames are skipped. A read error is returned instead, because the data may be
-// intact and a crash cannot cause it. Only an Open with AcceptLoss skips read errors; it
-// reports them in unread.
+// Corrupted frames are skipped. A read error is returned instead, because the data may be intact and a crash cannot
+// cause it. Only an Open with AcceptLoss skips read errors; eachFrame then reports them in its result unread.
 func (s *DB) eachFrame(g *segment, pos uint64, verify func(f *frame, at uint64) bool, f func(fr *frame, at uint64) error) (end uint64, unread bool, err error) {
 	info, err := g.file.Stat()
 	if err != nil {
@@ -92,13 +91,12 @@ func (s *DB) eachFrame(g *segment, pos uint64, verify func(f *frame, at uint64) 
 	return end, unread, nil
 }
 
-// unconfirmed returns a verify function for eachFrame during Open. It selects the frames
-// that a crash may have torn, which are those that no later frame confirms as durable.
-// The confirming frame must come from the same run of the program, because the next run
-// drops torn frames and then declares everything durable. A gap in the sequence numbers
-// or a void marks such a restart.
+// unconfirmed returns a verify function for eachFrame during Open. It selects the frames that a crash may have torn,
+// which are the frames that no later frame confirms as durable. The confirming frame must come from the same run of
+// the program, because the next run drops torn frames and then declares everything durable. A gap in the sequence
+// numbers or a void marks such a restart.
 func (s *DB) unconfirmed(g *segment) func(f *frame, at uint64) bool {
-	var confirmed, looked uint64 // offsets up to which frames are confirmed, and were examined
+	var confirmed, looked uint64 // offsets up to which frames are confirmed, and up to which they were examined
 	return func(f *frame, at uint64) bool {
 		if at >= looked {
 			confirmed, looked = s.lookAhead(g, at)
@@ -107,8 +105,8 @@ func (s *DB) unconfirmed(g *segment) func(f *frame, at uint64) bool {
 	}
 }
 
-// lookAhead reads the headers of consecutive frames. It returns the end of those
-// that a later one confirms as durable, and where it stopped.
+// lookAhead reads the headers of consecutive frames. It returns two offsets: the end of the frames that a later frame
+// confirms as durable, and the position at which it stopped reading.
 func (s *DB) lookAhead(g *segment, pos uint64) (confirmed, end uint64) {
 	var ends []uint64      // end offsets of the unconfirmed frames
 	var first, next uint64 // sequence numbers of the first unconfirmed frame, and of the next expected frame
@@ -208,8 +206,8 @@ func (s *DB) checkFrame(g *segment, pos uint64, f *frame) error {
 // badBlock is how many bytes are skipped after a read error.
 const badBlock = 4096
 
-// findFrame searches for the next header in [pos, size). If it skips read errors,
-// it returns the last one as unread, even if it finds a header.
+// findFrame searches for the next header in [pos, size). If it skips read errors, it returns the last error in the
+// result unread, even if it finds a header.
 func (s *DB) findFrame(g *segment, pos, size uint64) (at uint64, ok bool, unread error) {
 	buf := make([]byte, 1<<20)
 	head := make([]byte, headerSize)

@@ -24,8 +24,8 @@ type segment struct {
 	allocated uint64 // end of the preallocated space
 	refs      int    // number of readers
 	retired   bool   // the file is removed when the last reader finishes
-	listed    bool   // in the list of segments
-	unlisted  bool   // removed from the list, before its file
+	listed    bool   // the segment is in listFile
+	unlisted  bool   // the segment was removed from listFile, which happens before its file is removed
 	truncated bool   // the file is shorter than it was when written
 }
 
@@ -104,8 +104,8 @@ func syncDir(fs vfs.FS, dir string) error {
 	return d.Close()
 }
 
-// reserve allocates space in the log for a frame. files is the number of reserve files
-// that it may use. DB.mu must be held.
+// reserve allocates space in the log for a frame. If the disk is full, it may free space by removing some of the
+// preallocated files of the diskReserve; the parameter files is the maximum number. DB.mu must be held.
 func (s *DB) reserve(size uint64, files int) (*segment, uint64, error) {
 	if err := s.checkIndexRoom(files > 0); err != nil {
 		return nil, 0, err
@@ -137,9 +137,8 @@ func (s *DB) reserve(size uint64, files int) (*segment, uint64, error) {
 	return g, pos, nil
 }
 
-// allocate preallocates space for a frame and, if there is enough, for later
-// ones. On an almost full disk, it allocates no more than the frame needs, since
-// the next one may not be allowed to use the rest.
+// allocate preallocates space for a frame and, if there is enough, for later frames. On an almost full disk, it
+// allocates no more than the frame needs, since the next frame may not be allowed to use the remaining space.
 func (s *DB) allocate(g *segment, size uint64, files int) error {
 	left := uint64(s.opt.SegmentSize) - min(g.end, uint64(s.opt.SegmentSize))
 	step := max(size, min(allocateStep, uint64(s.opt.SegmentSize/allocateShare), left))
@@ -203,9 +202,8 @@ var scratch = sync.Pool{New: func() any { b := make([]byte, 0, 128<<10); return 
 // time.
 const writePiece = 128 << 10
 
-// write writes a frame. The header of a large one comes last, so that each piece
-// is checksummed while it is in the processor's cache. Nothing reads an
-// incomplete frame.
+// write writes a frame. The header of a large frame is written last, so that each piece is checksummed while it is in
+// the processor's cache. Nothing reads an incomplete frame.
 func (g *segment) write(pos uint64, f *frame, data [][]byte) error {
 	size := frameSize(f.dataLen)
 	at := headerSize + tableSize(f.dataLen) // offset of the data in the frame
@@ -230,7 +228,7 @@ func (g *segment) write(pos uint64, f *frame, data [][]byte) error {
 	var piece [][]byte
 	flush := func() error {
 		err := writeParts(g.file, piece, from)
-		for _, p := range piece { // after the write, which has loaded it into the CPU cache
+		for _, p := range piece { // checksum after the write, which has loaded the piece into the CPU cache
 			t.add(p)
 		}
 		piece, from = piece[:0], to

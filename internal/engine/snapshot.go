@@ -79,15 +79,15 @@ func (p *Snapshot) ReadAt(b []byte, off int64) error { return p.Read(b, off, fal
 // unknown.
 var ErrNotCached = errors.New("not cached")
 
-// ReadCached is a raw Read for data in the page cache. Instead of waiting for the
-// disk, it returns ErrNotCached.
+// ReadCached reads data from the page cache without verifying checksums. Instead of waiting for the disk, it returns
+// ErrNotCached.
 func (p *Snapshot) ReadCached(b []byte, off int64) error {
 	p.cached = true
 	return p.Read(b, off, true)
 }
 
-// Read is the same as ReadAt if raw is false. Otherwise it skips checksums, and returns
-// zeros for lost bytes.
+// Read is the same as ReadAt if the parameter raw is false. Otherwise it skips checksums, and returns zeros for lost
+// bytes.
 func (p *Snapshot) Read(b []byte, off int64, raw bool) error {
 	readExtent := p.readExtent
 	if raw {
@@ -218,8 +218,7 @@ func (p *Snapshot) readExtent(e extent, off uint64, b []byte) error {
 	return nil
 }
 
-// checkHeader verifies that head begins with the frame that e refers to, and
-// returns its table.
+// checkHeader verifies that the buffer head begins with the frame that e refers to, and returns its table.
 func (p *Snapshot) checkHeader(g *segment, e extent, head []byte) (table []byte, err error) {
 	var f frame
 	if err := f.decode(head, g.salt); err != nil {

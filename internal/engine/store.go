@@ -90,9 +90,8 @@ type Options struct {
 	Sync         SyncMode
 	SyncInterval time.Duration // default 1 s
 	SegmentSize  int64         // size of segments, in bytes; default: see setSizes
-	// MinFree is the size of the reserve for operations on a full disk:
-	// deletions, compaction and the index; in bytes. Default: see setSizes. The
-	// maximum is 1/16 of the file system.
+	// MinFree is the size in bytes of the reserve for operations on a full disk: deletions, compaction and the index.
+	// See setSizes for the default. The maximum is 1/16 of the file system.
 	MinFree int64
 	// MaxUnsynced limits the bytes that wait for a sync; default 64 MiB.
 	MaxUnsynced int64
@@ -106,7 +105,7 @@ type Options struct {
 	// Used means that the directory has held a store before, so that Open treats an empty
 	// directory as data loss.
 	Used bool
-	// Starting cancels Open. The next Open repeats the unfinished work. Default:
+	// Starting is a context whose cancellation aborts Open. The next Open repeats the unfinished work. Default:
 	// context.Background().
 	Starting context.Context
 	// Progress is called about once a second while Open reads the log, with the
@@ -186,10 +185,10 @@ type DB struct {
 
 	mu       sync.Mutex
 	seq      uint64
-	durable  uint64 // all frames up to this one are on stable storage
+	durable  uint64 // all frames up to this sequence number are on stable storage
 	segments map[uint64]*segment
 	missing  map[uint64]listEntry // segments whose files are missing
-	removed  map[uint64]bool      // removed by compaction
+	removed  map[uint64]bool      // segments that compaction has removed
 	lastID   uint64               // highest segment number known to be used
 	waiting  int                  // changes added to the index while it waits for disk space
 	active   *segment
@@ -245,9 +244,8 @@ func Open(dir string, opt Options) (*DB, error) {
 // from ending.
 const closeTimeout = 8 * time.Second
 
-// Close makes everything durable and closes the files. Snapshots must be closed
-// before. It takes at most ten seconds; the next Open completes the index if
-// necessary.
+// Close makes everything durable and closes the files. Snapshots must be closed first. It takes at most ten seconds;
+// the next Open completes the index if necessary.
 func (s *DB) Close() error {
 	s.mu.Lock()
 	if s.closed {
@@ -271,7 +269,7 @@ func (s *DB) Close() error {
 	}
 }
 
-// stop is Close without a time limit.
+// stop is like Close, but without a time limit.
 func (s *DB) stop() error {
 	s.wg.Wait()
 	err := s.failure()
@@ -349,7 +347,7 @@ type Commit struct {
 	store   *DB
 	key     Key
 	old     *record
-	record  *record // nil: deleted
+	record  *record // nil if the change is a deletion
 	segment *segment
 	pos     uint64 // start offset of the frame
 	end     uint64 // end offset of the frame
@@ -359,12 +357,12 @@ type Commit struct {
 	written bool // guarded by DB.mu
 	done    chan struct{}
 	err     error
-	now     bool // acknowledge before it is durable
+	now     bool // the change is acknowledged before it is durable
 	lazy    bool // see Change.Lazy
 	cold    bool // see Change.Cold
 }
 
-// Info describes the record after the change; the zero Info after a deletion.
+// Info describes the record after the change. It returns the zero Info after a deletion.
 func (c *Commit) Info() Info {
 	if c.record == nil {
 		return Info{}
@@ -429,8 +427,7 @@ func (s *DB) Get(ctx context.Context, key Key) (*Snapshot, error) {
 	})
 }
 
-// get implements Get and Newest. It calls wait if the newest change of the key is not
-// durable yet.
+// get implements Get and Newest. It calls the function wait if the newest change of the key is not durable yet.
 func (s *DB) get(ctx context.Context, key Key, wait func(*Commit) error) (*Snapshot, error) {
 	for range maxMoves {
 		if err := ctx.Err(); err != nil {
@@ -462,9 +459,9 @@ func (s *DB) Newest(ctx context.Context, key Key) (*Snapshot, error) {
 	return s.get(ctx, key, func(*Commit) error { return nil })
 }
 
-// Recent is a non-blocking Get: it uses only cached index entries, and the Snapshot reads
-// only from the page cache. If known is false, the caller must use Get. A nil Snapshot
-// with known set means that the record does not exist.
+// Recent is a non-blocking Get: it uses only cached index entries, and the Snapshot reads only from the page cache.
+// If the result known is false, the caller must use Get. A nil Snapshot with known set means that the record does not
+// exist.
 func (s *DB) Recent(key Key) (snap *Snapshot, known bool) {
 	s.mu.Lock()
 	c, closed := s.overlay[key], s.closed
@@ -515,7 +512,7 @@ func (s *DB) Update(ctx context.Context, key Key, fn func(old *Snapshot) (*Chang
 // that was freed for it.
 const maxRoomRetries = 100
 
-// update is Update without waiting for space.
+// update is like Update, but does not wait for disk space.
 func (s *DB) update(ctx context.Context, key Key, fn func(old *Snapshot) (*Change, error)) (c *Commit, n spaceRequest, err error) {
 	lock := s.lockOf(&key)
 	lock.Lock()

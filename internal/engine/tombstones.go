@@ -58,9 +58,10 @@ func (f *bloomFilter) has(h uint64) bool {
 // DB.compacting may use it.
 type tombstones struct {
 	filters map[uint64]*bloomFilter
-	size    int            // total size of the filters, in bytes
-	removed int            // number of segments removed since Open
-	counted map[uint64]int // value of removed when needed was computed
+	size    int // total size of the filters, in bytes
+	removed int // number of segments removed since Open
+	// counted holds, for each segment, the value of the field removed when its needed tombstones were last counted.
+	counted map[uint64]int
 	needed  map[uint64]int64
 }
 
@@ -104,7 +105,7 @@ func (s *DB) filterOf(ctx context.Context, g *segment) (*bloomFilter, error) {
 	return f, nil
 }
 
-// mayBeOlder reports whether a segment older than id may contain key.
+// mayBeOlder reports whether a segment older than the segment with the given id may contain key.
 func (s *DB) mayBeOlder(ctx context.Context, id uint64, key *Key) (bool, error) {
 	s.mu.Lock()
 	var older []*segment

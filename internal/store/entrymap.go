@@ -15,7 +15,7 @@ type entryMap interface {
 	Ascend(from string, f func(string, format.ListEntry) bool)
 	Scan(f func(string, format.ListEntry) bool)
 	Values() []format.ListEntry
-	snapshot() entryMap // copy on write
+	snapshot() entryMap // returns a copy-on-write clone
 }
 
 type entryTree struct {

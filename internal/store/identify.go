@@ -212,8 +212,8 @@ func (r strayReader) ReadID(ctx context.Context, _ uint32, _ wire.ID, offset, si
 	return r.ReadStray(ctx, r.stray, offset, size)
 }
 
-// Ours reports whether a misplaced record belongs to this store. A record that is too
-// corrupted to tell is assumed to.
+// Ours reports whether a misplaced record belongs to this store. A record that is too corrupted to tell is assumed to
+// belong to it.
 func Ours(ctx context.Context, p kv.Placer, s kv.Stray) (bool, error) {
 	if s.Kind() == format.RecordForeign {
 		return false, nil

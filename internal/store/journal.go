@@ -14,9 +14,8 @@ import (
 // State is the result of applying the entries of a log. It must be the same for any order
 // of the entries, and for duplicates, like a CRDT.
 type State[S any] interface {
-	// Add applies the entries in a part of a log. It returns the end offset and the frame
-	// of the last entry. damaged reports whether there were invalid bytes between
-	// entries.
+	// Add applies the entries in a part of a log. It returns the end offset and the frame of the last entry. The
+	// result damaged reports whether there were invalid bytes between entries.
 	Add(part []byte) (used int, last []byte, damaged bool)
 	// Has reports whether a name is present.
 	Has(name string) bool
@@ -25,10 +24,10 @@ type State[S any] interface {
 	// Size returns the number of known names, including removed ones, and the approximate
 	// length of their entries in bytes.
 	Size() (names, bytes int)
-	// Lacks returns the encoded entries that must be added to this state for it to include other.
+	// Lacks returns the encoded entries that the state other has and this state lacks.
 	Lacks(other S) []byte
-	// Compacted returns the log without superseded entries. It also omits the tombstones
-	// of names for which forget returns true.
+	// Compacted returns the log without superseded entries. It also omits the tombstones of names for which the
+	// function forget returns true.
 	Compacted(log []byte, forget func(name string, gone format.Timestamp) bool) []byte
 }
 
@@ -44,8 +43,8 @@ type Journals[S State[S]] struct {
 	bytes int64
 }
 
-// NewJournals returns an empty cache for the logs with these user flags. empty returns the
-// state of a log without entries.
+// NewJournals returns an empty cache for the logs with these user flags. The function empty returns the state of a
+// log without entries.
 func NewJournals[S State[S]](s *Records, flags uint64, empty func(key string) S) *Journals[S] {
 	return &Journals[S]{store: s, flags: flags, empty: empty, byKey: make(map[string]*list.Element)}
 }
@@ -153,8 +152,7 @@ func (j *Journal[S]) WasRead() bool {
 	return !j.read.IsZero()
 }
 
-// isEverywhere reports whether every group answered the last read and holds at least
-// length bytes of the log.
+// isEverywhere reports whether every group answered the last read and holds a replica of at least the given length.
 func (j *Journal[S]) isEverywhere(length uint64) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -169,7 +167,7 @@ func (j *Journal[S]) Refresh(ctx context.Context) error {
 	})
 }
 
-// fetch reads the log from want groups. Only one goroutine at a time calls it for a given log.
+// fetch reads the log from the number of groups given by want. Only one goroutine at a time calls it for a given log.
 func (j *Journal[S]) fetch(ctx context.Context, want int) error {
 	gs := j.all.store.groups
 	begun := j.all.store.opt.Now().Round(0) // use the wall clock, because the monotonic clock stops during suspend

@@ -63,10 +63,9 @@ func worthCompacting(before, after int) bool {
 	return before >= quorum.CompactMin && after <= before/2
 }
 
-// Compact repairs and compacts the log. It appends to each replica the entries that the
-// replica is missing. A complete replica is instead replaced by its compacted form, if
-// worth returns true for the two lengths in bytes. Compact returns the resulting total
-// length of all replicas.
+// Compact repairs and compacts the log. It appends to each replica the entries that the replica is missing. A replica
+// that misses none is replaced by its compacted form, if the function worth returns true for its lengths in bytes
+// before and after compaction. Compact returns the resulting total length of all replicas.
 //
 // The replacement is a compare-and-swap, so no concurrent append is lost. The remaining
 // entries keep their order and encoding. A reader that finds its last known entry at the

@@ -73,8 +73,8 @@ func (s *Records) EachEntryFrom(ctx context.Context, start ListStart, name strin
 
 var errNotRead = errors.New("not read yet")
 
-// eachEntryOf streams one group's replica of a list. It does no I/O if first holds the
-// entire replica.
+// eachEntryOf streams one group's replica of a list. It does no I/O if the prefetched part first holds the entire
+// replica.
 func (s *Records) eachEntryOf(ctx context.Context, group uint32, name string, first kv.Part, f func(format.ListEntry)) (n int, damaged bool, err error) {
 	read := s.groups.Store.Read
 	if kv.IsNotFound(first.Err) || first.Err == nil && first.Value.Size == uint64(len(first.Value.Data)) {

@@ -170,9 +170,9 @@ func TestCompactedListIsNeverEmpty(t *testing.T) {
 	require.Positive(t, reads)
 }
 
-// A reader may have seen a name in only one group. Once all groups have dropped
-// and forgotten the name, it must disappear from the reader's cache, even if
-// that group is unreachable.
+// A reader may have learned of a name in a list from only one group. Later, all groups remove the name from the list
+// and compact its tombstone away. The name must then disappear from the reader's cache, even if the group from which
+// the reader learned of it is unreachable.
 func TestForgottenNameDoesNotStayInMemory(t *testing.T) {
 	store := kvtest.NewMem(1, 2, 3)
 	now := time.Now()
@@ -293,8 +293,8 @@ func TestListIsNotReadTwice(t *testing.T) {
 	require.Equal(t, calls+1, store.Calls)
 }
 
-// renewing is a store in which a name is added again during a compaction, and that write
-// reaches only the first group.
+// renewing is a store in which a name is added to a list again while the list is being compacted. That write reaches
+// only the first group.
 type renewing struct {
 	*kvtest.Mem
 	entry format.ListEntry

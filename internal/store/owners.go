@@ -21,19 +21,19 @@ func (s *Records) ReadOwners(ctx context.Context, id format.ContentID) (o format
 		return o, err
 	}, nil)
 	o.ID = id
-	for _, a := range answers { // use the union: an extra owner costs only one more read
+	for _, a := range answers { // take the union of the replicas: an extra owner costs only one more read
 		o.Add(a.Value)
 	}
 	return o, err
 }
 
-// Own records in the owner log that content is about to move from one record to another.
+// Own appends to the content's owner log that the content is about to move from one record to another.
 func (s *Records) Own(ctx context.Context, id format.ContentID, ts format.Timestamp, from, to string) error {
 	return s.own(ctx, format.Owners{ID: id, Timestamp: ts, Paths: []string{from, to}})
 }
 
-// Adopt is like Own, for content that moves from a file of the storage driver to a record
-// of package images. Old versions that know only files then leave the content alone.
+// Adopt is like Own, for content that moves from a file of the storage driver to a record of package images. Older
+// versions of this program, which know only files, then do not garbage collect the content.
 func (s *Records) Adopt(ctx context.Context, id format.ContentID, ts format.Timestamp, from, to string) error {
 	return s.own(ctx, format.Owners{ID: id, Timestamp: ts, Paths: []string{from, to}, Adopted: true})
 }

@@ -15,9 +15,8 @@ import (
 // The reader that finds the corruption sets the record's state. A record that is itself
 // corrupted in every group needs no such mark.
 
-// quarantine marks a file that has lost a part in every group. It first verifies that the
-// groups are balanced and reads the part again, because a node that holds it may have
-// been unreachable for a moment.
+// quarantine marks a file that has lost a part in every group. It first verifies that the groups are balanced and
+// reads the part again, because a node that holds the part may have been unreachable for a moment.
 func (s *Records) quarantine(rec *format.Record, part span, why error) {
 	ctx, cancel := context.WithTimeout(context.Background(), s.opt.Timeout)
 	defer cancel()

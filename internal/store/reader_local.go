@@ -38,7 +38,7 @@ func (r *Reader) readLocal() *fetched {
 	if n.disabled || r.next >= r.end {
 		return nil
 	}
-	n.disabled = true // reset on success
+	n.disabled = true // cleared again below if the read succeeds
 	want, pieces := localPiece, localPieces
 	if r.window < localPiece {
 		want = smallWindow

@@ -80,9 +80,8 @@ func (s *Records) reapContent(ctx context.Context, e format.TrashEntry, r *Reape
 	return nil
 }
 
-// Needed returns the extents of content id that are referenced by the records at paths or
-// by the records in its owner log. The timestamp of o is the latest change to the log or
-// to any of these records.
+// Needed returns the extents of content id that are referenced by the records at paths or by the records in its owner
+// log. The timestamp in the result o is the time of the latest change to the log or to any of these records.
 //
 // A Move adds both paths to the owner log, then creates the new record, and then deletes
 // the old one. Reading the records in log order, and the log again at the end, therefore

@@ -61,13 +61,12 @@ func (s *Records) Unanimous(ctx context.Context, rec *format.Record) (bool, erro
 	return true, nil
 }
 
-// Hours yields the hours in [from, to] for which any of keys(hour) may exist, according
-// to want groups. It checks keys in batches, because an old store has thousands of hours
-// and nearly all are empty. On an error, it yields the first unchecked hour with the
-// error, and stops.
+// Hours yields each hour in [from, to] for which one of the keys returned by keys(hour) may exist. The parameter want
+// is the number of groups that must answer. Hours checks the keys in batches, because an old store has thousands of
+// hours and nearly all are empty. On an error, it yields the first unchecked hour with the error, and stops.
 func (s *Records) Hours(ctx context.Context, want int, from, to int64, keys func(hour int64) []string) iter.Seq2[int64, error] {
 	const together = 256 // keys in one batch
-	const few = 64       // fewer keys are cheaper to read directly than to check first
+	const few = 64       // below this number of keys, reading them directly is cheaper than checking first
 	return func(yield func(int64, error) bool) {
 		for from <= to {
 			var all []string
@@ -157,8 +156,8 @@ func (s *Records) Reset(ctx context.Context, rec *format.Record) error {
 // to write a newer version.
 func (s *Records) FromTheFuture(ts format.Timestamp) bool { return s.groups.FromTheFuture(ts) }
 
-// Observe advances the clock past ts. It returns a *quorum.ClockError if ts is too far in
-// the future; what names the source of ts in that error.
+// Observe advances the clock past ts. It returns a *quorum.ClockError if ts is too far in the future. The parameter
+// what names the source of ts in that error.
 func (s *Records) Observe(ts format.Timestamp, what string) error { return s.groups.Observe(ts, what) }
 
 func (s *Records) written(rec *format.Record, err error) error {
@@ -168,15 +167,14 @@ func (s *Records) written(rec *format.Record, err error) error {
 	return pathError("write", rec.Name, err)
 }
 
-// Reader reads length bytes of a record's content from offset; a negative
-// length means to the end. Content that is lost in every group quarantines the
-// record.
+// Reader reads length bytes of a record's content from offset; a negative length means to the end. If a part of the
+// content is lost in every group, the record is quarantined.
 func (s *Records) Reader(ctx context.Context, rec *format.Record, offset, length int64) *Reader {
 	return newReader(ctx, s, rec, offset, length)
 }
 
-// Discard moves content to the trash. After the grace period it is removed, unless one of
-// the given records, or one in its owner log, references it.
+// Discard moves content to the trash. After the grace period the content is removed, unless it is referenced by one
+// of the given records or by a record in its owner log.
 func (s *Records) Discard(ctx context.Context, c format.Content, owners ...string) error {
 	if err := s.AddTrash(ctx, format.TrashEntry{Content: c, Paths: owners}); err != nil {
 		return pathError("discard content of", fmt.Sprint(owners), err)
@@ -184,8 +182,8 @@ func (s *Records) Discard(ctx context.Context, c format.Content, owners ...strin
 	return nil
 }
 
-// Destroy removes content from every group immediately, which makes running reads of it
-// fail. It keeps content that a record still references, and reports that in left.
+// Destroy removes content from every group immediately, which makes running reads of it fail. It keeps content that a
+// record still references, and then sets the result left to true.
 func (s *Records) Destroy(ctx context.Context, c format.Content, owners ...string) (left bool, err error) {
 	// The trash entry removes any chunk that a delayed write brings back.
 	if err := s.AddTrash(ctx, format.TrashEntry{Content: c, Paths: owners, Removed: true}); err != nil {

@@ -40,10 +40,10 @@ func (s *Records) removeContent(ctx context.Context, extents []format.Extent) er
 	return nil
 }
 
-// EmptyTrashNow removes deleted content without waiting for the grace period, which makes
-// running reads of it fail. It skips content of records whose names begin with except.
-// The trash logs are append-only, so it adds an entry that marks the content as removed.
-// EmptyTrash removes the chunks again later, which is idempotent.
+// EmptyTrashNow removes deleted content without waiting for the grace period, which makes running reads of it fail.
+// It skips the content of records whose names begin with the prefix given by except. The trash logs are append-only,
+// so it adds an entry that marks the content as removed. EmptyTrash removes the chunks again later, which is
+// idempotent.
 func (s *Records) EmptyTrashNow(ctx context.Context, except string) (Reaped, error) {
 	ctx = kv.Reclaim(ctx)
 	var total Reaped
@@ -54,7 +54,7 @@ func (s *Records) EmptyTrashNow(ctx context.Context, except string) (Reaped, err
 	if err != nil {
 		return total, err
 	}
-	marked := make(map[format.Extent]bool) // each group's log has the same entries
+	marked := make(map[format.Extent]bool) // deduplicates extents, because each group's log has the same entries
 	for h, err := range s.TrashHours(ctx, len(s.groups.IDs), cursor, s.trashHour()) {
 		if err != nil {
 			return total, err

@@ -26,8 +26,8 @@ type sendIntent struct {
 	err    error
 }
 
-// logIntent starts writing an intent that covers the first chunks of an extent. w.mu must
-// be held.
+// logIntent starts writing an intent that covers the given number of chunks from the start of an extent. w.mu must be
+// held.
 func (w *ContentWriter) logIntent(extent format.ContentID, chunks int) {
 	s := &sendIntent{extent: extent, chunks: chunks, logged: make(chan struct{})}
 	w.intent = s
@@ -36,7 +36,7 @@ func (w *ContentWriter) logIntent(extent format.ContentID, chunks int) {
 		defer close(s.logged)
 		ctx, cancel := context.WithTimeout(context.Background(), w.store.opt.Timeout)
 		defer cancel()
-		// The size is not known yet, so encode the number of chunks as chunks of one byte.
+		// The size is not known yet, so the number of chunks is encoded as if each chunk held one byte.
 		x := format.Extent{ID: extent, Chunk: 1, Size: uint64(chunks)}
 		s.err = w.store.AddTrash(ctx, format.TrashEntry{
 			Timestamp: ts, Sent: ts, Content: format.Content{ID: w.base.ID, Extents: []format.Extent{x}}, Paths: []string{w.name},

@@ -33,9 +33,8 @@ func (s *Records) AddTrash(ctx context.Context, e format.TrashEntry) error {
 // for clock skew and late requests.
 const trashAgain = 3
 
-// TrashHours yields the hours that have trash, from shortly before cursor
-// through the hour to. cursor is the result of TrashCursor, and want is the
-// number of groups that must answer.
+// TrashHours yields the hours that have trash, from shortly before cursor up to and including the hour given by the
+// parameter to. The cursor is the result of TrashCursor, and want is the number of groups that must answer.
 func (s *Records) TrashHours(ctx context.Context, want int, cursor, to int64) iter.Seq2[int64, error] {
 	from := max(cursor-trashAgain, format.FirstHour(s.trashHour()))
 	return s.Hours(ctx, want, from, to, func(hour int64) []string { return []string{format.TrashKey(hour)} })
@@ -122,9 +121,8 @@ func (s *Records) ReadTrash(ctx context.Context, h int64, want int) ([]quorum.An
 	}, nil)
 }
 
-// waitingTrash returns the number and total bytes of the objects in the trash
-// logs, starting at the hour from, according to a majority of the groups. An
-// object that is listed several times counts once, and an object that was
+// waitingTrash returns the number and total bytes of the objects in the trash logs, starting at the given hour,
+// according to a majority of the groups. An object that is listed several times counts once, and an object that was
 // removed early does not count.
 func (s *Records) waitingTrash(ctx context.Context, from int64) (n int, bytes int64, err error) {
 	type listed struct {
@@ -171,7 +169,8 @@ func (s *Records) emptyHour(ctx context.Context, h int64) (Reaped, error) {
 		return Reaped{}, err
 	}
 	var r Reaped
-	seen := make(map[[sha256.Size]byte]bool) // hashes bound the memory per entry, as there may be many
+	// The map is keyed by hash to bound the memory per entry, because there may be many entries.
+	seen := make(map[[sha256.Size]byte]bool)
 	found := false
 	for _, l := range logs {
 		found = found || len(l.Value) > 0
@@ -188,11 +187,9 @@ func (s *Records) emptyHour(ctx context.Context, h int64) (Reaped, error) {
 	return r, s.groups.RemoveEverywhere(ctx, format.TrashKey(h))
 }
 
-// TrashCursor returns the first hour whose trash has not been emptied, or 0 if
-// that is unknown. A cursor that is ahead of the clock also counts as unknown:
-// a wrong clock wrote it, and trusting it would skip the content discarded
-// since. lost is true in that case, and the cursor must be overwritten
-// regardless of its timestamp.
+// TrashCursor returns the first hour whose trash has not been emptied, or 0 if that is unknown. A cursor that is
+// ahead of the clock also counts as unknown: a wrong clock wrote it, and trusting it would skip the content discarded
+// since. The result lost is true in that case, and the cursor must be overwritten regardless of its timestamp.
 func (s *Records) TrashCursor(ctx context.Context) (cursor int64, lost bool, err error) {
 	type found struct {
 		hour   int64

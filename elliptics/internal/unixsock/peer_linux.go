@@ -6,7 +6,7 @@ import (
 	"syscall"
 )
 
-// Peer returns the process at the other end of a connection in words, for logs.
+// Peer describes the process at the other end of a connection, for logs.
 func Peer(nc *net.UnixConn) string {
 	raw, err := nc.SyscallConn()
 	if err != nil {

@@ -4,5 +4,5 @@ package unixsock
 
 import "net"
 
-// Peer returns the process at the other end of a connection in words, for logs.
+// Peer describes the process at the other end of a connection, for logs.
 func Peer(*net.UnixConn) string { return "a local process" }

@@ -1,9 +1,8 @@
-// Package unixsock listens on unix sockets and dials them. The sockets are
-// private to the user who made them, and their paths may be as long as any
-// path, although an address of the operating system holds only about a hundred
-// bytes.
+// Package unixsock listens on Unix sockets and dials them. The sockets are private to the user who created them.
+// Their paths may be as long as any file path, although the operating system's socket address holds only about a
+// hundred bytes.
 //
-// It never looks at what is sent.
+// The package never inspects the data that is sent.
 package unixsock
 
 import (
@@ -18,7 +17,7 @@ import (
 	"strconv"
 )
 
-// maxPath is the longest path that an address holds on every system, in bytes.
+// maxPath is the longest path that a socket address holds on every system, in bytes.
 const maxPath = 103
 
 // Dial connects to the socket at path.
@@ -31,7 +30,7 @@ func Dial(ctx context.Context, path string) (net.Conn, error) {
 	var d net.Dialer
 	nc, err := d.DialContext(ctx, "unix", short)
 	if err != nil {
-		// The short path would mean nothing to the reader of the message.
+		// Put the original path into the error, because the shortened path would mean nothing to the user.
 		var op *net.OpError
 		if errors.As(err, &op) {
 			op.Addr = addr(path)
@@ -41,11 +40,10 @@ func Dial(ctx context.Context, path string) (net.Conn, error) {
 	return nc, nil
 }
 
-// Listen listens at path. Only the user of this process can connect (mode 0600
-// from the first moment, whatever the directory allows; on Windows the
-// directory's permissions count). A socket that a dead process left there is
-// replaced. It fails when a process listens there, or when the path is
-// something other than a socket. Close removes the socket.
+// Listen listens at path. Only the user of this process can connect (the socket has mode 0600 from the start,
+// whatever the directory allows; on Windows, the directory's permissions apply). A socket that a dead process left
+// there is replaced. It fails when a process listens there, or when the path is something other than a socket. Close
+// removes the socket.
 func Listen(path string) (*Listener, error) {
 	switch info, err := os.Lstat(path); {
 	case errors.Is(err, fs.ErrNotExist):
@@ -60,8 +58,7 @@ func Listen(path string) (*Listener, error) {
 		}
 	}
 	if runtime.GOOS == "windows" {
-		// There a socket cannot be moved, and takes its permissions from its
-		// directory.
+		// On Windows, a socket cannot be moved, and takes its permissions from its directory.
 		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
@@ -72,8 +69,7 @@ func Listen(path string) (*Listener, error) {
 		l.SetUnlinkOnClose(false)
 		return &Listener{UnixListener: l, path: path}, nil
 	}
-	// The socket is made where no other user can enter, and moved into place when
-	// its mode is right.
+	// Create the socket in a directory that no other user can enter, and move it into place once its mode is set.
 	dir, err := os.MkdirTemp(filepath.Dir(path), ".socket-*")
 	if err != nil {
 		return nil, err
@@ -120,8 +116,8 @@ func (l *Listener) Close() error {
 
 func addr(path string) net.Addr { return &net.UnixAddr{Name: path, Net: "unix"} }
 
-// shorten returns a path of the same file that fits into an address. It is
-// valid until done is called.
+// shorten returns an alternative path to the same file that fits into a socket address. The path is valid until the
+// returned function done is called.
 func shorten(path string) (short string, done func(), err error) {
 	if len(path) <= maxPath {
 		return path, func() {}, nil
@@ -142,7 +138,7 @@ func shorten(path string) (short string, done func(), err error) {
 	return shortenByLink(dir, name)
 }
 
-// shortenByLink is for systems without /proc.
+// shortenByLink implements shorten with a symbolic link, for systems without /proc.
 func shortenByLink(dir, name string) (short string, done func(), err error) {
 	abs, err := filepath.Abs(dir)
 	if err != nil {

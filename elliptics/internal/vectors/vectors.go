@@ -44,7 +44,7 @@ func (p *Packet) Payload() []byte { return p.Bytes[wire.HeaderSize:] }
 // idsFile is the one file that has a different format than the captures.
 const idsFile = "ids"
 
-// Names lists all captures of dir, the path of wire/testdata/vectors.
+// Names lists all captures in dir, which is the path of wire/testdata/vectors.
 func Names(t testing.TB, dir string) []string {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "*.json"))

@@ -9,10 +9,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 )
 
-// removedReason begins errRemoved in every version.
+// removedReason is the prefix of errRemoved's text. It is the same in every version of the program.
 const removedReason = "has removed this machine from its cluster"
 
-// A refused member reads these errors after the name of the member that refuses it.
+// These errors are sent to a member that is refused. It prints them after the name of the refusing member.
 var (
 	errRemoved = errors.New(removedReason + "; switch it off, or run cluster rejoin to add it again")
 	errClone   = errors.New("knows another running process of this member, so this data directory is a clone; stop one of the two")
@@ -46,7 +46,7 @@ func (c *Cluster) admit(g peers.Greeting) error {
 	case admitted == g.Process, address == "":
 		return nil
 	}
-	// A new process is either a restart or a clone. It is a clone if another one answers at the member's address.
+	// A new process is either a restart or a clone. It is a clone if another process answers at the member's address.
 	if a := c.probe(c.ctx, address); a.err == nil && a.hello.Member == caller && a.process != g.Process {
 		return errClone
 	}
@@ -56,12 +56,13 @@ func (c *Cluster) admit(g peers.Greeting) error {
 	return nil
 }
 
-// checkAdmitted returns an error if this member must not start: it is a clone of a running member, or every
-// machine that answers refuses it. Unreachable machines are no obstacle. It also returns the highest index that
-// one of the machines has seen this member apply, which reveals a rollback of the data directory.
+// checkAdmitted returns an error if this member must not start: it is a clone of a running member, or every machine
+// that answers refuses it. Unreachable machines do not prevent the start. checkAdmitted also returns the highest log
+// index that any machine has seen this member apply, which reveals a rollback of the data directory.
 func (c *Cluster) checkAdmitted(ctx context.Context) (witnessed uint64, refusal error) {
 	own := c.identity()
-	// The probes are anonymous. An older version would lock out the original when it hears the clone's greeting.
+	// The probes do not identify this member. If this member is a clone, a peer of an older version that received its
+	// greeting would lock out the original.
 	answers := slices.DeleteFunc(c.probeAll(ctx, c.candidates()), func(a answer) bool {
 		return a.err != nil || a.process == c.process || a.hello.Cluster == 0 || a.hello.Cluster == own.Predecessor
 	})

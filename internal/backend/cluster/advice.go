@@ -32,7 +32,7 @@ type Step struct {
 	Action Action `json:"action"`
 	// Machine is the name of the machine on which to act, if the action needs one.
 	Machine string `json:"machine,omitempty"`
-	// Text is the step in words. It is empty if there is nothing to say.
+	// Text describes the step for the operator. It is empty if there is no advice.
 	Text string `json:"text,omitempty"`
 }
 
@@ -84,7 +84,7 @@ func (s *Status) nextStep() Step {
 		return step
 	}
 	for _, p := range s.problems() {
-		// A leaving machine needs no care, unless the quorum depends on it.
+		// A machine that is leaving needs no action from the operator, unless the quorum depends on it.
 		names := s.names(func(m *State) bool { return p.affects(m) && (!m.Leaving || s.MayFail < 0 && m.Votes) })
 		if len(names) > 0 {
 			return Step{p.action, names[0], strings.NewReplacer("NAMES", quoteAll(names), "NAME", names[0]).Replace(p.text)}
@@ -106,8 +106,8 @@ func rejoinAdvice(where string) string {
 	return where + ", run elliptics-registry cluster rejoin --export DIRECTORY to save its images, and restart its registry."
 }
 
-// problem is a condition of members with its remedy. In text, NAMES stands for the affected members, and NAME for
-// the first of them.
+// problem is a condition of members with its remedy. In the field text, NAMES stands for the affected members, and
+// NAME for the first of them.
 type problem struct {
 	affects func(*State) bool
 	action  Action
@@ -157,7 +157,7 @@ func (s *Status) recoveryStep() (step Step, needed bool) {
 	if silent := s.names(func(m *State) bool { return m.Votes && m.isUnreachable() }); len(silent) > 0 {
 		return Step{ActionStart, silent[0], fmt.Sprintf("The quorum cannot return without cluster recover. First start %s, which may have the newest data. If that is impossible, see elliptics-registry cluster recover --help.", quoteAll(silent))}, true
 	}
-	// An intact history is preferable to a diverged one, and a longer one to a shorter one.
+	// An intact history is preferable to a diverged one, and a longer history to a shorter one.
 	best := slices.MaxFunc(s.Machines, func(a, b State) int {
 		return cmp.Or(compareBool(!a.Replaced, !b.Replaced), compareBool(!a.isLost(), !b.isLost()), cmp.Compare(a.Applied, b.Applied))
 	})

@@ -14,7 +14,7 @@ import (
 const (
 	// retryInterval is how often a starting member asks the other machines again.
 	retryInterval = 300 * time.Millisecond
-	// A start that waits is logged after logWaitAfter, and again at most every logWaitAgain.
+	// If startup is blocked, that is logged after logWaitAfter, and again at most once every logWaitAgain.
 	logWaitAfter = 2 * time.Second
 	logWaitAgain = 30 * time.Second
 )
@@ -50,13 +50,13 @@ func (c *Cluster) bootstrap(ctx context.Context) error {
 type decision struct {
 	form   bool   // become the bootstrap member
 	join   string // the address of a member to ask
-	wait   string // the machines that are awaited
+	wait   string // describes the machines to wait for
 	refuse string // why the registry cannot start
 }
 
-// decide chooses how a machine gets into a cluster. The machine with images, or else the one with the lowest
-// ID, is the bootstrap member. All machines with the same seeds agree on it, because their answers do not
-// change until one of them forms a cluster.
+// decide chooses how a machine gets into a cluster. The machine with images, or else the one with the lowest ID, is
+// the bootstrap member. All machines with the same seeds agree on that choice, because their answers do not change
+// until one of them forms a cluster.
 func decide(own hello, answers []answer) decision {
 	var clusters, withImages, awaited []string
 	var cluster ID
@@ -104,7 +104,7 @@ func decide(own hello, answers []answer) decision {
 	return decision{form: true}
 }
 
-// requestJoin asks the member at an address to add this one under a name.
+// requestJoin asks the member at an address to add this member to the cluster under the given name.
 func (c *Cluster) requestJoin(ctx context.Context, address, name string) (r joinResponse, err error) {
 	if name == "" {
 		return r, errors.New("none of the listed names resolves to this machine")
@@ -147,8 +147,8 @@ type waiting struct {
 	nextLog         time.Time
 }
 
-// setWaiting records the machines that the start is blocked on, or "" if it is not blocked. It logs a wait
-// that lasts, and logs again when the reason changes.
+// setWaiting records the machines that the start is blocked on, or "" if it is not blocked. It logs the wait once it
+// has lasted for logWaitAfter, and logs again when the reason changes.
 func (c *Cluster) setWaiting(awaited string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

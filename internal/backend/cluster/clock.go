@@ -10,8 +10,8 @@ import (
 // retention, and garbage collection depend on it.
 const maxSkew = time.Minute
 
-// checkClock returns an error if the clock of this member disagrees with a majority of the voters. The status
-// was requested at the given time; the few seconds that it can take are small beside maxSkew.
+// checkClock returns an error if the clock of this member disagrees with a majority of the voters. The status was
+// requested at the given time; the few seconds that it can take are small compared with maxSkew.
 func (c *Cluster) checkClock(s *Status, requested time.Time) (refusal error) {
 	now := requested.Add(c.cfg.now().Sub(requested) / 2)
 	var skews []time.Duration

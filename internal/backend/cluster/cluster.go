@@ -35,7 +35,7 @@ type Config struct {
 	// Listen is the address on which other members reach this one. The default is the port of the first name,
 	// on all interfaces.
 	Listen string
-	// Dir is the data directory, and Group the group in it that the cluster replicates.
+	// Dir is the data directory. Group is the Elliptics group in that directory that the cluster replicates.
 	Dir    string
 	Group  uint32
 	Local  local.Options
@@ -43,7 +43,7 @@ type Config struct {
 	// Waits, if not nil, is called periodically while Open waits for other machines.
 	Waits func()
 
-	// Tests replace these.
+	// Tests replace the following fields.
 	now       func() time.Time
 	drainTime time.Duration
 	listen    func(network, address string) (net.Listener, error)
@@ -56,7 +56,7 @@ type Cluster struct {
 	log       *slog.Logger
 	node      *node.Node
 	seeds     []string // Config.Names as addresses
-	process   uint64   // random; tells this process from others with the same data directory
+	process   uint64   // random ID that distinguishes this process from others with the same data directory
 	started   time.Time
 	hadImages bool // the cluster has not formed yet, and the directory had images at the start
 
@@ -78,7 +78,7 @@ type Cluster struct {
 	watched  atomic.Pointer[Status]
 
 	mu        sync.Mutex
-	members   membership    // the newest known one
+	members   membership    // the newest membership that this member knows
 	processes map[ID]uint64 // the admitted process of each member
 	witnessed map[ID]uint64 // the highest applied index that each member has reported
 	found     discovered
@@ -211,7 +211,7 @@ func (c *Cluster) start(ctx context.Context) error {
 	if err := c.store.Start(cfg); err != nil {
 		return err
 	}
-	// A member that fails this check stops before it can vote, and then rejoins.
+	// A member that fails this check stops before it can vote, and then rejoins, so the error is ignored here.
 	_ = c.store.Member().RequireEntry(ctx, witnessed)
 	renamed := make(chan struct{})
 	c.tasks.Go(func() {
@@ -236,8 +236,8 @@ func (c *Cluster) start(ctx context.Context) error {
 	return nil
 }
 
-// enter returns when the identity names the cluster in which this member may start Raft. It returns the highest
-// log index that another member has seen this one apply.
+// enter waits until this member belongs to a cluster, according to its stored identity, and may start Raft. It
+// returns the highest log index that another member has seen this one apply.
 func (c *Cluster) enter(ctx context.Context) (witnessed uint64, err error) {
 	switch id := c.identity(); {
 	case id.Cluster == 0:
@@ -267,7 +267,7 @@ func (c *Cluster) Close() {
 	c.stop()
 }
 
-// stop stops the member without telling any other.
+// stop stops the member without notifying the other members.
 func (c *Cluster) stop() {
 	c.cancel()
 	c.server.Close()

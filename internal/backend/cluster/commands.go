@@ -47,10 +47,11 @@ func (c *Cluster) CancelRemoval(ctx context.Context, name string) error {
 	})
 }
 
-// changeMember changes the entry of the machine that an operator has named. See Status.lookup for prefer.
+// changeMember changes the membership entry of the machine that an operator has named. Status.lookup explains the
+// parameter prefer.
 func (c *Cluster) changeMember(ctx context.Context, name string, prefer func(*State) bool, change func(*membership, *member) error) error {
 	s := c.Status(ctx)
-	if s.MayFail < 0 { // the change would wait in vain
+	if s.MayFail < 0 { // without a quorum, the change would wait until it times out
 		return errors.New(s.Advice())
 	}
 	found, err := s.lookup(name, prefer)

@@ -35,7 +35,8 @@ type Comparison struct {
 	Diverged []string `json:"diverged,omitempty"`
 }
 
-// coversAnother reports whether at least one of the other members was compared completely.
+// coversAnother reports whether at least one other member was compared completely. The parameter others is the number
+// of other members.
 func (c *Comparison) coversAnother(others int) bool {
 	return others == 0 || len(c.NotCompared) < others
 }
@@ -80,8 +81,8 @@ type compareStep struct {
 	Result  Comparison // only in the response
 }
 
-// Compare has the member compare all its records with those of the other members. With enforce, members
-// that differ from the majority stop.
+// Compare makes the member compare all its records with those of the other members. If enforce is true, members that
+// differ from the majority stop.
 func (c Control) Compare(ctx context.Context, enforce bool) (Comparison, error) {
 	client, address, err := c.connect()
 	if err != nil {

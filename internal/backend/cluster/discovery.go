@@ -16,7 +16,7 @@ import (
 // knows, and announces its own. The membership record is corrected afterwards (registerName).
 
 const (
-	// discoveryInterval is how often a member that misses another one looks for it.
+	// discoveryInterval is how often a member searches for other members that it cannot reach.
 	discoveryInterval = time.Second
 	// maxAnnounced bounds the announced addresses that a member remembers.
 	maxAnnounced = 16
@@ -24,13 +24,15 @@ const (
 
 // discovered is what a member has learned outside the log.
 type discovered struct {
-	// addresses are those of members that the membership lacks, or that do not answer at their address in it.
+	// addresses holds the discovered address of each member that is missing from the membership, or that does not
+	// answer at the address recorded there.
 	addresses map[ID]string
-	// announced are the latest addresses that other machines have announced, and unprobed is set when one is new.
+	// announced holds the latest addresses that other machines have announced. unprobed is set if one of them has not
+	// been probed yet.
 	announced []string
 	unprobed  bool
-	// predecessors are the running machines of the cluster from which this one was recovered, and successors
-	// those of a cluster that was recovered from this one.
+	// predecessors are the running machines of the cluster from which this cluster was recovered. successors are the
+	// running machines of a cluster that was recovered from this cluster.
 	predecessors, successors []string
 }
 
@@ -79,7 +81,7 @@ func (c *Cluster) needsDiscovery() bool {
 		return true
 	}
 	if own.Predecessor != 0 && slices.ContainsFunc(c.seeds, func(seed string) bool { return c.members.named(seed) == nil }) {
-		return true // a machine of the predecessor may return under that name
+		return true // a machine of the predecessor cluster may return under that name
 	}
 	return slices.ContainsFunc(c.members.Members, func(m member) bool { return m.ID != own.Member && c.network.Err(uint64(m.ID)) != nil })
 }
@@ -147,7 +149,7 @@ func (c *Cluster) recordAnswers(answers []answer) (members, relatives []string) 
 }
 
 // recordPeerMembership takes the addresses from another member's membership. That member may have diverged, so the
-// rest is used only while this member cannot read a membership of its own.
+// rest of its membership is used only while this member cannot read a membership of its own.
 func (c *Cluster) recordPeerMembership(ms membership) {
 	if c.membership().Version == 0 && ms.find(c.identity().Member) != nil {
 		c.setMembership(membership{Version: provisionalVersion, Formed: ms.Formed, Members: ms.Members})
@@ -157,7 +159,8 @@ func (c *Cluster) recordPeerMembership(ms membership) {
 	}
 }
 
-// recordAnnouncement makes the next discovery probe an address that this member does not use yet.
+// recordAnnouncement stores an announced address that this member does not use yet, so that the next discovery round
+// probes it.
 func (c *Cluster) recordAnnouncement(address string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -169,8 +172,8 @@ func (c *Cluster) recordAnnouncement(address string) {
 	}
 }
 
-// ownAddress returns the seed at which this process has answered, or "" if there is none. Among several, it
-// prefers the one that the membership has.
+// ownAddress returns the seed at which this process has answered, or "" if there is none. If there are several, it
+// prefers the address recorded in the membership.
 func (c *Cluster) ownAddress(answers []answer) (address string) {
 	for _, a := range answers {
 		if a.err == nil && a.process == c.process && slices.Contains(c.seeds, a.address) && (address == "" || a.address == c.identity().Name) {

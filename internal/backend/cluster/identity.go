@@ -53,11 +53,11 @@ type identity struct {
 	// Starts counts the starts of the process. Older versions refuse a peer whose count does not rise.
 	Starts uint64 `json:"starts"`
 
-	// Commands reach the running process with these.
+	// Commands use the following fields to connect to the running process.
 	Address string `json:"address,omitempty"` // where the process listens for members
-	Secret  string `json:"secret,omitempty"`  // path of the file
+	Secret  string `json:"secret,omitempty"`  // path of the file with the cluster secret
 
-	// These are the addresses in the latest known membership.
+	// The following fields hold the addresses from the latest known membership.
 	Name   string   `json:"name,omitempty"`
 	Others []string `json:"others,omitempty"`
 }
@@ -88,8 +88,8 @@ func Belongs(dir string) bool {
 	return err == nil && id.Cluster != 0
 }
 
-// Alone returns an error if a data directory belongs to a cluster, because a change outside the Raft log
-// would make the member diverge.
+// Alone returns an error if a data directory belongs to a cluster. Callers check it before they write directly,
+// because a change outside the Raft log would make the member diverge.
 func Alone(dir string) error {
 	id, err := loadIdentity(dir)
 	if err == nil && id.Cluster != 0 {
@@ -133,7 +133,7 @@ func (id *identity) save(dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// hasImages reports whether a group has images. The few records that every start writes do not count.
+// hasImages reports whether a group has images. It ignores the few records that every start writes.
 func hasImages(ctx context.Context, n *node.Node, group uint32) (found bool, err error) {
 	errFound := errors.New("found")
 	err = n.Scan(ctx, group, wire.ID{}, wire.ID(slices.Repeat([]byte{0xff}, wire.IDSize)), func(r *wire.IOAttr) error {

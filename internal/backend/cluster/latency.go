@@ -38,7 +38,7 @@ func (c *Cluster) quorumRTT(voters []uint64) time.Duration {
 			rtts = append(rtts, slices.Min(l.samples[:min(l.count, latencySamples)]))
 		}
 	}
-	needed := len(voters) / 2 // besides its own vote
+	needed := len(voters) / 2 // votes needed in addition to this member's own
 	if needed == 0 || len(rtts) < needed {
 		return 0
 	}

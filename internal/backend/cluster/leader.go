@@ -12,15 +12,18 @@ import (
 )
 
 const (
-	// The leader takes a step every stepInterval during a change, and looks for work every idleInterval.
+	// The leader calls step every stepInterval while a membership change is in progress, and every idleInterval
+	// otherwise.
 	stepInterval = 200 * time.Millisecond
 	idleInterval = time.Second
 	// drainTime is how long a leaving member keeps serving after its health check has begun to fail. It is longer
 	// than load balancers take to notice.
 	drainTime = 30 * time.Second
-	// takeoverAfter is how long a voter may be unusable before a spare learner takes its vote. It outlasts a reboot.
+	// takeoverAfter is how long a voter may be unusable before a spare learner replaces it as a voter. It is longer
+	// than a reboot takes.
 	takeoverAfter = 2 * time.Minute
-	// transferInterval limits attempts to transfer the leadership, during each of which writes wait.
+	// transferInterval is the minimum time between attempts to transfer the leadership, because writes wait during
+	// each attempt.
 	transferInterval = 15 * time.Second
 )
 
@@ -28,17 +31,17 @@ const (
 type leadership struct {
 	*Cluster
 	term         uint64
-	unusable     map[ID]time.Time // since when a member has not been usable
-	draining     map[ID]time.Time // since when a member has been draining
+	unusable     map[ID]time.Time // the time at which each unusable member became unusable
+	draining     map[ID]time.Time // the time at which each draining member began to drain
 	lastTransfer time.Time
-	proof        *chunkProof // nil: no change is announced
+	proof        *chunkProof // nil unless a change of the voters has been announced
 }
 
 // chunkProof tracks the chunk comparisons that must precede a change. See replicated.KV.AnnounceVoters.
 type chunkProof struct {
 	voters, leaving []ID
-	index           uint64      // of the announcement
-	requested       map[ID]bool // members that were asked to compare
+	index           uint64      // log index of the entry that announced the future voters
+	requested       map[ID]bool // members that were asked to compare their chunks
 }
 
 // lead reconciles Raft's configuration with the membership whenever this member is the leader.
@@ -93,7 +96,7 @@ func (l *leadership) step(ctx context.Context) (idle bool, err error) {
 		return ms.Formed && ms.staying() == len(ms.Members), err
 	}
 	for _, id := range p.remove {
-		if states[id].Error != "" { // it has neither clients nor chunks to offer
+		if states[id].Error != "" { // a member that is out of the cluster serves no clients and has no chunks to offer
 			return false, l.do(ctx, func(m *consensus.Member) error { return m.Remove(uint64(id)) })
 		}
 	}
@@ -118,8 +121,8 @@ func (l *leadership) do(ctx context.Context, f func(*consensus.Member) error) er
 	})
 }
 
-// updateMembers makes the changes that affect no vote and no data: it adds learners, forgets the members that
-// Raft has removed, and marks the cluster as formed.
+// updateMembers makes the changes that affect no vote and no data: it adds learners, deletes from the membership
+// record the members that Raft has removed, and marks the cluster as formed.
 func (l *leadership) updateMembers(ctx context.Context, ms *membership, status *consensus.Status) (changed bool, err error) {
 	own := l.identity()
 	if own.Bootstrap && len(ms.Members) == 0 {
@@ -132,8 +135,8 @@ func (l *leadership) updateMembers(ctx context.Context, ms *membership, status *
 			return nil
 		})
 	}
-	// A registry that grows serves at once. An empty cluster first waits for its voters, which takes only a moment,
-	// so that even its first push is replicated.
+	// A standalone registry that becomes a cluster serves requests at once. An empty cluster first waits for its
+	// voters, which takes only a moment, so that even its first push is replicated.
 	if !ms.Formed && len(l.missingSeeds()) == 0 && (l.hadImages || len(status.Voters) == voterCount(ms.staying())) {
 		l.log.Info("the cluster has formed", "machines", ms.staying())
 		return true, l.changeMembership(ctx, func(ms *membership) error { ms.Formed = true; return nil })
@@ -182,8 +185,8 @@ func (l *leadership) candidatesOf(ms *membership, status *consensus.Status, stat
 	return members
 }
 
-// proveChunks announces the future voters, and reports whether every usable member that stays has finished a
-// chunk comparison since. States must have been collected after the previous call.
+// proveChunks announces the future voters, and reports whether every usable member that is not leaving has finished a
+// chunk comparison since the announcement. The states must have been collected after the previous call.
 func (l *leadership) proveChunks(ctx context.Context, voters []ID, members []candidate, states map[ID]*State) (proven bool, err error) {
 	leaving := idsOf(slices.DeleteFunc(slices.Clone(members), func(m candidate) bool { return !m.leaving }))
 	if p := l.proof; p == nil || !slices.Equal(p.voters, voters) || slices.ContainsFunc(leaving, func(id ID) bool { return !slices.Contains(p.leaving, id) }) {
@@ -214,7 +217,7 @@ func (l *leadership) proveChunks(ctx context.Context, voters []ID, members []can
 }
 
 // drain fails the health checks of running learners that are leaving, and removes each one after drainTime. Until
-// then, load balancers send it clients, which it can serve only as a member.
+// then, load balancers send requests to the learner, which it can serve only while it is a member.
 func (l *leadership) drain(ctx context.Context, ms *membership, leaving []ID) error {
 	for _, id := range leaving {
 		if !ms.find(id).Draining {
@@ -247,7 +250,8 @@ func (c *Cluster) resign() {
 			_ = sleep.For(ctx, time.Millisecond)
 			continue
 		}
-		_ = m.Do(ctx, func(m *consensus.Member) error { m.TransferLeadership(to); return nil }) // the loop checks the result
+		// Ignore the error: the loop checks whether the transfer has worked.
+		_ = m.Do(ctx, func(m *consensus.Member) error { m.TransferLeadership(to); return nil })
 		_ = sleep.For(ctx, 100*time.Millisecond)
 	}
 }

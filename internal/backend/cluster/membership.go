@@ -20,8 +20,8 @@ const (
 	membershipKey = "cluster:members"
 	// maxRemoved bounds the removed members that a membership remembers.
 	maxRemoved = 1000
-	// provisionalVersion marks a membership that was borrowed from another member. Every stored one that has more
-	// than the bootstrap member is newer.
+	// provisionalVersion is the version of a membership that was copied from another member instead of read from the
+	// log. Every stored membership that has more than the bootstrap member has a higher version.
 	provisionalVersion = 1
 	// followInterval is how often a member reads the membership record.
 	followInterval = 200 * time.Millisecond
@@ -64,7 +64,7 @@ func hasUnknownFields(b []byte) bool {
 	return len(b) > 0 && d.Decode(new(membership)) != nil
 }
 
-// find returns the member with an ID, or nil.
+// find returns the member with the given ID, or nil.
 func (ms *membership) find(id ID) *member {
 	if i := slices.IndexFunc(ms.Members, func(m member) bool { return m.ID == id }); i >= 0 {
 		return &ms.Members[i]
@@ -72,7 +72,7 @@ func (ms *membership) find(id ID) *member {
 	return nil
 }
 
-// named returns the member with an address that is not leaving, or nil.
+// named returns the member that has the given address and is not leaving, or nil if there is none.
 func (ms *membership) named(address string) *member {
 	if i := slices.IndexFunc(ms.Members, func(m member) bool { return m.Name == address && !m.Leaving }); i >= 0 {
 		return &ms.Members[i]
@@ -114,8 +114,8 @@ func (c *Cluster) memberIDs() (ids []uint64) {
 	return ids
 }
 
-// followMembership applies changes of the membership record. While that is unreadable, discovery provides the
-// addresses that its repair needs.
+// followMembership applies changes of the membership record. While the record is unreadable, discovery provides the
+// addresses that are needed to repair it.
 func (c *Cluster) followMembership() {
 	for sleep.For(c.ctx, followInterval) == nil {
 		if c.identity().Replaces != 0 {
@@ -145,7 +145,7 @@ func (c *Cluster) setMembership(ms membership) {
 	}
 	err := c.updateIdentity(func(id *identity) {
 		id.Others = nil
-		for _, m := range c.membership().Members { // it may be newer than ms by now
+		for _, m := range c.membership().Members { // read the membership again, because it may be newer than ms by now
 			if m.ID == own {
 				id.Name = m.Name
 			} else {
@@ -219,7 +219,8 @@ func (c *Cluster) rewriteMembership(ctx context.Context, lost error) ([]byte, er
 		ms = membership{Formed: true, Members: []member{{ID: own.Member, Name: own.Name}}}
 	}
 	c.log.Warn("the record with the members of the cluster is damaged on every machine; rewriting it")
-	ms.Version = max(ms.Version+1, uint64(time.Now().UnixNano())) // the lost version may be unknown here
+	// Use the clock, because this member may not know the version of the lost record.
+	ms.Version = max(ms.Version+1, uint64(time.Now().UnixNano()))
 	b, err := json.Marshal(ms)
 	if err != nil {
 		return nil, err
@@ -227,7 +228,7 @@ func (c *Cluster) rewriteMembership(ctx context.Context, lost error) ([]byte, er
 	return b, c.store.OverwriteMetadata(ctx, membershipKey, b)
 }
 
-// changeMembership changes the membership by compare-and-swap. It calls change again after a conflict.
+// changeMembership changes the membership by compare-and-swap. It calls the function change again after a conflict.
 func (c *Cluster) changeMembership(ctx context.Context, change func(*membership) error) error {
 	for {
 		ms, old, err := c.readMembership(ctx)
@@ -255,14 +256,15 @@ func (c *Cluster) changeMembership(ctx context.Context, change func(*membership)
 	}
 }
 
-// add adds a member. It replaces the member's previous ID, or a member with the same name that does not run.
+// add adds a member. The new entry replaces the entry with the member's previous ID, or the entry of a stopped member
+// with the same name.
 func (c *Cluster) add(ctx context.Context, j joinRequest) error {
 	ms := c.membership()
 	switch {
 	case j.Member == 0:
 		return errors.New("the request names no member")
 	case len(ms.Members) == 0 || len(ms.Members) == 1 && ms.Members[0].ID == j.Member:
-		return errStarting // the new member would know no address
+		return errStarting // refuse for now, because the new member would learn no addresses
 	case c.store.Member().Err() != nil, c.store.Member().Leaderless() > callTimeout:
 		return errors.New("it has no quorum; run cluster status there")
 	}

@@ -16,25 +16,25 @@ type candidate struct {
 	leaving bool
 	// running means that the member takes part in Raft.
 	running bool
-	// usable means that it is running, can store chunks, and is not a learner in its first backfill.
+	// usable means that the member is running, can store chunks, and is not a learner in its first backfill.
 	usable bool
-	// failed means that it has not been usable for takeoverAfter.
+	// failed means that the member has not been usable for takeoverAfter.
 	failed bool
-	// quorumRTT is its round-trip time to the nearest majority of the voters, or 0 if that is unknown.
+	// quorumRTT is the member's round-trip time to the nearest majority of the voters, or 0 if that is unknown.
 	quorumRTT time.Duration
 }
 
 // plan is the next change of Raft's configuration.
 type plan struct {
-	voters []ID // sorted; the current ones if they do not change
-	remove []ID // learners that are leaving; empty until the voters are right
+	voters []ID // sorted; equal to the current voters if they do not change
+	remove []ID // learners that are leaving; empty while the voters still have to change
 }
 
 // voterCount returns how many of n members vote. An even number of voters tolerates no more failures than one
 // fewer, so the last member stays a learner.
 func voterCount(n int) int { return max(0, n-(1-n%2)) }
 
-// planChange returns the next configuration. It never lowers the fault tolerance below that of the final
+// planChange returns the next configuration. It never lowers the fault tolerance below the tolerance of the final
 // configuration, and it keeps a running member that is leaving until all staying members are usable.
 func planChange(members []candidate) plan {
 	current, pool := make([]candidate, 0, 8), make([]candidate, 0, 8)
@@ -71,7 +71,7 @@ func planChange(members []candidate) plan {
 	return p
 }
 
-// rank orders the candidates for a vote, best first. A voter keeps its vote through a short outage.
+// rank orders the candidates for becoming voters, best first. A voter remains a voter during a short outage.
 func (m candidate) rank() int {
 	switch {
 	case m.leader && m.usable:

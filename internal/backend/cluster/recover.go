@@ -121,7 +121,7 @@ func restartAlone(ctx context.Context, n *node.Node, group uint32, id *identity)
 func runningMembers(ctx context.Context, id *identity) (names []string) {
 	keys, err := peers.ReadSecrets(id.Secret)
 	if err != nil {
-		return nil // they cannot be asked
+		return nil // the other members cannot be queried
 	}
 	client := peers.NewClient(keys, func() peers.Greeting { return peers.Greeting{Format: peers.CurrentFormat, Cluster: uint64(id.Cluster)} })
 	defer client.Close()

@@ -51,8 +51,8 @@ func rejoinRequested(dir string) bool {
 	return err == nil
 }
 
-// dropRejoinRequest withdraws a request to rejoin if this member takes part in its cluster again. The export that
-// preceded the request misses the pushes that the member accepts from now on.
+// dropRejoinRequest withdraws a request to rejoin if this member takes part in its cluster again. Rejoining later
+// would lose data, because the export that preceded the request lacks the pushes that the member accepts from now on.
 func (c *Cluster) dropRejoinRequest(s *Status) {
 	if self := s.find(s.Self); self != nil && self.participates() && os.Remove(filepath.Join(c.cfg.Dir, rejoinFile)) == nil {
 		c.log.Warn("this machine takes part in its cluster again, so it will not rejoin at its next start")
@@ -99,7 +99,7 @@ func (c *Cluster) joinAgain(ctx context.Context) (joinResponse, error) {
 	for {
 		own, answers := c.identity(), c.probeAll(ctx, c.candidates())
 		name := c.ownAddress(answers)
-		// If the cluster was recovered, the machines that are left of the old one must not take this member back.
+		// If the cluster was recovered, the remaining machines of the old cluster must not take this member back.
 		related := func(a answer) bool { return a.hello.Predecessor == own.Cluster }
 		if !slices.ContainsFunc(answers, related) {
 			related = func(a answer) bool { return a.hello.Cluster == own.Cluster }

@@ -36,7 +36,7 @@ type hello struct {
 	Predecessor ID       `json:"predecessor,omitempty"`
 	HasImages   bool     `json:"hasImages,omitempty"` // only reported before the machine has a cluster
 	Seeds       []string `json:"names"`
-	// Witnessed is the highest applied index that the calling member has reported to the answering one.
+	// Witnessed is the highest applied index that the calling member has reported to the answering member.
 	Witnessed uint64 `json:"witnessed,omitempty"`
 }
 
@@ -118,7 +118,8 @@ func (c *Cluster) whenReady(handler http.HandlerFunc) http.HandlerFunc {
 			return
 		}
 		message := errStarting.Error()
-		// A joining machine quotes the answer in its own reason for waiting, so that must not be nested.
+		// A joining machine quotes this answer in its own reason for waiting. The answer to a join therefore omits
+		// this member's reason, or the quotations would nest.
 		if awaited := c.Self().Waits; awaited != "" && r.URL.Path != joinPath {
 			message += "; it waits for " + awaited
 		}
@@ -183,7 +184,7 @@ type answer struct {
 	err     error // nil if a machine has answered
 }
 
-// probe asks the machine at an address who it is.
+// probe asks the machine at an address for its identity.
 func (c *Cluster) probe(ctx context.Context, address string) answer {
 	a := answer{address: address}
 	g, err := callJSON(ctx, c.prober, address, helloPath, nil, &a.hello)
@@ -202,7 +203,9 @@ func (c *Cluster) probeAll(ctx context.Context, addresses []string) []answer {
 	seen := map[ID]bool{}
 	for _, a := range answers {
 		if a.err == nil && seen[a.hello.Member] {
-			c.prober.Close() // a name resolves to the wrong machine, and idle connections would outlive its correction
+			// Close idle connections: a name resolves to the wrong machine, and they would outlive the DNS
+			// correction.
+			c.prober.Close()
 		}
 		seen[a.hello.Member] = true
 	}

@@ -16,11 +16,12 @@ type Status struct {
 	Machines []State `json:"machines"`
 	// Self is the member that made this status.
 	Self ID `json:"self,omitempty"`
-	// Removed means that the other members have removed that member, and Clone that they refuse it as a clone.
+	// Removed means that the other members have removed the member Self. Clone means that they refuse it as a clone.
 	Removed bool `json:"removed,omitempty"`
 	Clone   bool `json:"clone,omitempty"`
-	// Predecessors are the running machines of the cluster from which this one was recovered. Successors are
-	// those of a cluster that was recovered from this one. Either means that two registries have one name.
+	// Predecessors are the running machines of the cluster from which this cluster was recovered. Successors are the
+	// running machines of a cluster that was recovered from this cluster. If either list is not empty, two separate
+	// registries are running under one name.
 	Predecessors []string `json:"predecessors,omitempty"`
 	Successors   []string `json:"successors,omitempty"`
 	// MayFail is the number of further failures that the cluster tolerates. It is negative without a quorum.
@@ -92,7 +93,7 @@ func (s *Status) hasOtherParticipant() bool {
 	return slices.ContainsFunc(s.Machines, func(m State) bool { return m.ID != s.Self && m.participates() })
 }
 
-// tolerance returns how many more of the voters can fail, whichever they are. Any majority of reliable voters can
+// tolerance returns how many more of the voters can fail, in the worst case. Any majority of reliable voters can
 // elect a leader, because they all reach each other.
 func (s *Status) tolerance(voters []uint64) int {
 	running, reliable := 0, 0
@@ -108,8 +109,8 @@ func (s *Status) tolerance(voters []uint64) int {
 	return min(running-quorum, max(reliable-quorum, 0))
 }
 
-// disagreesWithLeader reports an undecided difference between the records of a member and the leader's. The member
-// then counts as the wrong one, because a rejoin would give it the leader's records.
+// disagreesWithLeader reports an undecided difference between the records of a member and the leader's. The member is
+// then treated as the side that is wrong, because a rejoin would give it the leader's records.
 func (s *Status) disagreesWithLeader(m *State) bool {
 	return slices.ContainsFunc(s.Machines, func(leader State) bool { return leader.Leads && m.disagreesWith(leader.Name) })
 }
@@ -144,8 +145,8 @@ func (s *Status) names(match func(*State) bool) (names []string) {
 	return names
 }
 
-// lookup returns the member that an operator means by an address, a host name, a short host name, or an ID.
-// Of several members with the same name, prefer selects one.
+// lookup returns the member that an operator means by an address, a host name, a short host name, or an ID. If
+// several members have the same name, the function prefer selects one of them.
 func (s *Status) lookup(name string, prefer func(*State) bool) (*State, error) {
 	var exact, partial []*State
 	for i := range s.Machines {
@@ -177,7 +178,7 @@ func (s *Status) lookup(name string, prefer func(*State) bool) (*State, error) {
 // ErrNotYet is wrapped by those errors of CheckStop that waiting can resolve.
 var ErrNotYet = errors.New("not safe to stop")
 
-// CheckStop returns nil if the cluster keeps its quorum and all images while the machine with a name is stopped.
+// CheckStop returns nil if the cluster keeps its quorum and all images while the named machine is stopped.
 func (s *Status) CheckStop(name string) error {
 	m, err := s.lookup(name, func(m *State) bool { return !m.Leaving })
 	if err != nil {

@@ -98,7 +98,8 @@ func TestCheckStop(t *testing.T) {
 	}
 }
 
-// A member that answers status requests but cannot connect to anybody does not count.
+// A member that answers status requests but cannot connect to any other member does not count toward the cluster's
+// fault tolerance.
 func TestMemberWithoutOutgoingConnectionsDoesNotCount(t *testing.T) {
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)

@@ -10,7 +10,8 @@ import (
 // watchInterval is how often a member asks all members for their state.
 const watchInterval = 2 * time.Second
 
-// Watched returns a status that is a few seconds old, without any request. It returns nil before the first one.
+// Watched returns a status that is a few seconds old, without any request. It returns nil until the first status has
+// been collected.
 func (c *Cluster) Watched() *Status { return c.watched.Load() }
 
 // watch keeps Watched current, and reacts to changes.

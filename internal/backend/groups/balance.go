@@ -79,7 +79,7 @@ func (s *KV) EndScan(ctx context.Context, scan kv.Scan) error {
 		return errChangedMeanwhile
 	}
 	entries := []format.ListEntry{p.entry(entryBalanced, v.fingerprint)}
-	if v.syncState.InSync { // so are nodes that have joined
+	if v.syncState.InSync { // nodes that have joined an in-sync group are in sync too
 		entries = append(entries, p.inSyncEntries(v, v.syncState.GroupCount)...)
 	}
 	v, err := p.record(ctx, v, entries...)

@@ -9,8 +9,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Batch implements kv.Batcher. The requests to one node are sent together,
-// and count as one in the limits.
+// Batch implements kv.Batcher. The requests to one node are sent together, and count as one request toward the
+// concurrency limits.
 func (s *KV) Batch(ctx context.Context, group uint32, parts []kv.Part) {
 	p := s.placements[group]
 	current := p.view
@@ -32,7 +32,7 @@ func (s *KV) Batch(ctx context.Context, group uint32, parts []kv.Part) {
 		if err == nil {
 			ref, ok = v.routes.Owner(part.id)
 		}
-		if !ok { // single requests return the cause for each part
+		if !ok { // send the parts singly, so that each gets its own error
 			kv.SendEach(ctx, s, group, parts)
 			return
 		}

@@ -150,8 +150,8 @@ func (s *KV) Leave(ctx context.Context, group uint32, remotes ...string) error {
 	return nil
 }
 
-// leave removes one node from the ring. leaving lists all nodes that are to be
-// removed. Called with p.lock held.
+// leave removes one node from the ring. The parameter leaving lists all nodes that are to be removed. Called with
+// p.lock held.
 func (p *placement) leave(ctx context.Context, remote string, leaving []string) error {
 	v := p.update(ctx, true)
 	var old []wire.ID
@@ -171,7 +171,7 @@ func (p *placement) leave(ctx context.Context, remote string, leaving []string) 
 	}
 	switch {
 	case len(old) == 0:
-		return nil // it has no backend of the group
+		return nil // the node has no backend of the group
 	case successor == nil:
 		return fmt.Errorf("without %s the group has no node: add another one first, or take the group out of the configuration", strings.Join(leaving, " "))
 	}
@@ -180,7 +180,7 @@ func (p *placement) leave(ctx context.Context, remote string, leaving []string) 
 		taken[pl.ID] = true
 	}
 	if !slices.ContainsFunc(old, func(id wire.ID) bool { e := p.log[idEntry(id)]; return !e.Dropped() }) {
-		return nil // it has already left
+		return nil // the node has already left
 	}
 	place, chosen := *successor, make([]wire.ID, len(backends))
 	var entries []format.ListEntry

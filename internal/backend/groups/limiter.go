@@ -11,9 +11,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// limiter bounds the parallel requests to one group, separately for content and
-// for all others. Each group has its own limiter, so that an unresponsive group
-// does not delay the others.
+// limiter bounds the parallel requests to one group, with one limit for content requests and another for all other
+// requests. Each group has its own limiter, so that an unresponsive group does not delay the others.
 type limiter struct {
 	content, small           *semaphore.Weighted
 	contentLimit, smallLimit int

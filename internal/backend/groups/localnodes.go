@@ -28,7 +28,7 @@ type localNode struct {
 const (
 	// minLocalSize is the smallest record, in bytes, for which a LOOKUP pays off.
 	minLocalSize = 256 << 10
-	// localNodeTTL is how long the result of readable is cached.
+	// localNodeTTL is how long the result of the method readable is cached.
 	localNodeTTL = time.Minute
 	// localTimeout bounds the search for a record.
 	localTimeout = 5 * time.Second

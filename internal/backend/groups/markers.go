@@ -65,8 +65,8 @@ func entryID(name string, prefixes []string) (id wire.ID, ok bool) {
 	return id, false
 }
 
-// isCurrent reports whether an entry of entriesByNode is still in the log and describes the
-// node that has the id now. An id that was released may be taken by another node.
+// isCurrent reports whether an entry of entriesByNode is still in the log and describes the node that currently has
+// the id. An id that was released may be taken by another node.
 func (p *placement) isCurrent(e format.ListEntry) bool {
 	id, _ := entryID(e.Name, []string{markerPrefix, inSyncPrefix + idPrefix, initialSyncPrefix + idPrefix})
 	released := p.log[idEntry(id)]
@@ -94,7 +94,7 @@ func (p *placement) findWiped(ctx context.Context, v *view) (proof []format.List
 	return slices.DeleteFunc(proof, func(e format.ListEntry) bool { return !p.isCurrent(e) }), nil
 }
 
-// missingMarkers returns those of the listed markers that a node does not have.
+// missingMarkers returns the listed markers that a node does not have.
 func (p *placement) missingMarkers(ctx context.Context, ref elliptics.BackendRef, listed []format.ListEntry) ([]format.ListEntry, error) {
 	present := func(e format.ListEntry) bool {
 		_, ok := p.markers[ref][e.Name]
@@ -112,9 +112,9 @@ func (p *placement) missingMarkers(ctx context.Context, ref elliptics.BackendRef
 	return slices.DeleteFunc(listed, present), nil
 }
 
-// missingHistory detects the wipe of a node that an earlier version marked in sync, and that has
-// no disk marker yet. Such a node had a copy of the log before it was marked. The result holds
-// those of the in-sync entries that are not preceded by anything in the node's copy.
+// missingHistory detects the wipe of a node that an earlier version marked in sync, and that has no disk marker yet.
+// Such a node had a copy of the log before it was marked. The result holds each in-sync entry for which the node's
+// copy has no earlier entry.
 func (p *placement) missingHistory(ctx context.Context, ref elliptics.BackendRef, inSync []format.ListEntry) ([]format.ListEntry, error) {
 	hasHistory := func(mark format.ListEntry) bool {
 		for _, e := range p.nodeLogs[ref] {
@@ -127,7 +127,8 @@ func (p *placement) missingHistory(ctx context.Context, ref elliptics.BackendRef
 	if inSync = slices.DeleteFunc(inSync, hasHistory); len(inSync) == 0 {
 		return nil, nil
 	}
-	// The copies were read concurrently, so this one may predate the entries of another.
+	// The nodes' copies of the log were read concurrently, so this node's copy may predate the entries in another
+	// copy. Read it again.
 	delete(p.nodeLogs, ref)
 	if err := p.readLogs(ctx, []elliptics.BackendRef{ref}); err != nil {
 		return nil, err
@@ -135,8 +136,8 @@ func (p *placement) missingHistory(ctx context.Context, ref elliptics.BackendRef
 	return slices.DeleteFunc(inSync, hasHistory), nil
 }
 
-// markDisks gives a marker to each connected node that has none in the log. After a failure, as
-// on a full disk, it pauses for refreshInterval. Called with p.lock held.
+// markDisks gives a marker to each connected node that has none in the log. After a failure, as on a full disk, it
+// does not try again for refreshInterval. Called with p.lock held.
 func (p *placement) markDisks(ctx context.Context, v *view) {
 	if p.now().Sub(p.markFailedAt) < refreshInterval {
 		return
@@ -154,7 +155,7 @@ func (p *placement) markDisks(ctx context.Context, v *view) {
 			continue
 		}
 		entries = append(entries, marker)
-		for _, stale := range listed[ref] { // of an earlier node with this id
+		for _, stale := range listed[ref] { // markers of an earlier node that had this id
 			entries = append(entries, p.drop(stale.Name))
 		}
 	}

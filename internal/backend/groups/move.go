@@ -132,8 +132,8 @@ func (s *KV) Move(ctx context.Context, st kv.Stray) (moved int64, err error) {
 	return moved, kv.ErrMoving
 }
 
-// recordMove logs the current time as that of the last move. It does so before the first move, and
-// then every moveLogInterval.
+// recordMove logs the current time as the time of the last move. It does so before the first move, and then every
+// moveLogInterval.
 func (p *placement) recordMove(ctx context.Context, v *view) error {
 	if err := p.lock.LockContext(ctx); err != nil {
 		return err
@@ -183,7 +183,7 @@ func moveOnce(ctx context.Context, id wire.ID, from, to *elliptics.Session) (mov
 	return moved, err
 }
 
-// copyJournal appends the missing entries of a journal on its owner.
+// copyJournal appends to the owner's copy of a journal the entries that this copy lacks.
 func copyJournal(ctx context.Context, id wire.ID, rec *elliptics.Record, to *elliptics.Session) error {
 	for appended := false; ; appended = true {
 		own, _, err := readJournal(ctx, to, id)
@@ -225,9 +225,8 @@ func copyRecord(ctx context.Context, id wire.ID, rec *elliptics.Record, to *elli
 	}
 }
 
-// compareWith reports whether the owner of a record has the same or a newer
-// version. If not, over reports whether to overwrite its version regardless of
-// timestamps.
+// compareWith reports whether the owner of a record has the same or a newer version. If not, the result over reports
+// whether to overwrite the owner's version regardless of timestamps.
 func compareWith(ctx context.Context, id wire.ID, rec *elliptics.Record, to *elliptics.Session) (done, over bool, err error) {
 	own, err := to.Read(ctx, id, 0, 0)
 	if errors.Is(err, wire.ErrNotFound) {

@@ -34,17 +34,17 @@ type placement struct {
 
 	current atomic.Pointer[view]
 
-	// lock guards all fields below. It is a channel so that a context can end the wait for it.
+	// lock guards all fields below. It is a ctxlock.Mutex so that a context can end the wait for it.
 	lock ctxlock.Mutex
 
 	log      topologyLog                          // the merged logs of all nodes
-	lastLog  topologyLog                          // log when all nodes were last readable
+	lastLog  topologyLog                          // the value of the field log when all nodes were last readable
 	nodeLogs map[elliptics.BackendRef]topologyLog // each node's copy of the log
 	markers  map[elliptics.BackendRef]topologyLog // the disk markers that were read from each node
 	routes   elliptics.Routes                     // the routes with which nodeLogs and markers were read
 
 	ids              []wire.ID        // the last non-empty ring
-	ringChangedAt    time.Time        // when ids last changed
+	ringChangedAt    time.Time        // when the field ids last changed
 	lastChange       format.Timestamp // timestamp of the newest entryChanged
 	lastChangeSeenAt time.Time        // when this process first read that entry
 
@@ -77,8 +77,8 @@ func newPlacement(client *elliptics.Client, session *elliptics.Session, group ui
 	}
 }
 
-// HasOneNode reports whether a group has exactly one node, and no missing node may still hold a
-// part of it.
+// HasOneNode reports whether a group has exactly one node, and no missing node may still hold some of the group's
+// records.
 func (s *KV) HasOneNode(group uint32) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
@@ -126,8 +126,8 @@ func (p *placement) refresh(ctx context.Context) (*view, error) {
 	return p.update(ctx, true), context.Cause(ctx)
 }
 
-// viewForWrite returns the current view after it has logged any ring change, which other registries
-// must be able to see before the write.
+// viewForWrite returns the current view for a write. It first logs any ring change, because other registries must be
+// able to see the change before the write.
 func (p *placement) viewForWrite(ctx context.Context) (*view, error) {
 	v, err := p.view(ctx)
 	if err != nil || len(v.pending) == 0 {
@@ -141,8 +141,8 @@ func (p *placement) viewForWrite(ctx context.Context) (*view, error) {
 	if p.appendFailedAt.After(begun) {
 		return v, p.appendErr // callers that waited share the failure instead of retrying one by one
 	}
-	// Read the logs again first. If a node has got a new disk, there is no ring change to log, and
-	// an entry for one would survive the loss entry.
+	// Read the logs again first. If a node has got a new disk, there is no ring change to log, and an entry for such
+	// a change would survive the loss entry.
 	if v = p.update(ctx, true); len(v.pending) > 0 {
 		if v, err = p.record(ctx, v, v.pending...); err != nil && ctx.Err() == nil {
 			p.appendFailedAt, p.appendErr = p.now(), err
@@ -151,8 +151,8 @@ func (p *placement) viewForWrite(ctx context.Context) (*view, error) {
 	return v, err
 }
 
-// update builds and stores a new view. If all is set, it also reads the logs that are cached.
-// Called with p.lock held.
+// update builds and stores a new view. If the parameter all is set, it rereads even the logs that are cached. Called
+// with p.lock held.
 func (p *placement) update(ctx context.Context, all bool) *view {
 	begun := p.now()
 	v := p.buildView(ctx, all)
@@ -162,7 +162,7 @@ func (p *placement) update(ctx context.Context, all bool) *view {
 		// At the start, nodes are connected one after the other.
 		wait, cancel := context.WithTimeout(ctx, startTimeout)
 		defer cancel()
-		_ = p.client.Settle(wait) // nodes that are not connected are missing
+		_ = p.client.Settle(wait) // ignore the error: nodes that are still not connected are treated as missing
 		p.ids, p.ringChangedAt = nil, time.Time{}
 		v = p.buildView(ctx, all)
 	}
@@ -295,7 +295,7 @@ func (p *placement) evaluate(v *view, places []elliptics.Place) {
 	age := max(p.now().Sub(p.lastChangeSeenAt), p.now().Sub(changed.Timestamp.Time()))
 	v.propagating = max(v.propagating, p.propagationWindow-age)
 	if left := p.propagationWindow*2/3 - age; left > 0 && !matches && balanced.Type != 0 {
-		// Dual writes end before merge looks for misplaced records.
+		// Dual writes end before the merge command looks for misplaced records.
 		v.previousRing, v.dualWrite = p.previousRing(v, places, balanced.Timestamp), left
 	}
 }

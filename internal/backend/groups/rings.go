@@ -28,10 +28,10 @@ const (
 	creationWindow = time.Second
 )
 
-// ringHistory returns the rings with which records may have been written since the group was last
-// balanced. The log holds only their fingerprints, so ringHistory matches them against candidates:
-// the rings before and after each join, and each of those with one node unreachable. unknown
-// reports whether a fingerprint matched no candidate. Called with p.lock held.
+// ringHistory returns the rings with which records may have been written since the group was last balanced. The log
+// holds only their fingerprints, so ringHistory matches them against candidates: the rings before and after each
+// join, and each of those with one node unreachable. The result unknown reports whether a fingerprint matched no
+// candidate. Called with p.lock held.
 func (p *placement) ringHistory(v *view, present []wire.ID) (rings [][]wire.ID, unknown bool) {
 	balanced := p.log[entryBalanced].Timestamp
 	members := p.members()

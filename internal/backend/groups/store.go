@@ -18,7 +18,7 @@ type KV struct {
 	client     *elliptics.Client
 	groups     []uint32
 	sessions   map[uint32]*elliptics.Session
-	raw        map[uint32]*elliptics.Session // like sessions, but without checksums of the nodes
+	raw        map[uint32]*elliptics.Session // like the field sessions, but with the nodes' checksums disabled
 	limiters   map[uint32]*limiter
 	placements map[uint32]*placement
 
@@ -30,10 +30,10 @@ type KV struct {
 type Options struct {
 	Groups    []uint32
 	Namespace string // prefixed to all keys
-	// Timeout bounds the wait for a reply from a node; 0 means the client's.
+	// Timeout bounds the wait for a reply from a node; 0 means the client's WaitTimeout.
 	Timeout time.Duration
-	// ContentRequests bounds the parallel requests for content to each group, and
-	// OtherRequests all others.
+	// ContentRequests bounds the parallel requests for content to each group, and OtherRequests bounds all other
+	// requests.
 	ContentRequests, OtherRequests int
 	// NoChecksum disables the checksums of the nodes.
 	NoChecksum bool
@@ -79,9 +79,8 @@ func (s *KV) Groups() []uint32 { return s.groups }
 
 func (s *KV) Read(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
 	if size > 0 && format.IsChunk(key) {
-		// Package quorum verifies the blocks of a part of a chunk itself. A
-		// whole chunk is read to verify the data on disk, including the
-		// checksums of the node.
+		// Skip the node's checksums for a partial read of a chunk, because package quorum verifies the blocks itself.
+		// An entire chunk is read only to verify the data on disk, so that read includes the node's checksums.
 		return s.Salvage(ctx, group, key, offset, size)
 	}
 	v, err := s.read(ctx, s.sessions[group], group, key, offset, size)

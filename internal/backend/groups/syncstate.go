@@ -33,8 +33,8 @@ func (s *KV) RefreshSyncState(ctx context.Context, group uint32) (kv.SyncState, 
 	return v.knownSyncState(group, err)
 }
 
-// knownSyncState returns the sync state of the view, or an error if the state is unknown. err is
-// the error of the call that returned v.
+// knownSyncState returns the sync state of the view, or an error if the state is unknown. The parameter err is the
+// error of the call that returned v.
 func (v *view) knownSyncState(group uint32, err error) (state kv.SyncState, _ error) {
 	if err == nil && len(v.backends) == 0 {
 		err = &elliptics.Error{Op: "read", Group: group, Err: elliptics.ErrNoRoute}
@@ -112,10 +112,9 @@ func (p *placement) inSyncEntries(v *view, groupCount int) (entries []format.Lis
 	return entries
 }
 
-// checkDisks looks for nodes that have lost their records, records such a loss in the log, and
-// returns the resulting view with its sync state. ok is false if a loss may be unrecorded. The
-// log must then not be copied to any node, because that could hide the loss. Called with p.lock
-// held.
+// checkDisks looks for nodes that have lost their records, records such a loss in the log, and returns the resulting
+// view with its sync state. The result ok is false if a loss may be unrecorded. The log must then not be copied to
+// any node, because that could hide the loss. Called with p.lock held.
 func (p *placement) checkDisks(ctx context.Context, v *view) (_ *view, ok bool) {
 	if p.replicated && v.readErr == nil && len(v.backends) > 0 {
 		var proof, entries []format.ListEntry

@@ -48,7 +48,7 @@ const (
 	entryMoved = "moved"
 	// entryLost records that the group has lost records. It voids all older entries.
 	entryLost = "lost"
-	// inSyncPrefix precedes the id entry name of a node that is in sync. The value is
+	// inSyncPrefix marks a node as in sync. It is followed by the name of one of the node's id entries. The value is
 	// kv.SyncState.GroupCount.
 	inSyncPrefix = "whole:"
 	// initialSyncPrefix replaces inSyncPrefix while the group count is 0. The separate name keeps a
@@ -176,13 +176,13 @@ func (p *placement) appendTo(ctx context.Context, ref elliptics.BackendRef, key 
 	return err
 }
 
-// changeEntries returns the entries that announce writes with the ring of v. Called with p.lock
-// held.
+// changeEntries returns the entries that tell other registries that this process writes with the ring of v. Called
+// with p.lock held.
 func (p *placement) changeEntries(v *view) []format.ListEntry {
 	return []format.ListEntry{p.entry(entryChanged, v.fingerprint), p.entry(ringPrefix+v.fingerprint, "")}
 }
 
-// drop returns an entry that revokes the named one. Called with p.lock held.
+// drop returns an entry that revokes the named entry. Called with p.lock held.
 func (p *placement) drop(name string) format.ListEntry {
 	e := p.entry(name, "")
 	e.Type, e.Value = format.ListDrop, nil

@@ -70,7 +70,8 @@ func writeBoth(ctx context.Context, sess *elliptics.Session, nodes []elliptics.B
 	return err
 }
 
-// errHalfWritten is not a wire.ErrConflict, because readers may find the new version.
+// errHalfWritten means that only one of the two nodes has accepted a write. It is not a wire.ErrConflict, because
+// readers may find the new version.
 var errHalfWritten = errors.New("only one of two nodes accepted the write, because a node has joined or left and the record is written concurrently")
 
 // ownerIn returns the backend that owns a key on a ring.
@@ -96,8 +97,8 @@ func (v *view) order(id wire.ID) []elliptics.BackendRef {
 	return list
 }
 
-// retryOnDisconnect calls do, which sends requests to several nodes. If a node disconnects in the
-// meantime, it calls do again without that node.
+// retryOnDisconnect calls the function do, which sends requests to several nodes. If a node disconnects in the
+// meantime, it calls the function again without that node.
 func (p *placement) retryOnDisconnect(ctx context.Context, v *view, do func(v *view) error) error {
 	for {
 		err := do(v)
@@ -187,9 +188,8 @@ type nodeRecord struct {
 	err error
 }
 
-// readAll reads a record from every node, and returns that of the owner first.
-// It reads from the owner last, so that it does not miss a record that is being
-// moved there. It fails if any node does not reply, because that node may have
+// readAll reads a record from every node, and puts the owner's result first. It reads from the owner last, so that it
+// does not miss a record that is being moved there. It fails if any node does not reply, because that node may have
 // the newest version.
 func (p *placement) readAll(ctx context.Context, v *view, id wire.ID, offset, size uint64) ([]nodeRecord, error) {
 	list := make([]nodeRecord, len(v.backends))
@@ -237,9 +237,8 @@ func compare(a, b *elliptics.Record) int {
 	return format.CompareVersions(a.UserFlags, kv.TimestampOf(a.Timestamp), a.Data, kv.TimestampOf(b.Timestamp), b.Data)
 }
 
-// newest returns the index of the newest version, or -1 if there is none. Of
-// two with the same timestamp it selects the one that quorum.Copy.Newer
-// prefers.
+// newest returns the index of the newest version, or -1 if there is none. Between two versions with the same
+// timestamp, it selects the version that quorum.Copy.Newer prefers.
 func newest(list []nodeRecord) int {
 	best := -1
 	for i, h := range list {
@@ -315,9 +314,9 @@ func readJournal(ctx context.Context, at *elliptics.Session, id wire.ID) (log []
 	}
 }
 
-// copyNewestTo copies the newest version of a record to a node before a conditional write there.
-// bySum reports whether the condition is a checksum. It fails with wire.ErrConflict for a journal
-// on several nodes, because no caller can have read that as a single record.
+// copyNewestTo copies the newest version of a record to a node before a conditional write there. The parameter bySum
+// says whether the condition is a checksum. It fails with wire.ErrConflict for a journal on several nodes, because no
+// caller can have read that as a single record.
 func (p *placement) copyNewestTo(ctx context.Context, v *view, id wire.ID, to elliptics.BackendRef, bySum bool) error {
 	if err := p.checkReachable(v, id); bySum && err != nil {
 		return err

@@ -43,7 +43,7 @@ type call struct {
 	id     wire.ID
 	began  time.Time
 	ctx    context.Context
-	cancel context.CancelFunc // set by limit; nil until then
+	cancel context.CancelFunc // set by the method limit; nil until then
 	traced func(error)        // ends the trace span; nil without tracing
 }
 
@@ -64,16 +64,15 @@ func (c *call) limit() context.Context {
 	return c.ctx
 }
 
-// Do runs call with Options.Timeout, and traces and counts it as an operation
-// on key. Package replicated uses it for operations that go through Raft.
+// Do runs the function call with Options.Timeout, and traces and counts it as an operation on key. Package replicated
+// uses it for operations that go through Raft.
 func (s *KV) Do(ctx context.Context, op, key string, call func(context.Context) error) error {
 	c := s.begin(ctx, op, key, s.ID(key))
 	return c.end(call(c.limit()))
 }
 
-// end finishes tracking a call. It returns nil and expected statuses, such as
-// wire.ErrNotFound, unchanged, and wraps other errors in an *elliptics.Error
-// that names the operation and the key.
+// end finishes tracking a call. If err is nil or an expected status, such as wire.ErrNotFound, it is returned
+// unchanged. The method wraps other errors in an *elliptics.Error that names the operation and the key.
 func (c *call) end(err error) error {
 	if c.cancel != nil {
 		c.cancel()

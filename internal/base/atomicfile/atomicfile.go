@@ -9,9 +9,9 @@ import (
 	"os"
 )
 
-// Write replaces the file name with data. Readers see either the old or the new content,
-// even after a crash. perm is reduced by the umask. A caller that needs the new content to
-// survive a power loss must also sync the directory.
+// Write replaces the content of the named file with data. Readers see either the old or the new content, even after a
+// crash. perm is reduced by the umask. A caller that needs the new content to survive a power loss must also sync the
+// directory.
 func Write(name string, data []byte, perm os.FileMode) error {
 	f, err := createTemp(name, perm)
 	if err != nil {
@@ -29,7 +29,7 @@ func Write(name string, data []byte, perm os.FileMode) error {
 	return nil
 }
 
-// CheckWritable returns an error if Write cannot create its temporary file next to name.
+// CheckWritable returns an error if Write cannot create its temporary file next to the named file.
 func CheckWritable(name string) error {
 	f, err := createTemp(name, 0o600)
 	if err != nil {

@@ -35,8 +35,8 @@ type Records interface {
 	// Get returns the newest version of a record, which may not be durable yet. It returns the zero
 	// Record if there is none, and reads the data only if withData is set.
 	Get(ctx context.Context, id wire.ID, withData bool) (Record, error)
-	// Put makes a change. If appendData is set and the record exists, c.Data is added to its end. Put
-	// returns once the change is ordered before all later ones; wait returns once it is durable.
+	// Put makes a change. If appendData is set and the record exists, c.Data is added to its end. Put returns once
+	// the change is ordered before all later ones. The returned function wait blocks until the change is durable.
 	Put(ctx context.Context, id wire.ID, c engine.Change, appendData bool) (wait func(context.Context) error, err error)
 	// Erase removes a record without leaving a tombstone. It becomes durable with the next synced change.
 	Erase(ctx context.Context, id wire.ID) error
@@ -44,8 +44,8 @@ type Records interface {
 	HasRoom(size int) bool
 	// Err returns the error that has made the engine read-only, or nil.
 	Err() error
-	// Scan calls f for the records and tombstones from first to last, in order, until f returns false.
-	// It may miss changes that are made during the call, and any change if Err is not nil afterwards.
+	// Scan calls f for the records and tombstones from first to last, in order, until f returns false. It may miss
+	// changes that are made during the call. If Err is not nil afterwards, it may have missed earlier changes too.
 	Scan(ctx context.Context, first, last wire.ID, f func(id wire.ID, r Record, data func() ([]byte, error)) bool) error
 }
 

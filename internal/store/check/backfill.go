@@ -39,9 +39,9 @@ func (c *Checker) AcceptLoss(ctx context.Context) error {
 	return c.groups.MarkInSync(ctx, all, len(c.groups.IDs))
 }
 
-// Backfill copies the missing records to the groups that are not in sync, marks those groups as in
-// sync, and returns them. Every node of every group must answer. Several processes may backfill
-// concurrently: each starts at a random slice and skips the records that are already present.
+// Backfill copies the missing records to the groups that are not in sync, marks those groups as in sync, and returns
+// their IDs. Every node of every group must answer. Several processes may backfill concurrently: each starts at a
+// random slice and skips the records that are already present.
 func (c *Checker) Backfill(ctx context.Context) (backfilled []uint32, err error) {
 	all, initialized, err := c.groups.SyncStates(ctx)
 	if err != nil {
@@ -71,8 +71,8 @@ func (c *Checker) Backfill(ctx context.Context) (backfilled []uint32, err error)
 // errIncomplete wraps the error that has interrupted a backfill.
 var errIncomplete = errors.New("could not be backfilled yet")
 
-// backfill copies the missing records to the target groups. all holds the sync states from before
-// the backfill.
+// backfill copies the missing records to the target groups. The map all holds the sync states from before the
+// backfill.
 func (c *Checker) backfill(ctx context.Context, all map[uint32]kv.SyncState, targets []uint32) (backfilled []uint32, err error) {
 	// A write that the lost disk had accepted may still reach another group and be acknowledged.
 	// Wait until all such writes have timed out.
@@ -230,12 +230,11 @@ func (c *Checker) backfillLog(ctx context.Context, s *Copies, targets []uint32) 
 	return nil
 }
 
-// initSyncState marks the groups as in sync for the first time. If only some groups started empty,
-// those were added to an existing store and are left to be backfilled.
+// initSyncState marks the groups as in sync for the first time. If only some groups started empty, those groups were
+// added to an existing store and are left to be backfilled.
 //
-// It uses two phases. The first marks the groups with a group count of 0, which readers ignore, so
-// that an interruption cannot leave a part of the groups outside the quorum. The second sets the
-// count.
+// initSyncState uses two phases. The first phase marks the groups with a group count of 0, which readers ignore, so
+// that an interruption cannot leave a part of the groups outside the quorum. The second phase sets the count.
 func (c *Checker) initSyncState(ctx context.Context, groups map[uint32]kv.SyncState) error {
 	of, old := len(groups), maps.Clone(groups)
 	maps.DeleteFunc(old, func(_ uint32, m kv.SyncState) bool { return m.LostAt > 0 })

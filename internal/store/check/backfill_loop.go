@@ -17,7 +17,7 @@ const backfillInterval = 5 * time.Second
 func StartBackfill(s *store.Records) (stop func()) {
 	c, err := NewChecker(s, Options{Repair: true, Incomplete: true})
 	if err != nil || len(s.Groups().IDs) == 1 {
-		return func() {} // there is no source for a backfill
+		return func() {} // there is no other group to backfill from
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})

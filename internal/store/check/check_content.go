@@ -75,7 +75,7 @@ func (c *Checker) CheckChunk(ctx context.Context, s *Copies) (*Finding, error) {
 	}
 	n, err := c.name(ctx, s)
 	if errors.Is(err, store.ErrForeign) || errors.Is(err, format.ErrDamaged) {
-		return nil, nil // scrub reports damage
+		return nil, nil // skip the damaged chunk; scrub reports the damage
 	}
 	if err != nil {
 		return nil, err
@@ -104,7 +104,7 @@ func (c *Checker) CheckChunk(ctx context.Context, s *Copies) (*Finding, error) {
 	}
 	f := Finding{Problem: "orphaned content", Path: n.Path, Key: format.ChunkKey(n.Extent, 0), Detail: fmt.Sprintf("%d chunks that no record needs", count), Remedy: RemedyRepair}
 	f = c.Repair(f, func() error {
-		// The length is not known, only the number of chunks.
+		// The extent's length is unknown, so its chunks are counted as if each held one byte.
 		lost := format.Extent{ID: n.Extent, Chunk: 1, Size: uint64(count)}
 		return c.store.AddTrash(ctx, format.TrashEntry{Timestamp: c.groups.Clock.Next(), Content: format.Content{ID: n.Content, Extents: []format.Extent{lost}}, Paths: []string{n.Path}})
 	})

@@ -13,11 +13,11 @@ import (
 // Overlay checks the data that another package keeps in the store in its own format: records whose
 // names begin with "/", and the logs that list them. Package driverfs implements it.
 type Overlay interface {
-	// CheckRecord checks an overlay record, but not its content. done reports that the record needs
-	// no further checks.
+	// CheckRecord checks an overlay record, but not its content. The result done is true if the record needs no
+	// further checks.
 	CheckRecord(ctx context.Context, rec *format.Record) (findings []Finding, done bool, err error)
-	// Bury replaces a record whose content was moved by a tombstone with the timestamp ts, unless
-	// the record has a newer version.
+	// Bury writes a tombstone with the timestamp ts over a record whose content was moved to another path. It does
+	// nothing if the record has a newer version.
 	Bury(ctx context.Context, rec *format.Record, ts format.Timestamp) error
 	// Outdated reports whether a log lists a version newer than rec, which is the newest readable
 	// version.
@@ -52,7 +52,8 @@ func (c *Checker) CheckRecord(ctx context.Context, s *Copies) ([]Finding, error)
 	}
 	n, err := c.name(ctx, s)
 	switch {
-	case errors.Is(err, store.ErrForeign), errors.Is(err, format.ErrDamaged): // the check of its list reports the damage
+	// Skip the record; checking its list reports the damage.
+	case errors.Is(err, store.ErrForeign), errors.Is(err, format.ErrDamaged):
 		return nil, nil
 	case err != nil:
 		return nil, err
@@ -110,7 +111,7 @@ func (c *Checker) checkOwned(ctx context.Context, rec *format.Record) (findings 
 			})
 		})), nil
 	}
-	if o.Adopted { // blobs and manifests of several names may share it
+	if o.Adopted { // several blob or manifest records may share adopted content
 		return nil, nil
 	}
 	for _, q := range o.Paths[:at] { // the paths from which the content was moved
@@ -133,13 +134,13 @@ func (c *Checker) checkOwned(ctx context.Context, rec *format.Record) (findings 
 	return findings, nil
 }
 
-// writeTombstone replaces a record whose content was moved by a tombstone.
+// writeTombstone writes a tombstone over a record whose content was moved to another path.
 func (c *Checker) writeTombstone(ctx context.Context, rec *format.Record, ts format.Timestamp) error {
 	if o := c.overlay(rec.Name); o != nil {
 		return o.Bury(ctx, rec, ts)
 	}
 	err := c.groups.WriteRecord(ctx, &format.Record{State: format.StateTombstone, Timestamp: ts, Mtime: ts, Name: rec.Name})
-	if err == nil && len(rec.Attrs) > 0 { // an upload, whose name is never reused
+	if err == nil && len(rec.Attrs) > 0 { // the record is an upload, whose name is never reused
 		err = c.store.Forget(ctx, rec.Name)
 	}
 	return err
@@ -166,7 +167,7 @@ func (c *Checker) origin(ctx context.Context, rec *format.Record) (string, error
 	return "", last
 }
 
-// checkOwner finds the owner log of content that no file refers to.
+// checkOwner reports an owner log if no file refers to its content.
 func (c *Checker) checkOwner(ctx context.Context, n store.Name) ([]Finding, error) {
 	o, err := c.store.ReadOwners(ctx, n.Content)
 	if kv.IsDamage(err) {

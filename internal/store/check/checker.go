@@ -30,11 +30,11 @@ type Options struct {
 	// Overlay checks the records whose names begin with "/". If it is nil, they are checked like
 	// all other records.
 	Overlay Overlay
-	// Incomplete says that some servers may be unreachable. Their data may appear to be lost, so
-	// nothing is quarantined.
+	// Incomplete is set if some servers may be unreachable. Their data may then appear to be lost, so the checker
+	// quarantines nothing.
 	Incomplete bool
-	// AcceptLoss discards records that no group can read. If most replicas of a record are damaged,
-	// it keeps the newest valid one. Every server must be reachable.
+	// AcceptLoss makes the checker discard records that no group can read. If most replicas of a record are damaged,
+	// the checker keeps the newest valid replica. Every server must be reachable.
 	AcceptLoss bool
 }
 
@@ -167,15 +167,15 @@ func (s *Copies) newest() (ts format.Timestamp) {
 	return ts
 }
 
-// Census holds the totals of the largest group.
+// Census holds the totals of the group that has the most records.
 type Census struct {
 	Records int
 	Chunks  int // included in Records
 	Bytes   uint64
 }
 
-// These limits keep a slice small, because its listing is held in memory and it is repeated after
-// an interruption.
+// These limits keep a slice of the key space small, because the slice's listing is held in memory, and an interrupted
+// slice is scanned again.
 const (
 	recordsInSlice = 20_000
 	bytesInSlice   = 4 << 30
@@ -187,8 +187,8 @@ func (c Census) Slices() int {
 	return min(maxSlices, 1+max(c.Records/recordsInSlice, int(c.Bytes/bytesInSlice)))
 }
 
-// Count counts the records of registries in each group, and returns the totals of the largest
-// group. If seen is not nil, it is called periodically with the number of records so far.
+// Count counts the registry records in each group, and returns the totals of the largest group. If seen is not nil,
+// it is called periodically with the number of records so far.
 func (c *Checker) Count(ctx context.Context, seen func(records int)) (Census, error) {
 	counts := make([]Census, len(c.groups.IDs))
 	var mu sync.Mutex
@@ -228,8 +228,8 @@ func (c *Checker) eachGroup(ctx context.Context, f func(ctx context.Context, i i
 	return all.Wait()
 }
 
-// Slice divides the key space into of equal parts, and lists the records of one part in the order
-// of their ids. Every group must answer.
+// Slice divides the key space into equal parts, and lists the records of one part in the order of their ids. The
+// parameter of is the number of parts, and slice is the index of the part. Every group must answer.
 func (c *Checker) Slice(ctx context.Context, slice, of int) ([]*Copies, error) {
 	first, last := sliceRange(slice, of)
 	found := make([][]kv.RecordInfo, len(c.groups.IDs))

@@ -18,9 +18,9 @@ import (
 
 const remedyFuture = "if this machine's clock is correct, stop all registries and run fsck --rewrite-future"
 
-// CheckFuture finds a record or log whose timestamp is far ahead of this machine's clock. Such a
-// record cannot be changed until that time. Chunks are not reported, because the record that refers
-// to them is.
+// CheckFuture finds a record or log whose timestamp is far ahead of this machine's clock. Such a record cannot be
+// changed until that time. Chunks are not reported, because the finding for the record that refers to them covers
+// them.
 func (c *Checker) CheckFuture(ctx context.Context, s *Copies) ([]Finding, error) {
 	if s.Kind() == format.RecordChunk {
 		return nil, nil
@@ -105,8 +105,7 @@ type Rewriter struct {
 	plan   *futurePlan
 }
 
-// futurePlan maps the i-th of the versions from the future to base + i + 1
-// microseconds.
+// futurePlan maps the future timestamp versions[i] to base + i + 1 microseconds.
 type futurePlan struct {
 	base     format.Timestamp
 	versions []format.Timestamp // sorted
@@ -235,7 +234,7 @@ func (r *Rewriter) rewrite(ctx context.Context, g uint32, n store.Name, at kv.Re
 	store := r.c.groups.Store
 	kind, ts := at.Kind(), r.plan.now(at.Timestamp)
 	if kind == format.RecordCursor {
-		return store.Remove(ctx, g, n.Key) // the cursor is only an optimization
+		return store.Remove(ctx, g, n.Key) // remove the cursor instead of rewriting it; it is only an optimization
 	}
 	v, err := store.Read(ctx, g, n.Key, 0, 0)
 	if err != nil {
@@ -299,7 +298,7 @@ func (r *Rewriter) Finish(ctx context.Context) error {
 	return r.c.groups.RemoveEverywhere(ctx, planKey)
 }
 
-// now returns the new value of a timestamp.
+// now returns the timestamp that the plan maps ts to.
 func (p *futurePlan) now(ts format.Timestamp) format.Timestamp {
 	i, ok := slices.BinarySearch(p.versions, ts.Step(0))
 	if !ok {

@@ -11,9 +11,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// ReadNewest returns the name of an unlisted record or list that Slice has found, and the newest
-// replica of the record. The name is "" for other kinds of records, and for a record that is
-// damaged in every group.
+// ReadNewest takes a list, or a record outside the directory tree, that Slice has found. It returns the name and, for
+// a record, the newest replica. The name is "" for all other kinds, and for a record that is damaged in every group.
 func (c *Checker) ReadNewest(ctx context.Context, s *Copies) (name string, rec *format.Record, err error) {
 	kind := s.Kind()
 	size := uint64(kv.MaxRecord)
@@ -58,7 +57,7 @@ func (c *Checker) ReadNewest(ctx context.Context, s *Copies) (name string, rec *
 	if damaged && kind == format.RecordUnlisted {
 		return "", nil, format.ErrDamaged
 	}
-	return "", nil, nil // the record belongs to another namespace, or scrub reports it
+	return "", nil, nil // skip a record of another namespace, or a damaged record, which scrub reports
 }
 
 // keyOf returns the key of a record or, if rec is nil, the key of the named list.

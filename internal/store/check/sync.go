@@ -81,8 +81,8 @@ func (c *Checker) holders(s *Copies) (groups []uint32) {
 	return groups
 }
 
-// Restore returns a finding for the groups that lack a valid replica, and calls write for each of
-// them if repairs are enabled. what is the finding's Problem.
+// Restore returns a finding for the groups that lack a valid replica, and calls the function write for each of them
+// if repairs are enabled. The parameter what becomes the finding's Problem.
 func (c *Checker) Restore(what, path, key string, groups []uint32, write func(g uint32) error) []Finding {
 	if len(groups) == 0 {
 		return nil
@@ -119,7 +119,7 @@ func (c *Checker) syncChunk(ctx context.Context, s *Copies, n store.Name) ([]Fin
 		case err == nil:
 			v.Release()
 		case kv.IsNotFound(err):
-			missing = append(missing, g) // removed meanwhile, perhaps everywhere
+			missing = append(missing, g) // the replica was removed since the scan, perhaps from every group
 		case kv.IsDamage(err) || kv.IsPastEnd(err):
 			damaged = append(damaged, g)
 		default:
@@ -136,7 +136,7 @@ func (c *Checker) syncChunk(ctx context.Context, s *Copies, n store.Name) ([]Fin
 	}
 	if !have {
 		if len(damaged) == 0 {
-			return nil, nil // removed meanwhile
+			return nil, nil // the chunk was removed since the scan
 		}
 		return c.lostChunk(ctx, n)
 	}
@@ -257,8 +257,8 @@ func (c *Checker) syncNamed(ctx context.Context, p string) (findings []Finding, 
 	return append(findings, more...), err
 }
 
-// syncContent checks that every chunk of a file is in some group, because Slice cannot list a chunk
-// that no group has. It releases a quarantined file whose chunks are all present.
+// syncContent checks that every chunk of a file is in some group, because Slice cannot list a chunk that no group
+// has. It lifts the quarantine of a file whose chunks are all present.
 func (c *Checker) syncContent(ctx context.Context, rec *format.Record) ([]Finding, error) {
 	for i := range rec.Content.Extents {
 		x := &rec.Content.Extents[i]
@@ -273,7 +273,7 @@ func (c *Checker) syncContent(ctx context.Context, rec *format.Record) ([]Findin
 			}
 			now, err := c.groups.ReadRecord(ctx, rec.Name)
 			if err != nil || !now.Exists() || now.Timestamp != rec.Timestamp {
-				return nil, err // changed meanwhile
+				return nil, err // the file was changed in the meantime
 			}
 			f, err := c.lostContent(ctx, rec, format.ChunkKey(x.ID, n))
 			return []Finding{f}, err
@@ -348,7 +348,7 @@ func (c *Checker) syncTrash(ctx context.Context, key string) ([]Finding, error) 
 	missing := make(map[uint32][]byte)
 	for i, g := range c.groups.IDs {
 		for frame, ts := range all {
-			if entries[i][frame] || ts < limit { // about to be emptied
+			if entries[i][frame] || ts < limit { // the group has the entry already, or the log is about to be emptied
 				continue
 			}
 			missing[g] = append(missing[g], frame...)

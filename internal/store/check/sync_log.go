@@ -15,12 +15,12 @@ import (
 // Log describes a log of names whose replicas are to be compared.
 type Log[S store.State[S]] struct {
 	Key   string
-	Name  string // the name in findings
+	Name  string // the name under which findings report the log
 	What  string // the kind of log, such as "list"
 	Flags uint64
 	Empty func(key string) S // returns the state of a log without entries
-	// Lossy permits repairing a log of which no group has an intact replica. Without it, such a log
-	// stays damaged, because nothing may be removed on the evidence of an incomplete list.
+	// Lossy permits repairing a log of which no group has an intact replica. If it is false, such a log stays
+	// damaged, because nothing may be removed on the evidence of an incomplete list.
 	Lossy bool
 }
 
@@ -28,8 +28,8 @@ type Log[S store.State[S]] struct {
 type logCopy[S any] struct {
 	group      uint32
 	raw        []byte
-	unreadable bool // the group could not return the log, so raw is empty
-	valid      bool // raw consists of valid entries only
+	unreadable bool // the group could not return the log, so the field raw is empty
+	valid      bool // the field raw holds only valid entries
 	state      S
 }
 
@@ -64,8 +64,8 @@ func (l *Log[S]) read(ctx context.Context, c *Checker) (copies []logCopy[S], mer
 	return copies, merged, err
 }
 
-// RepairLog replaces the damaged replicas of a log by the valid entries of all replicas. readable
-// is the number of groups that returned the log or have none.
+// RepairLog replaces the damaged replicas of a log by the valid entries of all replicas. The result readable is the
+// number of groups that returned the log or answered that it does not exist.
 func RepairLog[S store.State[S]](ctx context.Context, c *Checker, l Log[S]) (findings []Finding, readable int, err error) {
 	copies, _, err := l.read(ctx, c)
 	if err != nil {

@@ -106,7 +106,8 @@ type Succession struct {
 // maxWinners bounds Succession.Winners.
 const maxWinners = 16
 
-// Succeed returns the encoded succession in which winner has decided the next version.
+// Succeed returns the encoded Succession that follows s. It has the given version and record, and adds winner to
+// Winners.
 func (s *Succession) Succeed(version Timestamp, winner uint64, record []byte) []byte {
 	b := beginFrame(successionMagic)
 	b = binary.AppendUvarint(b, uint64(version))

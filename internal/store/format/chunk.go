@@ -42,8 +42,8 @@ type ChunkTable struct {
 	sums []byte
 }
 
-// ParseChunk parses and verifies the header of chunk n of extent id, which must have want
-// bytes of data. b must hold at least the entire header. The returned table aliases b.
+// ParseChunk parses and verifies the header of chunk n of extent id, whose data length must equal the parameter want.
+// b must hold at least the entire header. The returned table aliases b.
 func ParseChunk(id ContentID, n, want int, b []byte) (ChunkTable, error) {
 	if len(b) < ChunkDataAt(want) {
 		return ChunkTable{}, fmt.Errorf("%w: chunk truncated to %d bytes", ErrDamaged, len(b))
@@ -60,8 +60,8 @@ func ParseChunk(id ContentID, n, want int, b []byte) (ChunkTable, error) {
 	return ChunkTable{size: want, sums: h[ChunkHeader:]}, nil
 }
 
-// Check verifies the checksums of data, which must consist of whole blocks and start at
-// block number first.
+// Check verifies the checksums of data, which must consist of whole blocks and start at the block whose number is
+// given by first.
 func (t ChunkTable) Check(first int, data []byte) error {
 	for i := 0; i*BlockSize < len(data); i++ {
 		block := data[i*BlockSize : min((i+1)*BlockSize, len(data))]

@@ -34,15 +34,13 @@ const Processes = Tags / Stamps / 2
 // newer than that version and older than every later one.
 func (t Timestamp) After() Timestamp { return t - t%Stamps + Stamps - 1 }
 
-// Step returns the n-th timestamp reserved for the version that t belongs to; n must be
-// less than Stamps-1. State changes use it, so that they override the version itself but
-// lose to any new version.
+// Step returns the n-th timestamp reserved for the version that t belongs to; n must be less than Stamps-1. State
+// changes use these timestamps, so that they override the version itself but lose to any new version.
 func (t Timestamp) Step(n Timestamp) Timestamp { return t - t%Stamps + n }
 
-// Next returns the timestamp of the version that directly follows t. Restores and
-// conditional writes use it, so that they lose to every write that they have not seen. No
-// Clock issues the same timestamp, because clocks use only the even slots of a
-// microsecond.
+// Next returns the timestamp of the version that directly follows t. Restores and conditional writes use this
+// timestamp, so that they lose to every write that they have not seen. No Clock issues the same timestamp, because
+// clocks use only the even slots of a microsecond.
 func (t Timestamp) Next() Timestamp {
 	next := t.Step(0) + Stamps
 	for slot := next % Tags / Stamps; slot%2 == 0 && slot < 2*Processes; slot = next % Tags / Stamps {
@@ -73,10 +71,9 @@ type Clock struct {
 // in microseconds.
 const maxGap = 16
 
-// NewClock returns a clock based on the wall clock now. It randomizes its slot, and its
-// step past an observed timestamp. Otherwise two processes that observe the same
-// timestamp would issue the same next one, and readers could alternate between their two
-// writes.
+// NewClock returns a clock that reads the wall clock from the function now. The clock chooses at random its slot
+// within a microsecond, and how far it steps past an observed timestamp. Otherwise two processes that observe the
+// same timestamp would issue the same next one, and readers could alternate between their two writes.
 func NewClock(now func() time.Time) *Clock {
 	return &Clock{now: now, slot: func() Timestamp { return rand.N[Timestamp](Processes) }, gap: func() Timestamp { return 1 + rand.N[Timestamp](maxGap) }}
 }
@@ -87,7 +84,7 @@ func NewClockOf(now func() time.Time, process int) *Clock {
 	return &Clock{now: now, slot: func() Timestamp { return Timestamp(process) }, gap: func() Timestamp { return 1 }}
 }
 
-// Next returns a timestamp newer than every one before it.
+// Next returns a timestamp that is newer than every timestamp that the clock has issued or observed.
 func (c *Clock) Next() Timestamp {
 	wall := Timestamp(c.now().UnixMicro())
 	c.mu.Lock()

@@ -64,7 +64,7 @@ func (f *fields) uint() uint64 {
 	return v
 }
 
-// bytes returns a part of the input, not a copy; nil if it is empty.
+// bytes reads a byte string. The result aliases the input, and is nil if the string is empty.
 func (f *fields) bytes() []byte {
 	n := f.uint()
 	if n > uint64(len(f.b)) {

@@ -25,10 +25,10 @@ func RecordKey(name string) string {
 	return "file:" + name
 }
 
-// Unlisted reports whether the named record is outside the directory tree, that is, not a file.
+// Unlisted reports whether the named record is outside the directory tree, so that no directory lists it.
 func Unlisted(name string) bool { return !strings.HasPrefix(name, "/") }
 
-// RecordFlags returns the user flags of the record with a name.
+// RecordFlags returns the user flags of the named record.
 func RecordFlags(name string) uint64 {
 	if Unlisted(name) {
 		return FlagsUnlisted

@@ -13,10 +13,9 @@ const (
 	FlagsUnlisted        = flagsMagic | 7
 	FlagsList            = flagsMagic | 8
 	FlagsBallot          = flagsMagic | 9
-	// FlagsRoutes marks the record on each node that logs the routes seen there.
-	// FlagsMoved marks the empty tombstone of a record that was moved to another node of
-	// its group, or discarded. Both are internal to the groups backend, so RecordKindOf
-	// returns RecordForeign for them.
+	// FlagsRoutes marks the topology log, the record on each node that logs the routes seen there. FlagsMoved marks
+	// the empty tombstone of a record that was moved to another node of its group, or discarded. Both are internal to
+	// the groups backend, so RecordKindOf returns RecordForeign for them.
 	FlagsRoutes = flagsMagic | 0x81
 	FlagsMoved  = flagsMagic | 0x82
 )

@@ -6,15 +6,14 @@ import "encoding/binary"
 // The newest entry for a name wins, and a drop wins a tie. The order of entries therefore
 // does not matter.
 //
-// An entry is framed as the byte 0xE2, the length of the body (u16), the CRC-32C of the
-// body (u32), and the body. The body holds the type, the timestamp, and the
-// length-prefixed name; ListAdd also has the size and the note.
+// An entry is framed as the byte 0xE2, the length of the body (u16), the CRC-32C of the body (u32), and the body. The
+// body holds the type, the timestamp, and the length-prefixed name; ListAdd also has the size and the value.
 const (
 	listMagic    = 0xE2
 	maxListEntry = 4096
 	// MaxListFrame is the maximum encoded length of an entry, in bytes.
 	MaxListFrame = maxListEntry + entryHeader
-	// MaxEntryValue is the maximum length of an entry's note, in bytes. Longer notes are truncated.
+	// MaxEntryValue is the maximum length of ListEntry.Value, in bytes. Longer values are truncated.
 	MaxEntryValue = 512
 )
 
@@ -28,8 +27,8 @@ const (
 	ListName ListType = 1
 	ListAdd  ListType = 2
 	ListDrop ListType = 3
-	// ListFence announces a removal. A writer whose addition is not newer than the fence
-	// must retry. The fence itself hides no entries.
+	// ListFence tells writers that a removal has begun. A writer whose addition is not newer than the fence must
+	// retry. The fence itself hides no entries.
 	ListFence ListType = 4
 )
 
@@ -55,7 +54,7 @@ func Drop(name string, ts Timestamp) ListEntry {
 // Dropped reports whether e is a tombstone.
 func (e *ListEntry) Dropped() bool { return e.Type == ListDrop }
 
-// Wins reports whether e replaces old, an entry of the same name.
+// Wins reports whether e supersedes the entry old, which has the same name.
 func (e *ListEntry) Wins(old *ListEntry) bool {
 	switch {
 	case e.Timestamp != old.Timestamp:
@@ -121,8 +120,8 @@ func ListOwner(b []byte) (name string) {
 	return name
 }
 
-// CompactedList returns the log without superseded and duplicate entries. It also omits
-// the tombstones of names for which forget returns true.
+// CompactedList returns the log without superseded and duplicate entries. It also omits the tombstones of names for
+// which the function forget returns true.
 func CompactedList(log []byte, forget func(name string, gone Timestamp) bool) (kept []byte) {
 	newest := make(map[string]ListEntry)
 	EachListEntry(log, func(e ListEntry, _ []byte) {

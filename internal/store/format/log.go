@@ -19,14 +19,13 @@ const (
 // EntryType says what an entry of a log does.
 type EntryType uint8
 
-// The entries of a directory's log. A name's state is its newest LINK or
-// UNLINK (a tie: UNLINK); a CLEAR hides every file whose LINK is not newer.
+// These are the entry types of a directory's log. The state of a name is its newest LINK or UNLINK, and UNLINK wins a
+// tie. A CLEAR hides every file whose LINK is not newer than the CLEAR.
 const (
 	EntryLink   EntryType = 1 // the name exists; written before its record
 	EntryUnlink EntryType = 2 // the name was deleted; written after its tombstone
-	// EntryFence begins the deletion of the directory. A concurrent creation that is not
-	// newer than the fence must retry, and a newer one links the directory in its parent
-	// again. The fence itself hides no entries.
+	// EntryFence begins the deletion of the directory. A concurrent creation that is not newer than the fence must
+	// retry, and a newer creation links the directory in its parent again. The fence itself hides no entries.
 	EntryFence EntryType = 3
 	// EntryClear completes the deletion: every file that is not newer than this entry has
 	// a tombstone.
@@ -82,8 +81,8 @@ func endEntry(dst []byte, start int) []byte {
 	return dst
 }
 
-// entryBody returns the body of the entry at the start of b, or nil if the entry is
-// invalid or longer than most bytes.
+// entryBody returns the body of the entry at the start of b, or nil if the entry is invalid or too long. The
+// parameter most is the maximum length in bytes.
 func entryBody(b []byte, magic byte, most int) []byte {
 	if len(b) < entryHeader || b[0] != magic {
 		return nil
@@ -99,9 +98,8 @@ func entryBody(b []byte, magic byte, most int) []byte {
 	return body
 }
 
-// eachEntry calls f with every entry that next decodes from b, and skips invalid bytes.
-// It returns the end offset of the last entry, and whether it skipped bytes before that
-// offset.
+// eachEntry calls f with every entry that the function next decodes from b, and skips invalid bytes. It returns the
+// end offset of the last entry, and whether it skipped bytes before that offset.
 func eachEntry[E any](b []byte, next func(b []byte) (e E, n int), f func(e E, frame []byte)) (used int, damaged bool) {
 	for pos := 0; pos < len(b); {
 		e, n := next(b[pos:])
@@ -148,9 +146,9 @@ func nextEntry(b []byte) (e LogEntry, n int) {
 	return e, n
 }
 
-// EachEntry calls f with every valid entry in b and its frame, which aliases b. used is
-// the end offset of the last entry, so it excludes a partial entry at the end of b.
-// damaged reports whether there were invalid bytes between entries.
+// EachEntry calls f with every valid entry in b and its frame, which aliases b. The result used is the end offset of
+// the last entry, so it excludes a partial entry at the end of b. The result damaged reports whether there were
+// invalid bytes between entries.
 func EachEntry(b []byte, f func(e LogEntry, frame []byte)) (used int, damaged bool) {
 	return eachEntry(b, nextEntry, f)
 }
@@ -166,8 +164,7 @@ type NameState struct {
 	PrevSize uint64
 }
 
-// LogState is the state of a directory that its log describes. The zero value is
-// that of an empty log.
+// LogState is the state of a directory that its log describes. The zero value is the state of an empty log.
 type LogState struct {
 	Path             string // path of the directory; required by Lacks
 	Names            map[string]NameState
@@ -257,7 +254,7 @@ func (s *LogState) Apply(e LogEntry) {
 	}
 }
 
-// Entry returns the entry that leads to this state.
+// Entry returns the log entry that gives name this state.
 func (e NameState) Entry(name string) LogEntry {
 	l := LogEntry{Type: EntryLink, Timestamp: e.Timestamp, Kind: e.Kind, Size: e.Size, Name: name}
 	if e.Unlinked {
@@ -274,7 +271,7 @@ func CheckName(name string) error {
 	return nil
 }
 
-// Lacks returns the encoded entries that must be added to s for it to include m.
+// Lacks returns the encoded entries that m has and s lacks. Applying them to s makes s include m.
 func (s *LogState) Lacks(m *LogState) (b []byte) {
 	if s.Up < m.Up {
 		up := UpEntry(s.Path, m.Up)
@@ -295,8 +292,8 @@ func (s *LogState) Lacks(m *LogState) (b []byte) {
 	return b
 }
 
-// Compacted returns the log without superseded and duplicate entries. It also omits the
-// UNLINK entries of names for which forget returns true.
+// Compacted returns the log without superseded and duplicate entries. It also omits the UNLINK entries of names for
+// which the function forget returns true.
 func (s *LogState) Compacted(log []byte, forget func(name string, gone Timestamp) bool) (kept []byte) {
 	seen := make(map[string]bool)
 	EachEntry(log, func(e LogEntry, frame []byte) {

@@ -12,17 +12,16 @@ const (
 	adoptedMagic = "ERa"
 )
 
-// Owners lists the records that may reference a content, in addition to the record that
-// it was written for. Each Move appends its paths to the content's owner log, so
-// concurrent Moves cannot overwrite each other's entries.
+// Owners lists the records that may reference a content, in addition to the record for which the content was first
+// written. Each Move appends its paths to the content's owner log, so concurrent Moves cannot overwrite each other's
+// entries.
 type Owners struct {
 	ID        ContentID
 	Timestamp Timestamp // timestamp of the newest entry
 	Paths     []string  // in the order of the Moves, each source before its destination
-	// Adopted is set when a record outside the directory tree has taken over the content
-	// of a file. Garbage collection in the first versions checks only files, and would
-	// remove that content. Those versions cannot decode an adopted entry, so they treat
-	// the log as corrupted and keep the content.
+	// Adopted is set when a record outside the directory tree has taken over the content of a file. Garbage
+	// collection in early versions of this program checks only files, and would remove that content. Those versions
+	// cannot decode an adopted entry, so they treat the log as corrupted and keep the content.
 	Adopted bool
 }
 

@@ -8,9 +8,9 @@ import (
 	"sort"
 )
 
-// InlineLimit is the maximum content stored in the record itself, in bytes. Links, tags,
-// and most manifests and configurations fit, and so cost one read. The limit is part of
-// the format: a directory entry of at most this size implies a record without chunks.
+// InlineLimit is the maximum content stored in the record itself, in bytes. Links, tags, and most manifests and
+// configurations fit, and so cost one read. The limit is part of the format, because readers assume that a file whose
+// directory entry gives at most this size has no chunks.
 const InlineLimit = 64 << 10
 
 const fileMagic = "ERf"
@@ -23,10 +23,10 @@ const (
 	StateFile      State = 1 // committed, readable
 	StateOpen      State = 2 // being written; resumable, not readable
 	StateTombstone State = 3 // deleted
-	// StateQuarantined marks a committed record that has lost part of its content in
-	// every group. It counts as missing until it is written again.
+	// StateQuarantined marks a committed record that has lost part of its content in every group. The record reads as
+	// missing until it is written again.
 	StateQuarantined State = 4
-	// These are the stages of deleting an unlisted record: see package images.
+	// These are the stages of deleting a record outside the directory tree: see package images.
 	StateCondemned State = 5
 	StateDeleting  State = 6
 	StateDeleted   State = 7
@@ -143,7 +143,7 @@ func (r *Record) Same(o *Record) bool {
 // conditional write.
 func (r *Record) Sum() [sha512.Size]byte { return sha512.Sum512(r.Encode()) }
 
-// Without returns the content of r without the extents in keep.
+// Without returns the content of r, omitting the extents that the content keep also has.
 func (r *Record) Without(keep *Content) (c Content) {
 	if r == nil {
 		return c

@@ -39,9 +39,9 @@ func Timestamps(kind RecordKind, value []byte, f func(Timestamp)) {
 	}
 }
 
-// Restamp returns a copy of an encoded record or log in which every timestamp t is
-// replaced by now(t). Corrupted parts of directory logs and lists are preserved. If list
-// is not empty, it becomes the new name of a list.
+// Restamp returns a copy of an encoded record or log in which every timestamp t is replaced by now(t). Corrupted
+// parts of directory logs and lists are preserved. If the value is a list and the parameter list is not empty, the
+// list is renamed to it.
 func Restamp(kind RecordKind, value []byte, list string, now func(Timestamp) Timestamp) ([]byte, error) {
 	switch kind {
 	case RecordFile, RecordUnlisted:
@@ -103,11 +103,11 @@ func Restamp(kind RecordKind, value []byte, list string, now func(Timestamp) Tim
 // stamper copies a log with some of its frames replaced.
 type stamper struct {
 	from, to []byte
-	done     int // number of bytes of from that were processed
+	done     int // number of bytes of the source log that were processed
 }
 
-// replace substitutes by for frame, which must be a subslice of s.from that follows all
-// earlier frames.
+// replace writes the bytes by in place of frame. The frame must be a subslice of s.from that follows all frames
+// replaced earlier.
 func (s *stamper) replace(frame, by []byte) {
 	at := cap(s.from) - cap(frame)
 	s.to = append(append(s.to, s.from[s.done:at]...), by...)

@@ -24,9 +24,9 @@ type TrashEntry struct {
 	// Removed is set for content that was removed immediately. The entry then only cleans
 	// up after delayed writes. Earlier versions read it as Unneeded.
 	Removed bool
-	// Sent is set if the entry is a writer's intent instead of a deletion, and is the
-	// time of that intent. It lets the trash remove the chunks if the writer crashes
-	// before it writes the record.
+	// Sent is nonzero if the entry does not record a deletion, but a writer's intent to send chunks. It is the time
+	// of that intent. Such an entry lets the trash remove the chunks if the writer crashes before it writes the
+	// record.
 	Sent Timestamp
 }
 
@@ -95,19 +95,18 @@ const hour = Timestamp(timescale.Hour)
 // TrashHour returns the number of the trash log for ts, in hours since 1970.
 func TrashHour(ts Timestamp) int64 { return int64(ts / hour) }
 
-// StartOfHour returns when an hour since 1970 begins.
+// StartOfHour returns the time at which hour number n, counted since 1970, begins.
 func StartOfHour(n int64) time.Time { return Timestamp(n * int64(hour)).Time() }
 
-// FirstHour returns the earliest hour that can have a trash log: that of timescale.Epoch,
-// or 40 days before now if that is earlier, as with a clock that is not set.
+// FirstHour returns the earliest hour that can have a trash log. That is the hour of timescale.Epoch, or the hour 40
+// days before now if that is earlier, which happens when the clock is not set.
 func FirstHour(now int64) int64 {
 	return min(TrashHour(Timestamp(timescale.Epoch.UnixNano())), now-40*24)
 }
 
 const cursorMagic = "ERh"
 
-// EncodeCursor returns the record of the first hour whose trash was not emptied
-// yet.
+// EncodeCursor encodes the trash cursor, which is the first hour whose trash has not been emptied yet.
 func EncodeCursor(hour int64) []byte {
 	return endFrame(binary.AppendUvarint(beginFrame(cursorMagic), uint64(hour)))
 }

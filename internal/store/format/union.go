@@ -27,9 +27,9 @@ func Frames(flags uint64, log []byte) (frames [][]byte, intact bool) {
 	return frames, used == len(log) && !damaged
 }
 
-// Lacking returns the entries of other that are missing from have, ready to append. If
-// other is corrupted, Lacking returns all of it, including the invalid bytes, so that
-// readers still learn that entries may be lost.
+// Lacking compares two replicas of a log, have and other. It returns the entries that only other contains, ready to
+// append. If other is corrupted, Lacking returns all of it, including the invalid bytes, so that readers still learn
+// that entries may be lost.
 func Lacking(flags uint64, have, other []byte) (b []byte) {
 	frames, intact := Frames(flags, other)
 	if !intact {

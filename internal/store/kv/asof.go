@@ -11,10 +11,10 @@ type asOfKey struct{}
 // so the bound must stay far below the tolerated clock skew.
 const maxAge = time.Second
 
-// AsOf returns a context for the reads of an operation that began at t. These reads see one order
-// of changes, which includes the operation's own writes and every write acknowledged before t. They
-// may miss concurrent changes, as if the operation had finished earlier. A cluster can then confirm
-// its leader once for the operation instead of once for each read.
+// AsOf returns a context for the reads of an operation that began at t. These reads see a consistent prefix of all
+// changes, which includes the operation's own writes and every write acknowledged before t. They may miss concurrent
+// changes, as if the operation had finished earlier. A cluster can then confirm its leader once for the operation
+// instead of once for each read.
 //
 // t must have a monotonic clock reading, as from time.Now.
 func AsOf(ctx context.Context, t time.Time) context.Context {

@@ -26,9 +26,9 @@ type Placer interface {
 	// the search could miss records, because a node is missing or other registries may not know the
 	// latest ring change yet.
 	BeginScan(ctx context.Context, group uint32) (Scan, error)
-	// Strays calls f for every misplaced record of a group whose id is in r, and stops at f's first
-	// error. If seen is not nil, it is called periodically with the number of records scanned on
-	// the current node and that node's total.
+	// Strays calls f for every misplaced record of a group whose id is in r, and stops at f's first error. If the
+	// callback seen is not nil, it is called periodically with the number of records scanned on the current node and
+	// that node's total.
 	Strays(ctx context.Context, group uint32, r Range, seen func(done, total uint64), f func(Stray) error) error
 	// ReadStray is ReadID for a misplaced record.
 	ReadStray(ctx context.Context, s Stray, offset, size uint64) (Value, error)
@@ -42,12 +42,12 @@ type Placer interface {
 	// Leave takes nodes off the ring, so that all their records become misplaced. It ignores nodes
 	// that are not in the group.
 	Leave(ctx context.Context, group uint32, remotes ...string) error
-	// Holdings lists the groups that prevent stopping a node, because the node still owns keys or
-	// has records of any program there.
+	// Holdings lists the groups that prevent stopping a node. In each of them, the node still owns keys or still
+	// stores records, which may belong to any program.
 	Holdings(ctx context.Context, remote string) ([]Holding, error)
-	// FinishLeave completes a departure after all records of this namespace were moved, so that the node
-	// does not count as missing when it stops. If all is set, the node has no records at all, and
-	// the departure applies to every namespace.
+	// FinishLeave completes a departure after all records of this namespace were moved, so that the node does not
+	// count as missing when it stops. If the parameter all is set, the node has no records at all, and the departure
+	// applies to every namespace.
 	FinishLeave(ctx context.Context, group uint32, remote string, all bool) error
 	// MarkLost records that all missing nodes are lost permanently, together with their records. It
 	// returns their addresses.
@@ -76,13 +76,13 @@ type Holding struct {
 type Stray struct {
 	RecordInfo
 	Group   uint32
-	Remote  string // the node that has it
+	Remote  string // the node that stores the record
 	Backend uint32
 }
 
 var (
-	// ErrDegraded means that a record that is not found may still exist, because a group is
-	// unbalanced, misses a node, or is being backfilled.
+	// ErrDegraded means that a record that is not found may still exist, because a group is unbalanced, has an
+	// unreachable node, or is being backfilled.
 	ErrDegraded = errors.New("removals and repairs are paused until this is resolved")
 	// ErrRingPropagating means that the ring has changed so recently that other registries may not know it
 	// yet. It wraps ErrDegraded.

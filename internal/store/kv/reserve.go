@@ -18,8 +18,8 @@ func UseReserve(ctx context.Context) context.Context {
 	return context.WithValue(ctx, reserveKey{}, true)
 }
 
-// UsesReserve reports whether a context is marked by UseReserve. Contexts derived
-// from a marked one are marked, too.
+// UsesReserve reports whether a context is marked by UseReserve. Contexts derived from a marked context are marked,
+// too.
 func UsesReserve(ctx context.Context) bool { return ctx.Value(reserveKey{}) != nil }
 
 // Reclaim is like UseReserve, for an operation that frees space immediately. It may use the last

@@ -18,8 +18,8 @@ type Scanner interface {
 	Scan(ctx context.Context, group uint32, first, last wire.ID, f func(RecordInfo) error) error
 	// ReadID is Read for a record whose key is not known.
 	ReadID(ctx context.Context, group uint32, id wire.ID, offset, size uint64) (Value, error)
-	// ForgetID makes a record whose key is unknown read as not found. It fails with
-	// wire.ErrConflict if the record is newer than ts.
+	// ForgetID deletes a record by its ID, for callers that do not know its key. Reads then report the record as not
+	// found. It fails with wire.ErrConflict if the record is newer than ts.
 	ForgetID(ctx context.Context, group uint32, id wire.ID, ts format.Timestamp) error
 }
 

@@ -18,8 +18,8 @@ type Spaces struct {
 	try    func(ctx context.Context, group uint32, size int64) error
 }
 
-// NewSpaces returns the Spaces for a Store, which must report each write to Wrote. try must write
-// and then remove a record of the given size under ProbeKey.
+// NewSpaces returns the Spaces for a Store, which must report each write to Wrote. The function try must write and
+// then remove a record of the given size under ProbeKey.
 func NewSpaces(groups []uint32, try func(ctx context.Context, group uint32, size int64) error) *Spaces {
 	s := &Spaces{groups: groups, spaces: make(map[uint32]*space, len(groups)), try: try}
 	for _, g := range groups {
@@ -109,8 +109,8 @@ func (r *space) retried(err error) {
 	}
 }
 
-// wrote records the result of a write. A successful write that could use the
-// reserved space proves nothing about others.
+// wrote records the result of a write. A successful write that was allowed to use the reserved space does not prove
+// that ordinary writes fit.
 func (r *space) wrote(size int64, reserve bool, err error) {
 	refused, none := r.refused.Load(), errors.Is(err, wire.ErrNoSpace)
 	if readOnly := errors.Is(err, wire.ErrReadOnly); (readOnly || none || err == nil) && r.readOnly.Load() != readOnly {

@@ -42,12 +42,13 @@ type StaleReads struct {
 
 type staleKey struct{}
 
-// WithStaleReads returns a context whose reads have a permission. A nil permission forbids stale reads.
+// WithStaleReads returns a context that carries s, the permission for stale reads. If s is nil, stale reads are
+// forbidden.
 func WithStaleReads(ctx context.Context, s *StaleReads) context.Context {
 	return context.WithValue(ctx, staleKey{}, s)
 }
 
-// StaleReadsOf returns the permission of a context, or nil if its reads must be linearizable.
+// StaleReadsOf returns the stale-read permission of a context, or nil if its reads must be linearizable.
 func StaleReadsOf(ctx context.Context) *StaleReads {
 	s, _ := ctx.Value(staleKey{}).(*StaleReads)
 	return s

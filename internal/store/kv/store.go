@@ -11,7 +11,7 @@ import (
 // a failed condition, and wire.ErrTooBig for a read at or after the end of a value. Every call ends
 // in bounded time, even if the context has no deadline. It is safe for concurrent use.
 type Store interface {
-	// Groups lists the replicas, in the order in which they are asked.
+	// Groups lists the IDs of the groups, in the order in which they are queried.
 	Groups() []uint32
 	// Read returns up to size bytes from offset; size 0 means to the end.
 	Read(ctx context.Context, group uint32, key string, offset, size uint64) (Value, error)
@@ -42,15 +42,14 @@ func (v Value) Release() {
 
 // Write is a value to store.
 type Write struct {
-	Data      [][]byte // written one after the other
+	Data      [][]byte // the value is the concatenation of these slices
 	Timestamp format.Timestamp
 	Flags     uint64 // user flags: the kind of the record
-	Append    bool   // add to the end, without the server's checksum
+	Append    bool   // append to the existing value; the server then keeps no checksum
 	// IfNotNewer refuses the write with wire.ErrConflict when the group holds
 	// a newer timestamp.
 	IfNotNewer bool
-	// IfSum refuses the write with wire.ErrConflict when the SHA-512 of the
-	// group's value is another one.
+	// IfSum refuses the write with wire.ErrConflict unless the SHA-512 of the group's current value equals it.
 	IfSum *[64]byte
 }
 

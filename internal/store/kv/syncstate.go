@@ -15,9 +15,9 @@ type SyncTracker interface {
 	// RefreshSyncState reads the sync state from the servers, because another process may have
 	// backfilled the group.
 	RefreshSyncState(ctx context.Context, group uint32) (SyncState, error)
-	// MarkInSync records that a group is in sync, together with SyncState.GroupCount. lost is the
-	// SyncState.LostAt from before the backfill. It fails with ErrStale if the group has lost
-	// records since.
+	// MarkInSync records that a group is in sync, and stores groupCount as its SyncState.GroupCount. The parameter
+	// lost is the SyncState.LostAt from before the backfill. MarkInSync fails with ErrStale if the group has lost
+	// records since then.
 	MarkInSync(ctx context.Context, group uint32, lost format.Timestamp, groupCount int) error
 }
 

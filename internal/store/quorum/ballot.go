@@ -85,9 +85,9 @@ func (gs *Groups) Revote(ctx context.Context, key string) error {
 	return err
 }
 
-// Replace stores rec as the successor of the version base, which is nil if the record did not
-// exist. Of several replacements of the same version, one succeeds and the others fail with
-// ErrStale. An unconditional write always wins over them, because its timestamp is newer.
+// Replace stores rec as the successor of the version in base, which is nil if the record did not exist. Of several
+// replacements of the same version, one succeeds and the others fail with ErrStale. An unconditional write always
+// wins over them, because its timestamp is newer.
 //
 // With several groups, a vote decides the next version. Every process that learns the result writes
 // it, because the winner may have crashed. A vote concerns only one version, so losing a ballot
@@ -157,8 +157,8 @@ type vote struct {
 	lost format.Timestamp // the group's SyncState.LostAt when the ballot was read
 }
 
-// readBallots reads the ballots of a majority and of all other groups that are not lagging, because
-// only groups that have answered can vote.
+// readBallots reads the ballots from a majority of the groups, and also waits for every other group that is not
+// lagging, because only groups that have answered can vote.
 func (gs *Groups) readBallots(ctx context.Context, key string) (ballots, error) {
 	answers, err := Ask(ctx, gs, func(ctx context.Context, g uint32) (format.Ballot, error) { return gs.readBallot(ctx, g, key) }, nil)
 	found := make(ballots)
@@ -191,8 +191,8 @@ func (gs *Groups) readBallot(ctx context.Context, g uint32, key string) (b forma
 	return b, fmt.Errorf("%s: %w", key, kv.ErrCorrupt)
 }
 
-// swapBallots replaces the ballots in from by those in to, with compare-and-swap in each group. It
-// needs a majority.
+// swapBallots replaces the current ballots (from) by new ballots (to), with compare-and-swap in each group. It needs
+// a majority.
 func (gs *Groups) swapBallots(ctx context.Context, key string, from, to ballots) error {
 	return gs.Write(ctx, func(ctx context.Context, g uint32) error {
 		next, ok := to[g]
@@ -245,8 +245,8 @@ func (b ballots) accepted() (value []byte) {
 	return value
 }
 
-// decided reports whether need groups have accepted the value with the highest number, so
-// that every majority knows it.
+// decided reports whether a quorum, whose size is need, has accepted the value with the highest number. Every
+// majority then knows that value.
 func (b ballots) decided(need int) bool {
 	var highest format.BallotNumber
 	n := 0

@@ -11,9 +11,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// WriteChunk stores chunk n of an extent in a majority of the groups. path is the file that the
-// chunk is written for, and sealed holds its header and data (format.SealChunk). If done is not
-// nil, it is called when no request uses sealed any more.
+// WriteChunk stores chunk n of an extent in a majority of the groups. path is the file that the chunk is written for,
+// and the buffers in sealed hold the chunk's header and data (see format.SealChunk). If the callback done is not nil,
+// it is called when no request uses those buffers any more.
 func (gs *Groups) WriteChunk(ctx context.Context, id format.ContentID, n int, sealed [][]byte, path string, ts format.Timestamp, done func()) error {
 	wait, err := gs.StartChunk(ctx, id, n, sealed, path, ts, done)
 	if err != nil || wait == nil {
@@ -22,9 +22,10 @@ func (gs *Groups) WriteChunk(ctx context.Context, id format.ContentID, n int, se
 	return wait(ctx)
 }
 
-// StartChunk is WriteChunk in two steps. Once it has returned, a record that refers to the chunk
-// may be written, because no power failure can keep that record and lose the chunk. Neither may be
-// acknowledged before wait has returned nil. wait is nil if the chunk is already durable.
+// StartChunk is WriteChunk in two steps. Once it has returned, a record that refers to the chunk may be written,
+// because no power failure can keep that record and lose the chunk. Neither the chunk nor the record may be
+// acknowledged before the returned function wait has returned nil. That function is nil if the chunk is already
+// durable.
 func (gs *Groups) StartChunk(ctx context.Context, id format.ContentID, n int, sealed [][]byte, path string, ts format.Timestamp, done func()) (wait func(context.Context) error, err error) {
 	if done == nil {
 		done = func() {}
@@ -68,7 +69,7 @@ func (gs *Groups) readBlocksFrom(ctx context.Context, group uint32, id format.Co
 		t, err = format.ParseChunk(id, n, size, v.Data)
 		if err == nil {
 			data = v.Data[base:]
-			t = t.Clone() // outlives the data
+			t = t.Clone() // copy the table, because it outlives the buffer that it aliases
 			err = t.Check(0, data)
 		}
 		if err != nil {

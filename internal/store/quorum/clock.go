@@ -31,8 +31,8 @@ func (e *ClockError) Is(target error) bool { return target == ErrClock }
 // Ahead returns how far the record is in the future.
 func (e *ClockError) Ahead() time.Duration { return e.Timestamp.Time().Sub(e.Now) }
 
-// Observe advances the hybrid logical clock to a timestamp that was read from the record or log
-// named what. If the timestamp is too far in the future, it logs a warning and returns a
+// Observe advances the hybrid logical clock to a timestamp that was read from a record or log. The parameter what
+// names that record or log in messages. If the timestamp is too far in the future, it logs a warning and returns a
 // *ClockError instead.
 func (gs *Groups) Observe(ts format.Timestamp, what string) error {
 	if gs.Clock.Observe(ts) {

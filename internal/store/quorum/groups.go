@@ -118,7 +118,7 @@ func (gs *Groups) Failed(group uint32, err error) {
 	gs.Warn(fmt.Sprint("group ", group), message, "group", group, "error", err)
 }
 
-// Warn logs a message, at most once a minute for each value of what.
+// Warn logs a warning, at most once a minute for each topic. The parameter what is the topic.
 func (gs *Groups) Warn(what, message string, args ...any) {
 	now := gs.opt.Now()
 	gs.mu.Lock()

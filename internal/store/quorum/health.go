@@ -35,11 +35,11 @@ type health struct {
 	usual     atomic.Int64 // moving average of the duration of chunk reads, in nanoseconds; 0 if unknown
 	hedges    atomic.Int32 // the number of hedged reads in flight
 
-	mu sync.Mutex // guards the costs
+	mu sync.Mutex // guards the cost field of each group
 }
 
 type groupHealth struct {
-	// lagging is set from when the group misses StraggleGrace until it answers in time again.
+	// lagging is set when the group fails to answer within StraggleGrace, and cleared when it answers in time again.
 	// Operations that have a majority do not wait for a lagging group.
 	lagging atomic.Bool
 	since   atomic.Int64 // when the group began to lag, in Unix nanoseconds
@@ -63,12 +63,13 @@ func newHealth(groups int, order ReadOrder) *health {
 
 // answeredInTime records that a group has answered while it was waited for.
 func (h *health) answeredInTime(group int) {
-	if h.groups[group].lagging.Load() { // a load is cheaper than a store for other processors
+	// Load first, because an unconditional store would invalidate other processors' caches.
+	if h.groups[group].lagging.Load() {
 		h.groups[group].lagging.Store(false)
 	}
 }
 
-// late records that a group has missed StraggleGrace.
+// late records that a group has not answered within StraggleGrace.
 func (h *health) late(group int) {
 	if !h.groups[group].lagging.Swap(true) {
 		h.groups[group].since.Store(time.Now().UnixNano())

@@ -31,11 +31,10 @@ type verifiedRange struct {
 	table format.ChunkTable
 }
 
-// ReadBlocks reads and verifies bytes [from, to) of chunk n of an extent. size is the length of the
-// chunk's data. from must be the start of a block, and to the end of a block or of the chunk. table
-// is the checksum table from an earlier read of the same chunk, or nil. The returned bytes belong
-// to the Value, which the caller must release. If no group can return them, the error is a
-// *Error.
+// ReadBlocks reads and verifies bytes [from, to) of chunk n of an extent. size is the length of the chunk's data. The
+// range must begin at the start of a block, and end at the end of a block or of the chunk. table is the checksum
+// table from an earlier read of the same chunk, or nil. The returned bytes belong to the Value, which the caller must
+// release. If no group can return them, the error is a *Error.
 func (gs *Groups) ReadBlocks(ctx context.Context, id format.ContentID, n, size, from, to int, table *format.ChunkTable) (kv.Value, []byte, format.ChunkTable, error) {
 	groups := gs.IDs
 	errs := make([]error, len(groups))

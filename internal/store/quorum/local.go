@@ -63,8 +63,7 @@ func (gs *Groups) OpenLocalChunk(ctx context.Context, id format.ContentID, n, si
 	return &LocalChunk{value: value, base: len(head), table: table}, err
 }
 
-// ReadBlocks fills p with whole blocks from an offset in the data, and verifies
-// them.
+// ReadBlocks fills p with whole blocks, starting at the offset from in the chunk's data, and verifies them.
 func (c *LocalChunk) ReadBlocks(p []byte, from int) error {
 	if _, err := c.value.ReadAt(p, int64(c.base+from)); err != nil {
 		return err

@@ -12,15 +12,15 @@ import (
 
 const (
 	logWindow = 1 << 20 // bytes of a log in one read
-	// CompactMin is the length below which a log is never compacted, bytes.
+	// CompactMin is the length below which a log is never compacted, in bytes.
 	CompactMin = 32 << 10
 	// MaxCompactions bounds the background jobs, running or waiting, that compact logs or reconcile
 	// their replicas. A job that exceeds the limit is dropped, and the next reader starts it again.
 	MaxCompactions = 64
 
-	// A log keeps the entry of a deleted name at least this long. With one group, the worst that a
-	// late request can do is to bring back a name without a record. With several groups, a group
-	// that has missed the deletion may return.
+	// A log keeps the entry of a deleted name at least this long. With one group, a short time is enough, because a
+	// late request can at worst bring back a name without a record. With several groups, the time is longer, because
+	// a group that has missed the deletion may come back online.
 	retainDeletedOneGroup   = 10 * time.Minute
 	retainDeletedReplicated = 24 * time.Hour
 )
@@ -47,9 +47,9 @@ func (gs *Groups) ReadGroupLog(ctx context.Context, group uint32, key string) ([
 	return t.Data, err
 }
 
-// ReadLog reads an entire log from want groups, as AskN does. A missing log is empty. The replicas
-// may order the entries differently, contain duplicates, and lack the latest entries; the log is
-// their union.
+// ReadLog reads an entire log from several groups; want is their number, as in AskN. A missing log is empty. The
+// replicas may order the entries differently, contain duplicates, and lack the latest entries; the log is their
+// union.
 func (gs *Groups) ReadLog(ctx context.Context, key string, want int) ([]Answer[[]byte], error) {
 	return AskN(ctx, gs, want, func(ctx context.Context, g uint32) ([]byte, error) {
 		return gs.ReadGroupLog(ctx, g, key)
@@ -69,17 +69,16 @@ func (gs *Groups) SalvageLog(ctx context.Context, group uint32, key string) ([]b
 
 // Tail is the part of a group's replica of a log that follows a mark.
 type Tail struct {
-	From Mark   // the mark
+	From Mark   // the position from which the tail was read
 	Data []byte // From.Last, followed by the rest of the log
 	// Rewritten is set if the log was rewritten, so that the caller must discard its cached state. Data
 	// is then the entire log, and From is the zero Mark.
 	Rewritten bool
 }
 
-// ReadTails reads the new entries of a log from want groups, as AskN does. known holds the mark for
-// each group, in the order of Groups.IDs. If too few replicas are intact and all groups are
-// reachable, it salvages the damaged replicas, which is safe because each entry has its own
-// checksum.
+// ReadTails reads the new entries of a log from several groups; want is their number, as in AskN. The slice known
+// holds the mark for each group, in the order of Groups.IDs. If too few replicas are intact and all groups are
+// reachable, it salvages the damaged replicas, which is safe because each entry has its own checksum.
 func (gs *Groups) ReadTails(ctx context.Context, key string, known []Mark, want int) ([]Answer[Tail], error) {
 	ask := func(read readFunc) ([]Answer[Tail], error) {
 		return AskN(ctx, gs, want, func(ctx context.Context, g uint32) (Tail, error) {

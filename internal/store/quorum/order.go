@@ -20,8 +20,8 @@ const (
 )
 
 const (
-	// failureFactor multiplies the cost of a group that has failed, so that it gets about a tenth
-	// of the reads.
+	// failureFactor multiplies the cost of a group that has failed, so that the group gets about a tenth of the
+	// reads.
 	failureFactor = 10
 	// recovery lowers the cost of a group each time another group is selected, down to the lowest
 	// cost of any group, so that a slow group is eventually tried again.

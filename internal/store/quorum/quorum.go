@@ -26,9 +26,9 @@ type Answer[T any] struct {
 	err       error
 }
 
-// Ask performs a quorum read. It calls read for all groups, and returns as soon as Groups.Need of
-// them have answered and enough accepts their answers. If enough does not, or is nil, Ask waits up
-// to StraggleGrace for the remaining groups that are not lagging. Groups that have not answered are
+// Ask performs a quorum read. It calls the function read for all groups, and returns as soon as Groups.Need of them
+// have answered and the predicate enough returns true for their answers. If the predicate returns false, or is nil,
+// Ask waits up to StraggleGrace for the remaining groups that are not lagging. Groups that have not answered are
 // absent from the result. The error is a *Error.
 //
 // A majority has every acknowledged write. More answers still help if the answers differ or are all
@@ -38,14 +38,14 @@ func Ask[T any](ctx context.Context, gs *Groups, read func(ctx context.Context, 
 	return AskN(ctx, gs, gs.Need, read, enough)
 }
 
-// AskN is like Ask, but waits for want answers. If groups fail, it returns fewer answers as long as
-// they form a quorum.
+// AskN is like Ask, but waits for the number of answers given by want. If groups fail, it returns fewer answers as
+// long as they form a quorum.
 func AskN[T any](ctx context.Context, gs *Groups, want int, read func(ctx context.Context, group uint32) (T, error), enough func([]Answer[T]) bool) ([]Answer[T], error) {
 	return ask(ctx, gs, want, gs.all, read, enough)
 }
 
-// ask is like AskN, but starts with the groups in first. It reads from the remaining groups if one
-// of the first fails or is slow, or if their answers are not enough.
+// ask is like AskN, but starts with the groups that the parameter first lists. It reads from the remaining groups if
+// one of those groups fails or is slow, or if the predicate enough rejects their answers.
 func ask[T any](ctx context.Context, gs *Groups, want int, first []int, read func(ctx context.Context, group uint32) (T, error), enough func([]Answer[T]) bool) ([]Answer[T], error) {
 	if len(gs.IDs) == 1 {
 		v, err := read(ctx, gs.IDs[0])
@@ -64,8 +64,8 @@ func ask[T any](ctx context.Context, gs *Groups, want int, first []int, read fun
 	return answers, nil
 }
 
-// askOnce makes one attempt at a quorum read. If there is no quorum, it returns the answers that
-// count and the error of each group.
+// askOnce makes one attempt at a quorum read. If there is no quorum, it returns the answers that count toward a
+// quorum, and the error of each group.
 func askOnce[T any](ctx context.Context, gs *Groups, want int, first []int, read func(ctx context.Context, group uint32) (T, error), enough func([]Answer[T]) bool) (good []Answer[T], failed []error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -142,7 +142,7 @@ func askOnce[T any](ctx context.Context, gs *Groups, want int, first []int, read
 		}
 	}
 	if answersInSync(gs, good) {
-		if len(good) >= gs.Need { // fewer than wanted, but enough
+		if len(good) >= gs.Need { // fewer answers than requested, but enough for a quorum
 			return good, nil
 		}
 	} else {
@@ -156,10 +156,10 @@ func askOnce[T any](ctx context.Context, gs *Groups, want int, first []int, read
 	return good, errs
 }
 
-// Write performs a quorum write by calling write for all groups. It returns nil once Groups.Need
-// groups have succeeded and the rest have had StraggleGrace to follow. It returns a *Error as
-// soon as a quorum is impossible. Canceling ctx ends the wait, but not the writes. If done is not
-// nil, it is called when the last request has ended, which may be after Write has returned.
+// Write performs a quorum write by calling the function write for all groups. It returns nil once Groups.Need groups
+// have succeeded and the rest have had StraggleGrace to finish. It returns a *Error as soon as a quorum is
+// impossible. Canceling ctx ends the wait, but not the writes. If the callback done is not nil, it is called when the
+// last request has ended, which may be after Write has returned.
 func (gs *Groups) Write(ctx context.Context, write func(ctx context.Context, group uint32) error, done func()) error {
 	return gs.writeParts(ctx, 1, func(ctx context.Context, group uint32, errs []error) { errs[0] = write(ctx, group) }, done)[0]
 }
@@ -170,9 +170,8 @@ type partWrite struct {
 	errs       []error // indexed like Groups.IDs
 }
 
-// writeParts is like Write for a batch of n parts; write sets the error of each part. Each part
-// needs its own quorum, which may consist of different groups. writeParts returns when all parts
-// are decided.
+// writeParts is like Write for a batch of n parts; the function write sets the error of each part. Each part needs
+// its own quorum, which may consist of different groups. writeParts returns when all parts are decided.
 func (gs *Groups) writeParts(ctx context.Context, n int, write func(ctx context.Context, group uint32, errs []error), done func()) []error {
 	if len(gs.IDs) == 1 {
 		errs := make([]error, n)
@@ -303,7 +302,7 @@ func (gs *Groups) queue(undecided context.Context, group int) (leave func(), err
 	return func() { h.writing.Release(1) }, nil
 }
 
-// markLate marks the groups that had not answered when the outcome was decided as lagging.
+// markLate marks a group as lagging if it had not answered when the outcome was decided.
 func (gs *Groups) markLate(errs []error) {
 	for i, err := range errs {
 		if errors.Is(err, errPending) {

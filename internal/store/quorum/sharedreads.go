@@ -13,18 +13,18 @@ import (
 type SharedReads struct {
 	mu      sync.Mutex
 	running *sharedRead
-	queued  *sharedRead // runs next; its callers wait
+	queued  *sharedRead // the read that runs next; its callers are waiting
 }
 
 type sharedRead struct {
-	asOf time.Time // the latest ReadTime of its callers
-	// stale is nil unless all of its callers permit stale reads.
+	asOf time.Time // the latest kv.ReadTime among the callers that share this read
+	// stale is the permission for stale reads. It is nil unless all callers that share this read permit them.
 	stale *kv.StaleReads
 	done  chan struct{}
 	err   error
 }
 
-// Do runs read, or waits for another caller's read that begins after this call. All callers of one
+// Do calls the function read, or waits for another caller's read that begins after this call. All callers of one
 // SharedReads must pass equivalent functions.
 func (s *SharedReads) Do(ctx context.Context, gs *Groups, read func(ctx context.Context) error) error {
 	if seq, ok := gs.Store.(kv.Sequencer); ok {

@@ -8,11 +8,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Quorum replication relies on any two majorities sharing a group that has seen both operations.
-// That no longer holds when the shared group loses its records. Such a group still takes writes,
-// but its answers and votes do not count until package check has backfilled it.
+// Quorum replication relies on any two majorities sharing a group that has seen both operations. That no longer holds
+// when the shared group loses its records. Such a group still takes writes, but its answers and votes do not count
+// toward a quorum until package check has backfilled it.
 
-// ErrBackfilling is the error of a group whose answers do not count because it is not in sync.
+// ErrBackfilling is the error of a group whose answers do not count toward a quorum because it is not in sync.
 var ErrBackfilling = errors.New("has a new or wiped disk, and is not part of the quorum until it is backfilled")
 
 // syncState returns the sync state of group i. A single group always counts as in sync, because
@@ -34,8 +34,8 @@ func (gs *Groups) refreshSyncState(ctx context.Context, i int) (kv.SyncState, er
 
 func (gs *Groups) tracksSync() bool { return gs.tracker != nil && len(gs.IDs) > 1 }
 
-// readWithSyncState calls read, and returns the sync state that applies to its result. It compares
-// the states before and after the read, because the group may be wiped or backfilled in between.
+// readWithSyncState calls the function read, and returns the sync state that applies to the result. It compares the
+// states before and after the read, because the group may be wiped or backfilled in between.
 func readWithSyncState[T any](ctx context.Context, gs *Groups, i int, read func(ctx context.Context, group uint32) (T, error)) (v T, state kv.SyncState, err error) {
 	before, unknown := gs.syncState(ctx, i)
 	if v, err = read(ctx, gs.IDs[i]); err != nil {
@@ -51,9 +51,9 @@ func readWithSyncState[T any](ctx context.Context, gs *Groups, i int, read func(
 	return v, state, err
 }
 
-// EnoughInSync reports whether at least one of the groups must have every acknowledged write. That
-// is the case if at least half of all groups, rounded up, are among them and in sync. If no sync
-// state was recorded yet, as in a new store or one of an early version, every group is trusted.
+// EnoughInSync reports whether the given groups are guaranteed to include, for every acknowledged write, a group that
+// has it. That is the case if at least half of all groups, rounded up, are among them and in sync. If no sync state
+// was recorded yet, as in a new store or a store written by an early version, every group is trusted.
 func (gs *Groups) EnoughInSync(groups []kv.SyncState) bool {
 	groupCount, inSync := int(gs.groupCount.Load()), 0
 	for _, state := range groups {

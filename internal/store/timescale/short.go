@@ -4,8 +4,8 @@ package timescale
 
 import "time"
 
-// Hour is an hour of a program that is watched by a test.
+// Hour is the unit of all grace periods, shortened so that tests can watch them expire.
 const Hour = time.Second
 
-// Epoch is earlier than anything that waits: no test lasts that long.
+// Epoch is earlier than the start of any grace period, because no test runs for 1000 of these hours.
 var Epoch = time.Now().Add(-1000 * Hour)

@@ -17,9 +17,9 @@ func (e *RecordError) Error() string { return fmt.Sprintf("record %x: %v", e.Key
 // Unwrap returns the error from Records.
 func (e *RecordError) Unwrap() error { return e.Err }
 
-// apply makes the changes of the entry with an index, in order. Conditions are evaluated deterministically, so every
-// member gets the same outcomes. After an error the member must stop, because skipping or refusing the entry would
-// make it diverge.
+// apply makes the changes of the log entry with the given index, in order. Conditions are evaluated
+// deterministically, so every member gets the same outcomes. After an error the member must stop, because skipping or
+// refusing the entry would make the member diverge.
 func apply(records Records, index uint64, changes []Change) ([]Outcome, error) {
 	outcomes := make([]Outcome, len(changes))
 	for i := range changes {
@@ -47,7 +47,8 @@ func apply(records Records, index uint64, changes []Change) ([]Outcome, error) {
 	return outcomes, nil
 }
 
-// decide returns the outcome of applying the change, as part of the entry with an index, to the record old.
+// decide returns the outcome of applying the change to the existing record old. The index is that of the log entry
+// that contains the change.
 func (c *Change) decide(index uint64, old *Record) Outcome {
 	missing := old.Index == 0 || old.Removed
 	switch {

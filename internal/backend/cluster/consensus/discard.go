@@ -2,7 +2,7 @@ package consensus
 
 import "context"
 
-// discardBatch is the number of slots that one event of the member's goroutine erases.
+// discardBatch is the number of log slots that the member's goroutine erases before it handles other events.
 const discardBatch = 256
 
 // DiscardEntries erases the applied log entries up to an index from the disk. A member that still needs them gets a

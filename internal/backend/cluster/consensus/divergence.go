@@ -18,14 +18,14 @@ import (
 // steps down within two election timeouts (CheckQuorum; thesis, section 6.2).
 const verdictTicks = 2*electionTicks + 1
 
-// conflictTicks is how long a conflict with a member that has fallen silent stays in the status.
+// conflictTicks is how long a conflict with a member that no longer sends messages stays in the status.
 const conflictTicks = 5 * electionTicks
 
 // msgSummary is the type of a message that carries nothing but a summary. Raft ignores messages of this type when
 // they come from the network.
 const msgSummary = pb.MsgUnreachable
 
-// peer is this member's knowledge of another one.
+// peer holds what this member knows about another member.
 type peer struct {
 	activeUntil int   // the tick at which the last accepted message stops counting as recent
 	lastEpoch   epoch // from the peer's last summary
@@ -33,7 +33,7 @@ type peer struct {
 
 	comparedAt  int  // the tick at which the peer's last summary was compared
 	contradicts bool // the peer's last summary contradicted this member's log
-	objects     bool // the peer's last summary had an objection
+	objects     bool // the peer's last summary had the objection flag
 	// disputeTerm and disputeSince are the term and the tick at which this member, as the leader, learned of the
 	// conflict.
 	disputeTerm  uint64
@@ -146,8 +146,8 @@ func (m *Member) compare(msg *pb.Message, p *peer, theirs *summary) (agree bool,
 	if !p.contradicts {
 		return msg.GetType() != msgSummary, nil
 	}
-	// A member that was rolled back to an earlier configuration can have a quorum of its own. The larger group wins,
-	// and of two working groups of the same size, neither stops.
+	// A member that was rolled back to an earlier configuration can have a quorum of its own. The larger group wins.
+	// If two working groups have the same size, neither stops.
 	if theirs.has(verdict) && (theirs.voters > own.voters || theirs.voters == own.voters && !m.hasLeader()) {
 		return false, m.diverge(fmt.Sprintf("its log, committed up to entry %d, contradicts the log of the leader of term %d", own.commit, theirs.term))
 	}
@@ -202,8 +202,9 @@ func (m *Member) conflicts() (ids []uint64) {
 	return ids
 }
 
-// diverge stores the mark that keeps this member stopped, and returns the error with which it stops. The mark names
-// the member, so it does not apply to a directory that has been given a new ID.
+// diverge stores the divergence mark, a record that keeps this member stopped across restarts. It returns the error
+// with which the member stops. The mark contains the member's ID, so it does not apply to a directory that has been
+// given a new ID.
 func (m *Member) diverge(reason string) error {
 	var err error
 	if m.divergenceSync, err = m.log.records.Put(divergedKey, Record{Index: 1, Data: append(appendNumbers(nil, m.id), reason...)}); err != nil {

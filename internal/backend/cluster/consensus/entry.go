@@ -73,7 +73,8 @@ func EntrySize(changes ...Change) int64 {
 	return size
 }
 
-// encode returns the data of an entry: the proposal's ID, followed by its changes. Each must have a different key.
+// encode returns the data of an entry: the proposal's ID, followed by its changes. Each change must have a different
+// key.
 func encode(id uint64, changes []Change) ([]byte, error) {
 	keys := make(map[Key]bool, len(changes))
 	for _, c := range changes {

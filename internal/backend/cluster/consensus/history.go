@@ -24,7 +24,7 @@ type epoch struct {
 // proposal without changes.
 const epochIDSize = 8
 
-// epochStartedBy returns the epoch that begins with an entry, if there is one.
+// epochStartedBy returns the epoch whose first entry is e, or false if e does not begin an epoch.
 func epochStartedBy(e *pb.Entry, previousTerm uint64) (epoch, bool) {
 	// The first leader of a group can have the term of the bootstrap position, which no leader wrote.
 	if e.GetTerm() == previousTerm && e.GetIndex() != bootstrapIndex+1 {
@@ -62,7 +62,7 @@ func (h history) last() epoch {
 	return h[len(h)-1]
 }
 
-// at returns the epoch of the entry with an index, or the zero epoch if it is unknown.
+// at returns the epoch of the entry with the given index, or the zero epoch if it is unknown.
 func (h history) at(index uint64) epoch { return h.upTo(index).last() }
 
 // differs reports whether both epochs are known and are not the same.

@@ -25,11 +25,11 @@ type log struct {
 	state      state
 	applied    position    // the last applied entry; at or after the checkpoint
 	first      uint64      // index of the oldest entry
-	terms      []uint64    // terms of the entries from first-1 on
+	terms      []uint64    // terms of the entries, starting at the index first-1
 	lastChange uint64      // no membership change in the log has a higher index
 	recent     []*pb.Entry // cache of the newest entries
 	recentSize int         // bytes of data in recent
-	failure    error       // the error of Entries, on which Raft panics
+	failure    error       // the error that the method Entries has returned; Raft panics on such an error
 
 	history      history // epochs up to the last entry
 	horizon      horizon
@@ -107,7 +107,7 @@ func openLog(records Records, capacity uint64, voters []uint64) (*log, error) {
 	return l, l.scan()
 }
 
-// reset makes the log in memory empty, and start after the checkpoint.
+// reset empties the in-memory log, so that it starts after the checkpoint.
 func (l *log) reset() {
 	l.applied = l.state.applied
 	l.first, l.terms = l.applied.index+1, []uint64{l.applied.term}
@@ -130,7 +130,8 @@ func (l *log) scan() error {
 	}
 	l.state.hard.Commit = new(l.committed())
 
-	// Entries before the checkpoint only spare lagging members a snapshot, so an unreadable one is not an error.
+	// Entries before the checkpoint serve only to catch up lagging members without a snapshot, so an unreadable entry
+	// there is not an error.
 	var olderTerms []uint64
 	var olderEpochs history
 	for term := l.applied.term; l.first > 1; l.first-- {
@@ -158,8 +159,8 @@ func (l *log) committed() uint64 {
 	return min(max(l.state.hard.GetCommit(), l.state.applied.index), l.last())
 }
 
-// load reads the entry with an index, and the term of the preceding entry. The entry is nil if its slot is empty or
-// holds another index.
+// load reads the entry with the given index, and the term of the preceding entry. The entry is nil if its slot is
+// empty or holds another index.
 func (l *log) load(index uint64) (e *pb.Entry, previousTerm uint64, err error) {
 	r, err := l.records.Get(reservedKey(index % l.capacity))
 	if err != nil || len(r.Data) < 8 || r.Index != index {
@@ -169,8 +170,8 @@ func (l *log) load(index uint64) (e *pb.Entry, previousTerm uint64, err error) {
 	return e, binary.LittleEndian.Uint64(r.Data), proto.Unmarshal(r.Data[8:], e)
 }
 
-// append writes entries, replacing any existing entries from the first one's index on. Commit is the commit index
-// that arrived with them, or 0 if it has not changed.
+// append writes entries, replacing any existing entries at or after the index of the first new entry. The parameter
+// commit is the commit index that arrived with the entries, or 0 if it has not changed.
 func (l *log) append(entries []*pb.Entry, commit uint64) (synced Sync, err error) {
 	for _, e := range entries {
 		i := e.GetIndex()
@@ -232,12 +233,12 @@ func (l *log) truncate(from uint64) {
 		l.terms = l.terms[:len(l.terms)-1]
 		if n := len(l.recent); n > 0 {
 			l.recentSize -= len(l.recent[n-1].GetData())
-			l.recent = l.recent[: n-1 : n-1] // Raft may still hold the dropped elements.
+			l.recent = l.recent[: n-1 : n-1] // limit the capacity, because Raft may still hold the dropped elements
 		}
 	}
 }
 
-// save writes the state, and returns its sync.
+// save writes the state, and returns the Sync that makes it durable.
 func (l *log) save() (Sync, error) {
 	b, err := l.prepareState()
 	if err != nil {
@@ -246,15 +247,15 @@ func (l *log) save() (Sync, error) {
 	return l.records.Put(stateKey, Record{Index: 1, Data: b})
 }
 
-// checkpoint moves the checkpoint to the last applied entry, which frees slots. An entry that reuses one is written
-// later, so it cannot be durable without the checkpoint.
+// checkpoint moves the checkpoint to the last applied entry, which frees slots. An entry that reuses a slot is
+// written later, so it cannot be durable without the checkpoint.
 func (l *log) checkpoint() error {
 	l.state.applied = l.applied
 	return l.saveLazily()
 }
 
-// storeCommit raises the stored commit index. It needs no sync of its own: a crash that loses it also loses every
-// later write, including the effects of the entries that it covers.
+// storeCommit raises the stored commit index. It needs no sync of its own: a crash that loses this write also loses
+// every later write, including the effects of the newly committed entries.
 func (l *log) storeCommit(index uint64) error {
 	if index <= l.state.hard.GetCommit() {
 		return nil

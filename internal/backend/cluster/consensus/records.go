@@ -23,7 +23,7 @@ type Records interface {
 	Info(Key) (Record, error)
 	// Put replaces a record and starts a sync, without waiting for it. It must not retain the data.
 	Put(Key, Record) (Sync, error)
-	// Apply is like Put, but starts no sync. If more is set, it appends the data to the existing data.
+	// Apply is like Put, but starts no sync. If the parameter more is set, it appends the data to the existing data.
 	Apply(key Key, r Record, more bool) error
 	// Erase deletes a record without leaving a tombstone. It starts no sync.
 	Erase(Key) error

@@ -14,7 +14,7 @@ var ErrNeverSynced = errors.New("this machine was still joining its cluster and 
 
 // Recovery describes the state that Recover finds.
 type Recovery struct {
-	// Index is the index at which the new log starts. It is above that of every record.
+	// Index is the index at which the new log starts. It is above the index of every record.
 	Index uint64
 	// Newest is the highest timestamp in the records and the log.
 	Newest uint64
@@ -26,10 +26,10 @@ type Recovery struct {
 	Incomplete bool
 }
 
-// Recover makes cfg.ID the only voter of a new group that starts from a member's records. It applies
-// all entries of the old log, committed or not, and starts a new log. It skips log entries, records,
-// and Raft state for which isDamage reports true, and stops at any other error. It never uses the data
-// that cfg.Records.Scan returns.
+// Recover makes cfg.ID the only voter of a new group that starts from a member's records. It applies all entries of
+// the old log, committed or not, and starts a new log. It skips log entries, records, and Raft state whose errors the
+// function isDamage accepts as damage, and stops at any other error. It never uses the data that cfg.Records.Scan
+// returns.
 //
 // The caller must make sure that no other member of the old group will talk to this one again.
 func Recover(cfg Config, isDamage func(error) bool) (Recovery, error) {
@@ -175,7 +175,8 @@ func (r *recovery) readLog(checkpoint position) (last uint64, err error) {
 	return last, nil
 }
 
-// applyEntry applies each change of an entry separately, so that a damaged record affects only its own.
+// applyEntry applies each change of an entry separately, so that a damaged record loses only the change to that
+// record.
 func (r *recovery) applyEntry(index uint64) error {
 	e, _, err := r.log.load(index)
 	if err != nil {

@@ -2,7 +2,7 @@ package consensus
 
 import "cmp"
 
-// RepairRecord replaces a damaged record with the copy of another member, which had applied the log up to index. It
+// RepairRecord replaces a damaged record with another member's copy. That member had applied the log up to index. It
 // fails with ErrCatchingUp if this member may have a later version of the record.
 func (m *Member) RepairRecord(k Key, r Record, index uint64) error {
 	if IsReserved(&k) {

@@ -12,9 +12,9 @@ import (
 // A member retries its proposals and reads, because messages and leaders get lost. Each proposal must nevertheless
 // be applied at most once (compare client sessions; thesis, section 6.3).
 //
-// A proposal names a term, and only the leader of that term accepts it, once. When a member has applied an entry of
-// a later term without seeing its proposal, the proposal can never be committed, and the member repeats it in the
-// new term.
+// A proposal names a term, and only the leader of that term accepts it, at most once. When a member has applied an
+// entry of a later term without seeing its proposal, the proposal can never be committed, and the member repeats it
+// in the new term.
 //
 // Reads use ReadIndex (thesis, section 6.4). All waiting reads share one request, which is called a round.
 
@@ -50,9 +50,9 @@ type requests struct {
 	// The IDs of accepted proposals are kept in two generations.
 	term          uint64 // the term in which they were accepted
 	accepted, old map[uint64]struct{}
-	rotated       int    // the tick at which accepted last became old
-	oldEnd        uint64 // no proposal in old has a higher log index
-	forgotten     uint64 // no expired proposal has a higher log index
+	rotated       int    // the tick at which the set accepted last replaced the set old
+	oldEnd        uint64 // upper bound for the log indexes of the proposals in the set old
+	forgotten     uint64 // upper bound for the log indexes of the expired proposals
 	uncommitted   int64  // bytes of the accepted proposals that are not applied yet
 }
 
@@ -91,9 +91,9 @@ func (m *Member) forward(p *proposal) error {
 	}
 	switch {
 	case p.term != s.GetTerm() || s.Lead == raft.None:
-		return nil // retry sends it later.
+		return nil // The method retry sends the proposal later.
 	case s.Lead == m.id && !m.requests.remembers(p.term, m.log.applied.index):
-		return nil // retry sends it later.
+		return nil // The method retry sends the proposal later.
 	case s.Lead == m.id:
 		return m.accept(p.term, p.data)
 	}
@@ -127,7 +127,7 @@ func (m *Member) accept(term uint64, data []byte) error {
 	}
 	id, _, err := decode(data)
 	if err != nil || len(data) > MaxEntrySize {
-		return nil // The entry would stop every member that cannot apply or receive it.
+		return nil // Drop the entry, because it would stop every member that cannot apply or receive it.
 	}
 	_, now := r.accepted[id]
 	if _, before := r.old[id]; now || before {
@@ -140,7 +140,8 @@ func (m *Member) accept(term uint64, data []byte) error {
 	return ignoreBenign(err)
 }
 
-// expire bounds the leader's memory of accepted proposals. Last is the index of the last entry in the log.
+// expire drops the IDs of old accepted proposals, to bound the leader's memory use. The parameter last is the index
+// of the last entry in the log.
 func (r *requests) expire(tick int, last uint64) {
 	if tick-r.rotated < rememberTicks {
 		return

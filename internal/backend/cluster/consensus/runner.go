@@ -28,21 +28,21 @@ type Runner struct {
 	member     *Member
 	network    Network
 	events     chan func(*Member) // run by the member's goroutine
-	writes     chan Write         // waiting for their sync
-	written    chan Write         // synced
+	writes     chan Write         // writes that are waiting for their sync
+	written    chan Write         // writes that have been synced
 	installing ctxlock.Mutex      // admits one incoming snapshot part at a time
 	ctx        context.Context    // canceled when the member stops
 	cancel     context.CancelCauseFunc
 	goroutines sync.WaitGroup
 	status     atomic.Pointer[Status]
 	watchdog   watchdog
-	// confirmed is the start time of the latest successful call. Every change that was acknowledged before that
-	// time has been applied locally.
+	// confirmed is the start time of the latest successful proposal or read. Every change that was acknowledged
+	// before that time has been applied locally.
 	confirmed atomic.Pointer[time.Time]
 
 	// Only the member's goroutine uses these fields.
 	waiting map[uint64]chan<- answer // by the ID of the proposal or read
-	held    []held                   // in the order of their indexes
+	held    []held                   // delayed answers, in the order of their log indexes
 }
 
 // held is the answer to a proposal that waits for learners to store the log up to an index; see learnerIndex.
@@ -71,7 +71,8 @@ var (
 
 const (
 	tick = 100 * time.Millisecond
-	// maxEvents bounds the queue of the member's goroutine, and maxWrites the queue of its disk.
+	// maxEvents bounds the event queue of the member's goroutine. maxWrites bounds the queue of writes that wait for
+	// the disk.
 	maxEvents = 4096
 	maxWrites = 256
 	// installStep is the number of snapshot records that the member's goroutine stores before it handles messages
@@ -118,8 +119,9 @@ func (r *Runner) Diverged(reason string) error {
 	return nil
 }
 
-// RequireEntry stops the member with ErrLostEntries if its log ends before index. It is for callers that know from
-// other members that this one had applied that entry. Call it before the member receives any message.
+// RequireEntry stops the member with ErrLostEntries if its log ends before index. It is for callers that have learned
+// from other members that this member once applied the entry at that index. Call it before the member receives any
+// message.
 func (r *Runner) RequireEntry(ctx context.Context, index uint64) error {
 	return r.Do(ctx, func(m *Member) error {
 		m.do(func() error {
@@ -309,7 +311,7 @@ func (r *Runner) run() {
 		case f := <-r.events:
 			f(r.member)
 		}
-		for range len(r.events) { // A batch needs fewer messages and syncs.
+		for range len(r.events) { // Handle all queued events together, because a batch needs fewer messages and syncs.
 			(<-r.events)(r.member)
 			r.watchdog.busy.Store(0)
 		}

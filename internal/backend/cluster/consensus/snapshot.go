@@ -97,8 +97,8 @@ func obsoleteKeys(records Records, p *SnapshotPart) (obsolete []Key, err error) 
 
 func compareKeys(a, b Key) int { return bytes.Compare(a[:], b[:]) }
 
-// installPart stores the records of a part from the position first on, and replaces the obsolete ones with tombstones.
-// The caller has stored the preceding records with storeRecords.
+// installPart stores the records of a part, starting at the index given by first, and replaces the obsolete local
+// records with tombstones. The caller has stored the preceding records with storeRecords.
 func (m *Member) installPart(p *SnapshotPart, first int, obsolete []Key) error {
 	c, err := m.storeRecords(p, first, len(p.Keys))
 	if err != nil {
@@ -113,7 +113,7 @@ func (m *Member) installPart(p *SnapshotPart, first int, obsolete []Key) error {
 	return nil
 }
 
-// storeRecords stores the records of a part at the positions from first to end, exclusive. It returns the part's
+// storeRecords stores the records of a part whose positions are in the range [first, end). It returns the part's
 // context.
 func (m *Member) storeRecords(p *SnapshotPart, first, end int) (partContext, error) {
 	c, err := m.checkPart(p)

@@ -30,9 +30,9 @@ type Status struct {
 	// is empty.
 	Voters, Outgoing, Learners []uint64
 
-	// SinceLeaderContact is the time since this member last accepted a message from a leader, or since it started
-	// if it has accepted none. It is 0 on the leader. It does not advance while the member is blocked on its disk;
-	// Runner.Leaderless does.
+	// SinceLeaderContact is the time since this member last accepted a message from a leader, or since it started if
+	// it has accepted none. It is 0 on the leader. It does not advance while the member is blocked on its disk,
+	// whereas Runner.Leaderless does.
 	SinceLeaderContact time.Duration
 
 	// Progress has an element for each member, including the leader, in the order of their IDs. It is nil unless

@@ -68,8 +68,8 @@ func (s *summary) contradicts(other *summary) bool {
 	return s.epochs.at(index).differs(other.epochs.at(index)) || s.epochs.reusesTerm(other.epochs)
 }
 
-// bindingIndex returns the index up to which this log must agree with the committed entries of the other one. A
-// leader's whole log must, unless the leader is out of date (Leader Completeness; thesis, section 3.6.1).
+// bindingIndex returns the index up to which this log must agree with the committed entries of the other log. For a
+// leader, that is its entire log, unless the leader is out of date (Leader Completeness; thesis, section 3.6.1).
 func (s *summary) bindingIndex(other *summary) uint64 {
 	if s.leads(other.term) {
 		return s.last

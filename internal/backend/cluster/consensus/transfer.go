@@ -39,7 +39,7 @@ type transfer struct {
 	changed map[Key]struct{} // keys that have changed since this pass began; nil if there are too many
 
 	sent     bool // whether all parts have been delivered
-	sentAt   int  // the tick at which that happened
+	sentAt   int  // the tick at which the last part was delivered
 	resendAt int  // the tick at which an unacknowledged MsgSnap is repeated
 }
 
@@ -55,7 +55,7 @@ type SnapshotTask struct {
 	base     uint64
 	readAt   uint64
 	from     Key
-	keys     []Key // Read shortens them to the keys that it has read
+	keys     []Key // the keys to read; Read truncates the slice to the keys that it has read
 	part     SnapshotPart
 }
 
@@ -112,7 +112,7 @@ func (m *Member) SealSnapshotPart(task *SnapshotTask) (SnapshotPart, error) {
 	return task.part, nil
 }
 
-// ReportSnapshot ends a task. Err is nil if the recipient has installed the part.
+// ReportSnapshot ends a task. The error err is nil if the recipient has installed the part.
 func (m *Member) ReportSnapshot(task *SnapshotTask, err error) {
 	m.do(func() error {
 		t := task.transfer

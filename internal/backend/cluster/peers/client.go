@@ -21,9 +21,9 @@ const (
 	// clientIdle is shorter than stallTimeout and idleTimeout, so that the server never closes a connection that the
 	// client is about to reuse.
 	clientIdle   = 30 * time.Second
-	maxPerMember = 32       // connections; further calls wait
-	writeBuffer  = 64 << 10 // bytes of messages that are sent together
-	maxReason    = 500      // bytes of an error response
+	maxPerMember = 32       // maximum connections to one member; further calls wait
+	writeBuffer  = 64 << 10 // maximum bytes of messages that are sent together
+	maxReason    = 500      // maximum bytes that are read from an error response
 )
 
 var errClosed = errors.New("the peer closed the connection")
@@ -38,11 +38,11 @@ type Client struct {
 	self    func() Greeting
 
 	mu    sync.Mutex
-	creds *tlsCredentials // the credentials that http uses
+	creds *tlsCredentials // the credentials with which the transport in the field http was created
 	http  *http.Transport
 }
 
-// NewClient returns a client. It calls self for the greeting of each request.
+// NewClient returns a client. It calls the function self to get the greeting of each request.
 func NewClient(secrets *Secrets, self func() Greeting) *Client {
 	return &Client{secrets: secrets, self: self}
 }
@@ -86,8 +86,8 @@ func (c *Client) call(ctx context.Context, to uint64, address, path string, body
 	if to != 0 {
 		r.Header.Set(toHeader, strconv.FormatUint(to, 16))
 	}
-	// Expect makes a refusal arrive before the body is sent, but costs a round trip. Chunks and snapshot parts do
-	// without it: they go to a known member, whose message stream reports a refusal.
+	// The Expect header makes a refusal arrive before the body is sent, but costs a round trip. Chunks and snapshot
+	// parts do without it: they go to a known member, whose message stream reports a refusal.
 	if isTransfer := to != 0 && r.ContentLength > 0; body != nil && body != http.NoBody && !isTransfer {
 		r.Header.Set("Expect", "100-continue")
 	}

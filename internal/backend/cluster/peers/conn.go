@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// conn is a connection whose writes fail after stallTimeout. If reads is set, its reads do too.
+// conn is a connection whose writes fail after stallTimeout. If the field reads is set, its reads have the same
+// timeout.
 type conn struct {
 	net.Conn
 	reads bool

@@ -85,7 +85,7 @@ type gatherer struct {
 	held []byte // nil unless writes are being gathered
 }
 
-// hold appends all writes to buffer until flush is called.
+// hold makes the gatherer append all writes to the given buffer, until flush is called.
 func (g *gatherer) hold(buffer []byte) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

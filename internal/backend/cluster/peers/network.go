@@ -48,7 +48,7 @@ var errNoAddress = errors.New("the member's address is unknown")
 // Network sends Raft messages and snapshot parts to other members. It implements consensus.Network.
 type Network struct {
 	calls   *Client
-	streams *Client // for message streams, so that they never wait for a free connection
+	streams *Client // a separate client for message streams, so that they never wait for a free connection
 
 	mu      sync.Mutex
 	members map[uint64]*member
@@ -70,8 +70,8 @@ type member struct {
 	ctx    context.Context // ends when the member is removed or its address changes
 	cancel context.CancelFunc
 	main   *stream
-	// bulk is opened for the first large message, and carries all log entries from then on. Heartbeats therefore do
-	// not wait behind a large entry, and entries stay in order.
+	// bulk is a second stream. It is opened for the first large message, and carries all log entries from then on.
+	// Heartbeats therefore do not wait behind a large entry, and entries stay in order.
 	bulk atomic.Pointer[stream]
 }
 
@@ -157,7 +157,8 @@ func (n *Network) Format(id uint64) Format {
 	return 0
 }
 
-// Call is like Client.Call for the member with an ID. A different member at the same address refuses the request.
+// Call is like Client.Call for the member with the given ID. A different member at the same address refuses the
+// request.
 func (n *Network) Call(ctx context.Context, id uint64, path string, body io.Reader) (*http.Response, error) {
 	m := n.member(id)
 	if m == nil {
@@ -202,7 +203,7 @@ func (n *Network) Send(msg *pb.Message) {
 	}
 }
 
-// streamFor returns the stream for a message of a type and a size in bytes.
+// streamFor returns the stream for a message of the given type and size in bytes.
 func (n *Network) streamFor(m *member, kind pb.MessageType, size int) *stream {
 	if size > largeMessage {
 		n.mu.Lock()
@@ -223,7 +224,7 @@ func (n *Network) connect(ctx context.Context, s *stream) {
 		began := time.Now()
 		err := s.run(ctx, n.streams)
 		if s.failure.Swap(&err) == nil {
-			n.calls.Close() // The idle connections are probably dead too.
+			n.calls.Close() // Close the idle connections, because they are probably dead too.
 		}
 		for len(s.queue) > 0 {
 			s.queued.Add(-int64(len(<-s.queue)))
@@ -291,7 +292,7 @@ func (o *outbox) Read(b []byte) (n int, err error) {
 			return n, nil
 		}
 		select {
-		case o.rest = <-o.queue: // A batch needs fewer packets.
+		case o.rest = <-o.queue: // Add the next queued message, because a batch needs fewer packets.
 			o.queued.Add(-int64(len(o.rest)))
 		default:
 			return n, nil

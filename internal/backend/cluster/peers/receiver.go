@@ -43,7 +43,7 @@ func Handle(mux *http.ServeMux, to Receiver) {
 			return control.Flush()
 		}}, 64<<10)
 		if err := readMessages(messages, to.Receive); err != nil {
-			panic(http.ErrAbortHandler) // The sender reconnects.
+			panic(http.ErrAbortHandler) // Abort the connection, which makes the sender reconnect.
 		}
 	})
 	mux.HandleFunc("POST "+snapshotPartPath, func(w http.ResponseWriter, r *http.Request) {
@@ -112,7 +112,8 @@ func readMessages(r io.Reader, receive func(*pb.Message)) error {
 	}
 }
 
-// readExactly reads size bytes, into buffer if they fit. A length prefix alone makes it allocate at most maxBuffer.
+// readExactly reads size bytes, into the given buffer if they fit. Before the data arrives, it allocates at most
+// maxBuffer, so a length prefix alone cannot cause a large allocation.
 func readExactly(r io.Reader, size int, buffer []byte) ([]byte, error) {
 	b := buffer[:0]
 	for _, end := range []int{min(size, maxBuffer), size} {

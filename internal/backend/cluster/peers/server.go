@@ -20,8 +20,8 @@ const (
 	// headerTimeout bounds the TLS handshake, and separately the header of a request.
 	headerTimeout = 5 * time.Second
 	idleTimeout   = 2 * time.Minute
-	// maxUnauthenticated bounds the connections that have not made a request yet. A new one evicts the oldest, which
-	// is unlikely to be a member, because members authenticate quickly.
+	// maxUnauthenticated bounds the connections that have not made a request yet. A new connection evicts the oldest
+	// of them, which is unlikely to belong to a member, because members authenticate quickly.
 	maxUnauthenticated = 256
 	maxConnections     = 1024
 	maxHeader          = 16 << 10 // bytes
@@ -32,8 +32,8 @@ type Server struct {
 	Secrets *Secrets
 	// Self returns the greeting for each response.
 	Self func() Greeting
-	// Admit authorizes a peer, which sees the text of a returned error. It is called for each request, and once a
-	// second while a request body is being read.
+	// Admit authorizes a peer. If it returns an error, the peer sees the error's text. Admit is called for each
+	// request, and once a second while a request body is being read.
 	Admit   func(Greeting) error
 	Handler http.Handler
 	Log     *slog.Logger // receives failed handshakes at the debug level
@@ -103,10 +103,10 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if r.Header.Get("Expect") != "" {
-		w.WriteHeader(http.StatusContinue) // net/http would wait until the handler reads.
+		w.WriteHeader(http.StatusContinue) // Send this now; net/http would wait until the handler reads the body.
 	}
 	body := &guarded{ReadCloser: r.Body, wait: http.NewResponseController(w).SetReadDeadline, admit: func() error { return s.Admit(peer) }}
-	r = r.WithContext(r.Context()) // A copy, because net/http needs the original body.
+	r = r.WithContext(r.Context()) // Copy the request, because net/http needs the original body.
 	r.Body = body
 	s.Handler.ServeHTTP(w, r)
 }
@@ -127,7 +127,7 @@ func (g *guarded) Read(b []byte) (n int, err error) {
 		g.checked = now
 	}
 	if n, err = g.ReadCloser.Read(b); err != nil {
-		_ = g.wait(time.Time{}) // The handler may run for long after the body has ended.
+		_ = g.wait(time.Time{}) // Clear the deadline, because the handler may run long after the body has ended.
 	}
 	return n, err
 }
@@ -175,7 +175,7 @@ func (s *connections) track(c net.Conn, state http.ConnState) {
 	case state == http.StateClosed || state == http.StateHijacked:
 		delete(s.members, c)
 		s.all.Done()
-	case !known: // It has made a request.
+	case !known: // The connection has already made a request.
 		if s.members[c] = struct{}{}; len(s.members) > maxConnections {
 			abort(c)
 		}
@@ -193,7 +193,7 @@ func (s *connections) closeRevoked(ctx context.Context, secrets *Secrets) {
 		r = secrets.creds.Load()
 		s.mu.Lock()
 		for _, c := range s.unauthenticated {
-			abort(c) // Its handshake may have used the old secrets.
+			abort(c) // The connection's handshake may have used the old secrets.
 		}
 		for c := range s.members {
 			if r.verify(c.(*tls.Conn).ConnectionState()) != nil {

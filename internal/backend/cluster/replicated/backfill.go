@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	// backfillInterval is how often a member compares its chunks without having a reason.
+	// backfillInterval is how often a member routinely compares its chunks with the other members, when nothing
+	// suggests that it has missed any.
 	backfillInterval = 6 * timescale.Hour
 	// A comparison that failed is repeated with exponential backoff between these limits.
 	minBackfillRetry = 200 * time.Millisecond
@@ -23,28 +24,28 @@ const (
 	contactInterval = 500 * time.Millisecond
 )
 
-// backfill tracks this member's progress in fetching missing chunks. The member is in sync when it has finished
-// a comparison that began after the latest reason to doubt its chunks.
+// backfill tracks this member's progress in fetching missing chunks. The member is in sync when it has finished a
+// comparison that began after the latest event that could have made it miss a chunk.
 type backfill struct {
 	wake chan struct{}
 
 	mu          sync.Mutex
-	requested   uint64 // counts the reasons for a comparison
-	finished    uint64 // the value of requested when the last finished comparison began
+	requested   uint64 // number of times that a comparison has been requested
+	finished    uint64 // the value of the field requested when the last finished comparison began
 	last        comparisonResult
 	lastContact time.Time // when this member was last known to hear a leader
 
 	// The following fields describe the running comparison.
 	position atomic.Uint64 // the first bytes of the latest chunk ID
-	began    atomic.Int64  // nanoseconds since 1970
+	began    atomic.Int64  // when the comparison began, in nanoseconds since 1970
 	missing  atomic.Int64  // chunks that were found on other members and are not stored here yet
 
-	fetched atomic.Uint64 // bytes since the start of the process
+	fetched atomic.Uint64 // bytes fetched since the start of the process
 }
 
 // comparisonResult describes a finished comparison.
 type comparisonResult struct {
-	index uint64 // the applied index when it began
+	index uint64 // the applied log index when the comparison began
 	ended time.Time
 	lost  uint64
 }
@@ -52,7 +53,7 @@ type comparisonResult struct {
 func (b *backfill) init() {
 	b.wake = make(chan struct{}, 1)
 	b.lastContact = time.Now()
-	b.request() // the previous process may have missed chunks
+	b.request() // request a comparison, because the previous process may have missed chunks
 }
 
 func (b *backfill) request() {
@@ -69,7 +70,7 @@ func (b *backfill) signal() {
 	}
 }
 
-// reset forgets the last comparison, whose index belongs to a log that was erased.
+// reset discards the result of the last comparison, because its index belongs to a log that was erased.
 func (b *backfill) reset() {
 	b.mu.Lock()
 	b.last = comparisonResult{}
@@ -92,8 +93,8 @@ type Progress struct {
 
 	// Compared is when the last comparison finished, or the zero time if none has.
 	Compared time.Time
-	// ComparedIndex is the log index that was applied when that comparison began. The member has every chunk
-	// that was acknowledged before that entry was committed, apart from Lost ones.
+	// ComparedIndex is the log index that was applied when the last finished comparison began. The member has every
+	// chunk that was acknowledged before that entry was committed, except for the chunks that Lost counts.
 	ComparedIndex uint64
 	// Lost counts the chunks that this member lacks because every copy that the comparison found is damaged.
 	Lost uint64
@@ -118,8 +119,8 @@ func (s *KV) Progress() Progress {
 	return p
 }
 
-// InSync reports whether this member has compared its chunks since it last had a reason to doubt them, and
-// has been in contact with a leader ever since.
+// InSync reports whether this member has compared its chunks since it last may have missed any, and has been in
+// contact with a leader ever since.
 func (s *KV) InSync() bool {
 	b := &s.chunks.backfill
 	b.mu.Lock()

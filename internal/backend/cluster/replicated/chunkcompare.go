@@ -169,8 +169,8 @@ func isAbandoned(holders []uint64, lists []*chunkList, self uint64, voters int) 
 	return lack > max(1, voters/2)
 }
 
-// reconcileChunks fetches the listed chunks that this member lacks, and discards old abandoned ones. It adds
-// the chunks without an intact copy to lost.
+// reconcileChunks fetches the listed chunks that this member lacks, and discards old abandoned ones. It adds the
+// chunks without an intact copy to the parameter lost.
 func (s *KV) reconcileChunks(ctx context.Context, found []listedChunk, abandoned func(listedChunk) bool, lost *atomic.Uint64) error {
 	b := &s.chunks.backfill
 	var missing []listedChunk
@@ -187,7 +187,7 @@ func (s *KV) reconcileChunks(ctx context.Context, found []listedChunk, abandoned
 			if err := s.records.Erase(ctx, c.id); err != nil {
 				return err
 			}
-		case !r.Exists && r.Index == 0: // it has not arrived since the listing, and has no tombstone
+		case !r.Exists && r.Index == 0: // the chunk has not arrived since the listing, and has no tombstone
 			missing = append(missing, c)
 		}
 	}
@@ -239,7 +239,7 @@ func (s *KV) fetchListed(ctx context.Context, listed listedChunk, abandoned bool
 	return failed
 }
 
-// List returns a page of the IDs of this member's chunks, beginning at first. The page is empty at the end of
+// List returns a page of the IDs of this member's chunks, beginning at the ID first. The page is empty at the end of
 // the list. It also returns the result of InSync.
 func (s *KV) List(ctx context.Context, first wire.ID) (ids []wire.ID, inSync bool, err error) {
 	if err := s.stalled(); err != nil {

@@ -70,8 +70,8 @@ func parseAnnouncement(b []byte) (a announcement) {
 type chunkQuorum struct {
 	members []uint64 // all voters and learners
 	voters  []uint64
-	// outgoing are the previous voters during joint consensus, and future the announced ones. Both are
-	// usually empty.
+	// outgoing holds the previous voters during joint consensus. future holds the voters that the leader has
+	// announced. Both are usually empty.
 	outgoing, future []uint64
 }
 

@@ -53,12 +53,12 @@ const (
 	// maxSending limits the chunks, of up to 4 MiB each, that are in flight to one member.
 	maxSending = 16
 	listLength = 4096
-	coldSize   = 1 << 20 // bytes
+	coldSize   = 1 << 20 // size in bytes from which a received chunk is dropped from the page cache
 )
 
 // chunkState tracks chunk transfers, and the store's background goroutines.
 type chunkState struct {
-	all       sync.WaitGroup // goroutines
+	all       sync.WaitGroup // counts the background goroutines
 	backfill  backfill
 	receiving *semaphore.Weighted // see Admit
 
@@ -74,7 +74,8 @@ func (c *chunkState) init() {
 	c.backfill.init()
 }
 
-// start runs f in a goroutine that close waits for. After close, it only returns false.
+// start runs f in a goroutine that the method close waits for. After close has been called, start does not run f and
+// returns false.
 func (c *chunkState) start(f func()) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -107,11 +108,11 @@ func (s *KV) StoreChunk(ctx context.Context, id wire.ID, c Chunk) error {
 	return s.putChunk(ctx, id, c.Attributes, [][]byte{c.Data}, len(c.Data) >= coldSize, func() {})
 }
 
-// putChunk stores a chunk locally, and returns when it is durable. It calls written before it waits for
+// putChunk stores a chunk locally, and returns when it is durable. It calls the function written before it waits for
 // the sync.
 func (s *KV) putChunk(ctx context.Context, id wire.ID, a Attributes, data [][]byte, cold bool, written func()) error {
 	old, err := s.records.Get(ctx, id, false)
-	if err != nil || !old.Exists && old.Index > 0 { // it was removed meanwhile
+	if err != nil || !old.Exists && old.Index > 0 { // the chunk was removed in the meantime
 		return err
 	}
 	wait, err := s.appendChunk(ctx, id, a, data, cold)
@@ -155,7 +156,7 @@ func (s *KV) others() []uint64 {
 // missedChunks counts the chunks that this member could not send to another one.
 type missedChunks struct {
 	count     uint64 // chunks that the member has missed
-	notified  uint64 // value of count when the member was last notified
+	notified  uint64 // value of the field count when the member was last notified
 	notifying bool   // whether notifyMissed is running
 }
 

@@ -25,14 +25,14 @@ type chunkWrite struct {
 	id         wire.ID
 	attributes Attributes
 	data       [][]byte
-	borrowed   *borrowedBuffer // data, as the transfers to other members read it
-	users      atomic.Int32    // goroutines that read data directly
-	done       func()          // called when users drops to zero
+	borrowed   *borrowedBuffer // the chunk's data, lent to the transfers to other members
+	users      atomic.Int32    // number of goroutines that read the field data directly
+	done       func()          // called when the count in users drops to zero
 	results    chan writeResult
 	returned   chan struct{} // closed when the writer no longer waits
 
 	// Only the writer's goroutine uses these fields.
-	pending, stored []uint64 // members
+	pending, stored []uint64 // IDs of the members whose write is pending, and of those that have stored the chunk
 	errs            []error
 }
 
@@ -42,8 +42,8 @@ type writeResult struct {
 	err    error
 }
 
-// writeChunk writes a chunk to all members, and returns when a quorum has stored it. The data must not
-// change until done is called, which can be later, because the local disk may never answer.
+// writeChunk writes a chunk to all members, and returns when a quorum has stored it. The data must not change until
+// the callback done is called. That can be after writeChunk has returned, because the local disk may never answer.
 func (s *KV) writeChunk(ctx context.Context, id wire.ID, a Attributes, data [][]byte, done func()) error {
 	w := &chunkWrite{
 		store: s, id: id, attributes: a, data: data, borrowed: borrow(data), done: done,
@@ -52,7 +52,8 @@ func (s *KV) writeChunk(ctx context.Context, id wire.ID, a Attributes, data [][]
 	defer w.use()()
 	defer w.borrowed.end()
 	defer close(w.returned)
-	queued, stop := context.WithCancel(ctx) // a member without a free slot by then backfills the chunk later
+	// The context queued limits the wait for a send slot. A member that gets no slot backfills the chunk later.
+	queued, stop := context.WithCancel(ctx)
 	defer stop()
 	for confirmed := false; ; {
 		q, err := s.chunkQuorum(ctx)
@@ -80,7 +81,8 @@ func (s *KV) writeChunk(ctx context.Context, id wire.ID, a Attributes, data [][]
 	}
 }
 
-// use delays done until release is called.
+// use registers a goroutine that reads the data. The callback done is not called until the returned function release
+// has been called.
 func (w *chunkWrite) use() (release func()) {
 	w.users.Add(1)
 	return sync.OnceFunc(func() {
@@ -128,8 +130,8 @@ func (w *chunkWrite) start(queued context.Context, member uint64) bool {
 	return true
 }
 
-// withSlot calls write once fewer than maxSending chunks are on their way to a member. The end of queued
-// cancels the wait for a slot, but not a write that has begun.
+// withSlot calls the function write once fewer than maxSending chunks are on their way to a member. Canceling the
+// context queued ends the wait for a slot, but does not cancel a write that has begun.
 func (s *KV) withSlot(queued context.Context, member uint64, write func(context.Context) error) error {
 	slots := s.chunks.slots(member)
 	if err := slots.Acquire(queued, 1); err != nil {

@@ -20,7 +20,8 @@ import (
 const (
 	// defaultCompareInterval is the pause between two ranges. A million records take about 40 minutes.
 	defaultCompareInterval = 5 * time.Second
-	// The pause after a pass is longer, and longest if all members were compared. Both are in intervals.
+	// These are the pauses after a pass, as multiples of the compare interval. The longer pause applies if all
+	// members were compared.
 	pauseAfterPartialPass, pauseAfterPass = 12, 120
 	// digestTimeout limits the time that members have to produce their digests of one range.
 	digestTimeout = 10 * time.Second
@@ -71,8 +72,8 @@ func (s *KV) compareForever(interval time.Duration) {
 	}
 }
 
-// CompareNextRange advances a pass by one range. With enforce, every member that differs from the majority
-// stops with consensus.ErrDiverged. The pass ends early if that is this member.
+// CompareNextRange advances a pass by one range. If enforce is true, every member that differs from the majority
+// stops with consensus.ErrDiverged. The pass ends early if this member stops.
 func (s *KV) CompareNextRange(ctx context.Context, pass *Comparison, enforce bool) error {
 	first, self := pass.Next, s.id()
 	v, absent, err := s.compareRange(ctx, first)
@@ -109,7 +110,8 @@ func (s *KV) reportOutvoted(ctx context.Context, v verdict, first wire.ID) {
 		if member == s.id() {
 			continue
 		}
-		if err := s.peers.(Comparer).CheckRange(ctx, member, first); err != nil { // Its own pass finds it later.
+		// On failure, the member finds the difference later in its own pass.
+		if err := s.peers.(Comparer).CheckRange(ctx, member, first); err != nil {
 			s.log.Warn("cannot tell another machine that it has diverged", "member", fmt.Sprintf("%x", member), "error", err)
 		}
 	}

@@ -39,7 +39,7 @@ type Digest struct {
 // differ in an earlier append differ only in Sum.
 type DigestEntry struct {
 	ID                     wire.ID
-	Index                  uint64 // of the entry that changed the record last
+	Index                  uint64 // log index of the entry that last changed the record
 	Live                   bool   // false for a tombstone, whose remaining fields are 0
 	Timestamp, Flags, Size uint64
 	Sum                    uint32 // CRC-32C of the data
@@ -79,8 +79,8 @@ func (d *Digest) UnmarshalBinary(b []byte) error {
 	return err
 }
 
-// Digest describes this member's records from an ID on, as far as one Digest reaches. It fails without a
-// quorum, and while the member receives a snapshot.
+// Digest describes this member's records, starting at the ID first, up to the size limits of one Digest. It fails
+// without a quorum, and while the member receives a snapshot.
 func (s *KV) Digest(ctx context.Context, first wire.ID) (*Digest, error) {
 	// The barrier keeps the members that are compared close together. Otherwise, one of them could have
 	// erased the tombstone of a record that the other still has.
@@ -92,7 +92,7 @@ func (s *KV) Digest(ctx context.Context, first wire.ID) (*Digest, error) {
 	if !m.Consistent() {
 		return nil, errInconsistent
 	}
-	spaceProbe := s.ID(kv.ProbeKey) // Each member writes it to its own disk.
+	spaceProbe := s.ID(kv.ProbeKey) // The space probe is excluded, because each member writes it only to its own disk.
 	all := records{all: s.records, ctx: ctx}
 	began, read := time.Now(), 0
 	err := all.scanStates(first, lastID, func(id wire.ID, r nodelink.Record, data func() ([]byte, error)) bool {
@@ -101,7 +101,8 @@ func (s *KV) Digest(ctx context.Context, first wire.ID) (*Digest, error) {
 			return false
 		}
 		e := DigestEntry{ID: id, Index: max(r.Index, beforeLog)}
-		// A forgotten record counts as removed: a member may have stored a chunk in its place.
+		// A record that ForgetID has emptied is treated as removed, because a member may have stored a chunk in its
+		// place.
 		if r.Exists && r.UserFlags != format.FlagsMoved {
 			e.Live, e.Timestamp, e.Flags, e.Size = true, uint64(kv.TimestampOf(r.Timestamp)), r.UserFlags, r.Size
 			b, err := data()
@@ -127,8 +128,9 @@ func (s *KV) Digest(ctx context.Context, first wire.ID) (*Digest, error) {
 type verdict struct {
 	last      wire.ID            // last ID that all digests cover
 	records   int                // live records of the comparing member that were compared with another member's
-	differing map[uint64]wire.ID // an example for each member that differs from the comparing member
-	outvoted  map[uint64]wire.ID // an example for each member that differs from a majority of the voters
+	differing map[uint64]wire.ID // for each member that differs from the comparing member, the ID of one differing record
+	// outvoted holds the ID of one differing record for each member that differs from a majority of the voters.
+	outvoted map[uint64]wire.ID
 }
 
 // judge compares digests that start at the same ID. It skips a record if any member has changed it after
@@ -194,7 +196,8 @@ func majorityVersion(of map[uint64]DigestEntry, digests map[uint64]*Digest, vote
 	return DigestEntry{}, false
 }
 
-// keepLowest makes the examples of a verdict independent of the order of map iteration.
+// keepLowest stores id as a member's example unless the stored ID is lower. This makes a verdict independent of the
+// order of map iteration.
 func keepLowest(examples map[uint64]wire.ID, member uint64, id wire.ID) {
 	if old, ok := examples[member]; !ok || bytes.Compare(id[:], old[:]) < 0 {
 		examples[member] = id

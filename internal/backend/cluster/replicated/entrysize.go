@@ -34,8 +34,8 @@ func (s *KV) propose(ctx context.Context, changes ...consensus.Change) (outcomes
 	return outcomes, nil
 }
 
-// checkReceivable returns an error unless every member can receive an entry of a size in bytes. An entry that a
-// majority cannot receive would block all later ones.
+// checkReceivable returns an error unless every member can receive an entry of the given size in bytes. An entry that
+// a majority cannot receive would block all later ones.
 func (s *KV) checkReceivable(size int64) error {
 	if size <= consensus.MaxPortableEntrySize {
 		return nil

@@ -21,7 +21,7 @@ const (
 type fetchWindow struct {
 	group         *errgroup.Group
 	size, running int
-	durations     chan time.Duration // of the downloads that have ended and still count as running
+	durations     chan time.Duration // durations of the downloads that have ended but still occupy a place in the window
 }
 
 // newFetchWindow returns a window, and a context that ends when a download fails.
@@ -30,7 +30,7 @@ func newFetchWindow(ctx context.Context) (*fetchWindow, context.Context) {
 	return &fetchWindow{group: g, size: minFetches, durations: make(chan time.Duration, maxFetches)}, ctx
 }
 
-// start waits for room in the window, and then calls fetch in a new goroutine.
+// start waits for room in the window, and then calls the function fetch in a new goroutine.
 func (w *fetchWindow) start(fetch func() error) {
 	for ; w.running >= w.size; w.running-- {
 		if <-w.durations < slowFetch {

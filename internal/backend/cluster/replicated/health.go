@@ -27,12 +27,12 @@ var (
 	errTooManyChunks = errors.New("too many chunks are arriving")
 )
 
-// readErrors counts the read errors of a disk. A record counts once until it is replaced, however many
-// clients ask for it.
+// readErrors counts the read errors of a disk. Each record adds only one error until it is replaced, however many
+// clients request it.
 type readErrors struct {
 	mu      sync.Mutex
 	count   uint64
-	records map[wire.ID]bool // counted and not replaced since; at most FailingDisk
+	records map[wire.ID]bool // records whose error was counted and that have not been replaced since; at most FailingDisk
 }
 
 func (e *readErrors) add(id wire.ID) {
@@ -124,8 +124,8 @@ func (s *KV) stalled() error {
 	return nil
 }
 
-// Admit waits until there is memory for an incoming chunk. Call it before receiving the chunk, and call
-// release after StoreChunk.
+// Admit waits until there is memory for an incoming chunk. Call it before receiving the chunk, and call the returned
+// function release after StoreChunk.
 func (s *KV) Admit(ctx context.Context) (release func(), err error) {
 	if err := s.stalled(); err != nil {
 		return nil, err

@@ -99,7 +99,7 @@ func (r records) Scan(from consensus.Key, f func(consensus.Key, consensus.Record
 	return cmp.Or(failed, err, r.all.Err())
 }
 
-// scanStates calls f for the replicated records and tombstones from first to last, until it returns false.
+// scanStates calls f for the replicated records and tombstones with IDs from first to last, until f returns false.
 func (r records) scanStates(first, last wire.ID, f func(wire.ID, nodelink.Record, func() ([]byte, error)) bool) error {
 	return r.all.Scan(r.ctx, first, last, func(id wire.ID, s nodelink.Record, data func() ([]byte, error)) bool {
 		if s.Index == 0 && !s.Exists || s.Exists && !isReplicated(s.UserFlags) || consensus.IsReserved((*consensus.Key)(&id)) {

@@ -54,7 +54,8 @@ func (o *Offline) Check() (Recovery, error) {
 	return o.report(r)
 }
 
-// Recover makes the replica a new cluster whose only member is id, and replaces a note.
+// Recover makes the replica a new cluster whose only member is id, and replaces the metadata record that the
+// parameter note names with the given text.
 func (o *Offline) Recover(id uint64, note string, text []byte) (Recovery, error) {
 	r, err := consensus.Recover(consensus.Config{ID: id, Records: withoutData{o.records}}, kv.IsDamage)
 	if err != nil {
@@ -87,7 +88,7 @@ func (o *Offline) report(r consensus.Recovery) (Recovery, error) {
 	return report, err
 }
 
-// withoutData are records whose Scan reads only the index of the engine, so that damage cannot stop it.
+// withoutData is a variant of records whose Scan reads only the index of the engine, so that damage cannot stop it.
 type withoutData struct{ records }
 
 func (r withoutData) Scan(from consensus.Key, f func(consensus.Key, consensus.Record) bool) error {
@@ -135,7 +136,7 @@ func (s *KV) repairOrKeep(ctx context.Context, id wire.ID) error {
 		return failed
 	}
 	if !state.Exists || format.RecordKindOf(state.UserFlags) == format.RecordForeign {
-		return err // Nothing else would detect the damage.
+		return err // Do not keep the damaged bytes, because nothing else would detect the damage.
 	}
 	state.Data = []byte("lost")
 	if v, err := s.own.ReadLeftID(ctx, id); err == nil {

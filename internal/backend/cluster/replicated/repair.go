@@ -15,8 +15,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Callers see a cluster as one group, and quarantine data that the group reports as lost. So a member
-// reports damaged or missing data only after checking with the others.
+// Callers see a cluster as one group, and they quarantine data that the group reports as lost. So a member reports
+// damaged or missing data only after checking with the others.
 
 // maybeElsewhere returns the error for data that may still exist on a member that did not answer.
 func maybeElsewhere(err error) error {
@@ -28,7 +28,7 @@ func (s *KV) Repairs() (records, chunks uint64) {
 	return s.replaced.records.Load(), s.replaced.chunks.Load()
 }
 
-// recordRepair records that a record was replaced. It logs a message, unless the disk is failing and would
+// recordRepair counts the replacement of a damaged record. It logs a message, unless the disk is failing and would
 // flood the log.
 func (s *KV) recordRepair(message string, id wire.ID) {
 	s.readErrors.replaced(id)
@@ -37,15 +37,15 @@ func (s *KV) recordRepair(message string, id wire.ID) {
 	}
 }
 
-// restore replaces a damaged or missing record with another member's copy. It fails
-// with an error for which kv.IsLost is true if there is none.
+// restore replaces a damaged or missing record with another member's copy. If no member has a copy, it returns an
+// error for which kv.IsLost is true.
 func (s *KV) restore(ctx context.Context, id wire.ID, damaged bool) error {
 	here, err := s.records.Get(ctx, id, false)
 	switch {
 	case err != nil: // Damage to the local index says nothing about the copies of the other members.
 		return maybeElsewhere(err)
 	case !here.Exists && here.Index > 0:
-		return wire.ErrNotFound // it was removed
+		return wire.ErrNotFound // the record was removed
 	case here.Exists && !damaged:
 		return nil // A backfill has fetched it meanwhile.
 	case here.Exists && isReplicated(here.UserFlags):
@@ -64,7 +64,7 @@ func (s *KV) restore(ctx context.Context, id wire.ID, damaged bool) error {
 // readChunk reads a part of a chunk, from another member if necessary.
 func (s *KV) readChunk(ctx context.Context, key string, offset, size uint64) (kv.Value, error) {
 	id := s.ID(key)
-	v, err := s.own.ReadID(ctx, s.group, id, offset, size) // unlike Read, it finds damage
+	v, err := s.own.ReadID(ctx, s.group, id, offset, size) // unlike Read, ReadID verifies checksums and so detects damage
 	damaged, slow := s.recordRead(id, err), errors.Is(err, wire.ErrTimeout)
 	switch {
 	case slow: // Fetch the chunk instead of waiting for the disk.
@@ -86,9 +86,9 @@ func (s *KV) readChunk(ctx context.Context, key string, offset, size uint64) (kv
 	if failed != nil {
 		return v, failed
 	}
-	// On a failing disk, each part of a pull would rewrite the whole chunk.
+	// Do not store the chunk on a failing disk, where each partial read of a pull would rewrite the entire chunk.
 	if !slow && s.ReadErrors() < FailingDisk && s.storeFetched(ctx, id, c, damaged) != nil {
-		s.Backfill() // The client is served from memory anyway.
+		s.Backfill() // Store the chunk later; this client is served from memory.
 	}
 	total := uint64(len(c.Data))
 	if offset >= total {
@@ -111,8 +111,8 @@ func (s *KV) storeFetched(ctx context.Context, id wire.ID, c Chunk, damaged bool
 	return err
 }
 
-// fetchChunk gets a chunk from another member. The local copy is damaged if damaged is set, and missing
-// otherwise. After delay, it also asks the next member.
+// fetchChunk gets a chunk from another member. The parameter damaged is true if the local copy is damaged, and false
+// if it is missing. If a member has not answered within the given delay, fetchChunk also asks the next member.
 func (s *KV) fetchChunk(ctx context.Context, id wire.ID, damaged bool, delay time.Duration) (Chunk, error) {
 	voters, others := s.Member().Status().Voters, s.others()
 	rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
@@ -144,7 +144,7 @@ func (s *KV) fetchChunk(ctx context.Context, id wire.ID, damaged bool, delay tim
 func (s *KV) Record(ctx context.Context, id wire.ID) (consensus.Record, uint64, error) {
 	barrier, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	_ = s.Member().ReadBarrier(barrier) // There may be no quorum without the member that asks.
+	_ = s.Member().ReadBarrier(barrier) // Ignore the error, because there may be no quorum without the member that asks.
 	var r consensus.Record
 	var index uint64
 	err := s.Member().Do(ctx, func(*consensus.Member) (err error) {
@@ -208,8 +208,9 @@ func (s *KV) repair(ctx context.Context, id wire.ID) error {
 	return wire.ErrChecksum
 }
 
-// repairSources returns the members that can have a copy of a record. The applied configuration does not say that:
-// a member that stops while it replays its log has the configuration of that old entry.
+// repairSources returns the members that can have a copy of a record. The applied configuration is not enough for
+// this, because a member that stops while it replays its log has the outdated configuration of the entry at which it
+// stopped.
 func (s *KV) repairSources() ([]uint64, error) {
 	if s.members == nil {
 		return s.others(), nil
@@ -238,7 +239,8 @@ func (s *KV) repairLater(id wire.ID) {
 	})
 }
 
-// readRepaired calls read. If the record is damaged, it repairs the record and calls read again.
+// readRepaired calls the function read. If the record is damaged, readRepaired repairs it and calls the function
+// again.
 func (s *KV) readRepaired(ctx context.Context, id wire.ID, read func() (kv.Value, error)) (kv.Value, error) {
 	v, err := read()
 	if !s.recordRead(id, err) {

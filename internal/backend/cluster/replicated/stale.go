@@ -88,7 +88,7 @@ func (s *KV) noQuorum() *kv.NoQuorumError {
 	return e
 }
 
-// clusterError marks an error as that of a cluster.
+// clusterError marks an error as coming from a cluster.
 type clusterError struct{ error }
 
 func (e clusterError) Unwrap() error { return e.error }
@@ -110,8 +110,8 @@ func (s *KV) explain(err error) error {
 	return clusterError{err}
 }
 
-// refuseAfterStaleRead returns an error if ctx has read stale data. The protocols of the registry rely on
-// linearizable reads, so such an operation must not write, even if the quorum is back.
+// refuseAfterStaleRead returns an error if the operation that ctx belongs to has read stale data. The protocols of
+// the registry rely on linearizable reads, so such an operation must not write, even if the quorum is back.
 func refuseAfterStaleRead(ctx context.Context) error {
 	if cause := kv.StaleReadsOf(ctx).Used(); cause != nil {
 		return fmt.Errorf("%w: %w: %w", wire.ErrNoRoute, kv.ErrNoQuorum, cause)

@@ -49,7 +49,7 @@ type Config struct {
 	// Members returns the IDs of all members according to the newest known membership, or nil if that is not
 	// known yet. If Members itself is nil, the applied configuration is used.
 	Members func() []uint64
-	// Recovered reports whether the cluster began with cluster recover. It may be nil.
+	// Recovered reports whether the cluster was created by the command cluster recover. It may be nil.
 	Recovered func() bool
 	// Excluded reports whether this member is leaving the cluster, or is refused by it. It then serves no
 	// stale reads. It may be nil.
@@ -62,7 +62,7 @@ type Config struct {
 type KV struct {
 	own           *local.KV // the local replica
 	group         uint32
-	memberID      atomic.Uint64 // see id
+	memberID      atomic.Uint64 // see the method id
 	records       nodelink.Records
 	config        consensus.Config
 	member        atomic.Pointer[consensus.Runner]
@@ -176,7 +176,8 @@ func (s *KV) supervise() {
 			s.log.Error("storage failed; this machine stays out of the cluster until it works again", "error", err)
 			s.Member().Close()
 			_ = sleep.For(s.ctx, restartDelay)
-			for s.records.Err() != nil && s.ctx.Err() == nil { // on a read-only disk, a restarted member would look healthy
+			// Wait for the disk before restarting, because on a read-only disk a restarted member would look healthy.
+			for s.records.Err() != nil && s.ctx.Err() == nil {
 				_ = sleep.For(s.ctx, restartDelay)
 			}
 		}
@@ -282,7 +283,8 @@ func (s *KV) WriteLocal(ctx context.Context, _ uint32, key string, w kv.Write, d
 
 func (s *KV) Write(ctx context.Context, group uint32, key string, w kv.Write) error {
 	if format.IsChunk(key) {
-		w.Data = [][]byte{slices.Concat(w.Data...)} // A hung disk may still read the data after Write has returned.
+		// Copy the data, because a hung disk may still read it after Write has returned.
+		w.Data = [][]byte{slices.Concat(w.Data...)}
 		_, err := s.WriteLocal(ctx, group, key, w, func() {})
 		return err
 	}

@@ -12,10 +12,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// The tombstone of a record keeps a replayed entry from restoring it. The tombstone of a chunk keeps a
-// backfill from fetching it from a member that missed the removal, so it must last much longer.
+// The tombstone of a record keeps a replayed log entry from restoring the record. The tombstone of a chunk keeps a
+// backfill from fetching the chunk from a member that missed the removal, so that tombstone must last much longer.
 const (
-	firstSweep              = timescale.Hour / 6 // after the start, because a member may never run for a whole interval
+	// firstSweep is the delay of the first sweep. It is short because a member may never run for a whole interval.
+	firstSweep              = timescale.Hour / 6
 	sweepInterval           = 6 * timescale.Hour
 	recordTombstoneLifetime = timescale.Hour
 	chunkTombstoneLifetime  = abandonedAfter + 24*timescale.Hour
@@ -63,7 +64,7 @@ func (s *KV) sweepOnce(ctx context.Context, records, chunks time.Duration) error
 	return nil
 }
 
-// logRetention is how long an applied entry stays in the log, at least. It stays at most twice as long.
+// logRetention is the minimum time for which an applied entry stays in the log. The maximum is twice as long.
 const logRetention = 12 * time.Hour
 
 // expireLog periodically discards old log entries. In a quiet cluster, the log would otherwise keep a copy of each

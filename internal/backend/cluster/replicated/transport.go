@@ -23,11 +23,11 @@ const (
 	recordPath = "/records/"
 	missedPath = "/missed"
 
-	// Members of earlier versions answer these paths with 404, and count as not compared.
+	// Members of earlier versions answer these paths with 404, and are reported as not compared.
 	digestPath     = "/compare/digest/"
 	checkRangePath = "/compare/check/"
 
-	attributesHeader = "Elliptics-Content" // timestamp and flags
+	attributesHeader = "Elliptics-Content" // holds the timestamp and the flags of a chunk
 	completeHeader   = "Elliptics-Complete"
 	maxBody          = 64 << 20 // bytes
 )
@@ -117,7 +117,7 @@ func (t Transport) Record(ctx context.Context, from uint64, id wire.ID) (r conse
 	return r, index, err
 }
 
-// record is the JSON form of a record. Contains is the sender's applied index.
+// record is the JSON form of a record. Its field Contains is the sender's applied index.
 type record struct {
 	*consensus.Record
 	Contains *uint64
@@ -186,8 +186,8 @@ func readAll(r io.Reader, length int64) ([]byte, error) {
 	return b, err
 }
 
-// Handle adds the handlers that a Transport calls. The function whenReady must keep requests from them
-// until the store has started.
+// Handle adds the handlers that a Transport calls. The function whenReady must keep requests from reaching the
+// handlers until the store has started.
 func Handle(mux *http.ServeMux, store *KV, whenReady func(http.HandlerFunc) http.HandlerFunc) {
 	handle := func(pattern string, f func(s *KV, id wire.ID, w http.ResponseWriter, r *http.Request) error) {
 		mux.HandleFunc(pattern, whenReady(func(w http.ResponseWriter, r *http.Request) {
@@ -218,7 +218,7 @@ func Handle(mux *http.ServeMux, store *KV, whenReady func(http.HandlerFunc) http
 		}
 		w.Header().Set(attributesHeader, encodeAttributes(content.Attributes))
 		w.Header().Set("Content-Length", strconv.Itoa(len(content.Data)))
-		_, _ = w.Write(content.Data) // The peer notices a truncated response.
+		_, _ = w.Write(content.Data) // Ignore the error: the peer notices a truncated response.
 		return nil
 	})
 	handle("POST "+chunkPath+"{id}/{attributes}", func(s *KV, id wire.ID, _ http.ResponseWriter, r *http.Request) error {

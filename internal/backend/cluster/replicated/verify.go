@@ -17,8 +17,8 @@ import (
 // At one slice every 40 seconds, a pass takes 30 days and reads 0.4 MB/s for each stored terabyte.
 const defaultVerifyInterval = 40 * time.Second
 
-// verify checks the slices in turn until the store is closed. The clock chooses the first, so no
-// state is stored. Slices that were due while the member was off wait for the next pass.
+// verify checks the slices in turn until the store is closed. The first slice is derived from the clock, so no state
+// needs to be stored. Slices that were due while the member was off wait for the next pass.
 func (s *KV) verify(interval time.Duration) {
 	ticks := time.NewTicker(interval)
 	defer ticks.Stop()
@@ -49,7 +49,7 @@ func (s *KV) verifyRange(ctx context.Context, first, last wire.ID) error {
 	var damaged []wire.ID
 	err := s.records.Scan(ctx, first, last, func(id wire.ID, r nodelink.Record, data func() ([]byte, error)) bool {
 		if !r.Exists || r.UserFlags == format.FlagsRoutes || consensus.IsReserved((*consensus.Key)(&id)) {
-			return true // no other member has it
+			return true // skip the record, because no other member has a copy of it
 		}
 		if _, err := data(); s.recordRead(id, err) {
 			damaged = append(damaged, id)

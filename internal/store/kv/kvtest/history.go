@@ -32,9 +32,9 @@ type Access struct {
 	Unknown bool   // the operation was not acknowledged
 
 	Write    bool
-	Values   []Value // the values that it may write, or may have read
-	Not      bool    // it read some value that is not in Values
-	Replace  []Value // if not nil, it writes only if it finds one of these values
+	Values   []Value // the values that the operation may write, or may have read
+	Not      bool    // if set, the operation read some value that is not in Values
+	Replace  []Value // if not nil, the operation writes only if it finds one of these values
 	Optional bool    // the write may have no effect
 }
 
@@ -49,9 +49,9 @@ func (h *History) Add(path string, a Access) {
 	h.paths[path] = append(h.paths[path], &a)
 }
 
-// Linked reports whether a listing between two logical times may show the path
-// although the file does not exist. A name is listed before its record is
-// written, and unlisted after the record is deleted.
+// Linked reports whether a directory listing, taken between the logical times from and to, may show the path although
+// the file does not exist. That is possible because a name is added to its directory before its record is written,
+// and removed after the record is deleted.
 func (h *History) Linked(path string, from, to int) bool {
 	return slices.ContainsFunc(h.paths[path], func(a *Access) bool {
 		return a.Write && a.Call <= to && (a.Answer >= from || a.Unknown)

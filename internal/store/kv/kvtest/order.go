@@ -90,10 +90,9 @@ func execute(ctx context.Context, s kv.Store, op operation) (string, error) {
 // ErrUnavailable is returned by a store that is temporarily unavailable.
 var ErrUnavailable = errors.New("is unavailable")
 
-// CheckLinearizable runs each clients per store, which concurrently read and
-// write the same records, and requires their history to be linearizable. After
-// an error, mayFail reports whether that store was allowed to fail. If so, the
-// operation's outcome counts as unknown.
+// CheckLinearizable runs clients that concurrently read and write the same records, and requires their history to be
+// linearizable. The parameter each is the number of clients per store. After an error, the function mayFail reports
+// whether that store was allowed to fail. If so, the operation's outcome counts as unknown.
 func CheckLinearizable(t *testing.T, each int, mayFail func(store int) bool, stores ...kv.Store) {
 	t.Helper()
 	var mu sync.Mutex

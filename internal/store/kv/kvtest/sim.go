@@ -44,8 +44,8 @@ type Sim struct {
 	arrived []*request
 	pending []*request
 	number  int
-	late    []*request            // abandoned by their clients, but may still be executed
-	turns   map[int]chan struct{} // by sender; closed when it is that sender's turn
+	late    []*request            // requests that their clients have abandoned, but that may still be executed
+	turns   map[int]chan struct{} // one channel per sender, closed when it is that sender's turn
 	wake    chan struct{}
 	noting  sync.Mutex
 }
@@ -301,8 +301,7 @@ func (s *Sim) Disturb() {
 	}
 }
 
-// spoil damages the bad group in a way that a minority of groups must be able
-// to tolerate.
+// spoil damages the faulty group (Faults.Bad) in a way that the system must tolerate in a minority of the groups.
 func (s *Sim) spoil(g *Group) {
 	keys := make([]string, 0, len(g.Values))
 	for k := range g.Values {
@@ -346,7 +345,7 @@ func (s *Sim) spoil(g *Group) {
 	}
 }
 
-// OnlyBad reports whether all pending requests are for the bad group.
+// OnlyBad reports whether all pending requests are for the faulty group (Faults.Bad).
 func (s *Sim) OnlyBad() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
