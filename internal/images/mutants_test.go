@@ -327,7 +327,7 @@ func TestModelFindsPlantedBugs(t *testing.T) {
 		{"a manifest's tags are deleted with new timestamps", 521, func(m *mutant) kv.Store { return newTombstones{m} }},
 		{"a manifest is deleted before its tags", 185, func(m *mutant) kv.Store { return deletedFirst{m} }},
 		{"a tag that has not changed is not written", 59, func(m *mutant) kv.Store { return noRepetition{m} }},
-		{"a revival has an old timestamp", 122, func(m *mutant) kv.Store { return oldRevival{m} }},
+		{"a revival has an old timestamp", 524, func(m *mutant) kv.Store { return oldRevival{m} }},
 		{"names are listed before the checks", 29, func(m *mutant) kv.Store { return linksFirst{m} }},
 		{"an upload's content is removed without asking the blob", 465, func(m *mutant) kv.Store { return noOwners{m} }},
 		{"a young use is ignored", 6663, func(m *mutant) kv.Store { return oldUses{m} }},

@@ -235,20 +235,20 @@ func TestModelFindsPlantedBugs(t *testing.T) {
 		first uint64 // a seed that finds it; the next ones are tried if it no longer does
 		plant func(*mutant) kv.Store
 	}{
-		{"the record is written before its link", 176, func(m *mutant) kv.Store { return recordBeforeLink{m} }},
-		{"a deletion that begins is not seen", 3, func(m *mutant) kv.Store { return noFence{m} }},
+		{"the record is written before its link", 268, func(m *mutant) kv.Store { return recordBeforeLink{m} }},
+		{"a deletion that begins is not seen", 8, func(m *mutant) kv.Store { return noFence{m} }},
 		{"a deletion that ended is not seen", 39, func(m *mutant) kv.Store { return noClear{m} }},
 		{"one group is read", 20, func(m *mutant) kv.Store { return oneGroupRead{m} }},
 		{"one group is written before the acknowledgement", 5, func(m *mutant) kv.Store { return oneGroupWritten{m} }},
 		{"a move deletes the content", 15, func(m *mutant) kv.Store { return moveDeletes{m} }},
-		{"unlink takes a fresh timestamp", 41, func(m *mutant) kv.Store { return freshUnlink{m} }},
+		{"unlink takes a fresh timestamp", 189, func(m *mutant) kv.Store { return freshUnlink{m} }},
 		{"what a minority has is not repaired forward", 176, func(m *mutant) kv.Store { return noRepair{m} }},
 		{"the trash does not ask the owners", 1246, func(m *mutant) kv.Store { return noOwners{m} }},
-		{"a deleted record is removed", 16, func(m *mutant) kv.Store { return noTombstones{m} }},
-		{"the last request wins, not the newest version", 477, func(m *mutant) kv.Store { return lastRequestWins{m} }},
+		{"a deleted record is removed", 52, func(m *mutant) kv.Store { return noTombstones{m} }},
+		{"the last request wins, not the newest version", 552, func(m *mutant) kv.Store { return lastRequestWins{m} }},
 		{"an upload goes on over its tombstone", 8040, func(m *mutant) kv.Store { return freshUpdate{m, true} }},
-		{"a renewal that a minority took hides what was put", 36, func(m *mutant) kv.Store { return freshUpdate{m, false} }},
-		{"a compaction drops what was appended meanwhile", 2181, func(m *mutant) kv.Store { return blindCompaction{m} }},
+		{"a renewal that a minority took hides what was put", 552, func(m *mutant) kv.Store { return freshUpdate{m, false} }},
+		{"a compaction drops what was appended meanwhile", 6070, func(m *mutant) kv.Store { return blindCompaction{m} }},
 	}
 	if testing.Short() {
 		bugs = bugs[1:5]
