@@ -87,10 +87,10 @@ func TestFsckRepairsCrashes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
-	large, small := randomBytes(300_000, 1), []byte("small")
+	large, second, third, small := randomBytes(300_000, 1), randomBytes(300_000, 2), randomBytes(300_000, 3), []byte("small")
 	operations := map[string]func(ctx context.Context, fs *FS) error{
 		"put":              func(ctx context.Context, fs *FS) error { return fs.Put(ctx, "/new/dir/file", large) },
-		"large over large": func(ctx context.Context, fs *FS) error { return fs.Put(ctx, "/dir/large", randomBytes(300_000, 2)) },
+		"large over large": func(ctx context.Context, fs *FS) error { return fs.Put(ctx, "/dir/large", second) },
 		"small over large": func(ctx context.Context, fs *FS) error { return fs.Put(ctx, "/dir/large", small) },
 		"large over small": func(ctx context.Context, fs *FS) error { return fs.Put(ctx, "/dir/small", large) },
 		"move":             func(ctx context.Context, fs *FS) error { return fs.Move(ctx, "/dir/large", "/else/where") },
@@ -132,7 +132,8 @@ func TestFsckRepairsCrashes(t *testing.T) {
 				clock := func() time.Time { return now }
 				fs := newTestFS(t, s, store.Options{Now: clock})
 				ctx := context.Background()
-				before := map[string][]byte{"/dir/large": large, "/dir/small": small, "/other/large": randomBytes(300_000, 3)}
+				must(t, fs.store.InitTrash(ctx))
+				before := map[string][]byte{"/dir/large": large, "/dir/small": small, "/other/large": third}
 				for p, data := range before {
 					must(t, fs.Put(ctx, p, data))
 				}
@@ -178,10 +179,7 @@ func TestFsckRepairsCrashes(t *testing.T) {
 						continue
 					}
 					must(t, err)
-					whole := bytes.Equal(b, small)
-					for seed := range uint64(3) {
-						whole = whole || bytes.Equal(b, randomBytes(300_000, seed+1))
-					}
+					whole := bytes.Equal(b, small) || bytes.Equal(b, large) || bytes.Equal(b, second) || bytes.Equal(b, third)
 					if !whole || !listed(t, after, p) {
 						t.Fatalf("crash at write %d: %s is not whole, or not listed", crash, p)
 					}

@@ -183,15 +183,17 @@ func NewRegistry(t *testing.T, groups *MemStore) *Registry {
 	return a
 }
 
-// CollectedUntil marks the garbage as collected up to an hour before now,
-// unless a collection has already run. Otherwise the first run would look up
-// the lists of every hour since timescale.Epoch.
+// CollectedUntil marks the garbage as collected up to an hour before now, and
+// the trash as emptied, unless a collection has already run. A registry does the
+// same on a new storage. Otherwise the first run would look up the lists of
+// every hour since timescale.Epoch.
 func CollectedUntil(t testing.TB, records *store.Records, now time.Time) {
 	t.Helper()
 	hour := db.HourOf(now)
 	cursor, err := records.Read(t.Context(), db.CollectorCursorKey)
 	require.NoError(t, err)
 	if cursor == nil {
+		require.NoError(t, records.InitTrash(t.Context()))
 		ts := records.Now()
 		require.NoError(t, records.Write(t.Context(), &format.Record{
 			State: format.StateFile, Timestamp: ts, Mtime: ts, Name: db.CollectorCursorKey,
