@@ -3,6 +3,7 @@ package kv
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
@@ -37,10 +38,26 @@ func SendEach(ctx context.Context, store Store, group uint32, parts []Part) {
 			p.Value, p.Err = store.Read(ctx, group, p.Key, p.Offset, p.Size)
 		}
 	}
-	var others sync.WaitGroup
-	for i := range parts[1:] {
-		others.Go(func() { one(&parts[1+i]) })
+	// Before each request, one standby goroutine is ready to take the next part. Requests
+	// that block thus get a goroutine each, and requests that are answered from memory
+	// share a few, whose stacks need to grow only once.
+	var (
+		others  sync.WaitGroup
+		taken   atomic.Int64
+		standby atomic.Bool
+		work    func()
+	)
+	work = func() {
+		for n := int(taken.Add(1)); n <= len(parts); n = int(taken.Add(1)) {
+			if n < len(parts) && standby.CompareAndSwap(false, true) {
+				others.Go(func() {
+					standby.Store(false)
+					work()
+				})
+			}
+			one(&parts[n-1])
+		}
 	}
-	one(&parts[0])
+	work()
 	others.Wait()
 }
