@@ -3,7 +3,7 @@ package driver
 import (
 	"context"
 	"crypto"
-	_ "crypto/sha256" // the algorithms of digests
+	_ "crypto/sha256" // registers the hash algorithms that digests use
 	_ "crypto/sha512"
 	"encoding"
 	"encoding/hex"

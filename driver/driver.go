@@ -116,8 +116,8 @@ func New(ctx context.Context, client *elliptics.Client, p Parameters, opt Option
 	return makeDriver(ctx, client, config.Driver(p).WithDefaults(), opt, func() error { return nil })
 }
 
-// makeDriver is New for parameters with defaults applied. It calls atEnd when
-// the driver stops.
+// makeDriver is like New, but takes parameters whose defaults are already applied. It calls the
+// function atEnd when the driver stops.
 func makeDriver(ctx context.Context, client *elliptics.Client, p config.Driver, opt Options, atEnd func() error) (*Driver, error) {
 	if opt.Logger == nil {
 		opt.Logger = slog.New(slog.DiscardHandler)
@@ -170,7 +170,7 @@ func (d *Driver) EmptyTrash(ctx context.Context) (chunks int, err error) {
 	return r.Chunks, err
 }
 
-// fileDriver is the driver below base.Base.
+// fileDriver implements the driver's operations. Driver wraps it in base.Base.
 type fileDriver struct {
 	store  *store.Records
 	fs     *driverfs.FS // the file system on top of store
@@ -180,7 +180,7 @@ type fileDriver struct {
 	logger *slog.Logger
 	now    func() time.Time
 	stop   func() bool
-	done   chan struct{} // closed by close
+	done   chan struct{} // closed by the close method
 	ended  chan struct{} // closed when the trash collector has stopped
 	once   sync.Once
 }
@@ -239,9 +239,9 @@ func (d *fileDriver) GetContent(ctx context.Context, p string) ([]byte, error) {
 }
 
 func (d *fileDriver) PutContent(ctx context.Context, p string, content []byte) error {
-	// When a client disconnects, the registry still stores the state of the
-	// upload, using the canceled context of the request. If that failed, it would
-	// discard the upload.
+	// When a client disconnects, the registry still stores the state of the upload, using the canceled
+	// context of the request. Ignore the cancellation, because the registry would discard the upload
+	// if this write failed.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), putTimeout)
 	defer cancel()
 	leave, err := d.begin(ctx, p)
@@ -313,7 +313,8 @@ func (d *fileDriver) Writer(ctx context.Context, p string, appending bool) (stor
 	if err != nil {
 		return nil, distributionError(p, err)
 	}
-	// When a client disconnects, the registry may never close the writer.
+	// Close the writer when the context ends, because the registry may never close it after a client
+	// has disconnected.
 	stop := context.AfterFunc(ctx, func() {
 		if err := w.Close(); err != nil {
 			d.logger.Warn("could not store the last bytes of an interrupted upload", "path", p, "error", err)
@@ -369,8 +370,8 @@ func (d *fileDriver) List(ctx context.Context, p string) ([]string, error) {
 	return paths, nil
 }
 
-// list returns the entries of a directory for the registry: unfinished files
-// are hidden, and uploads are directories.
+// list returns the entries of a directory as the registry expects them: it hides unfinished files, and
+// presents uploads as directories.
 func (d *fileDriver) list(ctx context.Context, p string) ([]driverfs.Entry, error) {
 	leave, err := d.begin(ctx, p)
 	if err != nil {
@@ -430,7 +431,7 @@ func (d *fileDriver) Delete(ctx context.Context, p string) error {
 	}
 	defer leave()
 	if u, ok := distpath.ParseUpload(p); ok {
-		if u.Rest != "" { // uploads are deleted as a whole
+		if u.Rest != "" { // a single file of an upload cannot be deleted, only the entire upload
 			return errUploadPath(p)
 		}
 		p = u.Session

@@ -9,7 +9,7 @@ import (
 // limiter bounds the number of concurrent operations. Unlike Distribution's
 // regulator, it stops waiting when the caller's context ends.
 type limiter struct {
-	slots *semaphore.Weighted // nil: no limit
+	slots *semaphore.Weighted // nil if there is no limit
 }
 
 func newLimiter(max int) limiter {

@@ -16,9 +16,9 @@ import (
 // links that a push finds. Distribution checks each of them before it accepts a
 // manifest that refers to it.
 
-// RenewAfter is the age from which a push renews the timestamp of a blob or
-// link that it finds. The grace period of a garbage collection must be longer,
-// by more than the duration of a request and the difference between clocks.
+// RenewAfter is the minimum age at which a push renews the timestamp of an existing blob or link that
+// it relies on. The grace period of garbage collection must exceed RenewAfter by more than the
+// duration of a request plus the clock skew.
 const RenewAfter = time.Hour
 
 // renewFound renews the timestamp of a file that a push relies on, if
@@ -58,8 +58,8 @@ func collectable(p string) bool {
 	return false
 }
 
-// DeleteOlder deletes a file or directory that was last written or renewed
-// before the given time. Otherwise it keeps it and returns false.
+// DeleteOlder deletes a file or directory that was last written or renewed before the given time. It
+// returns false if it keeps the path because the path is newer.
 func (d *Driver) DeleteOlder(ctx context.Context, p string, than time.Time) (gone bool, err error) {
 	leave, err := d.files.limit.enter(ctx)
 	if err != nil {

@@ -41,7 +41,8 @@ func errUploadPath(path string) error {
 	return storagedriver.InvalidPathError{Path: path, DriverName: Name}
 }
 
-// uploadFile returns the content of a file of an upload other than its data.
+// uploadFile returns the content of one of an upload's metadata files, that is, of any file except its
+// data.
 func (d *fileDriver) uploadFile(ctx context.Context, path string, u distpath.Upload) ([]byte, driverfs.Info, error) {
 	attrs, info, err := d.fs.Attrs(ctx, u.Session)
 	if err != nil {
@@ -74,7 +75,7 @@ func (d *fileDriver) putUploadFile(ctx context.Context, path string, u distpath.
 		if d.fs.StageAttrs(u.Session, attrs) {
 			return nil
 		}
-		// The registry stores a state again after it has closed the data.
+		// The registry stores a hash state once more after it has closed the upload's data file.
 		_, info, err := d.fs.Attrs(ctx, u.Session)
 		if errors.Is(err, driverfs.ErrNotExist) || err == nil && !info.Open {
 			return nil

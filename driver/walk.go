@@ -14,16 +14,16 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// maxAhead bounds the directories that a walk reads ahead.
+// maxAhead is the maximum number of directory listings that a walk prefetches.
 const maxAhead = 8
 
 // Walk visits all files and directories below from: parents before their
 // children, siblings in the order of compareNames. It lists each directory
 // once, and needs no Stat of the entries.
 //
-// With StartAfterHint it visits only the paths after the hint, in the same
-// order, and does not read the directories before it. Distribution's catalog would
-// never end over a driver that ignores the hint.
+// With StartAfterHint it visits only the paths after the hint, in the same order, and does not read
+// the directories before it. If the driver ignored the hint, paging through Distribution's catalog
+// would never end.
 func (d *fileDriver) Walk(ctx context.Context, from string, f storagedriver.WalkFn, options ...func(*storagedriver.WalkOptions)) error {
 	var opt storagedriver.WalkOptions
 	for _, o := range options {
@@ -35,8 +35,9 @@ func (d *fileDriver) Walk(ctx context.Context, from string, f storagedriver.Walk
 	if opt.StartAfterHint != "" {
 		w.hint = components(opt.StartAfterHint)
 		if path.Base(opt.StartAfterHint) == distpath.Manifests {
-			// The catalog continues after a repository, whose manifests cannot
-			// contain another one. \xff sorts after every name.
+			// The catalog resumes after a repository. Skip that repository's manifests directory,
+			// which cannot contain a nested repository, by appending \xff, which sorts after every
+			// name.
 			w.hint = append(w.hint, "\xff")
 		}
 	}

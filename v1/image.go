@@ -9,7 +9,7 @@ import (
 	"regexp"
 )
 
-// maxDescription bounds the files that describe images, in bytes.
+// maxDescription is the maximum size in bytes of an image's metadata files.
 const maxDescription = 4 << 20
 
 // DamageError means that the stored data is invalid, so that a retry does not
@@ -100,7 +100,7 @@ func (s *Store) Checksums(ctx context.Context, id string) ([]string, error) {
 	if json.Unmarshal(b, &list) == nil {
 		return list, nil
 	}
-	return []string{string(bytes.TrimSpace(b))}, nil // format of the first versions
+	return []string{string(bytes.TrimSpace(b))}, nil // the first versions of the old registry stored a plain string
 }
 
 // Unfinished reports whether the old registry has marked the upload of the

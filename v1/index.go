@@ -11,8 +11,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 )
 
-// allFiles is the name of the tag that every record has, in addition to that of
-// its directory.
+// allFiles is the name of the secondary index that contains every record. Each record is also in the
+// index of its directory.
 const allFiles = "docker"
 
 // tag adds a path to the index of its directory.
@@ -64,7 +64,7 @@ func (s *Store) taggedIn(ctx context.Context, group uint32, dir string) ([]strin
 	}
 	list := make([]string, 0, len(found))
 	for _, o := range found {
-		for _, ix := range o.Indexes { // all have the same data
+		for _, ix := range o.Indexes { // all indexes of an object hold the same data
 			list = append(list, string(ix.Data))
 			break
 		}
@@ -72,10 +72,9 @@ func (s *Store) taggedIn(ctx context.Context, group uint32, dir string) ([]strin
 	return list, nil
 }
 
-// children returns the index data that are valid paths of entries of dir,
-// sorted and without duplicates. The old driver listed the root as an entry of
-// itself, and a damaged index on a server must not cause the removal of other
-// files.
+// children filters the data of index entries, and returns the valid paths of entries of dir, sorted
+// and without duplicates. Filtering is needed because the old driver listed the root as an entry of
+// itself, and because a damaged index on a server must not cause the removal of other files.
 func children(dir string, data []string) []string {
 	list := slices.DeleteFunc(data, func(p string) bool { return checkPath(p) != nil || parent(p) != dir })
 	slices.Sort(list)

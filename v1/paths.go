@@ -16,7 +16,7 @@ const (
 // tagPrefix is the prefix of the names of tag files.
 const tagPrefix = "tag_"
 
-// The files of an image.
+// These functions return the paths of an image's files.
 func jsonPath(id string) string       { return ImagesDir + "/" + id + "/json" }
 func ancestryPath(id string) string   { return ImagesDir + "/" + id + "/ancestry" }
 func checksumPath(id string) string   { return ImagesDir + "/" + id + "/_checksum" }

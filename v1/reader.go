@@ -99,8 +99,8 @@ type Reader struct {
 	pieces  chan piece
 	cancel  context.CancelFunc
 	current *elliptics.Record
-	rest    []byte // unread part of current
-	end     error  // returned once rest is empty
+	rest    []byte // the unread part of the current piece
+	end     error  // the error to return after all buffered data has been read
 }
 
 // Size returns the length of the whole file in bytes.
@@ -134,7 +134,7 @@ func (r *Reader) Read(b []byte) (int, error) {
 func (r *Reader) Close() error {
 	if r.cancel != nil {
 		r.cancel()
-		for p := range r.pieces { // until the fetcher has stopped
+		for p := range r.pieces { // drain the channel until the fetcher has stopped
 			if p.rec != nil {
 				p.rec.Release()
 			}
@@ -155,7 +155,7 @@ type fetcher struct {
 	copies []Copy // the copy that was last read successfully comes first
 }
 
-// run reads ahead the bytes between from and to.
+// run prefetches the given byte range of the file, and sends it to the channel in pieces.
 func (f *fetcher) run(ctx context.Context, out chan<- piece, from, to int64) {
 	defer close(out)
 	for from < to {

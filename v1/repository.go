@@ -58,9 +58,9 @@ func (s *Store) dirs(ctx context.Context, dir string) ([]string, error) {
 	return dirs, nil
 }
 
-// Tags lists the tags of a repository. The old registry stores an additional
-// file tag<TAG>_json for each tag. If TAG starts with an underscore, it looks
-// like the file of another tag.
+// Tags lists the tags of a repository. The old registry stores an additional file tag<TAG>_json for
+// each tag. If TAG starts with an underscore, the name of that file looks like the file of another
+// tag.
 func (s *Store) Tags(ctx context.Context, r Repository) ([]string, error) {
 	list, err := s.List(ctx, r.dir())
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 )
 
-// Contents that the old driver stored for empty files and directories.
+// These markers are the contents that the old driver stored for empty files and directories.
 const (
 	emptyMark     = "EMPTY"
 	directoryMark = "DIRECTORY"
@@ -192,9 +192,8 @@ func (s *Store) addToIndex(ctx context.Context, path string) error {
 		return err
 	}
 	for dir := parent(path); dir != ""; dir = parent(dir) {
-		// Tag existing directories too: the old driver may have been
-		// interrupted between writing the record and its tags. The servers
-		// write nothing if the tag exists.
+		// Index existing directories too, because the old driver may have been interrupted between
+		// writing a record and its index entries. The servers write nothing if the entry exists.
 		if err := s.tag(ctx, dir); err != nil {
 			return err
 		}

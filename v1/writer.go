@@ -59,9 +59,9 @@ func (s *Store) putStream(ctx context.Context, path string, r io.Reader) (writte
 	}
 }
 
-// grow appends data in the given groups, which have all previous parts, and
-// returns those where that succeeded. A group that missed a part receives no
-// more, so its record stays older than the others and is not read.
+// grow appends data to a file in the given groups, which have all previous parts, and returns the
+// groups in which the append succeeded. A group that missed a part receives no more, so its record
+// stays older than the others and is not read.
 func (s *Store) grow(ctx context.Context, path string, groups []uint32, data []byte) ([]uint32, error) {
 	results, err := s.write.WithGroups(groups...).WithChecker(elliptics.All).Append(ctx, s.write.Key(path), data)
 	whole, all := succeeded(results), s.write.Groups()

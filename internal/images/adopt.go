@@ -62,8 +62,8 @@ func (s *Store) AdoptBlob(ctx context.Context, repository string, d digest.Diges
 	)
 }
 
-// takeOver registers the record called name as a future owner of old's content,
-// and then verifies that old still refers to that content.
+// takeOver registers the record called name as a future owner of the content of the record old. It
+// then verifies that the old record still refers to that content.
 func (s *Store) takeOver(ctx context.Context, old *format.Record, name string) error {
 	if old.Content.Empty() {
 		return nil

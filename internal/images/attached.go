@@ -61,9 +61,9 @@ func AttachedTo(tag string) digest.Digest {
 	return ""
 }
 
-// GoesWithImage reports whether a tag that points to d is d's own DigestTag and
-// is not immutable. Such a tag does not keep the image alive when its other
-// tags are deleted.
+// GoesWithImage reports whether a tag is deleted together with the manifest d that it points to. That
+// is the case if the tag is DigestTag(d) and is not immutable. Such a tag does not keep the image
+// alive when the image's other tags are deleted.
 func (s *Store) GoesWithImage(repository, tag string, d digest.Digest) bool {
 	return tag == DigestTag(d) && s.db.CheckDeletable(repository, tag) == nil
 }

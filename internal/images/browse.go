@@ -16,7 +16,7 @@ type Overview struct {
 	Tags, Manifests int
 	Newest          string    // the last tag that was set; "" if there is none
 	Pushed          time.Time // when a tag was last set or a manifest pushed
-	Pulled          time.Time // the last pull, up to a day early; zero if unknown
+	Pulled          time.Time // the time of the last pull, which may be recorded up to a day too early; zero if unknown
 }
 
 // Overview returns the overview of a repository. It fails with ErrNameUnknown.
@@ -84,9 +84,8 @@ type Sharing struct {
 	Repositories []string // other repositories that have the blob and are visible to the caller
 }
 
-// Sharing reports how a blob is shared. most limits both the manifests counted
-// and the repositories listed. Repositories for which maySee returns false do
-// not affect the result.
+// Sharing reports how a blob is shared. The parameter most limits both the manifests counted and the
+// repositories listed. Repositories for which maySee returns false do not affect the result.
 func (s *Store) Sharing(ctx context.Context, repository string, d digest.Digest, most int, maySee func(repository string) bool) (sharing Sharing, err error) {
 	backrefs, err := s.records.List(ctx, db.BackrefList(repository, d))
 	if err != nil {

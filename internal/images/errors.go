@@ -37,10 +37,9 @@ var (
 	ErrPrecondition = errors.New("the precondition of the request failed")
 )
 
-// OffsetError means that a part of an upload does not begin where the upload
-// ends.
+// OffsetError means that a client sent a part whose offset is not the current size of the upload.
 type OffsetError struct {
-	Want int64 // stored bytes: where the next part must begin
+	Want int64 // the number of bytes stored, which is the offset that the next part must have
 	Got  int64
 }
 

@@ -28,14 +28,14 @@ type TagVersion struct {
 	Set    time.Time
 	By     string        // who set or deleted it; "" if unknown
 	With   digest.Digest // the manifest whose deletion deleted the tag
-	There  bool          // the manifest can be pulled
+	There  bool          // true if the manifest can be pulled
 	// Until is the earliest time at which the deleted manifest stops being
 	// restorable. It is zero if the manifest exists or was permanently removed.
 	Until time.Time
 }
 
-// History lists about 50 states of a tag, newest first. It fails with
-// ErrTagUnknown for a tag that never existed.
+// History lists the recent states of a tag, up to about 50, newest first. It fails with ErrTagUnknown
+// for a tag that never existed.
 func (s *Store) History(ctx context.Context, repository, tag string) ([]TagVersion, error) {
 	if err := CheckRepository(repository); err != nil {
 		return nil, err

@@ -12,9 +12,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Tags lists up to n tags after a name, in byte order. more reports whether
-// others follow. It fails with ErrNameUnknown if the repository has neither
-// manifests nor tags.
+// Tags lists up to n tags after a name, in byte order. The result more is true if further tags follow.
+// It fails with ErrNameUnknown if the repository has neither manifests nor tags.
 func (s *Store) Tags(ctx context.Context, repository, after string, n int) (page []string, more bool, err error) {
 	list, err := s.records.List(ctx, db.TagsList(repository))
 	if err != nil {
@@ -43,9 +42,9 @@ func (s *Store) Repositories(ctx context.Context, after string, n int) (page []s
 	return page, more, nil
 }
 
-// Referrers lists up to n manifests whose subject is d, starting after the
-// digest after, and filtered by artifactType unless that is "". The list is
-// empty for an unknown subject or repository. Each descriptor costs one read.
+// Referrers lists up to n manifests whose subject is d, in pages that start after the given digest,
+// and filtered by artifactType unless that is "". The list is empty for an unknown subject or
+// repository. Each descriptor costs one read.
 func (s *Store) Referrers(ctx context.Context, repository string, d digest.Digest, artifactType string, after digest.Digest, n int) (page []v1.Descriptor, more bool, err error) {
 	if err := CheckDigest(d); err != nil {
 		return nil, false, err
@@ -86,7 +85,7 @@ func (s *Store) Referrers(ctx context.Context, repository string, d digest.Diges
 func (s *Store) referrer(ctx context.Context, repository string, e format.ListEntry) (*v1.Descriptor, error) {
 	d, err := db.UnpackDigest(e.Name)
 	if err != nil {
-		return nil, nil //nolint:nilerr // from a later version of the format
+		return nil, nil //nolint:nilerr // skip an entry of a later version of the format
 	}
 	rec, err := s.records.Read(ctx, db.ManifestKey(repository, d))
 	if err != nil || !db.Visible(rec) {

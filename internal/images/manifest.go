@@ -77,9 +77,9 @@ func (s *Store) Tagged(ctx context.Context, repository, tag string) (*db.Manifes
 		if !db.Restorable(rec) {
 			return s.manifest(ctx, repository, t.Digest, rec)
 		}
-		// The manifest was deleted, either with the tag or just before the tag was
-		// set. If a second read finds the tag unchanged, it is the latter: the push
-		// is about to restore the manifest, or has crashed.
+		// The manifest was deleted, either with the tag or just before the tag was set. If a second
+		// read finds the tag unchanged, the second case applies, and the push is about to restore the
+		// manifest, or has crashed.
 		if t.Record.Timestamp == last {
 			if rec, err = s.bringBack(ctx, repository, t.Digest, rec); err != nil {
 				return nil, err
@@ -110,8 +110,8 @@ func (s *Store) BringBack(ctx context.Context, repository string, d digest.Diges
 	return err
 }
 
-// restoration returns a put that writes a deleted manifest again. by is the
-// user who restores it.
+// restoration returns a put that writes a deleted manifest again. The parameter by is the user who
+// restores it.
 func (s *Store) restoration(ctx context.Context, repository string, d digest.Digest, rec *format.Record, by string) (*put, error) {
 	m, err := db.DescribeManifest(d, rec)
 	if err != nil {
@@ -125,7 +125,8 @@ func (s *Store) restoration(ctx context.Context, repository string, d digest.Dig
 		return nil, fmt.Errorf("%s@%s violates the present rules for manifests: %w", repository, d, err)
 	}
 	m.AllowMissing(doc)
-	if !db.Visible(rec) && m.Pushed.Equal(rec.Mtime.Time()) { // Mtime is the time of the deletion, not of the push
+	if !db.Visible(rec) && m.Pushed.Equal(rec.Mtime.Time()) {
+		// Use the version's timestamp, because Mtime is the time of the deletion, not of the push.
 		m.Pushed = db.DeletedVersion(rec).Time()
 	}
 	return &put{

@@ -60,7 +60,7 @@ func (s *Store) CheckOrigin(ctx context.Context) error {
 // before it accepted pushes.
 type LegacyUpstream struct {
 	Origin string    // Options.Origin at that time; "" if the storage was never a mirror
-	Until  time.Time // older content comes from Origin
+	Until  time.Time // content older than this time was mirrored from Origin
 }
 
 // LegacyUpstream returns the legacy upstream of the storage.

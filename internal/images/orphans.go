@@ -23,9 +23,9 @@ func (s *Store) Orphans(ctx context.Context, repository string) (map[digest.Dige
 	return s.findOrphans(ctx, repository, manifests, tags, math.MaxInt)
 }
 
-// findOrphans searches breadth first, starting from no more than most deleted
-// manifests. A manifest with several parents is examined again whenever a
-// parent turns out to be an orphan.
+// findOrphans searches breadth first, starting from deleted manifests, whose number is limited by the
+// parameter most. A manifest with several parents is examined again whenever a parent turns out to be
+// an orphan.
 func (s *Store) findOrphans(ctx context.Context, repository string, manifests, tags *store.List, most int) (map[digest.Digest]bool, error) {
 	queue, erased, err := s.recentlyDeleted(ctx, repository, manifests, most)
 	if err != nil {
@@ -58,10 +58,10 @@ func (s *Store) findOrphans(ctx context.Context, repository string, manifests, t
 	return orphans, nil
 }
 
-// recentlyDeleted lists the deleted manifests whose orphans may still exist.
-// Garbage collection deletes the last orphan up to two grace periods after it
-// has erased the manifest's content. erased is the subset of recent whose
-// content was erased.
+// recentlyDeleted lists the deleted manifests whose orphans may still exist. Garbage collection
+// deletes the last orphan up to two grace periods after it has erased the manifest's content. The
+// result recent holds all of these manifests, and the result erased holds the ones whose content was
+// erased.
 func (s *Store) recentlyDeleted(ctx context.Context, repository string, manifests *store.List, most int) (recent, erased []digest.Digest, err error) {
 	var dropped []digest.Digest
 	for e := range manifests.ByAge() {
@@ -94,7 +94,8 @@ func (s *Store) recentlyDeleted(ctx context.Context, repository string, manifest
 }
 
 // childrenOfErased finds the children of manifests whose content is erased, by reading the
-// back-references of up to most manifests.
+// back-references of the repository's manifests. The parameter most limits how many manifests it
+// examines.
 func (s *Store) childrenOfErased(ctx context.Context, repository string, manifests *store.List, erased []digest.Digest, most int) (map[digest.Digest][]digest.Digest, error) {
 	if len(erased) == 0 {
 		return nil, nil
@@ -107,14 +108,14 @@ func (s *Store) childrenOfErased(ctx context.Context, repository string, manifes
 	for _, name := range page {
 		d, err := db.UnpackDigest(name)
 		if err != nil {
-			continue // from a later version of the format
+			continue // skip an entry written by a later version of the format
 		}
 		backrefs, err := s.records.List(ctx, db.BackrefList(repository, d))
 		if err != nil {
 			return nil, err
 		}
 		for e := range backrefs.All() {
-			parent, _, _ := db.ParseBackref(e.Name) // "" unless it is a manifest
+			parent, _, _ := db.ParseBackref(e.Name) // parent is "" unless the back-reference names a manifest
 			if list, ok := children[parent]; ok {
 				children[parent] = append(list, d)
 			}

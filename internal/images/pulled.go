@@ -19,7 +19,7 @@ const maxPulled = 50_000
 // pulls buffers the manifests whose last pull has not been stored yet.
 type pulls struct {
 	mu      sync.Mutex
-	waiting map[string]map[digest.Digest]bool // by repository
+	waiting map[string]map[digest.Digest]bool // the pulled manifests, by repository
 	n       int
 	storing bool
 }

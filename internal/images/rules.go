@@ -158,8 +158,8 @@ type putQuota struct {
 	blobs      []db.QuotaItem              // blobs that the manifest refers to
 }
 
-// claimQuota claims quota for the manifest, its tags, and its blobs. The blobs
-// already count unless they are older than the quota.
+// claimQuota claims quota for the manifest, its tags, and its blobs. The ledger already includes the
+// blobs, unless they were pushed before the quota existed.
 func (p *put) claimQuota(ctx context.Context) (err error) {
 	q := &p.quota
 	if q.claimed || len(p.store.db.Rules().Scopes(p.repository)) == 0 {

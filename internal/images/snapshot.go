@@ -37,8 +37,8 @@ func (e BusyTagError) Error() string {
 	return fmt.Sprintf("tag %s:%s changes too frequently", e.Repository, e.Tag)
 }
 
-// Snapshot returns a snapshot of the present state. Busy tags are read
-// immediately.
+// Snapshot returns a snapshot of the present state. The tags in the parameter busy are read
+// immediately, before their histories can move past the snapshot.
 func (s *Store) Snapshot(ctx context.Context, busy ...BusyTagError) (*Snapshot, error) {
 	// Reading the lists advances this process's clock past the timestamps that
 	// any registry has written.
@@ -98,8 +98,8 @@ func (s *Snapshot) Damaged(ctx context.Context) (bool, error) {
 // TagSnapshot is the state of a tag in a snapshot.
 type TagSnapshot struct {
 	Name string
-	// States are the state and its history, newest first. They are empty if the
-	// tag did not exist.
+	// States holds the tag's state at the time of the snapshot, followed by its earlier states, newest
+	// first. It is empty if the tag did not exist.
 	States []db.TagChange
 	// Decided is the manifest that was chosen for an immutable tag, or "".
 	Decided digest.Digest
@@ -136,7 +136,7 @@ func (r *RepositorySnapshot) Tags(ctx context.Context, f func(TagSnapshot) error
 	var one sync.Mutex
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(snapshotReads)
-	for e := range list.ByAge() { // frequently changed ones first
+	for e := range list.ByAge() { // read recently changed tags first, before their histories move past the snapshot
 		g.Go(func() error {
 			t, err := r.Tag(gctx, e.Name)
 			if err != nil || len(t.States) == 0 && t.Decided == "" {
@@ -192,9 +192,8 @@ func (r *RepositorySnapshot) Tag(ctx context.Context, name string) (TagSnapshot,
 	return t, err
 }
 
-// manifest returns the record of a manifest and caches it, so that all of its
-// tags see the same version. It reads the record again if the cached version is
-// older than newer.
+// manifest returns the record of a manifest and caches it, so that all of its tags see the same
+// version. It reads the record again if the cached version predates the time in the parameter newer.
 func (r *RepositorySnapshot) manifest(ctx context.Context, d digest.Digest, newer time.Time) (*format.Record, error) {
 	r.mu.Lock()
 	rec, known := r.manifests[d]
@@ -215,9 +214,9 @@ func (r *RepositorySnapshot) manifest(ctx context.Context, d digest.Digest, newe
 	return rec, nil
 }
 
-// deletedSince reports whether the manifest deletion that deleted a tag
-// finished after the snapshot. It ignores the deletion of a later version of
-// the manifest.
+// deletedSince takes a tag state that was caused by the deletion of a manifest, and reports whether
+// that deletion finished after the snapshot. It ignores the deletion of a later version of the
+// manifest.
 func (r *RepositorySnapshot) deletedSince(ctx context.Context, deleted db.TagChange) (bool, error) {
 	rec, err := r.manifest(ctx, deleted.With, time.Time{})
 	if err != nil || rec == nil || rec.State != format.StateDeleting && rec.State != format.StateDeleted {
@@ -226,9 +225,8 @@ func (r *RepositorySnapshot) deletedSince(ctx context.Context, deleted db.TagCha
 	return rec.Mtime > r.at && (deleted.Version == 0 || deleted.Version == db.DeletedVersion(rec).Step(0)), nil
 }
 
-// pointsTo reports whether the manifest that a tag's state points to existed at
-// the time of the snapshot. If not, the manifest's deletion had not reached the
-// tag yet.
+// pointsTo reports whether the target manifest of a tag state existed at the time of the snapshot. If
+// it did not, the manifest was being deleted and the deletion had not reached the tag yet.
 func (r *RepositorySnapshot) pointsTo(ctx context.Context, state db.TagChange) (bool, error) {
 	rec, err := r.manifest(ctx, state.Digest, time.Time{})
 	if err == nil && !r.existed(rec) { // the manifest may just have been pushed with the tag
@@ -262,7 +260,7 @@ func (r *RepositorySnapshot) Manifests(ctx context.Context, f func(digest.Digest
 	for e := range list.ByAge() {
 		d, err := db.UnpackDigest(e.Name)
 		if err != nil || e.Timestamp > r.at {
-			continue // from a later version of the format, or pushed since
+			continue // skip entries of a later version of the format, and manifests pushed after the snapshot
 		}
 		g.Go(func() error {
 			rec, err := r.records.Read(gctx, db.ManifestKey(r.name, d))
@@ -298,8 +296,8 @@ func (r *RepositorySnapshot) Content(ctx context.Context, d digest.Digest) (*Man
 	return m, err
 }
 
-// Blob returns a blob of the snapshot, even if it was deleted since. It fails
-// with ErrBlobUnknown if its content is gone.
+// Blob returns a blob of the snapshot, even if it was deleted since. It fails with ErrBlobUnknown if
+// the blob's content was removed.
 func (s *Snapshot) Blob(ctx context.Context, d digest.Digest) (*Blob, error) {
 	if err := CheckDigest(d); err != nil {
 		return nil, err

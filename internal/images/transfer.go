@@ -57,9 +57,9 @@ func IsUnavailable(err error) bool {
 	return errors.As(err, &q) && !IsLost(err)
 }
 
-// AddHistory adds the history that an imported tag had elsewhere, newest first.
-// It counts as older than the present state. It does nothing if the tag does not
-// exist or already has a history.
+// AddHistory adds the history that an imported tag had in its source, newest first. All added states
+// count as older than the tag's present state. AddHistory does nothing if the tag does not exist or
+// already has a history.
 func (s *Store) AddHistory(ctx context.Context, repository, tag string, states []db.TagChange) error {
 	ctx, cancel := s.db.Detach(ctx)
 	defer cancel()

@@ -58,7 +58,7 @@ const uploadRenewalInterval = timescale.Hour / 12
 type renewingReader struct {
 	io.Reader
 	store       *Store
-	ctx         context.Context //nolint:containedctx // of the request
+	ctx         context.Context //nolint:containedctx // the context of the request
 	upload      **format.Record // points to nil if nothing is stored yet
 	nextRenewal time.Time       // the earliest time of the next renewal
 }
@@ -101,9 +101,8 @@ func (s *Store) renewUpload(ctx context.Context, rec *format.Record) (*format.Re
 	return now, nil
 }
 
-// checkNotEnded returns ErrUploadUnknown if an upload that was idle has ended
-// since it was read. It must be called after the upload's content was claimed for
-// a blob.
+// checkNotEnded returns ErrUploadUnknown if an idle upload was ended after its record was read. It
+// must be called after the upload's content was claimed for a blob.
 func (s *Store) checkNotEnded(ctx context.Context, upload *format.Record) error {
 	if upload == nil || upload.Content.Empty() || upload.Mtime.Time().Add(minIdle).After(s.opt.Now()) {
 		return nil
@@ -115,8 +114,8 @@ func (s *Store) checkNotEnded(ctx context.Context, upload *format.Record) error 
 	return err
 }
 
-// StartUpload returns the ID of a new upload. Nothing is stored before the upload
-// receives data, so package api signs the locations to recognize its IDs.
+// StartUpload returns the ID of a new upload. Nothing is stored before the upload receives data, so
+// package api signs upload URLs in order to recognize the IDs that it has issued.
 func (*Store) StartUpload(context.Context, string) (id string, err error) {
 	return NewUploadID(), nil
 }
@@ -131,7 +130,7 @@ func NewUploadID() string {
 // Upload is the stored state of an upload.
 type Upload struct {
 	ID      string
-	Size    int64 // stored bytes: where the next part begins
+	Size    int64 // the number of bytes stored, which is the offset of the next part
 	Started time.Time
 	// Digest is set if the upload was completed as this blob.
 	Digest digest.Digest
@@ -148,8 +147,8 @@ func (s *Store) Upload(ctx context.Context, repository, id string) (Upload, erro
 	return uploadOf(id, rec), nil
 }
 
-// Uploaded returns the stored data of an upload in progress. It stays readable
-// during the upload and, for a grace period, after it. It has not been verified.
+// Uploaded returns the stored data of an upload in progress. The data stays readable during the upload
+// and for a grace period afterwards. Its digest has not been verified.
 func (s *Store) Uploaded(ctx context.Context, repository, id string) (*Blob, error) {
 	rec, err := s.readUpload(ctx, repository, id)
 	if err != nil {
@@ -203,8 +202,8 @@ func (s *Store) readUpload(ctx context.Context, repository, id string) (*format.
 // offset, including when a concurrent request has added data, and with
 // ErrUploadUnknown.
 //
-// algorithm is the digest algorithm that the client has announced; "" for
-// SHA-256, until Finish specifies another.
+// algorithm is the digest algorithm that the client declared in advance. If it is "", SHA-256 is
+// assumed until Finish specifies another.
 func (s *Store) Append(ctx context.Context, repository, id string, offset int64, algorithm digest.Algorithm, r io.Reader) (Upload, error) {
 	if err := CheckRepository(repository); err != nil {
 		return Upload{}, err
@@ -362,8 +361,8 @@ func (s *Store) writer(ctx context.Context, key string, base *format.Record) *st
 	return s.records.ResumeWriter(ctx, base)
 }
 
-// hasher returns the hash of base's content so far; nil if the content must be
-// read again.
+// hasher returns a hash that already covers the content of the record base. It returns nil if the
+// content must be read again to compute the hash.
 func (s *Store) hasher(algorithm digest.Algorithm, base *format.Record) (hash.Hash, error) {
 	h := algorithm.Hash()
 	if base == nil || base.Size() == 0 {
@@ -450,7 +449,8 @@ func (s *Store) Finish(ctx context.Context, repository, id string, offset int64,
 	}
 	b, err := s.receive(ctx, repository, d, by, r, w, old)
 	if errors.Is(err, db.ErrDenied) && old != nil {
-		// Clients start a new upload for each attempt, and no quota counts the abandoned ones.
+		// Cancel the upload. Clients start a new upload for each attempt, and abandoned uploads do not
+		// count towards any quota.
 		if err := s.CancelUpload(ctx, repository, id); err != nil {
 			s.opt.Logger.Warn("cannot discard an upload that a quota refused; it stays until it expires", "upload", id, "error", err)
 		}

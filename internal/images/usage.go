@@ -32,8 +32,7 @@ type Part struct {
 	Orphaned bool
 }
 
-// Usage measures a repository. most limits the number of manifests that it
-// reads.
+// Usage measures a repository. The parameter most limits the number of manifests that it reads.
 func (s *Store) Usage(ctx context.Context, repository string, most int) (Usage, error) {
 	sizes := make(partSizes)
 	u, err := s.EachPart(ctx, repository, most, sizes.add)
@@ -41,7 +40,7 @@ func (s *Store) Usage(ctx context.Context, repository string, most int) (Usage, 
 	return u, err
 }
 
-// partSizes counts each part of live images once.
+// partSizes maps the manifests and blobs of live images to their sizes, so that each is counted once.
 type partSizes map[digest.Digest]int64
 
 func (sizes partSizes) add(p Part) error {
@@ -58,9 +57,9 @@ func (sizes partSizes) total() (bytes int64) {
 	return bytes
 }
 
-// EachPart calls f for the manifests of a repository and for their blobs, which
-// may repeat. most limits the number of manifests. The result's Bytes is zero;
-// the caller adds up the sizes.
+// EachPart calls f for the manifests of a repository and for their blobs, which may repeat. The
+// parameter most limits the number of manifests. The result's Bytes is zero; the caller adds up the
+// sizes.
 func (s *Store) EachPart(ctx context.Context, repository string, most int, f func(Part) error) (u Usage, err error) {
 	manifests, tags, err := s.db.Lists(ctx, repository)
 	if err != nil {
@@ -74,7 +73,7 @@ func (s *Store) EachPart(ctx context.Context, repository string, most int, f fun
 	for e := range manifests.All() {
 		d, err := db.UnpackDigest(e.Name)
 		if err != nil {
-			continue // from a later version of the format
+			continue // skip an entry written by a later version of the format
 		}
 		if most--; most < 0 {
 			break
@@ -89,8 +88,8 @@ func (s *Store) EachPart(ctx context.Context, repository string, most int, f fun
 	return u, nil
 }
 
-// eachPartOf calls f for a manifest, if it exists, and for the blobs that it refers to and
-// the repository has. It returns the children that are manifests.
+// eachPartOf calls f for a manifest, if it exists, and for each of its blobs that the repository has.
+// It returns the children that are manifests.
 func (s *Store) eachPartOf(ctx context.Context, repository string, d digest.Digest, manifests *store.List, f func(Part) error) (children []digest.Digest, err error) {
 	rec, err := s.records.Read(ctx, db.ManifestKey(repository, d))
 	if err != nil || !db.Visible(rec) {

@@ -32,9 +32,11 @@ type capture struct {
 	state   *stateWriter
 
 	mu       sync.Mutex
-	names    []string               // repositories that are not empty
-	mirrored map[string]bool        // set of mirrored manifests, as REPOSITORY@DIGEST
-	omitted  map[digest.Digest]bool // blobs that were left out; see ExportOptions.Since
+	names    []string        // repositories that are not empty
+	mirrored map[string]bool // set of mirrored manifests, as REPOSITORY@DIGEST
+	// omitted lists the blobs that were left out because an earlier export has them; see
+	// ExportOptions.Since.
+	omitted map[digest.Digest]bool
 }
 
 // maxCaptures limits how often the capture restarts because a tag changes too quickly.
@@ -62,7 +64,7 @@ func (ex *Exporter) capture(ctx context.Context, dir string, earlier []string) (
 	return c, err
 }
 
-// retry calls try again while the storage is unavailable.
+// retry calls the function try, and repeats the call while the storage is unavailable.
 func (ex *Exporter) retry(ctx context.Context, try func() error) error {
 	return transfer.Retry(ctx, transfer.FirstPause, func(err error) bool { return !images.IsUnavailable(err) }, try)
 }
@@ -122,8 +124,10 @@ type repositoryCapture struct {
 	at   *images.RepositorySnapshot
 	name string
 
-	mu    sync.Mutex
-	found map[digest.Digest]*ocilayout.Entry // index entries without tags; nil while the manifest is being read, or if it is missing
+	mu sync.Mutex
+	// found holds the untagged index entry of each manifest. The value is nil while the manifest is
+	// being read, or if it is missing.
+	found map[digest.Digest]*ocilayout.Entry
 }
 
 func (c *capture) repository(ctx context.Context, name string) error {
@@ -207,7 +211,8 @@ func (r *repositoryCapture) manifest(ctx context.Context, d digest.Digest, child
 	}
 	m, err := r.at.Content(ctx, d)
 	switch {
-	case errors.Is(err, images.ErrManifestUnknown) && child: // an index need not be complete
+	case errors.Is(err, images.ErrManifestUnknown) && child:
+		// An index may list children that the registry does not have.
 		return nil
 	case errors.Is(err, images.ErrManifestUnknown), images.IsLost(err):
 		r.problem(Problem{Repository: r.name, Digest: d, Reason: err.Error()})
@@ -298,7 +303,7 @@ func (c *capture) blobs(ctx context.Context, name string, f func(ctx context.Con
 		if err != nil {
 			return errors.Join(fmt.Errorf("%s@%s: %w", name, d, err), g.Wait())
 		}
-		partial := c.mirrored[name+"@"+string(d)] // the map is no longer modified
+		partial := c.mirrored[name+"@"+string(d)] // no lock is needed, because the map is no longer modified
 		for _, ref := range references {
 			if ref.Manifest || seen[ref.Digest] {
 				continue
@@ -341,7 +346,7 @@ func (c *capture) blobs(ctx context.Context, name string, f func(ctx context.Con
 	return g.Wait()
 }
 
-// copyBlob writes a blob to the layout of a repository, or links it there.
+// copyBlob writes a blob to the layout of a repository, or creates a link to an existing copy.
 func (c *capture) copyBlob(ctx context.Context, name string, b *images.Blob) error {
 	free, err := c.transfers.Lock(ctx, b.Digest)
 	if err != nil {

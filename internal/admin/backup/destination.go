@@ -23,7 +23,7 @@ type destination struct {
 	snapshots   bool
 	lock        *os.File
 	base        string   // path of the newest snapshot, or ""
-	interrupted []string // directories of interrupted exports
+	interrupted []string // directories that interrupted exports left behind
 	noSync      bool
 	removeAll   func(string) error // os.RemoveAll, unless a test replaces it
 }
@@ -106,10 +106,10 @@ func (d *destination) findInterrupted() error {
 	return nil
 }
 
-// work is the directory to write to.
+// work returns the directory that the running export writes to.
 func (d *destination) work() string { return filepath.Join(d.dir, unfinishedDir, currentDir) }
 
-// earlier lists directories with blobs that may be linked.
+// earlier lists the directories of earlier exports, whose blobs can be hard-linked instead of copied.
 func (d *destination) earlier() []string {
 	if d.base == "" {
 		return d.interrupted
@@ -126,7 +126,7 @@ func (d *destination) list() (names []string, err error) {
 			names = append(names, f.Name())
 		}
 	}
-	return names, err // ReadDir sorts them
+	return names, err // ReadDir has already sorted the names
 }
 
 // finish makes the export durable and visible. If keep is not 0, it removes all but the
@@ -163,8 +163,8 @@ func (d *destination) finish(moment time.Time, keep int) (at string, removed []s
 	return at, removed, errors.Join(d.clear(), d.close())
 }
 
-// clear deletes the contents of unfinishedDir. It removes the lock file last, because
-// another export can start as soon as that is gone.
+// clear deletes the contents of unfinishedDir. It removes the lock file last, because another export
+// can start as soon as the lock file is removed.
 func (d *destination) clear() error {
 	unfinished := filepath.Join(d.dir, unfinishedDir)
 	files, err := os.ReadDir(unfinished)

@@ -165,7 +165,8 @@ func (ex *Exporter) toTar(ctx context.Context, name string) (err error) {
 	if err != nil {
 		return err
 	}
-	file, err := os.OpenFile(filepath.Join(dir, filepath.Base(name)), os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600) // contains hashes of tokens
+	// Only the owner may read the archive, because it contains hashes of tokens.
+	file, err := os.OpenFile(filepath.Join(dir, filepath.Base(name)), os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return errors.Join(err, c.end(ctx))
 	}

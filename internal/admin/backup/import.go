@@ -23,8 +23,8 @@ type ImportOptions struct {
 	// Repositories selects the repositories to import, including those nested below them.
 	// If it is empty, all are imported.
 	Repositories []string
-	// As is the target repository for a source that does not name its own. It replaces
-	// Unnamed, also as a prefix.
+	// As is the target repository if the source does not name its repository. It replaces the
+	// placeholder Unnamed, including where Unnamed is the prefix of a longer name.
 	As string
 	// Overwrite also replaces tags that were not set by an import.
 	Overwrite bool
@@ -42,7 +42,7 @@ type ImportOptions struct {
 	Tokens func(ctx context.Context, stored []byte) (restored bool, err error)
 }
 
-// by is the user that the history of an imported tag shows.
+// by is the user name that an import records in the history of a tag.
 const by = "(import)"
 
 // manifestsAtOnce is how many manifests of a repository are imported at once, and
@@ -60,8 +60,9 @@ type Importer struct {
 	copier *transfer.Copier
 	opt    ImportOptions
 	filter Filter
-	// salvage imports an index even if some of its children are damaged. Files may be the
-	// last copy of an image, whereas a registry's failure is usually temporary.
+	// salvage makes the import store an index even if some of its children are damaged. It applies to
+	// imports from files, which may be the last copy of an image, whereas a running registry's failure
+	// is usually temporary.
 	salvage bool
 	// origins maps the mirrored manifests of a backup, as REPOSITORY@DIGEST, to their
 	// upstream registries.
@@ -136,8 +137,8 @@ func (im *Importer) Run(ctx context.Context) (*ImportReport, error) {
 	return &im.report, err
 }
 
-// within reports whether the repository name equals, or is nested below, one of some. An
-// empty list matches every name.
+// within reports whether the repository called name equals, or is nested below, one of the listed
+// repositories. An empty list matches every name.
 func within(name string, some []string) bool {
 	return len(some) == 0 || slices.ContainsFunc(some, func(s string) bool { return name == s || strings.HasPrefix(name, s+"/") })
 }
@@ -145,10 +146,10 @@ func within(name string, some []string) bool {
 // repositoryImport is the state of importing one repository.
 type repositoryImport struct {
 	*Importer
-	name    string // in the target
+	name    string // the repository's name in the target
 	copy    *transfer.Repository
 	tags    []tag
-	tagged  map[string]digest.Digest // the same tags by name
+	tagged  map[string]digest.Digest // the digest of each tag, by tag name
 	started map[digest.Digest]bool   // manifests whose import has begun
 
 	mu      sync.Mutex
@@ -242,8 +243,9 @@ func (r *repositoryImport) add(t tag) (first bool) {
 	return first
 }
 
-// copyAttached imports the attached tags whose images the target has. It makes two passes,
-// because an attachment such as an SBOM can have a signature of its own.
+// copyAttached imports attached tags, such as cosign signatures, if the target has the image that they
+// belong to. It makes two passes, because an attachment such as an SBOM can have a signature of its
+// own.
 func (r *repositoryImport) copyAttached(ctx context.Context, tags []tag) error {
 	for range 2 {
 		for _, t := range tags {
@@ -322,7 +324,7 @@ func (r *repositoryImport) setTag(ctx context.Context, t tag) error {
 	r.mu.Lock()
 	_, refused := r.refused[t.digest]
 	r.mu.Unlock()
-	if refused { // reportRefused reports it
+	if refused { // reportRefused reports the tag together with its manifest
 		return nil
 	}
 	var now images.Tag

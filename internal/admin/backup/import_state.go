@@ -13,9 +13,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 )
 
-// readState reads the state file of a backup to learn which manifests are mirrored, and
-// reports repositories that the backup should have but lacks. names lists the
-// repositories that it has.
+// readState reads the state file of a backup to learn which manifests are mirrored, and reports
+// repositories that the backup should have but lacks. names lists the repositories that the backup
+// actually contains.
 func (im *Importer) readState(ctx context.Context, names []string) error {
 	im.origins = make(map[string]string)
 	there := make(map[string]bool)
@@ -33,7 +33,7 @@ func (im *Importer) readState(ctx context.Context, names []string) error {
 		}
 		if o := l.Omitted; o != nil {
 			im.omitted[o.Digest] = o.Export
-			im.salvage = false // A child that lacks the earlier export is not lost.
+			im.salvage = false // Do not drop children whose blobs are missing: the earlier export still has them.
 		}
 		if l.End != nil {
 			total = l.End.Repositories

@@ -41,8 +41,8 @@ type registryCatalog struct {
 	listed   []string // the registry's own catalog, sorted
 }
 
-// Repositories returns the registry's catalog, and the requested names that match nothing in
-// it, because a catalog may hide repositories that can be pulled.
+// Repositories returns the registry's catalog, plus any requested names that match no entry of the
+// catalog. A catalog may omit repositories that can still be pulled.
 func (c *registryCatalog) Repositories(ctx context.Context) (names []string, err error) {
 	requested := c.importer.opt.Repositories
 	if c.listed, err = c.client.Repositories(ctx); err == nil && len(c.listed) == 0 {
@@ -66,7 +66,8 @@ func (c *registryCatalog) Repositories(ctx context.Context) (names []string, err
 func (c *registryCatalog) Entries(ctx context.Context, repository string, f func(d digest.Digest, mediaType, tag string) error) error {
 	names, err := c.client.Tags(ctx, repository)
 	if _, listed := slices.BinarySearch(c.listed, repository); listed && errors.Is(err, images.ErrNameUnknown) {
-		c.importer.note(repository + " is in the catalog of the source, but has no list of tags") // Distribution lists emptied repositories.
+		// Distribution keeps emptied repositories in its catalog.
+		c.importer.note(repository + " is in the catalog of the source, but has no list of tags")
 		return nil
 	}
 	if err != nil {

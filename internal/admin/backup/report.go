@@ -43,7 +43,7 @@ type ImportedRepository struct {
 // Problem describes an item that was skipped, and the reason.
 type Problem = images.Problem
 
-// maxListed bounds the lists of a report.
+// maxListed is the maximum number of entries in each list of a report.
 const maxListed = 10_000
 
 func (r *ImportReport) add(done ImportedRepository) {
@@ -107,7 +107,7 @@ type Progress struct {
 	Repositories, RepositoriesDone int64
 	Manifests                      int64 // manifests processed so far
 	Bytes                          int64 // bytes copied so far
-	Verified                       int64 // bytes that were read back
+	Verified                       int64 // bytes that were read back for verification
 	Problems                       int64
 }
 

@@ -13,19 +13,20 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 )
 
-// stateOmitted names a blob that an incremental export leaves out, and the export that has it.
+// stateOmitted names a blob that an incremental export leaves out, and the earlier export that
+// contains the blob.
 type stateOmitted struct {
 	Digest digest.Digest `json:"digest"`
 	Export exportName    `json:"export"`
 }
 
-// exportName identifies an export for a person.
+// exportName identifies an export in messages to the user.
 type exportName struct {
-	File   string    `json:"file"` // without its directory
+	File   string    `json:"file"` // the export's file name, without the directory
 	Moment time.Time `json:"moment"`
 }
 
-// explain returns the error for a blob that is only in this export.
+// explain returns the error that tells the user to find a missing blob in this export.
 func (e exportName) explain() error {
 	return fmt.Errorf("%w, because it is in the earlier export %s of %s; import that export first", transfer.ErrOmitted, e.File, e.Moment.Format(time.RFC3339))
 }

@@ -11,7 +11,7 @@ const (
 	workPrefix = ".export-"
 	// unlockedPrefix is the prefix of a work directory that is not locked yet.
 	unlockedPrefix = ".new-export-"
-	workLock       = ".lock" // no repository has this name
+	workLock       = ".lock" // the lock file; its name cannot collide with a repository name
 )
 
 // newWorkDir creates a locked work directory in parent, and returns a function that

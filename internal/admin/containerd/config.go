@@ -28,8 +28,8 @@ const (
 type Config struct {
 	// HostsDirs are the directories in which containerd looks for hosts.toml.
 	HostsDirs []string
-	// Version2 is true if containerd is known to be version 2 or later. Otherwise, a
-	// hosts.toml must also work with containerd 1.6.
+	// Version2 is true if containerd is known to be version 2 or later. If it is false, hosts.toml
+	// must also be valid for containerd 1.6.
 	Version2 bool
 }
 
@@ -44,7 +44,7 @@ type configFile struct {
 			Mirrors map[string]any
 			Configs map[string]struct{ TLS map[string]any }
 		}
-		// Without this, containerd 2.1 and later treat a list in config_path as one
+		// Unless LocalPull is true, containerd 2.1 and later treat a list in config_path as one
 		// directory (github.com/containerd/containerd/issues/12808).
 		LocalPull *bool `toml:"use_local_image_pull"`
 	}
@@ -117,8 +117,9 @@ func parseDump(dump []byte, file string) (Config, error) {
 	return config, nil
 }
 
-// whyPathIsIgnored returns the remedy if file sets a config_path that containerd does not
-// apply, and "" if it sets none. plugin is the name that containerd expects.
+// whyPathIsIgnored returns advice for the user if the configuration file sets a config_path that
+// containerd does not apply. It returns "" if the file sets no config_path. plugin is the plugin name
+// that containerd expects.
 func whyPathIsIgnored(file, plugin string) string {
 	var written configFile
 	if _, err := toml.DecodeFile(file, &written); err != nil {

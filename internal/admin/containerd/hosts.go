@@ -108,8 +108,8 @@ type host struct {
 	tls          *tls.Config
 }
 
-// readHosts returns the entries of a hosts.toml in the order in which containerd queries
-// them. The last one stands for the key server.
+// readHosts returns the entries of a hosts.toml in the order in which containerd queries them. The
+// last entry represents the file's top-level "server" key.
 func readHosts(file string, version2 bool) ([]host, error) {
 	// containerd only logs errors in the file, and pulls from the image's own registry.
 	ignored := func(err error) error { return fmt.Errorf("containerd ignores %s: %w", file, err) }
@@ -159,14 +159,14 @@ func readHosts(file string, version2 bool) ([]host, error) {
 	return hosts, nil
 }
 
-// isMisspelled reports whether a key is a known one in mixed case, which our TOML parser
-// accepts and that of containerd 1 does not.
+// isMisspelled reports whether a key differs from a known key only in case. Our TOML parser accepts
+// such a key, but the parser of containerd 1 does not.
 func isMisspelled(key string) bool {
 	known := []string{"host", "server", "capabilities", "ca", "client", "skip_verify", "header", "override_path"}
 	return slices.Contains(known, strings.ToLower(key)) && key != strings.ToLower(key) && key != strings.ToUpper(key)
 }
 
-// host converts all settings except those for TLS.
+// host converts the settings of a hosts.toml entry to a host, except for the TLS settings.
 func (s *hostSettings) host(address string, version2 bool) (h host, err error) {
 	for _, name := range s.Capabilities {
 		lower := strings.ToLower(name)
@@ -195,8 +195,8 @@ func (s *hostSettings) host(address string, version2 bool) (h host, err error) {
 	return h, nil
 }
 
-// tlsConfig loads the certificates. Relative names are resolved against dir. Unlike the
-// registry's own files, these must be plain PEM, because containerd converts nothing.
+// tlsConfig loads the certificates. Relative names are resolved against dir. Unlike the registry's own
+// certificate files, these files must be plain PEM, because containerd converts nothing.
 func (s *hostSettings) tlsConfig(dir string) (config *tls.Config, err error) {
 	resolve := func(name string) string {
 		if filepath.IsAbs(name) {

@@ -88,7 +88,7 @@ func (r *run) eachRecord(ctx context.Context, f func(name string, rec *format.Re
 func (r *run) checkDigest(ctx context.Context, s *check.Copies) ([]check.Finding, error) {
 	name, rec, err := r.checker.ReadNewest(ctx, s)
 	if errors.Is(err, format.ErrDamaged) {
-		return nil, nil // reported by scrub
+		return nil, nil // scrub reports this problem
 	}
 	if err != nil || rec == nil {
 		return nil, err

@@ -75,7 +75,7 @@ func (r *run) checkDistributionDigest(ctx context.Context, p string) error {
 			wrong.Detail += "; quarantined"
 			wrong.Remedy = "push the layer again"
 		default:
-			return nil // changed meanwhile
+			return nil // the file was changed during the check
 		}
 	}
 	r.report(wrong)

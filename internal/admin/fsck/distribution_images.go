@@ -101,8 +101,8 @@ func (r *run) checkDistributionTag(ctx context.Context, repository, tag, dir str
 	return nil
 }
 
-// isRecentTag reports whether a tag's directory belongs to a push in progress,
-// or was deleted.
+// isRecentTag reports whether a tag's directory belongs to a push in progress, or has just been
+// deleted.
 func (r *run) isRecentTag(ctx context.Context, dir string) (bool, error) {
 	empty, young := true, false
 	err := r.files.Walk(ctx, dir, "", func(_ string, e driverfs.Entry) error {
@@ -118,7 +118,8 @@ func (r *run) isRecentTag(ctx context.Context, dir string) (bool, error) {
 	if err != nil || !empty {
 		return young, err
 	}
-	// An empty directory has no age, but no push leaves one empty for long.
+	// An empty directory has no timestamp to judge its age by. Wait and look again, because no push
+	// leaves a directory empty for long.
 	if err := sleep.For(ctx, emptyDirTimeout); err != nil {
 		return false, err
 	}

@@ -31,7 +31,7 @@ func Fsck(ctx context.Context, s *backend.Storage, opt Options) (*Report, error)
 	if !opt.DryRun {
 		switch err := r.checker.VerifyBalanced(ctx); {
 		case errors.Is(err, kv.ErrDegraded) && len(r.result.Unreachable) > 0:
-			// Check what is available; the report lists the missing nodes.
+			// Check only the reachable nodes, and repair nothing. The report lists the missing nodes.
 			r.opt.DryRun, r.result.DryRun = true, true
 			r.checker.ReportOnly()
 		case err != nil:
@@ -60,7 +60,8 @@ func Fsck(ctx context.Context, s *backend.Storage, opt Options) (*Report, error)
 	return r.runSteps(ctx, steps)
 }
 
-// smallKinds are the kinds of records that are not content. The first three have names.
+// smallKinds are the kinds of records other than content chunks. Records of the first three kinds have
+// names.
 var smallKinds = []format.RecordKind{
 	format.RecordFile, format.RecordUnlisted, format.RecordOwner,
 	format.RecordDir, format.RecordList, format.RecordTrash, format.RecordCursor, format.RecordBallot,

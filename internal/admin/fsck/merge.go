@@ -26,7 +26,7 @@ type MergeReport struct {
 	Bytes     int64    `json:"moved_bytes"`
 	Misplaced int64    `json:"misplaced"`         // misplaced records found
 	Others    int64    `json:"of_others"`         // misplaced records of other namespaces, not moved
-	Removed   int      `json:"emptied_removed"`   // empty records removed; they were emptied hours ago
+	Removed   int      `json:"emptied_removed"`   // empty records that were removed because they have been empty for hours
 	Gone      []string `json:"gone,omitempty"`    // nodes that now count as permanently removed
 	Leaving   []string `json:"leaving,omitempty"` // nodes without records, which can be stopped
 }
@@ -63,7 +63,7 @@ func (o *Options) now() time.Time {
 // ErrUnknownNode means that a node in Options.Leaving belongs to no group.
 var ErrUnknownNode = errors.New("no group has a node with this address")
 
-// merger is a merge in progress.
+// merger holds the state of a running Merge.
 type merger struct {
 	*run
 	out                             MergeReport
@@ -107,8 +107,8 @@ func (m *merger) mergeAll(ctx context.Context) error {
 	return nil
 }
 
-// releaseNode adds to the report whether a node can be stopped after its
-// records were moved, or which records it still holds.
+// releaseNode runs after a leaving node's records were moved. It reports that the node can be stopped,
+// or which records the node still holds.
 func (m *merger) releaseNode(ctx context.Context, p kv.Placer, remote string) error {
 	var holdings []kv.Holding
 	for pass := 1; ; pass++ {
@@ -219,7 +219,7 @@ func (m *merger) mergeGroup(ctx context.Context, p kv.Placer, g uint32) error {
 	return fmt.Errorf("nodes keep joining and leaving; run this again later: %w", kv.ErrDegraded)
 }
 
-// routesTimeout limits the wait for the routes to reach every registry.
+// routesTimeout limits the wait until every registry has the current routing table.
 const (
 	routesTimeout = 10 * time.Minute
 	pollInterval  = 100 * time.Millisecond
@@ -248,8 +248,8 @@ const maxMisplaced = 20_000
 
 var errBatchFull = errors.New("batch is full")
 
-// moveMisplaced moves the misplaced records of a group. left describes those that
-// could not be moved; the last pass reports each of them.
+// moveMisplaced moves the misplaced records of a group. The result left describes the records that
+// could not be moved. In the last pass, each of those records is also reported as a finding.
 func (m *merger) moveMisplaced(ctx context.Context, p kv.Placer, g uint32, last bool) (left, err error) {
 	failed := make(map[string]bool)
 	for {
@@ -307,7 +307,7 @@ func (m *merger) moveMisplaced(ctx context.Context, p kv.Placer, g uint32, last 
 			return left, err
 		}
 		if !more {
-			if !last { // the next pass counts the failed records again
+			if !last { // subtract the failed records, because the next pass counts them again
 				m.misplaced.Add(-int64(len(failed)))
 				m.countProblem("misplaced record", -len(failed))
 			}

@@ -30,7 +30,7 @@ func (r *run) advance(n int64) {
 	r.showProgress(false)
 }
 
-// reach sets the progress of the current phase.
+// reach sets the progress of the current phase to done out of total.
 func (r *run) reach(done, total int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -51,14 +51,14 @@ func (r *run) showProgress(now bool) {
 // work estimates how long a run will take. Its unit is the time to read one record.
 type work struct {
 	all       float64 // the total work; 0 if unknown
-	from, now float64 // the work before the current phase, and the work of that phase
+	from, now float64 // from is the work before the current phase, and now is the work of the current phase
 
 	begun time.Time // when this process began; it may be resuming an earlier run
 	first float64   // the work that was already done when this process began
 }
 
-// begin starts a phase. from is the work that precedes it, and now is its own
-// work.
+// begin starts a phase. The parameter from is the work that precedes the phase, and now is the work of
+// the phase itself.
 func (w *work) begin(from, now float64) {
 	w.from, w.now = from, now
 	if w.begun.IsZero() {
@@ -66,7 +66,7 @@ func (w *work) begin(from, now float64) {
 	}
 }
 
-// minEstimate is the part of the work that must be done to estimate the rest.
+// minEstimate is the fraction of the work that must be done before the remaining time is estimated.
 const minEstimate = 0.02
 
 func (w *work) left(p *Progress, now time.Time) time.Duration {

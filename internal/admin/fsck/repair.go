@@ -51,8 +51,8 @@ type Options struct {
 	Parallel int
 	// Rate is the maximum read rate in bytes per second; 0: unlimited.
 	Rate int64
-	// Rename returns the new name of a list that is named after a future time,
-	// for RewriteFuture. Default: names are kept.
+	// Rename is used by RewriteFuture. It returns the new name for a list whose name contains a future
+	// time. By default, names are kept.
 	Rename func(list string) string
 	// State is the path of a checkpoint file for resuming an interrupted run, or
 	// "" for none.
@@ -64,8 +64,8 @@ type Options struct {
 	// Now returns the time. Default: time.Now.
 	Now func() time.Time
 
-	// For tests: the number of slices (0: automatic), and whether to report all
-	// progress.
+	// Tests use these fields to set the number of key space slices (0 means automatic), and to receive
+	// every progress update.
 	slices  int
 	showAll bool
 }
@@ -75,12 +75,12 @@ const (
 	defaultParallel = 4
 )
 
-// run is a check of the whole storage in progress.
+// run holds the state of a running check of the entire storage.
 type run struct {
 	opt     Options
 	files   *driverfs.FS
 	checker *driverfs.Checker
-	auditor *integrity.Auditor // only for Fsck
+	auditor *integrity.Auditor // set only by Fsck
 	limiter *throttle.Limiter
 	census  check.Census
 	state   *state

@@ -22,7 +22,7 @@ type Report struct {
 	Problems    map[string]int  `json:"problems"` // number of findings by problem
 	Repaired    int             `json:"repaired"`
 	Left        int             `json:"left"`
-	Findings    []check.Finding `json:"findings"` // the first maxFindings
+	Findings    []check.Finding `json:"findings"` // the first maxFindings findings
 }
 
 // Remember stores the summary of a run in the storage.

@@ -20,7 +20,7 @@ type step struct {
 	// checkRecord is called for each record, one slice of the key space at a
 	// time.
 	checkRecord func(ctx context.Context, s *check.Copies) ([]check.Finding, error)
-	weight      func(s *check.Copies) int64 // contribution to the progress
+	weight      func(s *check.Copies) int64 // returns how much a record adds to the progress
 	total       func(r *run) int64
 	unit        string
 	// cost estimates the work of the step (see type work). It is nil if the work
@@ -32,7 +32,7 @@ type step struct {
 	readsContent bool
 	// walk runs a step that does its own traversal, resuming from state.Path.
 	walk func(ctx context.Context) error
-	// before prepares the step. It also runs when the step is resumed.
+	// before is a function that prepares the step. It also runs when the step is resumed.
 	before func(ctx context.Context) error
 }
 
@@ -141,10 +141,10 @@ func (r *run) runSlices(ctx context.Context, s step) error {
 	return nil
 }
 
-// eachConcurrently calls f for each record, with Options.Parallel concurrent
-// checks. Small records of the kinds in reads are prefetched in batches. Unless
-// whole is set because f reads their content, other small records count as an
-// eighth of a check, because their checks mostly wait for the network.
+// eachConcurrently calls f for each record, with Options.Parallel concurrent checks. Small records
+// whose kind is listed in the parameter reads are prefetched in batches. Other small records take only
+// an eighth of a concurrency slot, because their checks mostly wait for the network. The parameter
+// whole disables that discount; it is set if f reads the content of the records.
 func (r *run) eachConcurrently(ctx context.Context, list []*check.Copies, reads []format.RecordKind, whole bool, f func(ctx context.Context, s *check.Copies) error) error {
 	const large = 8
 	slots := semaphore.NewWeighted(int64(r.opt.Parallel) * large)

@@ -10,8 +10,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/v1"
 )
 
-// converted returns the blob of a layer. The first caller converts the layer,
-// in the repository it passes.
+// converted returns the blob of a layer. The first call for a layer converts it and stores the blob in
+// the repository repo.
 func (im *Importer) converted(ctx context.Context, l *layer, repo string) (*blobState, error) {
 	if l.state != nil {
 		return l.state, nil
@@ -65,7 +65,7 @@ func (im *Importer) convertCopies(ctx context.Context, l *layer, img *v1.Image, 
 	var failed error
 	for i, c := range copies {
 		open := func() (*v1.Reader, error) { return im.source.OpenCopy(ctx, path, c) }
-		if i == 0 { // reads from any group with the same copy
+		if i == 0 { // the newest copy can be read from any group that has an identical copy
 			open = func() (*v1.Reader, error) { return im.source.Open(ctx, path, 0, -1) }
 		}
 		source, err := open()
@@ -129,7 +129,7 @@ func (l *layer) check(c contents, sum hash.Hash) (*blobState, error) {
 	state.Warnings = warnings
 	if !c.sizeFits(l.declaredSize) {
 		wrong := fmt.Sprintf("its json announces %d bytes of files, it has %d", l.declaredSize, c.files)
-		if !verified { // with a valid checksum, the layer is as it was pushed
+		if !verified { // a valid checksum would already prove that the layer is unchanged since its push
 			return nil, l.damage("%s", wrong)
 		}
 		state.Warnings = append(state.Warnings, wrong)

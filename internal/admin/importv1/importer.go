@@ -44,10 +44,10 @@ type Importer struct {
 	opt      Options
 	slots    chan struct{}
 	limit    *throttle.Limiter
-	layers   sync.Map // *layer by id
+	layers   sync.Map // maps an image ID to its *layer
 	progress counters
 	failures atomic.Int64  // consecutive tags that failed because of the storage
-	pause    time.Duration // initial pause between attempts
+	pause    time.Duration // the initial backoff between attempts
 }
 
 // New returns an importer.
@@ -66,7 +66,7 @@ func New(source *v1.Store, target *Target, opt Options) *Importer {
 	return im
 }
 
-// counters are the counters for Progress.
+// counters holds the values that Progress reports.
 type counters struct {
 	tags, tagsDone, failed, bytes, bytesDone, skipped, written atomic.Int64
 }
@@ -84,8 +84,8 @@ func (im *Importer) Progress() Progress {
 	return Progress{p.tags.Load(), p.tagsDone.Load(), p.failed.Load(), p.bytes.Load(), p.bytesDone.Load() + p.skipped.Load()}
 }
 
-// maxStorageFailures is the number of consecutive tags after which the import
-// stops if all failed because of the storage.
+// maxStorageFailures stops the import after this many consecutive tags have failed with storage
+// errors.
 const maxStorageFailures = 8
 
 var errStorageFailed = fmt.Errorf("the storage failed for %d tags in a row; run the import again to continue", maxStorageFailures)
@@ -124,7 +124,8 @@ func (im *Importer) Run(ctx context.Context, p *Plan) (*Report, error) {
 			r.Layers.Failed++
 		default:
 			r.Layers.Remaining += max(l.source.Size, 0)
-			if l.fail == nil && ctx.Err() == nil { // not converted, because its image had already failed
+			if l.fail == nil && ctx.Err() == nil {
+				// The layer was not converted, because its image had already failed.
 				im.progress.skipped.Add(max(l.source.Size, 0))
 			}
 		}
@@ -163,7 +164,8 @@ func (im *Importer) importTag(ctx context.Context, w *work) error {
 			if gctx.Err() != nil {
 				return context.Cause(gctx)
 			}
-			// ctx, not gctx: other images may need the layer.
+			// Use ctx instead of gctx, so that a failure of this image does not cancel a layer that
+			// other images need.
 			blobs[i], err = im.converted(ctx, l, repo)
 			return err
 		})
@@ -229,7 +231,7 @@ func (im *Importer) publish(ctx context.Context, t *Tag, repo, tag string, chain
 	return nil
 }
 
-// remember stores the manifest that the import is about to assign to a tag.
+// remember records, in the import's stored state, which manifest it is about to assign to a tag.
 func (im *Importer) remember(ctx context.Context, repo, tag, image string, d digest.Digest) error {
 	var state tagState
 	if _, err := im.target.load(ctx, tagStateName(repo, tag), &state); err != nil {
@@ -241,7 +243,7 @@ func (im *Importer) remember(ctx context.Context, repo, tag, image string, d dig
 	return im.target.save(ctx, tagStateName(repo, tag), state)
 }
 
-// retry repeats try unless it fails permanently.
+// retry calls the function try, and repeats the call after errors that are not permanent.
 func (im *Importer) retry(ctx context.Context, try func() error) error {
 	return transfer.Retry(ctx, im.pause, permanent, try)
 }

@@ -15,7 +15,7 @@ import (
 // repository; in this one they are different.
 type LibraryNames string
 
-// The choices.
+// These are the values of LibraryNames.
 const (
 	LibraryBoth  LibraryNames = "both"  // ubuntu and library/ubuntu
 	LibraryShort LibraryNames = "short" // ubuntu

@@ -11,11 +11,11 @@ type Status string
 
 // The possible results.
 const (
-	Imported  Status = "imported"  // points to the image now
-	Unchanged Status = "unchanged" // already pointed to the image
-	Kept      Status = "kept"      // pushed to this registry by a client; see Options.Overwrite
-	Planned   Status = "planned"   // would be imported (in the report of a plan)
-	Failed    Status = "failed"    // see the reason
+	Imported  Status = "imported"  // the tag now points to the imported image
+	Unchanged Status = "unchanged" // the tag already pointed to the image
+	Kept      Status = "kept"      // the tag was left alone because a client pushed it; see Options.Overwrite
+	Planned   Status = "planned"   // the tag would be imported; used only in the report of a plan
+	Failed    Status = "failed"    // the import failed; see Tag.Reason
 	NotDone   Status = "not done"  // the run stopped before it reached this tag
 )
 
@@ -31,7 +31,7 @@ type Tag struct {
 	Warnings []string      `json:"warnings,omitempty"`
 	Image    string        `json:"image,omitempty"` // id in the old registry
 	Manifest digest.Digest `json:"manifest,omitempty"`
-	Layers   int           `json:"layers,omitempty"` // including empty ones
+	Layers   int           `json:"layers,omitempty"` // the number of layers, including empty ones
 	// Private reports whether the old registry restricted access to the
 	// repository. In this registry the configuration determines access.
 	Private bool `json:"private,omitempty"`
@@ -53,8 +53,8 @@ type LayerCount struct {
 	Known     int   `json:"known"`     // converted by an earlier run
 	Converted int   `json:"converted"` // converted by this run, or to be converted
 	Failed    int   `json:"failed"`
-	Read      int64 `json:"bytes_read"`    // from the old registry
-	Written   int64 `json:"bytes_written"` // blobs of this run, including duplicates
+	Read      int64 `json:"bytes_read"`    // bytes read from the old registry
+	Written   int64 `json:"bytes_written"` // bytes of blobs written by this run, including duplicates
 	Remaining int64 `json:"bytes_remaining"`
 }
 

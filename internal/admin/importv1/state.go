@@ -11,8 +11,8 @@ import (
 
 // blobState is the blob of a converted layer.
 type blobState struct {
-	// Source is the state of the old layer when it was converted. The blob is
-	// valid while it is unchanged.
+	// Source is the state of the old layer when it was converted. The blob stays valid as long as the
+	// old layer is unchanged.
 	Source sourceState `json:"source"`
 	// Empty layers have no blob.
 	Empty    bool          `json:"empty,omitempty"`
@@ -36,8 +36,8 @@ func (s sourceState) equal(o sourceState) bool {
 type tagState struct {
 	Image  string `json:"image"` // image ID in the old registry
 	Format Format `json:"format"`
-	// Manifests are the manifests that imports have assigned to this tag,
-	// newest last. If the tag has a different one, a client has pushed it.
+	// Manifests are the manifests that imports have assigned to this tag, newest last. If the tag
+	// points to any other manifest, a client has pushed the tag.
 	Manifests []digest.Digest `json:"manifests"`
 }
 

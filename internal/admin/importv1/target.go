@@ -21,10 +21,10 @@ import (
 // during an import.
 type Target struct{ store *images.Store }
 
-// NewTarget returns a target on the images of a registry.
+// NewTarget returns a Target that writes to a registry's image store.
 func NewTarget(store *images.Store) *Target { return &Target{store} }
 
-// by is the user that the history of an imported tag shows.
+// by is the user name that an import records in the history of a tag.
 const by = "import-v1"
 
 // hasBlob reports whether a blob is in the target, in any repository.
@@ -94,8 +94,8 @@ func (t *Target) save(ctx context.Context, name string, v any) error {
 // undoTimeout bounds the cancellation of an upload.
 const undoTimeout = time.Minute
 
-// smallBlob is the size up to which a blob is kept in memory instead of
-// starting an upload, in bytes. Most layers are smaller.
+// smallBlob is the size in bytes up to which a blob is buffered in memory instead of being streamed to
+// an upload. Most layers are smaller.
 const smallBlob = 256 << 10
 
 // upload writes a blob whose digest is known only at the end.
@@ -105,7 +105,7 @@ type upload struct {
 	repo   string
 	sum    hash.Hash
 	size   int64
-	begin  bytes.Buffer // buffered until w exists
+	begin  bytes.Buffer // the start of the blob, buffered until w is created
 	id     string
 	w      *io.PipeWriter
 	ended  chan error

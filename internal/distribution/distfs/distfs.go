@@ -59,7 +59,7 @@ func (s *Reader) Repositories(ctx context.Context) (names []string, err error) {
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case errors.Is(err, fs.ErrNotExist) && p != top: // removed meanwhile
+		case errors.Is(err, fs.ErrNotExist) && p != top: // the directory was removed during the walk
 			return nil
 		case err != nil:
 			return err

@@ -28,7 +28,7 @@ const (
 	current   = "current"
 )
 
-// Digest is a digest, split as in paths.
+// Digest is a digest split into the two components that paths use.
 type Digest struct{ Algorithm, Hex string }
 
 // ParseDigest parses algorithm:hex. It ignores surrounding white space, which
@@ -55,7 +55,7 @@ func ManifestLink(repository string, d Digest) string {
 	return path.Join(Repositories, repository, Manifests, revisions, d.Algorithm, d.Hex, Link)
 }
 
-// TagLink returns the path of the file with the digest of a tag.
+// TagLink returns the path of the file that holds the digest that a tag points to.
 func TagLink(repository, tag string) string {
 	return path.Join(Tags(repository), tag, current, Link)
 }
@@ -134,8 +134,8 @@ func Parse(p string) Path {
 	return Path{}
 }
 
-// ending returns p if the rest of the path is empty or the given file, and the
-// zero Path otherwise.
+// ending returns p if the remaining path components are empty or consist only of the given file name.
+// Otherwise it returns the zero Path.
 func ending(p Path, rest []string, file string) Path {
 	switch {
 	case len(rest) == 0:

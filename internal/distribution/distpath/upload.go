@@ -33,7 +33,7 @@ func ParseUpload(path string) (u Upload, ok bool) {
 	return Upload{Session: path[:i+len(sep)] + id, Rest: rest}, true
 }
 
-// IsUpload reports whether a path is that of an upload, not of a file in one.
+// IsUpload reports whether a path names an upload's directory, as opposed to a file inside it.
 func IsUpload(path string) bool {
 	u, ok := ParseUpload(path)
 	return ok && u.Rest == ""

@@ -6,11 +6,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// buffer holds a chunk while it is filled and sent. The data has a fixed offset,
-// and the header is written right before it when its length is known.
+// buffer holds a chunk while it is filled and sent. The data starts at a fixed offset. The header is
+// written directly before the data, once the header's length is known.
 type buffer struct {
 	b      []byte
-	header int // space before the data
+	header int // the number of bytes reserved for the header before the data
 	n      int
 }
 
@@ -25,8 +25,8 @@ func (b *buffer) seal(id, content format.ContentID, number int, path string) []b
 	return b.b[start : b.header+b.n]
 }
 
-// bufferPool reuses buffers, since touching memory that was returned to the
-// system is several times slower. Small uploads use small buffers.
+// bufferPool reuses buffers, because writing to memory that was returned to the operating system is
+// several times slower. Small uploads use small buffers.
 type bufferPool struct {
 	header int
 	sizes  []int // data sizes, ascending; the last one is the chunk size

@@ -13,11 +13,11 @@ import (
 // CheckOptions configure a Checker.
 type CheckOptions struct {
 	check.Options
-	// Abandoned reports whether an unfinished file is one that nothing else will ever
-	// remove. By default, no file is.
+	// Abandoned reports whether an unfinished file would stay forever unless the check removes it. By
+	// default, no file counts as abandoned.
 	Abandoned func(path string, attrs map[string][]byte) bool
-	// Unique reports whether a path is never reused after its deletion. Default:
-	// every path may be.
+	// Unique reports whether a path is never reused after its deletion. By default, any path may be
+	// reused.
 	Unique func(path string) bool
 }
 
@@ -28,7 +28,7 @@ type Checker struct {
 	opt CheckOptions
 
 	mu     sync.Mutex
-	linked map[string]bool // directories known to be listed; at most maxLinked
+	linked map[string]bool // caches up to maxLinked directories that are known to be listed in their parents
 }
 
 const maxLinked = 100_000
@@ -53,8 +53,8 @@ func (o fileOverlay) Bury(ctx context.Context, rec *format.Record, ts format.Tim
 	return o.c.fs.writeTombstone(ctx, rec, ts, format.Content{})
 }
 
-// Outdated reports whether the directory does not list the file, or lists a newer
-// one.
+// Outdated reports whether the file is missing from its directory, or the directory has an entry for a
+// newer version of the file.
 func (o fileOverlay) Outdated(ctx context.Context, rec *format.Record) (bool, error) {
 	d := o.c.fs.dir(path.Dir(rec.Name))
 	if err := d.Refresh(ctx); err != nil {
@@ -90,7 +90,7 @@ func (c *Checker) checkFile(ctx context.Context, rec *format.Record) (findings [
 	return findings, false, nil
 }
 
-// checkListed finds unlisted files and incomplete deletions.
+// checkListed finds files that are missing from their directories, and incomplete deletions.
 func (c *Checker) checkListed(ctx context.Context, rec *format.Record) (*check.Finding, error) {
 	d := c.fs.dir(path.Dir(rec.Name))
 	if err := d.Refresh(ctx); err != nil {
@@ -119,7 +119,8 @@ func (c *Checker) checkListed(ctx context.Context, rec *format.Record) (*check.F
 		if err != nil || !now.Exists() {
 			return err
 		}
-		if err := c.fs.relist(ctx, now, e.Timestamp); err != nil { // a concurrent deletion is newer
+		if err := c.fs.relist(ctx, now, e.Timestamp); err != nil {
+			// A concurrent deletion has a newer timestamp, and so wins over this entry.
 			return err
 		}
 		_, err = c.checkLinked(ctx, d.path)

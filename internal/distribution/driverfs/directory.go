@@ -83,7 +83,7 @@ func (fs *FS) appendLog(ctx context.Context, dir string, ts format.Timestamp, en
 	return fs.groups.AppendLog(ctx, format.DirKey(dir), format.FlagsDirLog, ts, b)
 }
 
-// link lists a name in its directory, and the directory in its parents.
+// link adds a name to its directory's journal, and adds the directory to the journals of its parents.
 //
 // The order keeps listings complete: the entry is written before the record, and
 // the journal is read again after the entry. A deletion of the directory also
@@ -136,8 +136,8 @@ func (fs *FS) link(ctx context.Context, p string, kind format.Kind, size int64, 
 	}
 	now, visible, _ := d.lookup(name)
 	if now.Timestamp > ts && (kind != format.KindDir || now.Kind != format.KindDir || !visible) {
-		// Another writer, whose record may not exist yet, has a newer entry. The
-		// listing must agree with the record.
+		// Another writer has added a newer entry, but may not have written its record yet. Fail so
+		// that the caller retries, because the listing must agree with the record.
 		return fs.precede(now.Timestamp, ts, p)
 	}
 	if now.Timestamp != ts || now.PrevKind == 0 || (now.PrevKind == format.KindDir) == (kind == format.KindDir) {
@@ -154,11 +154,11 @@ func (fs *FS) link(ctx context.Context, p string, kind format.Kind, size int64, 
 // relist appends a directory entry that matches rec and supersedes the entry with the
 // given timestamp, which an interrupted overwrite may have left.
 func (fs *FS) relist(ctx context.Context, rec *format.Record, entry format.Timestamp) error {
-	ts := max(rec.Timestamp, entry+1) // UNLINK would win a tie
+	ts := max(rec.Timestamp, entry+1) // add 1, because an UNLINK with the same timestamp would win
 	return fs.appendLog(ctx, path.Dir(rec.Name), ts, format.LogEntry{Type: format.EntryLink, Timestamp: ts, Kind: rec.Kind(), Size: uint64(rec.Size()), Name: path.Base(rec.Name)})
 }
 
-// linkDir lists a directory in its parent.
+// linkDir adds a directory to its parent's journal.
 func (fs *FS) linkDir(ctx context.Context, p string) error {
 	return fs.store.Retry(ctx, "link", p, func(ts format.Timestamp) error {
 		if err := fs.link(ctx, p, format.KindDir, 0, ts); err != nil {

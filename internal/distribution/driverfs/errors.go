@@ -11,8 +11,8 @@ var (
 	ErrNotDir     = errors.New("is not a directory")
 	ErrIsDir      = errors.New("is a directory")
 	ErrUnfinished = errors.New("is an unfinished upload")
-	// ErrQuarantined means that every group answered, and none has the whole
-	// file. It can be overwritten or deleted.
+	// ErrQuarantined means that every group answered, and none has an intact copy of the file. The
+	// file can still be overwritten or deleted.
 	ErrQuarantined = errors.New("is quarantined: no group has an undamaged copy")
 )
 

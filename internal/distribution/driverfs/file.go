@@ -8,8 +8,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// File is a finished file at the time of Open. Its content stays readable for
-// Options.TrashGrace after it was replaced or deleted.
+// File is a finished file as it was when Open was called. Its content stays readable for
+// Options.TrashGrace after the file is replaced or deleted.
 type File struct {
 	fs  *FS
 	rec *format.Record
@@ -31,7 +31,8 @@ func (fs *FS) Open(ctx context.Context, p string) (*File, error) {
 	return &File{fs, rec}, nil
 }
 
-// readable returns why an existing record cannot be read.
+// readable returns nil if an existing record can be read as a file, and otherwise an error that says
+// why not.
 func readable(r *format.Record) error {
 	switch r.State {
 	case format.StateOpen:

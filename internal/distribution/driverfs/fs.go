@@ -10,8 +10,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// FS is a filesystem in a Store. It is safe for concurrent use. Any number of
-// them, in any number of processes, may use the same groups.
+// FS is a filesystem in a Store. It is safe for concurrent use. Any number of FS values, in any number
+// of processes, may use the same groups.
 type FS struct {
 	store   *store.Records
 	opt     store.Options
@@ -39,7 +39,7 @@ func New(s *store.Records) *FS {
 type Info struct {
 	Path string
 	Dir  bool
-	Open bool // being written, not readable yet
+	Open bool // the file is still being written, and cannot be read yet
 	// Quarantined files are unreadable: see ErrQuarantined.
 	Quarantined bool
 	Size        int64

@@ -14,8 +14,8 @@ import (
 // Move renames a finished file and replaces the destination. It copies no
 // content, and drops attributes.
 //
-// A crash can leave both paths with the same content. The owner journal, which is
-// written first, protects it from the deletion of one of them.
+// A crash can leave both paths with the same content. Move first adds both paths to the content's
+// owner log, so that deleting one path does not remove the content.
 func (fs *FS) Move(ctx context.Context, from, to string) error {
 	ctx, cancel := fs.store.Detach(ctx)
 	defer cancel()
@@ -55,8 +55,8 @@ func (fs *FS) Move(ctx context.Context, from, to string) error {
 	})
 }
 
-// writeTombstone replaces a record with a tombstone at ts, and unlinks it. It first moves
-// lost, the content that becomes unreferenced, to the trash.
+// writeTombstone replaces a record with a tombstone at ts, and unlinks it. The parameter lost is the
+// content that becomes unreferenced; it is moved to the trash first.
 func (fs *FS) writeTombstone(ctx context.Context, rec *format.Record, ts format.Timestamp, lost format.Content) error {
 	e := format.TrashEntry{Content: lost, Paths: []string{rec.Name}}
 	if len(rec.Attrs) > 0 {
@@ -76,7 +76,7 @@ func (fs *FS) writeTombstone(ctx context.Context, rec *format.Record, ts format.
 	if lost.Empty() && e.Tombstone != "" {
 		// This is only cleanup, so it runs in the background.
 		fs.groups.Tasks.Start(fs.opt.Timeout, func(ctx context.Context) {
-			ctx, cancel := fs.store.Detach(ctx) // Close waits for it
+			ctx, cancel := fs.store.Detach(ctx) // the store's Close waits for this task
 			defer cancel()
 			if err := fs.store.AddTrash(ctx, e); err != nil {
 				fs.groups.Warn("trash", "cannot schedule the removal of a tombstone", "path", rec.Name, "error", err)
@@ -126,9 +126,9 @@ func (fs *FS) Delete(ctx context.Context, p string) error {
 func (fs *FS) deleteTree(ctx context.Context, p string, ts format.Timestamp) error {
 	remaining, newest, err := fs.deleteDir(ctx, p, ts)
 	if err == nil && newest > ts {
-		// A newer entry may have been written before this call by a process whose clock
-		// is ahead, so try again with a later timestamp. Entries that are newer than that
-		// one are concurrent, and stay.
+		// A newer entry may have been written before this call by a process whose clock is ahead, so
+		// try again with a later timestamp. Entries that are newer than the second timestamp were
+		// written concurrently, and are kept.
 		if err := fs.groups.Observe(newest, p); err != nil {
 			return err
 		}
@@ -144,9 +144,9 @@ func (fs *FS) deleteTree(ctx context.Context, p string, ts format.Timestamp) err
 // maxConcurrentDeletes limits the concurrent deletions in a directory.
 const maxConcurrentDeletes = 16
 
-// deleteDir deletes everything in a directory that is older than ts. remaining
-// reports whether something newer remains, so that the directory must stay
-// listed; newest is the newest timestamp in its journal and those below.
+// deleteDir deletes everything in a directory that is older than ts. The result remaining is true if
+// something newer remains, so that the directory must stay listed. The result newest is the newest
+// timestamp in the journals of the directory and its subdirectories.
 //
 // A name is unlisted only after its record was deleted: an interruption leaves a
 // smaller directory, but no unlisted files.
@@ -182,8 +182,7 @@ func (fs *FS) deleteDir(ctx context.Context, p string, ts format.Timestamp) (rem
 			if err != nil {
 				return false, 0, err
 			}
-			// If it was linked again after ts, the newer LINK wins over our
-			// UNLINK.
+			// If the subdirectory was linked again after ts, the newer LINK wins over this UNLINK.
 			if dead[i] = !stays && e.Mtime <= ts; dead[i] {
 				done = append(done, format.LogEntry{Type: format.EntryUnlink, Timestamp: ts, Name: e.Name})
 			}
@@ -216,8 +215,8 @@ func (fs *FS) deleteChild(ctx context.Context, p string, e Entry, ts format.Time
 			}
 		}
 	}
-	// Write the tombstone even if there is no record, because a concurrent writer may be
-	// about to create one, which must lose.
+	// Write the tombstone even if there is no record. A concurrent writer may be about to create the
+	// record, and the tombstone must win over that write.
 	return !stays, fs.groups.WriteRecord(ctx, &format.Record{State: format.StateTombstone, Timestamp: ts, Mtime: ts, Name: p})
 }
 

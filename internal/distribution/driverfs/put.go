@@ -35,8 +35,9 @@ func (fs *FS) putLarge(ctx context.Context, p string, data []byte) error {
 	return w.Close()
 }
 
-// writeListed lists a file and then writes its record, which is newer than the one that it
-// replaces. It discards replaced content.
+// writeListed adds a file to its directory and then writes the file's record. It fails unless the new
+// record is newer than the existing record. Content that only the replaced record used goes to the
+// trash.
 func (fs *FS) writeListed(ctx context.Context, rec *format.Record) error {
 	kind := format.KindFile
 	if rec.State == format.StateOpen {
@@ -54,8 +55,8 @@ func (fs *FS) writeListed(ctx context.Context, rec *format.Record) error {
 			return err
 		}
 	}
-	// Discard it first, so that a crash leaves no garbage. Emptying the trash
-	// checks whether a record still needs the content.
+	// Move the old content to the trash before writing the record, so that a crash leaves no garbage.
+	// Emptying the trash checks whether a record still needs the content.
 	if lost := old.Without(&rec.Content); !lost.Empty() {
 		if err := fs.store.AddTrash(ctx, format.TrashEntry{Timestamp: rec.Timestamp, Content: lost, Paths: []string{rec.Name}}); err != nil {
 			return err
@@ -64,9 +65,9 @@ func (fs *FS) writeListed(ctx context.Context, rec *format.Record) error {
 	if err := fs.groups.WriteRecord(ctx, rec); err != nil || rec.Content.Empty() {
 		return err
 	}
-	// A concurrent overwrite links the file first and then reads its record. If it read
-	// before this record was written, it cannot discard this content. Its newer entry is
-	// visible by now, so discard the content here.
+	// A concurrent overwrite links the file first and then reads its record. If that read preceded our
+	// write, the other writer does not know our content and cannot discard it. In that case its newer
+	// directory entry is visible by now, so discard the content here.
 	d := fs.dir(path.Dir(rec.Name))
 	if err := d.Refresh(ctx); err != nil {
 		return err
@@ -77,8 +78,9 @@ func (fs *FS) writeListed(ctx context.Context, rec *format.Record) error {
 	return nil
 }
 
-// precede returns kv.ErrStale unless ts is newer than read, a timestamp found in a
-// record or journal. It then advances the clock, so that a retry gets a newer timestamp.
+// precede returns kv.ErrStale unless ts is newer than the timestamp called read, which was found in a
+// record or journal. When it fails, it also advances the clock, so that a retry gets a newer
+// timestamp.
 func (fs *FS) precede(read, ts format.Timestamp, what string) error {
 	if read < ts {
 		return nil
@@ -86,9 +88,9 @@ func (fs *FS) precede(read, ts format.Timestamp, what string) error {
 	return cmp.Or(fs.groups.Observe(read, what), kv.ErrStale)
 }
 
-// SetAttrs sets small named values of a file, or removes them (nil). If the file
-// does not exist, it is created, unfinished and empty, if create is set;
-// otherwise the error is ErrNotExist.
+// SetAttrs sets attributes, which are small named values, on a file. A nil value removes the
+// attribute. If the file does not exist, SetAttrs creates an empty, unfinished file when create is
+// true, and otherwise fails with ErrNotExist.
 func (fs *FS) SetAttrs(ctx context.Context, p string, attrs map[string][]byte, create bool) error {
 	ctx, cancel := fs.store.Detach(ctx)
 	defer cancel()
@@ -101,7 +103,7 @@ func (fs *FS) SetAttrs(ctx context.Context, p string, attrs map[string][]byte, c
 			if !rec.SetAttrs(attrs) {
 				return nil
 			}
-			rec.Timestamp = rec.Timestamp.Next() // loses to any concurrent deletion
+			rec.Timestamp = rec.Timestamp.Next() // use the smallest increment, so that any concurrent deletion wins
 			return fs.groups.WriteRecord(ctx, rec)
 		}
 		if !create {

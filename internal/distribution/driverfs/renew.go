@@ -10,8 +10,8 @@ import (
 
 // Renew updates the modification time of a finished file, so that DeleteOlder spares it.
 //
-// It writes the directly following version, so it never overrides a concurrent write. It
-// does override a concurrent DeleteOlder, which brings the file back.
+// It uses the timestamp that directly follows the current version, so it never overrides a concurrent
+// write. It does override a concurrent DeleteOlder, and thereby restores the file.
 func (fs *FS) Renew(ctx context.Context, p string) error {
 	ctx, cancel := fs.store.Detach(ctx)
 	defer cancel()
@@ -46,9 +46,9 @@ func (fs *FS) Renew(ctx context.Context, p string) error {
 	})
 }
 
-// DeleteOlder deletes a file, or the files in a directory tree, that were last written
-// before ts. Writes and renewals at or after ts win. gone is false if anything remains. A
-// concurrent Renew may still bring a file back.
+// DeleteOlder deletes a file, or the files in a directory tree, that were last written before ts.
+// Writes and renewals at or after ts win. The result gone is false if anything remains. A concurrent
+// Renew may still bring a file back.
 func (fs *FS) DeleteOlder(ctx context.Context, p string, ts format.Timestamp) (gone bool, err error) {
 	ctx, cancel := fs.store.Detach(ctx)
 	defer cancel()
@@ -67,9 +67,11 @@ func (fs *FS) deleteOlder(ctx context.Context, p string, ts format.Timestamp) (g
 		if rec.Changed() >= ts {
 			return false, nil
 		}
-		at := ts // must override the next step of an upload, which would not be listed
+		// The tombstone must win over the next write of an upload, which would otherwise leave an
+		// unlisted record.
+		at := ts
 		if rec.State == format.StateFile && len(rec.Attrs) == 0 {
-			at = rec.Timestamp.After() // must lose to a concurrent Renew
+			at = rec.Timestamp.After() // the tombstone of a finished file must lose to a concurrent Renew
 		}
 		return true, fs.writeTombstone(ctx, rec, at, rec.Content)
 	}

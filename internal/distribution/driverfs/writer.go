@@ -14,9 +14,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// Writer writes a file. Its data is durable after Close, and readable after
-// Commit. After Close, another Writer of any process can continue. It uses
-// Options.ChunkSize × (1 + Options.ChunksInFlight) of memory.
+// Writer writes a file. Its data is durable after Close, and readable after Commit. After Close,
+// another Writer in any process can resume the file. A Writer uses Options.ChunkSize × (1 +
+// Options.ChunksInFlight) of memory.
 type Writer struct {
 	fs       *FS
 	path     string
@@ -24,9 +24,9 @@ type Writer struct {
 
 	mu      sync.Mutex
 	started time.Time
-	base    *format.Record // the record that this writer continues; nil: none yet
+	base    *format.Record // the record that this writer continues; nil if there is none yet
 	data    format.Content // content of base
-	sent    format.Extent  // what this writer has sent
+	sent    format.Extent  // the chunks that this writer has sent
 	buf     *buffer
 	tail    int64 // bytes in buf when it was released
 	attrs   map[string][]byte
@@ -100,8 +100,9 @@ func (fs *FS) Create(ctx context.Context, p string) (*Writer, error) {
 	return fs.newWriter(p, rec), nil
 }
 
-// Resume continues a file after the last Close. It fails with ErrNotExist. A
-// finished file becomes unfinished from the next Close until Commit.
+// Resume returns a Writer that continues a file from where the last Writer closed it. It fails with
+// ErrNotExist if there is no such file. Resuming a finished file makes it unfinished from the next
+// Close until Commit.
 func (fs *FS) Resume(ctx context.Context, p string) (*Writer, error) {
 	rec, err := fs.groups.ReadRecord(ctx, p)
 	if err == nil && !rec.Exists() {
@@ -113,8 +114,8 @@ func (fs *FS) Resume(ctx context.Context, p string) (*Writer, error) {
 	return fs.newWriter(p, rec), nil
 }
 
-// StageAttrs passes attributes to the open writers of p in this process, which
-// store them with their next write. It reports whether there were any.
+// StageAttrs passes attributes to the open writers of p in this process, which store them with their
+// next write. It reports whether there were any such writers.
 func (fs *FS) StageAttrs(p string, attrs map[string][]byte) (staged bool) {
 	fs.mu.Lock()
 	writers := slices.Clone(fs.writers[p])
@@ -170,7 +171,7 @@ func (w *Writer) Write(p []byte) (int, error) {
 	return n, nil
 }
 
-// growOrSend makes space in the buffer. w.mu must be held here and below.
+// growOrSend makes space in the buffer. This method and the ones below require w.mu to be held.
 func (w *Writer) growOrSend(n int) error {
 	switch {
 	case w.buf == nil:
@@ -191,7 +192,7 @@ func (w *Writer) send() error {
 	select {
 	case <-w.failed:
 		return w.err
-	case w.inFlight <- struct{}{}: // every chunk ends in bounded time
+	case w.inFlight <- struct{}{}: // this cannot block forever, because every chunk write has a time limit
 	}
 	buf, n := w.buf, w.sent.Chunks()
 	w.sent.Size += uint64(buf.n)
@@ -218,8 +219,8 @@ func (w *Writer) fail(err error) {
 	})
 }
 
-// flush waits until everything is durable except the last bytes, which it returns
-// for the record.
+// flush waits until all chunks are durable. It returns the remaining bytes, which the caller stores
+// inline in the record.
 func (w *Writer) flush() (inline []byte, err error) {
 	if w.buf != nil && w.buf.n > format.InlineLimit {
 		if err := w.send(); err != nil {
@@ -283,7 +284,7 @@ func (w *Writer) store(ctx context.Context, op string, state format.State) error
 	return nil
 }
 
-// Close makes the data durable, unless Commit has. It may be called repeatedly.
+// Close makes the data durable, unless Commit has already done so. It may be called repeatedly.
 func (w *Writer) Close() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -28,7 +28,8 @@ var ErrNeeded = errors.New("the storage holds images in the layout of CNCF Distr
 const (
 	// top is the root directory of Distribution's data.
 	top = "docker"
-	// mirrorState is the file that Distribution's pull-through cache keeps next to top.
+	// mirrorState is the file that Distribution's pull-through cache keeps next to that root
+	// directory.
 	mirrorState = "scheduler-state.json"
 )
 
@@ -76,11 +77,11 @@ type Converter struct {
 	opt    Options
 	slots  chan struct{} // semaphore for concurrent conversions of items
 
-	repositories, done, items atomic.Int64 // for Progress
+	repositories, done, items atomic.Int64 // counters that Progress reports
 	removing                  atomic.Bool
 
 	mu        sync.Mutex
-	converted map[string]converted // by repository
+	converted map[string]converted // the completed conversions, by repository name
 	problems  []images.Problem
 }
 
@@ -182,8 +183,8 @@ func (c *Converter) requireAllGroups(ctx context.Context) error {
 	return c.tree.store.VerifyBalanced(ctx)
 }
 
-// checkOrigin verifies that a store that becomes a pull-through cache was one before. A
-// cache evicts unused images, which would destroy pushed ones.
+// checkOrigin refuses to convert a store into a pull-through cache unless the store already was a
+// cache. A cache evicts unused images, which would destroy pushed images.
 func (c *Converter) checkOrigin(ctx context.Context) error {
 	if c.opt.Origin == "" {
 		return nil
@@ -342,8 +343,8 @@ func (c *Converter) convertItem(ctx context.Context, r *repository, p images.Pro
 	return err
 }
 
-// removeRepositories removes the old records of all repositories. more reports
-// whether there were any.
+// removeRepositories removes the old records of all repositories. The result more is true if there
+// were any such records.
 func (c *Converter) removeRepositories(ctx context.Context) (more bool, err error) {
 	names, err := c.tree.repositories(ctx)
 	if err != nil {
@@ -360,9 +361,9 @@ func (c *Converter) removeRepositories(ctx context.Context) (more bool, err erro
 	return some.Load(), err
 }
 
-// removeRepository removes the old records of a repository, after converting it again if
-// it has changed. It removes each record before those that it references, so a crash
-// leaves no dangling references.
+// removeRepository removes the old records of a repository, after converting it again if it has
+// changed. It removes each record before the records that it references, so a crash leaves no dangling
+// references.
 func (c *Converter) removeRepository(ctx context.Context, name string) (some bool, err error) {
 	for {
 		r, err := c.tree.read(ctx, name)

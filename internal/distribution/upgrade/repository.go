@@ -40,7 +40,7 @@ type link struct {
 
 type tag struct {
 	name   string
-	states []images.TagChange // the newest first
+	states []images.TagChange // the tag's current and earlier values, newest first
 }
 
 // repositories lists the names of all repositories.
@@ -109,7 +109,7 @@ func (t *tree) read(ctx context.Context, name string) (*repository, error) {
 	})
 }
 
-// found adds rec to the fingerprint, and calls enter with r.mu held.
+// found adds rec to the repository's fingerprint, and calls the function enter with r.mu held.
 func (r *repository) found(rec *format.Record, enter func()) {
 	var h maphash.Hash
 	h.SetSeed(seed)
@@ -140,7 +140,9 @@ func (t *tree) links(ctx context.Context, r *repository, dir string, found func(
 				return err
 			}
 			l := link{digest.Digest(algorithm + ":" + hex), digestIn(rec), rec.Mtime}
-			if l.target == "" { // the link is corrupted, but its content nearly always equals the digest in its path
+			if l.target == "" {
+				// The link is corrupted, so use the digest in its path, which a link nearly always
+				// contains.
 				l.target = l.digest
 			}
 			r.found(rec, func() { found(l) })

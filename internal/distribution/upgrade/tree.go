@@ -69,8 +69,8 @@ func (t *tree) file(ctx context.Context, p string) (rec *format.Record, err erro
 	return rec, err
 }
 
-// remove removes a directory tree, including the tombstones of files that were deleted in
-// it. It calls file before it removes a file that has chunks.
+// remove removes a directory tree, including the tombstones of files that were deleted in it. It calls
+// the function file before it removes a file that has chunks.
 func (t *tree) remove(ctx context.Context, dir string, file func(context.Context, *format.Record) error) error {
 	state, err := t.directory(ctx, dir)
 	if err != nil {
@@ -106,7 +106,7 @@ func (t *tree) removeKey(ctx context.Context, key string) error {
 	return t.do(ctx, func() error { return t.store.Groups().RemoveEverywhere(ctx, key) })
 }
 
-// each calls f concurrently for every element of all, and returns the first error.
+// each calls f concurrently for every element of a slice, and returns the first error.
 func each[T any](ctx context.Context, all []T, f func(ctx context.Context, one T) error) error {
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(32)

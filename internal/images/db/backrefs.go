@@ -14,19 +14,17 @@ import (
 type Uses struct {
 	// Current is a manifest or repository that refers to the object now, or "".
 	Current string
-	// Pending is a manifest or repository that may be about to refer to the
-	// object: its reference was announced recently and has not been removed
-	// since.
+	// Pending is a manifest or repository that may be about to refer to the object: its back-reference
+	// was added recently and has not been removed since.
 	Pending string
 }
 
-// PendingUseTimeout is how long after its announcement a reference may still be
-// written. A request may be executed an hour after it was sent, and clocks
-// differ by minutes.
+// PendingUseTimeout is how long a reference may still be written after its back-reference was added. A
+// request may be executed an hour after it was sent, and clocks differ by minutes.
 const PendingUseTimeout = 7 * timescale.Hour / 6
 
-// mayStillRefer reports whether a reference that was announced at ts may still
-// become live. rec is the record that the back-reference names.
+// mayStillRefer reports whether a reference whose back-reference was added at ts may still become
+// live. rec is the record that the back-reference names.
 func (db *DB) mayStillRefer(rec *format.Record, ts format.Timestamp) bool {
 	return Revivable(rec) || ts.Time().Add(min(PendingUseTimeout, db.opt.Grace)).After(db.opt.Now()) && !Superseded(rec, ts)
 }

@@ -19,9 +19,9 @@ func (db *DB) ReadBlob(ctx context.Context, repository string, d digest.Digest) 
 	return both[0], both[1], nil
 }
 
-// Announce adds a repository to the back-references of a blob, and schedules a
-// review of the link. It must precede every write of a link. If the content was
-// uploaded under a key other than the blob's, from is that key.
+// Announce adds a repository to the back-references of a blob, and schedules a review of the link. It
+// must precede every write of a link. If the content was uploaded under a key other than the blob's,
+// the parameter from is that key.
 func (db *DB) Announce(ctx context.Context, ts format.Timestamp, repository string, d digest.Digest, content format.ContentID, from string) error {
 	return Concurrently(
 		func() error {
@@ -45,7 +45,7 @@ const (
 	AttrRepository = "repository"
 	AttrDigest     = "digest"
 	AttrManifest   = "manifest"
-	AttrHash       = "hash:" // followed by the algorithm: the state of the hash so far
+	AttrHash       = "hash:" // prefix, followed by an algorithm name; the value is the state of an upload's hash so far
 	AttrStarted    = "started"
 	AttrPurged     = "purged"   // on a tombstone: removed without a grace period
 	AttrRefused    = "refused"  // on a manifest's tombstone: the manifest never existed

@@ -44,7 +44,8 @@ func (db *DB) RemoveIfEmpty(ctx context.Context, repository string) error {
 	if empty, err := db.isEmpty(ctx, repository); err != nil || !empty {
 		return err
 	}
-	if _, err := db.records.List(ctx, CatalogList); err != nil { // moves the clock past its entries, so the fence is newer
+	if _, err := db.records.List(ctx, CatalogList); err != nil {
+		// Reading the catalog advances the clock past its entries, so that the fence is newer.
 		return err
 	}
 	fence := format.ListEntry{Type: format.ListFence, Timestamp: db.records.Now()}

@@ -44,8 +44,8 @@ type Options struct {
 	Validation Validation
 	// Rules are the operator's policies. SetRules replaces them.
 	Rules *policy.Rules
-	// Timeout limits operations that must complete after their caller is gone.
-	// Default: 1 minute.
+	// Timeout limits operations that must complete even if their caller has disconnected. Default: 1
+	// minute.
 	Timeout time.Duration
 	// Logger receives log messages. If it is nil, they are discarded.
 	Logger *slog.Logger
@@ -135,8 +135,8 @@ func (db *DB) Detach(ctx context.Context) (context.Context, context.CancelFunc) 
 	return context.WithTimeout(context.WithoutCancel(ctx), db.opt.Timeout)
 }
 
-// DetachFreeing is Detach for an operation that frees space. It works on a full
-// disk.
+// DetachFreeing is like Detach, for operations that free space. Writes with the returned context are
+// allowed on a full disk.
 func (db *DB) DetachFreeing(ctx context.Context) (context.Context, context.CancelFunc) {
 	return db.Detach(kv.UseReserve(ctx))
 }
@@ -145,7 +145,7 @@ func (db *DB) DetachFreeing(ctx context.Context) (context.Context, context.Cance
 // not cancel the others.
 func Concurrently(steps ...func() error) error {
 	var g errgroup.Group
-	var first func() error // runs on this goroutine, which saves growing another stack
+	var first func() error // the first step runs on this goroutine, which avoids growing another stack
 	for _, step := range steps {
 		if step == nil {
 			continue

@@ -67,8 +67,10 @@ type Document struct {
 	Config    *v1.Descriptor
 	Layers    []v1.Descriptor
 	Manifests []v1.Descriptor
-	ignored   []v1.Descriptor // "blobs" beside a config: the registry keeps them, but clients ignore them
-	index     bool
+	// ignored is the "blobs" field of a manifest that also has a config; the registry keeps these
+	// blobs, but clients ignore them.
+	ignored []v1.Descriptor
+	index   bool
 }
 
 // parsed is the union of the fields of images, artifacts, and indexes.
@@ -103,8 +105,8 @@ func (db *DB) ParseManifest(content []byte, contentType string) (*Document, erro
 	return db.Parse(content, contentType, false)
 }
 
-// Parse parses a manifest. strict is for pushes: imported manifests may come from
-// registries that accepted more.
+// Parse parses a manifest. Pushes set the parameter strict. Imports do not, because imported manifests
+// may come from more lenient registries.
 func (db *DB) Parse(content []byte, contentType string, strict bool) (*Document, error) {
 	return parse(content, contentType, strict, &db.opt.Validation)
 }

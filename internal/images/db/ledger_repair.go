@@ -14,13 +14,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// LedgerRepositoryPrefix begins an entry that marks a repository as completely
-// counted.
+// LedgerRepositoryPrefix is the first byte of a ledger entry that says that all items of a repository
+// were added to the ledger.
 const LedgerRepositoryPrefix = 'r'
 
-// OpenLedger backfills a ledger with the items that were pushed before the
-// quota existed or while it was lifted. Only the first claim after such a
-// change has to wait for it.
+// OpenLedger backfills a ledger with the items that were pushed before the quota existed or while the
+// quota was disabled. Only the first claim after such a change has to wait for the backfill.
 func (db *DB) OpenLedger(ctx context.Context, scope *policy.Scope) error {
 	since := format.Timestamp(db.quotasSince.Load())
 	list, err := db.records.List(ctx, LedgerList(scope))
@@ -41,8 +40,8 @@ func (db *DB) OpenLedger(ctx context.Context, scope *policy.Scope) error {
 	})
 }
 
-// fillLedger adds the contents of all repositories of a scope, except those for
-// which done returns true.
+// fillLedger adds the contents of the repositories of a scope to its ledger. It skips a repository if
+// the function done returns true for it.
 func (db *DB) fillLedger(ctx context.Context, scope *policy.Scope, done func(repository string) bool) error {
 	repositories, err := db.repositoriesOf(ctx, scope)
 	if err != nil {

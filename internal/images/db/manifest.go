@@ -23,7 +23,7 @@ func (db *DB) EachManifest(ctx context.Context, repository string, f func(d dige
 	for e := range list.All() {
 		d, err := UnpackDigest(e.Name)
 		if err != nil {
-			continue // from a later version of the format
+			continue // skip an entry written by a later version of the format
 		}
 		rec, err := db.records.Read(ctx, ManifestKey(repository, d))
 		if err != nil {
@@ -100,7 +100,8 @@ type ManifestAttr struct {
 	Subject      digest.Digest     `json:"s,omitempty"`
 	Annotations  map[string]string `json:"n,omitempty"`
 	By           string            `json:"b,omitempty"`
-	// Pushed is set if the manifest was restored or imported later.
+	// Pushed is the time of the original push. It is set only if the record was written later, by a
+	// restore or an import.
 	Pushed *time.Time      `json:"p,omitempty"`
 	Origin string          `json:"o,omitempty"`
 	Absent []digest.Digest `json:"x,omitempty"`

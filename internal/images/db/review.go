@@ -16,9 +16,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// A Review is a scheduled task of garbage collection: when it is due, the collector
-// removes its subject if nothing refers to it. Reviews are scheduled before the write that they cover, so no
-// garbage is forgotten. A superfluous review does no harm.
+// A Review is a scheduled task of garbage collection: when it is due, the collector removes its
+// subject if nothing refers to it. Reviews are scheduled before the write that they cover, so the
+// collector misses no garbage. A superfluous review does no harm.
 //
 // Reviews are listed by hour and shard. The name of an entry encodes the whole
 // review, so duplicates collapse.
@@ -29,8 +29,8 @@ type Review struct {
 	// Digest.
 	Name   string
 	Digest digest.Digest
-	// Content identifies the content that was uploaded for the blob in a
-	// ReviewLink. It is discarded if the blob's record refers to other content.
+	// Content identifies the content that was uploaded for the blob in a ReviewLink. That content is
+	// discarded if the blob's record refers to other content.
 	Content format.ContentID
 }
 
@@ -48,8 +48,8 @@ const (
 // ReviewShards spreads the reviews of an hour over the nodes of a group.
 const ReviewShards = 8
 
-// ReviewList returns the key of one shard of the reviews that are due in an
-// hour, which is counted from 1970.
+// ReviewList returns the key of one shard of the reviews that are due in the given hour. Hours are
+// counted from the Unix epoch.
 func ReviewList(hour int64, shard int) string {
 	return "review:" + strconv.FormatInt(hour, 10) + ":" + strconv.Itoa(shard)
 }
@@ -81,7 +81,7 @@ func (db *DB) ScheduleReviews(ctx context.Context, ts format.Timestamp, reviews 
 	return db.records.AppendAll(ctx, db.ReviewEntries(ts, reviews...))
 }
 
-// ReviewEntries returns what ScheduleReviews appends for one or more reviews.
+// ReviewEntries returns the list entries that ScheduleReviews would append for one or more reviews.
 func (db *DB) ReviewEntries(ts format.Timestamp, reviews ...Review) store.Entries {
 	entries := make([]format.ListEntry, 0, len(reviews))
 	for i := range reviews {

@@ -11,9 +11,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// SetRules replaces the policies for subsequent operations. Registries on the
-// same storage should have the same rules: each enforces only those that it
-// knows.
+// SetRules replaces the policies for subsequent operations. Registries on the same storage should have
+// the same rules: each registry enforces only its own.
 func (db *DB) SetRules(rules *policy.Rules) {
 	old := db.rules.Swap(rules)
 	if !slices.EqualFunc(quotasOf(old), quotasOf(rules), func(a, b policy.Quota) bool { return reflect.DeepEqual(a, b) }) {
@@ -52,16 +51,17 @@ func (db *DB) CheckDeletable(repository, tag string) error {
 		"rule %q: tag %s:%s is immutable: neither it nor its manifest can be deleted while the rule exists", rule.Name, repository, tag)}
 }
 
-// ruleActorPrefix cannot begin the name of a real user, which has no parentheses.
+// ruleActorPrefix begins the user name that is recorded for a retention rule. It cannot collide with
+// the names of real users, which have no parentheses.
 const ruleActorPrefix = "(rule "
 
-// RuleActor returns the user that histories show for deletions by a retention rule.
+// RuleActor returns the user name that tag histories record for deletions by a retention rule.
 func RuleActor(rule string) string { return ruleActorPrefix + rule + ")" }
 
 // IsRuleActor reports whether a user is the result of RuleActor.
 func IsRuleActor(user string) bool { return strings.HasPrefix(user, ruleActorPrefix) }
 
-// MarkExpired returns a copy of a manifest's record that says that a retention rule deleted it.
+// MarkExpired returns a copy of a manifest's record, marked as deleted by a retention rule.
 func MarkExpired(rec *format.Record) *format.Record {
 	marked := *rec
 	marked.Attrs = map[string][]byte{attrExpired: {1}}
@@ -69,5 +69,5 @@ func MarkExpired(rec *format.Record) *format.Record {
 	return &marked
 }
 
-// Expired reports whether a retention rule deleted a manifest that can still be restored.
+// Expired reports whether a manifest was deleted by a retention rule and can still be restored.
 func Expired(rec *format.Record) bool { return Restorable(rec) && rec.Attrs[attrExpired] != nil }

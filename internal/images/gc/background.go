@@ -16,15 +16,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// EmptyTrash removes discarded content after its delay, and returns the number of
+// EmptyTrash removes discarded content once its grace period has passed, and returns the number of
 // removed chunks. It needs every group.
 func (c *Collector) EmptyTrash(ctx context.Context) (chunks int, err error) {
 	r, err := c.records.EmptyTrash(ctx)
 	return r.Chunks, err
 }
 
-// EmptyTrashNow removes discarded content without waiting for its readers. It
-// keeps the content of uploads, because they may be completing concurrently.
+// EmptyTrashNow removes discarded content without waiting for the grace period that protects current
+// readers. It keeps the content of uploads, because they may be completing concurrently.
 func (c *Collector) EmptyTrashNow(ctx context.Context) (chunks int, err error) {
 	r, err := c.records.EmptyTrashNow(ctx, db.UploadKey(""))
 	return r.Chunks, err
@@ -62,16 +62,15 @@ func (c *Collector) begin(ctx context.Context) error {
 	if now.Before(images.ClockFloor) {
 		return nil
 	}
-	// The collector's cursor comes last, because it marks the storage as initialized.
+	// Write the collector's cursor last, because it marks the storage as initialized.
 	if err := c.records.InitTrash(ctx); err != nil {
 		return err
 	}
 	return (&collection{Collector: c, now: now}).writeCursor(ctx, reviewCursor{due: hour, final: hour, orphansUntil: now})
 }
 
-// Start collects garbage, applies retention rules, and empties the trash in the
-// background. stop waits until it has ended. A read-only registry does none
-// of this.
+// Start collects garbage, applies retention rules, and empties the trash in the background. The
+// returned function stops this work and waits for it to end. A read-only registry does none of this.
 func (c *Collector) Start() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
@@ -145,8 +144,8 @@ const (
 	minRunInterval = timescale.Hour / 12
 )
 
-// waitForNextRun waits for pause, or until a write is refused for lack of
-// space. full reports whether a write was refused later than since.
+// waitForNextRun waits for the given duration, or until a write is refused for lack of space. The
+// result full is true if a write was refused after the time in the parameter since.
 func (c *Collector) waitForNextRun(ctx context.Context, pause time.Duration, since time.Time) (full bool) {
 	end := time.After(pause)
 	for {
@@ -191,8 +190,8 @@ func (c *Collector) runRetention(ctx context.Context) error {
 // maxExpiredLogged limits the log lines of one run.
 const maxExpiredLogged = 1000
 
-// storePullsInterval is how long a pull stays in memory, where the retention rules of other
-// processes cannot see it.
+// storePullsInterval is how often pull times are written to the storage. Until then, the retention
+// rules of other processes cannot see them.
 const storePullsInterval = 10 * time.Second
 
 // storePullsPeriodically stores the recorded pulls until ctx ends.
@@ -225,10 +224,10 @@ func (c *Collector) storeLastPulls() {
 	}
 }
 
-// storePullsTimeout limits the delay of a shutdown.
+// storePullsTimeout limits how long storing the pull times may delay a shutdown.
 const storePullsTimeout = 3 * time.Second
 
-// errWindowOver ends a run at the end of its window.
+// errWindowOver cancels a run when the configured garbage collection window ends.
 var errWindowOver = errors.New("the garbage collection window is over; will continue in the next window")
 
 // runOnce collects garbage once and logs the result.
@@ -271,9 +270,8 @@ func (c *Collector) runOnce(ctx context.Context) {
 	}, how...)...)
 }
 
-// takeLease reports whether this registry may collect garbage now. Concurrent
-// runs only waste work, so the lease is not renewed during a run and expires
-// before the holder's next one.
+// takeLease reports whether this registry may collect garbage now. Concurrent runs only waste work, so
+// the lease is not renewed during a run. It expires before the holder's next run.
 func (c *Collector) takeLease(ctx context.Context, holder string) (bool, error) {
 	ctx = kv.Reclaim(ctx)
 	rec, err := c.records.Read(ctx, db.CollectorLeaseKey)
@@ -296,8 +294,8 @@ func (c *Collector) takeLease(ctx context.Context, holder string) (bool, error) 
 	return err == nil && rec != nil && string(rec.Inline) == holder, err
 }
 
-// LastRun returns when a registry last took the lease, and when an active
-// registry will have renewed it; zero if never. It ignores a lease from the
+// LastRun returns when a registry last took the lease, and the time by which a running registry will
+// have taken it again. The times are zero if the lease was never taken. It ignores a lease from the
 // future, which a registry with a correct clock would have replaced.
 func (c *Collector) LastRun(ctx context.Context) (at, again time.Time, err error) {
 	rec, err := c.records.Read(ctx, db.CollectorLeaseKey)
@@ -313,7 +311,7 @@ func (c *Collector) LastRun(ctx context.Context) (at, again time.Time, err error
 func (c *Collector) CheckClock(ctx context.Context) error {
 	rec, err := c.records.Read(ctx, db.CollectorLeaseKey)
 	if err != nil || rec == nil {
-		return nil //nolint:nilerr // whether it answers is found out elsewhere
+		return nil //nolint:nilerr // unreachable storage is detected elsewhere
 	}
 	return c.records.Observe(rec.Timestamp, "the garbage collection lease")
 }

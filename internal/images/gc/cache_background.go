@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// pullDelay is how long pulls are collected before they are stored together.
+	// pullDelay is how long pull times are buffered, so that they can be stored in one batch.
 	pullDelay = time.Second
 	// enforceInterval is how often a cache enforces its limits.
 	enforceInterval = timescale.Hour / 6
@@ -57,7 +57,8 @@ func (c *Cache) run(ctx context.Context) {
 			}
 			err = c.storePulls(ctx)
 		case <-disk.C:
-			// The space of evicted images becomes free only after a delay.
+			// Wait for reclaimDelay between evictions, because the space of evicted images does not
+			// become free immediately.
 			if lacks := c.lacks(); lacks > 0 && time.Since(freed) > reclaimDelay {
 				err = c.free(ctx, lacks)
 				freed = time.Now()
@@ -89,7 +90,8 @@ func (c *Cache) free(ctx context.Context, bytes int64) error {
 	})
 }
 
-// enforce removes images that were not pulled for too long, and those that exceed the space.
+// enforce evicts images that have not been pulled for too long, and then as many as needed to meet the
+// space limit.
 func (c *Cache) enforce(ctx context.Context) error {
 	if c.opt.Now().Before(images.ClockFloor) {
 		return nil // the clock has not been set

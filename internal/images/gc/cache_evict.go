@@ -62,15 +62,17 @@ func (c *Cache) withLock(ctx context.Context, f func() error) error {
 type eviction struct {
 	bytes   int64                                              // the pass ends when this many bytes are freed
 	expired func(repository string, unused time.Duration) bool // selects images by the time since their last pull; nil selects all
-	cut     bool                                               // bypasses the trash, which makes current readers fail
-	by      string                                             // the actor that tag histories show
+	cut     bool                                               // if true, content bypasses the trash, so current readers fail
+	by      string                                             // the user name that tag histories record for the eviction
 
 	*Cache
-	list   *store.List
-	purge  *purge
-	now    time.Time
-	gone   map[string]bool    // entries that were dropped from the list
-	later  []format.ListEntry // entries to move forward, because their image was pulled later or cannot be evicted
+	list  *store.List
+	purge *purge
+	now   time.Time
+	gone  map[string]bool // entries that were dropped from the list
+	// later lists the entries that get a newer timestamp, because their image was pulled later or
+	// cannot be evicted.
+	later  []format.ListEntry
 	images int
 	freed  int64
 }
@@ -116,7 +118,7 @@ func (c *Cache) evict(ctx context.Context, e eviction) (freed int64, err error) 
 	if e.images > 0 {
 		c.opt.Logger.Info("removed mirrored images that were pulled least recently", "images", e.images, "bytes", e.freed, "why", e.by)
 	}
-	if err == nil { // move the skipped entries forward, so that the next pass does not start with them
+	if err == nil { // give the skipped entries newer timestamps, so that the next pass does not start with them
 		err = c.change(ctx, slices.DeleteFunc(e.later, func(moved format.ListEntry) bool { return e.gone[moved.Name] }))
 	}
 	return e.freed, err
@@ -134,7 +136,7 @@ func (e *eviction) readList(ctx context.Context) (err error) {
 // consider evicts the image that a manifest belongs to, unless another manifest
 // of the image was pulled more recently or was pushed.
 func (e *eviction) consider(ctx context.Context, entry *format.ListEntry, t *db.QuotaItem) error {
-	if err := e.readList(ctx); err != nil { // clients keep pulling during a long pass
+	if err := e.readList(ctx); err != nil { // read the list again, because clients keep pulling during a long pass
 		return err
 	}
 	if now, ok := e.list.Get(entry.Name); !ok || now.Dropped() || now.Timestamp > entry.Timestamp {
@@ -314,8 +316,8 @@ func (e *eviction) remove(ctx context.Context, repository string, parts []part) 
 	return true, e.forget(ctx, repository, parts...)
 }
 
-// forget drops the entries of parts and their blobs from the mirror list,
-// unless they still count as mirrored.
+// forget drops the given manifests and their blobs from the mirror list, unless isMirrored is still
+// true for them.
 func (e *eviction) forget(ctx context.Context, repository string, parts ...part) error {
 	var drops []format.ListEntry
 	look := func(t db.QuotaItem) error {
@@ -323,7 +325,8 @@ func (e *eviction) forget(ctx context.Context, repository string, parts ...part)
 		if !ok || entry.Dropped() || e.gone[entry.Name] {
 			return nil
 		}
-		if e.now.Sub(entry.Timestamp.Time()) < beingPulled { // another image uses it, or it is being fetched
+		if e.now.Sub(entry.Timestamp.Time()) < beingPulled {
+			// Keep a recent entry: another image uses the item, or it is being fetched.
 			return nil
 		}
 		ts, stays, err := e.isMirrored(ctx, &t)

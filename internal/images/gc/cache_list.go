@@ -65,7 +65,8 @@ func (c *Cache) storePulls(ctx context.Context) error {
 	list, err := c.records.List(ctx, db.MirroredList)
 	entries := make([]format.ListEntry, 0, len(pulls))
 	for name, ts := range pulls {
-		if e, ok := list.Get(name); ok && !e.Dropped() && e.Timestamp < ts { // an unlisted manifest was pushed or just evicted
+		if e, ok := list.Get(name); ok && !e.Dropped() && e.Timestamp < ts {
+			// Skip manifests that are not in the list: they were pushed, or have just been evicted.
 			e.Timestamp = ts
 			entries = append(entries, e)
 		}
@@ -83,9 +84,9 @@ func (c *Cache) storePulls(ctx context.Context) error {
 	return err
 }
 
-// isMirrored reports whether an item counts as mirrored, and returns the
-// timestamp of its record. A blob counts as mirrored unless only pushed images
-// refer to it, so a listed blob that no image refers to stays listed.
+// isMirrored reports whether an item counts as mirrored, and returns the timestamp of its record. A
+// blob counts as mirrored unless all images that refer to it were pushed. A blob that no image refers
+// to therefore stays in the mirror list.
 func (c *Cache) isMirrored(ctx context.Context, t *db.QuotaItem) (ts format.Timestamp, is bool, err error) {
 	rec, err := c.records.Read(ctx, t.Key())
 	if err != nil || rec == nil {
@@ -164,7 +165,8 @@ func (c *Cache) compare(ctx context.Context) error {
 	g.SetLimit(listReads)
 	for e := range list.All() {
 		t, _, ok := db.ParseItem(e.Name)
-		if !ok || e.Timestamp.Time().Add(db.ClaimTTL).After(c.opt.Now()) { // the item may still be being fetched
+		if !ok || e.Timestamp.Time().Add(db.ClaimTTL).After(c.opt.Now()) {
+			// Skip recent entries, because their download may still be running.
 			continue
 		}
 		g.Go(func() error {

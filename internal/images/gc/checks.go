@@ -44,9 +44,9 @@ func (r *collection) reviewRemoval(ctx context.Context, review db.Review) error 
 	return r.records.RemoveList(ctx, db.RemovedList(review.Repository, review.Name))
 }
 
-// usesEverywhere reads a back-reference list from all groups and searches it,
-// newest first, for a live reference. needs returns the record that a
-// back-reference names, and whether that record still needs the object.
+// usesEverywhere reads a back-reference list from all groups and searches it, newest first, for a live
+// reference. The function needs returns the record that a back-reference names, and whether that
+// record still needs the object.
 func (r *collection) usesEverywhere(ctx context.Context, list string, needs func(user string) (*format.Record, bool, error)) (u db.Uses, err error) {
 	l, err := r.records.ListEverywhere(ctx, list)
 	if err != nil {
@@ -74,13 +74,13 @@ func (r *collection) usesEverywhere(ctx context.Context, list string, needs func
 	return u, nil
 }
 
-// neededByManifest returns the needs function for references by manifests and
-// indexes of a repository.
+// neededByManifest returns the callback for usesEverywhere that checks references from the manifests
+// and indexes of a repository.
 func (r *collection) neededByManifest(ctx context.Context, repository string) func(string) (*format.Record, bool, error) {
 	return func(user string) (*format.Record, bool, error) {
 		d, tag, err := db.ParseBackref(user)
 		if err != nil {
-			return nil, true, nil //nolint:nilerr // a user of a later version of the format: it may need it
+			return nil, true, nil //nolint:nilerr // a back-reference in a later format may still need the object
 		}
 		if tag != "" {
 			return nil, false, nil
@@ -129,7 +129,7 @@ func (r *collection) reviewLink(ctx context.Context, review db.Review) error {
 	if r.dryRun {
 		return nil
 	}
-	// This may have been the blob's last repository.
+	// Schedule a review of the blob itself, because this may have been its last link.
 	if err := r.ScheduleReviews(ctx, r.records.Now(), db.Review{Kind: db.ReviewBlob, Digest: review.Digest}); err != nil {
 		return err
 	}
@@ -226,8 +226,8 @@ func (r *collection) reviewManifest(ctx context.Context, review db.Review) error
 	return r.ignoreRefusal(r.images.DeleteUntagged(ctx, review.Repository, review.Digest, rec, collectorActor))
 }
 
-// collectorActor is the user that tag histories show for deletions by garbage
-// collection. Names of real users have no parentheses.
+// collectorActor is the user name that tag histories record for deletions by garbage collection. Names
+// of real users have no parentheses.
 const collectorActor = "(review)"
 
 // ignoreRefusal drops errors which mean that the manifest is used again, or
@@ -241,8 +241,8 @@ func (r *collection) ignoreRefusal(err error) error {
 	return err
 }
 
-// manifestNeeded reports whether a manifest stays. later reports that this cannot
-// be decided yet.
+// manifestNeeded reports whether a manifest must be kept. The result later is true if that cannot be
+// decided yet.
 func (r *collection) manifestNeeded(ctx context.Context, review db.Review, rec *format.Record) (needed, later bool, err error) {
 	child, spared := false, false
 	var attachedTo []digest.Digest // images that the manifest is attached to, by a tag or as a referrer
@@ -250,7 +250,7 @@ func (r *collection) manifestNeeded(ctx context.Context, review db.Review, rec *
 		d, tag, err := db.ParseBackref(user)
 		switch {
 		case err != nil:
-			return nil, true, nil //nolint:nilerr // a user of a later version of the format: it may need it
+			return nil, true, nil //nolint:nilerr // a back-reference in a later format may still need the manifest
 		case r.images.GoesWithImage(review.Repository, tag, review.Digest):
 			return nil, false, nil
 		case tag != "":
@@ -289,9 +289,9 @@ func (r *collection) manifestNeeded(ctx context.Context, review db.Review, rec *
 	return false, u.Pending != "" || spared || r.withinGrace(rec.Mtime), nil
 }
 
-// subjectGone reports whether a subject existed and was deleted. late reports
-// whether it can still be restored. For a pushed attachment, a mirrored subject
-// never counts as deleted, because it can be mirrored again.
+// subjectGone reports whether a subject existed and was deleted. The result late is true if the
+// subject can still be restored. For a pushed attachment, a mirrored subject never counts as deleted,
+// because it can be mirrored again.
 func (r *collection) subjectGone(ctx context.Context, repository string, subject digest.Digest, pushed bool) (gone, late bool, err error) {
 	rec, err := r.records.ReadEverywhere(ctx, db.ManifestKey(repository, subject))
 	if err != nil || rec == nil || db.Visible(rec) || db.Revivable(rec) || rec.Attrs[db.AttrRefused] != nil || pushed && db.WasMirrored(rec) {
@@ -369,7 +369,7 @@ func (r *collection) reviewUpload(ctx context.Context, review db.Review) error {
 		if r.dryRun {
 			return nil
 		}
-		return r.records.Forget(ctx, rec.Name) // its ID is never reused
+		return r.records.Forget(ctx, rec.Name) // no tombstone is needed, because an upload's ID is never reused
 	case rec.Mtime.Time().Add(r.opt.UploadExpiry).After(r.now) && (!r.immediate || !r.isIdle(rec)):
 		return r.postpone(ctx, review)
 	}
@@ -388,8 +388,8 @@ func (r *collection) reviewUpload(ctx context.Context, review db.Review) error {
 	return r.reschedule(ctx, review)
 }
 
-// abandonUpload ends an upload and discards its content. It fails with kv.ErrStale if
-// a client has resumed the upload, which renews it first.
+// abandonUpload ends an upload and discards its content. It fails with kv.ErrStale if a client has
+// resumed the upload, because resuming first rewrites the upload's record.
 func (r *collection) abandonUpload(ctx context.Context, rec *format.Record) error {
 	if !rec.Content.Empty() {
 		if err := r.records.Discard(ctx, rec.Content, rec.Name); err != nil {

@@ -17,27 +17,27 @@ const (
 	StageCompact   Stage = "compacting"
 )
 
-// CollectOptions configure Collect. No function may be nil, except those of RunOptions.
+// CollectOptions configure Collect. All function fields must be set, except the ones in RunOptions.
 type CollectOptions struct {
 	RunOptions
 	// Stage is called at the beginning of each step.
 	Stage func(Stage)
 	// Expired is called for each tag or manifest that a retention rule deletes.
 	Expired func(Expired)
-	// Compact returns free space to the file system. It is called only with Now.
+	// Compact returns free space to the file system. It is called only if RunOptions.Now is set.
 	Compact func(context.Context) error
 }
 
 // Collected is the result of Collect.
 type Collected struct {
 	Result
-	Chunks int // removed from the trash
-	// Waiting counts the reviews that are not due yet. First and Last are the times at
-	// which they will be.
+	Chunks int // the number of chunks removed from the trash
+	// Waiting counts the reviews that are not due yet. First and Last are the earliest and latest
+	// times at which they become due.
 	Waiting     int
 	First, Last time.Time
-	// FreeBy is when the space of the images that remain restorable will be free. It is
-	// zero if there are none.
+	// FreeBy is the time by which the deleted but still restorable images will have released their
+	// space. It is zero if there are no such images.
 	FreeBy time.Time
 	// Unfinished lists the uploads that clients can still continue, longest idle first.
 	Unfinished []UnfinishedUpload

@@ -21,21 +21,21 @@ import (
 type DeletedImage struct {
 	Repository string
 	Digest     digest.Digest // "" for a whole repository
-	Tags       []string      // deleted with it, or shortly before by the same user
+	Tags       []string      // tags deleted with the manifest, or shortly before it by the same user
 	Manifests  int           // 0 if only a tag was deleted
 	Deleted    time.Time
 	By         string    // the user who deleted it; "" if unknown
 	Until      time.Time // the earliest time at which it stops being restorable
 }
 
-// maxTagLead is the longest time between the deletions of a tag and of its
-// image for which Deleted lists them together.
+// maxTagLead is how long before an image's deletion one of its tags may have been deleted for Deleted
+// to list both as one item.
 const maxTagLead = time.Minute
 
-// Deleted lists the deletions within the grace period, newest first; most
-// limits their number. It omits blocked images, and the children and
-// attachments that are restored together with a deleted image. It reads the
-// record of every manifest that was pushed or deleted recently.
+// Deleted lists the deletions within the grace period, newest first. The parameter most is the maximum
+// number of results. It omits blocked images, and the children and attachments that are restored
+// together with a deleted image. It reads the record of every manifest that was pushed or deleted
+// recently.
 func (c *Collector) Deleted(ctx context.Context, most int) ([]DeletedImage, error) {
 	blocks, err := c.images.Blocks(ctx)
 	if err != nil {
@@ -67,10 +67,11 @@ type deletedFinder struct {
 	*Collector
 	blocks []images.Block
 
-	mu           sync.Mutex
-	deleted      []DeletedImage
-	restoredWith map[string][]string // by manifest key, the manifests whose undelete also restores it
-	removals     map[string]bool     // repositories whose removal is listed
+	mu      sync.Mutex
+	deleted []DeletedImage
+	// restoredWith maps a manifest's key to the manifests whose undelete also restores that manifest.
+	restoredWith map[string][]string
+	removals     map[string]bool // repositories whose removal is listed
 }
 
 // result returns the deletions found, except manifests that are restored
@@ -135,9 +136,9 @@ func (f *deletedFinder) checkManifest(ctx context.Context, repository string, d 
 	return nil
 }
 
-// findDeletedTags finds the deleted tags of a manifest. If the manifest is also
-// deleted, image describes it, and tags that the same user deleted shortly
-// before it are added to image.Tags.
+// findDeletedTags finds the deleted tags of a manifest. If the manifest is also deleted, the parameter
+// image describes that deletion. Tags that the same user deleted shortly before the manifest are then
+// added to image.Tags.
 func (f *deletedFinder) findDeletedTags(ctx context.Context, repository string, d digest.Digest, image *DeletedImage) error {
 	names, err := f.TagsEverSet(ctx, repository, d)
 	if err != nil {
@@ -215,7 +216,7 @@ func (f *deletedFinder) related(ctx context.Context, repository string, d digest
 	}
 	doc, err := f.ParseManifest(content, m.MediaType)
 	if err != nil {
-		return p, nil //nolint:nilerr // an earlier version accepted it
+		return p, nil //nolint:nilerr // an earlier release accepted this manifest
 	}
 	for _, r := range doc.References {
 		if r.Child {

@@ -33,9 +33,9 @@ func (c *Collector) Garbage(ctx context.Context) (Garbage, error) {
 	return c.garbage(ctx, maxSpaceBlobs, true)
 }
 
-// garbage measures unreferenced data in partitions, each with roughly the
-// number of reviews given by most. Unless all is set, it measures only the
-// first partition and extrapolates.
+// garbage measures unreferenced data in partitions. The parameter most is the approximate number of
+// reviews in a partition. Unless the parameter all is true, it measures only the first partition and
+// extrapolates.
 func (c *Collector) garbage(ctx context.Context, most int, all bool) (Garbage, error) {
 	pending := 0
 	if err := c.eachPendingReview(ctx, func(db.Review) error { pending++; return nil }); err != nil {
@@ -81,7 +81,8 @@ type garbageSum struct {
 	orphans map[string]map[digest.Digest]bool
 }
 
-// firstInPart returns a function that reports whether a name belongs to a part and is new.
+// firstInPart returns a function that reports whether a name belongs to the given partition and is
+// seen for the first time.
 func (w *garbageSum) firstInPart(part int) func(name string) bool {
 	known := make(map[blobID]bool)
 	return func(name string) bool {
@@ -145,8 +146,8 @@ func (w *garbageSum) addOrphansAndBlobs(ctx context.Context, part int) error {
 // maxConcurrentReads limits how many records a measurement reads at the same time.
 const maxConcurrentReads = 32
 
-// maxConcurrentLists bounds memory: while a large registry is imported, a list has a
-// hundred thousand reviews.
+// maxConcurrentLists limits how many review lists are read at once. This bounds memory, because a list
+// can hold a hundred thousand reviews while a large registry is imported.
 const maxConcurrentLists = 4
 
 // eachPendingReview calls f for each review that no run has executed yet, one
@@ -245,7 +246,7 @@ func (w *garbageSum) needed(ctx context.Context, d digest.Digest) (bool, error) 
 		}
 		if e.Timestamp.Time().Add(timescale.Hour).After(w.now) {
 			if referenced, err := w.referencedSince(ctx, e.Name, d, e.Timestamp); err != nil || !referenced {
-				return true, err // its manifest may still arrive
+				return true, err // the blob was pushed recently, so its manifest may still arrive
 			}
 		}
 	}
@@ -264,7 +265,8 @@ func (w *garbageSum) referencedSince(ctx context.Context, repository string, d d
 const (
 	// measureInterval is how often a registry measures garbage for its metrics.
 	measureInterval = 6 * timescale.Hour
-	// maxMeasured is about how many reviews a measurement for the metrics reads.
+	// maxMeasured is the approximate number of reviews that are read to measure garbage for the
+	// metrics.
 	maxMeasured = 20_000
 )
 

@@ -11,10 +11,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// collectNow removes the garbage that is waiting for the end of a grace period:
-// deleted manifests and the data that only they need. Like a purge, it needs
-// all groups and respects announced references that may still be written. A
-// recently pushed layer stays until a manifest has referred to it.
+// collectNow removes the garbage that is waiting for the end of a grace period: deleted manifests and
+// the data that only they need. Like a purge, it needs all groups and keeps objects with a recent
+// back-reference, whose reference may still be written. A recently pushed layer stays until a manifest
+// has referred to it.
 //
 // A client that has just found a layer here, but has not pushed its manifest
 // yet, may have to push the layer again.
@@ -148,8 +148,7 @@ func (r *collection) sparedTag(t *db.Tag, d digest.Digest) bool {
 	return r.sparesExpired && expired && t.Set.Add(r.opt.Grace).After(r.now)
 }
 
-// mayArrive reports whether a reference that was announced at ts may still be
-// written.
+// mayArrive reports whether a reference whose back-reference was added at ts may still be written.
 func (r *collection) mayArrive(ts format.Timestamp) bool {
 	if r.immediate {
 		return ts.Time().Add(min(db.PendingUseTimeout, r.opt.Grace)).After(r.now)

@@ -17,8 +17,8 @@ import (
 // deletions schedule a review of the manifest before they change its tags, so
 // the pending reviews lead to such names long before the reviews are due.
 
-// removeOrphanedNames removes the orphaned names that pushes and deletions left
-// in the tag lists between the times from and to.
+// removeOrphanedNames removes the orphaned names that pushes and deletions left in the tag lists
+// during the given time range.
 func (r *collection) removeOrphanedNames(ctx context.Context, from, to time.Time) error {
 	since, until := format.Timestamp(from.UnixNano()), format.Timestamp(to.UnixNano())
 	seen := make(map[string]bool)
@@ -46,8 +46,8 @@ func (r *collection) removeOrphanedNames(ctx context.Context, from, to time.Time
 	return nil
 }
 
-// removeOrphanedNamesOf removes orphaned names among all tags that were ever
-// announced for a manifest.
+// removeOrphanedNamesOf checks all tags in the back-references of a manifest, and removes the orphaned
+// names among them.
 func (r *collection) removeOrphanedNamesOf(ctx context.Context, review db.Review, until format.Timestamp) error {
 	backrefs, err := r.records.List(ctx, db.BackrefList(review.Repository, review.Digest))
 	if err != nil {
@@ -71,8 +71,8 @@ func (r *collection) removeOrphanedNamesOf(ctx context.Context, review db.Review
 	return nil
 }
 
-// pushTimeout is the age of a list entry, by this machine's clock, at which the
-// push that added it has certainly ended.
+// pushTimeout returns the longest time that a push can last after adding a list entry, including clock
+// skew. If an entry is older than this by the local clock, its push has ended.
 func (c *Collector) pushTimeout() time.Duration { return c.opt.Timeout + format.MaxAhead }
 
 // orphanedNamesDelay is how long a registry waits after startup, in addition to

@@ -20,7 +20,7 @@ type QuotaUsage struct {
 	Scope    string `json:"scope"` // a repository, or a prefix with a trailing slash
 	Bytes    int64  `json:"bytes"`
 	MaxBytes int64  `json:"max_bytes,omitempty"` // 0 means no limit
-	Tags     int64  `json:"tags"`                // including attached tags
+	Tags     int64  `json:"tags"`                // the number of tags, including attached tags
 	MaxTags  int64  `json:"max_tags,omitempty"`  // 0 means no limit
 	// Repositories lists the repositories of the scope by name, including those that have
 	// only deleted images.
@@ -38,9 +38,8 @@ func (u QuotaUsage) Percent() int64 {
 	return max(percent(u.Bytes, u.MaxBytes), percent(u.Tags, u.MaxTags))
 }
 
-// Quotas returns the usage of the quotas that apply to the repository within
-// and to the repositories below it, fullest first. An empty name selects all
-// repositories.
+// Quotas returns the usage of the quotas that apply to the named repository and to the repositories
+// below it, fullest first. An empty name selects all repositories.
 func (c *Collector) Quotas(ctx context.Context, within string) ([]QuotaUsage, error) {
 	rules := c.Rules()
 	if rules == nil || len(rules.Quotas) == 0 {
@@ -85,13 +84,13 @@ func (c *Collector) Quotas(ctx context.Context, within string) ([]QuotaUsage, er
 	return list, nil
 }
 
-// isWithin reports whether repository equals within or is nested below it. An
-// empty within matches every repository.
+// isWithin reports whether the first repository equals the second or is nested below it. An empty
+// second name matches every repository.
 func isWithin(repository, within string) bool {
 	return within == "" || repository == within || strings.HasPrefix(repository, within+"/")
 }
 
-// repositoriesWithBlobs lists the catalog, and the repositories that have left it but whose
+// repositoriesWithBlobs lists the repositories in the catalog, plus the removed repositories whose
 // blobs still await garbage collection.
 func (c *Collector) repositoriesWithBlobs(ctx context.Context) ([]string, error) {
 	catalog, err := c.records.List(ctx, db.CatalogList)

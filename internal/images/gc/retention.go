@@ -27,7 +27,7 @@ type Expired struct {
 	Why        string        `json:"why"`
 }
 
-// User returns the user that tag histories show for the rule's deletions.
+// User returns the user name that tag histories record for the rule's deletions.
 func (e *Expired) User() string { return db.RuleActor(e.Rule) }
 
 func (e *Expired) String() string {
@@ -38,10 +38,10 @@ func (e *Expired) String() string {
 	return fmt.Sprintf("%s (rule %q: %s)", name, e.Rule, e.Why)
 }
 
-// ApplyRetention deletes the tags and manifests that the retention rules do not
-// keep, and calls report for each. A dry run only reports them. Deleted images
-// can be restored within the grace period. It reads the lists of all
-// repositories that have rules, and deletes nothing unless all groups answer.
+// ApplyRetention deletes the tags and manifests that the retention rules do not keep, and calls the
+// function report for each. A dry run only reports them. Deleted images can be restored within the
+// grace period. It reads the lists of all repositories that have rules, and deletes nothing unless all
+// groups answer.
 func (c *Collector) ApplyRetention(ctx context.Context, dry bool, report func(Expired)) error {
 	ctx = kv.UseReserve(ctx)
 	if c.opt.Origin != "" {
@@ -89,13 +89,13 @@ type retainer struct {
 	report     func(Expired)
 	now        time.Time
 	pulled     *store.List
-	tags       map[string]*candidate // by name
+	tags       map[string]*candidate // the candidates, by tag name
 }
 
 // candidate is a tag that a rule applies to, as it was when the rules were evaluated.
 type candidate struct {
 	db.TagChange           // Digest is "" if the name is listed but the tag does not exist
-	pushed       time.Time // the last push, including one of the same manifest
+	pushed       time.Time // the time of the last push, even if that push did not change the manifest
 }
 
 func (r *retainer) run(ctx context.Context) (err error) {
@@ -157,8 +157,9 @@ func (r *retainer) readCandidates(ctx context.Context) error {
 
 func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
 
-// expiredTags returns the tags that no rule keeps, oldest first. An undeleted tag keeps its
-// original age, so that it does not displace newer tags, but it stays for the grace period.
+// expiredTags returns the tags that no rule keeps, oldest first. An undeleted tag keeps its original
+// age, so that it does not displace newer tags, but it is kept for one grace period after the
+// undelete.
 func (r *retainer) expiredTags(ctx context.Context) (expired []Expired, err error) {
 	if err := r.readCandidates(ctx); err != nil {
 		return nil, err
@@ -191,7 +192,7 @@ func (r *retainer) expiredTags(ctx context.Context) (expired []Expired, err erro
 // lastPull returns the latest time at which a manifest, or a manifest below it in an index,
 // may have been pulled. It is zero if there was no pull.
 func (r *retainer) lastPull(ctx context.Context, top digest.Digest) (last time.Time, err error) {
-	if r.pulled.Damaged() { // any pull may be missing
+	if r.pulled.Damaged() { // the list of pulls is damaged, so it may lack any pull
 		return r.now, nil
 	}
 	seen := map[digest.Digest]bool{top: true}
@@ -300,7 +301,8 @@ func (r *retainer) deleteUnlessUsed(ctx context.Context, d digest.Digest, by str
 			return nil
 		}
 		if expiring[tag] {
-			// The manifest is marked by now, so a push that this read misses writes it again.
+			// The manifest is already marked for deletion, so if this read misses a concurrent push,
+			// that push writes the manifest again.
 			if renewed, err := r.renewed(ctx, tag); err != nil || !renewed {
 				return cmp.Or(err, r.CheckDeletable(r.repository, tag))
 			}
@@ -368,7 +370,8 @@ func (r *retainer) untaggedSince(ctx context.Context, d digest.Digest) (since ti
 	if err != nil || u.Current != "" || u.Pending != "" {
 		return since, err
 	}
-	// A push within Renewal of the last one does not change the record: see db.DB.NeedsRefresh.
+	// Add Options.Renewal, because a repeated push within that time does not update the record; see
+	// db.DB.NeedsRefresh.
 	at := latest(m.Pushed, rec.Mtime.Time().Add(r.opt.Renewal))
 	for _, name := range tags {
 		t, err := r.ReadTag(ctx, r.repository, name)

@@ -18,7 +18,7 @@ import (
 
 // Result counts what a run has done or, in a dry run, would do.
 type Result struct {
-	Checks      int   // due reviews
+	Checks      int   // reviews that were due
 	Postponed   int   // reviews that were rescheduled, because their object is still needed or restorable
 	Condemned   int   // unused links and blobs, to be removed a grace period later
 	Memberships int   // removed links
@@ -32,12 +32,11 @@ type Result struct {
 // RunOptions configure a run. The zero value executes all due reviews.
 type RunOptions struct {
 	DryRun bool
-	// Now removes garbage immediately instead of waiting for grace periods.
-	// Deleted images can then no longer be restored, and readers of their content
-	// fail.
+	// If Now is true, the run removes garbage immediately instead of waiting for grace periods.
+	// Deleted images can then no longer be restored, and readers of their content fail.
 	Now bool
-	// IncludeExpired extends Now to images that retention rules deleted. Otherwise they
-	// remain restorable for their grace period.
+	// IncludeExpired makes the option Now also apply to images that retention rules deleted. Otherwise
+	// they remain restorable for their grace period.
 	IncludeExpired bool
 	// Rate is the maximum number of reviews per second; 0: unlimited.
 	Rate int
@@ -55,17 +54,17 @@ type Decision struct {
 	Kind  string // "manifest", "blob" or "upload"
 	Name  string
 	Bytes int64     // the size of a removed blob
-	Until time.Time // the next review; for a deleted manifest, until when it can be restored at least
+	Until time.Time // when the next review is due; for a deleted manifest, how long it is guaranteed to be restorable
 }
 
 // The possible values of Decision.Done.
 const (
 	Removed   = "removed"
-	Condemned = "condemned" // unreferenced; the next review removes it unless that changes
+	Condemned = "condemned" // the object is unreferenced, and the next review removes it if it still is
 	Kept      = "kept"      // still needed, or restorable
 )
 
-// collection is a run in progress.
+// collection holds the state of one garbage collection run.
 type collection struct {
 	*Collector
 	Result
@@ -75,7 +74,7 @@ type collection struct {
 	// sparesExpired keeps the grace period of images that retention rules
 	// deleted, even if immediate is set.
 	sparesExpired bool
-	// only limits an immediate run to some repositories; nil selects all.
+	// If the set called only is not nil, an immediate run is limited to the repositories in it.
 	only   map[string]bool
 	rate   *rate.Limiter // nil means unlimited
 	report func(Decision)
@@ -153,8 +152,9 @@ func (c *Collector) Run(ctx context.Context, opt RunOptions) (Result, error) {
 	return r.Result, err
 }
 
-// reviewCursor records the collector's progress. The hours up to due were
-// processed once, and the hours before final twice.
+// reviewCursor records the progress of the collector, which processes each hour twice. The first pass
+// has covered the hours up to the field due, and the second pass has covered the hours before the
+// field final.
 type reviewCursor struct {
 	due, final int64
 	reset      bool // the stored record must be replaced whatever its timestamp is
@@ -171,7 +171,7 @@ func (r *collection) readCursor(ctx context.Context) (c reviewCursor, err error)
 	}
 	hour := db.HourOf(r.now)
 	if db.Visible(rec) {
-		var strays int64 // missing in earlier versions
+		var strays int64 // the stored orphansUntil, which earlier releases did not write
 		if n, _ := fmt.Sscanf(string(rec.Inline), "%d %d %d", &c.due, &c.final, &strays); n >= 2 && c.due <= hour && c.final <= hour {
 			c.orphansUntil = r.notBeforePending(time.Unix(strays, 0))
 			return c, nil
@@ -181,8 +181,7 @@ func (r *collection) readCursor(ctx context.Context) (c reviewCursor, err error)
 	return reviewCursor{back, back, rec != nil && r.records.FromTheFuture(rec.Timestamp), r.notBeforePending(time.Time{})}, nil
 }
 
-// notBeforePending returns t, or the time of the oldest review that may be pending
-// if that is later.
+// notBeforePending returns the later of t and the time of the oldest review that may still be pending.
 func (r *collection) notBeforePending(t time.Time) time.Time {
 	if oldest := r.now.Add(-r.opt.Grace - timescale.Hour); t.Before(oldest) {
 		return oldest
@@ -201,7 +200,7 @@ func (r *collection) writeCursor(ctx context.Context, c reviewCursor) error {
 		Inline: fmt.Appendf(nil, "%d %d %d", c.due, c.final, c.orphansUntil.Unix()),
 	})
 	if errors.Is(err, kv.ErrStale) {
-		return nil // another registry is ahead
+		return nil // another registry has already stored a later cursor
 	}
 	return err
 }
@@ -217,7 +216,8 @@ func (c *Collector) reviewHours(ctx context.Context, groups int, from, to int64)
 	})
 }
 
-// runHour executes the reviews of an hour. The final run removes their lists.
+// runHour executes the reviews of an hour. If the parameter final is true, it also removes their
+// lists.
 func (r *collection) runHour(ctx context.Context, hour int64, final bool) error {
 	for shard := range db.ReviewShards {
 		name := db.ReviewList(hour, shard)
@@ -263,7 +263,8 @@ func (r *collection) wait(ctx context.Context) error {
 	return r.rate.Wait(ctx)
 }
 
-// maxSeen limits the memory of a run. Repeating a review does no harm.
+// maxSeen limits how many executed reviews a run remembers in order to skip duplicates. Repeating a
+// review does no harm.
 const maxSeen = 100_000
 
 func (r *collection) remember(key string) {
@@ -340,9 +341,8 @@ func (r *collection) reportDecision(done string, review db.Review, bytes int64, 
 	r.report(found)
 }
 
-// Pending counts the reviews that are not due yet. If found is not nil, Pending
-// also reads their objects, and calls found for each restorable manifest and
-// unfinished upload.
+// Pending counts the reviews that are not due yet. If the function found is not nil, Pending also
+// reads their objects, and calls that function for each restorable manifest and unfinished upload.
 func (c *Collector) Pending(ctx context.Context, found func(Decision)) (reviews int, first, last time.Time, err error) {
 	r := &collection{Collector: c, report: found, seen: make(map[string]bool), now: c.opt.Now()}
 	for hour := db.HourOf(r.now) + 1; hour <= r.NextReviewHour(); hour++ {
@@ -397,8 +397,8 @@ func (c *Collector) FreeBy(due time.Time) time.Time {
 	return due.Add(3*(c.opt.Grace+timescale.Hour) + 2*timescale.Hour)
 }
 
-// unanimous reports whether every group holds this version of a record. If not,
-// a repair could undo its removal.
+// unanimous reports whether every group holds this version of a record. Otherwise, a repair could
+// bring the record back after its removal.
 func (r *collection) unanimous(ctx context.Context, rec *format.Record) (bool, error) {
 	return r.records.Unanimous(ctx, rec)
 }
@@ -428,15 +428,15 @@ func (r *collection) condemn(ctx context.Context, review db.Review, rec *format.
 	return err
 }
 
-// runInterval is the average time between runs. They vary by a third, so that
-// several registries do not keep running at the same time.
+// runInterval is the average time between runs. The intervals vary by a third, so that several
+// registries do not keep running at the same time.
 const runInterval = timescale.Hour / 3
 
 func nextPause() time.Duration { return runInterval*2/3 + rand.N(runInterval*2/3) }
 
-// firstPause returns the delay of the first run after startup. last is the time
-// since any registry completed a run. Subtracting it ensures that a registry
-// that restarts frequently still collects garbage.
+// firstPause returns the delay of the first run after startup. The parameter last is the time since
+// any registry completed a run. Subtracting it ensures that a registry that restarts frequently still
+// collects garbage.
 func firstPause(last time.Duration) time.Duration {
 	return max(runInterval/20, nextPause()-max(last, 0))
 }
@@ -464,8 +464,7 @@ func (c *Collector) PendingHours(ctx context.Context) iter.Seq2[int64, error] {
 	}
 }
 
-// WouldCollect returns what a review would do now. Done is "" if it would do
-// nothing.
+// WouldCollect returns what a review would do now. Decision.Done is "" if the review would do nothing.
 func (c *Collector) WouldCollect(ctx context.Context, review db.Review) (would Decision, err error) {
 	r := &collection{Collector: c, dryRun: true, seen: make(map[string]bool), now: c.opt.Now(), report: func(f Decision) {
 		if f.Done != Kept {

@@ -8,26 +8,27 @@ import "context"
 type Shares struct {
 	List  []Space // sorted by name
 	Total Space
-	// Complete reports whether By can be used. It is false if the blobs are
-	// shared by more than maxSets distinct sets of repositories.
+	// Complete reports whether the method By can be used. It is false if the blobs are shared by more
+	// than maxSets distinct sets of repositories.
 	Complete bool
 
 	sets []set
 }
 
-// set is a node in a trie of repository sets. It consists of the repositories
-// of the parent set (before) and one more repository, which follows them in the
-// list.
+// set is a node in a trie of repository sets. It represents its parent set, whose index is in the
+// field before, plus one repository that comes later in the list than all of the parent's
+// repositories.
 type set struct {
 	before     int32
 	repository int32 // index in the list; -1 for a repository that was not requested
-	// bytes is the size of the blobs that all repositories of the set have. After
-	// newShares, it includes blobs that later repositories also have.
+	// bytes is initially the size of the blobs that belong to exactly this set of repositories.
+	// newShares then adds the bytes of the set's descendants in the trie, that is, of blobs that later
+	// repositories also have.
 	bytes int64
 }
 
-// The first two sets are reserved: nobody is the empty set, and tooMany stands
-// for all sets that exceed the limit.
+// The first two sets are reserved: the constant nobody is the empty set, and tooMany stands for all
+// sets that exceed the limit.
 const (
 	nobody = iota
 	tooMany
@@ -48,7 +49,8 @@ func newSetTree(most int) *setTree {
 	return &setTree{sets: []set{nobody: {}, tooMany: {}}, most: most}
 }
 
-// with returns the union of the set before and a repository.
+// with returns the index of the set that results from adding a repository to the set with the index
+// before.
 func (t *setTree) with(before, repository int32) int32 {
 	if before == tooMany {
 		return tooMany
@@ -65,7 +67,7 @@ func (t *setTree) with(before, repository int32) int32 {
 	return after
 }
 
-// Shares measures everything.
+// Shares measures all repositories and the blobs that they share.
 func (c *Collector) Shares(ctx context.Context) (*Shares, error) {
 	m, err := c.measure(ctx, "", true, maxSets)
 	if err != nil {
@@ -85,7 +87,7 @@ func newShares(list []Space, total Space, tree *setTree) *Shares {
 // Size is the space that a group of repositories uses.
 type Size struct {
 	Bytes  int64 // blobs shared within the group count once
-	Unique int64 // the part that no other group has
+	Unique int64 // the bytes that no other group shares
 }
 
 // By returns the sizes of n groups of repositories, ignoring repositories that

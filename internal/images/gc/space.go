@@ -35,17 +35,17 @@ type Space struct {
 // processed in parts, and the manifests are read again for each.
 const maxSpaceBlobs = 300_000
 
-// Space measures the repository within and the repositories below it; ""
-// selects all. The list is sorted by name. Like a quota, the total counts
-// shared blobs once and includes blobs that no manifest refers to. If unique is
-// set, Space also reads all other repositories to compute Space.Unique.
+// Space measures the named repository and the repositories below it. An empty name selects all
+// repositories. The list is sorted by name. Like a quota, the total counts shared blobs once and
+// includes blobs that no manifest refers to. If unique is set, Space also reads all other repositories
+// to compute Space.Unique.
 func (c *Collector) Space(ctx context.Context, within string, unique bool) (list []Space, total Space, err error) {
 	m, err := c.measure(ctx, within, unique, 0)
 	return m.list, m.total, err
 }
 
-// measure implements Space, and also finds the sets of repositories that share
-// blobs. sets limits their number.
+// measure implements Space, and also finds the sets of repositories that share blobs. The parameter
+// sets is the maximum number of such sets.
 func (c *Collector) measure(ctx context.Context, within string, unique bool, sets int) (*spaceMeter, error) {
 	for parts := 1; ; parts *= 2 {
 		m := &spaceMeter{Collector: c, within: within, unique: unique, parts: parts, maxBlobs: maxSpaceBlobs, tree: newSetTree(sets)}
@@ -56,7 +56,7 @@ func (c *Collector) measure(ctx context.Context, within string, unique bool, set
 	}
 }
 
-// spaceMeter is a measurement in progress.
+// spaceMeter holds the state of a running space measurement.
 type spaceMeter struct {
 	*Collector
 	within   string
@@ -85,7 +85,7 @@ type holder struct {
 	set      int32 // index in spaceMeter.tree
 	last     int32 // the value of spaceMeter.reads for the last repository that had the blob
 	counted  bool  // the blob is included in the total
-	orphaned bool  // a deleted image of a requested repository has it
+	orphaned bool  // the blob belongs to a deleted image of a requested repository
 	size     int64
 }
 
@@ -94,7 +94,7 @@ func (m *spaceMeter) requested(repository string) bool {
 	return isWithin(repository, m.within)
 }
 
-// run returns false if a part has too many blobs.
+// run performs the measurement. It returns false if a partition has too many blobs to hold in memory.
 func (m *spaceMeter) run(ctx context.Context) (fits bool, err error) {
 	m.total = Space{Unique: -1}
 	repositories, err := m.records.List(ctx, db.CatalogList)
@@ -140,8 +140,8 @@ func (m *spaceMeter) run(ctx context.Context) (fits bool, err error) {
 	return true, nil
 }
 
-// addRepository measures a repository. of is its index in m.list, or -1 if it
-// was not requested.
+// addRepository measures a repository. The parameter of is the repository's index in m.list, or -1 if
+// it was not requested.
 func (m *spaceMeter) addRepository(ctx context.Context, repository string, of int32, part int) (fits bool, err error) {
 	if part == 0 && of >= 0 {
 		m.list = append(m.list, Space{Repository: repository, Unique: -1})
@@ -174,8 +174,8 @@ func (c *Collector) hasLink(ctx context.Context, repository string, d digest.Dig
 	return db.Visible(rec) || db.Revivable(rec), err
 }
 
-// addUnused adds blobs that no manifest refers to. They are only listed by their
-// pending reviews. It returns false if there are too many blobs.
+// addUnused adds blobs that no manifest refers to. Such blobs can be found only through their pending
+// reviews. It returns false if there are too many blobs.
 func (m *spaceMeter) addUnused(ctx context.Context, part int) (fits bool, err error) {
 	fits = true
 	err = m.eachPendingReview(ctx, func(review db.Review) error {

@@ -16,9 +16,10 @@ type Stats struct {
 	Completed time.Time
 	Total     Result
 	Waiting   int    // items that the last run postponed or condemned
-	Chunks    uint64 // removed from the trash
+	Chunks    uint64 // the number of chunks removed from the trash
 	InTrash   int    // discarded objects that the last run left in the trash
-	// Garbage was measured at Measured; zero if not yet.
+	// Garbage is the last measurement, and Measured is its time. Both are zero before the first
+	// measurement.
 	Garbage  Garbage
 	Measured time.Time
 }

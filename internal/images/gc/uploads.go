@@ -19,7 +19,7 @@ type UnfinishedUpload struct {
 	ID         string    `json:"id"`
 	Bytes      int64     `json:"bytes"`
 	Changed    time.Time `json:"changed"` // when it last received data
-	Expires    time.Time `json:"expires"` // unless it receives more data
+	Expires    time.Time `json:"expires"` // when the upload expires unless it receives more data
 }
 
 // UnfinishedUploads lists the uploads in progress, longest idle first.
@@ -48,8 +48,8 @@ func (c *Collector) unfinished(review db.Review, rec *format.Record) UnfinishedU
 }
 
 const (
-	// minUploadIdle is how long an upload must be idle to be removed early for
-	// lack of space. Clocks differ by up to ten minutes.
+	// minUploadIdle is how long an upload must be idle to be removed early for lack of space. It
+	// allows for up to ten minutes of clock skew.
 	minUploadIdle = timescale.Hour / 4
 	// minFreedBytes is the least that freeSpace tries to free. It frees a tenth
 	// of all upload data if that is more.

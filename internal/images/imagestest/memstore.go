@@ -64,7 +64,8 @@ func (s *MemStore) Stop(group uint32) { s.setDown(group, true) }
 
 func (s *MemStore) Start(group uint32) { s.setDown(group, false) }
 
-// setDown takes the lock, since requests to slow groups may still be in progress.
+// setDown marks a group as down or up. It takes the lock, because requests to slow groups may still be
+// in progress.
 func (s *MemStore) setDown(group uint32, down bool) {
 	s.Mu.Lock()
 	defer s.Mu.Unlock()
@@ -143,7 +144,7 @@ func (s *MemStore) Lose(t *testing.T, key string) {
 	}
 }
 
-// LoseAll removes everything with a prefix.
+// LoseAll removes all records and lists whose keys have the given prefix.
 func (s *MemStore) LoseAll(prefix string) {
 	s.Mu.Lock()
 	defer s.Mu.Unlock()

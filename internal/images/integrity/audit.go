@@ -22,14 +22,14 @@ import (
 
 // Options configure an audit. Fields without a default must be set.
 type Options struct {
-	// Repair repairs findings. Without it, nothing is written.
+	// Repair makes the audit repair what it finds. Otherwise, the audit writes nothing.
 	Repair bool
 	// Grace is how long a list entry must have lacked its record, or a record its
 	// list entry, before that is reported.
 	Grace time.Duration
-	// Each calls f concurrently for every record, with its newest replica, and
-	// for every list, with a nil record. An empty name stands for a record that
-	// no group can read. Each may miss concurrent writes.
+	// Each is a function that calls f concurrently for every record, with its newest replica, and for
+	// every list, with a nil record. An empty name stands for a record that no group can read. Each
+	// may miss concurrent writes.
 	Each func(ctx context.Context, f func(name string, rec *format.Record) error) error
 	// Found is called with each finding, one at a time.
 	Found func(check.Finding)
@@ -64,8 +64,8 @@ type audit struct {
 	mu         sync.Mutex
 	suspects   map[string]bool        // encoded reviews that should already be scheduled
 	unowned    map[digest.Digest]bool // blobs whose links are missing
-	laterPass  bool                   // checks that need no facts already ran in an earlier pass
-	damaged    map[string]bool        // lists to rewrite
+	laterPass  bool                   // true after the first pass, which has already run the checks that need no facts
+	damaged    map[string]bool        // damaged lists, which are rewritten after the audit
 	incomplete bool                   // a record could not be read, or a repair failed
 	checked    int                    // the number of facts checked
 }
@@ -87,8 +87,8 @@ const (
 // name.
 const (
 	factExists   = '0' // the object of the place exists; the name is the object's kind
-	factListed   = '1' // the list must contain this name
-	factReferrer = '2' // this manifest has the place's manifest as its subject
+	factListed   = '1' // the list must contain the fact's name
+	factReferrer = '2' // the named manifest is a referrer of the place's manifest
 )
 
 const (
@@ -159,7 +159,7 @@ func (auditor *Auditor) Run(ctx context.Context, opt Options) error {
 // repairs the rest.
 const maxDamaged = 10_000
 
-// recordDamage remembers an incomplete list.
+// recordDamage notes that a list is damaged and may lack entries.
 func (a *audit) recordDamage(list string, damaged bool) {
 	if !damaged {
 		return
@@ -381,9 +381,8 @@ func (e *listEntry) update(next *format.ListEntry) {
 
 func (e *listEntry) present() bool { return e.ts > 0 && !e.dropped }
 
-// readEntries reads a list from all groups. It returns the newest entry for
-// each element of names, which must be sorted, and calls other with the
-// remaining entries.
+// readEntries reads a list from all groups. It returns the newest entry for each of the given names,
+// which must be sorted, and calls the function other with the remaining entries.
 func (a *audit) readEntries(ctx context.Context, list string, names [][]byte, other func(e *format.ListEntry)) ([]listEntry, error) {
 	entries := make([]listEntry, len(names))
 	var start store.ListStart

@@ -12,10 +12,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// checkBackrefs checks the back-references of the digest d in a repository.
-// exists contains 'b' if d exists as a linked blob, and 'm' if it exists as a
-// manifest. names are the manifests and tags that refer to d, and referrers are
-// the manifests whose subject is d.
+// checkBackrefs checks the back-references of the digest d in a repository. The string exists contains
+// 'b' if d exists as a linked blob, and 'm' if it exists as a manifest. names are the manifests and
+// tags that refer to d, and referrers are the manifests whose subject is d.
 func (a *audit) checkBackrefs(ctx context.Context, repository string, d digest.Digest, exists string, names, referrers [][]byte) error {
 	blob, manifest := slices.Contains([]byte(exists), 'b'), slices.Contains([]byte(exists), 'm')
 	if len(names) > 0 || manifest {
@@ -103,9 +102,9 @@ func (a *audit) reportUnrecordedUse(ctx context.Context, repository string, d di
 	return nil
 }
 
-// whileUnchanged reports whether look finds a problem with an existing record,
-// and the record does not change during the call. A concurrent change could
-// cause a false finding.
+// whileUnchanged calls the function look with the record of key. It returns true only if the record
+// exists, that function finds a problem, and the record did not change during the call. The last
+// condition prevents false findings caused by concurrent changes.
 func (a *audit) whileUnchanged(ctx context.Context, key string, look func(rec *format.Record) (wrong bool, err error)) (ok bool, err error) {
 	before, err := a.records.Read(ctx, key)
 	if err != nil || !db.Visible(before) {
@@ -188,8 +187,8 @@ func (a *audit) reportMissingReference(ctx context.Context, repository string, u
 
 const remedyPushAgain = "push the image again, or delete this manifest"
 
-// reference returns the reference from the manifest user to d, or nil if the
-// manifest does not require d.
+// reference returns the reference to d in the manifest whose digest is the parameter user. It returns
+// nil if that manifest does not require d.
 func (a *audit) reference(ctx context.Context, user digest.Digest, rec *format.Record, d digest.Digest) (*db.Reference, error) {
 	doc, err := a.Document(ctx, user, rec)
 	if err != nil {
@@ -221,9 +220,8 @@ func (a *audit) restoreLink(ctx context.Context, repository string, d digest.Dig
 	return a.appendToLedgers(ctx, db.QuotaItem{Kind: db.ItemBlob, Repository: repository, Digest: d, Size: blob.Size()}, linked.Timestamp)
 }
 
-// checkLinks checks the back-references from a blob to its repositories. exists
-// reports whether the blob exists, and names are the repositories that link to
-// it.
+// checkLinks checks the back-references from a blob to its repositories. The parameter exists says
+// whether the blob exists, and names lists the repositories that link to it.
 func (a *audit) checkLinks(ctx context.Context, d digest.Digest, exists bool, names [][]byte) error {
 	if len(names) == 0 {
 		a.mu.Lock()
@@ -269,9 +267,9 @@ func (a *audit) checkLinks(ctx context.Context, d digest.Digest, exists bool, na
 	return nil
 }
 
-// reportLostBlob reports the manifests of a repository that need a lost blob.
-// If there are none, garbage collection removes the link. Unless certain is
-// set, it ignores a recent link, whose blob may still be being written.
+// reportLostBlob reports the manifests of a repository that need a lost blob. If there are none,
+// garbage collection removes the link. Unless the parameter certain is true, it ignores a recent link,
+// because the write of the blob may still be in progress.
 func (a *audit) reportLostBlob(ctx context.Context, repository string, d digest.Digest, certain bool) error {
 	link, err := a.records.Read(ctx, db.LinkKey(repository, d))
 	if err != nil || !db.Visible(link) || !certain && !a.stable(link.Timestamp) {

@@ -18,9 +18,9 @@ import (
 // digest.
 const WrongDigest = "wrong digest"
 
-// CheckDigest reads a blob or manifest and compares it with its digest. It
-// returns nil if they match, and for other records. throttle is called after n
-// bytes were read, and may wait.
+// CheckDigest reads a blob or manifest and compares it with its digest. It returns nil if they match,
+// or if the record is of another kind. The function throttle is called after n bytes were read, and
+// may block.
 func (auditor *Auditor) CheckDigest(ctx context.Context, name string, rec *format.Record, throttle func(ctx context.Context, n int) error) (*check.Finding, error) {
 	kind, rest, _ := strings.Cut(name, ":")
 	switch {
@@ -33,7 +33,7 @@ func (auditor *Auditor) CheckDigest(ctx context.Context, name string, rec *forma
 	}
 	want := digest.Digest(rest)
 	if want.Validate() != nil {
-		return nil, nil //nolint:nilerr // an unknown algorithm
+		return nil, nil //nolint:nilerr // a digest of an unknown algorithm cannot be checked
 	}
 	sum := want.Algorithm().Hash()
 	r := auditor.records.Reader(ctx, rec, 0, -1)

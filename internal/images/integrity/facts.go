@@ -14,7 +14,7 @@ import (
 // concern one place are spread over the storage, so the facts are gathered,
 // sorted, and then checked place by place.
 //
-// Facts are ordered bytewise by place, and then by what.
+// Facts are ordered bytewise by the field place, and then by the field what.
 type fact struct{ place, what []byte }
 
 func (f fact) compare(o fact) int {
@@ -37,12 +37,12 @@ type facts struct {
 	data    []byte
 	offsets []uint32 // where facts begin in data
 	seen    map[string]bool
-	// failed is the error of writing the file.
+	// failed is the error that occurred while writing the temporary file, if any.
 	failed error
 }
 
 const (
-	factHeader  = 4 // the lengths of place and what, two bytes each
+	factHeader  = 4 // the header holds the lengths of fact.place and fact.what, two bytes each
 	minFactSize = 40
 )
 
@@ -101,7 +101,7 @@ func (f *facts) writeFailed() bool {
 	return f.failed != nil
 }
 
-// addOnce is add for a fact that many records imply. It drops most duplicates.
+// addOnce is like add, but drops most duplicates. It is for facts that many records imply.
 func (f *facts) addOnce(place, what string) {
 	key := place + "\x00" + what
 	f.mu.Lock()
@@ -139,9 +139,9 @@ func (f *facts) sort() {
 	f.offsets = slices.CompactFunc(f.offsets, func(a, b uint32) bool { return f.get(a).compare(f.get(b)) == 0 })
 }
 
-// cut frees memory by removing duplicates. If there are few, it also drops the
-// upper half of the facts, where the next pass will begin. It returns false if
-// there is too little to remove.
+// cut frees memory by removing duplicates. If there are few duplicates, it also drops the upper half
+// of the sorted facts and leaves them to the next pass. It returns false if there is too little to
+// remove.
 func (f *facts) cut() bool {
 	before := len(f.offsets)
 	f.sort()
@@ -194,8 +194,8 @@ func (f *facts) places() iter.Seq2[[]byte, [][]byte] {
 	}
 }
 
-// next begins the next pass, if there is one. gather reports whether the facts
-// must be gathered again.
+// next begins the next pass, if there is one. The result gather is true if the facts must be gathered
+// again.
 func (f *facts) next() (more, gather bool, err error) {
 	if len(f.to.place) == 0 {
 		return false, false, nil

@@ -18,14 +18,14 @@ type factFile struct {
 	runs     []int64  // the end offset of each run
 	open     runs     // the runs that are being merged
 	last     fact     // the last fact read
-	existing [][]byte // the existence facts for the place of last
+	existing [][]byte // the factExists facts for the place of the last fact read
 	tail     int      // the offset in facts.data of the facts that carry over to the next part
 }
 
 func (f *factFile) remove() {
 	if f != nil {
 		_ = f.file.Close()
-		_ = os.Remove(f.file.Name()) // the system removes temporary files eventually
+		_ = os.Remove(f.file.Name()) // an error is ignored, because the system removes temporary files eventually
 	}
 }
 
@@ -158,7 +158,9 @@ func (f *facts) load() error {
 			f.put(fact{file.last.place, what})
 		}
 	}
-	begun, only := 0, len(f.offsets) // the index at which the last place begins, and the number of facts carried over
+	// The variable begun is the index at which the last place begins, and only is the number of facts
+	// carried over.
+	begun, only := 0, len(f.offsets)
 	for len(file.open) > 0 {
 		x := file.open[0].next
 		same := bytes.Equal(x.place, file.last.place)

@@ -30,7 +30,7 @@ func (a *audit) unmatched(place []byte) *unmatched {
 
 func (u *unmatched) add(e *format.ListEntry) {
 	if e.Type == format.ListFence || !u.facts.belongs(fact{u.place, []byte(string(factListed) + e.Name)}) {
-		return // its record belongs to another pass
+		return // the entry's record is checked in another pass
 	}
 	m, known := u.names[e.Name]
 	if !known && len(u.names) >= maxUnmatched {
@@ -52,7 +52,8 @@ func (u *unmatched) add(e *format.ListEntry) {
 func (u *unmatched) eachStable(f func(name string, m listEntry) error) error {
 	for _, name := range slices.Sorted(maps.Keys(u.names)) {
 		m := u.names[name]
-		if m.present() && u.stable(db.Announced(&format.ListEntry{Timestamp: m.ts, Size: m.size})) { // a real size is too small to be mistaken for a time
+		if m.present() && u.stable(db.Announced(&format.ListEntry{Timestamp: m.ts, Size: m.size})) {
+			// A real size in this field is too small to be mistaken for a timestamp.
 			if err := f(name, m); err != nil {
 				return err
 			}
@@ -145,11 +146,10 @@ func (a *audit) reportUnlisted(ctx context.Context, k *listKind, name string, m 
 	return nil
 }
 
-// removed reports whether the record of a list entry is missing, or was deleted
-// long enough ago for the deletion to have finished. name is the entry's
-// timestamp. An entry whose timestamp directly follows the deletion belongs to
-// an undelete that may still be running, so its record does not count as
-// removed.
+// removed reports whether the record of a list entry is missing, or was deleted long enough ago for
+// the deletion to have finished. The parameter name is the timestamp of the entry. An entry whose
+// timestamp directly follows the deletion belongs to an undelete that may still be running, so its
+// record does not count as removed.
 func (a *audit) removed(ctx context.Context, key string, name format.Timestamp) (bool, error) {
 	rec, err := a.records.Read(ctx, key)
 	if err != nil || rec == nil {
@@ -219,9 +219,8 @@ func (a *audit) checkCatalog(ctx context.Context, place []byte, names [][]byte) 
 	})
 }
 
-// isAbandoned reports whether a repository is empty and the request that
-// emptied it must have finished. left holds removals for the entries that a
-// quorum read still returns.
+// isAbandoned reports whether a repository is empty and the request that emptied it must have
+// finished. The result left holds the list changes that drop the repository's remaining stale entries.
 func (a *audit) isAbandoned(ctx context.Context, repository string) (empty bool, left []store.Entries, err error) {
 	manifests, tags, err := a.Lists(ctx, repository)
 	if err != nil || !a.stable(manifests.Fence()) {

@@ -11,7 +11,7 @@ import (
 // placesTogether is the number of places whose lists are read with one request.
 const placesTogether = 32
 
-// place is a place with its facts.
+// place holds the identifier of a list and the facts about that list.
 type place struct {
 	name  []byte
 	facts [][]byte

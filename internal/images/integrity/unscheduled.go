@@ -18,7 +18,8 @@ import (
 // maxSuspects limits the suspects held in memory.
 const maxSuspects = 50_000
 
-// suspect records a review that should already be scheduled.
+// suspect notes that an object may be garbage, so that checkSuspects verifies that its review is
+// scheduled.
 func (a *audit) suspect(ctx context.Context, c db.Review) error {
 	a.mu.Lock()
 	a.suspects[c.Encode()] = true

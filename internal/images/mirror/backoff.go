@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// minPause is the minimum time between requests about cached content after a
-// failure.
+// minPause is the minimum backoff after a failure, during which upstream is not asked about cached
+// content.
 const minPause = 10 * time.Second
 
 // allKeys is the backoff key that applies to all cached content.
@@ -41,8 +41,8 @@ func (u *upstream) isBackingOff(key string) (active, failed bool) {
 	return active, active
 }
 
-// noResponse returns the error for a request that timed out. Upstream counts as
-// unreachable if no other request has received a response since then either.
+// noResponse returns the error for a request that timed out. Upstream counts as unreachable if no
+// other request has received a response since this request was sent.
 func (u *upstream) noResponse(since time.Time, limit time.Duration) *Error {
 	e := u.failed(context.DeadlineExceeded)
 	e.unreachable = u.lastResponse.Load() < since.UnixNano()

@@ -12,8 +12,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// blobsOf lists the blobs of a manifest, except for foreign layers. It tolerates invalid
-// manifests, because clients get those even though the storage refuses them.
+// blobsOf lists the blobs of a manifest, except for foreign layers. It tolerates invalid manifests,
+// because the mirror passes them on to clients even though the storage refuses them.
 func blobsOf(m *images.Manifest) []v1.Descriptor {
 	doc := m.Document()
 	list := doc.Blobs()
@@ -31,7 +31,7 @@ func isBlobType(mediaType string) bool {
 	return strings.Contains(mediaType, ".tar") || strings.HasPrefix(mediaType, "application/vnd.buildkit.cacheconfig.")
 }
 
-// fetchBlobs stores those blobs of a manifest that have at most limit bytes.
+// fetchBlobs stores the blobs of a manifest, skipping blobs that are larger than limit bytes.
 func (m *Mirror) fetchBlobs(ctx context.Context, repository string, of *images.Manifest, limit int64) error {
 	for _, b := range blobsOf(of) {
 		if b.Size > limit {
@@ -44,7 +44,7 @@ func (m *Mirror) fetchBlobs(ctx context.Context, repository string, of *images.M
 	return nil
 }
 
-// fetchBlob waits until a blob is stored, and calls cached with the number of bytes that
+// fetchBlob waits until a blob is stored, and calls the function cached with the number of bytes that
 // have arrived.
 func (m *Mirror) fetchBlob(ctx context.Context, repository string, d digest.Digest, cached func(int64)) error {
 	b, err := m.Blob(ctx, repository, d)

@@ -38,7 +38,7 @@ type blockList struct {
 	at      time.Time
 	names   map[string]*images.Block // blocked repositories, and blocked tags as REPOSITORY:TAG
 	digests map[digest.Digest]*images.Block
-	// algorithms holds the algorithms that occur in digests.
+	// algorithms holds the hash algorithms of the blocked digests.
 	algorithms map[digest.Algorithm]bool
 }
 

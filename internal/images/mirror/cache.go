@@ -71,8 +71,8 @@ func (s cache) blob(ctx context.Context, repository string, d digest.Digest) (*i
 	return s.store.Blob(ctx, s.name(repository), d)
 }
 
-// mount adds a blob of another repository of the same registry. Blobs of other
-// origins are excluded: a registry could access any blob by claiming to have it.
+// mount adds a blob of another repository of the same registry. Blobs from other origins are excluded,
+// because otherwise an upstream registry could access any blob by claiming to have it.
 func (s cache) mount(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error) {
 	var from func(string) bool
 	if s.origin != "" {

@@ -26,11 +26,12 @@ func keyOf(p *v1.Platform) platformKey {
 		return ""
 	}
 	name := p.OS + "/" + p.Architecture
-	// Builders disagree on whether they state the default variant.
+	// Omit the default variant from the key, because some builders state it and others do not.
 	if p.Variant != "" && (p.Architecture != "arm64" || p.Variant != "v8") {
 		name += "/" + p.Variant
 	}
-	// Windows images differ by build number. The revision after it changes every month.
+	// Include only the build number of a Windows version, because the revision that follows it changes
+	// every month.
 	if version := strings.SplitN(p.OSVersion, ".", 4); p.OSVersion != "" {
 		name += ":" + strings.Join(version[:min(len(version), 3)], ".")
 	}
@@ -63,7 +64,7 @@ func entriesOf(m *images.Manifest) []indexEntry {
 	}
 	var entries []indexEntry
 	for _, d := range index.Manifests {
-		// BuildKit's cache indexes list blobs, which blobsOf returns.
+		// Skip the blobs that BuildKit's cache indexes list; blobsOf returns those.
 		if d.Digest.Validate() != nil || isBlobType(d.MediaType) {
 			continue
 		}
@@ -138,8 +139,8 @@ func (m *Mirror) hasBlobs(ctx context.Context, repository string, manifest *imag
 	return true, nil
 }
 
-// configuredPlatform returns the platform in the cached configuration of an image that is
-// not part of an index. It matters when the next version of the tag is an index.
+// configuredPlatform returns the platform in the cached configuration of an image that is not part of
+// an index. The platform is needed when the next version of the tag is an index.
 func (m *Mirror) configuredPlatform(ctx context.Context, repository string, image *images.Manifest) platformKey {
 	var manifest v1.Manifest
 	if json.Unmarshal(image.Content, &manifest) != nil {
@@ -158,9 +159,9 @@ func (m *Mirror) configuredPlatform(ctx context.Context, repository string, imag
 	return keyOf(&platform)
 }
 
-// entriesFor returns the nested indexes of an index, and its entries for the given platforms.
-// If a platform has no entry, clients may choose another variant of the architecture, so
-// entriesFor returns all of these.
+// entriesFor returns the nested indexes of an index, and its entries for the given platforms. If a
+// platform has no entry, clients may choose another variant of the architecture, so entriesFor returns
+// the entries for all variants.
 func entriesFor(index *images.Manifest, platforms map[platformKey]bool) []indexEntry {
 	entries := entriesOf(index)
 	missing := maps.Clone(platforms)

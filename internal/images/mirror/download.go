@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// smallBlob is the size in bytes up to which a blob is stored in one part, unless its
-	// first request fails.
+	// smallBlob is the maximum size in bytes of a blob that is stored in a single part. If the first
+	// request for such a blob fails, it is stored in several parts instead.
 	smallBlob = 1 << 20
 	// A part ends after partSize bytes or after a time between minPartTime and
 	// maxPartTime. Clients see data only when its part ends. The time grows with the
@@ -52,11 +52,11 @@ type download struct {
 
 	mu      sync.Mutex
 	changed chan struct{} // closed when a field below changes
-	part    *images.Blob  // the data so far, or nil; excludes the last part
+	part    *images.Blob  // the data received so far, without the final part; nil if there is none yet
 	blob    *images.Blob  // the complete, verified blob
 	err     error         // why the download failed
 	ended   bool
-	first   int64     // bytes of the first part
+	first   int64     // the size of the first part in bytes
 	firstAt time.Time // when the first part was stored
 }
 
@@ -286,7 +286,8 @@ func (e *exactReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// after waits until more than offset bytes are available, and returns them.
+// after waits until more than offset bytes are available, and returns a blob with the data received so
+// far.
 func (d *download) after(ctx context.Context, offset int64) (*images.Blob, error) {
 	return d.await(ctx, offset, func(int64) bool { return false })
 }
@@ -295,8 +296,8 @@ func (d *download) after(ctx context.Context, offset int64) (*images.Blob, error
 // download.
 var errTooFarAhead = errors.New("the range is too far ahead of the download")
 
-// afterIfNear is like after, but returns errTooFarAhead if the wait would be long. whole
-// says that the client needs the entire blob, and therefore accepts a longer wait.
+// afterIfNear is like the method after, but returns errTooFarAhead if the wait would be long. The
+// parameter whole says that the client needs the entire blob, and therefore accepts a longer wait.
 func (d *download) afterIfNear(ctx context.Context, offset int64, whole bool) (*images.Blob, error) {
 	return d.await(ctx, offset, func(have int64) bool {
 		ahead, since := offset-have, have-d.first
@@ -307,7 +308,7 @@ func (d *download) afterIfNear(ctx context.Context, offset int64, whole bool) (*
 	})
 }
 
-// await is like after, but returns errTooFarAhead as soon as isFar returns true for the
+// await is like the method after, but returns errTooFarAhead as soon as isFar returns true for the
 // number of available bytes.
 func (d *download) await(ctx context.Context, offset int64, isFar func(have int64) bool) (*images.Blob, error) {
 	for {
@@ -336,7 +337,7 @@ func (d *download) await(ctx context.Context, offset int64, isFar func(have int6
 	}
 }
 
-// whole waits for the whole blob.
+// whole waits until the download is complete, and returns the blob.
 func (d *download) whole(ctx context.Context) (*images.Blob, error) {
 	const all = 1<<63 - 1
 	return d.after(ctx, all)

@@ -11,9 +11,8 @@ import (
 )
 
 const (
-	// exhaustedPause is the pause after upstream reports that no pulls are left. Upstream
-	// does not say when its window started, so the mirror tries again before the whole
-	// window has passed.
+	// exhaustedPause is the backoff after upstream reports that no pulls are left. Upstream does not
+	// say when its window started, so the mirror tries again before the whole window has passed.
 	exhaustedPause = 5 * time.Minute
 	// maxRetryAfter caps the Retry-After header.
 	maxRetryAfter = time.Hour
@@ -58,7 +57,7 @@ type limits struct {
 	mu            sync.Mutex
 	until         [requestKinds]time.Time // no request of a kind is sent before this time
 	reported      Limit
-	reportedUntil time.Time // when reported becomes outdated
+	reportedUntil time.Time // when the field reported becomes outdated
 }
 
 // wait returns how long to wait before a request of this kind.
@@ -83,8 +82,8 @@ func (l *limits) refused(kind requestKind, retryAfter string) {
 	}
 }
 
-// observe reads Docker Hub's rate limit headers. If no pulls are left, it returns how long
-// to pause.
+// observe reads Docker Hub's rate limit headers. If no pulls are left, it returns how long to back
+// off.
 func (l *limits) observe(h http.Header) (pause time.Duration) {
 	remaining, window, ok := parseLimit(h.Get("Ratelimit-Remaining"))
 	if !ok {

@@ -14,8 +14,8 @@ import (
 // mark an identity token.
 const IdentityToken = "<token>"
 
-// authorized returns an authenticating client. It discards cached tokens when the
-// credentials change. refused is passed to Options.Credentials.
+// authorized returns an authenticating client. It discards cached tokens when the credentials change.
+// The parameter refused is passed to Options.Credentials.
 func (u *upstream) authorized(ctx context.Context, refused bool) (*auth.Client, error) {
 	login := auth.EmptyCredential
 	if u.credentials != nil {

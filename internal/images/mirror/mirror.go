@@ -35,12 +35,12 @@ type Options struct {
 	Dial   func(ctx context.Context, network, address string) (net.Conn, error)
 	Lookup func(ctx context.Context, network, host string) ([]netip.Addr, error)
 	URL    string // the upstream registry's URL, such as https://registry-1.docker.io
-	// Aliases are other hosts, with optional ports, that clients may name for upstream.
-	// They are needed if upstream is itself a mirror.
+	// Aliases are other host names, with optional ports, that clients may use for the upstream
+	// registry. They are needed if upstream is itself a mirror.
 	Aliases []string
-	// Credentials returns the user and password for upstream, and is called for each
-	// request. refused is true if upstream rejected the previous credentials. If it is
-	// nil, requests are anonymous.
+	// Credentials returns the user and password for upstream, and is called for each request. Its
+	// parameter refused is true if upstream rejected the previous credentials. If Credentials is nil,
+	// requests are anonymous.
 	Credentials func(ctx context.Context, refused bool) (user, password string, err error)
 	// CheckInterval is how long a cached tag is served before it is compared with upstream
 	// again. If it is 0, every request compares the tag.
@@ -61,8 +61,8 @@ type Options struct {
 }
 
 const (
-	// newTagTimeout limits how long a client waits for upstream if nothing is cached, and
-	// knownTagTimeout if a cached value can be served instead.
+	// newTagTimeout limits how long a client waits for upstream if nothing is cached. knownTagTimeout
+	// applies instead if a cached value can be served.
 	newTagTimeout   = 60 * time.Second
 	knownTagTimeout = 5 * time.Second
 	// maxConcurrentReads limits the manifests and lists that are read concurrently, and
@@ -76,7 +76,7 @@ type Mirror struct {
 	opt       Options
 	cache     cache
 	up        *upstream
-	anonymous *upstream // up without credentials; nil unless Options.Private applies
+	anonymous *upstream // a client of the same upstream without credentials; nil unless Options.Private applies
 	counters  counters
 
 	readSlots                                   *semaphore.Weighted
@@ -213,21 +213,24 @@ func (m *Mirror) fetch(ctx context.Context, repository, reference string, tags .
 	return m.storeManifest(ctx, repository, got, nil, tags...), nil
 }
 
-// storeManifest stores got, and moves tags to it from have, which is nil for new tags. It
-// returns the manifest even if storing fails, so that clients still get it.
+// storeManifest stores the manifest got, and points the given tags to it. The parameter have is the
+// manifest that the tags pointed to before, or nil for new tags. storeManifest returns the manifest
+// even if storing fails, so that clients still get it.
 func (m *Mirror) storeManifest(ctx context.Context, repository string, got, have *images.Manifest, tags ...string) *images.Manifest {
 	if m.opt.ReadOnly || m.cache.check(ctx) != nil {
 		return got
 	}
 	put := images.PutManifest{Content: got.Content, Digest: got.Digest, Tags: tags}
-	if m.cache.origin != "" && len(tags) > 0 { // A concurrent push must not be overwritten.
+	if m.cache.origin != "" && len(tags) > 0 {
+		// Set the tags conditionally, so that a concurrent push is not overwritten.
 		if have == nil {
 			put.IfNoneMatch = []digest.Digest{"*"}
 		} else {
 			put.IfMatch = []digest.Digest{have.Digest, got.Digest}
 		}
 	}
-	if slices.Contains(manifestTypes, got.MediaType) { // Some registries send application/json; then the manifest's own field counts.
+	if slices.Contains(manifestTypes, got.MediaType) {
+		// Some registries send application/json, in which case the manifest's mediaType field is used.
 		put.MediaType = got.MediaType
 	}
 	kept, err := m.cache.putManifest(ctx, repository, put)

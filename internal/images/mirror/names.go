@@ -55,9 +55,9 @@ func namesOf(address *url.URL, aliases []string) []string {
 // otherRegistry is a context key. It marks a request for a registry that is not mirrored.
 type otherRegistry struct{}
 
-// Namespace returns the context for a request about an image of the registry ns, and
-// reports whether ns is upstream. If it is not, tags are reported as unknown, so that the
-// client falls back to ns. Requests by digest are served from the cache but never fetched.
+// Namespace returns the context for a request about an image of the registry ns, and reports whether
+// ns is this mirror's upstream. If it is not, tags are reported as unknown, so that the client falls
+// back to ns. Requests by digest are served from the cache but never fetched.
 func (m *Mirror) Namespace(ctx context.Context, ns string) (context.Context, bool) {
 	if slices.Contains(m.up.names, hostName(ns, m.up.url.Scheme)) {
 		return ctx, true

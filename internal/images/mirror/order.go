@@ -20,9 +20,8 @@ const (
 	maxInventory = 32 << 20
 )
 
-// PushTimes returns when the tags of a repository were pushed. The distribution specification
-// has no such request, so the result is empty unless the registry is a Harbor or runs this
-// program.
+// PushTimes returns when the tags of a repository were pushed. The distribution specification has no
+// such request, so the result is empty unless the registry is Harbor or another elliptics-registry.
 func (c *Client) PushTimes(ctx context.Context, repository string) (map[string]time.Time, error) {
 	if err := images.CheckRepository(repository); err != nil {
 		return nil, err

@@ -63,7 +63,8 @@ func (m *Mirror) prefetch(ctx context.Context, list []Pull) {
 			delete(reasons, name)
 			p.last = done.Digest
 			for _, d := range slices.Concat([]digest.Digest{done.Digest}, done.Manifests) {
-				m.cache.pulled(p.Repository, d) // This prevents an eviction followed by a new download.
+				// Record a pull, so that the image is not evicted and then downloaded again.
+				m.cache.pulled(p.Repository, d)
 			}
 		}
 		if !failed {

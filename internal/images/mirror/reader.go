@@ -12,12 +12,13 @@ import (
 )
 
 const (
-	// maxWaitAhead is how many bytes ahead of the download a client waits. Ranges further
-	// ahead are proxied, because lazy-pulling clients start at the end of an archive.
+	// maxWaitAhead is how far, in bytes, a requested range may lie ahead of the download for the
+	// client to wait for it. Ranges further ahead are proxied, because lazy-pulling clients start at
+	// the end of an archive.
 	maxWaitAhead = 8 << 20
-	// maxPiece is the largest range that a lazy-pulling client reads. A client with a
-	// larger range is downloading the whole blob in parallel. It waits for up to
-	// maxPartWait, so that the blob is not fetched twice.
+	// maxPiece is the largest range that a lazy-pulling client reads. A client with a larger range is
+	// downloading the whole blob in parallel. Such a client waits for up to maxPartWait, so that the
+	// blob is not fetched twice.
 	maxPiece    = 4 << 20
 	maxPartWait = 20 * time.Second
 )
@@ -41,7 +42,7 @@ func (r *reader) next() error {
 		r.now = b.Reader(r.ctx, r.offset, min(r.left, b.Size-r.offset))
 	case r.ctx.Err() != nil, errors.As(err, &failed), d.m.ctx.Err() != nil:
 		return err
-	default: // errTooFarAhead or a storage error, neither of which concerns the client
+	default: // After errTooFarAhead or a storage error, the client can still be served from upstream.
 		r.now = r.direct()
 	}
 	return nil
@@ -101,7 +102,7 @@ func (r *reader) Close() error {
 	return err
 }
 
-// proxiedBlob returns a blob that is not stored.
+// proxiedBlob returns a blob that is streamed from upstream without being stored.
 func (m *Mirror) proxiedBlob(repository string, d digest.Digest, size int64) *images.Blob {
 	return images.NewBlob(d, size, func(ctx context.Context, offset, length int64) images.BlobReader {
 		if length < 0 {

@@ -76,8 +76,9 @@ func (r *Registries) Close() {
 // requestedRegistry is the context key for the upstream registry that a client named.
 type requestedRegistry struct{}
 
-// Namespace returns the context for a request about an image of the registry ns, and
-// reports whether that is served here. ns is never an address to connect to.
+// Namespace returns the context for a request about an image of the registry ns, and reports whether
+// that registry is served here. ns is only compared with known names, and never used as an address to
+// connect to.
 func (r *Registries) Namespace(ctx context.Context, ns string) (context.Context, bool) {
 	host := hostName(ns, "https")
 	if slices.Contains(r.own, host) {
@@ -119,9 +120,9 @@ func (r *Registries) find(ctx context.Context, repository string) (*mirrored, st
 	return nil, repository
 }
 
-// source returns the mirror that serves a repository and the name upstream, or nil and the
-// name in the storage. If the client named a registry that is not mirrored, the error
-// wraps unknown.
+// source returns the mirror that serves a repository, and the repository's name upstream. For a
+// repository that is not mirrored, it returns nil and the name in the storage. If the client named a
+// registry that is not mirrored, the error wraps the "not found" error in the parameter unknown.
 func (r *Registries) source(ctx context.Context, repository string, unknown error) (m *mirrored, name string, err error) {
 	if ns, ok := ctx.Value(otherRegistry{}).(string); ok {
 		return nil, "", fmt.Errorf("%s: %w here: %s is not among mirror.registries", repository, unknown, ns)
@@ -201,9 +202,9 @@ func (r *Registries) Tags(ctx context.Context, repository, after string, n int) 
 	return m.Tags(ctx, name, after, n)
 }
 
-// Referrers lists the referrers of a manifest. See Mirror.Referrers. A private repository
-// appears to have none, unless the client named the upstream registry: then an error makes
-// it fall back to upstream.
+// Referrers lists the referrers of a manifest. See Mirror.Referrers. A private repository appears to
+// have none, unless the client named the upstream registry: in that case, an error makes the client
+// fall back to upstream.
 func (r *Registries) Referrers(ctx context.Context, repository string, d digest.Digest, artifactType string, after digest.Digest, n int) ([]v1.Descriptor, bool, error) {
 	m, name, err := r.source(ctx, repository, images.ErrNameUnknown)
 	if err != nil {
@@ -219,9 +220,8 @@ func (r *Registries) Referrers(ctx context.Context, repository string, d digest.
 	return page, more, err
 }
 
-// refuseMirrored refuses writes to every name that begins with a mirrored registry, even
-// if that repository is not mirrored, because clients would mistake its images for those
-// of upstream.
+// refuseMirrored refuses writes to every name that begins with a mirrored registry, even if that
+// repository is not mirrored, because clients would mistake its images for upstream's images.
 func (r *Registries) refuseMirrored(ctx context.Context, repository string) error {
 	if m, _ := r.find(ctx, repository); m != nil {
 		return &images.PolicyError{Rule: "mirror", Message: fmt.Sprintf("%s has the name of the mirrored registry %s: push under another name", repository, m.opt.Name)}

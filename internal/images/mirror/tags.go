@@ -33,7 +33,7 @@ func (m *Mirror) Tagged(ctx context.Context, repository, tag string) (*images.Ma
 	return now, nil
 }
 
-// tagged is Tagged for a tag that is not blocked itself.
+// tagged implements Tagged, after the caller has checked that the tag's name is not blocked.
 func (m *Mirror) tagged(ctx context.Context, repository, tag string) (*images.Manifest, error) {
 	if err := m.checkNamespace(ctx, repository+":"+tag, images.ErrManifestUnknown); err != nil {
 		return nil, err
@@ -72,8 +72,8 @@ func (m *Mirror) tagged(ctx context.Context, repository, tag string) (*images.Ma
 	return nil, err
 }
 
-// choose returns the resolved manifest, or the cached manifest have (which may be nil) if
-// upstream fails to deliver the layers of the resolved one.
+// choose returns the newly resolved manifest if upstream can deliver its layers. Otherwise it returns
+// the cached manifest in the parameter have, which may be nil.
 func (m *Mirror) choose(ctx context.Context, have *images.Manifest, now resolved) *images.Manifest {
 	if now.update == nil || have == nil || m.isServable(ctx, now.update) {
 		return now.manifest
@@ -85,7 +85,7 @@ func (m *Mirror) choose(ctx context.Context, have *images.Manifest, now resolved
 type comparison struct {
 	valid  bool // no new comparison is due
 	failed bool
-	update *update // nil if none is running
+	update *update // the tag's running update; nil if there is none
 }
 
 // lastComparison must be called before the stored tag is read: a comparison or an update
@@ -98,7 +98,8 @@ func (m *Mirror) lastComparison(key string) (c comparison) {
 	return c
 }
 
-// reuse resolves a tag by its last comparison. have is the value of the stored tag.
+// reuse resolves a tag from the result of its last comparison. The parameter have is the manifest that
+// the stored tag points to.
 func (m *Mirror) reuse(last comparison, have *images.Manifest) resolved {
 	if u := last.update; u != nil && !last.failed && u.from == have.Digest {
 		return resolved{u.to, u}
@@ -142,8 +143,8 @@ func (m *Mirror) compare(ctx context.Context, repository, tag string) (resolved,
 	return resolved{manifest: m.countCached(have, true)}, nil
 }
 
-// latest resolves a tag upstream, makes the stored tag follow, and schedules the next
-// comparison. have is the value of the stored tag, or nil if there is none.
+// latest resolves a tag upstream, updates the stored tag to match, and schedules the next comparison.
+// The parameter have is the manifest that the stored tag points to, or nil if there is none.
 func (m *Mirror) latest(ctx context.Context, repository, tag string, have *images.Manifest) (resolved, error) {
 	key := repository + ":" + tag
 	if have == nil {

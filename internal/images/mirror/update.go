@@ -21,8 +21,8 @@ const (
 	progressWindow = time.Second
 )
 
-// update downloads the new image of a tag that has moved upstream, for the platforms that
-// are cached of the previous image, and only then moves the stored tag.
+// update downloads the new image of a tag that has moved upstream, for those platforms whose previous
+// image is cached, and only then moves the stored tag.
 //
 // The stored tag therefore always points to an image that can be pulled without upstream.
 // Since that image stays tagged, restarts, garbage collection and other registries on the
@@ -41,8 +41,9 @@ type resolved struct {
 	update   *update // nil unless the manifest's image was still being downloaded
 }
 
-// moveTag moves a stored tag from have to next: at once if no platform of have is cached,
-// and otherwise with an update in the background. It schedules the next comparison.
+// moveTag moves a stored tag from its current manifest (have) to a new one (next), and schedules the
+// next comparison. If no platform of the current image is cached, it moves the tag at once. Otherwise
+// it starts an update in the background.
 func (m *Mirror) moveTag(ctx context.Context, repository, tag string, have, next *images.Manifest) resolved {
 	key := repository + ":" + tag
 	if platforms, err := m.cachedPlatforms(ctx, repository, have); err == nil && len(platforms) == 0 {
@@ -89,9 +90,11 @@ func (m *Mirror) cancelUpdate(key string) {
 	}
 }
 
-// runUpdate downloads next and moves the tag. If upstream is at fault, the error is an *Error.
+// runUpdate downloads the new image and moves the tag. If upstream is at fault, the error is an
+// *Error.
 func (m *Mirror) runUpdate(ctx context.Context, repository, tag string, have, next *images.Manifest) error {
-	// During a download, clients may pull further platforms of the previous image.
+	// Repeat until no platform is missing, because clients may pull further platforms of the previous
+	// image during the download.
 	for fetched := make(map[platformKey]bool); ; {
 		platforms, err := m.cachedPlatforms(ctx, repository, have)
 		if err != nil {
@@ -114,7 +117,8 @@ func (m *Mirror) runUpdate(ctx context.Context, repository, tag string, have, ne
 	}
 	stored, err := m.cache.tagged(ctx, repository, tag)
 	switch {
-	case errors.Is(err, images.ErrManifestUnknown): // The previous image was evicted, perhaps for the new one.
+	case errors.Is(err, images.ErrManifestUnknown):
+		// The previous image was evicted, perhaps to make room for the new image.
 		stored = nil
 	case err != nil:
 		return err
@@ -146,7 +150,7 @@ func (m *Mirror) endUpdate(repository, tag string, u *update) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.updates[key] != u {
-		return // A newer comparison has replaced it.
+		return // A newer comparison has replaced this update.
 	}
 	delete(m.updates, key)
 	var failed *Error
@@ -155,7 +159,8 @@ func (m *Mirror) endUpdate(repository, tag string, u *update) {
 		m.up.backOffKey(key, m.opt.CheckInterval)
 		m.opt.Logger.Warn("cannot download the new image of a tag; serving the previous image", "repository", repository, "tag", tag, "digest", u.to.Digest, "error", failed)
 	case u.err != nil:
-		// The new image can only be proxied, so each request must find out whether upstream works.
+		// The update failed locally, for example in the storage, so the new image is not cached and
+		// can only be proxied. Clear the backoff, so that each request checks whether upstream works.
 		m.up.backoffs.remove(key)
 	}
 }

@@ -26,7 +26,7 @@ const (
 	// response's header.
 	dialTimeout   = 10 * time.Second
 	headerTimeout = 30 * time.Second
-	// stallTimeout limits a pause within a response's body.
+	// stallTimeout is the longest time that a response body may deliver no data.
 	stallTimeout = 30 * time.Second
 	// pingAfter is how long an HTTP/2 connection may be idle before it is pinged, and
 	// pingTimeout limits the wait for the reply. Without pings, a dead connection would
@@ -35,8 +35,8 @@ const (
 	pingTimeout = 10 * time.Second
 )
 
-// manifestTypes are the supported types. Without schema 1, registries do not
-// convert manifests.
+// manifestTypes are the media types that the mirror accepts. Schema 1 is left out, so that registries
+// do not convert manifests to it.
 var manifestTypes = []string{
 	v1.MediaTypeImageIndex, v1.MediaTypeImageManifest,
 	"application/vnd.docker.distribution.manifest.list.v2+json", "application/vnd.docker.distribution.manifest.v2+json",
@@ -46,22 +46,22 @@ var manifestTypes = []string{
 // upstream is a client of the upstream registry.
 type upstream struct {
 	url          *url.URL
-	names        []string // canonical host names; the first is that of url
-	isHub        bool     // Docker Hub, or a mirror of it
+	names        []string // canonical host names; the first is the host of the field url
+	isHub        bool     // true if upstream is Docker Hub or a mirror of it
 	http         *http.Client
 	credentials  func(ctx context.Context, refused bool) (user, password string, err error)
 	lookup       func(ctx context.Context, network, host string) ([]netip.Addr, error)
 	header       http.Header // added to every request
-	loginHint    string      // how to give a password
+	loginHint    string      // tells the user how to supply a password
 	stall        time.Duration
-	minProgress  int                 // bytes of a blob that must arrive within stall
+	minProgress  int                 // the minimum number of bytes of a blob that must arrive within the stall timeout
 	lastResponse atomic.Int64        // Unix time in ns of the last response
 	backoffs     expiringMap[bool]   // whether the last request failed, by key; see backOff
 	retryAfter   expiringMap[string] // the last Retry-After by URL; see retryAfterTransport
 	limits       limits
 
 	mu     sync.Mutex
-	login  auth.Credential // the credentials that client uses
+	login  auth.Credential // the credentials that the field client uses
 	client *auth.Client    // caches bearer tokens
 }
 
@@ -127,8 +127,7 @@ func (u *upstream) name(repository string) string {
 	return repository
 }
 
-// do sends a request about a repository. The error is errNotFound, an *Error, or
-// that of ctx.
+// do sends a request about a repository. The error is errNotFound, an *Error, or the context's error.
 func (u *upstream) do(ctx context.Context, method, repository, path string, query url.Values, header http.Header) (*http.Response, error) {
 	name := u.name(repository)
 	target := u.url.JoinPath("v2", name, path)
@@ -149,7 +148,7 @@ func (u *upstream) send(ctx context.Context, method, name string, target *url.UR
 	return resp, err
 }
 
-// sendNow is send without checking the rate limits. An empty name stands for the catalog.
+// sendNow is like send, but does not check the rate limits. An empty name stands for the catalog.
 func (u *upstream) sendNow(ctx context.Context, method, name string, target *url.URL, header http.Header) (*http.Response, error) {
 	scope := auth.ScopeRegistryCatalog
 	if name != "" {
@@ -236,8 +235,8 @@ func (p *retryAfterTransport) RoundTrip(r *http.Request) (*http.Response, error)
 // maxErrorBody limits how much of an error response is read.
 const maxErrorBody = 16 << 10
 
-// errorMessage returns the code and the message of the first error in a response; known
-// reports whether it has a registry's format.
+// errorMessage returns the code and the message of the first error in a response. The result known is
+// true if the body is in a registry's error format.
 func errorMessage(resp *http.Response) (code, message string, known bool) {
 	var body struct {
 		Errors []struct{ Code, Message string }

@@ -16,11 +16,12 @@ const (
 	// resumableSize is the size from which a blob is stored through an upload, which
 	// survives an interruption. Smaller blobs are not worth the additional writes.
 	resumableSize = 8 << 20
-	// maxInterruptions is how often a transfer may break before it fails. An attempt that
-	// has stored minProgress bytes does not count.
+	// maxInterruptions is how often a transfer may break before it fails. An attempt that has stored
+	// at least minProgress bytes does not count towards this limit.
 	maxInterruptions = 3
 	minProgress      = 1 << 20
-	// uploadIDs is the number of IDs under which a blob's upload is looked for.
+	// uploadIDs is the number of candidate IDs that are tried to find or start a blob's upload; see
+	// the method upload.
 	uploadIDs = 8
 )
 
@@ -67,7 +68,7 @@ func badBlob(d digest.Digest) error {
 	return fmt.Errorf("the referenced blob %s is %w", d, errBadBlob)
 }
 
-// sourceError converts an error of the source about a blob.
+// sourceError converts an error that the source returned for a blob.
 func sourceError(d digest.Digest, err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return badBlob(d)
@@ -146,7 +147,7 @@ func (r *Repository) download(ctx context.Context, ref images.Reference) (err er
 			if ref.Size < resumableSize || added >= ref.Size {
 				return err
 			}
-			interruptions++ // The damage may be in the part that an earlier attempt stored.
+			interruptions++ // Retry, because the damage may be in the part that an earlier attempt stored.
 		case !errors.As(err, &broken):
 			return err
 		case added < minProgress:
@@ -201,7 +202,7 @@ type interruption struct{ error }
 
 func (e interruption) Unwrap() error { return e.error }
 
-// stream opens a blob of the source at an offset, and passes it to consume.
+// stream opens a blob of the source at an offset, and passes the reader to the function consume.
 func (r *Repository) stream(ctx context.Context, ref images.Reference, offset int64, consume func(io.Reader) error) error {
 	content, err := r.copier.source.Blob(ctx, r.from, ref, offset)
 	if err != nil {

@@ -48,7 +48,7 @@ const (
 // Image is an image of the old registry: a layer on top of a parent.
 type Image struct {
 	Parent      *Image
-	Files       []File // no files make an empty layer
+	Files       []File // if there are none, the layer is empty
 	Compression Compression
 	JSON        map[string]any // additional fields for the image's json file
 
