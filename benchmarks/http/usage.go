@@ -29,7 +29,7 @@ type counters struct {
 // Begin starts the measurement.
 func (u *usage) Begin() {
 	for _, p := range u.server.processes {
-		// 5 resets the peak RSS, if the kernel allows it.
+		// Writing 5 to clear_refs resets the peak RSS, if the kernel allows it.
 		_ = os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", p.cmd.Process.Pid), []byte("5"), 0)
 	}
 	u.before, u.err = u.server.counters()

@@ -10,8 +10,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
-// withAudit runs a command that changes the storage, and writes the record to the
-// configured audit log. run may complete the record.
+// withAudit runs a command that changes the storage, and writes record to the configured audit
+// log. The function run may fill in more fields of the record.
 func withAudit(settings *config.Settings, dryRun bool, record *access.Record, run func() error) error {
 	if dryRun {
 		return run()

@@ -158,8 +158,8 @@ func refuseGroup(s *config.Settings, name string) error {
 	return cli.Usagef("%s is a group, not a user; give one of its members: %s", name, strings.Join(members, ", "))
 }
 
-// permissions returns all actions. Without rules, every authenticated user may do
-// everything except admin.
+// permissions returns the user's permission for each action. Without rules, every authenticated
+// user may do everything except admin.
 func permissions(s *config.Settings, user policy.User, repository string) (list []permission) {
 	for _, action := range []policy.Action{policy.Pull, policy.Push, policy.Delete, policy.Admin} {
 		p := permission{Action: action, Rules: slices.Concat([]string{}, s.Policy.Access.Permits(user, repository, action))}

@@ -62,7 +62,7 @@ command. "serve" exits with 2 for a bad configuration.`,
 					return fmt.Errorf("%s: %w", file, err)
 				}
 			}
-			found := "" // printed after "ok", which comes last: nothing after it may fail
+			found := "" // Print this after "ok", which is printed only when nothing can fail any more.
 			if connect {
 				ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 				defer cancel()

@@ -32,9 +32,10 @@ add the new one to the file as a second line on each machine and reload the regi
 SIGHUP; then remove the first line everywhere, and reload again.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if f, ok := cmd.OutOrStdout().(*os.File); ok { // the shell has created it world-readable
+			// After a redirection, the shell has created the file world-readable.
+			if f, ok := cmd.OutOrStdout().(*os.File); ok {
 				if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
-					_ = f.Chmod(info.Mode().Perm() &^ 0o007) // serve warns if that fails
+					_ = f.Chmod(info.Mode().Perm() &^ 0o007) // If this fails, serve warns about the file's mode.
 				}
 			}
 			_, err := fmt.Fprintln(cmd.OutOrStdout(), peers.NewSecret())

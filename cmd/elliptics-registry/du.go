@@ -32,13 +32,13 @@ type spaceReport struct {
 	// Mirrored are the images of other registries; absent if there are none, or
 	// if du is limited to some repositories.
 	Mirrored *mirroredSpace `json:"mirrored,omitempty"`
-	// Quotas are those of the listed repositories, the fullest first.
+	// Quotas are the quotas that apply to the listed repositories, the fullest first.
 	Quotas []gc.QuotaUsage `json:"quotas,omitempty"`
 }
 
 type mirroredSpace struct {
 	Bytes int64 `json:"bytes"`           // counting shared layers once
-	Space int64 `json:"space,omitempty"` // mirror.space; absent without one
+	Space int64 `json:"space,omitempty"` // the value of mirror.space; absent if it is not set
 }
 
 func duCommand() *cobra.Command {

@@ -21,7 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
-// storeFlags are the flags of the commands below `elliptics`.
+// storeFlags are the flags of the subcommands of `elliptics`.
 type storeFlags struct {
 	remotes   []string
 	settings  settingsFlags
@@ -59,7 +59,7 @@ record: 128 hexadecimal digits, as printed by lookup and iterate.`,
 	f.settings.add(p)
 	p.Lookup("data").Usage = "data `directory` of an embedded node"
 	p.UintSliceVar(&f.groups, "group", nil, "`number` of a group; can be repeated, in the order in which to query them (default: all groups)")
-	p.Lookup("group").DefValue = "" // otherwise the help shows it twice
+	p.Lookup("group").DefValue = "" // Otherwise the help shows the default twice.
 	p.StringVar(&f.namespace, "namespace", "", "`name` to hash together with the keys (default: that of --config, or none)")
 	p.StringVar(&f.checker, "checker", "quorum", "`groups` that must succeed: one, quorum, or all")
 	p.BoolVar(&f.rawID, "id", false, "KEY is a record ID of 128 hexadecimal digits")
@@ -81,8 +81,8 @@ type target struct {
 	close     func() error
 }
 
-// open connects to the cluster. The groups of the session are those of --group,
-// those of the configuration, or all groups.
+// open connects to the cluster. The session uses the groups from --group, or else the groups from
+// the configuration, or else all groups.
 func (f *storeFlags) open(cmd *cobra.Command) (*target, *elliptics.Session, error) {
 	checkers := map[string]elliptics.Checker{"one": elliptics.One, "quorum": elliptics.Quorum, "all": elliptics.All}
 	checker, ok := checkers[f.checker]
@@ -110,7 +110,7 @@ func (f *storeFlags) open(cmd *cobra.Command) (*target, *elliptics.Session, erro
 	}
 	wait, cancel := context.WithTimeout(cmd.Context(), f.timeout)
 	defer cancel()
-	// While some nodes of a group are missing, keys map to the wrong owners.
+	// Wait for the connections, because keys map to the wrong owners while some nodes of a group are missing.
 	if err := s.client.Settle(wait); err != nil {
 		return nil, nil, errors.Join(err, s.close())
 	}
@@ -177,8 +177,8 @@ func (f *storeFlags) connectTo(remotes []string) (*target, error) {
 	return &target{client: n, close: n.Close}, nil
 }
 
-// openStorage opens a registry's storage. It starts an embedded node that is not
-// running, until the command ends.
+// openStorage opens a registry's storage. If the embedded node is not running, openStorage runs it
+// until the command ends.
 func (f *storeFlags) openStorage(cmd *cobra.Command, settings *config.Settings, groups []uint32, namespace string) (*target, error) {
 	section := settings.Config.Log
 	section.Level = "error" // the command's own error reports unreachable nodes

@@ -61,7 +61,7 @@ in "statistics".`,
 	return cmd
 }
 
-// eachServer calls do for every connected server. The error includes those that
+// eachServer calls do for every connected server. The returned error also names the servers that
 // are not connected.
 func eachServer(n *elliptics.Client, do func(elliptics.RemoteStatus) error) error {
 	var errs []error
@@ -245,7 +245,7 @@ func (f *storeFlags) backendsCommand() *cobra.Command {
 
 const backendHeader = "SERVER\tBACKEND\tGROUP\tSTATE\tWRITES\tDEFRAGMENTATION\tLAST START\tSTART ERROR"
 
-// backendDocument is what backends and the commands below it print in JSON.
+// backendDocument is the JSON output of the command backends and its subcommands.
 type backendDocument struct {
 	Remote          string      `json:"remote"`
 	Backend         uint32      `json:"backend"`

@@ -109,8 +109,8 @@ func timeFlag(name, value string) (elliptics.Time, error) {
 	return elliptics.Time{Sec: sec}, nil
 }
 
-// rangeFlags parses ranges of IDs. Missing digits are zeros in the first ID, and
-// f in the last one.
+// rangeFlags parses ranges of IDs. An abbreviated first ID is padded with the digit 0, and an
+// abbreviated last ID with the digit f.
 func rangeFlags(values []string) (list []elliptics.KeyRange, err error) {
 	for _, v := range values {
 		first, last, ok := strings.Cut(v, "-")

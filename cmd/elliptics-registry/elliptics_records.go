@@ -75,8 +75,8 @@ user flags, and encodes the data in base64.`,
 	return cmd
 }
 
-// part returns the size of the next request, after done bytes of size were read. A size
-// of 0 means the entire record.
+// part returns the size of the next request. done is the number of bytes read so far, and size is
+// the number of bytes wanted, or 0 for the entire record.
 func part(done, size uint64) uint64 {
 	if size == 0 {
 		return pieceSize
@@ -84,7 +84,7 @@ func part(done, size uint64) uint64 {
 	return min(pieceSize, size-done)
 }
 
-// copyRecord writes first and the rest of the record, piece by piece.
+// copyRecord writes a record to w: the piece that was already read (first), and then the remaining pieces.
 func copyRecord(ctx context.Context, s *elliptics.Session, key elliptics.Key, w io.Writer, first *elliptics.Record, offset, size uint64) error {
 	r, done := first, uint64(0)
 	for {
@@ -282,8 +282,7 @@ has no tombstones. The command fails if a record exists in no group.`,
 	}
 }
 
-// removalErrors returns the error of a removal without the groups that had no
-// record.
+// removalErrors joins the errors of a removal in each group. It ignores groups that did not have the record.
 func removalErrors(key elliptics.Key, results []elliptics.GroupResult) error {
 	var errs []error
 	for _, r := range results {

@@ -129,7 +129,7 @@ func (f *exportFlags) load() (*config.Settings, error) {
 			p.Groups = append(p.Groups, uint32(g))
 		}
 	} else if there, err := node.Groups(p.Embedded); f.settings.given("data") && err == nil && len(there) == 1 {
-		p.Groups = there // the data directory of a cluster's node
+		p.Groups = there // The data directory belongs to one node of a cluster, so read only its group.
 	}
 	return settings, checkStore(*p)
 }

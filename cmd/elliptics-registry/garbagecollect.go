@@ -24,7 +24,7 @@ type collectReport struct {
 	Ended       time.Time `json:"ended"`
 	Complete    bool      `json:"complete"`
 	Expired     int       `json:"expired"`     // tags and untagged manifests deleted by retention rules
-	Notes       int       `json:"notes"`       // checks that were due
+	Notes       int       `json:"notes"`       // reviews that were due
 	Memberships int       `json:"memberships"` // blobs removed from a repository
 	Blobs       int       `json:"blobs"`
 	Bytes       int64     `json:"bytes"` // the size of the removed blobs
@@ -38,12 +38,12 @@ type collectReport struct {
 	// Retention lists the first maxExpired images deleted by retention rules.
 	Retention []gc.Expired `json:"retention"`
 
-	Waiting int       `json:"waiting"` // checks that are not due yet
-	First   time.Time `json:"first"`   // when the first one is due
+	Waiting int       `json:"waiting"` // reviews that are not due yet
+	First   time.Time `json:"first"`   // when the first waiting review is due
 	Last    time.Time `json:"last"`
 	// FreeBy is when the disk space of everything deleted will be free.
 	FreeBy *time.Time `json:"free_by,omitempty"`
-	// Items lists each decision, and LeftOut counts those beyond maxItems.
+	// Items lists each decision, up to maxItems. LeftOut is the number of decisions that are not listed.
 	Items   []collectItem `json:"items"`
 	LeftOut int           `json:"left_out"`
 
@@ -115,8 +115,7 @@ restorable for their full day, unless you add --include-expired.` + cli.ExitHelp
 	}
 	flags.add(cmd.Flags())
 	report.AddFlags(cmd, "print nothing")
-	// Other registries must be offline for garbage collection, so existing
-	// scripts pass this flag.
+	// Accept --offline because existing scripts pass it: other registries must be offline for garbage collection.
 	cmd.Flags().Bool("offline", false, "")
 	_ = cmd.Flags().MarkDeprecated("offline", "clients can push and pull meanwhile") // fails for unknown flags only
 	cmd.Flags().BoolVarP(&dry, "dry-run", "d", false, "only list what would be removed")
@@ -227,7 +226,7 @@ func printCollection(w io.Writer, r *collectReport) {
 	printUnfinished(w, r.Unfinished)
 	if r.FreeBy != nil {
 		flags := "--now"
-		if r.Now { // only images that retention rules deleted are left
+		if r.Now { // After --now, only images that retention rules deleted are left.
 			flags = "--now --include-expired"
 		}
 		fmt.Fprintf(w, "the space of deleted images and unfinished pushes will be free by %s; to free it immediately, use %s\n", r.FreeBy.Format(time.RFC3339), flags)

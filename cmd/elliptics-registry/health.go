@@ -147,7 +147,7 @@ func askHealth(ctx context.Context, s *config.Settings) (*server.Condition, erro
 	condition := new(server.Condition)
 	why := strings.Join(strings.Fields(string(detail)), " ")
 	if json.Unmarshal(detail, condition) != nil || condition.Status == "" {
-		condition = nil // another program, or a proxy
+		condition = nil // The response is from another program, or from a proxy.
 	} else if len(condition.Reasons) > 0 {
 		why = strings.Join(condition.Reasons, "; ")
 	}

@@ -20,7 +20,7 @@ type tagVersion struct {
 	Time   time.Time     `json:"time"`
 	Digest digest.Digest `json:"digest,omitempty"` // empty if the tag was deleted
 	By     string        `json:"by,omitempty"`
-	With   digest.Digest `json:"with,omitempty"` // deleted together with this manifest
+	With   digest.Digest `json:"with,omitempty"` // the manifest whose deletion also deleted the tag
 	State  string        `json:"state,omitempty"`
 	Until  *time.Time    `json:"until,omitempty"` // when it can no longer be restored
 }

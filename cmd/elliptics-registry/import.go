@@ -132,7 +132,8 @@ func (f *importFlags) run(cmd *cobra.Command, name string, repositories []string
 // importInto opens the registry's storage, and runs an importer on it.
 func (f *importFlags) importInto(cmd *cobra.Command, importer func(*images.Store) *backup.Importer) (err error) {
 	load := f.settings.loadExisting
-	if f.settings.given("data") || f.settings.given("config") || f.options.DryRun { // a restore may create a new store
+	// Allow a missing store, because a restore may create one.
+	if f.settings.given("data") || f.settings.given("config") || f.options.DryRun {
 		f.settings.findInstalled()
 		load = f.settings.load
 	}

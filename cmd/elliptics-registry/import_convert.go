@@ -20,7 +20,8 @@ import (
 // isOwnStore reports whether a source is the command's own data directory.
 func (f *importFlags) isOwnStore(source string) bool {
 	there, err := os.Stat(source)
-	if err != nil || server.HasDistributionImages(source) { // serve may have been started on the directory of a registry:2
+	// Check the format too: serve may have been started on the data directory of a registry:2.
+	if err != nil || server.HasDistributionImages(source) {
 		return false
 	}
 	settings, err := f.settings.load()

@@ -25,7 +25,8 @@ import (
 )
 
 const (
-	// importAttempts lets a request outlast a failure of the source for about eight seconds.
+	// importAttempts is the number of attempts per request. They cover an outage of the source of
+	// about eight seconds.
 	importAttempts = 6
 	// credentialHelperTimeout limits a run of a credential helper, which may ask for a passphrase.
 	credentialHelperTimeout = time.Minute
@@ -48,7 +49,7 @@ func (f *registryFlags) add(cmd *cobra.Command) {
 	cmd.Flags().AddFlagSet(f.set)
 }
 
-// checkUnused fails if one of the flags was given.
+// checkUnused returns an error if any of the registryFlags was given.
 func (f *registryFlags) checkUnused() (err error) {
 	f.set.VisitAll(func(flag *pflag.Flag) {
 		if flag.Changed {
@@ -89,7 +90,8 @@ func (f *registryFlags) client(ctx context.Context, address string) (*mirror.Cli
 	u, err := url.Parse(address)
 	switch {
 	case err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Host == "" || u.RawQuery != "":
-		return nil, errors.New("the SOURCE is not the URL of a registry, such as https://registry.example.com") // It may contain a password.
+		// Omit the address, which may contain a password.
+		return nil, errors.New("the SOURCE is not the URL of a registry, such as https://registry.example.com")
 	case u.User != nil:
 		return nil, errors.New("the URL must not contain a login; use --username and --password-file, or docker login")
 	case (f.username == "") != (f.passwordFile == ""):
@@ -160,8 +162,8 @@ func dockerLogin(ctx context.Context, address string) (user, password string, er
 	return "", "", nil
 }
 
-// cachedLogin reads credentials again after they were refused, because they can expire during
-// a long import. It does so at most once a minute.
+// cachedLogin caches credentials, which can expire during a long import. It reads them again after
+// the source has refused them, but at most once a minute.
 type cachedLogin struct {
 	read func(context.Context) (user, password string, err error)
 

@@ -118,7 +118,7 @@ func (f *importV1Flags) run(cmd *cobra.Command, args []string) (err error) {
 	})
 }
 
-// runImport plans and runs, with progress and reports.
+// runImport plans and runs the import, shows its progress, and prints the reports.
 func (f *importV1Flags) runImport(cmd *cobra.Command, im *importv1.Importer, selected []importv1.Selection) error {
 	show := cli.StartProgress(cmd, f.report.Quiet)
 	defer show.End()

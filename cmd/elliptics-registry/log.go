@@ -35,8 +35,8 @@ func (f *logFormat) String() string { return string(*f) }
 // Type is the name of the value in help texts.
 func (*logFormat) Type() string { return "format" }
 
-// startLog sets up logging to the command's standard error, according to the flags and the
-// section log of a configuration.
+// startLog sets up logging to the command's standard error, according to the flags and the log
+// section of the configuration.
 func startLog(cmd *cobra.Command, section server.LogSection) (*slog.Logger, error) {
 	if f := cmd.Flag(logFormatFlag); f != nil && f.Changed {
 		section.Formatter = f.Value.String()

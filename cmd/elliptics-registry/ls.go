@@ -81,8 +81,8 @@ use.` + cli.ExitHelp,
 	return cmd
 }
 
-// listImages lists the repositories below a prefix, or the tags of a repository;
-// tag selects one of them.
+// listImages lists the repositories below a prefix, or the tags of a repository. If the parameter
+// tag is set, only that tag is listed.
 func listImages(ctx context.Context, store *images.Store, within, tag string) (*imageList, error) {
 	list := &imageList{}
 	if within != "" {
@@ -128,7 +128,7 @@ func repositoriesIn(ctx context.Context, store *images.Store, prefix string) ([]
 		}
 		for _, name := range names {
 			if !strings.HasPrefix(name, prefix) {
-				return found, nil // the names are in order
+				return found, nil // The names are sorted, so no later name has the prefix.
 			}
 			after = name
 			found = append(found, name)

@@ -25,13 +25,13 @@ type blockList struct {
 // blockEntry is the JSON output of mirror block and mirror unblock.
 type blockEntry struct {
 	Image string `json:"image"`
-	// Digest is the image to which the tag pointed here, which is also blocked.
+	// Digest is the image that the tag pointed to in the cache. That image is blocked too.
 	Digest  digest.Digest `json:"digest,omitempty"`
 	Reason  string        `json:"reason,omitempty"`
 	By      string        `json:"by,omitempty"`
 	Since   *time.Time    `json:"since,omitempty"`
-	Removed bool          `json:"removed,omitempty"`   // by mirror block
-	Needed  string        `json:"needed_by,omitempty"` // the index that still uses its content
+	Removed bool          `json:"removed,omitempty"`   // true if mirror block removed the cached image
+	Needed  string        `json:"needed_by,omitempty"` // the index that still uses the image's content
 }
 
 func entryOfBlock(b *images.Block) blockEntry {
@@ -105,7 +105,7 @@ not stopped: block their way to it.` + cli.ExitHelp,
 // awaitBlocks waits until running registries know a new block. Tests change it.
 var awaitBlocks = mirror.AwaitBlocks
 
-// blockImage blocks an image, so that it does not return, and then removes it.
+// blockImage blocks an image, so that the mirror does not fetch it again, and then removes it from the cache.
 func blockImage(ctx context.Context, store *images.Store, image mirror.Image, reason string) (done blockEntry, err error) {
 	if image.Digest != "" {
 		image.Tag = ""

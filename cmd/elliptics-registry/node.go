@@ -143,8 +143,7 @@ any one.`,
 // nodePort is the usual port of nodes.
 const nodePort = "1025"
 
-// nodeAddress completes --listen: a port alone is on localhost, an address alone
-// gets nodePort.
+// nodeAddress completes the value of --listen. It adds localhost to a bare port, and nodePort to a bare host.
 func nodeAddress(s string) (string, error) {
 	if s == "" {
 		return "", nil

@@ -50,7 +50,7 @@ func acceptOldFlags(collect *cobra.Command) {
 	f := collect.Flags()
 	f.BoolP("delete-untagged", "m", false, "")
 	f.Duration("grace", 0, "")
-	// These only fail for unknown flags.
+	// These calls fail only for unknown flags.
 	_ = f.MarkDeprecated("delete-untagged", "it has no effect: use a retention rule with untagged, see docs/policies.md")
 	_ = f.MarkDeprecated("grace", "it has no effect: use storage.elliptics.keepdeleted")
 }

@@ -6,8 +6,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
-// pathFlag is a flag for a path. It expands ~, which shells do not in
-// --data=~/registry.
+// pathFlag is a flag for a path. It expands ~, because shells do not expand it in --data=~/registry.
 type pathFlag string
 
 // pathVar defines a flag for a path.

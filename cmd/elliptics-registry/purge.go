@@ -25,7 +25,7 @@ type purgeReport struct {
 	Manifest  bool            `json:"manifest"` // whether the digest is that of a manifest
 	Tags      []string        `json:"tags"`     // removed with the manifest
 	Blobs     []digest.Digest `json:"blobs"`    // removed from the repository
-	Gone      []digest.Digest `json:"gone"`     // those of Blobs whose content was removed
+	Gone      []digest.Digest `json:"gone"`     // the entries of Blobs whose content was removed
 	Bytes     int64           `json:"bytes"`    // the total size of the objects in Gone
 	Shared    []sharedBlob    `json:"shared"`   // blobs that are still used
 }

@@ -28,7 +28,7 @@ func (m markerFile) check(dir string) error {
 	}
 	groups, err := node.Groups(dir)
 	if err != nil || len(groups) > 0 {
-		return nil //nolint:nilerr // the start fails with it
+		return nil //nolint:nilerr // Opening the store reports this error.
 	}
 	known, err := os.ReadFile(string(m))
 	if err != nil && !os.IsNotExist(err) {

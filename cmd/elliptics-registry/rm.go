@@ -25,7 +25,7 @@ type imageRemovalReport struct {
 	Complete  bool          `json:"complete"`
 	Digest    digest.Digest `json:"digest"`              // the image's digest
 	Removed   bool          `json:"removed"`             // the image itself, not just a tag
-	NeededBy  string        `json:"needed_by,omitempty"` // the tag or index that still uses it
+	NeededBy  string        `json:"needed_by,omitempty"` // the tag or index that still uses the image
 	Tags      []string      `json:"tags"`                // removed tags
 	Until     *time.Time    `json:"until,omitempty"`     // when it can no longer be restored
 }

@@ -45,7 +45,8 @@ with --dry-run. Each machine also does both in the background.` + cli.ExitHelp,
 	return cmd
 }
 
-// scrubAndCompare is fsck.Scrub. Beside a running cluster member, it then compares the members' records.
+// scrubAndCompare runs fsck.Scrub. If a cluster member is running on this machine, it then
+// compares the records of all members.
 func scrubAndCompare(ctx context.Context, s *backend.Storage, opt fsck.Options) (*fsck.Report, error) {
 	report, err := fsck.Scrub(ctx, s, opt)
 	if dir := s.Parameters.Embedded; err != nil || dir == "" || s.Stale || !cluster.Belongs(dir) {

@@ -19,8 +19,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
-// Soft memory limits, in bytes: of serve and import-v1, and of tools that process
-// a whole store.
+// These are the soft memory limits in bytes: one for serve and import-v1, and one for tools that
+// process an entire store.
 const (
 	memoryLimit     = 280 << 20
 	toolMemoryLimit = 100 << 20
@@ -97,7 +97,7 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 			var running atomic.Pointer[server.Server]
 			defer onHangup(func() {
 				if server := running.Load(); server != nil {
-					_ = server.Reload() // it logs errors
+					_ = server.Reload() // Reload logs its errors.
 				}
 			})()
 			server, err := server.New(cmd.Context(), settings, log)

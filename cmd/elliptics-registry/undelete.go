@@ -72,8 +72,8 @@ Registries can keep running. An interrupted run can be repeated.` + cli.ExitHelp
 // withAddress matches the name of an image with a registry's address and port.
 var withAddress = regexp.MustCompile(`^[^/@]+:[0-9]+/(.+)$`)
 
-// refuseAddress returns an error for a name with the address of a registry, which
-// people copy from docker push.
+// refuseAddress returns an error if an image name begins with a registry's address. Users often
+// copy such names from docker push.
 func refuseAddress(name string) error {
 	if m := withAddress.FindStringSubmatch(name); m != nil {
 		return cli.Usagef("%q: omit the address of the registry: %s", name, m[1])

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/term"
 )
 
-// DigestTable prints rows with digests. On a narrow terminal it abbreviates them;
-// commands accept short digests.
+// DigestTable prints rows with digests. On a narrow terminal it abbreviates the digests, which
+// commands also accept as arguments.
 type DigestTable struct {
 	whole bool
 }
@@ -86,9 +86,9 @@ func terminalWidth(out io.Writer) int {
 // shortDigest matches an abbreviated digest.
 var shortDigest = regexp.MustCompile(`^[a-z0-9]+:[0-9a-f]{7,31}$`)
 
-// ExpandDigest completes an abbreviated digest. each must call found for every candidate.
-// It returns a UsageError unless exactly one matches, and returns a full digest
-// unchanged.
+// ExpandDigest completes an abbreviated digest, and returns a full digest unchanged. The function
+// each must call found for every candidate. ExpandDigest returns a UsageError unless exactly one
+// candidate matches.
 func ExpandDigest(d digest.Digest, each func(found func(digest.Digest)) error) (digest.Digest, error) {
 	if !shortDigest.MatchString(string(d)) {
 		return d, nil

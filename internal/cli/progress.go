@@ -148,7 +148,7 @@ func (p *Progress) Update(s Stage) {
 	p.now = s
 }
 
-// Follow updates the progress regularly with the result of now.
+// Follow calls the function now regularly, and updates the progress with its result.
 func (p *Progress) Follow(now func() Stage) {
 	p.Update(now())
 	p.running.Go(func() {
@@ -211,8 +211,8 @@ func (p *Progress) Stderr() io.Writer {
 	return above{p, p.err}
 }
 
-// above writes whole lines above the status line, assuming that both are on the
-// same terminal.
+// above is a writer that prints complete lines above the status line. It assumes that its output
+// and the status line are on the same terminal.
 type above struct {
 	p *Progress
 	w io.Writer

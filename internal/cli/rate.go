@@ -11,18 +11,19 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
-// ByteRate is the value of --rate, in bytes per second; 0: no limit.
+// ByteRate is the value of --rate, in bytes per second. Zero means no limit.
 type ByteRate int64
 
-// maxRate is faster than any storage, and fits every counter.
+// maxRate is the highest rate. It is faster than any storage, but does not overflow any counter.
 const maxRate = 1 << 50
 
-// AddFlags defines --rate. of names the source of the reads in the help.
+// AddFlags defines --rate. The parameter "of" is the name that the help text uses for the source of the reads.
 func (r *ByteRate) AddFlags(cmd *cobra.Command, of string) {
 	cmd.Flags().Var(r, "rate", "read at most this `size` per second from "+of+", such as 50MiB (default: no limit)")
 }
 
-// minBareRate is the smallest rate accepted without a unit: nobody means 50 bytes.
+// minBareRate is the smallest rate that is accepted without a unit. A smaller number, such as 50,
+// almost certainly lacks its unit.
 const minBareRate = 1000
 
 // Set reads a size, with or without "/s".

@@ -24,7 +24,7 @@ type ReportFlags struct {
 // stdoutReport is the value of --report for the standard output.
 const stdoutReport = "-"
 
-// AddFlags defines the flags; quiet describes the effect of --quiet.
+// AddFlags defines the flags. The parameter quiet is the help text that describes the effect of --quiet.
 func (f *ReportFlags) AddFlags(cmd *cobra.Command, quiet string) {
 	cmd.Flags().StringVar(&f.file, "report", "", "also write a JSON report to this `file`, or to the standard output with -")
 	cmd.Flags().BoolVar(&f.JSON, "json", false, "print a JSON report instead of text")
@@ -108,8 +108,9 @@ func replaceFile(name string, b []byte) error {
 	return atomicfile.Write(path, b, 0o644)
 }
 
-// reportPlace follows symbolic links, which a rename would replace. direct is set
-// for a device or a pipe, which must be written to directly.
+// reportPlace returns the path to write a report to. It resolves symbolic links, because a rename
+// would replace the link itself. direct is true for a device or a pipe, which must be written
+// without a rename.
 func reportPlace(name string) (path string, direct bool, err error) {
 	path = name
 	if resolved, err := filepath.EvalSymlinks(name); err == nil {

@@ -137,7 +137,7 @@ func strayArgument(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// SeeHelp returns the pointer to the help of cmd that ends a usage error.
+// SeeHelp returns the hint that ends a usage error, such as "(see COMMAND --help)".
 func SeeHelp(cmd *cobra.Command) string { return fmt.Sprintf("(see %s --help)", cmd.CommandPath()) }
 
 // helpOn prints the help of the command that the arguments name.
@@ -172,7 +172,7 @@ func flagError(cmd *cobra.Command, err error) error {
 	)
 	switch {
 	case errors.As(err, &unknown):
-		// If the command is unknown, so are its flags.
+		// The flags of an unknown command are unknown too, so report the command instead of the flag.
 		if args := cmd.Flags().Args(); cmd.HasSubCommands() && len(args) > 0 {
 			return unknownCommand(cmd, args[0])
 		}

@@ -34,8 +34,8 @@ func newClients(c *Config) *clients {
 	return k
 }
 
-// everybody matches names that operators may write, or other registries use, to
-// mean all clients.
+// everybody matches names that are meant to stand for all clients, such as "everyone". Operators
+// guess such names, or know them from other registries.
 var everybody = regexp.MustCompile(`(?i)^(anonymous|users|everyone|everybody|anyone|anybody|all|public|world|authenticated|logged-?in)$`)
 
 var robotName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._/-]{0,99}$`)
@@ -49,7 +49,7 @@ func (k *clients) nobody(entry string) (why string, mayChange bool) {
 	hasGroups, isIssuer := k.issuers[by]
 	switch {
 	case entry == "anonymous" || entry == "users" || isGroup && !vouched || policy.Excludes(entry):
-		return "", false // Other checks report any mistakes in these.
+		return "", false // Other checks report mistakes in such entries.
 	case isGroup && by == "robot":
 		return "robots have no groups; name them, as in robot:shop-*", false
 	case isGroup && isIssuer && !hasGroups:
@@ -97,7 +97,7 @@ func (k *rulesChecker) checkClients(key string, list []string) {
 		why, mayChange := k.clients.nobody(entry)
 		switch {
 		case policy.Excludes(entry):
-			// Ignoring an exclusion would permit what the rule was meant to deny.
+			// Refuse an exclusion, because ignoring it would permit what the rule was meant to deny.
 			k.refuse(key, fmt.Sprintf("bad value %q: there are no exclusions here; name those who may, in a group if they are many", entry))
 		case why == "":
 		case mayChange:

@@ -52,9 +52,8 @@ type Settings struct {
 	// Ignored lists the keys of an old configuration file that have no effect
 	// here, with the reason.
 	Ignored []string
-	// Tolerated lists mistakes that an earlier version accepted: values that have
-	// no effect, or a different effect than they appear to. The registry reports
-	// them but still starts.
+	// Tolerated lists mistakes that an earlier version accepted: values that have no effect, or
+	// not the effect that they suggest. The registry reports them but still starts.
 	Tolerated []string
 	// Warnings lists keys and variables that probably do not have the intended
 	// effect.
@@ -85,8 +84,8 @@ func (s *Settings) NeedRestart(newer *Settings) []string {
 	})
 }
 
-// changedKeys returns the keys at or below the path where whose values differ
-// between two documents.
+// changedKeys returns the keys whose values differ between the documents old and newer. The
+// parameter where is the path of the section that is being compared.
 func changedKeys(old, newer *yaml.Node, where string) (keys []string) {
 	if isNull(old) || isNull(newer) || old.Kind != yaml.MappingNode || newer.Kind != yaml.MappingNode {
 		if !reflect.DeepEqual(native(old), native(newer)) {
@@ -189,8 +188,8 @@ func inFile(path string, err error) error {
 	return errors.New(m.in(path))
 }
 
-// read applies the environment to a document, and then decodes and validates
-// it. If complete is not nil, it is called before decoding to add defaults.
+// read applies the environment to a document, and then decodes and validates it. If the function
+// complete is not nil, read calls it before decoding, to add defaults.
 func read(root *yaml.Node, environ []string, complete func(*yaml.Node)) (*Settings, mistakes) {
 	switch {
 	case root == nil:

@@ -18,8 +18,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/suggest"
 )
 
-// ellipticsKeys is the placeholder type of storage.elliptics, whose keys are
-// defined in the table parameters.
+// ellipticsKeys is the placeholder type of storage.elliptics. The keys of that section are defined
+// in the variable parameters.
 type ellipticsKeys struct{}
 
 // field describes a key of a section.
@@ -82,8 +82,8 @@ type decoder struct {
 	storage   Parameters
 	item      int // line of the list entry being checked; 0 to use the key's line
 
-	// decoded is the number of mistakes before the consistency checks, which skip
-	// keys that already have one.
+	// decoded is the number of mistakes that were found before the consistency checks began. These
+	// checks skip keys that already have a mistake.
 	decoded int
 }
 
@@ -499,8 +499,8 @@ func (d *decoder) placeOf(name string) (found string) {
 	return found
 }
 
-// belongsBelow reports whether a key belongs to the empty section just above
-// it, which means that it lacks indentation.
+// belongsBelow reports whether a key belongs to the empty section on the line before it, which
+// means that the key is not indented enough.
 func belongsBelow(section field, value *yaml.Node, name string) bool {
 	if section.typ == nil || section.typ.Kind() != reflect.Struct || !isNull(value) {
 		return false
@@ -531,7 +531,7 @@ func (d *decoder) unknown(key, name string, known []string) {
 	d.refuse(key, "unknown key"+suggest.DidYouMean(name, known))
 }
 
-// expected describes the good values of a key.
+// expected describes the valid values of a key.
 func expected(f field) string {
 	t := f.typ
 	for t.Kind() == reflect.Pointer {

@@ -68,8 +68,8 @@ func readDocument(text []byte) (*yaml.Node, error) {
 	return r.resolve(document)
 }
 
-// newerVersion matches the directive of YAML 1.2, which the parser refuses. For
-// configurations, the versions do not differ.
+// newerVersion matches the %YAML directive, which the parser refuses for version 1.2. The
+// differences between YAML versions do not matter for configurations.
 var newerVersion = regexp.MustCompile(`\A(?:\s*(?:#[^\n]*)?\n)*%YAML 1\.[0-9]+\s`)
 
 // withoutVersion turns a %YAML directive into a comment, which preserves line
@@ -195,7 +195,7 @@ func (r *resolver) mapping(to *yaml.Node, content []*yaml.Node) error {
 
 func isNull(n *yaml.Node) bool { return n == nil || n.Kind == yaml.ScalarNode && n.Tag == "!!null" }
 
-// get returns the value of a key; nil if there is none.
+// get returns the value of a key, or nil if the key is missing.
 func get(n *yaml.Node, key string) *yaml.Node {
 	if n != nil && n.Kind == yaml.MappingNode {
 		for i := 0; i < len(n.Content); i += 2 {

@@ -72,8 +72,8 @@ type overrider struct {
 	variables     map[*yaml.Node]string
 }
 
-// set applies the variable at path below the node now, and returns the updated
-// node. where is the key of that node.
+// set applies the variable to the key at path, relative to the node in the parameter now, and
+// returns the updated node. The parameter where is the key of that node.
 func (o *overrider) set(f field, now *yaml.Node, path []string, where string) (*yaml.Node, error) {
 	for f.typ.Kind() == reflect.Pointer {
 		f.typ = f.typ.Elem()
@@ -88,7 +88,7 @@ func (o *overrider) set(f field, now *yaml.Node, path []string, where string) (*
 	switch f.typ.Kind() {
 	case reflect.Slice:
 		if f.want != "" {
-			break // a list of storage.elliptics, which is set as a whole
+			break // Lists in storage.elliptics can only be set as a whole.
 		}
 		return o.item(f, now, path, where)
 	case reflect.Map:
@@ -117,7 +117,7 @@ func (o *overrider) set(f field, now *yaml.Node, path []string, where string) (*
 	return now, fmt.Errorf("unknown variable; %s has no keys below it", where)
 }
 
-// item applies the variable to an entry of a list, or to a new one at its end.
+// item applies the variable to an entry of a list, or appends a new entry.
 func (o *overrider) item(f field, now *yaml.Node, path []string, where string) (*yaml.Node, error) {
 	list := now
 	if isNull(now) || now.Kind != yaml.SequenceNode {
@@ -140,7 +140,8 @@ func (o *overrider) item(f field, now *yaml.Node, path []string, where string) (
 
 // unknown returns the error for a path that does not exist, with a suggestion.
 func (o *overrider) unknown(section reflect.Type, path []string, where string) error {
-	if where == "" && len(path) == 1 { // scripts use such names: REGISTRY_TAG, REGISTRY_PATH
+	// Scripts use names such as REGISTRY_TAG and REGISTRY_PATH for their own purposes.
+	if where == "" && len(path) == 1 {
 		if key, slip := suggest.Slip(path[0], sortedKeys(fieldsOf(section))); slip {
 			return fmt.Errorf("unknown variable; did you mean %s%s?", variablePrefix, strings.ToUpper(key))
 		}
@@ -197,8 +198,8 @@ func variablesOf(t reflect.Type, index string) (list []string) {
 	return list
 }
 
-// section returns now as a mapping. A mapping is returned unchanged, a scalar
-// becomes the only key of a new mapping, and anything else yields an empty one.
+// section converts a node to a mapping. A mapping is returned unchanged, a scalar becomes the only
+// key of a new mapping, and anything else yields an empty mapping.
 func (o *overrider) section(now *yaml.Node) *yaml.Node {
 	if now != nil && now.Kind == yaml.MappingNode {
 		return now
@@ -215,8 +216,8 @@ func (o *overrider) section(now *yaml.Node) *yaml.Node {
 // are taken literally, and everything else is parsed as YAML.
 func (o *overrider) value(f field, where string) (*yaml.Node, error) {
 	if o.payload == "" {
-		// This is usually a variable that was never filled in. Treating it as
-		// null could disable the authentication that the file requires.
+		// An empty value usually comes from a variable that was never filled in. Refuse it,
+		// because treating it as null could disable the authentication that the file requires.
 		return nil, fmt.Errorf("the value is empty; unset the variable, or use null to remove %s", where)
 	}
 	var n *yaml.Node
@@ -238,7 +239,7 @@ func (o *overrider) value(f field, where string) (*yaml.Node, error) {
 			n = toNode(unquoted(o.payload))
 		case err != nil || read == nil:
 			return nil, errors.New(where + ": bad value; expected " + expected(f) + ", in YAML")
-		case read.Kind == yaml.ScalarNode && f.typ.Kind() == reflect.Struct: // REGISTRY_STORAGE=elliptics
+		case read.Kind == yaml.ScalarNode && f.typ.Kind() == reflect.Struct: // such as REGISTRY_STORAGE=elliptics
 			n = o.section(read)
 		default:
 			n = read
@@ -264,8 +265,7 @@ func (o *overrider) mark(n *yaml.Node) {
 	}
 }
 
-// unquoted removes the quotes around a whole value, which docker --env-file
-// keeps.
+// unquoted removes the quotes around an entire value. docker --env-file passes such quotes on literally.
 func unquoted(s string) string {
 	if len(s) < 2 || s[0] != s[len(s)-1] || s[0] != '"' && s[0] != '\'' {
 		return s

@@ -137,8 +137,8 @@ func indented(column int, other level) string {
 	return fmt.Sprintf("wrong indentation: it begins in column %d, and line %d in column %d; the keys of a section begin in the same column", column+1, other.line, other.column+1)
 }
 
-// closed returns the line where a value ends, or the bracket or quote that is
-// never closed.
+// closed returns the line on which a value ends. If a bracket or quote is never closed, it returns
+// that character in the result open.
 func closed(lines []string, i int, value string) (end int, open byte) {
 	var stack []byte
 	var quote, before byte

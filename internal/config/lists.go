@@ -76,7 +76,7 @@ func splitList(s string, item listItem) []string {
 		return []string{s}
 	}
 	if strings.HasPrefix(s, "[") && strings.HasSuffix(s, "]") {
-		// [0-9] is a pattern, and [a, b] or ["a"] a list.
+		// Distinguish a pattern such as [0-9] from a list such as [a, b] or ["a"].
 		inner := strings.TrimSpace(s[1 : len(s)-1])
 		if items := splitItems(inner, item); item == aWord || len(items) > 1 || strings.HasPrefix(inner, `"`) || strings.HasPrefix(inner, "'") {
 			return items
@@ -133,10 +133,9 @@ func splitItems(s string, item listItem) (items []string) {
 	return items
 }
 
-// separates reports whether the separator at s[i] ends a free-text item. White
-// space always does. A comma or semicolon does only before the end, another
-// separator, or a character that typically starts a path or a regular
-// expression.
+// separates reports whether the separator at s[i] ends a free-text item. White space always ends
+// an item. A comma or semicolon ends it only if it is followed by the end of the text, by another
+// separator, or by a character that typically starts a path or a regular expression.
 func separates(s string, i int) bool {
 	if s[i] != ',' && s[i] != ';' {
 		return true
@@ -147,9 +146,8 @@ func separates(s string, i int) bool {
 // ofIssuer matches the beginning of a client with a prefix: robot:ci, company:ann.
 var ofIssuer = regexp.MustCompile(`^[a-z0-9-]+:`)
 
-// separatesClients reports whether a comma without a following space ends a
-// client entry. It does not within a name from an issuer, such as
-// cn=admins,dc=example.
+// separatesClients reports whether a comma without a following space ends a client entry. A comma
+// inside a name from an OIDC issuer, such as cn=admins,dc=example, does not end the entry.
 func separatesClients(before, after string) bool {
 	return !strings.Contains(before, ":") || strings.HasPrefix(strings.Trim(before, separators), "robot:") || ofIssuer.MatchString(after)
 }

@@ -127,9 +127,9 @@ func (o *oldFile) choose() (map[string]any, error) {
 // indirectly.
 const maxIncludes = 1000
 
-// inherit returns a flavor merged with the flavors that it includes by name.
-// YAML merge keys (<<: *common) have already been resolved. within is the chain
-// of including flavors, used to detect cycles.
+// inherit returns a flavor merged with the flavors that it includes by name. YAML merge keys (<<:
+// *common) have already been resolved. The parameter within is the chain of flavors that include
+// this one, for detecting cycles.
 func (o *oldFile) inherit(name string, within []string) (map[string]any, error) {
 	flavor, ok := o.file[name].(map[string]any)
 	switch {
@@ -162,7 +162,7 @@ func (o *oldFile) inherit(name string, within []string) (map[string]any, error) 
 		}
 		for _, e := range slices.Backward(list) { // the last one wins
 			switch e := e.(type) {
-			case map[string]any: // include: *common
+			case map[string]any: // such as include: *common
 				result = merged(result, e)
 			case string:
 				below, err := o.inherit(e, within)
@@ -302,7 +302,7 @@ func (o *oldFile) storage() (map[string]any, error) {
 	return options, nil
 }
 
-// familyOption was the address family of all nodes before each node had its own.
+// familyOption is the old option that set the address family of all nodes, before each node had its own family.
 const familyOption = "elliptics_addr_family"
 
 // nodes appends the address family to nodes that lack one. Files for drivers
@@ -341,9 +341,8 @@ func (o *oldFile) inFlavor() string {
 	return " in flavor " + o.flavor
 }
 
-// known maps the other keys of docker-registry 0.9 to the reason why they have no
-// effect here. Keys without a reason are converted, or request what this registry
-// always does.
+// known maps the other keys of docker-registry 0.9 to the reason why they have no effect here. A
+// key has no reason if it is converted, or if it enables something that this registry always does.
 var known = map[string]string{
 	"storage": "", "flavor": "", "loglevel": "", "secret_key": "", familyOption: "", "issue": "",
 	"debug":                     "see log.level",
@@ -486,8 +485,8 @@ func (o *oldFile) print(options map[string]any, ignored []string) []byte {
 	return b.Bytes()
 }
 
-// comment replaces line breaks and control characters, so that text of the old
-// file stays in its comment.
+// comment replaces line breaks and control characters, so that text from the old file cannot break
+// out of a YAML comment.
 func comment(s string) string {
 	return strings.Map(func(r rune) rune {
 		if r < ' ' || r == 0x85 || r == 0x2028 || r == 0x2029 {

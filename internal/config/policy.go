@@ -15,8 +15,7 @@ import (
 // defaultMirrorTTL is the default of proxy.ttl, the same as Distribution's.
 const defaultMirrorTTL = 7 * 24 * time.Hour
 
-// MirrorTTL returns how long a mirror keeps images after their last pull; 0:
-// forever.
+// MirrorTTL returns how long a mirror keeps images after their last pull. Zero means forever.
 func MirrorTTL(c *Config) time.Duration {
 	if c.Proxy.TTL == nil {
 		return defaultMirrorTTL
@@ -264,8 +263,7 @@ func (k *rulesChecker) needs(key string, patterns []string) {
 	k.missing(k.at+key, "; give patterns, such as "+example)
 }
 
-// exceptions warns about a tag in except that the rule does not match anyway,
-// which suggests a typo.
+// exceptions warns about a tag in the list except that the rule would not match anyway, which suggests a typo.
 func (k *rulesChecker) exceptions(tags, except []string) {
 	for _, tag := range except {
 		if !strings.ContainsAny(tag, patternMarks) && !policy.Patterns(tags).Match(tag) {

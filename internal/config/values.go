@@ -21,15 +21,15 @@ import (
 
 // Each kind of value has a single parser, for files, variables and flags.
 
-// text returns a scalar literally: 1.10 and 007 are not numbers here, and !secret
-// is not a tag.
+// text returns a scalar as it was written. For example, it does not parse 1.10 or 007 as a number,
+// or !secret as a YAML tag.
 func text(n *yaml.Node) (string, bool) {
 	if n == nil || n.Kind != yaml.ScalarNode || isNull(n) {
 		return "", false
 	}
 	s := n.Value
 	if n.Style&(yaml.DoubleQuotedStyle|yaml.SingleQuotedStyle|yaml.LiteralStyle|yaml.FoldedStyle) == 0 {
-		s = strings.Trim(s, invisible) // These often come with pasted text.
+		s = strings.Trim(s, invisible) // Pasted text often has invisible characters.
 	}
 	if strings.HasPrefix(n.Tag, "!") && !strings.HasPrefix(n.Tag, "!!") {
 		s = strings.TrimSpace(n.Tag + " " + s)
@@ -122,8 +122,8 @@ func ParseSize(s string) (int64, bool) {
 	return int64(n), err == nil && n <= math.MaxInt64
 }
 
-// native returns a value in its YAML type, unless that would change its text:
-// 5000 is a number, 1.10 is not.
+// native returns a value in its YAML type, unless that would change its text. For example, 5000
+// becomes a number, but 1.10 stays a string.
 func native(n *yaml.Node) any {
 	switch {
 	case isNull(n):
@@ -226,8 +226,7 @@ func unexpectedIf(bad bool) error {
 	return nil
 }
 
-// kindOf returns the kind that a tag names: one of kinds, or a choice such as
-// a|b.
+// kindOf returns the kind that an "is" struct tag names. The tag is a key of kinds, or a choice such as a|b.
 func kindOf(is string) kind {
 	k, ok := kinds[is]
 	if ok {

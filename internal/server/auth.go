@@ -136,7 +136,9 @@ func newExternalTokens(c *config.Config, log *slog.Logger) (func(*http.Request, 
 		case errors.As(err, &challenge):
 			h := header{}
 			challenge.SetHeaders(r, h)
-			if known { // The token is valid, but Distribution cannot verify it and reports it as invalid.
+			// The token is valid but lacks the permission. Distribution cannot verify it and
+			// reports it as invalid, so correct the error in the challenge.
+			if known {
 				h.Header().Set("WWW-Authenticate", strings.Replace(h.Header().Get("WWW-Authenticate"), "invalid_token", "insufficient_scope", 1))
 			}
 			return "", &api.Refusal{Status: http.StatusUnauthorized, Header: http.Header(h), Message: "authentication required: log in with an account that has permission"}
@@ -200,9 +202,8 @@ func knownKeys(text []byte) []byte {
 	return text
 }
 
-// plainFile returns the path of a file that Distribution can read: the original
-// or, if change modifies its content, a temporary copy. The caller must call
-// remove.
+// plainFile returns the path of a file that Distribution can read. This is the original file or,
+// if the function change modifies its content, a temporary copy. The caller must call remove.
 func plainFile(file string, change func([]byte) []byte) (plain string, remove func(), err error) {
 	remove = func() {}
 	raw, err := os.ReadFile(file)

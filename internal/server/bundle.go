@@ -37,7 +37,7 @@ func newBundleTokens(t *config.Token) (*bundleTokens, error) {
 	for _, cert := range certs {
 		b.keys = append(b.keys, cert.PublicKey)
 	}
-	// All asymmetric algorithms, like Distribution.
+	// Accept all asymmetric algorithms, as Distribution does.
 	b.algorithms = []jose.SignatureAlgorithm{
 		jose.EdDSA, jose.RS256, jose.RS384, jose.RS512, jose.ES256, jose.ES384, jose.ES512, jose.PS256, jose.PS384, jose.PS512,
 	}
@@ -47,9 +47,9 @@ func newBundleTokens(t *config.Token) (*bundleTokens, error) {
 	return b, nil
 }
 
-// authorize returns the subject of the request's bearer token, and whether the
-// token grants all of access. If ok is false, the token was not verified here
-// and must be passed to Distribution.
+// authorize returns the subject of the request's bearer token, and whether the token grants every
+// permission in access. If ok is false, the token was not verified here and must be passed to
+// Distribution.
 func (b *bundleTokens) authorize(r *http.Request, access []api.Access) (user string, allowed, ok bool) {
 	if b == nil {
 		return "", false, false
@@ -80,7 +80,7 @@ func (b *bundleTokens) valid(c *token.ClaimSet) bool {
 		!now.After(time.Unix(c.Expiration, 0).Add(token.Leeway)) && !now.Before(time.Unix(c.NotBefore, 0).Add(-token.Leeway))
 }
 
-// covers reports whether a token allows all of access.
+// covers reports whether a token grants every permission in access.
 func covers(c *token.ClaimSet, access []api.Access) bool {
 	for _, a := range access {
 		if !slices.ContainsFunc(c.Access, func(given *token.ResourceActions) bool {

@@ -12,9 +12,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
-// Check returns the errors that New would return before it opens the storage, and the
-// mistakes in the list of cluster machines, which New only logs. It neither listens nor
-// changes anything.
+// Check returns the errors that New would return before it opens the storage. It also returns
+// mistakes in the list of cluster machines, which New only logs. Check neither listens nor changes
+// anything.
 func Check(s *config.Settings) error {
 	if _, err := newHostParts(s, slog.New(slog.DiscardHandler)); err != nil {
 		return err
@@ -38,9 +38,9 @@ func Check(s *config.Settings) error {
 	return checkTraces()
 }
 
-// checkMachines returns an error for an entry with port 0, or one that repeats another
-// entry. Either makes the cluster smaller than its operator believes. Unlike the errors of
-// cluster.Check, these do not prevent a start.
+// checkMachines returns an error for an entry with port 0, and for a duplicate entry. Either makes
+// the cluster smaller than its operator believes. Unlike the errors of cluster.Check, these errors
+// do not prevent a start.
 func checkMachines(machines []string) error {
 	seen := make(map[string]bool)
 	for _, machine := range machines {

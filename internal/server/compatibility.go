@@ -60,9 +60,9 @@ func (c *compatibilityCheck) check(ctx context.Context) error {
 	return c.err
 }
 
-// isCompatible refuses requests if the storage was written by Distribution's
-// application, or belongs to another mirror. This is usually known at the start;
-// storage that was unavailable then is checked later.
+// isCompatible refuses requests if the storage holds images in CNCF Distribution's format, or
+// belongs to another mirror. This is usually known at startup. If the storage was unavailable
+// then, it is checked later.
 func isCompatible(run func(context.Context) error, log *slog.Logger) check {
 	c := newCompatibilityCheck(run)
 	return func(r *http.Request) *api.Problem {

@@ -22,7 +22,7 @@ const (
 type requests struct {
 	mu                      sync.Mutex
 	all, uploads, downloads int
-	idle                    chan struct{} // closed when all drops to 0; nil unless wait was called
+	idle                    chan struct{} // closed when no request is left; nil unless wait was called
 	watch                   *terminal     // nil without a terminal
 }
 

@@ -68,7 +68,7 @@ func encodeCloudEvent(e *event) ([]byte, error) {
 	if e.blob {
 		kind = "blob"
 	}
-	// The subject never has a digest, because receivers take the text after a colon for a tag.
+	// The subject never has a digest, because receivers would mistake the text after its colon for a tag.
 	target := &e.Target
 	subject := target.Repository
 	if target.Tag != "" {

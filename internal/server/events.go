@@ -65,8 +65,8 @@ func (n *notifier) notify(r *http.Request, e api.Event) {
 	}
 }
 
-// audit records changes of images in the audit log. Pushed layers are part of an
-// image.
+// audit records changes of images in the audit log. Pushed layers get no record, because they are
+// part of an image.
 func audit(to *access.Audit, r *http.Request, e api.Event) {
 	if e.Action == api.ActionPull || e.Blob && e.Action != api.ActionDelete {
 		return
@@ -75,13 +75,13 @@ func audit(to *access.Audit, r *http.Request, e api.Event) {
 	to.Write(access.Record{Action: e.Action, User: e.User, Client: x.client, Repository: e.Repository, Tags: e.Tags, Digest: e.Digest, Rule: e.Rule, Request: x.id})
 }
 
-// auditRefusal records what a policy has forbidden.
+// auditRefusal records a request that a policy has forbidden in the audit log.
 func auditRefusal(to *access.Audit, r *http.Request, e api.Event, reason string) {
 	x := exchangeOf(r)
 	to.Write(access.Record{Action: e.Action, Denied: true, User: e.User, Client: x.client, Repository: e.Repository, Tags: e.Tags, Digest: e.Digest, Reason: reason, Request: x.id})
 }
 
-// ExpiredRecord returns the line of the audit log for what a retention rule has deleted.
+// ExpiredRecord returns the audit record for a tag or manifest that a retention rule has deleted.
 func ExpiredRecord(e gc.Expired) access.Record {
 	r := access.Record{Action: api.ActionDelete, User: e.User(), Repository: e.Repository, Digest: e.Digest}
 	if e.Tag != "" {
@@ -90,7 +90,7 @@ func ExpiredRecord(e gc.Expired) access.Record {
 	return r
 }
 
-// close sends the queued events for a few seconds, and logs the unsent ones, one per
+// close sends the queued events for a few seconds. It logs the events that remain unsent, one per
 // line, so that they can be sent manually.
 func (n *notifier) close() {
 	for _, e := range n.endpoints {

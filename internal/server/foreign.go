@@ -16,9 +16,9 @@ func HasDistributionImages(dir string) bool {
 	return err == nil
 }
 
-// foreignImages returns a warning if the operator probably expects this registry to serve
-// the files of another registry, and "" otherwise. data is the data directory, or "" if
-// there is none, and volume is where Distribution's images would be mounted.
+// foreignImages returns a warning if the operator probably expects this registry to serve the
+// files of another registry, and "" otherwise. The parameter data is the data directory, or "" if
+// there is none. The parameter volume is the path where Distribution's images would be mounted.
 func foreignImages(data, volume string) string {
 	if data == "" {
 		return ""
@@ -27,7 +27,7 @@ func foreignImages(data, volume string) string {
 	if HasDistributionImages(data) {
 		return fmt.Sprintf("%s contains images of registry:2 or registry:3, %s%[1]s (and then move %[3]s away)", data, advice, filepath.Join(data, "docker"))
 	}
-	// The remaining signs are weak, so they count only when a new store is created.
+	// The remaining signs are weak evidence, so check them only when a new store is created.
 	if groups, _ := node.Groups(data); len(groups) > 0 {
 		return ""
 	}

@@ -42,9 +42,9 @@ const (
 	// free for pushes: 1/pushShare of each disk, but at most maxPushShare bytes.
 	pushShare    = 50
 	maxPushShare = 8 << 30
-	// refusedTime is how long the cache keeps trying to free refusedBytes after a
-	// write has failed for lack of space. Such a failure is the only signal
-	// available when the disks are on other machines.
+	// After a write has failed for lack of space, the cache keeps trying to free refusedBytes for
+	// the duration refusedTime. Such a failure is the only signal available when the disks are on
+	// other machines.
 	refusedTime  = time.Minute
 	refusedBytes = 1 << 30
 )

@@ -31,7 +31,7 @@ type exchange struct {
 	aborted bool // the response was incomplete
 }
 
-// observer is notified of all requests. It must not block. begun may add to the
+// observer is notified of all requests. It must not block. The method begun may add values to the
 // request's context.
 type observer interface {
 	begun(x *exchange)
@@ -78,7 +78,7 @@ func observe(next http.Handler, prefix string, proxies trustedProxies, observers
 			x.status, x.in, x.out, x.took = out.status, body.n, out.n, time.Since(x.began)
 			x.cut = errors.Is(body.err, io.ErrUnexpectedEOF)
 			if x.status == 0 {
-				x.status = http.StatusOK // net/http sends it
+				x.status = http.StatusOK // net/http sends this status by default.
 				if p != nil {
 					x.status = http.StatusInternalServerError // nothing was sent
 				}

@@ -40,8 +40,8 @@ func (t trustedProxies) peer(r *http.Request) (address string, proxy bool) {
 	return host, t.includes(host)
 }
 
-// client returns the address of the client without a port. Each proxy appends its
-// peer to X-Forwarded-For, so everything before the last untrusted address may be
+// client returns the address of the client without a port. Each proxy appends its peer to
+// X-Forwarded-For, so the client is the last untrusted address there. All entries before it may be
 // forged.
 func (t trustedProxies) client(r *http.Request) string {
 	address, proxy := t.peer(r)

@@ -44,7 +44,7 @@ type GroupState struct {
 	Group uint32 `json:"group"`
 	State string `json:"state"` // up, backfilling, partial, full, read-only, or away
 
-	backfilling bool // also set if State names a more urgent problem
+	backfilling bool // true even if State names a more urgent problem
 }
 
 // Condition is the response of /readyz. It is public, so it has no addresses.
@@ -115,7 +115,8 @@ func (r *readiness) probeGroups(ctx context.Context) []quorum.Probe {
 	}
 	var reads kv.StaleReads
 	probes := r.probe(kv.WithStaleReads(ctx, &reads))
-	if cause := reads.Used(); cause != nil && probes[0].Err == nil { // A cluster has one group.
+	// A cluster member has exactly one group, so probes[0] is the only probe.
+	if cause := reads.Used(); cause != nil && probes[0].Err == nil {
 		probes[0].Err = staleProbe{cause}
 	}
 	return probes
@@ -183,7 +184,7 @@ func (r *readiness) condition(ctx context.Context) Condition {
 			lack = "take writes"
 		}
 		reason := "too few groups " + lack + ": only pulls work"
-		if r.cluster != nil { // The other members may store what this one cannot.
+		if r.cluster != nil { // In a cluster, the other members may store what this member cannot.
 			reason = "pushes through this machine can fail"
 		}
 		c.Reasons = append(c.Reasons, reason)

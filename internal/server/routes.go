@@ -40,7 +40,7 @@ func (s *Server) routes(checks *health.Registry) http.Handler {
 	if host, err := url.Parse(c.HTTP.Host); err == nil && strings.Trim(host.Path, "/") != "" {
 		table[literal(host.Path)+"/ui/"] = gate(http.StripPrefix(strings.TrimRight(host.Path, "/"), s.pages), known)
 	}
-	alive := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}) // load balancers check it
+	alive := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}) // load balancers use it as a health check
 	table["/{$}"] = gate(s.toPages(alive), known)
 	if h.authorizer.IssuesTokens() {
 		table[root+access.TokenPath] = ready(withHeader(c.HTTP.Headers, h.authorizer))

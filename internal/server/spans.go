@@ -18,9 +18,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
-// requestSpans creates a span for each request. It is an observer because
-// observers already have everything that OpenTelemetry's handler would measure
-// again.
+// requestSpans creates a span for each request. It is an observer rather than OpenTelemetry's HTTP
+// handler, which would measure again what observers already receive.
 type requestSpans struct{ tracer trace.Tracer }
 
 // begun starts the span. The span is named after the route pattern, because

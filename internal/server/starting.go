@@ -14,9 +14,8 @@ import (
 )
 
 const (
-	// startWait is how long after startup begins requests are held instead of
-	// rejected. A start usually takes less than a second, so clients notice
-	// nothing.
+	// startWait is the time, from the beginning of startup, during which requests are held instead
+	// of rejected. A start usually takes less than a second, so clients notice nothing.
 	startWait = 10 * time.Second
 	// startExtension is how long the service manager waits for the next progress
 	// report.
@@ -66,8 +65,9 @@ func (s *starting) condition(context.Context) Condition {
 	return Condition{Status: statusUnavailable, Needed: len(s.groups)/2 + 1, Groups: []GroupState{}, Reasons: []string{s.reason()}}
 }
 
-// before returns a handler that passes requests to next once the registry serves.
-// next is not called earlier.
+// before returns a handler that responds by itself during startup. Once the registry serves, it
+// passes requests to the handler that the function next returns. It does not call next before
+// that.
 func (s *starting) before(next func() http.Handler) http.Handler {
 	checks := healthChecks(s.condition)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// visitTimeout is how long a client must be idle for a pull to be over, since
-	// no request is marked as the last one.
+	// visitTimeout is how long a client must be idle before its pull is considered finished. The
+	// protocol does not mark the last request of a pull.
 	visitTimeout = time.Second
 	// maxVisits limits the visits held in memory.
 	maxVisits = 1000

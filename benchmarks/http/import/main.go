@@ -42,7 +42,7 @@ var (
 // tool is a program that copies images.
 type tool struct {
 	name string
-	// command returns its command line, and may write files to the target's directory.
+	// command returns the tool's command line. It may write files to the target's directory.
 	command func(source, target *registry) ([]string, error)
 }
 
@@ -225,7 +225,7 @@ func start(ctx context.Context, configure func(*registry) ([]string, error)) (_ 
 func (r *registry) stop() int64 {
 	r.client.Close()
 	_ = r.cmd.Process.Kill()
-	_ = r.cmd.Wait() // It reports the signal.
+	_ = r.cmd.Wait() // The error only reports the kill signal.
 	_ = os.RemoveAll(r.dir)
 	return peak(r.cmd)
 }

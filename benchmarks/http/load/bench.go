@@ -11,22 +11,22 @@ import (
 
 // Scale is the amount of work of each row.
 type Scale struct {
-	Size    int64 // of a large blob, in bytes
-	Chunk   int64 // of an upload in parts, in bytes
-	Range   int64 // of a request for a part, in bytes
-	Layer   int64 // of a small image, in bytes; it has three
+	Size    int64 // the size of a large blob, in bytes
+	Chunk   int64 // the size of each chunk of a chunked upload, in bytes
+	Range   int64 // the size of a range request, in bytes
+	Layer   int64 // the size of each of a small image's three layers, in bytes
 	Resumed int64 // size of an interrupted upload, in bytes
 
-	Images       int // small ones
-	Tags         int // of one manifest
-	Listed       int // tags in a list
-	Repositories int // in the catalog
+	Images       int // the number of small images
+	Tags         int // the number of tags that point to one manifest
+	Listed       int // the number of tags in a tag list
+	Repositories int // the number of repositories in the catalog
 	Page         int
 	Heads        int
 	Deletes      int
 	Resumes      int
 	Mounts       int
-	Walks        int // complete reads of a list
+	Walks        int // how many times a list is read from start to end
 }
 
 // FullScale is the scale of the results in docs/performance.md.
@@ -68,13 +68,13 @@ type Result struct {
 type Bench struct {
 	Client *Client
 	Scale  Scale
-	Meter  Meter // or nil
+	Meter  Meter // may be nil
 
 	// Unique is part of all names and contents, so that rows can run repeatedly
 	// on the same registry.
 	Unique string
-	// Grown is an existing large repository for the rows that measure its cost.
-	// If it is empty, they create their own.
+	// Grown names an existing large repository, for the rows that measure how size affects speed.
+	// If Grown is empty, these rows create their own repository.
 	Grown string
 
 	row    string
@@ -108,12 +108,13 @@ func (b *Bench) seed(what string, n int) string {
 	return fmt.Sprintf("%s %s %s %d", b.Unique, b.row, what, n)
 }
 
-// tag returns a tag name that sorts among those of its run.
+// tag returns the name of the nth tag of this row. The tags of one run share a prefix, so they
+// sort next to each other.
 func (b *Bench) tag(n int) string { return fmt.Sprintf("%s-%s-%06d", b.Unique, b.row, n) }
 
-// measure runs the measured part of a row: n operations by parallel clients,
-// each of the given amount in the row's unit. It records failed operations and
-// continues with the others.
+// measure runs the measured part of a row: n operations, spread over parallel workers. amount is
+// the work of one operation, in the row's unit. A failed operation is recorded and does not stop
+// the others.
 func (b *Bench) measure(ctx context.Context, workers, n int, amount float64, operation func(ctx context.Context, i int) error) error {
 	if b.Meter != nil {
 		b.Meter.Begin()

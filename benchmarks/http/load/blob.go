@@ -21,7 +21,7 @@ type Blob struct {
 	Digest string
 	Size   int64
 
-	unit []byte // repeats
+	unit []byte // the content is this slice, repeated
 }
 
 // NewBlob returns content with the given size in bytes. The same seed gives the
@@ -40,8 +40,8 @@ func textBlob(text []byte) *Blob {
 	return b
 }
 
-// Variants that differ in one byte are cheap: each needs a hash, but no new
-// random data.
+// numberedBlob returns a variant of b whose repeating unit begins with number. A variant is cheap,
+// because it needs a new hash but no new random data.
 func numberedBlob(b *Blob, number uint64) *Blob {
 	unit := bytes.Clone(b.unit)
 	binary.BigEndian.PutUint64(unit, number)
@@ -109,7 +109,7 @@ func (b *Blob) Check(r io.Reader, offset, length int64, exact bool) error {
 		if left := end - at; left == 0 && !exact {
 			return nil
 		} else if left < int64(len(buffer)) {
-			want = buffer[:left+1] // one more byte, which must not exist
+			want = buffer[:left+1] // Try to read one more byte, which must not exist.
 			if !exact {
 				want = buffer[:left]
 			}

@@ -185,7 +185,7 @@ func (c *Client) Tags(ctx context.Context, repo, last string, size, pages int) (
 	return c.walk(ctx, "/v2/"+repo+"/tags/list", last, size, pages, "tags")
 }
 
-// Catalog is Tags for the names of repositories.
+// Catalog lists the names of repositories. Its parameters work like those of Tags.
 func (c *Client) Catalog(ctx context.Context, last string, size, pages int) ([]string, error) {
 	return c.walk(ctx, "/v2/_catalog", last, size, pages, "repositories")
 }

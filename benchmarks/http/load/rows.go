@@ -8,7 +8,7 @@ import (
 
 // Row is one line of the table.
 type Row struct {
-	Key   string // a word, for -rows
+	Key   string // the name that selects this row in the -rows flag
 	Title string
 	Unit  string
 	// Large rows transfer a blob of Scale.Size.
@@ -77,7 +77,7 @@ func (b *Bench) large(ctx context.Context) (repo string, _ *Blob, err error) {
 }
 
 func pull(ctx context.Context, b *Bench) error {
-	const times = 3 // a single one is too short to measure
+	const times = 3 // A single run is too short to measure.
 	return b.pullLarge(ctx, 1, times)
 }
 
@@ -128,8 +128,8 @@ func openRanges(ctx context.Context, b *Bench) error {
 	return err
 }
 
-// ReceivedOfBlob is the ratio that openRanges reports: bytes received by the
-// client's sockets per byte of the blob.
+// ReceivedOfBlob is the key of the ratio that openRanges reports: the bytes that the client's
+// sockets received, divided by the size of the blob.
 const ReceivedOfBlob = "received"
 
 func resume(ctx context.Context, b *Bench) error {

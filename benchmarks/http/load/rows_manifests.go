@@ -9,7 +9,7 @@ import (
 
 func number(n int) string { return fmt.Sprintf("%06d", n) }
 
-const layers = 3 // of a small image
+const layers = 3 // the number of layers of a small image
 
 // smallImages returns a different image for each push of a row.
 func (b *Bench) smallImages(n int) []*Image {
@@ -45,7 +45,7 @@ func pullSmall(ctx context.Context, b *Bench) error {
 	if err != nil {
 		return err
 	}
-	const times = 3 // a single one is too short to measure
+	const times = 3 // A single run is too short to measure.
 	return b.measure(ctx, clients, times*len(images), 1, func(ctx context.Context, i int) error {
 		i %= len(images)
 		return b.Client.PullImage(ctx, b.smallRepo(i), b.tag(i), images[i])
@@ -73,8 +73,8 @@ func putTags(ctx context.Context, b *Bench) error {
 	return all(ctx, b.Scale.Tags, func(ctx context.Context, n int) error { return b.Client.GetManifest(ctx, repo, b.tag(n), i) })
 }
 
-// tagged pushes n tags of one manifest to a repository, which has more tags if
-// it is a grown one.
+// tagged pushes n tags for one manifest. If Bench.Grown is set, they go to that repository, which
+// already has other tags.
 func (b *Bench) tagged(ctx context.Context, n int) (repo string, i *Image, err error) {
 	repo = b.shared("tagged")
 	if i, err = b.one(ctx, repo); err != nil {
@@ -85,7 +85,7 @@ func (b *Bench) tagged(ctx context.Context, n int) (repo string, i *Image, err e
 
 func (b *Bench) tagAll(ctx context.Context, repo string, i *Image, n int) error {
 	var failed error
-	for range 3 { // a registry may accept rejected tags when there are fewer in parallel
+	for range 3 { // Retry rejected tags: a registry may accept them when fewer are pushed in parallel.
 		if failed = all(ctx, n, func(ctx context.Context, n int) error {
 			if b.Client.HeadManifest(ctx, repo, b.tag(n), i) == nil {
 				return nil
@@ -113,8 +113,7 @@ func list(ctx context.Context, b *Bench) error { return b.listTags(ctx, 0) }
 
 func listPages(ctx context.Context, b *Bench) error { return b.listTags(ctx, b.Scale.Page) }
 
-// listTags lists the tags that it has pushed. In a grown repository they are
-// among others.
+// listTags pushes tags and measures listing them. In a grown repository, the list also has other tags.
 func (b *Bench) listTags(ctx context.Context, size int) error {
 	repo, _, err := b.tagged(ctx, b.Scale.Listed)
 	if err != nil {
@@ -160,8 +159,7 @@ func newRepositories(ctx context.Context, b *Bench) error {
 	return all(ctx, len(images), func(ctx context.Context, i int) error { return b.Client.PullImage(ctx, repo(i), "1", images[i]) })
 }
 
-// catalog lists the repositories that it has created, which may be among
-// others.
+// catalog creates repositories and measures listing them. The catalog may also have other repositories.
 func catalog(ctx context.Context, b *Bench) error {
 	from := b.repo("0")
 	i, err := b.one(ctx, from)

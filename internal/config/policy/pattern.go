@@ -143,9 +143,9 @@ func whyUnmatched(pattern, part, kind string) string {
 	return fmt.Sprintf("no %s name contains %q", kind, part)
 }
 
-// unmatched returns a part of a valid pattern that matches none of the given
-// characters. If each is set, one such alternative in braces is enough;
-// otherwise all alternatives must fail to match.
+// unmatched returns a part of a valid pattern that matches none of the given characters. If the
+// parameter each is true, one such alternative in braces is enough. Otherwise all alternatives
+// must fail to match.
 func unmatched(pattern, characters string, each bool) (part string, found bool) {
 	for pattern != "" {
 		size := 1

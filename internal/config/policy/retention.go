@@ -24,9 +24,8 @@ type Expired struct {
 	Why    string
 }
 
-// Expire returns the tags of a repository that the rules do not keep at the
-// time now, oldest first. It does not know the last pulls, so the caller must
-// check Expired.Pulled.
+// Expire returns the tags of a repository that the rules do not keep at the given time, oldest
+// first. It does not know when they were last pulled, so the caller must check Expired.Pulled.
 func Expire(rules []*Retention, tags []Tag, now time.Time) (expired []Expired) {
 	newest := slices.Clone(tags)
 	slices.SortFunc(newest, func(a, b Tag) int {
@@ -77,8 +76,8 @@ func (r *Retention) reason(n int, age time.Duration) string {
 	return strings.Join(why, ", ")
 }
 
-// Untagged returns the rule that expires untagged manifests, the one with the
-// longest period if there are several, or nil if they are kept.
+// Untagged returns the rule that expires untagged manifests, or nil if no rule does. If there are
+// several, it returns the rule with the longest period.
 func Untagged(rules []*Retention) (rule *Retention) {
 	for _, r := range rules {
 		if r.Untagged > 0 && (rule == nil || r.Untagged > rule.Untagged) {

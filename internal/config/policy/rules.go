@@ -42,9 +42,9 @@ type Retention struct {
 	Repositories Patterns
 	Tags         Patterns
 	Except       Patterns
-	// Newest is the number of newest matching tags to keep in each repository.
-	// Pushed keeps tags that were pushed within that period, and Pulled those that
-	// were pushed or pulled within it. A zero field keeps no tags.
+	// Newest is the number of newest matching tags to keep in each repository. Pushed keeps the
+	// tags that were pushed within that period. Pulled keeps the tags that were pushed or pulled
+	// within that period. A zero field keeps no tags.
 	Newest         int
 	Pushed, Pulled time.Duration
 	// Untagged is how long to keep manifests that have no tag and no subject

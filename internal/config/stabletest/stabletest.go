@@ -21,9 +21,9 @@ import (
 
 var update = flag.Bool("stable.update", false, "add what is new to testdata/stable")
 
-// Check compares lines with the named list. A listed line that the program no
-// longer has always fails the test. A new line fails it unless -stable.update
-// is set.
+// Check compares lines, which describe the current program, with the named list. The test always
+// fails if a listed line is missing from lines. It also fails for a line that is not listed yet,
+// unless -stable.update is set.
 func Check(t *testing.T, name string, lines []string) {
 	t.Helper()
 	file := filepath.Join(moduleRoot(t), "testdata", "stable", name+".txt")
@@ -50,8 +50,8 @@ func Check(t *testing.T, name string, lines []string) {
 	}
 }
 
-// compare returns the lines that only the list has, and those that only the
-// program has.
+// compare returns the lines that are only in the stored list (lost), and the lines that are only
+// in the current program (added).
 func compare(listed, lines []string) (lost, added []string) {
 	for _, l := range listed {
 		if !slices.Contains(lines, l) {
@@ -121,8 +121,8 @@ func fields(list []string, t reflect.Type, path string) []string {
 	return append(list, path+" number")
 }
 
-// hidden reports whether encoding/json does not promote a field of an embedded
-// struct, because an enclosing field has its own JSON name.
+// hidden reports whether f is a field of an embedded struct that has a JSON tag. encoding/json
+// does not promote such fields.
 func hidden(t reflect.Type, f reflect.StructField) bool {
 	for _, i := range f.Index[:len(f.Index)-1] {
 		for t.Kind() == reflect.Pointer {

@@ -31,8 +31,9 @@ func Nearest(name string, known []string) (string, bool) {
 	}
 	best := slices.MinFunc(known, func(a, b string) int { return distance(name, a) - distance(name, b) })
 	d := distance(name, best)
-	// Short names that differ in most letters, such as ls and rm, are not
-	// similar. The first letter counts twice: led may mean leads, but foo not log.
+	// Short names that differ in most letters, such as ls and rm, are not similar. A matching
+	// first letter has extra weight: "led" is similar to "leads", but "foo" is not similar to
+	// "log".
 	letters := len(name)
 	if name != "" && strings.EqualFold(name[:1], best[:1]) {
 		letters++
@@ -44,8 +45,8 @@ func distance(a, b string) int {
 	return levenshtein.ComputeDistance(strings.ToLower(a), strings.ToLower(b))
 }
 
-// Slip returns the known name that a slip of the fingers turns into name: one letter is
-// missing, wrong, or too many, or two are swapped. A plural is another word, no slip.
+// Slip returns the known name that differs from name by a single typo: one letter is missing,
+// wrong, or extra, or two letters are swapped. A plural is a different word, not a typo.
 func Slip(name string, known []string) (string, bool) {
 	for _, k := range known {
 		if !strings.EqualFold(name+"s", k) && !strings.EqualFold(name, k+"s") && (distance(name, k) == 1 || swapped(strings.ToLower(name), strings.ToLower(k))) {
@@ -55,7 +56,7 @@ func Slip(name string, known []string) (string, bool) {
 	return "", false
 }
 
-// swapped reports whether two neighbours in a are swapped in b.
+// swapped reports whether b is a with two adjacent characters swapped.
 func swapped(a, b string) bool {
 	for i := 1; i < len(a) && len(a) == len(b); i++ {
 		if a[i-1] != b[i-1] {

@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// LoadKeyPair reads the certificate of a server, with the chain that clients need,
-// and its key. The certificate need not be the first of its file.
+// LoadKeyPair reads a server's certificate, its chain, and its key. The server's certificate need
+// not be the first one in certFile.
 func LoadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
 	chain, err := ReadText(certFile)
 	if err != nil {
@@ -35,7 +35,7 @@ func LoadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
 	}
 	for i := 1; i < min(len(certs), maxChain); i++ {
 		var b bytes.Buffer
-		_ = pem.Encode(&b, certs[i]) // a buffer takes everything
+		_ = pem.Encode(&b, certs[i]) // Writing to a buffer never fails.
 		for j, other := range certs {
 			if j != i {
 				_ = pem.Encode(&b, other)
@@ -46,13 +46,13 @@ func LoadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
 		}
 	}
 	if _, cerr := ReadCertificates(certFile); cerr != nil {
-		return tls.Certificate{}, cerr // which names the file
+		return tls.Certificate{}, cerr // This error names the file.
 	}
 	return tls.Certificate{}, fmt.Errorf("%s and %s: %w", certFile, keyFile, err)
 }
 
-// checkChain returns an error for a chain with a damaged certificate, which every
-// client would refuse. X509KeyPair looks at the first one only.
+// checkChain returns an error if any certificate of the chain is damaged, because every client
+// would refuse the chain. tls.X509KeyPair checks only the first certificate.
 func checkChain(file string, pair tls.Certificate) error {
 	for i, der := range pair.Certificate {
 		if _, err := x509.ParseCertificate(der); err != nil {
@@ -75,7 +75,7 @@ func isEncrypted(key []byte) bool {
 	return false
 }
 
-// blocks are the parts of a text in PEM.
+// blocks iterates over the PEM blocks of a text.
 func blocks(text []byte) func(yield func(*pem.Block) bool) {
 	return func(yield func(*pem.Block) bool) {
 		for {
@@ -119,15 +119,15 @@ func ReadCertificates(path string) ([]*x509.Certificate, error) {
 	return nil, fmt.Errorf("%s holds no certificate in PEM", path)
 }
 
-// AddCertificates adds the certificates of a file to a pool, but for those that
-// cannot be parsed. It fails if there is none.
+// AddCertificates adds the certificates of a file to a pool, and skips certificates that cannot be
+// parsed. It fails if the file has no usable certificate.
 func AddCertificates(pool *x509.CertPool, path string) error {
 	text, err := ReadText(path)
 	if err != nil {
 		return err
 	}
 	if !pool.AppendCertsFromPEM(text) {
-		if _, err = ReadCertificates(path); err == nil { // it has changed
+		if _, err = ReadCertificates(path); err == nil { // The file has changed since the first read.
 			err = fmt.Errorf("%s holds no certificate in PEM", path)
 		}
 	}

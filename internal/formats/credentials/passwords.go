@@ -60,7 +60,7 @@ func ReadPasswords(path string) (users Passwords, problems []string, err error) 
 	return users, problems, nil
 }
 
-// fromLatin1 decodes a text that old editors have written.
+// fromLatin1 converts Latin-1 text, which old editors write, to UTF-8.
 func fromLatin1(s string) string {
 	runes := make([]rune, len(s))
 	for i := range len(s) {
@@ -72,8 +72,8 @@ func fromLatin1(s string) string {
 // maxProblems limits the lines of a file that are reported.
 const maxProblems = 20
 
-// bcryptHash matches $2y$05$ and 53 characters. What follows, such as :comment, counts
-// for nothing.
+// bcryptHash matches a bcrypt hash: a prefix such as $2y$05$, and 53 characters. Any text after
+// the hash, such as ":comment", is ignored.
 var bcryptHash = regexp.MustCompile(`^\$2[a-z]?\$[0-9]{2}\$[./A-Za-z0-9]{53}`)
 
 // anotherHash matches the colon and the start of a hash in any of htpasswd's formats.

@@ -1,6 +1,5 @@
-// Package credentials reads the files in which people keep passwords, keys and
-// certificates, in whatever encoding their editor has saved them. It never writes
-// any, and puts no secret into an error.
+// Package credentials reads files with passwords, keys and certificates, in whatever encoding an
+// editor has saved them. It never writes these files, and its errors contain no secrets.
 package credentials
 
 import (
@@ -13,11 +12,10 @@ import (
 	"unicode/utf16"
 )
 
-// maxFile bounds a file in bytes. A bundle of all public certificate authorities
-// has less than a mebibyte.
+// maxFile limits the size of a file in bytes. For comparison, a bundle of all public CAs is smaller than 1 MiB.
 const maxFile = 64 << 20
 
-// ReadText reads a text file, and returns it as Plain does.
+// ReadText reads a text file, and normalizes it with Plain.
 func ReadText(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -34,10 +32,9 @@ func ReadText(path string) ([]byte, error) {
 	return Plain(text), nil
 }
 
-// Plain returns a text as UTF-8 without a byte-order mark, in which lines end with \n or
-// \r\n. It also repairs PEM blocks that a decoder would skip without an error: those of
-// files that were concatenated without a final newline, and those that kept the indentation
-// of a YAML file.
+// Plain converts a text to UTF-8 without a byte-order mark, with lines that end in \n or \r\n. It
+// also repairs two kinds of PEM blocks that a decoder would silently skip: blocks from files that
+// were concatenated without a final newline, and blocks that kept the indentation of a YAML file.
 func Plain(text []byte) []byte {
 	text = ToUTF8(text)
 	if !bytes.Contains(text, []byte("\n")) {

@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 )
 
-// directory implements files for a directory tree.
+// directory implements the interface files for a directory tree.
 type directory string
 
 func (d directory) open(name string) (io.ReadCloser, int64, error) {

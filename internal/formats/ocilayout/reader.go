@@ -21,7 +21,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-// The entries of a layout.
+// These are the names of the entries in a layout's directory.
 const (
 	indexFile  = v1.ImageIndexFile
 	layoutFile = v1.ImageLayoutFile
@@ -78,9 +78,9 @@ func Open(ctx context.Context, name string) (*Reader, error) {
 	return r, nil
 }
 
-// Unnamed is the repository name of a layout that is the root itself. docker save can
-// write several images with the same tag into such a layout. Each repository name in
-// their annotations then becomes a repository below Unnamed.
+// Unnamed is the repository name of a layout that is directly in the root. docker save can write
+// several images with the same tag into such a layout. Each repository name in the images'
+// annotations then becomes a repository below Unnamed.
 const Unnamed = "."
 
 // split replaces Unnamed with the repositories below it, if tags collide and every tagged
@@ -139,9 +139,8 @@ func (e *entry) repository() string {
 // maxIndex limits the size of index.json in bytes. It fits about a million manifests.
 const maxIndex = 256 << 20
 
-// Entries calls f for each entry of a layout's index.json. A manifest with several
-// tags has several entries; one without a tag may be the subject, or a referrer, of
-// others.
+// Entries calls f for each entry of a layout's index.json. A manifest with several tags has
+// several entries. A manifest without a tag may be the subject or a referrer of another manifest.
 func (r *Reader) Entries(ctx context.Context, repository string, f func(d digest.Digest, mediaType, tag string) error) error {
 	return r.entries(ctx, repository, func(e *entry) error {
 		if name := e.repository(); name != "" && r.layouts[repository].name != "" && name != r.layouts[repository].name {

@@ -45,7 +45,7 @@ func (t *TarWriter) Layouts(w *Writer) error {
 			return err
 		case e.IsDir() && name == poolDir:
 			return fs.SkipDir
-		case e.IsDir() || filepath.Dir(name) == ".": // files beside the layouts come last, see File
+		case e.IsDir() || filepath.Dir(name) == ".": // Skip files in the root, which File adds last.
 			return nil
 		}
 		name = filepath.ToSlash(name)
@@ -80,7 +80,7 @@ func copyFile(w io.Writer, name string) error {
 	return errors.Join(err, f.Close())
 }
 
-// File adds the file at the path from under the given name.
+// File adds a file to the archive under the given name. The parameter from is the file's path on disk.
 func (t *TarWriter) File(name, from string, mode int64) error {
 	info, err := os.Stat(from)
 	if err != nil {
@@ -94,7 +94,7 @@ func (t *TarWriter) File(name, from string, mode int64) error {
 	return copyFile(t.tar, from)
 }
 
-// Add adds a blob to the layout of a repository. write supplies the content, which is
+// Add adds a blob to the layout of a repository. The function write supplies the content, which is
 // verified against d.
 func (t *TarWriter) Add(repository string, d digest.Digest, size int64, write func(io.Writer) error) error {
 	return t.add(path.Join(Dir(repository), blobsDir, d.Algorithm().String(), d.Encoded()), d, size, write)

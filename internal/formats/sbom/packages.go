@@ -21,7 +21,7 @@ const (
 	maxLicenses = 20
 )
 
-// entry is a package as the formats describe it.
+// entry is a package as it was read from an SBOM in any format.
 type entry struct {
 	id, group, name, version, purpose, purl string
 	declaredLicense, concludedLicense       string

@@ -8,8 +8,9 @@ type Provenance struct {
 	Commit  string `json:"commit,omitempty"`
 	Builder string `json:"builder,omitempty"` // the URL of the build or of the build platform
 
-	// Fallbacks for Source and Commit: BuildKit's metadata for a build from a local
-	// directory, and the first resolved dependency, which is the source on GitHub Actions.
+	// These fields are fallbacks for Source and Commit. source and commit come from BuildKit's
+	// metadata for a build from a local directory. dependency is the first resolved dependency,
+	// which on GitHub Actions is the source repository.
 	source, commit, dependency string
 }
 

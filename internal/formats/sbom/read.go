@@ -170,7 +170,7 @@ func (d *decoder) embedded(isBase64 bool) error {
 	if d.PeekKind() != '"' {
 		return d.SkipValue()
 	}
-	quoted, err := d.ReadValue() // valid until d reads again, which saves a copy
+	quoted, err := d.ReadValue() // The value is not copied, so it is valid only until d reads again.
 	if err != nil {
 		return err
 	}
@@ -179,7 +179,7 @@ func (d *decoder) embedded(isBase64 bool) error {
 	}
 	content := []byte(quoted[1 : len(quoted)-1])
 	if bytes.IndexByte(content, '\\') >= 0 {
-		// The decoder has checked the syntax, and invalid UTF-8 is replaced.
+		// Ignore the error: the decoder has checked the syntax, and invalid UTF-8 is replaced.
 		content, _ = jsontext.AppendUnquote(make([]byte, 0, len(quoted)), quoted)
 	}
 	if isBase64 {

@@ -79,7 +79,8 @@ func (e *logEntry) records(payload, signature []byte, certificate *x509.Certific
 		return matches(spec.PayloadHash, spec.Signatures[0].Signature, spec.Signatures[0].Verifier)
 	case body.Kind == "intoto" && len(spec.Content.Envelope.Signatures) > 0:
 		first := spec.Content.Envelope.Signatures[0]
-		decoded, err := base64.StdEncoding.DecodeString(string(first.Sig)) // This kind encodes it twice.
+		// Entries of this kind encode the signature twice.
+		decoded, err := base64.StdEncoding.DecodeString(string(first.Sig))
 		return err == nil && matches(spec.Content.PayloadHash, decoded, first.PublicKey)
 	}
 	return false

@@ -38,8 +38,8 @@ func (p period) intersect(q period) period {
 	return p
 }
 
-// timeSource returns when a signature is known to have existed. It returns false if the
-// authority does not trust the source, or if the source is about another signature.
+// timeSource returns when a signature is known to have existed. It returns false if the authority
+// does not trust the timestamp or log entry, or if that belongs to another signature.
 type timeSource func(*authority) (period, bool)
 
 // maxTimeSources bounds the timestamps, and the log entries, of one signature.
@@ -57,7 +57,7 @@ func sigstoreTimestamp(der, signature []byte) timeSource {
 			return period{}, false
 		}
 		for _, tsa := range a.tsas {
-			// Sigstore's timestamps may omit the certificates that the trusted root has.
+			// Pass the trusted root's certificates, because Sigstore's timestamps may omit them.
 			if stamp, _ := tsa.verifyTimestamp(*token, signature, slices.Concat(tsa.roots, tsa.intermediates)); stamp != nil {
 				return period{stamp.Value, stamp.Value}, true
 			}

@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// openLog opens a log for appending. If a command running as root creates the file, it
-// gives it to the owner of the directory, so that the registry can write to it too.
+// openLog opens a log file for appending. If a command that runs as root creates the file, openLog
+// hands the file over to the owner of the directory, so that the registry can write to it too.
 func openLog(path string) (*os.File, error) {
 	if os.Geteuid() == 0 {
 		// O_EXCL does not follow symbolic links, which the directory's owner could have

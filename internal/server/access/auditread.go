@@ -23,9 +23,9 @@ var (
 	ErrAuditLimit  = errors.New("only 8 MiB of the audit log were read")
 )
 
-// Backward calls each for the records before a time, newest first, until each returns
-// false. The zero time is the end of the log. It returns ErrAuditLimit if it stops after
-// 8 MiB, and ErrNoAuditFile if the log is not a file.
+// Backward calls the function each for the records before the given time, newest first, until it
+// returns false. The zero time means the end of the log. Backward returns ErrAuditLimit if it
+// stops after 8 MiB, and ErrNoAuditFile if the log is not a file.
 func (a *Audit) Backward(before time.Time, each func(Record) bool) error {
 	if a == nil || a.out != nil {
 		return ErrNoAuditFile
@@ -73,9 +73,8 @@ func (a *Audit) Backward(before time.Time, each func(Record) bool) error {
 	return nil
 }
 
-// offsetOfTime finds by binary search an offset after which all records are later than
-// before. It adds a block as a margin, because several processes write slightly out of
-// order.
+// offsetOfTime finds, by binary search, an offset after which all records are later than the given
+// time. It adds one block as a margin, because several processes write slightly out of order.
 func offsetOfTime(f io.ReaderAt, size int64, before time.Time) int64 {
 	low, high := int64(0), size
 	for high-low > auditReadBlock {
@@ -89,7 +88,7 @@ func offsetOfTime(f io.ReaderAt, size int64, before time.Time) int64 {
 	return min(high+auditReadBlock, size)
 }
 
-// timeAt returns the time of the first whole line after an offset.
+// timeAt returns the time of the first complete line after an offset.
 func timeAt(f io.ReaderAt, offset int64) (at time.Time, known bool) {
 	block := make([]byte, auditReadBlock/4)
 	n, _ := f.ReadAt(block, offset) // A read error yields no line.

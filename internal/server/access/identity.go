@@ -16,9 +16,8 @@ type Identity struct {
 	policy.User
 	// Limits restrict what the rules permit. nil means no restriction.
 	Limits *Limits
-	// Credential identifies the password or token of the login, for its Source
-	// and the audit log, without revealing it. It is "" if there is nothing to
-	// revoke.
+	// Credential identifies the password or token that was used to log in, without revealing it.
+	// The Source and the audit log use it. It is "" if there is nothing to revoke.
 	Credential string
 	// Expires is when the identity expires, even if its credential is still valid. The
 	// zero value means never.
@@ -28,8 +27,9 @@ type Identity struct {
 // PersonPrefix starts the Identity.Credential of a user who has signed in with an issuer.
 const PersonPrefix = "person:"
 
-// PersonOf returns the Identity.Credential of a user who has signed in with an issuer. It
-// is derived from the issuer and subject, which unlike user names are never reassigned.
+// PersonOf returns the Identity.Credential of a user who has signed in with an OIDC issuer. The
+// result is derived from the issuer and the subject claim, which unlike user names are never
+// reassigned.
 func PersonOf(issuer, subject string) string {
 	sum := sha256.Sum256([]byte(issuer + "\x00" + subject))
 	return PersonPrefix + hex.EncodeToString(sum[:16])
@@ -66,9 +66,8 @@ type Source interface {
 	// Login checks a password. A secret that identifies its user is accepted with
 	// any user name.
 	Login(ctx context.Context, user, password string) (Identity, error)
-	// Check reports whether an identity that Login has returned, here or on
-	// another registry of the cluster, is still valid: its user exists, and its
-	// credential was not revoked. Without a credential, it reports whether the
-	// user exists.
+	// Check returns an error unless an identity is still valid: its user exists, and its
+	// credential was not revoked. The identity may come from Login on any registry of the cluster.
+	// If it has no credential, Check only verifies that the user exists.
 	Check(ctx context.Context, id Identity) error
 }

@@ -50,7 +50,7 @@ func NewPasswords(file string, log *slog.Logger) (*Passwords, error) {
 	return p, err
 }
 
-// current returns the users, from the file if it has changed.
+// current returns the users. It reads the file again if the file has changed.
 func (p *Passwords) current() (credentials.Passwords, error) {
 	info, err := os.Stat(p.file)
 	if err != nil {
@@ -119,9 +119,9 @@ func (p *Passwords) Credential(user string) (string, error) {
 // written.
 const debounceDelay = time.Second
 
-// Removed reports whether a user who existed at the time since has been removed. A file
-// that is older than that, or that has no users, is assumed to be wrong and removes
-// nobody.
+// Removed reports whether a user who existed at the given time has since been removed. If the file
+// is older than that time, or has no users, Removed assumes that the file is wrong and returns
+// false.
 func (p *Passwords) Removed(user string, since time.Time) bool {
 	users, err := p.current()
 	if err != nil || len(users) == 0 || users[user] != nil {

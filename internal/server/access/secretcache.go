@@ -45,7 +45,8 @@ func (m *secretCache[V]) get(at sum) (V, bool) {
 	return v, ok
 }
 
-// put clears a full cache, which is safe because every entry can be verified again.
+// put stores a value. If the cache is full, put clears it first, which is safe because every entry
+// can be verified again.
 func (m *secretCache[V]) put(at sum, v V) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -63,7 +63,9 @@ type throttle struct {
 // attempts tracks wrong passwords.
 type attempts struct {
 	counts counters
-	wrong  *secretCache[struct{}] // each counts once, because programs retry an old password for days
+	// wrong holds the wrong passwords seen so far. Each is counted only once, because programs
+	// retry an old password for days.
+	wrong *secretCache[struct{}]
 }
 
 func newThrottle(log *slog.Logger) *throttle {
@@ -153,7 +155,7 @@ func (g *throttle) verify(from origin, a attempt) error {
 	case wrong && wait == 0:
 		of.wrong.put(a.sum, struct{}{})
 		return ErrRefused
-	case wrong && a.hash != nil: // ErrRefused causes an audit record.
+	case wrong && a.hash != nil: // Wrap ErrRefused too, so that an audit record is written.
 		return fmt.Errorf("%w; %w", ErrRefused, throttledError{wait})
 	}
 	return throttledError{wait}
@@ -231,7 +233,8 @@ const maxCounters = 20000
 // counters holds the levels of the buckets. The zero value is ready for use.
 type counters struct {
 	mu sync.Mutex
-	// When recent is full, it replaces older, whose unused entries are dropped.
+	// The counters are kept in two generations. When the map recent is full, it replaces the map
+	// older, which drops the entries that were not used in the meantime.
 	recent, older map[bucketKey]counter
 }
 

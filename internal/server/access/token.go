@@ -121,7 +121,7 @@ func (t *tokens) sign(ctx context.Context, audience jwt.Audience, id Identity, s
 		}
 	}
 	if audience != nil {
-		c.ID = rand.Text() // two sessions of the same second differ
+		c.ID = rand.Text() // A random ID distinguishes sessions that start in the same second.
 	}
 	c.Audience = audience
 	c.Issuer, c.Subject, c.IssuedAt, c.Expiry = issuerName, id.Name, jwt.NewNumericDate(now), jwt.NewNumericDate(expires)

@@ -106,8 +106,8 @@ func (a *Authorizer) refuseLogin(w http.ResponseWriter, r *http.Request, err err
 	refuseToken(w, refusal.Status, "invalid_grant", refusal.Message)
 }
 
-// refuseToken responds in the formats of OAuth 2 and of registries: clients show
-// the message of one or the other.
+// refuseToken sends an error that is valid in both the OAuth 2 format and the registry format,
+// because each client shows the message of only one of them.
 func refuseToken(w http.ResponseWriter, status int, code, message string) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)

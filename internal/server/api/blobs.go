@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// blobCacheControl is one year: the content of a digest never changes.
+	// blobCacheControl lets clients cache a blob for one year, because the content of a digest never changes.
 	blobCacheControl = "max-age=31536000"
 	blobType         = "application/octet-stream"
 )
@@ -31,7 +31,8 @@ func (c *call) getBlob() error {
 	h.Set("Cache-Control", blobCacheControl)
 	h.Set("Accept-Ranges", "bytes")
 	if strings.HasPrefix(c.r.UserAgent(), "ollama/") {
-		// Ollama expects a redirect, and reads Location even from a response with status 200.
+		// Set Location for Ollama, which expects a redirect and reads the header even from a
+		// response with status 200.
 		h.Set("Location", c.blobLocation(c.digest))
 	}
 	if done, err := c.conditions(c.digest); done || err != nil {

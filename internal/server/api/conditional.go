@@ -16,9 +16,9 @@ type entityTag struct {
 	weak  bool
 }
 
-// parseTags parses If-Match, If-None-Match, and If-Range (RFC 9110, 13.1). The
-// result any is true if the header contains "*". Unquoted entity tags are
-// accepted, because old clients send them.
+// parseTags parses If-Match, If-None-Match, and If-Range (RFC 9110, 13.1). The second result is
+// true if the header contains "*". Unquoted entity tags are accepted, because old clients send
+// them.
 func parseTags(values []string) (tags []entityTag, any bool) {
 	for _, s := range values {
 		for s = strings.TrimLeft(s, " \t,"); s != ""; s = strings.TrimLeft(s, " \t,") {

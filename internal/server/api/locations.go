@@ -49,8 +49,7 @@ func PublicPath(r *http.Request, host *url.URL, prefix string) string {
 	return cleanPrefix(first(r.Header.Get("X-Forwarded-Prefix"))) + strings.TrimRight(prefix, "/")
 }
 
-// absolute returns an absolute URL for recipients without a request to resolve it
-// against.
+// absolute converts a location to an absolute URL, for recipients that have no request URL to resolve it against.
 func (c *call) absolute(location string) string {
 	if !strings.HasPrefix(location, "/") {
 		return location
@@ -59,8 +58,8 @@ func (c *call) absolute(location string) string {
 	return origin.Scheme + "://" + origin.Host + location
 }
 
-// PublicOrigin returns the scheme and the host of the client's URL. It guesses them if
-// configured, the value of http.host, is nil.
+// PublicOrigin returns the scheme and the host of the client's URL. The parameter configured is
+// the value of http.host. If it is nil, PublicOrigin guesses them from the request.
 func PublicOrigin(r *http.Request, configured *url.URL) url.URL {
 	o := forwarded(r.Header)
 	switch {

@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// openStep and openSteps pace the start of an open-ended range: there is a
-	// pause after each of its first 16 MiB.
+	// openStep and openSteps pace the start of an open-ended range: sending pauses after each of
+	// the first 16 steps of 1 MiB.
 	openStep  = 1 << 20
 	openSteps = 16
 	// openPause gives the client time to close the connection.

@@ -20,9 +20,9 @@ const (
 	defaultCatalogSize = 100
 )
 
-// pageSize returns the query parameter n, capped at most, or byDefault if it is
-// absent. A large n is not an error, because a shortened page has a Link header
-// ("Listing Tags").
+// pageSize returns the query parameter n, limited to the argument most. If n is absent, it returns
+// byDefault. A large n is not an error, because a shortened page has a Link header ("Listing
+// Tags").
 func (c *call) pageSize(byDefault, most int) (int, error) {
 	s := c.query.Get("n")
 	if s == "" {

@@ -87,9 +87,9 @@ func requestType(r *http.Request) string {
 	return t
 }
 
-// putConditions evaluates If-Match and If-None-Match (RFC 9110, 13.1). For a tag,
-// the store does so when it sets the tag. Conditions on a digest can be evaluated
-// here, since its content never changes.
+// putConditions handles If-Match and If-None-Match (RFC 9110, 13.1). If the request sets one tag,
+// it copies the conditions into put, and the store evaluates them when it sets the tag. Otherwise
+// it evaluates them immediately, which is safe for a digest because its content never changes.
 func (c *call) putConditions(put *images.PutManifest) error {
 	failed := newProblem(http.StatusPreconditionFailed, codeDenied, "precondition failed for "+c.route.ref+"", c.detail())
 	match, none := c.r.Header.Values("If-Match"), c.r.Header.Values("If-None-Match")
@@ -186,7 +186,7 @@ func (c *call) tooLarge() error {
 		fmt.Sprintf("the manifest is larger than %d bytes", c.h.opt.MaxManifest), c.detail())
 }
 
-// reserve waits for memory for a large manifest.
+// reserve waits until n bytes of the memory budget for large manifests are available, and reserves them.
 func (c *call) reserve(n int64) error {
 	ctx, cancel := context.WithTimeout(c.r.Context(), c.h.reserveTimeout)
 	defer cancel()

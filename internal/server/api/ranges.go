@@ -20,9 +20,9 @@ const maxSpans = 2048
 
 var errRange = errors.New("range is not satisfiable")
 
-// parseRange parses a Range header (RFC 9110, 14.2) for content of size bytes. If
-// it returns neither spans nor an error, the header must be ignored. open reports
-// a single range without an end.
+// parseRange parses a Range header (RFC 9110, 14.2) for content of the given size in bytes. If it
+// returns neither spans nor an error, the header must be ignored. The result open is true for a
+// single range without an end.
 func parseRange(header string, size int64) (spans []span, open bool, err error) {
 	unit, set, ok := strings.Cut(header, "=")
 	if !ok || !strings.EqualFold(strings.TrimSpace(unit), "bytes") || size == 0 {

@@ -16,7 +16,7 @@ const (
 	// further read doubles it. It is small because a descriptor's annotations can
 	// be as large as a manifest.
 	firstReferrersBatch = 16
-	// maxReferrersRead limits the descriptors read for a page if few match.
+	// maxReferrersRead limits the descriptors that are read for one page when few of them match the filter.
 	maxReferrersRead = 10000
 )
 
@@ -49,8 +49,8 @@ func (c *call) referrers() error {
 			break
 		}
 		for i, d := range page {
-			// For the store, "" means any type. For a client, it means manifests
-			// without a type.
+			// Filter here too: an empty artifactType means any type to the store, but a client
+			// means manifests without a type.
 			if !c.query.Has("artifactType") || d.ArtifactType == wanted {
 				text, err := json.Marshal(d)
 				if err != nil {

@@ -10,10 +10,9 @@ import (
 	"time"
 )
 
-// piece is the number of bytes written between extensions of the write
-// deadline: a client that reads one piece per StallTimeout is slow, but not
-// stalled. A client that reads a piece within 1/fastShare of that time gets
-// writes of largest bytes, which are cheaper.
+// piece is the number of bytes written between extensions of the write deadline. A client that
+// reads one piece per StallTimeout is slow, but not stalled. If a client reads a piece within
+// StallTimeout/fastShare, the write size grows to the constant largest, which is cheaper.
 const (
 	piece     = 64 << 10
 	largest   = 4 * piece
@@ -29,9 +28,9 @@ type response struct {
 	set     time.Time // when the deadline was set
 	fast    bool      // the last write completed almost immediately
 	head    bool      // the request is a HEAD: no body is sent
-	first   int       // status for the first Write; 0: 200
-	status  int       // 0: not sent yet
-	err     error     // the first write that failed
+	first   int       // the status that the first Write sends; 0 means 200
+	status  int       // the status that was sent; 0 if none was sent yet
+	err     error     // the error of the first write that failed
 }
 
 func newResponse(w http.ResponseWriter, r *http.Request, stall time.Duration) *response {
@@ -84,8 +83,8 @@ func (w *response) content(p []byte) {
 // Unwrap is used by http.ResponseController.
 func (w *response) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-// end flushes the response under the deadline, and then clears it for the next
-// request of the connection.
+// end flushes the response while the write deadline still applies, and then clears the deadline
+// for the connection's next request.
 func (w *response) end() {
 	if w.status == 0 || w.err != nil {
 		return
@@ -111,11 +110,11 @@ type body struct {
 	r       io.Reader
 	control *http.ResponseController
 	stall   time.Duration
-	until   time.Time     // final deadline; zero: none
-	set     time.Time     // when the deadline was set; zero: none
+	until   time.Time     // the final deadline; zero if there is none
+	set     time.Time     // when the read deadline was last set; zero if it was never set
 	left    time.Time     // when the last Read returned
 	paused  time.Duration // time spent between Reads in excess of the time blocked in Read
-	size    int64         // expected bytes; negative: any number
+	size    int64         // the expected length in bytes; negative if any length is allowed
 	n       int64         // bytes read so far
 	err     error         // the first error other than io.EOF
 }
@@ -133,8 +132,8 @@ func (c *call) read(size int64) *body {
 	return c.body
 }
 
-// cut reports whether the connection is broken, so that no response can arrive. A
-// client that has only stopped sending may still read one.
+// cut reports whether the connection is broken, so that no response can reach the client. A client
+// that has only stopped sending may still read a response.
 func (b *body) cut() bool {
 	return b != nil && (errors.Is(b.err, net.ErrClosed) || errors.Is(b.err, syscall.ECONNRESET))
 }
@@ -167,8 +166,8 @@ func (b *body) Read(p []byte) (int, error) {
 	}
 	b.n += int64(n)
 	if errors.Is(err, io.EOF) {
-		// net/http now reads in the background to detect a disconnect, and would
-		// mistake an expired deadline for one.
+		// Clear the deadline. net/http now reads in the background to detect a disconnect, and
+		// would mistake an expired deadline for a disconnect.
 		_ = b.control.SetReadDeadline(time.Time{})
 		b.set = time.Time{}
 		if b.size >= 0 && b.n < b.size {

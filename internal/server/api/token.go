@@ -46,7 +46,7 @@ func (h *Handler) key(ctx context.Context) ([]byte, error) {
 
 func stateCode(key []byte, repository, id string, state []byte) []byte {
 	m := hmac.New(sha256.New, key)
-	// Neither names nor IDs contain a zero byte.
+	// A zero byte is a safe separator, because neither names nor IDs contain one.
 	fmt.Fprintf(m, "upload\x00%s\x00%s\x00", repository, id)
 	m.Write(state)
 	return m.Sum(nil)[:stateMAC]

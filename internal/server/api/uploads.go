@@ -112,7 +112,7 @@ func (c *call) checkUploadID(id string) (digest.Algorithm, error) {
 		if algorithm = a; ok && c.h.opt.Now().Before(ends) {
 			return algorithm, nil
 		}
-		foreign = !ok // It may also be from an earlier version, whose uploads can continue.
+		foreign = !ok // Do not fail yet: the token may be from an earlier version, whose uploads can continue.
 	}
 	u, err := c.h.store.Upload(c.r.Context(), c.route.name, id)
 	if err == nil && u.Size == 0 && u.Started.IsZero() && u.Digest == "" {
@@ -167,7 +167,7 @@ func (c *call) finishUpload(id string, a digest.Algorithm) error {
 		return err
 	}
 	offset, length := int64(-1), int64(-1)
-	if c.r.ContentLength != 0 { // some clients repeat the range of the last part without its data
+	if c.r.ContentLength != 0 { // Some clients repeat the range of the last chunk without its data.
 		var err error
 		if offset, length, err = c.part(); err != nil {
 			return err

@@ -12,12 +12,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 )
 
-// maxKnown bounds the repositories that are counted, whether they are exported
-// or not. The least used ones are dropped.
+// maxKnown limits the repositories that have counters in memory, whether or not they are exported.
+// The least used repositories are dropped.
 const maxKnown = 10_000
 
-// repositories counts the pulls and pushes of each repository, and exports
-// those of the most used ones.
+// repositories counts the pulls and pushes of each repository, and exports the counts of the most
+// used repositories.
 type repositories struct {
 	shown int
 

@@ -64,14 +64,14 @@ func (c *client) Stop(context.Context) error {
 	return nil
 }
 
-// MarshalLog keeps the headers out of OpenTelemetry's own log.
+// MarshalLog returns only the redacted URL, so that OpenTelemetry's own log does not show the headers.
 func (c *client) MarshalLog() any { return c.url.Redacted() }
 
 // UploadTraces sends spans. It retries with exponential backoff if the
 // collector is unreachable or requests a retry.
 func (c *client) UploadTraces(ctx context.Context, spans []*tracepb.ResourceSpans) error {
-	// On the wire, TracesData equals ExportTraceServiceRequest, whose package
-	// imports gRPC.
+	// Use TracesData, which has the same wire format as ExportTraceServiceRequest. The package of
+	// the latter imports gRPC.
 	body, err := proto.Marshal(&tracepb.TracesData{ResourceSpans: spans})
 	if err != nil {
 		return err

@@ -49,8 +49,8 @@ func closeAll(list []net.Listener) {
 // `systemctl status`.
 func Ready(status string) error { return notify(daemon.SdNotifyReady, "STATUS="+status) }
 
-// Starting notifies the service manager that a long start makes progress, with a
-// line for `systemctl status`. The service manager waits up to wait for the next
+// Starting notifies the service manager that a long start makes progress, with a line for
+// `systemctl status`. The parameter wait is how long the service manager should wait for the next
 // notification.
 func Starting(status string, wait time.Duration) error {
 	return notify(fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", wait.Microseconds()), "STATUS="+status)

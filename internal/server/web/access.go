@@ -22,11 +22,11 @@ type Access struct {
 	Audit  []Event `json:"audit,omitempty"` // newest first
 	// Search selects the audit events that contain all of its words.
 	Search string `json:"search,omitempty"`
-	// Since and Until are dates such as 2026-12-01, and Rows bounds the events.
+	// Since and Until limit the audit events by date, such as 2026-12-01. Rows is the maximum number of events.
 	Since string `json:"since,omitempty"`
 	Until string `json:"until,omitempty"`
 	Rows  int    `json:"-"`
-	// AuditNotices say which events the list lacks.
+	// AuditNotices explain which events are missing from Audit.
 	AuditNotices Notices `json:"audit_notices,omitempty"`
 	// MayCreate reports whether the viewer can create at least personal tokens.
 	MayCreate bool   `json:"may_create"`
@@ -75,16 +75,17 @@ type Event struct {
 // Tokens manages tokens and reads the audit log.
 type Tokens interface {
 	List(ctx context.Context) ([]Token, error)
-	// Create stores a new token. r and by are recorded in the audit log.
+	// Create stores a new token. The request and the creator's name, by, are recorded in the audit log.
 	Create(r *http.Request, t Token, by string) (NewToken, error)
 	Revoke(r *http.Request, id, by string) error
-	// Events calls each for the audit events before a time, newest first, until each
-	// returns false. It behaves like access.Audit.Backward, and returns the same errors.
+	// Events calls the function each for the audit events before the given time, newest first,
+	// until it returns false. Events behaves like access.Audit.Backward, and returns the same
+	// errors.
 	Events(before time.Time, each func(Event) bool) error
 }
 
-// shownEvents is the default number of audit events on the page, and moreEvents is the
-// alternative.
+// shownEvents is the default number of audit events on the page, and moreEvents is the larger
+// number that the viewer can choose.
 const (
 	shownEvents = 100
 	moreEvents  = 1000

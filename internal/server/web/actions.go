@@ -33,20 +33,20 @@ type DeletedEntry struct {
 	// Stays is the tag or index that still references the image, or "" if the image is
 	// deleted too.
 	Stays string `json:"stays,omitempty"`
-	// Refused is the reason why it cannot be deleted, or "".
+	// Refused is the reason why the tag or image cannot be deleted, or "".
 	Refused string `json:"refused,omitempty"`
 }
 
 // DeleteResult is the response to a deletion.
 type DeleteResult struct {
 	Repository string `json:"repository"`
-	// Tags and Digests are the selected tags and images that were deleted, and Missing are
-	// those that did not exist.
+	// Tags and Digests are the selected tags and images that were deleted. Missing lists the
+	// selected ones that did not exist.
 	Tags    []string `json:"tags"`
 	Digests []string `json:"digests"`
 	Missing []string `json:"missing,omitempty"`
-	// Error is set if the deletion stopped early, or if nothing existed. Left counts the
-	// selected tags and images that were not deleted because it stopped.
+	// Error is set if the deletion stopped early, or if none of the selected tags and images
+	// existed. Left is the number of them that remain because the deletion stopped.
 	Error string `json:"error,omitempty"`
 	Left  int    `json:"left,omitempty"`
 }
@@ -149,7 +149,7 @@ func (h *Handler) confirmDelete(r *request) (*page, error) {
 			continue
 		}
 		entry.Digest, entry.Tags, entry.Stays, v.Until = plan.Digest, plan.Tags, plan.User, plan.Until
-		// Keep an image for another tag only if that tag is not also selected.
+		// The image stays for another tag only if that tag is not selected for deletion too.
 		if slices.ContainsFunc(list, func(o removal) bool { return o.Tag != "" && o.Tag == plan.User }) {
 			entry.Stays = ""
 		}
@@ -174,7 +174,8 @@ func (h *Handler) deleteImages(r *request) (*page, error) {
 			continue
 		}
 		if err != nil && len(v.Tags)+len(v.Digests) > 0 {
-			// The earlier images are deleted, so the response must list them.
+			// Log the error instead of returning it: the earlier images are already deleted, so
+			// the response must list them.
 			h.opt.Logger.Error("not all selected images could be deleted", "repository", repository, "tag", one.Tag, "error", err)
 			problem := h.explain(r.Request, err)
 			status, v.Error, v.Left = problem.Status, problem.Message, len(list)-i
@@ -252,7 +253,7 @@ func (h *Handler) undelete(r *request) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer h.deleted.changed() // also after a failure, because earlier images stay restored
+	defer h.deleted.changed() // Also do this after a failure, because earlier images stay restored.
 	defer h.Changed(repository)
 	var restored []images.Undeleted
 	var tags, skipped []string
@@ -286,8 +287,8 @@ func (h *Handler) undelete(r *request) (*page, error) {
 	return h.restored(r, target, repository, restored, len(skipped) > 0).withResult(result), nil
 }
 
-// restoration returns the images and tags that a form restores. A form without any
-// restores the whole repository.
+// restoration returns the images and tags that a form selects for restoring. A form that selects
+// none restores the entire repository.
 func restoration(repository string, form url.Values) (list []images.Undelete, err error) {
 	for _, d := range form["digest"] {
 		list = append(list, images.Undelete{Repository: repository, Digest: digest.Digest(d)})

@@ -28,8 +28,8 @@ const (
 	kindArtifact    = "artifact"
 )
 
-// kindOf returns the kind that an artifact type or the media type of a configuration
-// claims. See classify for the kind of a manifest.
+// kindOf returns the kind of artifact that an artifact type or a configuration's media type
+// declares. For the actual kind of a manifest, see classify.
 func kindOf(artifactType string) string {
 	switch t := strings.ToLower(artifactType); {
 	case t == "", t == v1.MediaTypeImageConfig, t == "application/vnd.docker.container.image.v1+json":
@@ -58,7 +58,7 @@ type manifest struct {
 	Annotations map[string]string
 
 	isIndex bool
-	problem error // why the fields are missing
+	problem error // why the other fields could not be decoded, or nil
 }
 
 // readManifest reads and decodes a manifest.
@@ -73,7 +73,8 @@ func (h *Handler) readManifest(ctx context.Context, repository string, d digest.
 
 func parse(m *images.Manifest) *manifest {
 	parsed := &manifest{isIndex: db.IsIndex(m.MediaType)}
-	if parsed.problem = decodeJSON(m.Content, new(struct{}), maxManifestEntries); parsed.problem != nil { // only checks the limit
+	// This call only checks the limit.
+	if parsed.problem = decodeJSON(m.Content, new(struct{}), maxManifestEntries); parsed.problem != nil {
 		return parsed
 	}
 	doc, err := db.ParseDocument(m.Content, m.MediaType)
@@ -81,7 +82,7 @@ func parse(m *images.Manifest) *manifest {
 		parsed.problem = contentError("one of its fields has an invalid value")
 		return parsed
 	}
-	// Clients go by the media type and ignore the other fields, so the pages must too.
+	// Clients use only the fields that belong to the media type, so the pages must ignore the other fields too.
 	if parsed.Annotations = doc.Annotations; parsed.isIndex {
 		parsed.Manifests = doc.Manifests
 	} else {
@@ -113,7 +114,7 @@ func platformName(p *v1.Platform) string {
 // maxPlatform bounds a platform name in bytes, because the names are cached.
 const maxPlatform = 100
 
-// size adds up the blobs that a manifest names, each once.
+// size returns the total size of the distinct blobs that a manifest references.
 func (m *manifest) size() (bytes int64) {
 	seen := make(map[digest.Digest]bool)
 	list := m.Layers
@@ -133,9 +134,9 @@ func (m *manifest) size() (bytes int64) {
 type artifact struct {
 	kind      string
 	platforms []string
-	bytes     int64 // the size of a pull; for an index, that of its largest image
+	bytes     int64 // the size of a pull; for an index, the size of its largest image
 	documents []Document
-	// signatures are those that the manifest contains, if it is a signature or an attestation.
+	// signatures are the signatures in the manifest, if the manifest is a signature or an attestation.
 	signatures       []signature.Signature
 	isCosignReferrer bool    // it has the artifact type by which cosign finds legacy signatures
 	notices          Notices // about signatures and documents that were left out
@@ -245,8 +246,8 @@ func (h *Handler) summarize(ctx context.Context, repository string, d digest.Dig
 // unreadManifest is the format of the notice for manifest.problem.
 const unreadManifest = "The manifest %s was not read completely, because %s."
 
-// classify returns the kind of a manifest. It is a signature only if its content is one,
-// whatever its media types claim.
+// classify returns the kind of a manifest. A manifest is classified as a signature only if it
+// really contains one, whatever its media types claim.
 func classify(artifactType string, m *manifest, claimsSignature bool, signatures []signature.Signature) string {
 	kind := kindOf(artifactType)
 	switch {

@@ -17,16 +17,17 @@ import (
 // Attached is a signature, an SBOM, or another artifact that refers to an image.
 type Attached struct {
 	Digest digest.Digest `json:"digest"`
-	// Subject is the manifest that it is attached to: the index, or the selected image.
+	// Subject is the manifest that this artifact is attached to: the index, or the selected image.
 	Subject      digest.Digest `json:"subject"`
 	Kind         string        `json:"kind"`
 	ArtifactType string        `json:"artifact_type,omitempty"`
 	Bytes        int64         `json:"bytes"`
-	Created      string        `json:"created,omitempty"` // the value of its annotation
+	Created      string        `json:"created,omitempty"` // the artifact's creation time annotation
 	At           time.Time     `json:"-"`                 // Created, if it is a valid time
-	// Documents are the SBOMs and the provenance that it contains.
+	// Documents are the SBOMs and the provenance that this artifact contains.
 	Documents []Document `json:"documents,omitempty"`
-	// Signatures are the verdicts for Subject, if it is a signature or an attestation.
+	// Signatures are the results of verifying this artifact against Subject. They are empty unless
+	// this artifact is a signature or an attestation.
 	Signatures []Signature `json:"signatures,omitempty"`
 
 	location location

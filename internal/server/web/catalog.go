@@ -11,9 +11,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// catalog caches one line per repository, so that a page can sort by time and
-// show sizes without reading everything. This process's changes appear
-// immediately, and those of other registries within catalogAge.
+// catalog caches one row (a line) per repository, so that a page can sort by time and show sizes
+// without reading every repository. Changes made by this process appear immediately, and changes
+// made by other registries appear within catalogAge.
 type catalog struct {
 	images Images
 	names  *snapshot[[]string]
@@ -27,13 +27,12 @@ type line struct {
 	images.Overview
 	bytes   int64 // -1 if not computed yet
 	partial bool  // bytes is a lower bound
-	changed bool  // it must be read again
+	changed bool  // the repository has changed, so the line must be read again
 }
 
 const (
 	catalogAge = time.Minute
-	// maxLines bounds the lines in memory; repositories beyond it are listed by
-	// name.
+	// maxLines limits the lines in memory. Further repositories are listed with only their names.
 	maxLines = 200_000
 	// maxSized bounds the manifests of a repository whose sizes are read.
 	maxSized = 2000
@@ -73,7 +72,7 @@ func (c *catalog) all(ctx context.Context) (names []string, err error) {
 	return names, nil
 }
 
-// refresh reads the lines of all repositories, and the sizes of those that have changed.
+// refresh reads the lines of all repositories. It computes sizes only for the repositories that have changed.
 func (c *catalog) refresh(ctx context.Context) ([]string, error) {
 	names, err := c.all(ctx)
 	if err != nil {
@@ -99,8 +98,8 @@ func (c *catalog) refresh(ctx context.Context) ([]string, error) {
 	return names, nil
 }
 
-// read reads a repository's line. It also computes the size, if size is true
-// and the repository has changed.
+// read reads a repository's line. It also computes the repository's size if the parameter size is
+// true and the repository has changed.
 func (c *catalog) read(ctx context.Context, name string, size bool) error {
 	o, err := c.images.Overview(ctx, name)
 	if errors.Is(err, images.ErrNameUnknown) {

@@ -19,17 +19,20 @@ import (
 type Comparison struct {
 	From Compared `json:"from"`
 	To   Compared `json:"to"`
-	// Platforms are the images of To, if it is an index.
+	// Platforms are the images of the index, if the image in the field To is an index.
 	Platforms []Platform `json:"platforms,omitempty"`
-	// New is the number of bytes that a pull of To transfers to a client that has From.
+	// New is the number of bytes that a client must download to pull the image To if it already
+	// has the image From.
 	New int64 `json:"new"`
-	// SameLayers counts the common layers at the start and at the end. Layers pairs the rest.
+	// SameLayers is the number of layers that both images share at their start and at their end.
+	// Layers lists the remaining layers in pairs.
 	SameLayers int          `json:"same_layers"`
 	Layers     []LayerPair  `json:"layers"`
 	Packages   []Difference `json:"packages"`
 	Config     []Difference `json:"config"` // including labels and annotations
-	// An empty list means "no differences" only if its flag is true. The flag is false
-	// if that part of either image could not be read completely.
+	// These flags tell whether a part of the images was compared. A flag is false if that part of
+	// either image could not be read completely, and an empty list then does not mean "no
+	// differences".
 	LayersCompared   bool    `json:"layers_compared"`
 	PackagesCompared bool    `json:"packages_compared"`
 	ConfigCompared   bool    `json:"config_compared"`
@@ -165,8 +168,8 @@ func comparableFields(t *target, config *v1.Image) map[string][]string {
 	return values
 }
 
-// readPackages reads the newest SBOM of an image that can be read completely. A partial
-// list would show packages as added or removed that are not.
+// readPackages reads the newest SBOM of an image that can be read completely. With a partial list,
+// unchanged packages would appear as added or removed.
 func (h *Handler) readPackages(ctx context.Context, s *side) error {
 	const maxAttempts = 3
 	sboms, err := h.sboms(ctx, s.target, &s.notices)
@@ -201,7 +204,7 @@ func (h *Handler) readPackages(ctx context.Context, s *side) error {
 	return nil
 }
 
-// missingBytes returns the size of the distinct layers in to that from lacks.
+// missingBytes returns the total size of the distinct layers that are in the second list but not in the first.
 func missingBytes(from, to []Layer) (bytes int64) {
 	present := make(map[digest.Digest]bool, len(from))
 	for _, l := range from {

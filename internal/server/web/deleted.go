@@ -25,11 +25,12 @@ type Deleted struct {
 type DeletedImage struct {
 	Repository string        `json:"repository"`
 	Tags       []string      `json:"tags,omitempty"`
-	Digest     digest.Digest `json:"digest,omitempty"` // "": the whole repository
+	Digest     digest.Digest `json:"digest,omitempty"` // empty if the entire repository was deleted
 	Images     int           `json:"images"`
 	Deleted    time.Time     `json:"deleted,omitzero"`
 	By         string        `json:"by,omitempty"`
-	Until      time.Time     `json:"until,omitzero"` // the end of the restore period; zero: as long as the image exists
+	// Until is the end of the restore period. If it is zero, restoring is possible as long as the image exists.
+	Until time.Time `json:"until,omitzero"`
 }
 
 const (
@@ -64,7 +65,7 @@ func (h *Handler) deletedImages(r *request) (*page, error) {
 			Repository: d.Repository, Tags: d.Tags, Digest: d.Digest, Images: d.Manifests, Deleted: d.Deleted, By: d.By, Until: d.Until,
 		})
 	}
-	// The list was cut before it was filtered for this viewer.
+	// The cached list was truncated before it was filtered for this viewer, so older deletions may be missing.
 	v.More = v.More || len(now.Value) >= maxDeleted
 	return &page{Title: "Deleted", Section: "deleted", template: "deleted.html", view: v}, nil
 }

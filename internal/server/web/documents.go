@@ -32,8 +32,8 @@ func predicateType(m *manifest, layer *v1.Descriptor) string {
 	return cmp.Or(layer.Annotations["in-toto.io/predicate-type"], layer.Annotations["predicateType"], m.Annotations["dev.sigstore.bundle.predicateType"])
 }
 
-// listDocuments finds the documents of a manifest by their declared types, and stores them
-// in a. The signatures of a must have been read.
+// listDocuments finds the documents of a manifest by their declared types, and stores them in the
+// artifact. The artifact's signatures must already have been read.
 func (a *artifact) listDocuments(m *images.Manifest, parsed *manifest) {
 	for i := range parsed.Layers {
 		layer := &parsed.Layers[i]

@@ -74,9 +74,9 @@ func (r *request) parseBody(accepted parameters) error {
 	return nil
 }
 
-// decode converts a JSON object into form values. It rejects unknown and empty
-// parameters, because leaving one out widens an action: a token gets no restriction,
-// and an undelete restores the whole repository.
+// decode converts a JSON object into form values. It rejects unknown and empty parameters, because
+// ignoring one would widen the action: a token would get no restriction, and an undelete would
+// restore the entire repository.
 func (p parameters) decode(body []byte) (url.Values, error) {
 	var object map[string]json.RawMessage
 	if err := json.Unmarshal(body, &object); err != nil || object == nil {

@@ -23,8 +23,8 @@ func gonePage(title string, deleted *DeletedImage, mayRestore bool) *page {
 	return &page{Title: title, Section: "repositories", template: "gone.html", view: v, status: http.StatusNotFound}
 }
 
-// goneTag shows when a tag was deleted. It returns the error unknown if the tag never
-// existed.
+// goneTag returns the page that shows when a tag was deleted. If the tag never existed, it returns
+// the error that was passed as unknown.
 func (h *Handler) goneTag(r *request, repository, tag string, unknown error) (*page, error) {
 	versions, err := h.opt.Images.History(r.Context(), repository, tag)
 	if errors.Is(err, images.ErrTagUnknown) {
@@ -46,8 +46,8 @@ func (h *Handler) goneTag(r *request, repository, tag string, unknown error) (*p
 	return gonePage(repository+":"+tag, deleted, mayRestore), nil
 }
 
-// goneImage shows when an image was deleted. It returns the error unknown if the image
-// never existed.
+// goneImage returns the page that shows when an image was deleted. If the image never existed, it
+// returns the error that was passed as unknown.
 func (h *Handler) goneImage(r *request, repository string, d digest.Digest, unknown error) (*page, error) {
 	deleted := &DeletedImage{Repository: repository, Digest: d, Images: 1}
 	plan, err := h.opt.Images.Undelete(r.Context(), images.Undelete{Repository: repository, Digest: d, DryRun: true})
@@ -59,8 +59,7 @@ func (h *Handler) goneImage(r *request, repository string, d digest.Digest, unkn
 		return nil, unknown
 	}
 	deleted.Until = plan.Until
-	// The tag history names the deleting user immediately, while the cached list lags
-	// behind.
+	// Look up the deleting user in the tag history, which is up to date, unlike the cached list of deletions.
 	if tags := slices.DeleteFunc(plan.Tags, func(tag string) bool { return images.AttachedTo(tag) != "" }); len(tags) > 0 {
 		versions, err := h.opt.Images.History(r.Context(), repository, tags[0])
 		if err != nil {

@@ -26,25 +26,25 @@ type Image struct {
 	Kind       string        `json:"kind"` // see artifact
 	// ArtifactType is the type as it was pushed, or "" for an image.
 	ArtifactType string        `json:"artifact_type,omitempty"`
-	Subject      digest.Digest `json:"subject,omitempty"` // the manifest that it is attached to
+	Subject      digest.Digest `json:"subject,omitempty"` // the manifest that this artifact is attached to
 	Pushed       time.Time     `json:"pushed"`
 	By           string        `json:"by,omitempty"`
 	Command      string        `json:"command"` // the first of Commands
 	Commands     []PullCommand `json:"commands"`
-	// Platform is that of the image that is shown, such as "linux/arm64", or "" if
-	// unknown.
+	// Platform is the platform of the displayed image, such as "linux/arm64", or "" if it is unknown.
 	Platform string `json:"platform,omitempty"`
 	// Platforms are the images of an index. The page shows the selected one.
 	Platforms []Platform `json:"platforms,omitempty"`
 	Bytes     int64      `json:"bytes"` // the bytes that a pull of the image transfers
 	Layers    []Layer    `json:"layers"`
 	Config    []Field    `json:"config,omitempty"`
-	// Annotations are those of the index and of the image, and labels.
+	// Annotations holds the annotations of the index and of the image, and the image's labels.
 	Annotations []Field     `json:"annotations,omitempty"`
 	Attached    []Attached  `json:"attached,omitempty"`
 	Provenance  *Provenance `json:"provenance,omitempty"`
-	// Signatures are the verdicts for Digest. On the page of a signature or an
-	// attestation, they are its own verdicts for Subject.
+	// Signatures are the results of verifying the signatures on Digest. If the page shows a
+	// signature or an attestation, they are the results of verifying that artifact against
+	// Subject.
 	Signatures []Signature `json:"signatures,omitempty"`
 	// PlatformSignatures are the verdicts for the selected image of an index. They say
 	// nothing about the index or its other images.
@@ -77,7 +77,7 @@ func (v *Image) HasPackages() bool {
 type Platform struct {
 	Name     string        `json:"name"`
 	Digest   digest.Digest `json:"digest"`
-	Missing  bool          `json:"missing,omitempty"` // it was never pushed
+	Missing  bool          `json:"missing,omitempty"` // the image was never pushed
 	Selected bool          `json:"selected,omitempty"`
 }
 
@@ -87,12 +87,12 @@ type Layer struct {
 	MediaType string        `json:"media_type,omitempty"`
 	Bytes     int64         `json:"bytes"`
 	Command   string        `json:"command,omitempty"` // the build command, or the file name
-	// Images counts the other images in this repository that have the layer.
-	// Repositories are the other repositories that have it and that the viewer may pull.
+	// Images is the number of other images in this repository that have the layer. Repositories
+	// lists the other repositories with the layer, limited to those that the viewer may pull.
 	Images       int      `json:"images"`
 	Repositories []string `json:"repositories,omitempty"`
 	Share        int64    `json:"-"` // the percentage of the image's size
-	IsFile       bool     `json:"-"` // it can be downloaded
+	IsFile       bool     `json:"-"` // the layer can be downloaded as a file
 }
 
 // Field is a name with a value.
@@ -104,7 +104,7 @@ type Field struct {
 
 // TagVersion is an entry in the history of a tag.
 type TagVersion struct {
-	Digest     digest.Digest `json:"digest,omitempty"` // "": the tag was deleted
+	Digest     digest.Digest `json:"digest,omitempty"` // empty if the tag was deleted
 	Set        time.Time     `json:"set"`
 	By         string        `json:"by,omitempty"`
 	Until      *time.Time    `json:"until,omitempty"` // the end of the restore period, if it was deleted
@@ -145,7 +145,7 @@ func (h *Handler) image(r *request) (*page, error) {
 	if subject := images.AttachedTo(t.tag); v.Subject == "" && subject != t.digest {
 		v.Subject = subject
 	}
-	// Without its tag, only the payload of a legacy cosign signature names the subject.
+	// If a legacy cosign signature is opened without its tag, only its payload names the subject.
 	if v.Subject == "" && len(a.signatures) > 0 && len(a.signatures[0].Images) > 0 {
 		v.Subject = a.signatures[0].Images[0]
 	}
@@ -174,7 +174,7 @@ func (h *Handler) image(r *request) (*page, error) {
 	return &page{Title: t.reference(), Section: "repositories", template: "image.html", view: v}, nil
 }
 
-// addSignatures fills in the verdicts. a is the summary of the target.
+// addSignatures fills in the results of signature verification. The artifact a is the summary of the target.
 func (h *Handler) addSignatures(ctx context.Context, v *Image, t *target, a *artifact) (err error) {
 	if v.SignsSubject = len(a.signatures) > 0; v.SignsSubject {
 		var where location

@@ -34,7 +34,7 @@ const (
 // readers bounds the concurrent work on user content. To rule out deadlocks, a goroutine
 // acquires the semaphores in the order of the fields.
 type readers struct {
-	imagePages, sbomPages *semaphore.Weighted // requests
+	imagePages, sbomPages *semaphore.Weighted // requests for image pages and SBOM pages
 	artifacts             *semaphore.Weighted // manifests that are being summarized
 	documents             *semaphore.Weighted // SBOMs and provenance that are being parsed
 	blobBytes             *semaphore.Weighted // configurations and signatures in memory
@@ -51,7 +51,7 @@ func newReaders() readers {
 // errBusy is the response if a request times out while it waits for other readers.
 var errBusy = &Problem{http.StatusServiceUnavailable, "The registry is busy reading other images. Try again in a moment."}
 
-// withReader calls read while it holds weight units of a semaphore.
+// withReader acquires the given weight of a semaphore, calls the function read, and releases the semaphore.
 func withReader[T any](ctx context.Context, s *semaphore.Weighted, weight int64, read func() (T, error)) (result T, err error) {
 	if s.Acquire(ctx, weight) != nil {
 		return result, errBusy
@@ -89,7 +89,7 @@ func firstRows[T any](items []T, limit int, noun string, notices *Notices) []T {
 	return items[:limit]
 }
 
-// searchWords splits a query. Each word is compared with every row, so they are bounded.
+// searchWords splits a query into words. It limits them, because each word is compared with every row.
 func searchWords(query string) ([]string, error) {
 	const maxWords = 20
 	words := strings.Fields(strings.ToLower(query))
@@ -135,7 +135,7 @@ func (h *Handler) logStorageFailure(err error, repository string, d digest.Diges
 	}
 }
 
-// withBlob passes the content of a small blob to use, which must not retain it.
+// withBlob passes the content of a small blob to the function use, which must not retain it.
 func (h *Handler) withBlob(ctx context.Context, repository string, d digest.Digest, use func(content []byte) error) (err error) {
 	defer func() { h.logStorageFailure(err, repository, d) }()
 	blob, err := h.opt.Images.Blob(ctx, repository, d)

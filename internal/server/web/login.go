@@ -31,7 +31,8 @@ func (h *Handler) next(r *request, s string) string {
 
 func (h *Handler) canSignIn(r *request) bool { return r.viewer.Name == "" && r.viewer.Users }
 
-// providers returns the OIDC issuers, with URLs that return to the page next.
+// providers returns the OIDC issuers with their sign-in URLs. The parameter next is the page to
+// return to after signing in.
 func (h *Handler) providers(r *request, next string) []Provider {
 	list := h.opt.Sessions.Providers(r.Request)
 	for i := range list {

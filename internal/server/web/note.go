@@ -104,8 +104,8 @@ func (h *Handler) note(ctx context.Context, q url.Values) (n note) {
 	return n
 }
 
-// restored redirects to a page that confirms a restore and offers to undo it. kept is
-// true if some tags were not restored because they were pushed again.
+// restored redirects to a page that confirms a restore and offers to undo it. The parameter kept
+// is true if some tags were not restored because they had been pushed again.
 func (h *Handler) restored(r *request, path, repository string, results []images.Undeleted, kept bool) *page {
 	query, err := h.undoRestore(r.Context(), repository, results)
 	if err != nil { // The image was deleted again.

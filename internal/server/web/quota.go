@@ -24,14 +24,14 @@ type Quota struct {
 // FreePlan lists the repositories of a quota in which the viewer can free space.
 type FreePlan struct {
 	Scope        string           `json:"scope"`
-	Repositories []FreeRepository `json:"repositories"`   // those with the most deletions first
+	Repositories []FreeRepository `json:"repositories"`   // sorted by number of deletions, highest first
 	More         int              `json:"more,omitempty"` // repositories that are not listed
 }
 
 // FreeRepository is a row of a FreePlan.
 type FreeRepository struct {
 	Name    string `json:"name"`
-	Deleted int    `json:"deleted"` // deletions that could no longer be undone
+	Deleted int    `json:"deleted"` // the deletions that freeing would make permanent
 }
 
 // Freed is the result of freeing space.
@@ -51,14 +51,14 @@ func (h *Handler) readQuotas(ctx context.Context) ([]gc.QuotaUsage, error) {
 	return h.opt.Collector.Quotas(ctx, "")
 }
 
-// mayFree reports whether the viewer may end the restore period in a repository. This takes
-// the same permissions as restoring.
+// mayFree reports whether the viewer may permanently remove the deleted images of a repository.
+// This requires the same permissions as restoring them.
 func (v *Viewer) mayFree(repository string) bool {
 	return v.mayPull(repository) && v.mayRestore(repository)
 }
 
-// visibleQuotas returns the quotas that can refuse a push by the viewer. The refusal would
-// reveal the same numbers.
+// visibleQuotas returns the quotas that can refuse a push by the viewer. Showing them leaks
+// nothing, because the refusal would reveal the same numbers.
 func visibleQuotas(all []gc.QuotaUsage, viewer *Viewer) (list []Quota) {
 	mayPush := func(repository string) bool { return viewer.May(Push, repository) }
 	for _, q := range all {

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// pageSize is the default number of repositories or tags on a page, and
-// largePage is the alternative for repositories.
+// pageSize is the default number of repositories or tags on a page. largePage is the larger number
+// of repositories that the viewer can choose.
 const (
 	pageSize  = 50
 	largePage = 500
@@ -38,7 +38,7 @@ type Repositories struct {
 
 // Paging says which part of a list a page shows.
 type Paging struct {
-	Page     int    `json:"page"` // from 1
+	Page     int    `json:"page"` // the first page is 1
 	Pages    int    `json:"pages"`
 	Previous string `json:"previous,omitempty"` // the query string of the previous page, or "" if there is none
 	Next     string `json:"next,omitempty"`
@@ -57,7 +57,7 @@ type Namespace struct {
 	Repositories int    `json:"repositories"`
 }
 
-// Repository is a line in a list.
+// Repository is a row in the list of repositories.
 type Repository struct {
 	Name   string `json:"name"`
 	Tags   int    `json:"tags"`
@@ -163,8 +163,8 @@ func letters(query url.Values, names []string, namespace, rows int) (list []Lett
 	return list
 }
 
-// namespaces counts the repositories in each folder under a namespace. A folder
-// that contains all of them is omitted.
+// namespaces counts the repositories in each folder under a namespace. It omits a folder that
+// contains all of the repositories.
 func namespaces(names []string, within string) (list []Namespace) {
 	counts := make(map[string]int)
 	for _, name := range names {
@@ -183,7 +183,7 @@ func namespaces(names []string, within string) (list []Namespace) {
 	return list
 }
 
-// pageNumber reads the number of a page, from 0.
+// pageNumber parses a page number that starts at 1, and returns it as an index that starts at 0.
 func pageNumber(s string) int {
 	n, err := strconv.Atoi(s)
 	if err != nil || n < 2 || n > 1_000_000 {
@@ -206,7 +206,7 @@ func pageQuery(query url.Values, n int) string {
 	return "?" + q.Encode()
 }
 
-// pages describes the page of a list that begins at from.
+// pages returns the Paging for the page that begins with the row at index from.
 func pages(query url.Values, from, total, size int) Paging {
 	p := Paging{Page: from/size + 1, Pages: max((total+size-1)/size, 1)}
 	if p.Page > 1 {

@@ -108,7 +108,8 @@ func (h *Handler) repository(r *request) (*page, error) {
 	}
 	if len(v.Images) > 0 {
 		newest := &v.Images[0]
-		if t, err := h.target(r, name+"@"+string(newest.Digest), ""); err == nil { // otherwise it has just been deleted
+		// An error means that the image has just been deleted.
+		if t, err := h.target(r, name+"@"+string(newest.Digest), ""); err == nil {
 			v.Command = pullCommands(newest.Kind, t.parsed, h.host(r.Request)+"/"+name, newest.Tag, newest.Digest)[0].Command
 			config, _ := h.readConfig(r.Context(), name, t.image)
 			v.Description = cmp.Or(t.parsed.Annotations[v1.AnnotationDescription], t.image.Annotations[v1.AnnotationDescription], config.Config.Labels[v1.AnnotationDescription])

@@ -31,7 +31,7 @@ type Signature struct {
 	// Both are empty for a signature with a bare key.
 	Identity string `json:"identity,omitempty"`
 	Issuer   string `json:"issuer,omitempty"`
-	// Verified is the file of the key or CA that verified the signature. If it is empty,
+	// Verified is the file of the key or CA that verified the signature. If Verified is empty,
 	// Problem has the reason.
 	Verified string `json:"verified,omitempty"`
 	Problem  string `json:"problem,omitempty"`
@@ -67,12 +67,12 @@ func signatureFormat(artifactType string, layer *v1.Descriptor) signature.Format
 	return 0
 }
 
-// maxSignatures bounds the signatures that are read from one artifact. cosign's legacy
-// format keeps all signatures of an image in one.
+// maxSignatures limits the signatures that are read from one artifact. cosign's legacy format
+// keeps all signatures of an image in a single artifact.
 const maxSignatures = 32
 
-// readSignatures verifies the signatures in a manifest, and stores them in a. It returns
-// false if the result must not be cached.
+// readSignatures verifies the signatures in a manifest, and stores the results in the artifact. It
+// returns false if the results must not be cached.
 func (h *Handler) readSignatures(ctx context.Context, repository string, m *images.Manifest, parsed *manifest, a *artifact) (final bool) {
 	final = true
 	if len(parsed.Layers) > maxSignatures {
@@ -98,7 +98,8 @@ func (h *Handler) readSignatures(ctx context.Context, repository string, m *imag
 		if s.Verified != "" && format != signature.FormatCosign && len(parsed.Layers) > 1 {
 			s.Verified, s.Problem = "", "its manifest must have exactly one layer"
 		}
-		// An attestation must not count as a signature, so an artifact keeps only one sort.
+		// Keep either only signatures or only attestations, whichever comes first, so that an
+		// attestation is never taken for a signature.
 		if len(a.signatures) == 0 || (s.Statement == "") == (a.signatures[0].Statement == "") {
 			a.signatures = append(a.signatures, *s)
 		}
@@ -189,8 +190,8 @@ func (h *Handler) locate(ctx context.Context, repository string, m *images.Manif
 // maxBadgeSignatures bounds the signature artifacts that are read for one row of a list.
 const maxBadgeSignatures = 8
 
-// isSigned reports whether a manifest has a signature, and whether one is verified. tag is
-// the name of its cosign signature tag, or "" if it has none.
+// isSigned reports whether a manifest has a signature, and whether any signature is verified. The
+// parameter tag is the name of the manifest's cosign signature tag, or "" if there is none.
 func (h *Handler) isSigned(ctx context.Context, repository string, d digest.Digest, tag string) (signed, verified bool, err error) {
 	var candidates []Attached
 	if tag != "" {

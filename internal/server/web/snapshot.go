@@ -10,7 +10,7 @@ import (
 // starts a refresh in the background if it is stale (stale-while-revalidate).
 type snapshot[T any] struct {
 	now  func() time.Time
-	age  time.Duration // after which the value is stale
+	age  time.Duration // the age at which the value becomes stale
 	read func(context.Context) (T, error)
 
 	ctx  context.Context
@@ -19,10 +19,10 @@ type snapshot[T any] struct {
 
 	mu       sync.Mutex
 	value    T
-	at       time.Time     // when value was read; zero: not yet
+	at       time.Time     // when the value was read; zero if it was never read
 	took     time.Duration // the duration of the last refresh
-	changes  int           // how often changed was called
-	included int           // the number of changes that value reflects
+	changes  int           // the number of calls to the method changed
+	included int           // the number of those changes that the cached value reflects
 	reading  chan struct{} // closed when the running refresh ends; nil if none is running
 	err      error         // the error of the last refresh
 }
@@ -39,9 +39,9 @@ func newSnapshot[T any](now func() time.Time, age time.Duration, read func(conte
 // reading is a cached value with its age.
 type reading[T any] struct {
 	Value T
-	At    time.Time // zero: it has not been read yet
+	At    time.Time // when the value was read; zero if it was never read
 	Err   error     // why the last refresh failed
-	Old   bool      // it was invalidated, and a refresh is running
+	Old   bool      // the value was invalidated, and a refresh is running
 }
 
 // listWait is how long a browser waits for a slow list. The page then reloads itself
@@ -58,7 +58,8 @@ func (s *snapshot[T]) get(ctx context.Context, timeout time.Duration) reading[T]
 	changes := s.changes
 	for range 2 { // The running refresh may have started before the change.
 		missing := s.at.IsZero() || s.included < changes
-		// A slow refresh runs at most a tenth of the time.
+		// Wait at least ten times as long as the last refresh took, so that slow refreshes run at
+		// most a tenth of the time.
 		old := missing || s.now().Sub(s.at) > max(s.age, 10*s.took)
 		if old && s.reading == nil && s.ctx.Err() == nil {
 			s.start()

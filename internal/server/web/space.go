@@ -15,10 +15,10 @@ type SpacePage struct {
 	// Read is when the sizes were computed. It is zero while they are being
 	// computed.
 	Read time.Time `json:"read,omitzero"`
-	// Total counts data shared between repositories once. Only administrators
-	// see it.
+	// Total is the usage of the entire registry, with data that repositories share counted once.
+	// Only administrators see it.
 	Total *SpaceTotal `json:"total,omitempty"`
-	// Quotas are those of the repositories that the viewer may push to, the fullest first.
+	// Quotas are the quotas of the repositories that the viewer may push to, the fullest first.
 	Quotas     []Quota `json:"quotas,omitempty"`
 	MoreQuotas int     `json:"more_quotas,omitempty"`
 	Refreshing bool    `json:"-"` // newer numbers are being calculated
@@ -26,7 +26,7 @@ type SpacePage struct {
 	// Data shared within a namespace counts once.
 	Namespaces   []SpaceLine `json:"namespaces"`
 	Repositories []SpaceLine `json:"repositories"`
-	// Expiring is what the retention rules remove next.
+	// Expiring lists the images that the retention rules will remove next.
 	Expiring     []gc.Expired `json:"expiring,omitempty"`
 	MoreExpiring int          `json:"more_expiring,omitempty"`
 }
@@ -34,8 +34,8 @@ type SpacePage struct {
 // SpaceTotal is the space usage of the entire registry.
 type SpaceTotal struct {
 	Bytes int64 `json:"bytes"`
-	// Unused are bytes that no image uses, or not yet. They are removed
-	// automatically.
+	// Unused is the size in bytes of data that no image uses, or that no image uses yet. Such data
+	// is removed automatically.
 	Unused int64 `json:"unused"`
 	// FreeBy is when all currently unused space will have been freed.
 	FreeBy time.Time `json:"free_by"`
@@ -53,7 +53,7 @@ type SpaceLine struct {
 	// Unique is the size of the data shared with no other repository that the
 	// viewer may pull, or -1 if that is unknown.
 	Unique int64 `json:"unique"`
-	Hidden bool  `json:"-"` // an administrator sees its size, but may not pull from it
+	Hidden bool  `json:"-"` // the viewer is an administrator who may not pull from it
 	Share  int64 `json:"-"` // the size as a percentage of the largest
 }
 
@@ -97,7 +97,7 @@ func (h *Handler) spacePage(r *request) (*page, error) {
 	if r.query("refresh") != "" {
 		h.space.refresh()
 		h.quotas.refresh()
-		if !r.wantsJSON() { // so that reloading the page does not start over
+		if !r.wantsJSON() { // Redirect, so that reloading the page does not start another refresh.
 			return &page{redirect: "space"}, nil
 		}
 	}
@@ -137,8 +137,8 @@ func (h *Handler) spacePage(r *request) (*page, error) {
 	return &page{Title: "Space", Section: "space", template: "space.html", view: v}, nil
 }
 
-// refresh makes the next get read the value again. Any viewer can ask for this, so it has no
-// effect while a reading runs, or until as much time has passed as the last one took.
+// refresh makes the next call of get read the value again. Because any viewer can request this, it
+// has no effect while a read is running, or until as much time has passed as the last read took.
 func (s *snapshot[T]) refresh() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -148,7 +148,7 @@ func (s *snapshot[T]) refresh() {
 }
 
 // spaceLines adds up the repositories that a viewer may pull, as if there were no others.
-// Administrators see all of them, including those that nobody has access to any more.
+// Administrators see all repositories, even those that nobody has access to any more.
 func spaceLines(shares *gc.Shares, viewer *Viewer) (namespaces, repositories []SpaceLine) {
 	namespaces, repositories = []SpaceLine{}, []SpaceLine{}
 	folderOf, repositoryOf := make([]int, len(shares.List)), make([]int, len(shares.List))

@@ -19,9 +19,9 @@ type target struct {
 	manifest        *images.Manifest
 	parsed          *manifest
 	platforms       []Platform // an index's platforms, with the selected one marked
-	// image is the selected image of an index, or the same as parsed.
+	// image is the selected image of an index. For other manifests, it equals the field parsed.
 	image   *manifest
-	shown   digest.Digest // the digest of image; "" if it was never pushed
+	shown   digest.Digest // the digest of the field image; "" if that image was never pushed
 	notices Notices
 }
 
@@ -70,7 +70,7 @@ func (h *Handler) target(r *request, reference, platform string) (t *target, err
 	return t, err
 }
 
-// imageWasRead reports whether image is a complete image manifest.
+// imageWasRead reports whether t.image is an image manifest that was read completely.
 func (t *target) imageWasRead() bool {
 	return t.shown != "" && !t.image.isIndex && t.image.problem == nil
 }
@@ -121,7 +121,7 @@ func (h *Handler) selectImage(ctx context.Context, t *target, wanted string) err
 	return nil
 }
 
-// selectedName returns the name of the selected platform; "" for none.
+// selectedName returns the name of the selected platform, or "" if none is selected.
 func selectedName(list []Platform) string {
 	if i := slices.IndexFunc(list, func(p Platform) bool { return p.Selected }); i >= 0 {
 		return list[i].Name

@@ -25,7 +25,7 @@ var functions = template.FuncMap{
 	"parent": func(name string) string { return name[:strings.LastIndexByte(name, '/')+1] },
 	"last":   func(name string) string { return name[strings.LastIndexByte(name, '/')+1:] },
 	"link":   link,
-	// Nearly all images are for Linux.
+	// Omit the prefix "linux/", because nearly all images are for Linux.
 	"platform": func(s string) string { return strings.TrimPrefix(s, "linux/") },
 	"many":     many,
 	"author":   author,
@@ -53,7 +53,7 @@ func many(n int, one string) string {
 
 // author returns the display name for the author of a tag version.
 func author(by string) string {
-	if by == "(undelete)" { // an anonymous user
+	if by == "(undelete)" { // An anonymous user restored the tag.
 		return "restored"
 	}
 	return by

@@ -53,7 +53,7 @@ type Collector interface {
 	FreeQuota(ctx context.Context, repositories []string) (gc.Result, error)
 	// Pending returns when the first and the last review of deleted objects are due.
 	Pending(ctx context.Context, found func(gc.Decision)) (checks int, first, last time.Time, err error)
-	// FreeBy returns when the space of deleted objects is free, given their last review.
+	// FreeBy returns when the space of deleted objects will be free, given the time when their last review is due.
 	FreeBy(due time.Time) time.Time
 	// ApplyRetention is called as a dry run, to preview the retention rules.
 	ApplyRetention(ctx context.Context, dry bool, found func(gc.Expired)) error
@@ -71,7 +71,7 @@ type Options struct {
 	// default is the Host header of the request.
 	Host    string
 	Version string
-	// Cluster returns the state of the storage. If it is nil, there is no page Cluster.
+	// Cluster returns the state of the storage. If it is nil, the "Cluster" page is not served.
 	Cluster func(ctx context.Context) Cluster
 	// Cache returns the usage of the mirror cache. It is nil without a mirror.
 	Cache func() gc.CacheStats
@@ -214,13 +214,14 @@ func (r *request) maxWait(browser time.Duration) time.Duration {
 
 // page is a view model with the template that shows it.
 type page struct {
-	Title    string
-	Section  string       // the highlighted menu entry
-	template string       // "": the browser is sent to redirect
-	view     any          // encoded for clients that want JSON; with a redirect, the result of the action
+	Title   string
+	Section string // the highlighted menu entry
+	// template names the template. If it is empty, the browser is redirected to the path in the redirect field.
+	template string
+	view     any          // sent to JSON clients; for a redirect, the result of the action
 	status   int          // default: 200
-	file     *images.Blob // to download, instead of a view; nil: none
-	redirect string       // below /ui/
+	file     *images.Blob // if not nil, the response is a download of this file
+	redirect string       // the path to redirect to, relative to /ui/
 }
 
 // withResult sets the document that a JSON client gets for an action that redirects.
@@ -277,7 +278,7 @@ func (h *Handler) handler(serve func(*request) (*page, error)) http.Handler {
 				http.Redirect(w, r, h.Base(r)+p.redirect, http.StatusSeeOther)
 				return
 			}
-			// Existing scripts that post a form take 303 for success, so it stays their status.
+			// Keep the status 303 for a posted form, because existing scripts treat it as success.
 			w.Header().Set("Location", h.Base(r)+p.redirect)
 			p.status = http.StatusSeeOther
 		}
@@ -364,7 +365,7 @@ type frame struct {
 	SignIn    bool   // signing in may show more
 	Condition string // the cluster's condition: ok, degraded, or unavailable
 	Summary   string // such as "3 of 3 replicas" for administrators
-	Note      note   // about the last change
+	Note      note   // the message about the last change
 	Assets    string // see assetsVersion
 }
 

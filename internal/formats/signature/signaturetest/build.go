@@ -66,7 +66,7 @@ type recipe struct {
 	datesOther      bool // the log entry or timestamp is about another signature
 	logsOtherSigner bool // the log entry has another certificate
 
-	payloadType string       // default: that of the format
+	payloadType string       // default: the format's payload type
 	headers     object       // additional protected headers for notation
 	edit        func(object) // changes the finished bundle or envelope
 }

@@ -178,13 +178,13 @@ func bareKey(r *recipe)     { r.trustedKey = r.key }
 func logged(r *recipe)      { r.log = r.trusted }
 func timestamped(r *recipe) { r.tsa = r.trusted }
 
-// expired makes the certificate valid for ten minutes a year ago, when it signed.
+// expired makes the certificate valid for only ten minutes a year ago, when the signature was made.
 func expired(r *recipe) {
 	start := r.now.AddDate(-1, 0, 0)
 	r.certificate.NotBefore, r.certificate.NotAfter, r.signedAt = start, start.Add(10*time.Minute), start.Add(time.Minute)
 }
 
-// retired ends the validity of an entry in the trusted root two years ago.
+// retired makes an entry of the trusted root expire two years ago.
 func retired(section string) func(*recipe) {
 	return func(r *recipe) {
 		r.validFor = map[string]object{section: {"start": r.now.AddDate(-3, 0, 0), "end": r.now.AddDate(-2, 0, 0)}}

@@ -36,7 +36,8 @@ type saved struct {
 // only logged.
 func (p *provider) save(ctx context.Context, d *metadata) {
 	m := p.cache()
-	if m == nil || p.jwks != "" { // several entries may share the issuer, but not these keys
+	// Do not cache keys from Issuer.JWKS: other entries for the same issuer may use different keys.
+	if m == nil || p.jwks != "" {
 		return
 	}
 	next := saved{At: d.at}

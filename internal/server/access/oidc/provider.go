@@ -38,7 +38,7 @@ type provider struct {
 	client   *http.Client
 	now      func() time.Time
 	log      *slog.Logger
-	ctx      context.Context // ends with the Source
+	ctx      context.Context // canceled when the Source is closed
 	requests *sync.WaitGroup
 	cache    func() Cache
 
@@ -58,12 +58,12 @@ type metadata struct {
 	keyIDs map[string]bool
 }
 
-// get returns the issuer's metadata. It requests it first if there is none yet,
-// or if a token names an unknown key.
+// get returns the issuer's metadata. It first fetches the metadata if none is cached yet, or if
+// keyID names an unknown key.
 func (p *provider) get(ctx context.Context, keyID string) (*metadata, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for range 2 { // a request that is under way may have missed a new key
+	for range 2 { // Try twice, because a request that was already in progress may have missed a new key.
 		underWay := p.done != nil
 		missing := p.known == nil || keyID != "" && !p.known.keyIDs[keyID]
 		now := p.now()
@@ -87,7 +87,7 @@ func (p *provider) get(ctx context.Context, keyID string) (*metadata, error) {
 	return p.known, nil
 }
 
-// wait waits for a request, without the lock.
+// wait releases the lock while it waits for a request to finish.
 func (p *provider) wait(ctx context.Context, done chan struct{}) error {
 	p.mu.Unlock()
 	defer p.mu.Lock()
@@ -99,7 +99,7 @@ func (p *provider) wait(ctx context.Context, done chan struct{}) error {
 	}
 }
 
-// refresh requests the metadata, and keeps the old one if that fails.
+// refresh fetches the metadata, and keeps the old metadata if that fails.
 func (p *provider) refresh(now time.Time) {
 	ctx, cancel := context.WithTimeout(oidc.ClientContext(p.ctx, p.client), 2*requestTimeout)
 	defer cancel()
@@ -145,8 +145,7 @@ func clip(s string) string {
 	return s
 }
 
-// discover reads the issuer's keys and, unless jwks says where these are, its
-// configuration.
+// discover reads the issuer's keys. If jwks is empty, it first reads the issuer's configuration to find them.
 func discover(ctx context.Context, client *http.Client, url, jwks string) (*metadata, error) {
 	if jwks != "" {
 		return readKeys(ctx, client, (&oidc.ProviderConfig{IssuerURL: url}).NewProvider(ctx), jwks)

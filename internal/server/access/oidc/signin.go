@@ -36,8 +36,8 @@ type Flow struct {
 // ErrNoIssuer is returned for an unknown issuer, or one without sign-in.
 var ErrNoIssuer = errors.New("no sign-in with this issuer")
 
-// Start begins a sign-in. It returns the issuer's address for the browser, which
-// returns to callback with a code and the state.
+// Start begins a sign-in, and returns the issuer's URL to which the browser must be redirected.
+// The issuer then sends the browser to the callback URL with a code and the state.
 func (s *Source) Start(ctx context.Context, name, callback string) (address string, flow Flow, err error) {
 	i, oauth, err := s.oauth(ctx, name, callback)
 	if err != nil {
@@ -47,9 +47,9 @@ func (s *Source) Start(ctx context.Context, name, callback string) (address stri
 	return oauth.AuthCodeURL(flow.State, oidc.Nonce(flow.Nonce), oauth2.S256ChallengeOption(flow.Verifier)), flow, nil
 }
 
-// Finish completes a sign-in with the code and the state that the browser has
-// brought back. The error wraps access.ErrRefused if the issuer does not
-// authenticate the user. The credential of the identity is access.PersonOf.
+// Finish completes a sign-in with the code and the state that the browser has brought back. The
+// error wraps access.ErrRefused if the issuer does not authenticate the user. The identity's
+// Credential is computed with access.PersonOf.
 func (s *Source) Finish(ctx context.Context, flow Flow, callback, code, state string) (id access.Identity, err error) {
 	if flow.State == "" || flow.Nonce == "" || subtle.ConstantTimeCompare([]byte(flow.State), []byte(state)) == 0 {
 		return id, fmt.Errorf("%w: the state belongs to another sign-in", access.ErrRefused)

@@ -15,7 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
-// leeway allows for clocks that differ.
+// leeway is the tolerated clock skew between the registry and an issuer.
 const leeway = 30 * time.Second
 
 // algorithms are the accepted signature algorithms, all with asymmetric keys.
@@ -28,7 +28,7 @@ type Options struct {
 	// Dial connects to issuers. Default: directly, or through the proxy of the
 	// environment.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
-	// Logger is for the operator; default: none.
+	// Logger receives messages for the operator. By default they are discarded.
 	Logger *slog.Logger
 	// Now is the wall clock; default time.Now.
 	Now func() time.Time
@@ -48,8 +48,8 @@ type issuer struct {
 	provider provider
 }
 
-// New returns a Source for issuers with different names. It sends no request
-// until their first token arrives.
+// New returns a Source for the issuers, whose names must be distinct. It does not contact an
+// issuer until the first token from that issuer arrives.
 func New(issuers []Issuer, opt Options) *Source {
 	if opt.Logger == nil {
 		opt.Logger = slog.New(slog.DiscardHandler)
@@ -84,7 +84,8 @@ func (s *Source) Close() {
 // Login implements access.Source. The token identifies the user, whatever the
 // user name.
 func (s *Source) Login(ctx context.Context, _, password string) (access.Identity, error) {
-	// A name such as github:acme/app ends at its colon in Basic authentication.
+	// Basic authentication splits at the first colon, so the rest of a user name such as
+	// github:acme/app ends up in the password. Remove it.
 	password = password[strings.LastIndexByte(password, ':')+1:]
 	url, keyID, ok := issuerOf(password)
 	if !ok {
@@ -100,7 +101,8 @@ func (s *Source) Login(ctx context.Context, _, password string) (access.Identity
 		if ierr == nil {
 			return id, nil
 		}
-		if errors.Is(err, access.ErrRefused) { // keep an error that is not a refusal: that entry might accept it later
+		// Never overwrite a temporary error, because that entry might accept the token later.
+		if errors.Is(err, access.ErrRefused) {
 			err = ierr
 		}
 	}

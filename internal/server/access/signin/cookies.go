@@ -22,8 +22,8 @@ type pending struct {
 // cookies store a sign-in in progress in the browser.
 type cookies struct{ secure bool }
 
-// name has a prefix with which browsers accept the cookie only from this very
-// host, not from others of its domain.
+// name returns the name of the cookie. With HTTPS, it has a prefix that makes browsers accept the
+// cookie only from this exact host, not from other hosts of its domain.
 func (c cookies) name() string {
 	if c.secure {
 		return "__Host-elliptics-login"
@@ -46,8 +46,8 @@ func (c cookies) set(w http.ResponseWriter, flow pending) {
 	http.SetCookie(w, c.cookie(base64.RawURLEncoding.EncodeToString(value), flowLifetime))
 }
 
-// take returns the sign-in and removes the cookie, which is valid once. The zero
-// value means none.
+// take returns the pending sign-in, or the zero value if there is none. It removes the cookie,
+// which is valid only once.
 func (c cookies) take(w http.ResponseWriter, r *http.Request) (flow pending) {
 	http.SetCookie(w, c.cookie("", -time.Second))
 	found, err := r.Cookie(c.name())

@@ -42,7 +42,8 @@ type Handler struct {
 	finishing chan struct{} // semaphore for requests to issuers
 }
 
-// maxFinishing limits concurrent requests to issuers: clients can make up codes.
+// maxFinishing limits concurrent requests to issuers, because any client can cause such a request
+// with an invented code.
 const maxFinishing = 16
 
 // New returns a Handler.
@@ -92,7 +93,7 @@ const (
 	nextPage = "next"
 )
 
-// maxNext bounds the path of the page to return to in bytes: it is kept in a cookie.
+// maxNext limits the length, in bytes, of the path to return to, because the path is stored in a cookie.
 const maxNext = 1000
 
 // page returns the URL of the web page at path, or of the start page if path is not a
@@ -133,7 +134,7 @@ func (h *Handler) start(w http.ResponseWriter, r *http.Request) {
 	http.Redirect(w, r, address, http.StatusFound)
 }
 
-// callback receives the browser from the issuer.
+// callback handles the redirect from the issuer back to the registry.
 func (h *Handler) callback(w http.ResponseWriter, r *http.Request) {
 	flow := h.cookies.take(w, r)
 	query, name := r.URL.Query(), r.PathValue("issuer")
@@ -179,7 +180,7 @@ func (h *Handler) callback(w http.ResponseWriter, r *http.Request) {
 	h.send(w, r, http.StatusOK, page{User: id.Name, Secret: secret, Days: int(tokens.SignInLifetime / (24 * time.Hour))})
 }
 
-// fail shows an error to the user, without the details for the log.
+// fail shows an error to the user. The details go only to the log.
 func (h *Handler) fail(w http.ResponseWriter, r *http.Request, err error) {
 	p, status := page{Issuers: h.issuers()}, http.StatusForbidden
 	switch {

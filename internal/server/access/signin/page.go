@@ -23,7 +23,7 @@ type page struct {
 	User, Secret string
 	Days         int
 
-	// send sets the address of the registry, and of its web pages.
+	// Host and Pages are the addresses of the registry and of its web pages. Handler.send sets them.
 	Host, Pages string
 }
 

@@ -31,8 +31,8 @@ func (s *Store) Save(ctx context.Context, f func(stored []byte) error) error {
 	return nil
 }
 
-// Restore restores a token that Save has saved, unless it exists or was revoked
-// since. It fails with ErrInvalid.
+// Restore stores a token from the output of Save, unless the token exists or was revoked since. It
+// fails with ErrInvalid if the data is invalid.
 func (s *Store) Restore(ctx context.Context, stored []byte) (restored bool, err error) {
 	rec := &format.Record{State: format.StateFile, Inline: stored}
 	t, err := parseToken("of a backup", rec)
@@ -58,7 +58,8 @@ func (s *Store) Restore(ctx context.Context, stored []byte) (restored bool, err 
 	if err := s.records.Append(ctx, tokensList, entry); err != nil {
 		return false, err
 	}
-	rec.Timestamp, rec.Mtime = format.Timestamp(0).Next(), s.records.Now() // if it is revoked meanwhile, that wins
+	// Use the oldest possible timestamp, so that a concurrent revocation wins.
+	rec.Timestamp, rec.Mtime = format.Timestamp(0).Next(), s.records.Now()
 	err = s.records.Write(ctx, rec)
 	s.cache.forget(id)
 	return err == nil, err

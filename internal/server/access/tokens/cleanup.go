@@ -30,8 +30,8 @@ type cleanup struct {
 	last time.Time
 }
 
-// scheduleCleanup removes expired tokens in the background. Calling it only when a token
-// is created suffices, because few tokens expire unless new ones are created.
+// scheduleCleanup removes expired tokens in the background. It is called only when a token is
+// created. That is enough, because expired tokens accumulate only if new ones are created.
 func (s *Store) scheduleCleanup() {
 	t, now := &s.cleanup, s.opt.Now()
 	t.mu.Lock()
@@ -67,9 +67,9 @@ func (s *Store) removeExpired(ctx context.Context) error {
 		t, err := s.read(ctx, e.Name)
 		switch {
 		case errors.Is(err, errUnreadable):
-			err = nil // a later version may be able to read it
+			err = nil // Keep the token, because a later version may be able to read it.
 		case err != nil:
-		case t == nil: // a revocation, or its creation, was interrupted
+		case t == nil: // The token's creation or revocation was interrupted.
 			err = s.records.Append(ctx, tokensList, format.Drop(e.Name, s.records.Now()))
 		case t.pastRetention(now):
 			_, err = s.remove(ctx, e.Name)

@@ -32,7 +32,7 @@ type storedToken struct {
 	For             string          `json:"for"`
 	OwnerCredential string          `json:"owner_credential,omitempty"` // older programs ignore it, and check only that the user exists
 	Groups          []string        `json:"groups,omitempty"`
-	SignIn          bool            `json:"signin,omitempty"` // expires with its owner's sign-in
+	SignIn          bool            `json:"signin,omitempty"` // the token expires with its owner's sign-in
 	Repositories    []string        `json:"repositories,omitempty"`
 	Actions         []policy.Action `json:"actions,omitempty"`
 	Created         time.Time       `json:"created"`
@@ -41,8 +41,8 @@ type storedToken struct {
 	Name            string          `json:"name,omitempty"`
 }
 
-// dayOf counts days since 1970. The day of the last use has its own list, because
-// a late write to the token's record could restore a revoked token.
+// dayOf returns the number of days since 1970. The day of a token's last use is stored in a
+// separate list, because a late write to the token's own record could resurrect a revoked token.
 func dayOf(t time.Time) uint64 { return uint64(t.Unix()) / secondsInDay }
 
 const secondsInDay = 24 * 3600
@@ -52,10 +52,9 @@ type storedSignIn struct {
 	Version int       `json:"version"`
 	At      time.Time `json:"at"`
 	Groups  []string  `json:"groups,omitempty"`
-	// Person is the access.PersonOf. Earlier programs store it neither here nor in
-	// tokens.
+	// Person is the result of access.PersonOf. Earlier versions store it neither here nor in tokens.
 	Person string `json:"person,omitempty"`
-	// Earlier is true if tokens without an owner's credential belong to this person.
+	// Earlier is true if this user name's tokens that have no OwnerCredential belong to this person.
 	Earlier bool `json:"earlier,omitempty"`
 }
 

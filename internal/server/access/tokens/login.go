@@ -41,7 +41,8 @@ func (t *Token) Credential() string { return CredentialPrefix + t.ID }
 // Login implements access.Source. The secret identifies the user, whatever the
 // user name.
 func (s *Store) Login(ctx context.Context, _, password string) (access.Identity, error) {
-	// A name such as robot:shop-ci ends at its colon in Basic authentication.
+	// Basic authentication splits at the first colon, so the rest of a user name such as
+	// robot:shop-ci ends up in the password. Remove it.
 	secret := password[strings.LastIndexByte(password, ':')+1:]
 	if !isSecret(secret) {
 		return access.Identity{}, access.ErrUnknown
@@ -66,8 +67,7 @@ func (s *Store) Check(ctx context.Context, id access.Identity) error {
 	return err
 }
 
-// identity returns the owner of a token. hash is "" if the secret was checked
-// before.
+// identity returns the owner of a token. The parameter hash is "" if the secret was already verified.
 func (s *Store) identity(ctx context.Context, id, hash string) (access.Identity, error) {
 	refused := func(why string) (access.Identity, error) {
 		return access.Identity{}, fmt.Errorf("%w: token %s %s", access.ErrRefused, id, why)
@@ -145,7 +145,7 @@ func (s *Store) recordUse(c *cachedToken, now time.Time) {
 	})
 }
 
-// read reads a token; nil if there is none.
+// read reads a token from the storage. It returns nil if the token does not exist.
 func (s *Store) read(ctx context.Context, id string) (*known, error) {
 	rec, err := s.records.Read(ctx, tokenPrefix+id)
 	if err != nil || !committed(rec) {
@@ -165,7 +165,7 @@ type cachedToken struct {
 	usedToday atomic.Bool // today's use has been recorded
 }
 
-// readCached returns a token that is at most cacheLifetime old.
+// readCached returns a token from the cache, and reads it again if the entry is older than cacheLifetime.
 func (s *Store) readCached(ctx context.Context, id string) (*cachedToken, error) {
 	if !isID(id) {
 		return &cachedToken{}, nil
@@ -174,7 +174,7 @@ func (s *Store) readCached(ctx context.Context, id string) (*cachedToken, error)
 		return c, nil
 	}
 	read := s.reading.DoChan(id, func() (any, error) {
-		ctx, cancel := s.records.Detach(ctx) // other requests may wait for it as well
+		ctx, cancel := s.records.Detach(ctx) // Other requests may be waiting for the same read.
 		defer cancel()
 		c := &cachedToken{at: s.opt.Now()}
 		var err error
@@ -195,7 +195,7 @@ func (s *Store) readCached(ctx context.Context, id string) (*cachedToken, error)
 	}
 }
 
-// cache holds recently read tokens, and IDs without one.
+// cache holds recently read tokens. It also remembers IDs for which no token exists.
 type cache struct {
 	mu   sync.Mutex
 	byID map[string]*cachedToken
@@ -214,7 +214,7 @@ func (c *cache) put(id string, r *cachedToken) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.byID == nil || len(c.byID) >= maxCached {
-		c.byID = make(map[string]*cachedToken) // all of them can be read again
+		c.byID = make(map[string]*cachedToken) // Clear the cache. Every entry can be read again.
 	}
 	c.byID[id] = r
 }

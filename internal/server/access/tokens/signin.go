@@ -27,7 +27,7 @@ func (s *Store) SignedIn(ctx context.Context, who access.Identity) error {
 		}
 		now := storedSignIn{Version: version, At: s.opt.Now().UTC(), Groups: who.Groups, Person: who.Credential}
 		switch {
-		case last == nil: // perhaps the tokens are from a backup
+		case last == nil: // There was no earlier sign-in, so any tokens may be from a backup.
 			now.Earlier = true
 		case last.Person == "":
 			now.Earlier = now.At.Sub(last.At) < SignInLifetime
@@ -45,7 +45,7 @@ func (s *Store) SignedIn(ctx context.Context, who access.Identity) error {
 	})
 }
 
-// lastSignIn returns the last sign-in with a name; nil if there is none.
+// lastSignIn returns the last sign-in under a user name, or nil if there is none.
 func (s *Store) lastSignIn(ctx context.Context, name string) (*storedSignIn, error) {
 	rec, err := s.records.Read(ctx, signInPrefix+name)
 	if err != nil || !committed(rec) {
@@ -55,7 +55,7 @@ func (s *Store) lastSignIn(ctx context.Context, name string) (*storedSignIn, err
 	return &last, err
 }
 
-// checkPerson reports whether a name still belongs to the person who has signed in.
+// checkPerson returns an error if the user name of an identity now belongs to a different person.
 func (s *Store) checkPerson(ctx context.Context, id access.Identity) error {
 	last, err := s.lastSignIn(ctx, id.Name)
 	if err != nil {

@@ -20,13 +20,13 @@ type storedSignOuts struct {
 	Until time.Time `json:"until,omitzero"`
 }
 
-// maxSignOuts limits the sessions in a record. Beyond it, the oldest entries are replaced
-// by Until, which also invalidates all older sessions.
+// maxSignOuts limits the sessions in a record. When the limit is exceeded, the oldest entries are
+// dropped and Until is advanced instead, which also invalidates all older sessions.
 const maxSignOuts = 100
 
 // SignOut implements access.SignOuts.
 func (s *Store) SignOut(ctx context.Context, session access.Session) error {
-	ctx, cancel := s.records.Detach(kv.UseReserve(ctx)) // even on a full disk
+	ctx, cancel := s.records.Detach(kv.UseReserve(ctx)) // This must work even on a full disk.
 	defer cancel()
 	name := signOutPrefix + session.User
 	return s.records.Retry(ctx, "sign out", name, func(ts format.Timestamp) error {

@@ -27,8 +27,8 @@ type Token struct {
 	ID string
 	// Name is an optional label, such as "laptop".
 	Name string
-	// For is its owner: a robot, a local user, or an issuer's user with the
-	// groups that the issuer has named.
+	// For is the token's owner: a robot, a local user, or a user of an OIDC issuer. In the last
+	// case, it includes the user's groups as the issuer reported them.
 	For policy.User
 	// OwnerCredential is the owner's access.Identity.Credential. The token becomes invalid
 	// when that changes, because the password was changed or the name was reassigned. It
@@ -41,8 +41,8 @@ type Token struct {
 	Limits  *access.Limits // nil: whatever the rules permit
 	Created time.Time
 	By      string    // creator; "" if unknown
-	Expires time.Time // zero: never, or with the sign-in
-	Used    time.Time // the day of its last use, in UTC; zero: never
+	Expires time.Time // zero if the token never expires, or expires with the sign-in
+	Used    time.Time // the day of the last use, in UTC; zero if the token was never used
 	// Ended is true if the token has expired, or if its owner was removed or has a new
 	// password. Only List sets it.
 	Ended bool
@@ -63,14 +63,14 @@ type Options struct {
 	// Check reports whether a user other than a robot still exists; see
 	// access.Source. Default: every user does.
 	Check func(ctx context.Context, id access.Identity) error
-	// Removed reports whether a user who existed at the given time has been removed.
-	// Tokens from before are then revoked, so that nobody inherits them with the name. It
-	// may be nil.
+	// Removed reports whether a user who existed at the given time has been removed. That user's
+	// tokens are then revoked, so that a new user with the same name does not inherit them.
+	// Removed may be nil.
 	Removed func(user string, since time.Time) bool
 	// ReadOnly disables the background writes: the day of the last use, and the
 	// removal of expired tokens.
 	ReadOnly bool
-	// Logger is for the operator; default: none.
+	// Logger receives messages for the operator. By default they are discarded.
 	Logger *slog.Logger
 	// Now is the wall clock; default time.Now.
 	Now func() time.Time
@@ -83,7 +83,7 @@ type Store struct {
 	opt     Options
 	records *store.Records
 	cache   cache
-	reading singleflight.Group // by id
+	reading singleflight.Group // merges concurrent reads of the same token ID
 	cleanup cleanup
 }
 
@@ -104,8 +104,7 @@ func New(records *store.Records, opt Options) *Store {
 	return &Store{opt: opt, records: records}
 }
 
-// maxName limits the owner's name, in bytes: it must fit into the note of a list
-// entry.
+// maxName limits the owner's name, in bytes, because the name is stored as the value of a list entry.
 const maxName = format.MaxEntryValue
 
 // maxLabel limits Token.Name, in bytes.
@@ -166,7 +165,7 @@ func (s *Store) Create(ctx context.Context, t Token) (Token, string, error) {
 	}
 	ctx, cancel := s.records.Detach(ctx)
 	defer cancel()
-	// The list comes first, so that it never lacks a token.
+	// Add the list entry before the token's record, so that every stored token is in the list.
 	entry := format.Add(id, s.records.Now())
 	entry.Value = []byte(t.For.Name)
 	if !t.Expires.IsZero() {
@@ -182,7 +181,7 @@ func (s *Store) Create(ctx context.Context, t Token) (Token, string, error) {
 	if err != nil {
 		return t, "", err
 	}
-	s.cache.forget(id) // its absence may be cached
+	s.cache.forget(id) // The cache may say that the token does not exist.
 	s.scheduleCleanup()
 	if t.SignIn {
 		err = s.limitPersonal(ctx, t.For.Name)
@@ -221,7 +220,8 @@ func (s *Store) List(ctx context.Context) ([]Token, error) {
 			if err != nil || t == nil || t.pastRetention(s.opt.Now()) {
 				return err
 			}
-			if why, err := s.whyInvalid(gctx, &t.Token); err == nil { // The owner's issuer may be unreachable.
+			// Ignore an error: the owner's issuer may be unreachable.
+			if why, err := s.whyInvalid(gctx, &t.Token); err == nil {
 				t.Ended = why != ""
 			}
 			found[i] = t
@@ -265,12 +265,12 @@ func (s *Store) Revoke(ctx context.Context, idOrSecret string) (Token, error) {
 	return *t, nil
 }
 
-// remove removes a token, and returns it; nil if there is none.
+// remove removes a token and returns it. It returns nil if the token does not exist.
 func (s *Store) remove(ctx context.Context, id string) (removed *Token, err error) {
 	if !isID(id) {
 		return nil, nil
 	}
-	ctx, cancel := s.records.Detach(kv.UseReserve(ctx)) // even on a full disk
+	ctx, cancel := s.records.Detach(kv.UseReserve(ctx)) // This must work even on a full disk.
 	defer cancel()
 	name := tokenPrefix + id
 	err = s.records.Retry(ctx, "revoke", name, func(format.Timestamp) error {
@@ -278,7 +278,7 @@ func (s *Store) remove(ctx context.Context, id string) (removed *Token, err erro
 		if err != nil || !committed(rec) {
 			return err
 		}
-		ts := s.records.Now() // newer than what was read
+		ts := s.records.Now() // This is newer than the record that was read.
 		removed = &Token{ID: id}
 		if t, err := parseToken(id, rec); err == nil { // even an unreadable token can be revoked
 			removed = &t.Token
