@@ -59,6 +59,7 @@ func (p *put) announce(ctx context.Context, ts format.Timestamp, references []db
 		entries := make([]format.ListEntry, 0, len(p.Tags))
 		for _, name := range p.Tags {
 			e := format.Add(db.TagBackref(name), ts)
+			e.Value = db.TagEntryValue(p.Pushed)
 			if p.restore != nil {
 				e.Value = db.TagEntryValue(p.restore.tagPushed[name]) // see db.DB.LastPush
 			}
@@ -106,7 +107,7 @@ func (p *put) hasSeen(r db.Reference) bool {
 // set once they have been announced, and makes check revive references that are
 // marked for deletion.
 func (p *put) check(ctx context.Context, references []db.Reference, keep bool) (old *format.Record, tags []*db.Tag, err error) {
-	names := []string{p.key}
+	names := []string{p.key, db.OwnerKey(p.repository)}
 	for _, name := range p.Tags {
 		names = append(names, db.TagKey(p.repository, name))
 	}
@@ -121,7 +122,10 @@ func (p *put) check(ctx context.Context, references []db.Reference, keep bool) (
 	if err != nil {
 		return nil, nil, err
 	}
-	old, records = records[0], records[1:]
+	if err := p.checkOwner(records[1]); err != nil {
+		return nil, nil, err
+	}
+	old, records = records[0], records[2:]
 	if tags, err = p.checkTags(records[:len(p.Tags)]); err != nil {
 		return nil, nil, err
 	}
@@ -173,6 +177,16 @@ func (p *put) check(ctx context.Context, references []db.Reference, keep bool) (
 		return nil, nil, missing
 	}
 	return old, tags, nil
+}
+
+// checkOwner refuses a push to a followed repository. rec is the record of its owner, which
+// is read in a batch with the references, so that the check costs no round trip.
+func (p *put) checkOwner(rec *format.Record) error {
+	o, err := parseOwner(rec)
+	if err != nil || p.restore != nil {
+		return err
+	}
+	return o.check(p.repository, p.By)
 }
 
 // findChild reports whether a child of an index exists. If keep is set, it

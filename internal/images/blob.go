@@ -192,6 +192,9 @@ func (s *Store) DeleteBlob(ctx context.Context, repository string, d digest.Dige
 	if err := CheckDigest(d); err != nil {
 		return err
 	}
+	if err := s.CheckWriter(ctx, repository, ""); err != nil {
+		return err
+	}
 	ctx, cancel := s.db.DetachFreeing(ctx)
 	defer cancel()
 	return s.db.Retry(ctx, "delete "+string(d), func(format.Timestamp) error { return s.deleteBlob(ctx, repository, d) })

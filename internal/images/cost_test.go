@@ -119,21 +119,22 @@ func TestCosts(t *testing.T) {
 		n := len(layers) + 1
 		content := imagestest.Image(t, config, nil, layers...)
 		put := images.PutManifest{Content: content, Tags: []string{"v1"}}
-		// Each reference costs two reads: the link and the blob's record.
-		atMost("PUT manifest with a tag, first in its repository", cost{2*n + 5, 3, n + 8}, func() { _, err := s.PutManifest(ctx, "r", put); must(err) })
+		// Each reference costs two reads: the link and the blob's record. The repository's
+		// owner is read in the same batch.
+		atMost("PUT manifest with a tag, first in its repository", cost{2*n + 6, 3, n + 8}, func() { _, err := s.PutManifest(ctx, "r", put); must(err) })
 		second := images.PutManifest{Content: imagestest.Image(t, config, func(m *v1.Manifest) { m.Annotations = map[string]string{"a": "b"} }, layers...), Tags: []string{"v2"}}
-		atMost("PUT manifest with a tag", cost{2*n + 5, 3, n + 7}, func() { _, err := s.PutManifest(ctx, "r", second); must(err) })
+		atMost("PUT manifest with a tag", cost{2*n + 6, 3, n + 7}, func() { _, err := s.PutManifest(ctx, "r", second); must(err) })
 		put.Tags = []string{"v3"}
-		atMost("PUT tag of a known manifest", cost{2*n + 3, 3, 4}, func() { _, err := s.PutManifest(ctx, "r", put); must(err) })
+		atMost("PUT tag of a known manifest", cost{2*n + 4, 3, 4}, func() { _, err := s.PutManifest(ctx, "r", put); must(err) })
 		atMost("GET manifest by digest", cost{1, 0, 0}, func() { _, err := s.Manifest(ctx, "r", digest.FromBytes(content)); must(err) })
 		atMost("GET manifest by tag", cost{2, 0, 0}, func() { _, err := s.Tagged(ctx, "r", "v1"); must(err) })
 		atMost("a page of tags", cost{1, 0, 0}, func() { _, _, err := s.Tags(ctx, "r", "", 2); must(err) })
 		atMost("a page of the catalog", cost{1, 0, 0}, func() { _, _, err := s.Repositories(ctx, "", 2); must(err) })
-		atMost("DELETE tag", cost{1, 3, 3}, func() { must(s.DeleteTag(ctx, "r", "v3", "")) })
+		atMost("DELETE tag", cost{2, 3, 3}, func() { must(s.DeleteTag(ctx, "r", "v3", "")) })
 		tags := 2 // the tags that ever pointed to the image: v1 and v3
-		atMost("DELETE manifest", cost{4 + 2*tags, 6, 2*tags + 8}, func() { must(s.DeleteManifest(ctx, "r", digest.FromBytes(content), "")) })
+		atMost("DELETE manifest", cost{5 + 2*tags, 6, 2*tags + 8}, func() { must(s.DeleteManifest(ctx, "r", digest.FromBytes(content), "")) })
 		free := imagestest.PutBlob(t, s, "r", imagestest.Random(10, 3)).Digest
-		atMost("DELETE blob", cost{4, 3, 3}, func() { must(s.DeleteBlob(ctx, "r", free)) })
+		atMost("DELETE blob", cost{5, 3, 3}, func() { must(s.DeleteBlob(ctx, "r", free)) })
 	})
 }
 
@@ -173,7 +174,7 @@ func TestCostsOfPushes(t *testing.T) {
 			require.LessOrEqual(t, got.rounds, limit.rounds, what+": rounds")
 			require.LessOrEqual(t, got.reads, limit.reads, what+": reads")
 		}
-		count("docker push of five layers", cost{6*9 + 5, 4*6 + 3, 6*9 + 6 + 8}, func() {
+		count("docker push of five layers", cost{6*9 + 6, 4*6 + 3, 6*9 + 6 + 8}, func() {
 			var blobs []v1.Descriptor
 			for i := range 6 { // HEAD, POST, PATCH, PUT, HEAD
 				content := imagestest.Random(100_000, uint64(i))

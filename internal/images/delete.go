@@ -34,6 +34,9 @@ func (s *Store) deleteManifestWith(ctx context.Context, repository string, d dig
 	if err := CheckDigest(d); err != nil {
 		return err
 	}
+	if err := s.CheckWriter(ctx, repository, by); err != nil {
+		return err
+	}
 	client := ctx
 	ctx, cancel := s.db.DetachFreeing(ctx)
 	defer cancel()
@@ -108,7 +111,7 @@ func (s *Store) DeleteUnless(ctx context.Context, repository string, d digest.Di
 	if err != nil {
 		return err
 	}
-	ever, err := s.readTags(ctx, repository, names)
+	ever, err := s.ReadTags(ctx, repository, names)
 	if err != nil {
 		return err
 	}
@@ -156,26 +159,15 @@ func (s *Store) DeleteUnless(ctx context.Context, repository string, d digest.Di
 	return s.unlist(ctx, repository, d, rec, by)
 }
 
-// readTags reads tags of a repository.
-func (s *Store) readTags(ctx context.Context, repository string, names []string) (tags []*db.Tag, err error) {
-	keys := make([]string, len(names))
-	for i, name := range names {
-		keys[i] = db.TagKey(repository, name)
-	}
-	for first := 0; first < len(keys); first += announceBatch {
-		records, err := s.records.ReadAll(ctx, keys[first:min(len(keys), first+announceBatch)]...)
-		if err != nil {
-			return nil, err
-		}
-		for i, rec := range records {
-			t, err := db.ParseTag(repository, names[first+i], rec)
-			if err != nil {
-				return nil, err
-			}
-			tags = append(tags, t)
-		}
-	}
-	return tags, nil
+// ReadTags reads tags of a repository, including deleted and unknown ones, whose Digest is "".
+func (s *Store) ReadTags(ctx context.Context, repository string, names []string) (tags []*db.Tag, err error) {
+	key := func(name string) string { return db.TagKey(repository, name) }
+	err = s.eachRecord(ctx, names, key, func(name string, rec *format.Record) error {
+		t, err := db.ParseTag(repository, name, rec)
+		tags = append(tags, t)
+		return err
+	})
+	return tags, err
 }
 
 // Interrupted reports whether the deletion of a manifest was interrupted after

@@ -34,7 +34,13 @@ type PutManifest struct {
 	// Of several requests whose conditions hold for the same state of a tag, one
 	// succeeds.
 	IfNoneMatch []digest.Digest
-	By          string
+	// IfUnchanged, if not nil, is the state of the single tag as it was read earlier. Unlike
+	// IfMatch, it also fails if the tag has since been moved away and back.
+	IfUnchanged *db.Tag
+	// Pushed is when the tags were pushed to the registry that they are copied from. Retention
+	// rules order tags by it. Default: now.
+	Pushed time.Time
+	By     string
 	// Imported accepts what other registries and earlier versions accepted:
 	// duplicate keys, wrong sizes, and indexes with missing children.
 	Imported bool
@@ -198,7 +204,7 @@ func (p *put) attempt(ctx context.Context, ts format.Timestamp) (*format.Record,
 
 // conditional reports whether the tags may only be set if they have not changed.
 func (p *put) conditional() bool {
-	return p.restore != nil || len(p.IfMatch)+len(p.IfNoneMatch) > 0
+	return p.restore != nil || p.IfUnchanged != nil || len(p.IfMatch)+len(p.IfNoneMatch) > 0
 }
 
 // checkTags parses the records of the request's tags and returns the tags that
@@ -219,7 +225,7 @@ func (p *put) checkTags(records []*format.Record) ([]*db.Tag, error) {
 				return nil, err // its timestamp is in the future
 			}
 		}
-		if named := t.Matches(p.IfMatch); len(p.IfMatch) > 0 && !named || t.Matches(p.IfNoneMatch) {
+		if named := t.Matches(p.IfMatch); len(p.IfMatch) > 0 && !named || t.Matches(p.IfNoneMatch) || t.ChangedSince(p.IfUnchanged) {
 			now := t.Digest
 			if now == "" {
 				now = "nothing"
@@ -346,6 +352,8 @@ func (p *put) entry(c tagChange) format.ListEntry {
 		e.Value = db.TagEntryValue(c.tag.Set)
 	case p.restore != nil && c.tag.Digest == "":
 		e.Value = db.TagEntryValue(c.tag.SetBefore(p.Digest))
+	case !p.Pushed.IsZero():
+		e.Value = db.TagEntryValue(p.Pushed)
 	case p.conditional():
 		e.Value = db.TagEntryValue(c.rec.Mtime.Time())
 	}
@@ -479,7 +487,7 @@ func (p *put) keep(ctx context.Context, rec *format.Record, changes []tagChange)
 // withoutTags returns the request that brings the manifest back after its deletion.
 func (p *put) withoutTags() *put {
 	request := p.PutManifest
-	request.Tags, request.IfMatch, request.IfNoneMatch = nil, nil, nil
+	request.Tags, request.IfMatch, request.IfNoneMatch, request.IfUnchanged = nil, nil, nil, nil
 	return &put{
 		PutManifest: request, store: p.store, repository: p.repository, doc: p.doc, key: p.key, client: p.client, absent: p.absent,
 		restore: &restoration{by: p.By, pushed: p.store.opt.Now()},

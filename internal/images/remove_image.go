@@ -39,6 +39,9 @@ func (s *Store) RemoveImage(ctx context.Context, request RemoveImage) (done Remo
 	if err := CheckRepository(request.Repository); err != nil {
 		return done, err
 	}
+	if err := s.CheckWriter(ctx, request.Repository, request.By); err != nil {
+		return done, err
+	}
 	done.Digest = request.Digest
 	if request.Tag != "" {
 		t, err := s.Tag(ctx, request.Repository, request.Tag)

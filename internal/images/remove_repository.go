@@ -80,6 +80,9 @@ func (s *Store) RemoveRepository(ctx context.Context, request RemoveRepository) 
 	if err := CheckRepository(request.Repository); err != nil {
 		return removed, err
 	}
+	if err := s.CheckWriter(ctx, request.Repository, request.By); err != nil {
+		return removed, err
+	}
 	ctx = kv.UseReserve(ctx)
 	r := &remover{Store: s, RemoveRepository: request, countedAttached: make(map[string]bool)}
 	manifests, tags, err := s.db.Lists(ctx, r.Repository)

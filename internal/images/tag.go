@@ -33,7 +33,24 @@ func (s *Store) Tag(ctx context.Context, repository, tag string) (db.Tag, error)
 // or DeleteTag fails with ErrPrecondition. It fails with ErrTagUnknown if the
 // tag does not exist.
 func (s *Store) DeleteTag(ctx context.Context, repository, tag, by string, only ...digest.Digest) error {
+	if len(only) == 0 {
+		return s.deleteTag(ctx, repository, tag, by, nil)
+	}
+	return s.deleteTag(ctx, repository, tag, by, func(t *db.Tag) bool { return t.Matches(only) })
+}
+
+// DeleteUnchangedTag is like DeleteTag, but fails with ErrPrecondition if the tag has changed
+// since it was read.
+func (s *Store) DeleteUnchangedTag(ctx context.Context, repository string, read *db.Tag, by string) error {
+	return s.deleteTag(ctx, repository, read.Name, by, func(t *db.Tag) bool { return !t.ChangedSince(read) })
+}
+
+// deleteTag deletes a tag if it meets a condition, which may be nil.
+func (s *Store) deleteTag(ctx context.Context, repository, tag, by string, condition func(*db.Tag) bool) error {
 	if err := CheckTag(tag); err != nil {
+		return err
+	}
+	if err := s.CheckWriter(ctx, repository, by); err != nil {
 		return err
 	}
 	client := ctx
@@ -52,7 +69,7 @@ func (s *Store) DeleteTag(ctx context.Context, repository, tag, by string, only 
 		if t.Digest == "" {
 			return fmt.Errorf("%s:%s: %w", repository, tag, ErrTagUnknown)
 		}
-		if len(only) > 0 && !t.Matches(only) {
+		if condition != nil && !condition(t) {
 			return fmt.Errorf("%s:%s: %w: it points to %s", repository, tag, ErrPrecondition, t.Digest)
 		}
 		if err := s.records.Observe(t.Record.Timestamp, t.Record.Name); err != nil {
@@ -67,7 +84,7 @@ func (s *Store) DeleteTag(ctx context.Context, repository, tag, by string, only 
 		if client.Err() != nil { // the client has disconnected; see put.attempt
 			return context.Cause(client)
 		}
-		if len(only) == 0 {
+		if condition == nil {
 			return s.Untag(ctx, repository, t, db.TagChange{By: by}, s.records.Now())
 		}
 		return s.untag(ctx, repository, t, db.TagChange{By: by}, t.Record.Timestamp.Next(), func(ctx context.Context, rec *format.Record) error {

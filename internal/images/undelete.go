@@ -95,7 +95,14 @@ func (s *Store) Undelete(ctx context.Context, request Undelete) (Undeleted, erro
 			return done, nil
 		}
 	}
-	return s.undelete(ctx, request)
+	done, err := s.undelete(ctx, request)
+	if len(done.Tags) > 0 && !request.DryRun {
+		// The follower notices a restored tag anyway, but would report it only hours later.
+		if o, err := s.Owner(ctx, request.Repository); err == nil && o.Followed() {
+			_, _ = s.Recheck(ctx, request.Repository)
+		}
+	}
+	return done, err
 }
 
 func (s *Store) undelete(ctx context.Context, request Undelete) (Undeleted, error) {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -48,7 +49,8 @@ func withStaleReads(next http.Handler, p *config.Parameters) http.Handler {
 
 // mayBeStale reports whether a request may be served without a quorum. Logins
 // and pulls by digest always may; if all is set, so may every other step of a
-// pull. Only the end of the path is examined, because it does not depend on
+// pull, except that a follower must not see a tag move backward. Only the end
+// of the path is examined, because it does not depend on
 // http.prefix or on the base path of a mirrored registry.
 func mayBeStale(r *http.Request, all bool) bool {
 	p := strings.TrimSuffix(r.URL.Path, "/")
@@ -59,7 +61,7 @@ func mayBeStale(r *http.Request, all bool) bool {
 	case r.Method != http.MethodGet && r.Method != http.MethodHead:
 		return false
 	case kind == "blobs" || kind == "manifests":
-		return all || strings.Contains(reference, ":")
+		return all && r.Header.Get(images.FollowerHeader) == "" || strings.Contains(reference, ":")
 	case kind == "referrers" || kind == "tags":
 		return all
 	}

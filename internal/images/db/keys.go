@@ -144,3 +144,16 @@ func BallotKey(repo, tag string) string { return "ballot:" + repo + ":" + tag }
 // CollectorLeaseKey is the key of the lease of the registry that collects
 // garbage.
 const CollectorLeaseKey = "review:lease"
+
+// OwnerKey returns the key of the record that names the source of a followed repository.
+func OwnerKey(repository string) string { return "source:" + repository }
+
+// FollowedList is the key of the list of repositories that have, or had, a source. An entry is
+// renewed when an operator changes the repository.
+const FollowedList = "followed:"
+
+// FollowStatusKey returns the key of the lease and the status of a source's follower.
+func FollowStatusKey(source string) string { return "follower:" + source }
+
+// FollowChangesList returns the key of the list of tags that a source has moved or deleted.
+func FollowChangesList(source string) string { return "changes:" + source }

@@ -187,6 +187,12 @@ func (t *Tag) Matches(manifests []digest.Digest) bool {
 	return t.Digest != "" && (slices.Contains(manifests, t.Digest) || slices.Contains(manifests, "*"))
 }
 
+// ChangedSince reports whether the tag was set or deleted after an earlier read. It is false
+// if earlier is nil.
+func (t *Tag) ChangedSince(earlier *Tag) bool {
+	return earlier != nil && (t.Digest != earlier.Digest || !t.Set.Equal(earlier.Set))
+}
+
 // RemoveTagName removes the entry e from the tag list if it has no tag, because
 // the push that added it crashed or was refused. It writes a tombstone that
 // wins over late writes of that push, but loses to any other push.

@@ -16,6 +16,8 @@ var routeNames = map[kind]string{
 	kindUploads:   "uploads",
 	kindUpload:    "upload",
 	kindReferrers: "referrers",
+	kindSummary:   "summary",
+	kindInventory: "inventory",
 }
 
 // Patterns maps the names returned by Classify to readable paths.
@@ -28,6 +30,8 @@ var Patterns = map[string]string{
 	"uploads":   "/v2/{name}/blobs/uploads/",
 	"upload":    "/v2/{name}/blobs/uploads/{id}",
 	"referrers": "/v2/{name}/referrers/{digest}",
+	"summary":   "/v2/_elliptics/follow/summary",
+	"inventory": "/v2/{name}/_elliptics/follow/inventory",
 }
 
 // Classify returns the name of the route that a path belongs to, and its

@@ -115,6 +115,7 @@ func (c *call) serve() (err error) {
 	ok := false
 	if ours {
 		c.route, ok = parseRoute(path)
+		ok = ok && (c.h.opt.Followable != nil || c.route.kind != kindSummary && c.route.kind != kindInventory)
 	}
 	if !ok {
 		if ours && c.redirectTrailingSlash(path) {
@@ -169,7 +170,14 @@ func (c *call) dispatch() error {
 		return c.tags()
 	case kindReferrers:
 		return c.referrers()
+	case kindSummary:
+		return c.summary()
+	case kindInventory:
+		return c.inventory()
 	case kindUploads:
+		if err := c.h.opt.CheckUpload(c.r.Context(), c.route.name); err != nil {
+			return err
+		}
 		return c.startUpload()
 	case kindBlob:
 		if c.r.Method == http.MethodDelete {
@@ -350,7 +358,7 @@ func (c *call) event(e Event) {
 		}
 		e.Location = c.absolute(location(e.Digest))
 	}
-	e.Repository, e.User, e.Rule = c.route.name, c.grant.User, c.grant.Rule
+	e.Repository, e.User, e.Rule, e.Follower = c.route.name, c.grant.User, c.grant.Rule, c.fromFollower()
 	c.h.opt.Event(c.r, e)
 }
 

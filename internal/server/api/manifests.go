@@ -66,7 +66,9 @@ func (c *call) getManifest() error {
 			return c.w.err
 		}
 	}
-	c.h.store.Pulled(c.route.name, m.Digest)
+	if !c.fromFollower() {
+		c.h.store.Pulled(c.route.name, m.Digest)
+	}
 	e := Event{Action: ActionPull, Digest: m.Digest, MediaType: m.MediaType, Size: m.Size}
 	if c.tag != "" {
 		e.Tags = []string{c.tag}

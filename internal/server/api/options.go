@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"log/slog"
 	"net/http"
 	"net/url"
@@ -60,6 +61,13 @@ type Options struct {
 	// Authorize authorizes a request for all of access, which is empty for /v2/
 	// itself. It should fail with *Refusal. Default: everything is allowed.
 	Authorize func(r *http.Request, access []Access) (Grant, error)
+	// PullsUnknown means that Grant.Visible may include repositories that the user must not
+	// pull, because a token server decides that. The summary then contains only names.
+	PullsUnknown bool
+	// Followable serves the endpoints for followers. If it is nil, they do not exist.
+	Followable Followable
+	// CheckUpload can refuse an upload to a repository before the client sends any data.
+	CheckUpload func(ctx context.Context, repository string) error
 	// Event is called for each pull and change before the response ends. It must
 	// not block.
 	Event func(r *http.Request, e Event)
@@ -116,6 +124,9 @@ func (o *Options) fill() {
 	}
 	if o.Authorize == nil {
 		o.Authorize = func(*http.Request, []Access) (Grant, error) { return Grant{}, nil }
+	}
+	if o.CheckUpload == nil {
+		o.CheckUpload = func(context.Context, string) error { return nil }
 	}
 	if o.Event == nil {
 		o.Event = func(*http.Request, Event) {}
@@ -190,5 +201,6 @@ type Event struct {
 	Blob       bool   // otherwise a manifest
 	User       string // "" if unknown
 	Rule       string // Grant.Rule
+	Follower   bool   // the client is a registry that follows this one
 	Location   string // the URL to pull it; "" for deletions, or without Options.Locations
 }

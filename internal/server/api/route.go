@@ -10,6 +10,7 @@ type kind int
 
 const (
 	kindBase kind = iota
+	kindSummary
 	kindCatalog
 	kindTags
 	kindManifest
@@ -17,6 +18,7 @@ const (
 	kindUploads
 	kindUpload
 	kindReferrers
+	kindInventory
 )
 
 // methods lists the methods of each kind of path.
@@ -29,6 +31,8 @@ var methods = map[kind][]string{
 	kindUploads:   {http.MethodPost},
 	kindUpload:    {http.MethodGet, http.MethodHead, http.MethodPatch, http.MethodPut, http.MethodDelete},
 	kindReferrers: {http.MethodGet, http.MethodHead},
+	kindSummary:   {http.MethodGet, http.MethodHead},
+	kindInventory: {http.MethodGet, http.MethodHead},
 }
 
 // route is a parsed path. Its parts are not validated.
@@ -50,9 +54,14 @@ func parseRoute(path string) (route, bool) {
 		return route{kind: kindBase}, true
 	case "/_catalog":
 		return route{kind: kindCatalog}, true
+	case "/_elliptics/follow/summary":
+		return route{kind: kindSummary}, true
 	}
 	if path, ok = strings.CutPrefix(path, "/"); !ok {
 		return route{}, false
+	}
+	if name, ok := strings.CutSuffix(path, "/_elliptics/follow/inventory"); ok {
+		return route{kindInventory, name, ""}, true
 	}
 	rest, last, ok := cutLast(path)
 	if !ok {
@@ -103,7 +112,7 @@ func (r route) access(method string) []Access {
 	switch {
 	case r.kind == kindBase:
 		return nil
-	case r.kind == kindCatalog:
+	case r.kind == kindCatalog, r.kind == kindSummary:
 		return []Access{{Type: "registry", Name: "catalog", Action: "*"}}
 	case r.kind == kindUploads, r.kind == kindUpload, method == http.MethodPut:
 		return of("pull", "push")

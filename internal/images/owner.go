@@ -1,0 +1,116 @@
+package images
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// Owner names the only writer of a repository that follows another registry. An ordinary
+// repository has the zero Owner, or a promoted one.
+type Owner struct {
+	Source     string `json:"source"`     // the name of the source in the configuration
+	URL        string `json:"url"`        // the address of the source, for messages
+	Repository string `json:"repository"` // the name of the repository at the source
+	// Via lists the IDs of the registries that the images have passed through, as far as
+	// they are known. The repository is not offered back to these registries.
+	Via []string `json:"via,omitempty"`
+	// Since is when following began or was resumed. The follower does not overwrite local
+	// changes that are newer.
+	Since time.Time `json:"since"`
+	// Promoted is set after a failover. The repository then accepts pushes.
+	Promoted bool `json:"promoted,omitempty"`
+
+	record *format.Record
+}
+
+// Followed reports whether only the follower may change the repository.
+func (o *Owner) Followed() bool { return o.Source != "" && !o.Promoted }
+
+// FollowedBy reports whether the repository follows the named source.
+func (o *Owner) FollowedBy(source string) bool { return o.Followed() && o.Source == source }
+
+// followActorPrefix cannot begin the name of a real user, which has no parentheses.
+const followActorPrefix = "(follow "
+
+// FollowActor returns the user under whose name a source is followed.
+func FollowActor(source string) string { return followActorPrefix + source + ")" }
+
+// check returns a *PolicyError unless the user by may change the repository.
+func (o *Owner) check(repository, by string) error {
+	switch {
+	case o.Followed() && by != FollowActor(o.Source):
+		return &PolicyError{Rule: "follow", Message: fmt.Sprintf(
+			"%s follows %s at %s: push or delete there, or fail over with \"follow promote %s\"", repository, o.Repository, o.URL, o.Source)}
+	case !o.Followed() && strings.HasPrefix(by, followActorPrefix):
+		return &PolicyError{Rule: "follow", Message: repository + " no longer follows another registry"}
+	}
+	return nil
+}
+
+func parseOwner(rec *format.Record) (Owner, error) {
+	o := Owner{record: rec}
+	if !db.Visible(rec) {
+		return o, nil
+	}
+	if err := json.Unmarshal(rec.Inline, &o); err != nil {
+		return o, fmt.Errorf("record %s: %w", rec.Name, err)
+	}
+	return o, nil
+}
+
+// Owners returns the owner of each repository.
+func (s *Store) Owners(ctx context.Context, repositories ...string) ([]Owner, error) {
+	owners := make([]Owner, 0, len(repositories))
+	err := s.eachRecord(ctx, repositories, db.OwnerKey, func(_ string, rec *format.Record) error {
+		o, err := parseOwner(rec)
+		owners = append(owners, o)
+		return err
+	})
+	return owners, err
+}
+
+// Owner returns the owner of a repository.
+func (s *Store) Owner(ctx context.Context, repository string) (Owner, error) {
+	rec, err := s.records.Read(ctx, db.OwnerKey(repository))
+	if err != nil {
+		return Owner{}, err
+	}
+	return parseOwner(rec)
+}
+
+// SetOwner stores a modified result of Owner. It fails with kv.ErrStale if the owner
+// has changed since it was read.
+func (s *Store) SetOwner(ctx context.Context, repository string, o Owner) error {
+	ctx, cancel := s.db.DetachFreeing(ctx) // a failover must work on a full disk
+	defer cancel()
+	value, err := json.Marshal(o)
+	if err != nil {
+		return err
+	}
+	return s.records.Replace(ctx, &format.Record{State: format.StateFile, Mtime: s.records.Now(), Name: db.OwnerKey(repository), Inline: value}, o.record)
+}
+
+// CheckWriter returns a *PolicyError if a repository follows another registry, unless by
+// is its follower. Retention, purges, and undeletes are exempt, and do not call it.
+func (s *Store) CheckWriter(ctx context.Context, repository, by string) error {
+	o, err := s.Owner(ctx, repository)
+	if err != nil {
+		return err
+	}
+	return o.check(repository, by)
+}
+
+// Recheck adds a repository to db.FollowedList, or renews its entry, which makes the follower
+// compare it in the next pass. It returns the timestamp of the entry.
+func (s *Store) Recheck(ctx context.Context, repository string) (format.Timestamp, error) {
+	ctx, cancel := s.db.DetachFreeing(ctx)
+	defer cancel()
+	ts := s.records.Now()
+	return ts, s.records.Append(ctx, db.FollowedList, format.Add(repository, ts))
+}

@@ -1,0 +1,200 @@
+package images
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"slices"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// FollowerHeader marks the requests of a registry that follows this one. Such requests do
+// not count as pulls, and are never answered from stale data.
+const FollowerHeader = "Elliptics-Follower"
+
+// Summary is a page of the repositories that a registry offers to a follower.
+type Summary struct {
+	Registry     string              `json:"registry"` // see Store.ID
+	Repositories []RepositorySummary `json:"repositories"`
+	Next         string              `json:"next,omitempty"` // the next page begins after this name
+}
+
+// RepositorySummary tells a follower whether a repository may have changed.
+type RepositorySummary struct {
+	Name string `json:"name"`
+	// Fingerprint is a hash of the lists of tags and manifests, including their timestamps.
+	Fingerprint string   `json:"fingerprint,omitempty"`
+	Age         int64    `json:"age"`           // seconds since the newest list entry was added
+	Via         []string `json:"via,omitempty"` // see Owner.Via
+}
+
+// Inventory is the state of a repository, as far as a follower compares it.
+type Inventory struct {
+	Tags []TagState `json:"tags"`
+	// Subjects maps each referrer to the manifest that it is attached to.
+	Subjects map[digest.Digest]digest.Digest `json:"subjects,omitempty"`
+}
+
+// TagState is a tag in an Inventory.
+type TagState struct {
+	Name   string        `json:"name"`
+	Digest digest.Digest `json:"digest,omitempty"` // "" if the tag does not exist
+	// Changed is when the tag was pushed or deleted; zero if it has never existed.
+	Changed time.Time `json:"changed,omitzero"`
+}
+
+// ID returns a public identifier that all registries on the same storage share. It is ""
+// for a read-only registry whose storage has none yet.
+func (s *Store) ID(ctx context.Context) (string, error) {
+	if s.opt.ReadOnly {
+		if rec, err := s.records.Read(ctx, db.SharedSecretKey); err != nil || !db.Visible(rec) {
+			return "", err
+		}
+	}
+	secret, err := s.SharedSecret(ctx)
+	sum := sha256.Sum256(append([]byte("registry ID "), secret...))
+	return hex.EncodeToString(sum[:16]), err
+}
+
+// maxConcurrentSummaries limits how many repositories are read at the same time.
+const maxConcurrentSummaries = 16
+
+// Summarize returns the summary of repositories for the registry with the ID follower. It
+// omits the repositories that were copied from that registry.
+func (s *Store) Summarize(ctx context.Context, repositories []string, follower string) (Summary, error) {
+	id, err := s.ID(ctx)
+	if err != nil {
+		return Summary{}, err
+	}
+	owners, err := s.Owners(ctx, repositories...)
+	if err != nil {
+		return Summary{}, err
+	}
+	list := make([]RepositorySummary, 0, len(repositories))
+	for i, o := range owners {
+		if !o.Followed() {
+			o.Via = nil
+		}
+		if !slices.Contains(o.Via, follower) {
+			list = append(list, RepositorySummary{Name: repositories[i], Via: o.Via})
+		}
+	}
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(maxConcurrentSummaries)
+	for i := range list {
+		g.Go(func() error {
+			manifests, tags, err := s.db.Lists(ctx, list[i].Name)
+			list[i].describe(s.opt.Now(), manifests, tags)
+			return err
+		})
+	}
+	return Summary{Registry: id, Repositories: list}, g.Wait()
+}
+
+// describe sets the fingerprint and the age.
+func (r *RepositorySummary) describe(now time.Time, manifests, tags *store.List) {
+	hash := sha256.New()
+	var b []byte
+	var newest format.Timestamp
+	for _, l := range []*store.List{manifests, tags} {
+		for e := range l.All() {
+			b = e.Append(b[:0])
+			hash.Write(b)
+			if newest = max(newest, e.Timestamp); l == tags {
+				newest = max(newest, db.Announced(&e))
+			}
+		}
+		hash.Write(binary.AppendUvarint(b[:0], uint64(l.Len())))
+	}
+	r.Fingerprint = hex.EncodeToString(hash.Sum(nil)[:16])
+	r.Age = int64(max(0, now.Sub(newest.Time())/time.Second))
+}
+
+// Inventory returns the tags and referrers of a repository. It fails with ErrNameUnknown.
+func (s *Store) Inventory(ctx context.Context, repository string) (Inventory, error) {
+	entries, err := s.TagList(ctx, repository)
+	if err != nil {
+		return Inventory{}, err
+	}
+	names := make([]string, len(entries))
+	for i, e := range entries {
+		names[i] = e.Name
+	}
+	tags, err := s.ReadTags(ctx, repository, names)
+	if err != nil {
+		return Inventory{}, err
+	}
+	inventory := Inventory{Tags: []TagState{}, Subjects: make(map[digest.Digest]digest.Digest)}
+	for i, t := range tags {
+		if t.Digest != "" {
+			inventory.Tags = append(inventory.Tags, TagState{t.Name, t.Digest, entries[i].Set})
+		}
+	}
+	manifests, err := s.records.List(ctx, db.ManifestsList(repository))
+	if err != nil {
+		return Inventory{}, err
+	}
+	var digests []string
+	for e := range manifests.All() {
+		if d, err := db.UnpackDigest(e.Name); err == nil {
+			digests = append(digests, string(d))
+		}
+	}
+	key := func(d string) string { return db.ManifestKey(repository, digest.Digest(d)) }
+	return inventory, s.eachRecord(ctx, digests, key, func(d string, rec *format.Record) error {
+		if !db.Visible(rec) {
+			return nil
+		}
+		m, err := db.DescribeManifest(digest.Digest(d), rec)
+		if err == nil && m.Subject != "" {
+			inventory.Subjects[m.Digest] = m.Subject
+		}
+		return err
+	})
+}
+
+// TagState returns the last change of a tag, including its deletion.
+func (s *Store) TagState(ctx context.Context, repository, tag string) (TagState, error) {
+	if err := CheckTag(tag); err != nil {
+		return TagState{}, err
+	}
+	t, err := s.db.ReadTag(ctx, repository, tag)
+	if err != nil {
+		return TagState{}, err
+	}
+	// The list entry knows when a copied or undeleted tag was first pushed.
+	tags, err := s.records.List(ctx, db.TagsList(repository))
+	if e, ok := tags.Get(tag); ok && !e.Dropped() && t.Digest != "" {
+		return TagState{tag, t.Digest, db.TagSet(e)}, nil
+	}
+	return TagState{tag, t.Digest, t.Set}, err
+}
+
+// eachRecord reads the record of each name in batches, and calls f with them in order. A
+// record that has never existed is nil.
+func (s *Store) eachRecord(ctx context.Context, names []string, key func(name string) string, f func(name string, rec *format.Record) error) error {
+	for batch := range slices.Chunk(names, announceBatch) {
+		keys := make([]string, len(batch))
+		for i, name := range batch {
+			keys[i] = key(name)
+		}
+		records, err := s.records.ReadAll(ctx, keys...)
+		if err != nil {
+			return err
+		}
+		for i, rec := range records {
+			if err := f(batch[i], rec); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

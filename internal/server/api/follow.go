@@ -1,0 +1,56 @@
+package api
+
+import (
+	"context"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+)
+
+// Followable provides the extension endpoints that other registries poll to follow this one.
+type Followable interface {
+	Summarize(ctx context.Context, repositories []string, follower string) (images.Summary, error)
+	Inventory(ctx context.Context, repository string) (images.Inventory, error)
+	TagState(ctx context.Context, repository, tag string) (images.TagState, error)
+}
+
+// summaryPageSize is the number of repositories in a page of the summary.
+const summaryPageSize = 2500
+
+// summary sends the fingerprints of the repositories that the user may list and pull.
+func (c *call) summary() error {
+	page, more, err := c.repositories(summaryPageSize)
+	if err != nil {
+		return err
+	}
+	summary, err := c.h.opt.Followable.Summarize(c.r.Context(), page, c.query.Get("follower"))
+	if err != nil {
+		return err
+	}
+	if more {
+		summary.Next = page[len(page)-1]
+	}
+	if c.h.opt.PullsUnknown {
+		for i, r := range summary.Repositories {
+			summary.Repositories[i] = images.RepositorySummary{Name: r.Name, Via: r.Via}
+		}
+	}
+	return c.json("application/json", summary)
+}
+
+// inventory sends the tags and referrers of a repository, or the state of the tag that the
+// query names.
+func (c *call) inventory() (err error) {
+	var response any
+	if c.query.Has("tag") {
+		response, err = c.h.opt.Followable.TagState(c.r.Context(), c.route.name, c.query.Get("tag"))
+	} else {
+		response, err = c.h.opt.Followable.Inventory(c.r.Context(), c.route.name)
+	}
+	if err != nil {
+		return err
+	}
+	return c.json("application/json", response)
+}
+
+// fromFollower reports whether the client is a registry that follows this one.
+func (c *call) fromFollower() bool { return c.r.Header.Get(images.FollowerHeader) != "" }
