@@ -86,6 +86,11 @@ var jsonDocuments = map[string]struct {
 	"import-v1":                      {"", importv1.Report{}},     // TestImportV1 runs it
 	"merge":                          {"merge --dry-run", fsck.MergeReport{}},
 	"mirror block":                   {"", blockEntry{}}, // TestMirror runs this command and the next two
+	"follow confirm":                 {"", followChangeReport{}},
+	"follow failback":                {"", followChangeReport{}},
+	"follow promote":                 {"", followChangeReport{}},
+	"follow resume":                  {"", followChangeReport{}},
+	"follow status":                  {"", followStatusReport{}},
 	"mirror pull":                    {"", mirrorPullReport{}},
 	"mirror unblock":                 {"", blockEntry{}},
 	"mirror blocked":                 {"mirror blocked", blockList{}},

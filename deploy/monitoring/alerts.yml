@@ -141,6 +141,20 @@ groups:
         annotations:
           summary: "More than 5% of the requests to {{ $labels.instance }} fail."
           description: "See the log."
+      - alert: RegistryFollowerLags
+        expr: max by (source) (elliptics_registry_follow_lag_seconds - elliptics_registry_follow_interval_seconds) > 15 * 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The copy of {{ $labels.source }} is more than 15 minutes behind."
+          description: "Run elliptics-registry follow status, which names the cause."
+      - alert: RegistryFollowerNeedsAttention
+        expr: max by (source) (elliptics_registry_follow_held_changes + elliptics_registry_follow_problems) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Changes of {{ $labels.source }} wait for confirmation, or some of its repositories are not followed."
+          description: "Run elliptics-registry follow status. Before you confirm, check that the source has not lost data."
       - alert: RegistryGarbageStays
         expr: time() - max(elliptics_registry_review_last_success_timestamp_seconds) > 36 * 3600 # reviewwindow may limit collection to once a day
         labels: {severity: warning}

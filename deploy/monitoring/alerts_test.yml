@@ -208,6 +208,31 @@ tests:
         exp_alerts:
           - exp_labels: {"instance": "a", "severity": "warning"}
             exp_annotations: {"summary": "More than 5% of the requests to a fail.", "description": "See the log."}
+  - name: RegistryFollowerLags
+    interval: 1m
+    input_series:
+      - {series: 'elliptics_registry_follow_lag_seconds{instance="a",source="hq"}', values: '0+60x60'}
+      - {series: 'elliptics_registry_follow_interval_seconds{instance="a",source="hq"}', values: '60x60'}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: RegistryFollowerLags, exp_alerts: []}
+      - eval_time: 25m
+        alertname: RegistryFollowerLags
+        exp_alerts:
+          - exp_labels: {"source": "hq", "severity": "warning"}
+            exp_annotations: {"summary": "The copy of hq is more than 15 minutes behind.", "description": "Run elliptics-registry follow status, which names the cause."}
+  - name: RegistryFollowerNeedsAttention
+    interval: 1m
+    input_series:
+      - {series: 'elliptics_registry_follow_held_changes{instance="a",source="hq"}', values: '40x20 0x40'}
+      - {series: 'elliptics_registry_follow_problems{instance="a",source="hq"}', values: '0x30 1x30'}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: RegistryFollowerNeedsAttention
+        exp_alerts: &attention
+          - exp_labels: {"source": "hq", "severity": "warning"}
+            exp_annotations: {"summary": "Changes of hq wait for confirmation, or some of its repositories are not followed.", "description": "Run elliptics-registry follow status. Before you confirm, check that the source has not lost data."}
+      - {eval_time: 25m, alertname: RegistryFollowerNeedsAttention, exp_alerts: []}
+      - {eval_time: 50m, alertname: RegistryFollowerNeedsAttention, exp_alerts: *attention}
   - name: RegistryGarbageStays
     interval: 1m
     input_series:
@@ -259,6 +284,10 @@ tests:
       - {series: 'elliptics_registry_quarantines_total', values: '1x600'}
       - {series: 'elliptics_registry_http_requests_total{instance="a",route="blob",method="GET",code="200"}', values: '0+90x600'}
       - {series: 'elliptics_registry_http_requests_total{instance="a",route="blob",method="GET",code="404"}', values: '0+90x600'}
+      - {series: 'elliptics_registry_follow_lag_seconds{source="hq"}', values: '3500x600'}
+      - {series: 'elliptics_registry_follow_interval_seconds{source="hq"}', values: '3600x600'}
+      - {series: 'elliptics_registry_follow_held_changes{source="hq"}', values: '0x600'}
+      - {series: 'elliptics_registry_follow_problems{source="hq"}', values: '0x600'}
       - {series: 'elliptics_registry_review_last_success_timestamp_seconds', values: '0+60x600'}
       - {series: 'elliptics_registry_check_last_run_timestamp_seconds{command="scrub"}', values: '0x600'}
       - {series: 'elliptics_registry_check_last_run_problems{command="fsck",state="left"}', values: '0x600'}
@@ -283,6 +312,8 @@ tests:
       - {eval_time: 450m, alertname: RegistryQuorumFailures, exp_alerts: []}
       - {eval_time: 450m, alertname: RegistryContentLost, exp_alerts: []}
       - {eval_time: 450m, alertname: RegistryErrors, exp_alerts: []}
+      - {eval_time: 450m, alertname: RegistryFollowerLags, exp_alerts: []}
+      - {eval_time: 450m, alertname: RegistryFollowerNeedsAttention, exp_alerts: []}
       - {eval_time: 450m, alertname: RegistryGarbageStays, exp_alerts: []}
       - {eval_time: 450m, alertname: RegistryScrubOverdue, exp_alerts: []}
       - {eval_time: 450m, alertname: RegistryProblemsLeft, exp_alerts: []}

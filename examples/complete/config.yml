@@ -231,6 +231,20 @@ health:
 #      check: 1m                    # between two checks of a tag with upstream
 #      keep: 90d                    # after the last pull; default: as long as there is space
 #      followdeletions: false
+#follow:                  # keep copies of other registries' repositories: see docs/follow.md
+#  - name: hq
+#    url: https://hq.example.com
+#    ca: /etc/elliptics-registry/ca.pem   # if the source uses a private CA
+#    username: robot:dr
+#    password: secret               # or passwordfile: /run/secrets/hq
+#    exec: {command: docker-credential-helper, lifetime: 24h}
+#    repositories: ["shop/**"]      # default: all
+#    tags: ["v*"]                   # default: all
+#    into: hq                       # prefix of the local names; default: none
+#    check: 1m                      # polling interval
+#    rate: 10MiB                    # per second; default: no limit
+#    followdeletions: false
+#    maxchanged: 25                 # percentage of tags that may move or be deleted in a day without confirmation
 #signatures:              # the signers whose signatures the web page shows as verified
 #  - file: /etc/elliptics-registry/cosign.pub        # a public key, or certificates of an authority
 #  - file: /etc/elliptics-registry/trusted_root.json # a Sigstore trusted root, with issuer and identities

@@ -263,6 +263,7 @@ func (d *decoder) checkEndpoints(c *Config) {
 	}
 	d.checkLogin("proxy.", c.Proxy.Password, c.Proxy.PasswordFile, c.Proxy.Exec != nil)
 	d.checkMirror(c)
+	d.checkFollow(c)
 	for i, h := range c.Health.HTTP {
 		if h.URI == "" {
 			d.missing(fmt.Sprintf("health.http[%d].uri", i), "")

@@ -26,6 +26,7 @@ type Config struct {
 	Tags          Tags
 	Proxy         Proxy
 	Mirror        Mirror
+	Follow        []FollowedRegistry
 	Validation    Validation
 	Policy        Policy
 	Metrics       Metrics

@@ -29,6 +29,9 @@ func commonSettings(running *config.Settings) map[string]string {
 		"users": users, "auth": auth, "policy": c.Policy, "mirror": []any{c.Mirror, c.Proxy}, "validation": c.Validation,
 		"signatures": c.Signatures,
 	}
+	if len(c.Follow) > 0 { // earlier versions have no such section
+		parts["follow"] = c.Follow
+	}
 	digests := make(map[string]string, len(parts))
 	for name, part := range parts {
 		b, err := json.Marshal(part)

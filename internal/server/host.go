@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
@@ -38,6 +39,7 @@ type host struct {
 	mirror     func() mirror.Stats // nil without a mirror
 	cache      *gc.Cache           // nil without a mirror section
 	notifier   *notifier           // nil without notification endpoints
+	followers  []*follow.Follower
 	audit      *access.Audit
 	event      func(method string, e api.Event) // called for each pull and change; set before requests arrive
 	lost       func()                           // called for each lost event; set before requests arrive
@@ -53,6 +55,7 @@ type hostParts struct {
 	url     *url.URL // http.host; nil to use the host of each request
 
 	prefetched []mirror.Pull
+	followed   []follow.Options
 }
 
 // newHostParts fails if the configuration is unusable.
@@ -66,6 +69,9 @@ func newHostParts(s *config.Settings, log *slog.Logger) (p hostParts, err error)
 		return p, err
 	}
 	if p.prefetched, err = prefetched(c); err != nil {
+		return p, err
+	}
+	if p.followed, err = FollowOptions(c, log); err != nil {
 		return p, err
 	}
 	for _, login := range upstreamLogins(c) {
@@ -179,6 +185,9 @@ func (h *host) apiOptions(s *config.Settings, parts hostParts, log *slog.Logger)
 		UploadExpiry:      parts.images.UploadExpiry,
 		StallTimeout:      s.Storage.StallTimeout,
 		Authorize:         authorize(h.authorizer),
+		PullsUnknown:      c.Auth.Token != nil,
+		Followable:        h.store,
+		CheckUpload:       h.checkUpload(c),
 		Host:              parts.url,
 		Unavailable:       backend.Reason,
 		Logger:            log,

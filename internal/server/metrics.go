@@ -56,7 +56,7 @@ func newRegistryMetrics(s *config.Settings, opened *backend.Storage, h *host, re
 	n.ctx, n.stop = context.WithCancel(context.Background())
 	sources := metrics.Sources{
 		Version: s.Version, Commit: s.Commit, Health: ready.numbers, Nodes: opened.Nodes, Missing: opened.MissingGroups, Checks: n.lastChecks,
-		Storage: h.records.Stats, Garbage: h.collector.Stats, Mirror: h.mirror,
+		Storage: h.records.Stats, Garbage: h.collector.Stats, Mirror: h.mirror, Follow: h.followStatus,
 	}
 	if opened.Cluster != nil {
 		sources.Cluster = func() (metrics.Cluster, bool) { return clusterNumbers(opened.Cluster.Watched()) }
@@ -83,7 +83,7 @@ func (n *registryMetrics) ended(x *exchange) {
 func (n *registryMetrics) event(method string, e api.Event) {
 	switch {
 	case e.Blob:
-	case e.Action == api.ActionPull && method == "GET":
+	case e.Action == api.ActionPull && method == "GET" && !e.Follower:
 		n.metrics.Pulled(e.Repository)
 	case e.Action == api.ActionPush:
 		n.metrics.Pushed(e.Repository)

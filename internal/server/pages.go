@@ -70,6 +70,7 @@ func (s *Server) cluster(ctx context.Context) web.Cluster {
 	for _, r := range s.config.Mirror.Registries {
 		c.Upstream = append(c.Upstream, r.Name)
 	}
+	c.Following = s.host.followStatus()
 	if s.storage.Cluster != nil {
 		c.Machines, c.Advice = machines(s.storage.Cluster.Watched())
 	}

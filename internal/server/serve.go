@@ -115,6 +115,9 @@ func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, 
 	if s.File != "" {
 		server.onReload("log.level and policy", func() error { return reloadConfiguration(s, server.host.setRules, log) })
 	}
+	if err := server.newFollowers(parts.followed); err != nil {
+		return nil, err
+	}
 	checking, endChecks := context.WithCancel(ctx)
 	server.endChecks = endChecks
 	registerChecks(tolerateStale(checking, &s.Storage), s.Config, checks, server.host.store.Check, log)
@@ -231,6 +234,7 @@ func (s *Server) Run(ctx context.Context) error {
 	close(s.starting.serves)
 	warnWithoutAuthentication(s.settings, s.listener.Addr(), s.log)
 	s.logWarning(systemd.Ready(s.status()))
+	stopFollowing := s.host.startFollowers(ctx)
 	var err error
 	select {
 	case err = <-s.failed:
@@ -240,6 +244,7 @@ func (s *Server) Run(ctx context.Context) error {
 		s.logWarning(systemd.Stopping("waiting for requests"))
 		err = s.requests.drain(s.http, s.config.HTTP.DrainTimeout, s.log)
 	}
+	stopFollowing()
 	return errors.Join(err, s.close())
 }
 

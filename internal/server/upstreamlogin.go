@@ -37,11 +37,20 @@ func mirrorLogin(c *config.Config, i int) upstreamLogin {
 	return upstreamLogin{fmt.Sprintf("mirror.registries[%d]", i), r.Address(), r.Username, r.Password, r.PasswordFile, r.Exec}
 }
 
+// followLogin returns the login of entry i of the section follow.
+func followLogin(c *config.Config, i int) upstreamLogin {
+	f := &c.Follow[i]
+	return upstreamLogin{fmt.Sprintf("follow[%d]", i), f.URL, f.Username, f.Password, f.PasswordFile, f.Exec}
+}
+
 // upstreamLogins returns the logins for all upstream registries.
 func upstreamLogins(c *config.Config) []upstreamLogin {
 	logins := []upstreamLogin{proxyLogin(c)}
 	for i := range c.Mirror.Registries {
 		logins = append(logins, mirrorLogin(c, i))
+	}
+	for i := range c.Follow {
+		logins = append(logins, followLogin(c, i))
 	}
 	return logins
 }

@@ -40,6 +40,7 @@ type Record struct {
 	Digest     digest.Digest `json:"digest,omitempty"`
 	Credential string        `json:"credential,omitempty"` // ID of the password or token
 	For        string        `json:"for,omitempty"`        // owner of a created or revoked token
+	Source     string        `json:"source,omitempty"`     // the registry that a follow command concerns
 	Rule       string        `json:"rule,omitempty"`       // of policy.access
 	Reason     string        `json:"reason,omitempty"`     // of a denial or failure
 	Request    string        `json:"request,omitempty"`    // request ID in the access log

@@ -11,6 +11,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -33,6 +34,7 @@ type Sources struct {
 	Checks          func() []Check
 	Mirror          func() mirror.Stats
 	Cache           func() gc.CacheStats
+	Follow          func() []follow.Status
 }
 
 // Health is the state that /readyz reports.

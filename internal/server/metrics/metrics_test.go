@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/metrics"
@@ -42,6 +43,7 @@ func everything() metrics.Sources {
 		Mirror: func() mirror.Stats {
 			return mirror.Stats{Limits: []mirror.Limit{{Registry: "docker.io", Total: 100, Remaining: 76}}}
 		},
+		Follow: func() []follow.Status { return []follow.Status{{Name: "hq"}} },
 		Checks: func() []metrics.Check { return []metrics.Check{{Command: "fsck", Ended: now}} },
 		Cache:  func() gc.CacheStats { return gc.CacheStats{Space: 1} },
 	}

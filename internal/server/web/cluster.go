@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"net/http"
 	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/follow"
 )
 
 // Cluster is the state of the storage.
@@ -19,6 +21,8 @@ type Cluster struct {
 	Checks    []Check   `json:"checks,omitempty"`
 	Collected time.Time `json:"collected,omitzero"` // the last garbage collection of this registry
 	Upstream  []string  `json:"upstream,omitempty"` // registries that this one mirrors
+
+	Following []follow.Status `json:"following,omitempty"` // registries that this one follows
 }
 
 // Machine is a member of a cluster, as cluster status shows it.

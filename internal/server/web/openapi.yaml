@@ -803,6 +803,37 @@ components:
         checks: {type: array, items: {$ref: "#/components/schemas/Check"}}
         collected: {type: string, format: date-time, description: The time of the last garbage collection.}
         upstream: {type: array, items: {type: string}, description: The registries that this one mirrors.}
+        following: {type: array, items: {$ref: "#/components/schemas/Following"}, description: The registries that this one follows.}
+    Following:
+      description: How far this registry has followed a source.
+      type: object
+      required: [name, url, state, lag_seconds, interval_seconds, received_bytes, repositories, tags, kept, paused, held, problems, public]
+      properties:
+        name: {type: string}
+        url: {type: string}
+        state: {type: string, description: "One of in sync, catching up, needs attention, waiting for confirmation, failing, and not running."}
+        lag_seconds: {type: number, description: "The time since synced, or since started before the first complete pass."}
+        interval_seconds: {type: number}
+        started: {type: string, format: date-time, description: When the source was first followed.}
+        renewed: {type: string, format: date-time, description: When the following process last renewed its lease.}
+        synced: {type: string, format: date-time, description: The start of the last pass in which nothing failed and nothing was held.}
+        received_bytes: {type: integer, description: Since the following process started.}
+        error: {type: string, description: Why the last pass failed as a whole.}
+        repositories: {type: integer}
+        tags: {type: integer}
+        kept: {type: integer, description: "Tags that the source no longer has, or that are not selected."}
+        paused: {type: integer, description: Tags that were changed locally.}
+        held: {type: integer, description: Changes that wait for confirmation.}
+        problems: {type: integer, description: Repositories that are not followed completely.}
+        public: {type: integer, description: Repositories that need a login only at the source.}
+        details: {type: array, items: {$ref: "#/components/schemas/FollowingDetail"}}
+    FollowingDetail:
+      description: Why a repository or tag is not in step with its source.
+      type: object
+      required: [name, message]
+      properties:
+        name: {type: string}
+        message: {type: string}
     Machine:
       description: A member of a cluster.
       type: object

@@ -1,0 +1,206 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"slices"
+	"text/tabwriter"
+
+	"github.com/spf13/cobra"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/follow"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+)
+
+// followStatusReport is the JSON output of follow status.
+type followStatusReport struct {
+	Sources []follow.Status `json:"sources"`
+}
+
+// followChangeReport is the JSON output of the other follow commands.
+type followChangeReport struct {
+	DryRun bool     `json:"dry_run"`
+	Source string   `json:"source"`
+	Names  []string `json:"names"` // repositories, or tags for follow confirm
+}
+
+// followRequest holds the arguments of a follow command that changes something.
+type followRequest struct {
+	follow.Selection
+	source string
+	config *config.Config
+	store  *images.Store
+}
+
+func followCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "follow",
+		Short: "Show and control the following of other registries",
+		Args:  cobra.NoArgs,
+	}
+	confirm := followChangeCommand(&cobra.Command{
+		Use:   "confirm SOURCE",
+		Short: "Apply the moves and deletions that wait for confirmation",
+		Long: `Let the next pass apply the moves and deletions that "follow status" shows as held. They
+are held if the source has changed an unusual share of the tags within a day, or has gone
+back to an older state. "undelete" can revert each of them for a day.`,
+		Args: cobra.ExactArgs(1),
+	}, "confirmed", "holds no changes", func(ctx context.Context, r followRequest) ([]string, error) {
+		return follow.Confirm(ctx, r.store, r.source, r.DryRun)
+	})
+	resume := followChangeCommand(&cobra.Command{
+		Use:   "resume SOURCE [REPOSITORY ...]",
+		Short: "Follow tags again that were paused by an undelete",
+		Long:  `Let the next pass overwrite the tags that were changed here, as by "undelete".`,
+	}, "resumed", "is not followed by such a repository", func(ctx context.Context, r followRequest) ([]string, error) {
+		return follow.Resume(ctx, r.store, r.source, r.Selection)
+	})
+	promote := followChangeCommand(&cobra.Command{
+		Use:   "promote SOURCE [REPOSITORY ...]",
+		Short: "Fail over: stop following, and accept pushes",
+		Long: `Turn followed repositories into ordinary ones, which accept pushes and deletions at once.
+The source need not be reachable, or still be in the configuration.`,
+	}, "promoted", "is not followed by such a repository", func(ctx context.Context, r followRequest) ([]string, error) {
+		return follow.Promote(ctx, r.store, r.source, r.Selection)
+	})
+	failback := followChangeCommand(&cobra.Command{
+		Use:   "failback SOURCE [REPOSITORY ...]",
+		Short: "Make repositories with local images follow a source",
+		Long: `Make the repositories that the source offers follow it, although they have local images
+or were promoted. They refuse pushes from then on, and the source's tags replace theirs.
+If the source is also an elliptics-registry, tags that are newer here are held for
+confirmation.`,
+	}, "now following:", `offers no such repository that is not followed yet; run "follow promote" there first`, followBack)
+	cmd.AddCommand(followStatusCommand(), confirm, resume, promote, failback)
+	return cmd
+}
+
+func followBack(ctx context.Context, r followRequest) ([]string, error) {
+	sources, err := server.FollowOptions(r.config, slog.Default())
+	if err != nil {
+		return nil, cli.UsageError{Err: err}
+	}
+	i := slices.IndexFunc(sources, func(opt follow.Options) bool { return opt.Name == r.source })
+	if i < 0 {
+		return nil, cli.Usagef("the follow section of the configuration has no source %q", r.source)
+	}
+	f, err := follow.New(r.store, sources[i])
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return f.Failback(ctx, r.Selection)
+}
+
+// followChangeCommand completes a command that changes how a source is followed. done precedes
+// each changed name in the output, and nothing says of the source why there is none.
+func followChangeCommand(cmd *cobra.Command, done, nothing string, change func(context.Context, followRequest) ([]string, error)) *cobra.Command {
+	var flags settingsFlags
+	var report cli.ReportFlags
+	var dry bool
+	if cmd.Args == nil {
+		cmd.Args = cobra.MinimumNArgs(1)
+		cmd.Long += "\n\nREPOSITORY is a local name or a pattern, such as 'shop/**'. The default is all."
+	}
+	cmd.Long += cli.ExitHelp
+	cmd.RunE = cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
+		for _, pattern := range args[1:] {
+			if err := policy.CheckRepositories(pattern); err != nil {
+				return cli.Usagef("%q: %w", pattern, err)
+			}
+		}
+		settings, err := flags.loadFor(&report)
+		if err != nil {
+			return err
+		}
+		return withImages(cmd, settings, func(_ *backend.Storage, store *images.Store) error {
+			result := followChangeReport{DryRun: dry, Source: args[0], Names: []string{}}
+			err := withAudit(settings, dry, &access.Record{Action: "follow " + cmd.Name(), Source: args[0]}, func() error {
+				names, err := change(cmd.Context(), followRequest{follow.Selection{Repositories: args[1:], DryRun: dry}, args[0], settings.Config, store})
+				if result.Names = append(result.Names, names...); err == nil && len(names) == 0 {
+					return cli.ProblemsError{Err: fmt.Errorf("the source %q %s", args[0], nothing)}
+				}
+				return err
+			})
+			for _, name := range result.Names {
+				if dry && !report.Quiet {
+					fmt.Fprintln(report.Text(cmd.OutOrStdout()), name)
+				} else if !report.Quiet {
+					fmt.Fprintln(report.Text(cmd.OutOrStdout()), done, name)
+				}
+			}
+			return errors.Join(err, report.Write(cmd.OutOrStdout(), result))
+		})
+	})
+	flags.add(cmd.Flags())
+	report.AddFlags(cmd, "print nothing")
+	cmd.Flags().BoolVarP(&dry, "dry-run", "d", false, "only list what would be changed")
+	return cmd
+}
+
+func followStatusCommand() *cobra.Command {
+	var flags settingsFlags
+	var report cli.ReportFlags
+	cmd := &cobra.Command{
+		Use:   "status",
+		Short: "Show the lag and the problems of each source",
+		Long: `Show each source in the follow section. LAG is the time since the start of the last pass
+that copied everything. A source that is not in sync counts as a problem.` + cli.ExitHelp,
+		Args: cobra.NoArgs,
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
+			settings, err := flags.loadFor(&report)
+			if err != nil {
+				return err
+			}
+			if len(settings.Config.Follow) == 0 {
+				return cli.Usagef("this registry follows no other: give a --config with a follow section")
+			}
+			return withImages(cmd, settings, func(_ *backend.Storage, store *images.Store) (problem error) {
+				var result followStatusReport
+				for _, source := range settings.Config.Follow {
+					s, err := follow.ReadStatus(cmd.Context(), store, source.Name)
+					if err != nil {
+						return err
+					}
+					if s.URL = source.URL; s.State != follow.StateInSync {
+						problem = cli.ProblemsError{Err: fmt.Errorf("the source %q is not in sync", s.Name)}
+					}
+					result.Sources = append(result.Sources, s)
+				}
+				if !report.Quiet {
+					printFollowStatus(cli.PrintableLines(report.Text(cmd.OutOrStdout())), result.Sources)
+				}
+				return errors.Join(problem, report.Write(cmd.OutOrStdout(), result))
+			})
+		}),
+	}
+	flags.add(cmd.Flags())
+	report.AddFlags(cmd, "print nothing")
+	return cmd
+}
+
+func printFollowStatus(w io.Writer, sources []follow.Status) {
+	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(t, "SOURCE\tURL\tREPOSITORIES\tTAGS\tRECEIVED\tLAG\tSTATE")
+	for _, s := range sources {
+		fmt.Fprintf(t, "%s\t%s\t%d\t%d\t%s\t%s\t%s\n", s.Name, s.URL, s.Repositories, s.Tags, cli.Size(s.Bytes), s.LagText(), s.State)
+	}
+	_ = t.Flush()
+	for _, s := range sources {
+		for _, advice := range s.Advice() {
+			fmt.Fprintf(w, "%s: %s\n", s.Name, advice)
+		}
+		for _, d := range s.Details {
+			fmt.Fprintf(w, "  %s: %s\n", d.Name, d.Message)
+		}
+	}
+}

@@ -1,0 +1,292 @@
+package main
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"github.com/stretchr/testify/require"
+	"golang.org/x/crypto/bcrypt"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/follow"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
+)
+
+var siteBackends = []string{"embedded", "cluster", "groups"}
+
+func unusedAddresses(t *testing.T, n int) (addresses []string) {
+	for range n {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		require.NoError(t, err)
+		defer l.Close()
+		addresses = append(addresses, l.Addr().String())
+	}
+	return addresses
+}
+
+// startSite starts the registries of one site, with additional sections in their configuration.
+func startSite(t *testing.T, backend, sections string) (members []*testMember) {
+	t.Helper()
+	dir, addresses := t.TempDir(), unusedAddresses(t, 6)
+	storage := []string{fmt.Sprintf("embedded: %q", filepath.Join(dir, "data"))}
+	switch backend {
+	case "cluster":
+		secret := filepath.Join(dir, "secret")
+		require.NoError(t, os.WriteFile(secret, []byte(runCommand(t, "cluster", "secret").out), 0o600))
+		storage = nil
+		for i, address := range addresses[3:] {
+			storage = append(storage, fmt.Sprintf("embedded: %q, secret: %q, clusterlisten: %q, cluster: %q",
+				filepath.Join(dir, fmt.Sprint(i)), secret, address, strings.Join(addresses[3:], ",")))
+		}
+	case "groups":
+		nodes := fmt.Sprintf("nodes: [%s], groups: [1, 2, 3]", strings.Join(ellipticstest.Start(t, 1, 2, 3).Remotes(), ", "))
+		storage = []string{nodes, nodes}
+	}
+	for i, keys := range storage {
+		m := &testMember{t: t, config: filepath.Join(dir, fmt.Sprint(i, ".yml")), base: "http://" + addresses[i]}
+		text := fmt.Sprintf("version: 0.1\nlog: {accesslog: {disabled: true}}\nhttp: {addr: %q}\nstorage: {delete: {enabled: true}, elliptics: {%s}}\n", addresses[i], keys)
+		require.NoError(t, os.WriteFile(m.config, []byte(text+sections), 0o600))
+		m.start()
+		members = append(members, m)
+	}
+	for _, m := range members {
+		m.await("/readyz")
+	}
+	return members
+}
+
+// emptyIndex returns a manifest that needs no blobs.
+func emptyIndex(name string) string {
+	return fmt.Sprintf(`{"schemaVersion":2,"mediaType":%q,"manifests":[],"annotations":{"name":%q}}`, ociIndex, name)
+}
+
+// pushTag pushes to shop/app, and requires a status.
+func (m *testMember) pushTag(tag string, status int) {
+	(&client{t: m.t, base: m.base}).do("PUT", "/v2/shop/app/manifests/"+tag, ociIndex, emptyIndex(tag), status)
+}
+
+// awaitFollowStatus waits until the output of follow status contains text.
+func (m *testMember) awaitFollowStatus(text string) {
+	m.t.Helper()
+	var r result
+	for deadline := time.Now().Add(storeTimeout); !strings.Contains(r.out, text); time.Sleep(20 * time.Millisecond) {
+		require.False(m.t, time.Now().After(deadline), "no %q in: %s%s", text, r.out, r.errOut)
+		r = runCommand(m.t, "follow", "status", "--config", m.config)
+	}
+}
+
+func TestFollowOnEveryBackend(t *testing.T) {
+	t.Parallel()
+	source := startSite(t, "embedded", "")[0]
+	c := &client{t: t, base: source.base}
+	config, layer := c.blob("shop/app", "{}"), c.blob("shop/app", strings.Repeat("layer", 50_000))
+	c.do("PUT", "/v2/shop/app/manifests/v1", "", string(imagestest.Image(t, config, nil, layer)), http.StatusCreated)
+	for _, backend := range siteBackends {
+		t.Run(backend, func(t *testing.T) {
+			t.Parallel()
+			members := startSite(t, backend, fmt.Sprintf("follow: [{name: hq, url: %q, check: 100ms, followdeletions: true, tags: [v1, %s*]}]", source.base, backend))
+			push := func(tag string, status int) { (&testMember{t: t, base: source.base}).pushTag(tag, status) }
+			push(backend, http.StatusCreated)
+			for _, m := range members {
+				m.await("/v2/shop/app/manifests/" + backend)
+				m.await("/v2/shop/app/manifests/v1")
+				m.await("/v2/shop/app/blobs/" + layer.Digest.String())
+				m.pushTag("local", http.StatusForbidden)
+				(&client{t: t, base: m.base}).do("POST", "/v2/shop/app/blobs/uploads/", "", "", http.StatusForbidden)
+			}
+			last := members[len(members)-1]
+			if len(members) > 1 { // The first process to start usually has the lease.
+				require.NoError(t, members[0].process.Process.Signal(os.Interrupt))
+				require.NoError(t, members[0].process.Wait())
+			}
+			(&client{t: t, base: source.base}).do("DELETE", "/v2/shop/app/manifests/"+backend, "", "", http.StatusAccepted)
+			push(backend+"2", http.StatusCreated)
+			last.await("/v2/shop/app/manifests/" + backend + "2")
+			require.Eventually(t, func() bool { return first(last.get("/v2/shop/app/manifests/"+backend, "")) == http.StatusNotFound }, storeTimeout, 20*time.Millisecond)
+			last.awaitFollowStatus("in sync")
+			_, page, _ := last.get("/ui/cluster", "")
+			require.Contains(t, page, "<h2>Following</h2>")
+			r := runProgram(t, nil, "fsck", "--config", last.config)
+			require.Zero(t, r.status, r.out+r.errOut)
+		})
+	}
+}
+
+// The summary shows a follower only what its login may pull, and nothing to anonymous clients.
+func TestFollowWithAccessRules(t *testing.T) {
+	t.Parallel()
+	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), bcrypt.MinCost)
+	require.NoError(t, err)
+	users := filepath.Join(t.TempDir(), "htpasswd")
+	require.NoError(t, os.WriteFile(users, fmt.Appendf(nil, "alice:%[1]s\ndr:%[1]s\n", hash), 0o600))
+	source := startSite(t, "embedded", fmt.Sprintf(`auth: {htpasswd: {realm: hq, path: %q}}
+policy: {access: [{name: all, repositories: ["**"], push: [alice]}, {name: dr, repositories: ["shop/**"], pull: [dr]}]}`, users))[0]
+	alice := &client{t: t, base: strings.Replace(source.base, "//", "//alice:secret@", 1)}
+	for _, repository := range []string{"shop/app", "private"} {
+		alice.do("PUT", "/v2/"+repository+"/manifests/v1", ociIndex, emptyIndex(repository), http.StatusCreated)
+	}
+	for _, path := range []string{"/v2/_elliptics/follow/summary", "/v2/shop/app/_elliptics/follow/inventory"} {
+		require.Equal(t, http.StatusUnauthorized, first(source.get(path, "")))
+	}
+	dr := startSite(t, "embedded", fmt.Sprintf("follow: [{name: hq, url: %q, check: 100ms, username: dr, password: secret}]", source.base))[0]
+	dr.awaitFollowStatus("in sync")
+	_, catalog, _ := dr.get("/v2/_catalog", "")
+	require.JSONEq(t, `{"repositories":["shop/app"]}`, catalog)
+	_, summary, _ := dr.get("/v2/_elliptics/follow/summary", "")
+	require.Contains(t, summary, `"via":["`, "only the source's summary reveals its ID")
+}
+
+// TestFollowManual runs the failover and the failback of docs/follow.md.
+func TestFollowManual(t *testing.T) {
+	t.Parallel()
+	text, err := os.ReadFile("../../docs/follow.md")
+	require.NoError(t, err)
+	before, list, _ := strings.Cut(string(text), "## Failback")
+	page := before + strings.ReplaceAll(list, "\n   ", "\n") // its blocks are indented
+	password := filepath.Join(t.TempDir(), "token")
+	require.NoError(t, os.WriteFile(password, []byte("secret"), 0o600))
+	sections := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(page, -1)
+	require.Len(t, sections, 2)
+	section := func(i int, source *testMember) string {
+		s := regexp.MustCompile(`https://\S+`).ReplaceAllString(sections[i][1], source.base+"\n    check: 100ms")
+		return regexp.MustCompile(`/etc/\S+`).ReplaceAllString(s, password)
+	}
+	hq := startSite(t, "embedded", "")[0]
+	dr := startSite(t, "embedded", section(0, hq))[0]
+	steps := regexp.MustCompile(`(?m)^(hq|dr)\$ elliptics-registry (.*)\n((?:(?:promoted|now|confirmed) .*\n)*)`).FindAllStringSubmatch(page, -1)
+	run := func(n int) {
+		for _, step := range steps[:n] {
+			site := map[string]*testMember{"hq": hq, "dr": dr}[step[1]]
+			r := runProgram(t, nil, append(strings.Fields(step[2]), "--config", site.config)...)
+			require.Zero(t, r.status, "%s: %s", step[2], r.errOut)
+			require.Equal(t, step[3], r.out, step[2])
+		}
+		steps = steps[n:]
+	}
+
+	hq.pushTag("v1", http.StatusCreated)
+	dr.await("/v2/shop/app/manifests/v1")
+	dr.awaitFollowStatus("can be pulled here without one: 1")
+	dr.kill()
+	hq.pushTag("late", http.StatusCreated)
+	hq.kill()
+	dr.start()
+	dr.await("/v2/")
+	dr.awaitFollowStatus("failing")
+	dr.pushTag("v2", http.StatusForbidden)
+	run(1)
+	dr.pushTag("v2", http.StatusCreated)
+
+	config, err := os.ReadFile(hq.config)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(hq.config, append(config, section(1, dr)...), 0o600))
+	hq.start()
+	hq.await("/v2/")
+	hq.awaitFollowStatus("shop/app: it has local images")
+	run(1)
+	hq.awaitFollowStatus("shop/app:late: the source has lost it")
+	hq.await("/v2/shop/app/manifests/v2")
+	hq.pushTag("v3", http.StatusForbidden)
+	run(1)
+	hq.awaitFollowStatus("in sync")
+	run(3)
+	require.Empty(t, steps)
+
+	dr.pushTag("v3", http.StatusForbidden)
+	hq.pushTag("v3", http.StatusCreated)
+	dr.await("/v2/shop/app/manifests/v3")
+	dr.await("/v2/shop/app/manifests/late")
+	dr.awaitFollowStatus("in sync")
+	var report followStatusReport
+	require.NoError(t, json.Unmarshal([]byte(runCommand(t, "follow", "status", "--config", dr.config, "--json").out), &report))
+	require.Equal(t, "hq", report.Sources[0].Name)
+}
+
+var followScale = flag.Int("follow.repositories", 0, "run TestFollowAtScale with this many repositories of ten tags")
+
+// processorTime returns the CPU time that running processes have used. It needs Linux.
+func processorTime(t *testing.T, members []*testMember) (total time.Duration) {
+	for _, m := range members {
+		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", m.process.Process.Pid))
+		require.NoError(t, err)
+		for _, field := range strings.Fields(string(stat[strings.LastIndex(string(stat), ")"):]))[12:14] {
+			ticks, err := strconv.Atoi(field)
+			require.NoError(t, err)
+			total += time.Duration(ticks) * 10 * time.Millisecond
+		}
+	}
+	return total
+}
+
+// TestFollowAtScale reports the cost of idle passes, and the duration of a pass with one new tag.
+// The CPU time is that of the source's registry processes.
+func TestFollowAtScale(t *testing.T) {
+	if *followScale == 0 {
+		t.Skip("set -follow.repositories")
+	}
+	for _, backend := range siteBackends {
+		t.Run(backend, func(t *testing.T) {
+			source := startSite(t, backend, "")
+			var pushes errgroup.Group
+			pushes.SetLimit(32)
+			for i := range *followScale {
+				pushes.Go(func() error {
+					m := emptyIndex(fmt.Sprint(i))
+					path := fmt.Sprintf("/v2/team%d/app%d/manifests/%s?tag=v0&tag=v1&tag=v2&tag=v3&tag=v4&tag=v5&tag=v6&tag=v7&tag=v8&tag=v9", i%100, i, digest.FromString(m))
+					(&client{t: t, base: source[0].base}).do("PUT", path, ociIndex, m, http.StatusCreated)
+					return nil
+				})
+			}
+			require.NoError(t, pushes.Wait())
+			target, err := url.Parse(source[0].base)
+			require.NoError(t, err)
+			var requests, skipped atomic.Int64
+			proxy := httputil.NewSingleHostReverseProxy(target)
+			proxy.Transport = &http.Transport{MaxIdleConnsPerHost: 64}
+			counter := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { requests.Add(1); proxy.ServeHTTP(w, r) }))
+			defer counter.Close()
+			local := imagestest.NewStore(t, imagestest.NewMemStore(1), images.Options{Now: func() time.Time { return time.Now().Add(time.Duration(skipped.Load())) }})
+			f, err := follow.New(local, follow.Options{Name: "hq", Client: mirror.ClientOptions{URL: counter.URL}, MaxChanged: 25})
+			require.NoError(t, err)
+			defer f.Close()
+			pass := func(name string) int64 {
+				start, used := time.Now(), processorTime(t, source)
+				requests.Store(0)
+				s := f.Pass(t.Context())
+				require.Empty(t, s.Error+fmt.Sprint(s.Details)[2:])
+				t.Logf("%s: %d tags, %d requests, %v of the source's CPU time, %v", name, s.Tags, requests.Load(), processorTime(t, source)-used, time.Since(start).Round(time.Millisecond))
+				return requests.Load()
+			}
+			pass("first copy")
+			skipped.Add(int64(71 * time.Minute))
+			pass("last recheck")
+			for range 5 {
+				require.LessOrEqual(t, pass("idle"), int64(20))
+			}
+			skipped.Add(int64(25 * time.Hour))
+			require.LessOrEqual(t, pass("idle with the safety net"), int64(20))
+			source[0].pushTag("new", http.StatusCreated)
+			pass("one new tag")
+			_, err = local.Tag(t.Context(), "shop/app", "new")
+			require.NoError(t, err)
+		})
+	}
+}

@@ -1,0 +1,112 @@
+package config
+
+import (
+	"cmp"
+	"fmt"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+)
+
+// FollowedRegistry is an entry of the follow section: a registry whose repositories this
+// registry copies and keeps current.
+type FollowedRegistry struct {
+	Name     string // identifies the source in commands, metrics, and stored data
+	URL      string `is:"url"`
+	Username string
+	Password string
+	// PasswordFile contains the password. It is read for each request.
+	PasswordFile string `is:"path"`
+	Exec         *struct {
+		Command  string
+		Lifetime *time.Duration // nil: until the registry refuses the password
+	}
+	CA           string        `is:"path"`         // PEM file with additional CA certificates
+	Repositories []string      `is:"repositories"` // names at the source; default: all
+	Tags         []string      `is:"tags"`         // default: all
+	Into         string        // prefix of the local names; default: none
+	Check        time.Duration // the polling interval; default: one minute
+	Rate         Size          // bytes per second; 0 means no limit
+	// FollowDeletions deletes tags that the source has deleted.
+	FollowDeletions bool
+	// MaxChanged is the percentage of the tags that may be moved or deleted within a day
+	// without confirmation; default: 25.
+	MaxChanged int
+}
+
+// HasLogin reports whether credentials are configured.
+func (f *FollowedRegistry) HasLogin() bool {
+	return f.Username+f.Password+f.PasswordFile != "" || f.Exec != nil
+}
+
+// Selects reports whether a local repository name may follow this source.
+func (f *FollowedRegistry) Selects(repository string) bool {
+	name, below := strings.CutPrefix(repository, f.Into+"/")
+	return (below || f.Into == "") && (len(f.Repositories) == 0 || policy.Patterns(f.Repositories).Match(name))
+}
+
+// minFollowCheck keeps a misplaced unit from flooding the source with requests.
+const minFollowCheck = 100 * time.Millisecond
+
+var (
+	followName = regexp.MustCompile(`^[a-z0-9][a-z0-9._-]{0,62}$`)
+	namePrefix = regexp.MustCompile(`^[a-z0-9]+(([./_]|__|-+)[a-z0-9]+)*$`)
+)
+
+// checkFollow checks the follow section.
+func (d *decoder) checkFollow(c *Config) {
+	if len(c.Follow) > 0 && c.Proxy.RemoteURL != "" {
+		d.refuse("follow", "a registry with a proxy section stores only that upstream's images; list the upstream in mirror.registries instead")
+	}
+	if len(c.Follow) > 0 && c.Storage.Maintenance.ReadOnly.Enabled {
+		d.warn("follow", "no effect while storage.maintenance.readonly is enabled; followed repositories refuse pushes anyway")
+	}
+	for i := range c.Follow {
+		f, key := &c.Follow[i], fmt.Sprintf("follow[%d].", i)
+		switch {
+		case f.Name == "":
+			d.missing(key+"name", "; commands and metrics use it, as in hq")
+		case !followName.MatchString(f.Name):
+			d.bad(key+"name", f.Name, "up to 63 lower-case letters, digits, dots, and hyphens, as in hq")
+		case slices.ContainsFunc(c.Follow[:i], func(other FollowedRegistry) bool { return other.Name == f.Name }):
+			d.bad(key+"name", f.Name, "a name that no other source has")
+		}
+		switch u, err := url.Parse(f.URL); {
+		case f.URL == "":
+			d.missing(key+"url", "; give the address of the source, such as https://registry.example.org")
+		case err == nil && u.User != nil:
+			d.refuse(key+"url", "the address is shown to users, so it must not contain credentials; use username and passwordfile")
+		case isOwnAddress(f.URL, &c.HTTP):
+			d.bad(key+"url", f.URL, "the address of another registry; this is the address of this one")
+		}
+		first, _, _ := strings.Cut(f.Into, "/")
+		if f.Into != "" && !namePrefix.MatchString(f.Into) {
+			d.bad(key+"into", f.Into, "the first part of the local names, such as hq")
+		} else if c.Mirror.Has(first) {
+			d.bad(key+"into", f.Into, "a prefix that no registry in mirror.registries has")
+		}
+		if d.given(key+"check") && f.Check < minFollowCheck {
+			d.bad(key+"check", d.places[key+"check"].value, "a time of at least 100ms, as in 30s")
+		}
+		if d.given(key+"maxchanged") && (f.MaxChanged < 1 || f.MaxChanged > 100) {
+			d.bad(key+"maxchanged", f.MaxChanged, "a percentage from 1 to 100")
+		}
+		if f.Exec != nil && f.Exec.Command == "" {
+			d.missing(key+"exec.command", "; give a credential helper, such as docker-credential-ecr-login")
+		}
+		d.checkLogin(key, f.Password, f.PasswordFile, f.Exec != nil)
+		if f.HasLogin() && c.Auth.Type() == "" {
+			d.warn(key+"url", "the source needs a login, but this registry has no auth section, so anyone who can reach it can pull the followed images")
+		}
+		f.Check, f.MaxChanged = cmp.Or(f.Check, time.Minute), cmp.Or(f.MaxChanged, 25)
+	}
+}
+
+// Has reports whether a name is that of a mirrored registry.
+func (m *Mirror) Has(name string) bool {
+	return slices.ContainsFunc(m.Registries, func(r MirroredRegistry) bool { return r.Name == name })
+}

@@ -1,0 +1,48 @@
+package config_test
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+)
+
+func TestFollowSection(t *testing.T) {
+	load := func(sections string) (*config.Settings, error) {
+		path := filepath.Join(t.TempDir(), "config.yml")
+		require.NoError(t, os.WriteFile(path, []byte("version: 0.1\nstorage: {elliptics: {embedded: data}}\n"+sections), 0o600))
+		return config.Load(path)
+	}
+	const hq = "follow: [{name: hq, url: 'https://hq.example.com'"
+	s, err := load(hq + ", username: a, password: b, into: hq, repositories: [shop/**]}]")
+	require.NoError(t, err)
+	f := s.Config.Follow[0]
+	require.Equal(t, time.Minute, f.Check)
+	require.Equal(t, 25, f.MaxChanged)
+	require.True(t, f.Selects("hq/shop/app"))
+	require.False(t, f.Selects("shop/app") || f.Selects("hq/app"))
+	require.Contains(t, s.Warnings[0], "anyone who can reach it can pull the followed images")
+
+	for section, want := range map[string]string{
+		"follow: [{url: 'https://hq.example.com'}]":                       "follow[0].name",
+		"follow: [{name: 'H Q', url: 'https://hq.example.com'}]":          "follow[0].name",
+		"follow: [{name: hq}]":                                            "follow[0].url",
+		"follow: [{name: hq, url: 'https://a:b@hq.example.com'}]":         "must not contain credentials",
+		"follow: [{name: hq, url: 'http://localhost:5000'}]":              "the address of this one",
+		hq + "}, {name: hq, url: 'https://dr.example.com'}]":              "follow[1].name",
+		hq + ", into: 'hq/*'}]":                                           "follow[0].into",
+		hq + ", into: 'hq.'}]":                                            "follow[0].into",
+		hq + ", into: quay.io}]\nmirror: {registries: [{name: quay.io}]}": "follow[0].into",
+		hq + ", check: 1ms}]":                                             "follow[0].check",
+		hq + ", maxchanged: 0}]":                                          "follow[0].maxchanged",
+		hq + ", passwordfile: /missing}]":                                 "follow[0].passwordfile",
+		hq + "}]\nproxy: {remoteurl: 'https://quay.io'}":                  "proxy section",
+	} {
+		_, err := load(section)
+		require.ErrorContains(t, err, want, section)
+	}
+}

@@ -1,0 +1,373 @@
+package follow
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+)
+
+const (
+	maxConcurrentTags = 4
+	// searchInterval is how often a source without the extension is asked for new referrers
+	// of every image. Images that arrived within that time are checked in every pass.
+	searchInterval = time.Hour
+	// maxRetryDelay limits the backoff for an image that the source cannot deliver.
+	maxRetryDelay = 15 * time.Minute
+)
+
+// result is the outcome of the last comparison of a repository.
+type result struct {
+	tags    int                       // the selected tags that exist locally
+	paused  []string                  // tags that were changed locally
+	kept    map[string]bool           // local tags that the source has deleted, or that are not selected
+	changes []*change                 // moves and deletions that were not applied yet
+	failed  map[digest.Digest]failure // images that could not be copied
+	err     error                     // the first error
+}
+
+// failure is an image that the source could not deliver. The delay until the next attempt
+// doubles, so that a large, damaged layer is not downloaded in every pass.
+type failure struct {
+	first, last time.Time
+	err         error
+}
+
+// comparison is the comparison of one repository in progress.
+type comparison struct {
+	*Follower
+	r      *repository
+	owner  images.Owner
+	copies *transfer.Repository
+	search bool                       // look for new referrers of all images
+	listed map[string]images.TagState // the source's tags
+	pushed map[string]time.Time       // when the local tags were pushed to the source
+	synced map[string]func() error    // syncs a tag on the first call
+
+	mu sync.Mutex
+	result
+}
+
+// compare copies the new images and tags of a repository, and plans its moves and deletions.
+func (f *Follower) compare(ctx context.Context, r *repository) error {
+	start := f.now()
+	r.err = nil
+	owner, err := f.store.Owner(ctx, r.name)
+	if err != nil {
+		return err
+	}
+	r.followed.Store(owner.FollowedBy(f.opt.Name))
+	if owner.Promoted && owner.Source == f.opt.Name {
+		r.compared, r.result = start, result{}
+		return nil
+	}
+	if err := f.checkFollowable(ctx, r, &owner); err != nil {
+		r.changes = nil
+		return err
+	}
+	inventory, err := f.source.inventory(ctx, r.offered.Name)
+	if err != nil {
+		r.changes = nil // a repository that cannot be listed loses no tags
+		if !errors.Is(err, images.ErrNameUnknown) {
+			return err
+		} else if r.followed.Load() {
+			return errVanished
+		} else if slices.Contains(f.opt.Repositories, r.offered.Name) {
+			return unfollowable("the source has no tags in this repository, or does not show them to this login")
+		}
+		return nil
+	}
+	if err := f.claim(ctx, r, &owner, start); err != nil {
+		return err
+	}
+	c := &comparison{
+		Follower: f, r: r, owner: owner, copies: f.copier.Repository(r.offered.Name, r.name), search: start.Sub(r.searched) >= searchInterval,
+		result: result{kept: make(map[string]bool), failed: make(map[digest.Digest]failure)},
+	}
+	err = c.run(ctx, inventory, start)
+	if r.compared, r.result = start, c.result; c.search && !errors.Is(err, mirror.ErrUnavailable) {
+		r.searched = start
+	}
+	return err
+}
+
+// checkFollowable returns an unfollowable error if a repository has another writer.
+func (f *Follower) checkFollowable(ctx context.Context, r *repository, owner *images.Owner) error {
+	switch err := images.CheckRepository(r.name); {
+	case err != nil:
+		return unfollowable(err.Error())
+	case f.opt.Mirrored != nil && f.opt.Mirrored(r.name):
+		return unfollowable("the name belongs to a registry in mirror.registries; set into, or do not select it")
+	case r.followed.Load() && owner.Repository == r.offered.Name:
+		return nil
+	case owner.Followed():
+		return unfollowable(fmt.Sprintf("it already follows %s of the source %q", owner.Repository, owner.Source))
+	}
+	manifests, err := manifestsOf(ctx, f.store, r.name)
+	if err == nil && manifests.Len() > 0 {
+		return unfollowable(`it has local images, so it is not followed; set into, remove them, or run "follow failback"`)
+	}
+	return err
+}
+
+// claim makes the follower the owner of a repository, or updates the source's details. start
+// precedes the check for local images, so that a push that the check has missed pauses its tag.
+func (f *Follower) claim(ctx context.Context, r *repository, owner *images.Owner, start time.Time) (err error) {
+	if r.followed.Load() && owner.URL == f.opt.Client.URL && (r.offered.Via == nil || slices.Equal(owner.Via, r.offered.Via)) {
+		return nil
+	}
+	if !r.followed.Load() {
+		if r.recheck, err = f.store.Recheck(ctx, r.name); err != nil {
+			return err
+		}
+		owner.Since = start
+	}
+	f.assign(owner, r.offered)
+	if err := f.store.SetOwner(ctx, r.name, *owner); err != nil {
+		return err
+	}
+	r.followed.Store(true)
+	return nil
+}
+
+func (f *Follower) assign(owner *images.Owner, offered images.RepositorySummary) {
+	owner.Source, owner.URL, owner.Repository, owner.Via, owner.Promoted = f.opt.Name, f.opt.Client.URL, offered.Name, offered.Via, false
+}
+
+// run syncs the ordinary tags, and then the attachments of the images that are here. It
+// continues after an error, and returns the first.
+func (c *comparison) run(ctx context.Context, inventory images.Inventory, start time.Time) error {
+	local, err := c.readLocal(ctx, inventory, start)
+	if err != nil {
+		return err
+	}
+	var ordinary, attached []func() error
+	c.synced = make(map[string]func() error, len(local))
+	for _, t := range local {
+		once := sync.OnceValue(func() error {
+			if err := c.syncTag(ctx, t); err != nil {
+				return fmt.Errorf("tag %s: %w", t.Name, err)
+			}
+			return nil
+		})
+		if images.AttachedTo(t.Name) == "" {
+			ordinary = append(ordinary, once)
+		} else {
+			attached, c.synced[t.Name] = append(attached, once), once
+		}
+	}
+	for referrer, subject := range inventory.Subjects {
+		attached = append(attached, func() error { return c.syncReferrer(ctx, referrer, subject) })
+	}
+	if err = runAll(ordinary); !errors.Is(err, mirror.ErrUnavailable) {
+		err = cmp.Or(err, runAll(attached))
+	}
+	slices.Sort(c.paused)
+	slices.SortFunc(c.changes, func(a, b *change) int { return cmp.Compare(a.local.Name, b.local.Name) })
+	return err
+}
+
+// runAll runs steps concurrently, and returns the error of the first in the list that fails.
+// It skips the remaining steps once the source is unavailable.
+func runAll(steps []func() error) error {
+	errs := make([]error, len(steps))
+	g, unavailable := errgroup.WithContext(context.Background())
+	g.SetLimit(maxConcurrentTags)
+	for i, step := range steps {
+		g.Go(func() error {
+			if unavailable.Err() == nil {
+				errs[i] = step()
+			}
+			if errors.Is(errs[i], mirror.ErrUnavailable) || errors.Is(errs[i], context.Canceled) {
+				return errs[i]
+			}
+			return nil
+		})
+	}
+	return cmp.Or(g.Wait(), cmp.Or(errs...))
+}
+
+// readLocal returns the local state of all selected tags that either side has.
+func (c *comparison) readLocal(ctx context.Context, inventory images.Inventory, start time.Time) ([]*db.Tag, error) {
+	c.listed, c.pushed = make(map[string]images.TagState), make(map[string]time.Time)
+	var names []string
+	for i, t := range inventory.Tags {
+		if _, seen := c.listed[t.Name]; !seen && images.CheckTag(t.Name) == nil {
+			// If the source does not reveal when tags were pushed, their order in the list decides.
+			t.Changed = cmp.Or(t.Changed, start.Add(time.Duration(i)))
+			names, c.listed[t.Name] = append(names, t.Name), t
+		}
+	}
+	entries, err := c.store.TagList(ctx, c.r.name)
+	if err != nil && !errors.Is(err, images.ErrNameUnknown) {
+		return nil, err
+	}
+	for _, e := range entries {
+		if _, ok := c.listed[e.Name]; !ok {
+			names = append(names, e.Name)
+		}
+		c.pushed[e.Name] = e.Set
+	}
+	names = slices.DeleteFunc(names, func(name string) bool {
+		unselected := !matches(c.opt.Tags, name) && images.AttachedTo(name) == ""
+		if _, isLocal := c.pushed[name]; isLocal && unselected {
+			c.kept[name] = true
+		}
+		return unselected
+	})
+	return c.store.ReadTags(ctx, c.r.name, names)
+}
+
+// record changes the result.
+func (c *comparison) record(change func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	change()
+}
+
+// syncTag creates a tag, or plans its change. local was read before the source is asked.
+func (c *comparison) syncTag(ctx context.Context, local *db.Tag) error {
+	name := local.Name
+	listed, isListed := c.listed[name]
+	needed := false // the tag is attached to an image that is here
+	if subject := images.AttachedTo(name); subject != "" {
+		manifests, err := manifestsOf(ctx, c.store, c.r.name)
+		if err != nil {
+			return err
+		}
+		needed = manifests.Has(db.PackDigest(subject))
+	}
+	if local.Digest != "" {
+		c.record(func() { c.tags++ })
+	}
+	switch {
+	case local.Digest == "" && (!isListed || !needed && (!matches(c.opt.Tags, name) || c.wasRemoved(local, listed))):
+		return nil
+	case local.Digest != "" && c.changedLocally(local) && !db.IsRuleActor(local.By):
+		c.record(func() { c.paused = append(c.paused, name) })
+		return nil
+	case local.Digest != "" && local.Digest == listed.Digest:
+		return nil
+	case !isListed && !c.opt.Deletions && (!c.source.extended || c.r.kept[name]):
+		c.record(func() { c.kept[name] = true })
+		return nil
+	}
+	remote, err := c.source.tag(ctx, c.r.offered.Name, name)
+	switch {
+	case err != nil:
+		return err
+	case remote.Digest == "" && local.Digest == "":
+		return nil
+	case remote.Digest == "" && isListed: // either deleted just now, or the source is damaged
+		return errors.New("the source lists it, but does not serve it")
+	case remote.Digest == local.Digest && !c.source.extended && (c.search || c.now().Sub(local.Set) < searchInterval):
+		return c.copy(ctx, remote.Digest)
+	case remote.Digest == local.Digest, !needed && c.wasRemoved(local, remote):
+		return nil
+	}
+	ch := &change{local: local, to: remote, regression: c.source.extended && local.Digest != "" && remote.Changed.Before(c.pushed[name])}
+	if remote.Digest != "" {
+		if ch.to.Changed.IsZero() || ch.to.Changed.After(c.now().Add(time.Hour)) {
+			ch.to.Changed = slices.MinFunc([]time.Time{cmp.Or(listed.Changed, c.now()), c.now()}, time.Time.Compare)
+		}
+		if err := c.copyWithAttachedTags(ctx, name, remote.Digest); err != nil {
+			return err
+		}
+	}
+	if local.Digest == "" {
+		if err := c.setTag(ctx, c.r, ch); err != nil {
+			return err
+		}
+	}
+	c.record(func() {
+		switch {
+		case local.Digest == "":
+			c.tags++
+		case remote.Digest == "" && !c.opt.Deletions && !ch.regression:
+			c.kept[name] = true
+		default:
+			c.changes = append(c.changes, ch)
+		}
+	})
+	return nil
+}
+
+// changedLocally reports whether the last change of a tag was not the follower's.
+func (c *comparison) changedLocally(t *db.Tag) bool {
+	return t.By != c.actor && t.Set.After(c.owner.Since)
+}
+
+// wasRemoved reports whether local retention or a purge has deleted this version of the
+// source's tag, which must then not be fetched again.
+func (c *comparison) wasRemoved(local *db.Tag, remote images.TagState) bool {
+	if local.Digest != "" || len(local.History) == 0 || remote.Digest == "" || local.History[0].Digest != remote.Digest {
+		return false
+	}
+	if c.source.extended && remote.Changed.After(local.Set) {
+		return false
+	}
+	if db.IsRuleActor(local.By) {
+		return len(c.store.DB().Rules().Retained(c.r.name)) > 0
+	}
+	return c.changedLocally(local)
+}
+
+// copyWithAttachedTags copies an image for a tag, and then the image's cosign tags, so that
+// the tag never appears without its signatures.
+func (c *comparison) copyWithAttachedTags(ctx context.Context, tag string, d digest.Digest) error {
+	err := c.copy(ctx, d)
+	for _, name := range images.AttachedTags(d) {
+		if once := c.synced[name]; err == nil && once != nil && images.AttachedTo(tag) == "" {
+			err = once()
+		}
+	}
+	return err
+}
+
+// syncReferrer copies a referrer if its subject is here.
+func (c *comparison) syncReferrer(ctx context.Context, referrer, subject digest.Digest) error {
+	if err := errors.Join(images.CheckDigest(referrer), images.CheckDigest(subject)); err != nil {
+		return err
+	}
+	manifests, err := manifestsOf(ctx, c.store, c.r.name)
+	if err != nil || !manifests.Has(db.PackDigest(subject)) {
+		return err
+	}
+	// Read the record, because a crash can leave a list entry without one.
+	if _, err := c.store.Manifest(ctx, c.r.name, referrer); !errors.Is(err, images.ErrManifestUnknown) {
+		return err
+	}
+	return c.copy(ctx, referrer)
+}
+
+// copy stores an image with its children and referrers.
+func (c *comparison) copy(ctx context.Context, d digest.Digest) error {
+	now := c.now()
+	last, failed := c.r.failed[d]
+	if !failed || now.Sub(last.last) >= min(last.last.Sub(last.first), maxRetryDelay) {
+		err := c.copies.Copy(ctx, d, "")
+		if err == nil || !transfer.IsRefusal(err) || errors.Is(err, mirror.ErrUnavailable) {
+			return err
+		}
+		last = failure{cmp.Or(last.first, now), now, err}
+	}
+	c.record(func() { c.failed[d] = last })
+	return last.err
+}
+
+// manifestsOf returns the list of a repository's manifests.
+func manifestsOf(ctx context.Context, s *images.Store, repository string) (*store.List, error) {
+	return s.DB().Records().List(ctx, db.ManifestsList(repository))
+}

@@ -1,0 +1,201 @@
+package follow
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// Options describe a source and how to follow it. The functions may be nil.
+type Options struct {
+	Name   string // identifies the source in stored data
+	Client mirror.ClientOptions
+	// Repositories and Tags select names at the source. Default: all.
+	Repositories, Tags policy.Patterns
+	Into               string        // the prefix of the local names
+	Interval           time.Duration // between the starts of two passes
+	Rate               int64         // bytes per second; 0 means no limit
+	Deletions          bool          // delete tags that the source has deleted
+	// MaxChanged is the percentage of the tags that may be moved or deleted within a day
+	// without confirmation.
+	MaxChanged int
+	// Exclusive means that no other process serves the storage, so a lease that was left
+	// behind by a crash need not expire first.
+	Exclusive bool
+
+	// Mirrored reports whether a local name belongs to the pull-through cache.
+	Mirrored func(repository string) bool
+	// Public reports whether a repository needs a login at the source, but none here.
+	Public func(repository string) bool
+	// Changed is called after a tag was set, or deleted if d is "".
+	Changed func(repository, tag string, d digest.Digest)
+	Logger  *slog.Logger
+}
+
+// Follower follows one source.
+type Follower struct {
+	opt    Options
+	store  *images.Store
+	source *source
+	copier *transfer.Copier
+	actor  string // the user in tag histories
+
+	repositories map[string]*repository // by local name; changed only at the start of a pass
+
+	mu     sync.Mutex
+	status Status
+}
+
+// New returns a Follower. It does no I/O.
+func New(store *images.Store, opt Options) (*Follower, error) {
+	opt.Logger = cmp.Or(opt.Logger, slog.New(slog.DiscardHandler)).With("source", opt.Name)
+	source, err := newSource(opt.Client)
+	if err != nil {
+		return nil, err
+	}
+	f := &Follower{opt: opt, store: store, source: source, actor: images.FollowActor(opt.Name), repositories: make(map[string]*repository)}
+	f.copier = transfer.NewCopier(source.Client, store, transfer.Options{By: f.actor, Rate: opt.Rate, Reuse: f.owns})
+	f.status = Status{Name: opt.Name, Started: f.now()}
+	return f, nil
+}
+
+// owns reports whether a repository follows this source. Blobs are mounted only from these, so
+// that a source cannot expose a private layer by naming its digest.
+func (f *Follower) owns(repository string) bool {
+	r := f.repositories[repository]
+	return r != nil && r.followed.Load()
+}
+
+// Close closes the connections to the source.
+func (f *Follower) Close() { f.source.Close() }
+
+func (f *Follower) now() time.Time { return f.store.DB().Options().Now() }
+
+// Status returns the last known status without I/O, also if another process follows.
+func (f *Follower) Status() Status {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.status.at(f.now())
+}
+
+const (
+	renewInterval = 10 * time.Second
+	leaseDuration = 3 * renewInterval
+)
+
+// errLeaseHeld means that another process follows the source.
+var errLeaseHeld = errors.New("another process has the lease")
+
+// lease is the state of one process in the election of the follower.
+type lease struct {
+	holder string           // identifies this process
+	seen   format.Timestamp // the version of the record that was last read
+	since  time.Time        // when that version was first read, by the monotonic clock
+}
+
+// Run follows the source whenever this process has the lease, until ctx ends.
+func (f *Follower) Run(ctx context.Context) {
+	l := &lease{holder: rand.Text()}
+	passed := make(chan struct{}, 1)
+	var stop func() // nil unless this process follows
+	for ctx.Err() == nil {
+		switch err := f.renew(ctx, l, l.holder); {
+		case err == nil && stop == nil:
+			f.opt.Logger.Info("this process follows the source", "url", f.opt.Client.URL)
+			stop = f.startPasses(ctx, passed)
+		case errors.Is(err, errLeaseHeld) && stop != nil:
+			f.opt.Logger.Info("another process has taken over following the source")
+			stop()
+			stop = nil
+		case err != nil && !errors.Is(err, errLeaseHeld):
+			f.opt.Logger.Debug("cannot renew the lease; will try again", "error", err)
+		}
+		select {
+		case <-ctx.Done():
+		case <-passed:
+		case <-time.After(min(renewInterval, f.opt.Interval)):
+		}
+	}
+	if stop != nil {
+		stop()
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+		defer cancel()
+		_ = f.renew(ctx, l, "") // otherwise the lease expires
+	}
+}
+
+// startPasses runs passes in the background, and signals the end of each.
+func (f *Follower) startPasses(ctx context.Context, passed chan<- struct{}) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	clear(f.repositories) // another process may have followed meanwhile
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for ctx.Err() == nil {
+			next := time.Now().Add(f.opt.Interval)
+			f.Pass(ctx)
+			select {
+			case passed <- struct{}{}:
+			default:
+			}
+			_ = sleep.For(ctx, time.Until(next))
+		}
+	})
+	return func() { cancel(); wg.Wait() }
+}
+
+// renew takes or renews the lease for holder, or releases it if holder is "". The lease's
+// record also publishes the status.
+func (f *Follower) renew(ctx context.Context, l *lease, holder string) error {
+	ctx, cancel := context.WithTimeout(kv.UseReserve(ctx), renewInterval) // a full disk must be reported
+	defer cancel()
+	stored, rec, err := readStatus(ctx, f.store, f.opt.Name)
+	if err != nil {
+		return err
+	}
+	if rec != nil && rec.Timestamp != l.seen {
+		l.seen, l.since = rec.Timestamp, time.Now()
+	}
+	f.mu.Lock()
+	if rec != nil && stored.Holder != l.holder {
+		f.status = stored.Status
+	}
+	status := f.status
+	f.mu.Unlock()
+	// The second clock expires a lease whose holder had a clock that was far ahead.
+	expired := f.now().Sub(stored.Renewed) > leaseDuration || time.Since(l.since) > leaseDuration
+	if stored.Holder != l.holder && stored.Holder != "" && !expired && !f.opt.Exclusive {
+		return errLeaseHeld
+	}
+	status.URL, status.Interval, status.Renewed, status.Bytes = f.opt.Client.URL, f.opt.Interval.Seconds(), f.now(), f.copier.Bytes()
+	if holder == "" {
+		status.Renewed = time.Time{}
+	}
+	value, err := json.Marshal(storedStatus{status, holder})
+	if err != nil {
+		return err
+	}
+	records := f.store.DB().Records()
+	if err := records.Replace(ctx, &format.Record{State: format.StateFile, Mtime: records.Now(), Name: db.FollowStatusKey(f.opt.Name), Inline: value}, rec); err != nil {
+		return err
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.status.URL, f.status.Interval, f.status.Renewed, f.status.Bytes = status.URL, status.Interval, status.Renewed, status.Bytes
+	return nil
+}

@@ -1,0 +1,121 @@
+package follow
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// The guard keeps a list with an entry for each moved or deleted tag, so that it survives a
+// restart. An entry's name is REPOSITORY:TAG, its value is the new digest, and its size is one
+// of these states.
+const (
+	admitted      = iota // counts towards the limit for guardWindow
+	heldByLimit          // holds all other changes too
+	heldRegressed        // holds only this change
+	confirmed
+)
+
+const (
+	guardWindow = 24 * time.Hour
+	// minLimit is the number of changes that is never unusual, however few tags there are.
+	minLimit = 5
+)
+
+// admit decides which of the planned changes are held, and records the decisions before any
+// change is applied.
+func (f *Follower) admit(ctx context.Context, all []*repository) error {
+	records := f.store.DB().Records()
+	list, err := records.List(ctx, db.FollowChangesList(f.opt.Name))
+	if err != nil {
+		return err
+	}
+	tags, planned := 0, make(map[string]*change)
+	for _, r := range all {
+		tags += r.tags
+		for _, c := range r.changes {
+			planned[r.name+":"+c.local.Name] = c
+		}
+	}
+	ts := records.Now()
+	var updates []format.ListEntry
+	counted, stopped := make(map[string]bool), false
+	for e := range list.All() {
+		switch c := planned[e.Name]; {
+		case e.Size == admitted && f.now().Sub(e.Timestamp.Time()) < guardWindow:
+			if counted[e.Name] = true; len(e.Value) == 0 && c == nil {
+				tags++ // the share refers to the tags before their deletion
+			}
+		case c == nil:
+			updates = append(updates, format.Drop(e.Name, ts))
+		case string(e.Value) != string(c.to.Digest): // the decision was about another change
+		case e.Size == heldByLimit:
+			stopped = true
+		case e.Size == confirmed:
+			c.held = false
+			delete(planned, e.Name)
+		}
+	}
+	changed := len(counted)
+	for name := range planned {
+		if !counted[name] {
+			changed++
+		}
+	}
+	stopped = stopped || f.opt.MaxChanged < 100 && changed > max(minLimit, tags*f.opt.MaxChanged/100)
+	for name, c := range planned {
+		e := format.Add(name, ts)
+		if e.Value = []byte(c.to.Digest); stopped {
+			e.Size = heldByLimit
+		} else if c.regression {
+			e.Size = heldRegressed
+		}
+		c.held = e.Size != admitted
+		if old, _ := list.Get(name); c.held && (old.Size != e.Size || string(old.Value) != string(e.Value)) || !c.held && !counted[name] {
+			updates = append(updates, e)
+		}
+	}
+	return appendChanges(ctx, records, f.opt.Name, updates)
+}
+
+// Confirm allows the follower to apply the changes that it holds, and restarts the count of
+// changes. It returns the affected tags as REPOSITORY:TAG. If the source changes one of them
+// again before it is applied, that needs a new confirmation.
+func Confirm(ctx context.Context, s *images.Store, source string, dryRun bool) (tags []string, err error) {
+	records := s.DB().Records()
+	list, err := records.List(ctx, db.FollowChangesList(source))
+	if err != nil {
+		return nil, err
+	}
+	ts := records.Now()
+	var updates []format.ListEntry
+	for e := range list.All() {
+		switch e.Size {
+		case admitted:
+			updates = append(updates, format.Drop(e.Name, ts))
+		case heldByLimit, heldRegressed:
+			e.Timestamp, e.Size = ts, confirmed
+			tags, updates = append(tags, e.Name), append(updates, e)
+		}
+	}
+	if dryRun || len(tags) == 0 {
+		return tags, nil
+	}
+	return tags, appendChanges(ctx, records, source, updates)
+}
+
+func appendChanges(ctx context.Context, records *store.Records, source string, entries []format.ListEntry) error {
+	ctx = kv.UseReserve(ctx) // deletions must work on a full disk
+	for batch := range slices.Chunk(entries, db.MaxAppendEntries) {
+		if err := records.Append(ctx, db.FollowChangesList(source), batch...); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,99 @@
+package follow
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+)
+
+// Selection selects the local repositories for an operator's command. The commands return the
+// repositories that they have changed, and can be repeated after an interruption.
+type Selection struct {
+	Repositories policy.Patterns // default: all
+	DryRun       bool
+}
+
+// Promote is the failover: it turns repositories that follow a source into ordinary ones. It
+// does not contact the source.
+func Promote(ctx context.Context, s *images.Store, source string, selected Selection) ([]string, error) {
+	return selected.updateFollowed(ctx, s, source, func(o *images.Owner) { o.Promoted = true })
+}
+
+// Resume lets the follower overwrite the tags that were changed locally until now.
+func Resume(ctx context.Context, s *images.Store, source string, selected Selection) ([]string, error) {
+	return selected.updateFollowed(ctx, s, source, func(o *images.Owner) { o.Since = s.DB().Records().Now().Time() })
+}
+
+// Failback makes repositories follow the source although they have local images or were
+// promoted. It changes only those that the source offers, which excludes the ones that the
+// source still follows from this registry.
+func (f *Follower) Failback(ctx context.Context, selected Selection) ([]string, error) {
+	offered, err := f.offered(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return selected.update(ctx, f.store, slices.Sorted(maps.Keys(offered)), func(name string, o *images.Owner) bool {
+		if o.Followed() || images.CheckRepository(name) != nil || f.opt.Mirrored != nil && f.opt.Mirrored(name) {
+			return false
+		}
+		f.assign(o, offered[name])
+		o.Since = f.store.DB().Records().Now().Time()
+		return true
+	})
+}
+
+func (selected Selection) updateFollowed(ctx context.Context, s *images.Store, source string, change func(*images.Owner)) ([]string, error) {
+	list, err := s.DB().Records().List(ctx, db.FollowedList)
+	if err != nil {
+		return nil, err
+	}
+	names, _ := list.Names("", list.Len())
+	return selected.update(ctx, s, names, func(_ string, o *images.Owner) bool {
+		if !o.FollowedBy(source) {
+			return false
+		}
+		change(o)
+		return true
+	})
+}
+
+// update stores the owners of those selected repositories for which change returns true.
+func (selected Selection) update(ctx context.Context, s *images.Store, names []string, change func(string, *images.Owner) bool) (changed []string, err error) {
+	for _, name := range names {
+		if !matches(selected.Repositories, name) {
+			continue
+		}
+		owner, err := s.Owner(ctx, name)
+		if err != nil {
+			return changed, err
+		}
+		if !change(name, &owner) {
+			continue
+		}
+		if !selected.DryRun {
+			if err := setOwner(ctx, s, name, owner); err != nil {
+				return changed, fmt.Errorf("%s: %w", name, err)
+			}
+		}
+		changed = append(changed, name)
+	}
+	return changed, nil
+}
+
+// setOwner lists the repository first, so that Promote finds it even after a crash, and again
+// afterwards, so that the follower reads the new owner.
+func setOwner(ctx context.Context, s *images.Store, repository string, owner images.Owner) error {
+	if _, err := s.Recheck(ctx, repository); err != nil {
+		return err
+	}
+	if err := s.SetOwner(ctx, repository, owner); err != nil {
+		return err
+	}
+	_, err := s.Recheck(ctx, repository)
+	return err
+}

@@ -1,0 +1,261 @@
+package follow
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+const (
+	// recheckWindow is how long a repository is rechecked after its fingerprint has changed.
+	// The source lists a tag before it writes it, and that write can arrive an hour late.
+	recheckWindow = 70 * time.Minute
+	// As a safety net, each pass compares up to maxOverdue repositories that were not
+	// compared for overdueAfter, although their fingerprints are unchanged.
+	overdueAfter = 24 * time.Hour
+	maxOverdue   = 4
+
+	maxConcurrentRepositories = 8
+)
+
+// repository is the follower's memory of a repository. It only saves work: after a restart,
+// every repository is compared once.
+type repository struct {
+	name     string                   // the local name
+	offered  images.RepositorySummary // the source's last summary
+	followed atomic.Bool              // the follower is its owner
+	recheck  format.Timestamp         // its last seen entry in db.FollowedList
+	changed  time.Time                // when the fingerprint last changed
+	compared time.Time                // when the last comparison began; zero to force the next
+	searched time.Time                // when all images were last checked for new referrers
+	result
+}
+
+// isDue reports whether a repository must be compared. Rechecks follow a change at doubling
+// intervals, and the last one is at the end of recheckWindow.
+func (r *repository) isDue(now time.Time) bool {
+	if r.compared.IsZero() || r.offered.Fingerprint == "" || r.err != nil {
+		return true
+	}
+	age := r.compared.Sub(r.changed)
+	return age < recheckWindow && now.Sub(r.changed) >= min(2*age, recheckWindow)
+}
+
+// unfollowable is the reason for which a repository cannot be followed at all. It is reported,
+// but unlike a failure it does not count as lag.
+type unfollowable string
+
+func (u unfollowable) Error() string { return string(u) }
+
+const errVanished unfollowable = `the source no longer offers it, or it is no longer selected; nothing was deleted; "follow promote" makes it an ordinary repository`
+
+// Pass compares the repositories that may have changed, applies the differences, and returns
+// the new status. Run calls it; calls must not overlap.
+func (f *Follower) Pass(ctx context.Context) Status {
+	start := f.now()
+	report, complete, err := f.pass(ctx, start)
+	if ctx.Err() != nil {
+		return f.Status()
+	}
+	f.mu.Lock()
+	before := f.status
+	if err != nil {
+		f.status.Error = clip(err.Error())
+	} else {
+		f.status.Error, f.status.Report = "", report
+	}
+	if complete {
+		f.status.Synced = start
+	}
+	s := f.status
+	f.mu.Unlock()
+	// Log each warning when it appears or changes, instead of in every pass.
+	for _, advice := range s.Advice() {
+		if !slices.Contains(before.Advice(), advice) {
+			f.opt.Logger.Warn(advice)
+		}
+	}
+	for _, d := range s.Details {
+		if !slices.Contains(before.Details, d) {
+			f.opt.Logger.Warn("not in step with the source", "name", d.Name, "reason", d.Message)
+		}
+	}
+	return f.Status()
+}
+
+// pass does the work of Pass. complete reports whether nothing failed and nothing was held.
+func (f *Follower) pass(ctx context.Context, start time.Time) (report Report, complete bool, err error) {
+	offered, err := f.offered(ctx)
+	if err != nil {
+		return report, false, err
+	}
+	due, err := f.plan(ctx, offered, start)
+	if err != nil {
+		return report, false, err
+	}
+	if err := f.each(ctx, due, f.compare); err != nil {
+		return report, false, err
+	}
+	all := make([]*repository, 0, len(f.repositories))
+	for _, name := range slices.Sorted(maps.Keys(f.repositories)) {
+		all = append(all, f.repositories[name])
+	}
+	if err := f.admit(ctx, all); err != nil {
+		return report, false, err
+	}
+	if err := f.each(ctx, slices.DeleteFunc(slices.Clone(all), func(r *repository) bool { return len(r.changes) == 0 }), f.apply); err != nil {
+		return report, false, err
+	}
+	complete = true
+	for _, r := range all {
+		f.describe(r, &report)
+		complete = complete && (r.err == nil || errors.As(r.err, new(unfollowable)))
+	}
+	return report, complete && report.Held == 0, nil
+}
+
+// each calls work for several repositories at a time, and records the errors. It stops early
+// only if the source is unavailable.
+func (f *Follower) each(ctx context.Context, list []*repository, work func(context.Context, *repository) error) error {
+	g, running := errgroup.WithContext(ctx)
+	g.SetLimit(maxConcurrentRepositories)
+	for _, r := range list {
+		g.Go(func() error {
+			err := running.Err()
+			if err == nil {
+				err = work(running, r)
+			}
+			if err != nil {
+				r.err = err
+			}
+			if errors.Is(err, mirror.ErrUnavailable) {
+				return fmt.Errorf("%s: %w", r.name, err)
+			}
+			return nil
+		})
+	}
+	return errors.Join(g.Wait(), ctx.Err())
+}
+
+// offered returns the selected repositories of the source by their local names.
+func (f *Follower) offered(ctx context.Context) (map[string]images.RepositorySummary, error) {
+	id, err := f.store.ID(ctx)
+	if err != nil {
+		return nil, err
+	}
+	list, err := f.source.list(ctx, id, f.opt.Repositories)
+	offered := make(map[string]images.RepositorySummary)
+	for _, r := range list {
+		if images.CheckRepository(r.Name) == nil && matches(f.opt.Repositories, r.Name) {
+			offered[path.Join(f.opt.Into, r.Name)] = r
+		}
+	}
+	return offered, err
+}
+
+// plan updates the follower's memory, and returns the repositories to compare, the most
+// recently changed first.
+func (f *Follower) plan(ctx context.Context, offered map[string]images.RepositorySummary, now time.Time) (due []*repository, err error) {
+	if err := f.readOwners(ctx); err != nil {
+		return nil, err
+	}
+	for name, r := range f.repositories {
+		if _, ok := offered[name]; ok {
+			continue
+		}
+		r.offered, r.compared, r.result = images.RepositorySummary{}, time.Time{}, result{tags: r.tags}
+		if r.followed.Load() {
+			r.err = errVanished
+		} else if r.recheck == 0 {
+			delete(f.repositories, name)
+		}
+	}
+	var overdue []*repository
+	for name, summary := range offered {
+		r := f.repository(name)
+		if r.offered.Name == "" {
+			r.changed = now.Add(-time.Duration(min(max(summary.Age, 0), int64(overdueAfter.Seconds()))) * time.Second)
+		} else if summary.Fingerprint != r.offered.Fingerprint {
+			r.changed, r.compared = now, time.Time{}
+		}
+		if r.offered = summary; r.isDue(now) {
+			due = append(due, r)
+		} else if now.Sub(r.compared) > overdueAfter {
+			overdue = append(overdue, r)
+		}
+	}
+	slices.SortFunc(due, func(a, b *repository) int { return b.changed.Compare(a.changed) })
+	slices.SortFunc(overdue, func(a, b *repository) int { return a.compared.Compare(b.compared) })
+	return append(due, overdue[:min(len(overdue), maxOverdue)]...), nil
+}
+
+func (f *Follower) repository(name string) *repository {
+	if f.repositories[name] == nil {
+		f.repositories[name] = &repository{name: name}
+	}
+	return f.repositories[name]
+}
+
+// readOwners reads the owners of the repositories that an operator has changed since the
+// last pass, or of all followed repositories in the first pass.
+func (f *Follower) readOwners(ctx context.Context) error {
+	list, err := f.store.DB().Records().List(ctx, db.FollowedList)
+	if err != nil {
+		return err
+	}
+	for e := range list.All() {
+		if r := f.repository(e.Name); r.recheck != e.Timestamp {
+			owner, err := f.store.Owner(ctx, r.name)
+			if err != nil {
+				return err
+			}
+			r.followed.Store(owner.FollowedBy(f.opt.Name))
+			r.recheck, r.compared = e.Timestamp, time.Time{}
+		}
+	}
+	return nil
+}
+
+// describe adds a repository to a report.
+func (f *Follower) describe(r *repository, report *Report) {
+	if r.err != nil {
+		report.add(&report.Problems, r.name, r.err.Error())
+	}
+	if !r.followed.Load() {
+		return
+	}
+	report.Repositories++
+	report.Tags += r.tags
+	report.Kept += len(r.kept)
+	if f.opt.Public != nil && f.opt.Public(r.name) {
+		report.Public++
+	}
+	for _, tag := range r.paused {
+		report.add(&report.Paused, r.name+":"+tag, "paused because it was changed here")
+	}
+	for _, c := range r.changes {
+		if c.held {
+			report.add(&report.Held, r.name+":"+c.local.Name, c.describe(f.opt.Deletions))
+		} else {
+			report.Kept++ // the source has lost the tag, and an operator has confirmed that
+		}
+	}
+}
+
+// matches reports whether a name is selected by patterns, which select everything if empty.
+func matches(patterns policy.Patterns, name string) bool {
+	return len(patterns) == 0 || patterns.Match(name)
+}

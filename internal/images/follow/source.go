@@ -1,0 +1,166 @@
+package follow
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/jsonlimit"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
+)
+
+// Limits on the responses of a source.
+const (
+	maxRepositories = 200_000
+	maxResponse     = 32 << 20 // bytes, enough for 200,000 tags in one repository
+	maxValues       = 1 << 20  // JSON values in a response, which bounds its decoded size
+	maxVia          = 16       // registries in a chain of followers
+	maxID           = 64       // bytes of a registry's ID or of a fingerprint
+)
+
+// source reads a registry. It uses the extension endpoints for followers if the registry
+// has them, and otherwise only the OCI distribution specification.
+type source struct {
+	*mirror.Client
+	extended bool // the last call of list found the extension endpoints
+}
+
+func newSource(opt mirror.ClientOptions) (*source, error) {
+	opt.Header = http.Header{images.FollowerHeader: {"1"}}
+	client, err := mirror.NewClient(opt)
+	return &source{Client: client}, err
+}
+
+// list returns the repositories that the source offers to the registry with the ID follower.
+// Their Via includes the source. A source without the extension needs no catalog if the
+// patterns are plain names.
+func (s *source) list(ctx context.Context, follower string, patterns []string) ([]images.RepositorySummary, error) {
+	list, err := s.summary(ctx, follower)
+	if status := statusOf(err); status/100 != 4 && !errors.Is(err, errMalformed) || status == http.StatusTooManyRequests {
+		s.extended = s.extended || err == nil
+		return list, err
+	}
+	names := patterns
+	if len(names) == 0 || strings.ContainsAny(strings.Join(names, ""), `*?[{\`) {
+		if names, err = s.Repositories(ctx); errors.Is(err, mirror.ErrNoCatalog) {
+			return nil, fmt.Errorf("%w; check the login, or list repositories without wildcards", err)
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	s.extended, list = false, make([]images.RepositorySummary, len(names))
+	for i, name := range names {
+		list[i].Name = name
+	}
+	return list, nil
+}
+
+// errMalformed means that an extension endpoint has responded with something else. Some
+// registries send their web page for every unknown path.
+var errMalformed = errors.New("the source's response is malformed")
+
+func (s *source) summary(ctx context.Context, follower string) (list []images.RepositorySummary, err error) {
+	for last, pages := "", 0; ; pages++ {
+		var page images.Summary
+		err := s.get(ctx, "", "summary", url.Values{"follower": {follower}, "last": {last}}, &page)
+		if err != nil || page.Repositories == nil {
+			return nil, cmp.Or(err, errMalformed)
+		}
+		for _, r := range page.Repositories {
+			if r.Via = append(r.Via, page.Registry); len(r.Via) > maxVia || len(r.Fingerprint)+len(strings.Join(r.Via, "")) > maxID*(1+len(r.Via)) {
+				return nil, fmt.Errorf("the summary of %.255q is too large", r.Name)
+			}
+			if images.CheckRepository(r.Name) == nil && !slices.Contains(r.Via[:len(r.Via)-1], follower) {
+				list = append(list, r)
+			}
+		}
+		switch {
+		case page.Next == "":
+			return list, nil
+		case page.Next <= last || len(list) > maxRepositories || pages > maxRepositories/1000:
+			return nil, fmt.Errorf("the summary does not end, or has more than %d repositories", maxRepositories)
+		}
+		last = page.Next
+	}
+}
+
+// inventory lists the tags of a repository, or fails with images.ErrNameUnknown. Without the
+// extension, it returns only their names, in natural order.
+func (s *source) inventory(ctx context.Context, repository string) (inventory images.Inventory, err error) {
+	if s.extended {
+		err := s.get(ctx, repository, "inventory", nil, &inventory)
+		if statusOf(err) == http.StatusNotFound {
+			err = images.ErrNameUnknown
+		} else if err == nil && inventory.Tags == nil {
+			err = errMalformed
+		}
+		return inventory, err
+	}
+	names, err := s.Tags(ctx, repository)
+	if err == nil && len(names) == 0 { // some registries never respond with 404
+		err = images.ErrNameUnknown
+	}
+	tags := make([]mirror.Tag, len(names))
+	for i, name := range names {
+		tags[i].Name = name
+	}
+	mirror.SortByPush(tags)
+	for _, t := range tags {
+		inventory.Tags = append(inventory.Tags, images.TagState{Name: t.Name})
+	}
+	return inventory, err
+}
+
+// tag returns the present state of a tag. Its Digest is "" if the tag does not exist.
+func (s *source) tag(ctx context.Context, repository, tag string) (state images.TagState, err error) {
+	if !s.extended {
+		t, err := s.Resolve(ctx, repository, tag)
+		if errors.Is(err, images.ErrManifestUnknown) {
+			err = nil
+		}
+		return images.TagState{Name: tag, Digest: t.Digest, Changed: t.Pushed}, err
+	}
+	switch err := s.get(ctx, repository, "inventory", url.Values{"tag": {tag}}, &state); {
+	case err != nil:
+		return state, err
+	case state.Name != tag || state.Digest != "" && images.CheckDigest(state.Digest) != nil:
+		return state, errMalformed
+	}
+	return state, nil
+}
+
+// isDeleted reports whether the source responds with MANIFEST_UNKNOWN for a tag or digest.
+func (s *source) isDeleted(ctx context.Context, repository, reference string) (bool, error) {
+	_, err := s.Resolve(ctx, repository, reference)
+	if errors.Is(err, images.ErrManifestUnknown) {
+		return true, nil
+	}
+	return false, err
+}
+
+// get decodes the response of an extension endpoint. repository is "" for the summary.
+func (s *source) get(ctx context.Context, repository, endpoint string, query url.Values, response any) error {
+	body, _, err := s.Get(ctx, repository, path.Join("v2", repository, "_elliptics/follow", endpoint), query, nil, maxResponse)
+	if err != nil {
+		return err
+	}
+	if err := jsonlimit.Unmarshal(body, response, maxValues); err != nil {
+		return fmt.Errorf("%w: %w", errMalformed, err)
+	}
+	return nil
+}
+
+// statusOf returns the HTTP status that caused an error, or 0.
+func statusOf(err error) int {
+	if e := new(mirror.Error); errors.As(err, &e) {
+		return e.Status
+	}
+	return 0
+}

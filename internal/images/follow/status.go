@@ -1,0 +1,153 @@
+package follow
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// State summarizes a Status.
+type State string
+
+// The states, in order of precedence.
+const (
+	StateStopped   State = "not running"
+	StateFailing   State = "failing"
+	StateHeld      State = "waiting for confirmation"
+	StateAttention State = "needs attention"
+	StateCopying   State = "catching up"
+	StateInSync    State = "in sync"
+)
+
+// Status describes how far the registry has followed a source.
+type Status struct {
+	Name  string `json:"name"`
+	URL   string `json:"url"`
+	State State  `json:"state"`
+	// Lag is the time since Synced, or since Started before the first complete pass.
+	Lag      float64   `json:"lag_seconds"`
+	Interval float64   `json:"interval_seconds"`
+	Started  time.Time `json:"started,omitzero"` // when the source was first followed
+	Renewed  time.Time `json:"renewed,omitzero"` // when the following process last renewed its lease
+	// Synced is the start of the last pass in which nothing failed and nothing was held.
+	Synced time.Time `json:"synced,omitzero"`
+	Bytes  int64     `json:"received_bytes"`  // since the following process started
+	Error  string    `json:"error,omitempty"` // why the last pass failed as a whole
+	Report
+}
+
+// Report is the result of the last pass that could list the source.
+type Report struct {
+	Repositories int `json:"repositories"`
+	Tags         int `json:"tags"`
+	Kept         int `json:"kept"`     // tags that the source no longer has, or that are not selected
+	Paused       int `json:"paused"`   // tags that were changed locally
+	Held         int `json:"held"`     // changes that wait for confirmation
+	Problems     int `json:"problems"` // repositories that are not followed completely
+	Public       int `json:"public"`   // repositories that need a login only at the source
+	// Details has up to maxDetails examples each of problems, held changes, and paused tags.
+	Details []Detail `json:"details,omitempty"`
+}
+
+// Detail explains why a repository or tag is not in step with the source.
+type Detail struct {
+	Name    string `json:"name"` // REPOSITORY or REPOSITORY:TAG
+	Message string `json:"message"`
+}
+
+// These limits keep a status within the size of a record.
+const (
+	maxDetails = 10
+	maxMessage = 400 // bytes
+)
+
+// add increments a counter of the report, and keeps the first examples.
+func (r *Report) add(counter *int, name, message string) {
+	if *counter++; *counter <= maxDetails {
+		r.Details = append(r.Details, Detail{name, clip(message)})
+	}
+}
+
+// clip returns a message, which may quote the source, as one short line.
+func clip(message string) string {
+	if len(message) > maxMessage {
+		message = message[:maxMessage] + "…"
+	}
+	return strings.Join(strings.Fields(strings.ToValidUTF8(message, "?")), " ")
+}
+
+// at returns the status with its state and lag at a time.
+func (s Status) at(now time.Time) Status {
+	if since := cmp.Or(s.Synced, s.Started); !since.IsZero() {
+		s.Lag = max(0, now.Sub(since).Round(time.Millisecond).Seconds())
+	}
+	switch {
+	case now.Sub(s.Renewed) > leaseDuration:
+		s.State = StateStopped
+	case s.Error != "":
+		s.State = StateFailing
+	case s.Held > 0:
+		s.State = StateHeld
+	case s.Problems > 0:
+		s.State = StateAttention
+	case s.Synced.IsZero() || s.Lag > 2*s.Interval+leaseDuration.Seconds():
+		s.State = StateCopying
+	default:
+		s.State = StateInSync
+	}
+	return s
+}
+
+// LagText returns the lag in whole seconds, such as 1m5s.
+func (s Status) LagText() string {
+	if s.Started.IsZero() {
+		return "unknown"
+	}
+	return (time.Duration(s.Lag) * time.Second).String()
+}
+
+// Advice returns sentences that tell an operator what is wrong, and what to do.
+func (s Status) Advice() (advice []string) {
+	add := func(applies bool, format string, args ...any) {
+		if applies {
+			advice = append(advice, fmt.Sprintf(format, args...))
+		}
+	}
+	add(s.State == StateStopped, "No process follows this source. Start the registry with its follow section.")
+	add(s.Error != "", "The last pass failed: %s", s.Error)
+	add(s.Held > 0, `Changes that wait for confirmation: %d. If the source is right, run "follow confirm %[2]s". `+
+		`If it has lost data, repair it or run "follow promote %[2]s".`, s.Held, s.Name)
+	add(s.Problems > 0, "Repositories with problems: %d.", s.Problems)
+	add(s.Paused > 0, `Tags that are paused because they were changed here: %d. To follow them again, run "follow resume %s".`, s.Paused, s.Name)
+	add(s.Kept > 0, "Tags that are kept although the source no longer has them, or they are not selected: %d.", s.Kept)
+	add(s.Public > 0, "Repositories that are copied with a login, but can be pulled here without one: %d. See policy.access.", s.Public)
+	return advice
+}
+
+// storedStatus is the content of the lease's record.
+type storedStatus struct {
+	Status
+	Holder string `json:"holder"` // "" if the lease was released
+}
+
+func readStatus(ctx context.Context, store *images.Store, source string) (storedStatus, *format.Record, error) {
+	s := storedStatus{Status: Status{Name: source}}
+	rec, err := store.DB().Records().Read(ctx, db.FollowStatusKey(source))
+	if err == nil && db.Visible(rec) {
+		err = json.Unmarshal(rec.Inline, &s)
+	}
+	return s, rec, err
+}
+
+// ReadStatus returns the status that the following process has last stored.
+func ReadStatus(ctx context.Context, store *images.Store, source string) (Status, error) {
+	s, _, err := readStatus(ctx, store, source)
+	return s.at(store.DB().Options().Now()), err
+}

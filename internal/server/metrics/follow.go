@@ -1,0 +1,29 @@
+package metrics
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/follow"
+)
+
+var (
+	followLag      = desc("follow_lag_seconds", "Time since the start of the last pass that copied everything from a source.", "source")
+	followInterval = desc("follow_interval_seconds", "Polling interval of a source.", "source")
+	followTags     = desc("follow_tags", "Local tags that follow a source.", "source")
+	followHeld     = desc("follow_held_changes", "Moved or deleted tags of a source that wait for confirmation.", "source")
+	followPaused   = desc("follow_paused_tags", "Tags that do not follow their source because they were changed locally.", "source")
+	followProblems = desc("follow_problems", "Repositories of a source that have failed, vanished, or conflict with local ones.", "source")
+	followBytes    = desc("follow_received_bytes_total", "Bytes that the following process has received from a source.", "source")
+)
+
+func collectFollow(ch chan<- prometheus.Metric, sources []follow.Status) {
+	for _, s := range sources {
+		ch <- gauge(followLag, s.Lag, s.Name)
+		ch <- gauge(followInterval, s.Interval, s.Name)
+		ch <- gauge(followTags, float64(s.Tags), s.Name)
+		ch <- gauge(followHeld, float64(s.Held), s.Name)
+		ch <- gauge(followPaused, float64(s.Paused), s.Name)
+		ch <- gauge(followProblems, float64(s.Problems), s.Name)
+		ch <- count(followBytes, uint64(s.Bytes), s.Name)
+	}
+}
