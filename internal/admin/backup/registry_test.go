@@ -129,7 +129,8 @@ func TestImportKeepsPushOrder(t *testing.T) {
 	pushed := []string{"v10", "v2", "v9"}
 	at := func(tag string) time.Time { return time.Unix(1e9+int64(slices.Index(pushed, tag)), 0).UTC() }
 	for name, reveal := range map[string]func(source *remote){
-		"unknown": func(source *remote) { source.fail("/inventory", http.NotFound) },
+		"this registry": func(*remote) {},
+		"unknown":       func(source *remote) { source.fail("/inventory", http.NotFound) },
 		"Last-Modified": func(source *remote) {
 			source.fail("/inventory", http.NotFound)
 			source.fail("/manifests/v", func(w http.ResponseWriter, r *http.Request) {

@@ -32,7 +32,7 @@ type remote struct {
 
 func newRemote(t *testing.T) *remote {
 	r := &remote{Store: registry(t), t: t, conns: make(chan net.Conn), closed: make(chan struct{}), faults: map[string]http.HandlerFunc{}}
-	r.handler = api.New(r.Store, api.Options{Secret: []byte("a sufficiently long secret for tests")})
+	r.handler = api.New(r.Store, api.Options{Secret: []byte("a sufficiently long secret for tests"), Followable: r.Store})
 	server := &http.Server{Handler: r}
 	go func() { _ = server.Serve(r) }()
 	t.Cleanup(func() {
