@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -24,6 +25,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
@@ -242,9 +245,9 @@ func TestFollowAtScale(t *testing.T) {
 	if *followScale == 0 {
 		t.Skip("set -follow.repositories")
 	}
-	for _, backend := range siteBackends {
-		t.Run(backend, func(t *testing.T) {
-			source := startSite(t, backend, "")
+	for _, kind := range siteBackends {
+		t.Run(kind, func(t *testing.T) {
+			source := startSite(t, kind, "")
 			var pushes errgroup.Group
 			pushes.SetLimit(32)
 			for i := range *followScale {
@@ -263,7 +266,13 @@ func TestFollowAtScale(t *testing.T) {
 			proxy.Transport = &http.Transport{MaxIdleConnsPerHost: 64}
 			counter := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { requests.Add(1); proxy.ServeHTTP(w, r) }))
 			defer counter.Close()
-			local := imagestest.NewStore(t, imagestest.NewMemStore(1), images.Options{Now: func() time.Time { return time.Now().Add(time.Duration(skipped.Load())) }})
+			settings, err := config.Default(t.TempDir())
+			require.NoError(t, err)
+			storage, err := backend.Open(t.Context(), settings.Storage, slog.New(slog.DiscardHandler))
+			require.NoError(t, err)
+			defer storage.Close()
+			local, err := images.New(storage.Store(), images.Options{Now: func() time.Time { return time.Now().Add(time.Duration(skipped.Load())) }})
+			require.NoError(t, err)
 			f, err := follow.New(local, follow.Options{Name: "hq", Client: mirror.ClientOptions{URL: counter.URL}, MaxChanged: 25})
 			require.NoError(t, err)
 			defer f.Close()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -64,15 +65,21 @@ func parseOwner(rec *format.Record) (Owner, error) {
 	return o, nil
 }
 
-// Owners returns the owner of each repository.
-func (s *Store) Owners(ctx context.Context, repositories ...string) ([]Owner, error) {
-	owners := make([]Owner, 0, len(repositories))
-	err := s.eachRecord(ctx, repositories, db.OwnerKey, func(_ string, rec *format.Record) error {
+// vias returns Owner.Via for those of the repositories that are followed.
+func (s *Store) vias(ctx context.Context, repositories []string) (map[string][]string, error) {
+	followed, err := s.records.List(ctx, db.FollowedList)
+	if err != nil {
+		return nil, err
+	}
+	candidates := slices.DeleteFunc(slices.Clone(repositories), func(name string) bool { return !followed.Has(name) })
+	via := make(map[string][]string, len(candidates))
+	return via, s.eachRecord(ctx, candidates, db.OwnerKey, func(name string, rec *format.Record) error {
 		o, err := parseOwner(rec)
-		owners = append(owners, o)
+		if o.Followed() {
+			via[name] = o.Via
+		}
 		return err
 	})
-	return owners, err
 }
 
 // Owner returns the owner of a repository.

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -64,9 +63,6 @@ func (s *Store) ID(ctx context.Context) (string, error) {
 	return hex.EncodeToString(sum[:16]), err
 }
 
-// maxConcurrentSummaries limits how many repositories are read at the same time.
-const maxConcurrentSummaries = 16
-
 // Summarize returns the summary of repositories for the registry with the ID follower. It
 // omits the repositories that were copied from that registry.
 func (s *Store) Summarize(ctx context.Context, repositories []string, follower string) (Summary, error) {
@@ -74,29 +70,30 @@ func (s *Store) Summarize(ctx context.Context, repositories []string, follower s
 	if err != nil {
 		return Summary{}, err
 	}
-	owners, err := s.Owners(ctx, repositories...)
+	via, err := s.vias(ctx, repositories)
 	if err != nil {
 		return Summary{}, err
 	}
 	list := make([]RepositorySummary, 0, len(repositories))
-	for i, o := range owners {
-		if !o.Followed() {
-			o.Via = nil
-		}
-		if !slices.Contains(o.Via, follower) {
-			list = append(list, RepositorySummary{Name: repositories[i], Via: o.Via})
+	for _, name := range repositories {
+		if !slices.Contains(via[name], follower) {
+			list = append(list, RepositorySummary{Name: name, Via: via[name]})
 		}
 	}
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(maxConcurrentSummaries)
-	for i := range list {
-		g.Go(func() error {
-			manifests, tags, err := s.db.Lists(ctx, list[i].Name)
-			list[i].describe(s.opt.Now(), manifests, tags)
-			return err
-		})
+	for batch := range slices.Chunk(list, announceBatch/2) {
+		keys := make([]string, 0, 2*len(batch))
+		for _, r := range batch {
+			keys = append(keys, db.ManifestsList(r.Name), db.TagsList(r.Name))
+		}
+		lists, err := s.records.ListAll(ctx, keys...)
+		if err != nil {
+			return Summary{}, err
+		}
+		for i := range batch {
+			batch[i].describe(s.opt.Now(), lists[2*i], lists[2*i+1])
+		}
 	}
-	return Summary{Registry: id, Repositories: list}, g.Wait()
+	return Summary{Registry: id, Repositories: list}, nil
 }
 
 // describe sets the fingerprint and the age.

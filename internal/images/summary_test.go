@@ -1,0 +1,47 @@
+package images_test
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+)
+
+// A list is read in a batch or, if it is long, by itself. Either way, a fingerprint changes
+// exactly when its repository does.
+func TestSummaryFingerprints(t *testing.T) {
+	imagestest.EachCluster(t, func(t *testing.T, groups *imagestest.MemStore) {
+		s := imagestest.NewStore(t, groups, images.Options{})
+		var many []string
+		for i := range 200 {
+			many = append(many, fmt.Sprintf("%0100d", i))
+		}
+		imagestest.PutImage(t, s, "long", 1, many...)
+		imagestest.PutImage(t, s, "short", 2, "v1")
+		imagestest.PutImage(t, s, "untagged", 3)
+		names := []string{"long", "short", "untagged"}
+		fingerprints := func() (list []string) {
+			summary, err := s.Summarize(t.Context(), names, "")
+			require.NoError(t, err)
+			for _, r := range summary.Repositories {
+				list = append(list, r.Fingerprint)
+			}
+			return list
+		}
+		for i, name := range slices.Concat(names, names) {
+			before := fingerprints()
+			if i < len(names) {
+				imagestest.PutImage(t, s, name, 4, "new")
+			} else {
+				require.NoError(t, s.DeleteTag(t.Context(), name, "new", ""))
+			}
+			for j, after := range fingerprints() {
+				require.Equal(t, names[j] == name, after != before[j], "%s after a change of %s", names[j], name)
+			}
+		}
+	})
+}

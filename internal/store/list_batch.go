@@ -1,0 +1,57 @@
+package store
+
+import (
+	"context"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
+)
+
+// ListAll is like List for several lists, with one batch for each group. It is meant for scans:
+// short lists bypass the cache, so that they do not evict the lists that requests need.
+func (s *Records) ListAll(ctx context.Context, names ...string) ([]*List, error) {
+	if len(names) == 0 {
+		return nil, nil
+	}
+	answers, err := quorum.Ask(ctx, s.groups, func(ctx context.Context, group uint32) ([][]byte, error) {
+		return s.readShortLists(ctx, group, names)
+	}, nil)
+	if err != nil {
+		return nil, pathError("list", names[0], err)
+	}
+	lists := make([]*List, len(names))
+	for i, name := range names {
+		l, complete := NewList(name), true
+		for _, a := range answers {
+			used, _, damaged := l.Add(a.Value[i])
+			complete = complete && a.Value[i] != nil && used == len(a.Value[i]) && !damaged
+		}
+		if lists[i] = l; !complete {
+			if lists[i], err = s.List(ctx, name); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return lists, nil
+}
+
+// readShortLists returns one group's replicas of lists. A missing replica is empty, and a long or
+// damaged one is nil.
+func (s *Records) readShortLists(ctx context.Context, group uint32, names []string) (logs [][]byte, err error) {
+	parts := make([]kv.Part, len(names))
+	for i, name := range names {
+		parts[i] = kv.Part{Key: name, Size: shortList}
+	}
+	s.groups.Send(ctx, group, parts)
+	logs = make([][]byte, len(names))
+	for i := range parts {
+		switch p := &parts[i]; {
+		case kv.IsNotFound(p.Err), kv.IsPastEnd(p.Err), p.Err == nil && p.Value.Size == uint64(len(p.Value.Data)):
+			logs[i] = append([]byte{}, p.Value.Data...)
+		case p.Err != nil && !kv.IsDamage(p.Err):
+			err = p.Err
+		}
+		parts[i].Value.Release()
+	}
+	return logs, err
+}
