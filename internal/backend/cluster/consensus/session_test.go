@@ -32,6 +32,10 @@ func (w *world) replay(m *Member) {
 		if e := m.log.recent[i]; e.GetType() == pb.EntryNormal && len(e.GetData()) > epochIDSize {
 			id, _, err := decode(e.GetData())
 			require.NoError(w.t, err)
+			if w.applied[id] {
+				w.violation = fmt.Sprintf("entry %d repeats a proposal", index)
+			}
+			w.applied[id] = true
 			in := w.inputs[id]
 			state[in.key], _ = state[in.key].do(in)
 		}
@@ -41,7 +45,7 @@ func (w *world) replay(m *Member) {
 
 func (w *world) readInSession(s *server, k Key) {
 	c := &s.session
-	if s.member == nil || s.member != c.member || !s.member.inOrder(s.member.log.applied.index) && w.plant != "session during a copy" {
+	if s.member == nil || s.member != c.member || !s.member.inOrder(s.member.log.applied.index) && w.plant != "session during a snapshot" {
 		return
 	}
 	w.sessionReads++

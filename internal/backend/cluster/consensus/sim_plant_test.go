@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"encoding/binary"
 	"slices"
 	"testing"
 
@@ -14,10 +15,11 @@ import (
 
 // Bugs that ordinary faults reveal.
 var plantedBugs = []string{
-	"lying disk", "restored backup", "no index", "reads without a majority", "session during a copy", "session without an answer",
+	"lying disk", "restored backup", "no index", "reads without a majority", "session during a snapshot", "session without an answer",
 	"leader accepts duplicates", "proposals ignore the term",
 	"snapshot removes nothing", "snapshot without indexes", "snapshot drops records", "changed keys are not tracked",
-	"parts are not counted",
+	"parts are not counted", "late parts are accepted", "commit index is not stored", "read responses from before a restart",
+	"replaced membership change stays pending", "leader forgets proposals",
 }
 
 // Bugs that only rolled-back disks reveal.
@@ -26,7 +28,7 @@ var plantedRollbackBugs = []string{"no summaries", "epochs without IDs", "histor
 func TestSimulationFindsPlantedBugs(t *testing.T) {
 	find := func(name, plant string, simulate func(*testing.T, uint64, string) (*world, string)) {
 		t.Run(name, func(t *testing.T) {
-			for seed := range uint64(300) {
+			for seed := range uint64(1000) {
 				if _, violation := simulate(t, seed, plant); violation != "" {
 					t.Logf("seed %d: %s", seed, violation)
 					return
@@ -61,11 +63,8 @@ func (w *world) plantInDisk(d *disk) {
 }
 
 func (w *world) plantAtStart(s *server) {
-	switch w.plant {
-	case "epochs without IDs":
+	if w.plant == "epochs without IDs" {
 		s.member.random = func() uint64 { return 0 }
-	case "read rounds restart lower":
-		s.member.requests.round = 0
 	}
 }
 
@@ -93,6 +92,11 @@ func (w *world) plantInMember(s *server) {
 // plantInMessage returns a message as its recipient sees it.
 func (w *world) plantInMessage(msg *pb.Message, from, to *server) *pb.Message {
 	legacy := from.legacy || to.legacy || w.plant == "no summaries"
+	if w.plant == "read responses from before a restart" && msg.GetType() == pb.MsgReadIndexResp {
+		msg = proto.CloneOf(msg)
+		round := min(binary.LittleEndian.Uint64(msg.GetEntries()[0].GetData()), to.member.requests.round)
+		msg.Entries[0].Data = binary.LittleEndian.AppendUint64(nil, round)
+	}
 	if !legacy && w.plant != "parts are not counted" {
 		return msg
 	}

@@ -13,16 +13,17 @@ import (
 // Rolling back disks breaks Raft's assumptions, so acknowledged writes can be lost and histories are not
 // linearizable. The remaining guarantee is that members which serve reads together have the same records.
 
-// rollBack sometimes saves an image of a server's disk, and sometimes cuts the power and restores a random subset
-// of the servers from their images.
+// rollBack sometimes saves an image of a server's disk, and sometimes restores a random subset of the servers from
+// their images, with or without an outage of the rest.
 func (w *world) rollBack(s *server) {
 	switch n := w.rng.IntN(5000); {
 	case n < 10:
 		s.image = maps.Clone(s.disk.now)
-	case n < 11:
+	case n < 12:
+		outage := w.rng.IntN(2) == 0
 		for _, s := range w.servers {
 			restore := s.image != nil && w.rng.IntN(2) == 0
-			if s.member != nil && (restore || w.rng.IntN(4) > 0) {
+			if s.member != nil && (restore || outage && w.rng.IntN(4) > 0) {
 				w.crash(s)
 			}
 			if restore {

@@ -156,17 +156,22 @@ type world struct {
 	plant           string // name of the planted bug, if any
 	rollbacks       bool   // whether disks are restored from earlier images
 	fixedMembership bool
+	churn           bool // whether the membership changes often
 	faulty          bool // false after heal
 
 	now      int64
 	servers  []*server
 	messages []*pb.Message
 	flights  []*flight
-	late     []*flight // parts whose delivery has timed out
+	late     []*flight     // parts that can arrive again, or after their sender has given up
+	echoes   []*pb.Message // requests and responses that can arrive again much later
 	clients  []*request
+	// abandoned holds the writes whose clients got no answer.
+	abandoned []*request
 
 	states    []map[Key]value  // the expected records after each index
 	inputs    map[uint64]input // by request ID
+	applied   map[uint64]bool  // IDs of the proposals in the committed log
 	history   []porcupine.Operation
 	members   []*server // the final configuration
 	violation string    // the first violation found
@@ -183,7 +188,7 @@ func newWorld(t *testing.T, seed uint64, plant string, rollbacks bool) *world {
 	cryptotest.SetGlobalRandom(t, seed) // raft's election timeouts
 	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 1)), plant: plant, faulty: true, clients: make([]*request, 4), states: []map[Key]value{{}, {}}}
 	w.rollbacks, w.fixedMembership = rollbacks, rollbacks && seed%2 == 0
-	w.inputs = map[uint64]input{}
+	w.inputs, w.applied, w.churn = map[uint64]input{}, map[uint64]bool{}, seed%4 == 3
 	bootstrap := [][]uint64{{1}, {1, 2, 3}, {1, 2, 3, 4, 5}}[w.rng.IntN(3)]
 	for range bootstrap {
 		w.add(bootstrap)
@@ -233,19 +238,46 @@ func (w *world) operate(s *server) {
 func (w *world) start(s *server) {
 	m, err := Open(Config{ID: s.id, Records: s.disk, Voters: s.bootstrap, LogCapacity: testCapacity})
 	require.NoError(w.t, err)
-	s.member = m
+	s.member, s.lastChange = m, 0
 	w.plantAtStart(s)
+	w.checkConfigurationLag(m)
 }
 
 func (w *world) crash(s *server) {
 	w.crashes++
 	s.disk.crash(w.rng.IntN(len(s.disk.changes) + 1))
 	s.disk.broken = false
+	for i, c := range w.clients {
+		if c != nil && c.member == s.member {
+			w.abandon(i)
+		}
+	}
 	s.member, s.writes = nil, nil
 	if w.plant == "restored backup" {
 		old := s.image
 		if s.image = maps.Clone(s.disk.now); old != nil {
 			s.disk.now, s.disk.stable = maps.Clone(old), old
+		}
+	}
+}
+
+// restart replaces a member at once, as after the repair of a record. Its connections survive, so a client's first
+// request can meet delayed messages for the previous member.
+func (w *world) restart(s *server, client int) {
+	if s.member == nil {
+		return
+	}
+	s.disk.sync(len(s.disk.changes))
+	w.crash(s)
+	w.start(s)
+	s.partitioned = false
+	if w.clients[client] != nil {
+		w.abandon(client)
+	}
+	w.send(client, s, input{kind: reads, key: keys[w.rng.IntN(len(keys))]})
+	for _, msg := range w.echoes {
+		if msg.GetTo() == s.id && msg.GetType() == pb.MsgReadIndexResp {
+			w.messages = slices.Insert(w.messages, 0, msg)
 		}
 	}
 }
@@ -280,6 +312,8 @@ func (w *world) advance(s *server) {
 	if w.failed(s, err) {
 		return
 	}
+	w.plantInMember(s)
+	w.checkPendingChange(s.member)
 	if !w.rollbacks {
 		w.replay(s.member)
 	}
@@ -338,16 +372,22 @@ func (w *world) abandon(client int) {
 	c := w.clients[client]
 	w.clients[client] = nil
 	if c.input.kind != reads {
-		w.history = append(w.history, porcupine.Operation{ClientId: len(w.clients) + len(w.history), Input: c.input, Output: output{unknown: true}, Call: c.began, Return: math.MaxInt64})
+		w.abandoned = append(w.abandoned, c)
 	}
 }
 
 func (w *world) request(client int) {
 	s := w.servers[w.rng.IntN(len(w.servers))]
-	if s.member == nil {
+	// Clients prefer members that can answer. Otherwise all of them would soon be waiting in vain.
+	if s.member == nil || (s.partitioned || !s.member.hasLeader()) && w.rng.IntN(100) > 0 {
 		return
 	}
-	c := &request{id: w.rng.Uint64(), member: s.member, began: w.now, input: w.input(s), known: uint64(len(w.states) - 1)}
+	w.send(client, s, w.input(s))
+}
+
+// send passes the request of an idle client to a running member.
+func (w *world) send(client int, s *server, in input) {
+	c := &request{id: w.rng.Uint64(), member: s.member, began: w.now, input: in, known: uint64(len(w.states) - 1)}
 	w.clients[client], w.inputs[c.id] = c, c.input
 	if w.plant == "session without an answer" {
 		w.servers[c.member.id-1].session.begin(c)
@@ -379,9 +419,15 @@ func (w *world) deliver(n int) {
 	if msg.GetType() == pb.MsgSnap {
 		w.snapshots++
 	}
+	if kind := msg.GetType(); kind == pb.MsgProp || kind == pb.MsgReadIndexResp {
+		w.echoes = append(w.echoes[max(0, len(w.echoes)-maxEchoes):], msg)
+	}
 	to.member.Receive(w.plantInMessage(msg, from, to))
 	w.advance(to)
 }
+
+// maxEchoes bounds the delivered messages that can arrive again.
+const maxEchoes = 64
 
 // advanceFlight moves a snapshot part one stage further: it is read, sealed, and then delivered or lost.
 func (w *world) advanceFlight(n int) {
@@ -405,6 +451,7 @@ func (w *world) advanceFlight(n int) {
 		w.late = append(w.late, f)
 	default:
 		err = w.install(f)
+		w.late = append(w.late, f)
 	}
 	w.flights = slices.Delete(w.flights, n, n+1)
 	if alive {
@@ -470,11 +517,23 @@ func (w *world) step() {
 		if w.clients[client] != nil {
 			w.abandon(client)
 		}
-	case n < 9515:
-		if len(w.late) > 0 { // A part arrives after its sender has given up.
+	case n < 9550:
+		if len(w.echoes) > 0 {
+			w.messages = append(w.messages, w.echoes[w.rng.IntN(len(w.echoes))])
+		}
+	case n < 9555:
+		w.restart(s, client)
+	case n < 9560:
+		if s.member != nil {
+			w.failed(s, s.member.log.discard(s.member.log.applied.index-w.rng.Uint64N(3), 0, 1+w.rng.Uint64N(testCapacity)))
+		}
+	case n < 9600:
+		if len(w.late) > 0 {
 			_ = w.install(w.late[w.rng.IntN(len(w.late))])
 		}
-	case n < 9930:
+	case n < 9700 && w.churn:
+		w.operate(s)
+	case n < 9915:
 		if len(w.flights) > 0 {
 			w.advanceFlight(w.rng.IntN(len(w.flights)))
 		}
@@ -599,6 +658,11 @@ func (w *world) check() string {
 		for client, k := range keys {
 			w.now++
 			w.history = append(w.history, porcupine.Operation{ClientId: client, Input: input{kind: reads, key: k}, Output: w.read(s, k), Call: w.now, Return: w.now})
+		}
+	}
+	for i, c := range w.abandoned {
+		if w.applied[c.id] { // Writes that were never committed would only slow the search down.
+			w.history = append(w.history, porcupine.Operation{ClientId: len(w.clients) + i, Input: c.input, Output: output{unknown: true}, Call: c.began, Return: math.MaxInt64})
 		}
 	}
 	if !porcupine.CheckOperations(model, w.history) {

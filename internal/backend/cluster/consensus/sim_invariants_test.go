@@ -1,0 +1,36 @@
+package consensus
+
+import (
+	"fmt"
+	"math"
+
+	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/raft/v3/raftpb"
+)
+
+// Clients see a violation of these invariants only after a long chain of further faults, which random events rarely
+// produce. The tests in scenario_test.go script such chains.
+
+// checkConfigurationLag verifies that a member that has just started knows all but the last membership change in its
+// log to be committed. A member that is two configurations behind can form a second quorum.
+func (w *world) checkConfigurationLag(m *Member) {
+	entries, err := m.log.Entries(m.log.committed()+1, m.log.last()+1, math.MaxUint64)
+	require.NoError(w.t, err)
+	changes := 0
+	for _, e := range entries {
+		if e.GetType() != pb.EntryNormal {
+			changes++
+		}
+	}
+	if changes > 1 {
+		w.violation = fmt.Sprintf("member %d starts %d configurations behind its log", m.id, changes)
+	}
+}
+
+// checkPendingChange verifies that a member waits only for a membership change that is in its log. As the leader, it
+// would otherwise refuse all proposals forever.
+func (w *world) checkPendingChange(m *Member) {
+	if m.log.lastChange > m.log.last() {
+		w.violation = fmt.Sprintf("member %d waits for the membership change %d, but its log ends at %d", m.id, m.log.lastChange, m.log.last())
+	}
+}
