@@ -3,6 +3,7 @@ package cluster
 import (
 	"encoding/json"
 	"flag"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,7 +15,8 @@ import (
 
 var simPlanted = flag.Bool("sim.planted", false, "build each planted bug, and require that TestSimulation finds it")
 
-// edit replaces a text that occurs exactly once in a source file.
+// edit replaces a text that occurs exactly once in a source file. In the replacement, OLD stands for that text, and BUG
+// for a condition that is true while the bug is enabled.
 type edit struct{ file, old, new string }
 
 // plantedBugs are faults that TestSimulation must find. They are compiled in through an overlay, so the product
@@ -24,66 +26,90 @@ var plantedBugs = []struct {
 	edits          []edit
 }{
 	{"removals trust the writer's hints", "a writer is lost, and the cluster shrinks", []edit{
-		{"leader.go", "l.store.RequestBackfill(ctx, uint64(m.id)) == nil", "true"},
-		{"watch.go", "if reachabilityChanged(old, &now) {", "if false {"},
-		{"replicated/backfill.go", "if interrupted {", "if interrupted && false {"},
+		{"leader.go", "l.store.RequestBackfill(ctx, uint64(m.id)) == nil", "BUG || OLD"},
+		{"watch.go", "reachabilityChanged(old, &now) {", "!BUG && OLD"},
+		{"replicated/backfill.go", "if interrupted {", "if interrupted && !BUG {"},
 	}},
 	{"the status counts members that merely answer", "links fail", []edit{
-		{"state.go", `if isolated && s.Error == "" {`, "if isolated && false {"},
-		{"state.go", " && s.Complete && !s.Full && !s.diskFails() && len(s.CannotReach) == 0", ""},
+		{"state.go", `isolated && s.Error == "" {`, "!BUG && OLD"},
+		{"state.go", "s.Complete && !s.Full && !s.diskFails() && len(s.CannotReach) == 0", "(BUG || OLD)"},
 	}},
 	{"a diverged member is reported as in sync", "a stale majority is restored", []edit{
-		{"state.go", "s.Diverged = errors.Is(err, consensus.ErrDiverged)", `s.Error, s.Complete = "", true; return`},
-		{"state.go", `if isolated && s.Error == "" {`, "if isolated && false {"},
+		{"state.go", "s.Diverged = errors.Is(err, consensus.ErrDiverged)", `if BUG { s.Error, s.Complete = "", true; return }; OLD`},
+		{"state.go", `isolated && s.Error == "" {`, "!BUG && OLD"},
 	}},
 	{"a leaving leader only hands over", "the cluster migrates", []edit{
-		{"leader.go", "p := planChange(members)", "p := planChange(members); if ms.find(ID(status.Leader)).Leaving { l.resign(); return false, nil }"},
+		{"leader.go", "p := planChange(members)", "OLD; if BUG && ms.find(ID(status.Leader)).Leaving { l.resign(); return false, nil }"},
 	}},
 	{"new addresses are not followed", "machines move", []edit{
-		{"discovery.go", "if c.needsDiscovery() {", "if false {"},
+		{"discovery.go", "c.needsDiscovery() {", "!BUG && OLD"},
 	}},
 	{"a clone is admitted", "a machine is cloned", []edit{
-		{"admission.go", "if a.hello.Member == own.Member {", "if false {"},
-		{"admission.go", "case caller == own.Member:", "case false:"},
-		{"admission.go", "a.hello.Member == caller && a.process != g.Process {", "false {"},
+		{"admission.go", "a.hello.Member == own.Member {", "!BUG && OLD"},
+		{"admission.go", "caller == own.Member:", "!BUG && OLD"},
+		{"admission.go", "a.hello.Member == caller && a.process != g.Process {", "!BUG && OLD"},
 	}},
 	{"a recovered cluster forgets its predecessor", "a machine is recovered beside the majority", []edit{
-		{"recover.go", "Predecessor: id.Cluster,", ""},
+		{"recover.go", "id.Recovering = true", "OLD; if BUG { next.Predecessor = 0 }"},
 	}},
 	{"the advice waits for machines that were replaced", "disks are replaced", []edit{
-		{"advice.go", "s.recoveryStep(); needed {", "s.recoveryStep(); needed && false {"},
+		{"advice.go", "s.recoveryStep(); needed {", "s.recoveryStep(); needed && !BUG {"},
 	}},
 	{"a damaged membership is not repaired", "bytes flip", []edit{
-		{"discovery.go", "if c.needsDiscovery() {", "if false {"},
+		{"discovery.go", "c.needsDiscovery() {", "!BUG && OLD"},
 	}},
+}
+
+// plantedSources returns the source files with all planted bugs, by their paths. The environment variable PLANTED_BUG
+// enables one of the bugs.
+func plantedSources(t *testing.T) map[string]string {
+	const enabled = "\nimport \"os\"\nvar plantedBug = os.Getenv(\"PLANTED_BUG\")\n"
+	sources := map[string]string{"planted.go": "package cluster" + enabled, "replicated/planted.go": "package replicated" + enabled}
+	for _, bug := range plantedBugs {
+		for _, e := range bug.edits {
+			if sources[e.file] == "" {
+				source, err := os.ReadFile(e.file)
+				require.NoError(t, err)
+				sources[e.file] = string(source)
+			}
+			require.Equal(t, 1, strings.Count(sources[e.file], e.old), "occurrences of %q in %s", e.old, e.file)
+			replacement := strings.NewReplacer("OLD", e.old, "BUG", fmt.Sprintf("(plantedBug == %q)", bug.name)).Replace(e.new)
+			sources[e.file] = strings.Replace(sources[e.file], e.old, replacement, 1)
+		}
+	}
+	return sources
+}
+
+// buildTests compiles the tests of this package with some source files replaced, and returns the path of the program.
+func buildTests(t *testing.T, sources map[string]string) string {
+	dir, replace := t.TempDir(), map[string]string{}
+	for file, source := range sources {
+		original, err := filepath.Abs(file)
+		require.NoError(t, err)
+		replace[original] = filepath.Join(dir, fmt.Sprint(len(replace), ".go"))
+		require.NoError(t, os.WriteFile(replace[original], []byte(source), 0o600))
+	}
+	content, err := json.Marshal(map[string]any{"Replace": replace})
+	require.NoError(t, err)
+	overlay, program := filepath.Join(dir, "overlay.json"), filepath.Join(dir, "planted.exe")
+	require.NoError(t, os.WriteFile(overlay, content, 0o600))
+	out, err := exec.CommandContext(t.Context(), "go", "test", "-vet=off", "-overlay", overlay, "-c", "-o", program, ".").CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	return program
 }
 
 // Without -sim.planted, this test only checks that the planted bugs still fit the source.
 func TestSimulationFindsPlantedBugs(t *testing.T) {
+	sources := plantedSources(t)
+	if !*simPlanted {
+		return
+	}
+	program := buildTests(t, sources)
 	for _, bug := range plantedBugs {
 		t.Run(bug.name, func(t *testing.T) {
-			dir, replace := t.TempDir(), map[string]string{}
-			for _, e := range bug.edits {
-				original, err := filepath.Abs(e.file)
-				require.NoError(t, err)
-				from := original
-				if replace[original] != "" {
-					from = replace[original]
-				}
-				source, err := os.ReadFile(from)
-				require.NoError(t, err)
-				require.Equal(t, 1, strings.Count(string(source), e.old), "occurrences of %q in %s", e.old, e.file)
-				replace[original] = filepath.Join(dir, filepath.Base(e.file))
-				require.NoError(t, os.WriteFile(replace[original], []byte(strings.Replace(string(source), e.old, e.new, 1)), 0o600))
-			}
-			if !*simPlanted {
-				return
-			}
-			overlay, err := json.Marshal(map[string]any{"Replace": replace})
-			require.NoError(t, err)
-			require.NoError(t, os.WriteFile(filepath.Join(dir, "overlay.json"), overlay, 0o600))
-			out, _ := exec.CommandContext(t.Context(), "go", "test", "-vet=off", "-overlay", filepath.Join(dir, "overlay.json"), "-failfast",
-				"-run", "TestSimulation$", ".", "-sim.seeds=30", "-sim.incident", bug.incident).CombinedOutput()
+			run := exec.CommandContext(t.Context(), program, "-test.failfast", "-test.run=TestSimulation$", "-sim.seeds=30", "-sim.incident", bug.incident)
+			run.Env = append(os.Environ(), "PLANTED_BUG="+bug.name)
+			out, _ := run.CombinedOutput()
 			require.Contains(t, string(out), "--- FAIL: TestSimulation/seed", "the simulation does not find the bug")
 			_, failure, _ := strings.Cut(string(out), "Error:  ")
 			t.Log(strings.Join(strings.Fields(failure[:min(len(failure), 400)]), " "))

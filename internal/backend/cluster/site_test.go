@@ -308,7 +308,7 @@ func (s *site) await(at, what string, condition func(*Status) bool) Status {
 			return status
 		}
 		if time.Now().After(deadline) {
-			s.t.Fatalf("timeout at %s while waiting until %s: %s", at, what, describe(&status))
+			require.Failf(s.t, "timeout at "+at+" while waiting until "+what, "%s", describe(&status))
 		}
 		time.Sleep(pause)
 	}
