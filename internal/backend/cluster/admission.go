@@ -58,7 +58,7 @@ func (c *Cluster) admit(g peers.Greeting) error {
 
 // checkAdmitted returns an error if this member must not start: it is a clone of a running member, or every machine
 // that answers refuses it. Unreachable machines do not prevent the start. checkAdmitted also returns the highest log
-// index that any machine has seen this member apply, which reveals a rollback of the data directory.
+// index that any machine has seen this member store, which reveals a rollback of the data directory.
 func (c *Cluster) checkAdmitted(ctx context.Context) (witnessed uint64, refusal error) {
 	own := c.identity()
 	// The probes do not identify this member. If this member is a clone, a peer of an older version that received its
@@ -86,9 +86,9 @@ func (c *Cluster) checkAdmitted(ctx context.Context) (witnessed uint64, refusal 
 	return 0, refusal
 }
 
-// witness remembers that a member has applied the log up to an index.
-func (c *Cluster) witness(id ID, applied uint64) {
+// witness remembers that a member has stored the committed log up to an index.
+func (c *Cluster) witness(id ID, index uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.witnessed[id] = max(c.witnessed[id], applied)
+	c.witnessed[id] = max(c.witnessed[id], index)
 }

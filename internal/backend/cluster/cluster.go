@@ -80,7 +80,7 @@ type Cluster struct {
 	mu        sync.Mutex
 	members   membership    // the newest membership that this member knows
 	processes map[ID]uint64 // the admitted process of each member
-	witnessed map[ID]uint64 // the highest applied index that each member has reported
+	witnessed map[ID]uint64 // the highest committed index that each member is known to have stored
 	found     discovered
 	latency   map[ID]*latency
 	waiting   waiting
@@ -237,7 +237,7 @@ func (c *Cluster) start(ctx context.Context) error {
 }
 
 // enter waits until this member belongs to a cluster, according to its stored identity, and may start Raft. It
-// returns the highest log index that another member has seen this one apply.
+// returns the highest log index that another member has seen this one store.
 func (c *Cluster) enter(ctx context.Context) (witnessed uint64, err error) {
 	switch id := c.identity(); {
 	case id.Cluster == 0:

@@ -121,6 +121,29 @@ func TestRolledBackMemberRejoinsWithItsChunks(t *testing.T) {
 	})
 }
 
+// A member stops before any status request has seen its last write, and is restored after an election. The previous
+// leader still knows what the member had acknowledged.
+func TestPreviousLeaderWitnessesRollback(t *testing.T) {
+	simulate(t, 3, func(t *testing.T, s *site) {
+		s.form(s.names...)
+		leader, restored, other := s.withRole(RoleLeader)[0], s.withRole(RoleVoter)[0], s.withRole(RoleVoter)[1]
+		s.stop(restored)
+		snapshot := s.copyDir(restored)
+		s.restart(restored, s.names...)
+		s.requireComplete(s.names...)
+		id, to := s.at(restored).Self().ID, uint64(s.at(other).Self().ID)
+		s.write(restored, 0)
+		time.Sleep(10 * minDelay) // The acknowledgment reaches the leader.
+		s.stop(restored)
+		time.Sleep(5 * time.Second)
+		require.NoError(t, s.at(leader).Store().Member().Do(t.Context(), func(m *consensus.Member) error { m.TransferLeadership(to); return nil }))
+		s.await(other, "it leads", func(s *Status) bool { return s.find(s.Self).Leads })
+		s.dirs[restored] = snapshot
+		s.restart(restored, s.names...)
+		s.await(other, "the old ID has left", func(s *Status) bool { return s.find(id) == nil })
+	})
+}
+
 // flip changes one byte of the last occurrence of a text in the data of a stopped machine. It returns false if
 // there is no such text.
 func (s *site) flip(name, text string) bool {

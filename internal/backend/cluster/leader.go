@@ -53,6 +53,10 @@ func (c *Cluster) lead() {
 		if !status.IsLeader || status.AppliedTerm != status.Term || c.store.Member().Err() != nil {
 			continue
 		}
+		// Raft forgets at the next election which entries each member has acknowledged.
+		for _, p := range status.Progress {
+			c.witness(ID(p.ID), min(p.Match, status.Commit))
+		}
 		if l == nil || l.term != status.Term {
 			l = &leadership{Cluster: c, term: status.Term, unusable: map[ID]time.Time{}, draining: map[ID]time.Time{}}
 		}

@@ -36,7 +36,7 @@ type hello struct {
 	Predecessor ID       `json:"predecessor,omitempty"`
 	HasImages   bool     `json:"hasImages,omitempty"` // only reported before the machine has a cluster
 	Seeds       []string `json:"names"`
-	// Witnessed is the highest applied index that the calling member has reported to the answering member.
+	// Witnessed is the highest committed index that the answering member knows the caller to have stored.
 	Witnessed uint64 `json:"witnessed,omitempty"`
 }
 
