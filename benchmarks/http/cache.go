@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -31,12 +30,12 @@ type caches struct {
 
 const (
 	slowDelay = 20 * time.Millisecond // of each response
-	slowRate  = 50 << 20              // bytes a second on each connection
+	slowRate  = 50 << 20              // bytes per second on each connection
 	layers    = 8
 	together  = 8 // clients
 )
 
-// slow delays what a registry sends, and counts it.
+// slow is a registry whose responses are delayed, throttled, and counted.
 type slow struct {
 	http.Handler
 	sent atomic.Int64 // bytes
@@ -65,7 +64,7 @@ func (w *slowWriter) Write(p []byte) (written int, err error) {
 	return written, err
 }
 
-// pulls is what one cache did in one round.
+// pulls holds the results of one cache in one round; see cacheRows.
 type pulls struct{ first, second, together, sent float64 }
 
 var cacheRows = []struct {
@@ -78,26 +77,18 @@ var cacheRows = []struct {
 	{"… sent by the upstream registry, in images", func(p pulls) float64 { return p.sent }},
 }
 
-// run prints a table with the medians of all rounds. The caches take turns.
+// run prints a table with the medians of all rounds. The rounds of the caches are interleaved.
 func (c *caches) run(ctx context.Context, out io.Writer) error {
 	all := make([][]pulls, len(c.kinds))
-	for round := range c.rounds {
-		for j := range c.kinds {
-			i := (round + j) % len(c.kinds)
-			c.say("round %d, %s", round+1, c.kinds[i].name)
-			p, err := c.one(ctx, c.kinds[i])
-			if err != nil {
-				return fmt.Errorf("%s: %w", c.kinds[i].name, err)
-			}
-			all[i] = append(all[i], p)
+	for round, i := range interleave(0, c.rounds, len(c.kinds)) {
+		c.say("round %d, %s", round+1, c.kinds[i].name)
+		p, err := c.one(ctx, c.kinds[i])
+		if err != nil {
+			return fmt.Errorf("%s: %w", c.kinds[i].name, err)
 		}
+		all[i] = append(all[i], p)
 	}
-	head := []string{""}
-	for _, k := range c.kinds {
-		head = append(head, k.name)
-	}
-	printRow(out, head)
-	fmt.Fprintln(out, "| --- |"+strings.Repeat(" --: |", len(c.kinds)))
+	printHead(out, "", names(c.kinds))
 	for _, row := range cacheRows {
 		cells := []string{row.title}
 		for _, of := range all {
@@ -143,7 +134,7 @@ func (c *caches) one(ctx context.Context, k kind) (p pulls, err error) {
 		return p, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	server, err := k.start(ctx, dir)
+	server, err := k.start(ctx, setup{dir: dir, upstream: "http://" + c.address})
 	if err != nil {
 		return p, err
 	}
@@ -174,7 +165,7 @@ func (c *caches) one(ctx context.Context, k kind) (p pulls, err error) {
 	if p.first, err = pull("one", one, 1); err != nil {
 		return p, err
 	}
-	time.Sleep(time.Second) // some caches store what they have passed on a little later
+	time.Sleep(time.Second) // some caches store a blob shortly after they have served it
 	if p.second, err = pull("one", one, 1); err != nil {
 		return p, err
 	}

@@ -15,8 +15,11 @@ import (
 // clustered is a cluster of this project's registry, whose members reach each other over TCP with TLS.
 // Requests go to the leader, or else to a follower, which needs another round trip for each step.
 func clustered(name, binary string, members int, toLeader bool) kind {
-	return kind{name, func(ctx context.Context, dir string) (*server, error) {
-		c := cluster{binary: binary, dir: dir}
+	return kind{name, func(ctx context.Context, with setup) (*server, error) {
+		if with != (setup{dir: with.dir}) {
+			return nil, errors.ErrUnsupported
+		}
+		c := cluster{binary: binary, dir: with.dir}
 		err := c.start(ctx, members)
 		if err == nil {
 			err = c.choose(ctx, toLeader)
@@ -31,14 +34,14 @@ func clustered(name, binary string, members int, toLeader bool) kind {
 type cluster struct {
 	server
 	binary, dir string
-	names, urls []string // of the members, for each other and for clients
+	names, urls []string // the addresses that members use among themselves, and the URLs for clients
 }
 
 func (c *cluster) config(member int) string {
 	return filepath.Join(c.dir, fmt.Sprintf("member-%d.yml", member))
 }
 
-// start returns when all members take requests.
+// start starts the members and waits until all of them accept requests.
 func (c *cluster) start(ctx context.Context, members int) error {
 	secret, err := exec.CommandContext(ctx, c.binary, "cluster", "secret").Output()
 	if err != nil {
@@ -58,7 +61,7 @@ func (c *cluster) start(ctx context.Context, members int) error {
 	for i, addr := range addresses[members:] {
 		storage := fmt.Sprintf("elliptics:\n    embedded: %s\n    cluster: [%s]\n    clusterlisten: %s\n    secret: %s\n",
 			filepath.Join(c.dir, fmt.Sprint("data-", i)), strings.Join(c.names, ", "), c.names[i], file)
-		if err := os.WriteFile(c.config(i), fmt.Appendf(nil, configuration, addr, storage), 0o600); err != nil {
+		if err := os.WriteFile(c.config(i), setup{}.configuration(addr, storage), 0o600); err != nil {
 			return err
 		}
 		p, err := startProcess(c.dir, fmt.Sprint("member-", i), nil, c.binary, "serve", "--config", c.config(i))
@@ -68,7 +71,7 @@ func (c *cluster) start(ctx context.Context, members int) error {
 		c.urls, c.processes = append(c.urls, "http://"+addr), append(c.processes, p)
 	}
 	for i, p := range c.processes {
-		if err := p.await(ctx, c.urls[i]); err != nil {
+		if err := p.await(ctx, c.urls[i], nil); err != nil {
 			return err
 		}
 	}

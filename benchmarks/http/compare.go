@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"iter"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -52,41 +53,60 @@ func (c *comparison) run(ctx context.Context) ([]measurement, error) {
 	var all []measurement
 	for _, row := range c.rows {
 		of := make([]measurement, len(c.kinds))
-		for round := c.first; round < c.first+c.rounds; round++ {
-			for j := range c.kinds {
-				i := (round + j) % len(c.kinds)
-				k := c.kinds[i]
-				c.say("%s, round %d, %s", row.Key, round+1, k.name)
-				s, err := c.once(ctx, k, row)
-				if err != nil {
-					return all, fmt.Errorf("%s: %w", k.name, err)
-				}
-				of[i].Row, of[i].Server = row.Key, k.name
-				of[i].Samples = append(of[i].Samples, s)
+		for round, i := range interleave(c.first, c.rounds, len(c.kinds)) {
+			k := c.kinds[i]
+			c.say("%s, round %d, %s", row.Key, round+1, k.name)
+			s, err := c.once(ctx, k, row)
+			if err != nil {
+				return all, fmt.Errorf("%s: %w", k.name, err)
 			}
+			of[i].Row, of[i].Server = row.Key, k.name
+			of[i].Samples = append(of[i].Samples, s)
 		}
 		all = append(all, of...)
 	}
 	return all, nil
 }
 
+// interleave yields the number of a round and the index of a registry, for all of n
+// registries in each round. Each round starts with a different registry.
+func interleave(first, rounds, n int) iter.Seq2[int, int] {
+	return func(yield func(round, registry int) bool) {
+		for round := first; round < first+rounds; round++ {
+			for j := range n {
+				if !yield(round, (round+j)%n) {
+					return
+				}
+			}
+		}
+	}
+}
+
 func (c *comparison) once(ctx context.Context, k kind, row load.Row) (s sample, err error) {
-	dir, err := os.MkdirTemp(c.dir, "store-")
-	if err != nil {
-		return s, err
-	}
-	defer func() { _ = os.RemoveAll(dir) }()
-	server, err := k.start(ctx, dir)
-	if err != nil {
-		return s, err
-	}
-	if row.Large {
-		err = warmUp(dir, c.scale.Size)
-	}
-	if err == nil {
+	err = withServer(ctx, k, setup{dir: c.dir}, func(server *server) (err error) {
+		if row.Large {
+			if err := warmUp(c.dir, c.scale.Size); err != nil {
+				return err
+			}
+		}
 		s, err = measure(ctx, server, row, c.scale, "")
+		return err
+	})
+	return s, err
+}
+
+// withServer calls use while a registry runs with an empty store, which is in a temporary
+// directory below with.dir.
+func withServer(ctx context.Context, k kind, with setup, use func(*server) error) (err error) {
+	if with.dir, err = os.MkdirTemp(with.dir, "store-"); err != nil {
+		return err
 	}
-	return s, errors.Join(err, server.stop())
+	defer func() { _ = os.RemoveAll(with.dir) }()
+	server, err := k.start(ctx, with)
+	if err != nil {
+		return err
+	}
+	return errors.Join(use(server), server.stop())
 }
 
 // unique returns an id for the names and contents of one run of a row. It sorts

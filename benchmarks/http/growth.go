@@ -59,7 +59,7 @@ func (g *growth) run(ctx context.Context) ([]measurement, error) {
 		if err := os.MkdirAll(dirs[i], 0o700); err != nil {
 			return nil, err
 		}
-		s, err := k.start(ctx, dirs[i])
+		s, err := k.start(ctx, setup{dir: dirs[i]})
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", k.name, err)
 		}
@@ -118,17 +118,14 @@ func (g *growth) rowsOnBoth(ctx context.Context, servers [2]*server) ([]measurem
 	var all []measurement
 	for _, row := range g.rows {
 		of := make([]measurement, len(servers))
-		for round := range g.rounds {
-			for j := range servers {
-				i := (round + j) % len(servers)
-				g.say("%s, round %d, %s", row.Key, round+1, g.kinds[i].name)
-				s, err := measure(ctx, servers[i], row, g.scale, load.FilledRepository)
-				if err != nil {
-					return all, err
-				}
-				of[i].Row, of[i].Server = row.Key, g.kinds[i].name
-				of[i].Samples = append(of[i].Samples, s)
+		for round, i := range interleave(0, g.rounds, len(servers)) {
+			g.say("%s, round %d, %s", row.Key, round+1, g.kinds[i].name)
+			s, err := measure(ctx, servers[i], row, g.scale, load.FilledRepository)
+			if err != nil {
+				return all, err
 			}
+			of[i].Row, of[i].Server = row.Key, g.kinds[i].name
+			of[i].Samples = append(of[i].Samples, s)
 		}
 		all = append(all, of...)
 	}

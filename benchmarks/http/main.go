@@ -6,12 +6,15 @@
 //
 //	go -C benchmarks/http run . [-rounds 3] [-rows push] [-servers elliptics] [-size 512MiB] [-zot PROGRAM]
 //	go -C benchmarks/http run . -growth tags=100000,repositories=100000,blobs=1000000 [-store DIR]
+//	go -C benchmarks/http run . -links [-rows 'oras|40ms'] [-size 128MiB] [-zot PROGRAM]
 //	go -C benchmarks/http run . -stall
+//	go -C benchmarks/http run . -crowd 1000 -servers elliptics
 //	go -C benchmarks/http run . -old PROGRAM     (make bench-compare OLD=PROGRAM)
 //	go -C benchmarks/http run . -cache 127.0.0.1:5555 [-rounds 3] [-size 512MiB] [-url zot=http://127.0.0.1:5001]
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -43,36 +46,39 @@ func main() {
 
 // options are the values of the flags.
 type options struct {
-	ours, old, rows, servers, dir, json, growth, store, cache string
-	rounds, groups, cluster                                   int
-	counts                                                    float64
-	stall                                                     bool
-	settle, limit                                             time.Duration
-	size                                                      byteSize
-	others                                                    others
+	ours, old, distribution, rows, servers, dir, json, growth, store, cache string
+	rounds, groups, cluster, crowd                                          int
+	counts                                                                  float64
+	stall, links                                                            bool
+	settle, limit                                                           time.Duration
+	size                                                                    byteSize
+	others                                                                  others
 }
 
 func parse() options {
 	o := options{size: byteSize(load.FullScale.Size)}
 	flag.StringVar(&o.ours, "ours", "", "elliptics-registry `program` to measure (default: built from this repository)")
-	flag.StringVar(&o.old, "old", "", "fails if ours is slower in any row than this older `program`")
+	flag.StringVar(&o.distribution, "distribution", "", "CNCF Distribution `program` to measure (default: built from ./distribution)")
+	flag.StringVar(&o.old, "old", "", "fails if this registry is slower in any row than this older `program`")
 	flag.DurationVar(&o.limit, "limit", 9*time.Minute, "with -old: `time` for all rounds")
-	flag.IntVar(&o.groups, "groups", 1, "measures ours also on this `number` of groups, each a node of its own")
-	flag.IntVar(&o.cluster, "cluster", 0, "measures ours also as a cluster of this `number` of members, through a follower and through the leader; with -old: a follower of each")
-	flag.Func("zot", "measures also this zot `program`", o.others.addZot)
-	flag.Var(&o.others, "url", "measures also the registry `NAME=URL`, which must take pushes; may be given several times")
+	flag.IntVar(&o.groups, "groups", 1, "also measures this registry with this `number` of groups, each in a node process")
+	flag.IntVar(&o.cluster, "cluster", 0, "also measures this registry as a cluster of this `number` of members, through a follower and through the leader; with -old: a follower of each")
+	flag.Func("zot", "also measures this zot `program`", o.others.addZot)
+	flag.Var(&o.others, "url", "also measures the registry `NAME=URL`, which must accept pushes; can be repeated")
 	flag.StringVar(&o.servers, "servers", "", "only registries whose name matches this `regexp`: elliptics, elliptics-N, follower, leader, filesystem, memory, zot, or a name of -url")
 	flag.StringVar(&o.rows, "rows", "", "only rows whose key matches this `regexp`; see load/rows.go")
 	flag.IntVar(&o.rounds, "rounds", 3, "rounds of each measurement; the median counts")
 	flag.Var(&o.size, "size", "`size` of a large blob, in bytes or with KiB, MiB or GiB")
 	flag.Float64Var(&o.counts, "counts", 1, "`factor` for the number of images, tags, requests and so on")
-	flag.StringVar(&o.dir, "dir", ".", "`directory` on the disk to measure; a temporary one is made in it")
+	flag.StringVar(&o.dir, "dir", ".", "`directory` on the disk to measure; a temporary directory is created in it")
 	flag.StringVar(&o.json, "json", "", "writes all samples to this `file`")
 	flag.StringVar(&o.growth, "growth", "", "compares a small registry with one filled with `WHAT=N,...`: tags in one repository, repositories, blobs")
-	flag.StringVar(&o.store, "store", "", "with -growth: keeps the filled store in this `directory`, or uses what is there")
-	flag.StringVar(&o.cache, "cache", "", "compares caches of a slow registry, which it serves at this `address`; those of -url must be caches of it already")
+	flag.StringVar(&o.store, "store", "", "with -growth: keeps the filled store in this `directory`, or reuses the store that it contains")
+	flag.StringVar(&o.cache, "cache", "", "compares caches of a slow registry, which it serves at this `address`; registries given with -url must already be configured as its caches")
 	flag.BoolVar(&o.stall, "stall", false, "shows the memory that 600 stalled pushes and 800 stalled pulls take")
-	flag.DurationVar(&o.settle, "settle", 10*time.Second, "with -stall: `pause` before memory is looked at")
+	flag.DurationVar(&o.settle, "settle", 10*time.Second, "with -stall and -crowd: `time` to wait before memory is measured")
+	flag.BoolVar(&o.links, "links", false, "measures pushes and pulls over TLS and long links, with real clients; see links.go for the keys of -rows")
+	flag.IntVar(&o.crowd, "crowd", 0, "measures the peak memory with this `number` of concurrent pushes over TLS, which stall or outrun the disk")
 	flag.Parse()
 	return o
 }
@@ -82,9 +88,16 @@ func say(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args.
 func run(ctx context.Context) error {
 	o := parse()
 	if flag.NArg() > 0 || o.rounds < 1 || o.groups < 1 {
-		return errors.New("no arguments but flags; -rounds and -groups are 1 or more")
+		return errors.New("only flags are accepted, and -rounds and -groups must be at least 1")
 	}
-	rows, err := selectRows(o.rows)
+	var rows []load.Row
+	var routes []route
+	var err error
+	if o.links {
+		routes, err = selectRoutes(o.rows)
+	} else {
+		rows, err = selectRows(o.rows)
+	}
 	if err != nil {
 		return err
 	}
@@ -107,6 +120,10 @@ func run(ctx context.Context) error {
 	var all []measurement
 	var slow []load.Row
 	switch {
+	case o.links:
+		return (&links{comparison: c, routes: routes}).run(ctx, os.Stdout)
+	case o.crowd > 0:
+		return (&crowd{kinds: kinds, pushes: o.crowd, duration: o.settle, dir: dir}).run(ctx, os.Stdout)
 	case o.stall:
 		return (&stalls{kinds: kinds, pushes: 600, pulls: 800, settle: o.settle, dir: dir, out: os.Stdout}).run(ctx)
 	case o.cache != "":
@@ -137,11 +154,7 @@ func run(ctx context.Context) error {
 			return err
 		}
 	}
-	var names []string
-	for _, k := range kinds {
-		names = append(names, k.name)
-	}
-	newTable(names, baseline, rows, all).print(os.Stdout)
+	newTable(names(kinds), baseline, rows, all).print(os.Stdout)
 	if o.json == "" {
 		return errSlower(slow)
 	}
@@ -150,11 +163,16 @@ func run(ctx context.Context) error {
 }
 
 func selectRows(expression string) ([]load.Row, error) {
+	return selectByKey(load.Rows, func(r load.Row) string { return r.Key }, expression)
+}
+
+// selectByKey returns the rows whose key matches the expression of -rows.
+func selectByKey[Row any](all []Row, key func(Row) string, expression string) ([]Row, error) {
 	which, err := regexp.Compile(expression)
 	if err != nil {
 		return nil, fmt.Errorf("-rows: %w", err)
 	}
-	rows := slices.DeleteFunc(slices.Clone(load.Rows), func(r load.Row) bool { return !which.MatchString(r.Key) })
+	rows := slices.DeleteFunc(slices.Clone(all), func(r Row) bool { return !which.MatchString(key(r)) })
 	if len(rows) == 0 {
 		return nil, fmt.Errorf("-rows: nothing matches %s", expression)
 	}
@@ -167,7 +185,7 @@ func selectKinds(ctx context.Context, o options, dir string) ([]kind, error) {
 	if err != nil {
 		return nil, fmt.Errorf("-servers: %w", err)
 	}
-	binary, other := o.ours, filepath.Join(dir, "distribution")
+	binary, other := o.ours, cmp.Or(o.distribution, filepath.Join(dir, "distribution"))
 	if binary == "" {
 		binary = filepath.Join(dir, "elliptics-registry")
 	} else if binary, err = filepath.Abs(binary); err != nil {
@@ -196,8 +214,7 @@ func selectKinds(ctx context.Context, o options, dir string) ([]kind, error) {
 		}
 	}
 	if o.cache != "" {
-		proxy := "proxy: {remoteurl: 'http://" + o.cache + "'}\n"
-		all = []kind{ours("elliptics", binary, 1, proxy), distribution(other, proxy)}
+		all = []kind{ours("elliptics", binary, 1), distribution(other)}
 	}
 	if o.growth != "" {
 		all = []kind{ours("small", binary, o.groups), ours("grown", binary, o.groups)}
@@ -215,7 +232,7 @@ func selectKinds(ctx context.Context, o options, dir string) ([]kind, error) {
 			return nil, err
 		}
 	}
-	if slices.ContainsFunc(all, func(k kind) bool { return k.name == "filesystem" }) {
+	if o.distribution == "" && slices.ContainsFunc(all, func(k kind) bool { return k.name == "filesystem" }) {
 		return all, build(ctx, ".", other, "./distribution")
 	}
 	return all, nil
@@ -229,7 +246,7 @@ func build(ctx context.Context, module, out, path string) error {
 	}
 	text, err := exec.CommandContext(ctx, "go", "-C", module, "build", "-o", out, path).CombinedOutput()
 	if err != nil {
-		return fmt.Errorf("building %s (run this in benchmarks/http, or say -ours): %w\n%s", path, err, text)
+		return fmt.Errorf("building %s (run this in benchmarks/http, or pass -ours): %w\n%s", path, err, text)
 	}
 	return nil
 }
@@ -248,13 +265,13 @@ func (b *byteSize) Set(text string) error {
 	}
 	n, err := strconv.ParseInt(text, 10, 40)
 	if err != nil || n < 1 {
-		return errors.New("a number, with KiB, MiB or GiB if it is large")
+		return errors.New("expected a positive number, optionally with KiB, MiB or GiB")
 	}
 	*b = byteSize(n * unit)
 	return nil
 }
 
-// others are the registries that the flags add: of -url, NAME=URL, and of -zot.
+// others holds the registries that -url and -zot add.
 type others []kind
 
 func (o *others) String() string { return "" }
@@ -262,7 +279,7 @@ func (o *others) String() string { return "" }
 func (o *others) Set(text string) error {
 	name, url, ok := strings.Cut(text, "=")
 	if !ok || name == "" || !strings.HasPrefix(url, "http") {
-		return errors.New("NAME=URL")
+		return errors.New("expected NAME=URL")
 	}
 	*o = append(*o, running(name, url))
 	return nil

@@ -49,7 +49,7 @@ func TestComparison(t *testing.T) {
 	newTable([]string{"elliptics", "filesystem"}, "filesystem", c.rows, all).print(&out)
 	text := out.String()
 	require.Contains(t, text, "elliptics ÷ filesystem")
-	require.Contains(t, text, "bytes came to the client's sockets")
+	require.Contains(t, text, "bytes reached the client's sockets")
 	require.NotContains(t, text, "fails")
 	left, err := os.ReadDir(dir)
 	require.NoError(t, err)
@@ -89,12 +89,12 @@ func TestStalls(t *testing.T) {
 	}
 }
 
-func TestARegistryThatDoesNotStartSaysWhy(t *testing.T) {
-	_, err := ours("elliptics", "/bin/false", 1).start(t.Context(), t.TempDir())
+func TestStartFailureNamesTheCause(t *testing.T) {
+	_, err := ours("elliptics", "/bin/false", 1).start(t.Context(), setup{dir: t.TempDir()})
 	require.ErrorContains(t, err, "/bin/false")
-	_, err = ours("elliptics", filepath.Join(t.TempDir(), "none"), 3).start(t.Context(), t.TempDir())
+	_, err = ours("elliptics", filepath.Join(t.TempDir(), "none"), 3).start(t.Context(), setup{dir: t.TempDir()})
 	require.ErrorContains(t, err, "no such file")
-	_, err = zot("/bin/false").start(t.Context(), t.TempDir())
+	_, err = zot("/bin/false").start(t.Context(), setup{dir: t.TempDir()})
 	require.ErrorContains(t, err, "/bin/false serve ")
 }
 
@@ -132,7 +132,7 @@ func TestTable(t *testing.T) {
 	require.Equal(t, "|  | elliptics | filesystem | memory | elliptics ÷ filesystem | elliptics, CPU ms | filesystem, CPU ms | memory, CPU ms | "+
 		"CPU elliptics ÷ filesystem | elliptics, MiB | filesystem, MiB | memory, MiB |", lines[0])
 	require.Equal(t, "| first, x/s | 200 (100–300) | 100 | 1000 | 2.00 | 20.0 | 10.0 | 1.00 | 2.00 | 80.0 | 20.0 | 5.00 |", lines[2])
-	require.Equal(t, "| second, x/s | 40.0 [1] | fails [2] | fails | – | 20.0 | – | – | – | 50.0 | – | – |", lines[3])
+	require.Equal(t, "| second, x/s | 40.0 [1] | fails [2] | – | – | 20.0 | – | – | – | 50.0 | – | – |", lines[3])
 	require.Contains(t, out.String(), "[1] b, elliptics: 2 of 12 failed, such as PUT /v2/: HTTP 500: { }")
 	require.Contains(t, out.String(), "[2] b, filesystem: HTTP 400")
 }
@@ -155,8 +155,8 @@ func TestFlags(t *testing.T) {
 	require.Error(t, err)
 }
 
-// Registries that are caches of nothing have no image of the slow registry. One that
-// stands for a cache is the slow registry itself.
+// The slow registry stands in for its own cache. A registry that is not a cache lacks the
+// images, which is an error.
 func TestCaches(t *testing.T) {
 	address, err := freeAddress()
 	require.NoError(t, err)
@@ -164,8 +164,35 @@ func TestCaches(t *testing.T) {
 	c := caches{kinds: []kind{running("itself", "http://"+address)}, address: address, size: 1 << 20, rounds: 1, dir: t.TempDir(), say: t.Logf}
 	require.NoError(t, c.run(t.Context(), &out))
 	require.Contains(t, out.String(), "| … sent by the upstream registry, in images | 8.0")
-	memory, err := inMemory()
-	require.NoError(t, err)
-	c.kinds = []kind{memory}
+	other := httptest.NewServer(memory.New())
+	t.Cleanup(other.Close)
+	c.kinds = []kind{running("other", other.URL)}
 	require.ErrorContains(t, c.run(t.Context(), &out), "404")
+}
+
+// The in-memory registry supports only the routes with a long link to the client.
+func TestLinks(t *testing.T) {
+	k, err := inMemory()
+	require.NoError(t, err)
+	first, second := k, k
+	first.name, second.name = "first", "second"
+	routes, err := selectRoutes("^(http1-0|http2-40|nodes-40|upstream-0)ms$")
+	require.NoError(t, err)
+	l := links{routes: routes, comparison: comparison{kinds: []kind{first, second}, scale: tiny, rounds: 1, dir: t.TempDir(), say: t.Logf}}
+	var out bytes.Buffer
+	require.NoError(t, l.run(t.Context(), &out))
+	for _, row := range []string{"0 ms, HTTP/1.1, push", "0 ms, HTTP/1.1, pull", "40 ms, HTTP/2, push", "40 ms, HTTP/2, pull"} {
+		require.Regexp(t, `\| `+row+`( \| [0-9.]+){3} \|`, out.String())
+	}
+	require.Contains(t, out.String(), "| 40 ms, registry to nodes, pull | – | – | – |")
+}
+
+func TestCrowd(t *testing.T) {
+	k, err := inMemory()
+	require.NoError(t, err)
+	var out bytes.Buffer
+	c := crowd{kinds: []kind{k}, pushes: 2, duration: time.Millisecond, dir: t.TempDir()}
+	require.NoError(t, c.run(t.Context(), &out))
+	require.Regexp(t, `\| 2 HTTP/2 pushes that stall \| [1-9][0-9]* \|`, out.String())
+	require.Regexp(t, `\| 2 HTTP/2 pushes that outrun the disk \| [1-9][0-9]* \|`, out.String())
 }

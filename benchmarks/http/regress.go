@@ -11,21 +11,21 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/benchmarks/http/load"
 )
 
-// changes compares a program with an old one: whether any row has become slower.
+// changes finds the rows in which a program is slower than an older one.
 type changes struct {
-	comparison               // its kinds are the old and the new one
-	limit      time.Duration // no round begins that would end later
+	comparison               // its kinds are the old program and the new program
+	limit      time.Duration // a round starts only if it is expected to end within this time
 }
 
 const (
-	// leastRounds of all rows come first. What seems slower then is measured
-	// until a round says otherwise, or time is over.
-	leastRounds = 3
-	// slack is how much slower a row may be.
+	// minRounds is the number of rounds for every row. Rows that seem slower after
+	// that are repeated until a round contradicts it, or the time is up.
+	minRounds = 3
+	// slack is the factor by which a row may be slower.
 	slack = 1.1
-	// leastCPU is the CPU time in seconds from which it is compared: /proc counts
-	// hundredths.
-	leastCPU = 0.2
+	// minCPU is the shortest CPU time that is compared, in seconds, because /proc
+	// has a resolution of 10 ms.
+	minCPU = 0.2
 )
 
 // run returns all samples, and the rows that have become slower.
@@ -35,8 +35,8 @@ func (c *changes) run(ctx context.Context) (all []measurement, slow []load.Row, 
 		one := c.comparison
 		one.rows, one.first, one.rounds = slow, round, 1
 		if took := time.Since(began); round > 0 && took+took/time.Duration(round) > c.limit {
-			if round < leastRounds {
-				return all, nil, fmt.Errorf("only %d of %d rounds in %v: the machine is too busy, or -size and -counts are too large", round, leastRounds, c.limit)
+			if round < minRounds {
+				return all, nil, fmt.Errorf("only %d of %d rounds in %v: the machine is too busy, or -size and -counts are too large", round, minRounds, c.limit)
 			}
 			break
 		}
@@ -52,15 +52,15 @@ func (c *changes) run(ctx context.Context) (all []measurement, slow []load.Row, 
 			}
 			all[i].Samples = append(all[i].Samples, m.Samples...)
 		}
-		if round+1 >= leastRounds {
+		if round+1 >= minRounds {
 			slow = slices.DeleteFunc(slices.Clone(slow), func(r load.Row) bool { return !c.slower(r, all) })
 		}
 	}
 	return all, slow, nil
 }
 
-// slower reports whether the new program was slower in each round of a row than the
-// old one in any, or took more CPU time.
+// slower reports whether the best round of the new program is worse than the worst round
+// of the old program, in speed or in CPU time, and the medians differ by more than slack.
 func (c *changes) slower(row load.Row, all []measurement) bool {
 	var old, now measurement
 	for _, m := range all {
@@ -77,7 +77,7 @@ func (c *changes) slower(row load.Row, all []measurement) bool {
 		return len(before) > 0 && (len(after) == 0 || slices.Min(after) > slices.Max(before) && median(after) > slack*median(before))
 	}
 	return worse(func(s sample) float64 { return 1 / s.Rate }) ||
-		median(old.values(func(s sample) float64 { return s.CPU })) >= leastCPU && worse(cpu)
+		median(old.values(func(s sample) float64 { return s.CPU })) >= minCPU && worse(cpu)
 }
 
 // errSlower names the rows that have become slower.

@@ -41,7 +41,7 @@ func TestSlower(t *testing.T) {
 	require.EqualError(t, errSlower([]load.Row{{Key: "a"}, {Key: "b"}}), "slower than the old program: a, b")
 }
 
-// No round begins without time for it, and too few of them say nothing.
+// A round starts only if there is time for it, and too few rounds are an error.
 func TestChangesEndInTime(t *testing.T) {
 	k, err := inMemory()
 	require.NoError(t, err)

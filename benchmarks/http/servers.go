@@ -17,6 +17,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/benchmarks/http/delay"
 	"github.com/elliptics-registry/elliptics-registry/benchmarks/http/load"
 	"github.com/elliptics-registry/elliptics-registry/benchmarks/http/memory"
 )
@@ -24,90 +25,143 @@ import (
 // kind is a registry in the comparison.
 type kind struct {
 	name string
-	// start starts it with an empty directory, or with its existing data.
-	start func(ctx context.Context, dir string) (*server, error)
+	// start starts the registry. It returns errors.ErrUnsupported if the registry cannot
+	// run with the setup.
+	start func(ctx context.Context, with setup) (*server, error)
+}
+
+func names(kinds []kind) (all []string) {
+	for _, k := range kinds {
+		all = append(all, k.name)
+	}
+	return all
+}
+
+// setup describes how a registry runs in one measurement.
+type setup struct {
+	dir           string        // is empty, or holds the data of an earlier run
+	cert          *certificate  // nil for plain HTTP
+	upstream      string        // URL of the registry to cache; "" for none
+	nodeRoundTrip time.Duration // latency between the registry and its Elliptics nodes
 }
 
 // server is a running registry.
 type server struct {
 	url       string
-	processes []*process // none if started by others
+	processes []*process // empty if this program has not started the registry
+	links     []*delay.Link
 }
 
-// running returns a server for a registry that is already running.
+// addr returns the host and port of the registry.
+func (s *server) addr() string {
+	_, addr, _ := strings.Cut(s.url, "://")
+	return addr
+}
+
+// running returns the kind of a registry that is already running.
 func running(name, url string) kind {
-	return kind{name, func(context.Context, string) (*server, error) { return &server{url: url}, nil }}
+	return kind{name, func(_ context.Context, with setup) (*server, error) {
+		if with.cert != nil {
+			return nil, errors.ErrUnsupported
+		}
+		return &server{url: url}, nil
+	}}
 }
 
-// ours is this project's registry, with more sections in its configuration. For one
-// group it uses an embedded node in the same process, for several groups a separate node
-// process per group.
-func ours(name, binary string, groups int, more ...string) kind {
-	return kind{name, func(ctx context.Context, dir string) (*server, error) {
+// ours is this project's registry. For one group it uses an embedded node. For several
+// groups, or for nodes behind a long link, it uses one node process per group.
+func ours(name, binary string, groups int) kind {
+	return kind{name, func(ctx context.Context, with setup) (*server, error) {
 		s := &server{}
-		var storage string
-		if groups == 1 {
-			storage = "    embedded: " + filepath.Join(dir, "data") + "\n    sync: always\n"
-		} else {
+		storage := "    embedded: " + filepath.Join(with.dir, "data") + "\n    sync: always\n"
+		if groups > 1 || with.nodeRoundTrip > 0 {
 			var nodes, numbers []string
 			for g := 1; g <= groups; g++ {
-				addr, err := freeAddress()
-				if err != nil {
-					return nil, errors.Join(err, s.stop())
-				}
 				group := fmt.Sprint(g)
-				p, err := startProcess(dir, "node-"+group, nil, binary, "node", "--group", group, "--sync", "always",
-					"--data", filepath.Join(dir, "node-"+group), "--listen", addr)
+				addr, err := s.startNode(with, binary, group)
 				if err != nil {
 					return nil, errors.Join(err, s.stop())
 				}
-				s.processes = append(s.processes, p)
 				nodes, numbers = append(nodes, addr+":2"), append(numbers, group)
 			}
 			storage = "    nodes: [" + strings.Join(nodes, ", ") + "]\n    groups: [" + strings.Join(numbers, ", ") + "]\n"
 		}
-		err := s.serve(ctx, dir, "elliptics:\n"+storage+strings.Join(more, ""), nil, binary, "serve", "--config")
-		return s, err
+		return s, s.serve(ctx, with, "elliptics:\n"+storage, nil, binary, "serve", "--config")
 	}}
 }
 
-// distribution is CNCF Distribution with its unmodified filesystem driver, and with more
-// sections in its configuration. Like its image, it sends no traces and keeps descriptors of
-// blobs in memory.
-func distribution(binary string, more ...string) kind {
-	return kind{"filesystem", func(ctx context.Context, dir string) (*server, error) {
+// startNode starts the Elliptics node of a group, and returns its address.
+func (s *server) startNode(with setup, binary, group string) (string, error) {
+	addr, err := freeAddress()
+	if err != nil {
+		return "", err
+	}
+	p, err := startProcess(with.dir, "node-"+group, nil, binary, "node", "--group", group, "--sync", "always",
+		"--data", filepath.Join(with.dir, "node-"+group), "--listen", addr)
+	if err != nil {
+		return "", err
+	}
+	s.processes = append(s.processes, p)
+	return s.behindLink(addr, with.nodeRoundTrip)
+}
+
+// behindLink returns an address that reaches addr with the given latency, until s stops.
+func (s *server) behindLink(addr string, roundTrip time.Duration) (string, error) {
+	if roundTrip == 0 {
+		return addr, nil
+	}
+	link, err := delay.Listen(addr, roundTrip)
+	if err != nil {
+		return "", err
+	}
+	s.links = append(s.links, link)
+	return link.Addr(), nil
+}
+
+// distribution is CNCF Distribution with its unmodified filesystem driver. Like its image,
+// it sends no traces and keeps descriptors of blobs in memory.
+func distribution(binary string) kind {
+	return kind{"filesystem", func(ctx context.Context, with setup) (*server, error) {
+		if with.nodeRoundTrip > 0 {
+			return nil, errors.ErrUnsupported
+		}
 		s := &server{}
-		err := s.serve(ctx, dir, "filesystem:\n    rootdirectory: "+filepath.Join(dir, "data")+"\n  cache: {blobdescriptor: inmemory}\n"+strings.Join(more, ""),
-			[]string{"OTEL_TRACES_EXPORTER=none"}, binary, "serve")
-		return s, err
+		storage := "filesystem:\n    rootdirectory: " + filepath.Join(with.dir, "data") + "\n  cache: {blobdescriptor: inmemory}\n"
+		return s, s.serve(ctx, with, storage, []string{"OTEL_TRACES_EXPORTER=none"}, binary, "serve")
 	}}
 }
 
 // zot is zot with its local storage. It syncs files, as this project's registry does.
 func zot(binary string) kind {
-	return kind{"zot", func(ctx context.Context, dir string) (*server, error) {
+	return kind{"zot", func(ctx context.Context, with setup) (*server, error) {
+		if with.nodeRoundTrip > 0 || with.upstream != "" {
+			return nil, errors.ErrUnsupported
+		}
 		s := &server{}
-		err := s.listen(ctx, dir, func(addr string) (*process, error) {
+		return s, s.listen(ctx, with.cert, func(addr string) (*process, error) {
 			host, port, err := net.SplitHostPort(addr)
 			if err != nil {
 				return nil, err
 			}
+			listener := map[string]any{"address": host, "port": port, "compat": []string{"docker2s2"}}
+			if with.cert != nil {
+				listener["tls"] = map[string]any{"cert": with.cert.file, "key": with.cert.keyFile}
+			}
 			config, err := json.Marshal(map[string]any{
 				"distSpecVersion": "1.1.1",
-				"storage":         map[string]any{"rootDirectory": filepath.Join(dir, "data"), "commit": true},
-				"http":            map[string]any{"address": host, "port": port},
+				"storage":         map[string]any{"rootDirectory": filepath.Join(with.dir, "data"), "commit": true},
+				"http":            listener,
 				"log":             map[string]any{"level": "error"},
 			})
 			if err != nil {
 				return nil, err
 			}
-			file := filepath.Join(dir, "zot.json")
+			file := filepath.Join(with.dir, "zot.json")
 			if err := os.WriteFile(file, config, 0o600); err != nil {
 				return nil, err
 			}
-			return startProcess(dir, "zot", nil, binary, "serve", file)
+			return startProcess(with.dir, "zot", nil, binary, "serve", file)
 		})
-		return s, err
 	}}
 }
 
@@ -117,49 +171,72 @@ const ceiling = "memory"
 // inMemory runs this program as an in-memory registry.
 func inMemory() (kind, error) {
 	self, err := os.Executable()
-	return kind{ceiling, func(ctx context.Context, dir string) (*server, error) {
+	return kind{ceiling, func(ctx context.Context, with setup) (*server, error) {
+		if with.nodeRoundTrip > 0 || with.upstream != "" {
+			return nil, errors.ErrUnsupported
+		}
 		s := &server{}
-		err := s.listen(ctx, dir, func(addr string) (*process, error) {
-			return startProcess(dir, ceiling, []string{memoryEnv + "=" + addr}, self)
+		return s, s.listen(ctx, with.cert, func(addr string) (*process, error) {
+			var args []string
+			if with.cert != nil {
+				args = []string{with.cert.file, with.cert.keyFile}
+			}
+			return startProcess(with.dir, ceiling, []string{memoryEnv + "=" + addr}, self, args...)
 		})
-		return s, err
 	}}, err
 }
 
-// memoryEnv is an environment variable with an address. If it is set, this
-// program runs as an in-memory registry at that address.
+// memoryEnv is an environment variable with an address. If it is set, this program runs
+// as an in-memory registry at that address. Its optional arguments are then the files of
+// a TLS certificate and its key.
 const memoryEnv = "BENCHMARKS_HTTP_MEMORY"
 
 // serveMemory runs the in-memory registry if memoryEnv is set. Otherwise it
 // returns.
 func serveMemory() {
-	if addr := os.Getenv(memoryEnv); addr != "" {
+	addr := os.Getenv(memoryEnv)
+	switch {
+	case addr == "":
+		return
+	case len(os.Args) == 3:
+		fmt.Fprintln(os.Stderr, http.ListenAndServeTLS(addr, os.Args[1], os.Args[2], memory.New()))
+	default:
 		fmt.Fprintln(os.Stderr, http.ListenAndServe(addr, memory.New()))
-		os.Exit(1)
 	}
+	os.Exit(1)
 }
 
-const configuration = `version: 0.1
+// configuration returns a configuration file in Distribution's format. storage is the
+// driver's section.
+func (s setup) configuration(addr, storage string) []byte {
+	var tls, proxy string
+	if s.cert != nil {
+		tls = fmt.Sprintf(", tls: {certificate: %q, key: %q}", s.cert.file, s.cert.keyFile)
+	}
+	if s.upstream != "" {
+		proxy = fmt.Sprintf("proxy: {remoteurl: %q}\n", s.upstream)
+	}
+	return fmt.Appendf(nil, `version: 0.1
 log: {level: warn, accesslog: {disabled: true}}
-http: {addr: %q, secret: benchmark}
+http: {addr: %q, secret: benchmark%s}
 storage:
   delete: {enabled: true}
-  %s`
+  %s%s`, addr, tls, storage, proxy)
+}
 
-// serve starts a registry with a configuration in Distribution's format as its
-// last argument.
-func (s *server) serve(ctx context.Context, dir, storage string, env []string, binary string, args ...string) error {
-	return s.listen(ctx, dir, func(addr string) (*process, error) {
-		config := filepath.Join(dir, "config.yml")
-		if err := os.WriteFile(config, fmt.Appendf(nil, configuration, addr, storage), 0o600); err != nil {
+// serve starts a registry with a configuration file as its last argument.
+func (s *server) serve(ctx context.Context, with setup, storage string, env []string, binary string, args ...string) error {
+	return s.listen(ctx, with.cert, func(addr string) (*process, error) {
+		config := filepath.Join(with.dir, "config.yml")
+		if err := os.WriteFile(config, with.configuration(addr, storage), 0o600); err != nil {
 			return nil, err
 		}
-		return startProcess(dir, "registry", env, binary, append(args, config)...)
+		return startProcess(with.dir, "registry", append(env, with.cert.trustEnv()...), binary, append(args, config)...)
 	})
 }
 
-// listen starts a registry at a free address and waits for it.
-func (s *server) listen(ctx context.Context, dir string, start func(addr string) (*process, error)) error {
+// listen starts a registry at a free address and waits for it. cert is nil for plain HTTP.
+func (s *server) listen(ctx context.Context, cert *certificate, start func(addr string) (*process, error)) error {
 	addr, err := freeAddress()
 	if err != nil {
 		return errors.Join(err, s.stop())
@@ -169,18 +246,21 @@ func (s *server) listen(ctx context.Context, dir string, start func(addr string)
 		return errors.Join(err, s.stop())
 	}
 	s.url, s.processes = "http://"+addr, append(s.processes, p)
-	if err := p.await(ctx, s.url); err != nil {
+	if cert != nil {
+		s.url = "https://" + addr
+	}
+	if err := p.await(ctx, s.url, cert); err != nil {
 		return errors.Join(err, s.stop())
 	}
 	return nil
 }
 
 // await waits until the process serves a registry at a URL.
-func (p *process) await(ctx context.Context, url string) error {
-	const patience = 30 * time.Second
-	ctx, cancel := context.WithTimeout(ctx, patience)
+func (p *process) await(ctx context.Context, url string, cert *certificate) error {
+	const timeout = 30 * time.Second
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	c := load.NewClient(url)
+	c := load.NewTLSClient(url, cert.clientConfig(), load.HTTP1)
 	defer c.Close()
 	none := load.NewBlob("none", 1)
 	for {
@@ -193,7 +273,7 @@ func (p *process) await(ctx context.Context, url string) error {
 		case <-p.ended:
 			return fmt.Errorf("%s ended:\n%s", p.cmd, p.tail())
 		case <-ctx.Done():
-			return fmt.Errorf("%s: no registry after %v: %w\n%s", p.cmd, patience, err, p.tail())
+			return fmt.Errorf("%s: no registry after %v: %w\n%s", p.cmd, timeout, err, p.tail())
 		case <-time.After(20 * time.Millisecond):
 		}
 	}
@@ -205,12 +285,15 @@ func (s *server) stop() error {
 	for i := len(s.processes) - 1; i >= 0; i-- {
 		errs = append(errs, s.processes[i].stop())
 	}
-	s.processes = nil
+	for _, link := range s.links {
+		link.Close()
+	}
+	s.processes, s.links = nil, nil
 	return errors.Join(errs...)
 }
 
-// Ports are taken in turn from below the ephemeral range, since members of a cluster connect to each other
-// before all of them listen.
+// Ports are assigned sequentially from below the ephemeral range. Otherwise, an outgoing connection
+// of one cluster member could take the port of a member that does not listen yet.
 const firstPort, ports = 20000, 12000
 
 var (
@@ -259,15 +342,15 @@ func startProcess(dir, name string, env []string, binary string, args ...string)
 }
 
 func (p *process) stop() error {
-	const patience = 30 * time.Second
+	const timeout = 30 * time.Second
 	_ = p.cmd.Process.Signal(syscall.SIGTERM)
 	select {
 	case <-p.ended:
 		return nil
-	case <-time.After(patience):
+	case <-time.After(timeout):
 		_ = p.cmd.Process.Kill()
 		<-p.ended
-		return fmt.Errorf("%s did not end in %v:\n%s", p.cmd, patience, p.tail())
+		return fmt.Errorf("%s did not end in %v:\n%s", p.cmd, timeout, p.tail())
 	}
 }
 

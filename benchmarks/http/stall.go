@@ -40,7 +40,7 @@ func (s *stalls) one(ctx context.Context, k kind) (err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	server, err := k.start(ctx, dir)
+	server, err := k.start(ctx, setup{dir: dir})
 	if err != nil {
 		return err
 	}
@@ -94,9 +94,9 @@ func (s *stalls) show(ctx context.Context, k kind, server *server, when string, 
 
 // wait waits until the number of settled requests no longer changes.
 func (s *stalls) wait(ctx context.Context, stalled *load.Stalled) error {
-	const patience, interval = 2 * time.Minute, 100 * time.Millisecond
+	const timeout, interval = 2 * time.Minute, 100 * time.Millisecond
 	var settled int64
-	for end, quiet := time.Now().Add(patience), time.Duration(0); quiet < s.settle && time.Now().Before(end); quiet += interval {
+	for end, quiet := time.Now().Add(timeout), time.Duration(0); quiet < s.settle && time.Now().Before(end); quiet += interval {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
@@ -111,8 +111,8 @@ func (s *stalls) wait(ctx context.Context, stalled *load.Stalled) error {
 
 // others reports the performance of a normal client in the meantime.
 func (s *stalls) others(ctx context.Context, k kind, server *server) {
-	const patience = 30 * time.Second
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	const timeout = 30 * time.Second
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	client := load.NewClient(server.url)
 	defer client.Close()

@@ -72,6 +72,9 @@ func number(v float64) string {
 // rates formats the median and, for several rounds, the range: "500 (480–510)".
 // It adds a note for failures.
 func (t *table) rates(m measurement) string {
+	if len(m.Samples) == 0 {
+		return "–"
+	}
 	text := "fails"
 	if v := m.values(rate); len(v) > 0 {
 		text = number(median(v))
@@ -118,8 +121,7 @@ func (t *table) others() []string {
 }
 
 func (t *table) print(w io.Writer) {
-	head := []string{""}
-	head = append(head, t.servers...)
+	head := slices.Clone(t.servers)
 	for _, s := range t.others() {
 		head = append(head, s+" ÷ "+t.baseline)
 	}
@@ -132,8 +134,7 @@ func (t *table) print(w io.Writer) {
 	for _, s := range t.servers {
 		head = append(head, s+", MiB")
 	}
-	printRow(w, head)
-	fmt.Fprintln(w, "| --- |"+strings.Repeat(" --: |", len(head)-1))
+	printHead(w, "", head)
 	for _, row := range t.rows {
 		cells := []string{row.Title + ", " + row.Unit}
 		for _, s := range t.servers {
@@ -154,9 +155,36 @@ func (t *table) print(w io.Writer) {
 		printRow(w, cells)
 	}
 	fmt.Fprintln(w)
-	fmt.Fprintln(w, "Medians, with the least and the largest of the rounds in brackets; CPU is the server's processor time for one")
-	fmt.Fprintln(w, "operation (for ranges one range, else one blob, image, request or list), MiB its largest resident size in the row.")
+	fmt.Fprintln(w, "Figures are medians, with the range of the rounds in parentheses. CPU is the server's processor time per")
+	fmt.Fprintln(w, "operation (a range, blob, image, request, or list). MiB is the server's peak RSS during the row.")
 	t.openRanges(w)
+	t.printNotes(w)
+}
+
+// printRates prints only the rates, and compares the first server with the fastest of the
+// other servers.
+func (t *table) printRates(w io.Writer, unit string) {
+	printHead(w, unit, append(slices.Clone(t.servers), t.servers[0]+" ÷ fastest other"))
+	for _, row := range t.rows {
+		cells := []string{row.Title}
+		var fastest float64
+		for i, s := range t.servers {
+			m := t.of[[2]string{row.Key, s}]
+			cells = append(cells, t.rates(m))
+			if i > 0 && s != ceiling {
+				fastest = max(fastest, median(m.values(rate)))
+			}
+		}
+		var ratio float64
+		if fastest > 0 {
+			ratio = median(t.of[[2]string{row.Key, t.servers[0]}].values(rate)) / fastest
+		}
+		printRow(w, append(cells, number(ratio)))
+	}
+	t.printNotes(w)
+}
+
+func (t *table) printNotes(w io.Writer) {
 	for i, note := range t.notes {
 		fmt.Fprintf(w, "\n[%d] %s\n", i+1, note)
 	}
@@ -170,15 +198,21 @@ func (t *table) openRanges(w io.Writer) {
 		if received == 0 {
 			continue
 		}
-		fmt.Fprintf(w, "\nOpen ranges, %s: %.2f bytes came to the client's sockets for each byte of the blob", server, received)
+		fmt.Fprintf(w, "\nOpen ranges, %s: %.2f bytes reached the client's sockets for each byte of the blob", server, received)
 		size := func(s sample) float64 { return float64(s.Received) / s.Ratios[load.ReceivedOfBlob] }
 		read := median(m.values(func(s sample) float64 { return float64(s.Read) / size(s) }))
 		written := median(m.values(func(s sample) float64 { return float64(s.Written) / size(s) }))
 		if read+written > 0 {
-			fmt.Fprintf(w, "; the server's processes read %.2f and wrote %.2f, files and sockets, those between them included", read, written)
+			fmt.Fprintf(w, "; the server's processes read %.2f and wrote %.2f, counting files and all sockets", read, written)
 		}
 		fmt.Fprintln(w, ".")
 	}
+}
+
+// printHead prints the header of a table whose columns, except the first, hold numbers.
+func printHead(w io.Writer, first string, columns []string) {
+	printRow(w, append([]string{first}, columns...))
+	fmt.Fprintln(w, "| --- |"+strings.Repeat(" --: |", len(columns)))
 }
 
 func printRow(w io.Writer, cells []string) {

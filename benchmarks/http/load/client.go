@@ -6,6 +6,7 @@ package load
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -35,10 +36,28 @@ type Client struct {
 
 // NewClient returns a client for the registry at base, such as
 // http://127.0.0.1:5000.
-func NewClient(base string) *Client {
+func NewClient(base string) *Client { return NewTLSClient(base, nil, HTTP1) }
+
+// Protocol is a version of HTTP.
+type Protocol string
+
+// The protocols that a client can use.
+const (
+	HTTP1 Protocol = "HTTP/1.1"
+	HTTP2 Protocol = "HTTP/2"
+)
+
+// NewTLSClient is like NewClient, with a TLS configuration for an https URL. The client
+// offers only the given protocol.
+func NewTLSClient(base string, conf *tls.Config, protocol Protocol) *Client {
 	c := &Client{base: strings.TrimSuffix(base, "/")}
+	protocols := new(http.Protocols)
+	protocols.SetHTTP1(protocol == HTTP1)
+	protocols.SetHTTP2(protocol == HTTP2)
 	c.http = &http.Client{Transport: &http.Transport{
 		DialContext:         c.meter.dial,
+		TLSClientConfig:     conf,
+		Protocols:           protocols,
 		MaxIdleConnsPerHost: 64,
 		DisableCompression:  true,
 		ReadBufferSize:      64 << 10,
@@ -306,8 +325,8 @@ func (c *Client) Resume(ctx context.Context, repo string, b *Blob, cut int64) er
 		return fmt.Errorf("an upload that was cut ended with %w", err)
 	}
 	// The registry may not have noticed the disconnect yet.
-	const patience, pause = 10 * time.Second, 2 * time.Millisecond
-	for end := time.Now().Add(patience); ; {
+	const timeout, pause = 10 * time.Second, 2 * time.Millisecond
+	for end := time.Now().Add(timeout); ; {
 		done, err := c.resume(ctx, at, b)
 		if err == nil && !done {
 			err = errors.New("nothing of what was sent before the cut has been kept")

@@ -46,7 +46,7 @@ const tagsOfOne = 100
 // spread returns names that sort before and after those of a run.
 func spread(i int) string { return fmt.Sprintf("%02x-%08d", i%256, i) }
 
-// Run fills a registry that already has the content of have. It calls report
+// Run fills a registry that already has the content of has. It calls report
 // periodically with its progress, if report is not nil.
 func (f Fill) Run(ctx context.Context, c *Client, has Fill, report func(what string, done int)) error {
 	b := &Bench{Client: c, Unique: "fill"}
@@ -77,7 +77,7 @@ func (f Fill) Run(ctx context.Context, c *Client, has Fill, report func(what str
 		const portion = 10_000
 		for at := s.from; at < s.to; at += portion {
 			n := min(portion, s.to-at)
-			if err := all(ctx, n, func(ctx context.Context, i int) error { return patiently(ctx, func() error { return s.do(ctx, at+i) }) }); err != nil {
+			if err := all(ctx, n, func(ctx context.Context, i int) error { return retry(ctx, func() error { return s.do(ctx, at+i) }) }); err != nil {
 				return fmt.Errorf("filling with %s: %w", s.what, err)
 			}
 			if report != nil {
@@ -88,8 +88,8 @@ func (f Fill) Run(ctx context.Context, c *Client, has Fill, report func(what str
 	return nil
 }
 
-// patiently retries failed operations, because filling is not measured.
-func patiently(ctx context.Context, do func() error) (err error) {
+// retry repeats failed operations, because filling is not measured.
+func retry(ctx context.Context, do func() error) (err error) {
 	for range 5 {
 		if err = do(); err == nil || ctx.Err() != nil {
 			return err

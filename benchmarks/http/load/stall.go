@@ -4,15 +4,15 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math"
 	"net/http"
 	"sync"
 	"sync/atomic"
 )
 
-// Stalled is a set of requests that have started and make no progress until
-// Release.
+// Stalled is a set of requests that have started and do not end until Release.
 type Stalled struct {
-	Begun   atomic.Int64 // waiting as intended
+	Begun   atomic.Int64 // started as intended
 	Refused atomic.Int64 // rejected with 503 or 429
 	Failed  atomic.Int64 // failed in other ways
 
@@ -57,6 +57,20 @@ func (c *Client) StallPushes(ctx context.Context, repo string, n int, sent int64
 		_, err = c.call(ctx, request{method: http.MethodPatch, path: at, length: -1, wants: []int{http.StatusAccepted},
 			header: map[string]string{"Content-Type": mediaBytes},
 			body:   io.MultiReader(blob.Reader(0, sent), &waiting{ctx: ctx, s: s})})
+		return err
+	})
+}
+
+// FloodPushes starts n uploads that send data as fast as the registry accepts it.
+func (c *Client) FloodPushes(ctx context.Context, repo string, n int) *Stalled {
+	endless := &Blob{Size: math.MaxInt64, unit: make([]byte, 64<<10)}
+	return stall(ctx, n, func(ctx context.Context, s *Stalled, _ int) error {
+		at, err := c.begin(ctx, repo)
+		if err != nil {
+			return err
+		}
+		s.Begun.Add(1)
+		_, err = c.patch(ctx, at, endless, 0, endless.Size, true)
 		return err
 	})
 }

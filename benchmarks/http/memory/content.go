@@ -88,7 +88,7 @@ func (r *reader) Seek(offset int64, whence int) (int64, error) {
 type upload struct {
 	content
 	hash hash.Hash
-	turn sync.Mutex // one request at a time
+	mu   sync.Mutex // serializes the requests
 }
 
 func newUpload() *upload { return &upload{hash: digest.Canonical.Hash()} }

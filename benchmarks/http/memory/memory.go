@@ -28,7 +28,7 @@ type Registry struct {
 	names   []string // of repos, sorted
 	blobs   map[digest.Digest]*content
 	uploads map[string]*upload
-	last    uint64 // upload
+	last    uint64 // ID of the newest upload
 }
 
 type repository struct {
@@ -245,8 +245,8 @@ func (g *Registry) upload(w http.ResponseWriter, r *http.Request, name, id strin
 		fail(w, http.StatusNotFound, "BLOB_UPLOAD_UNKNOWN", id)
 		return
 	}
-	u.turn.Lock()
-	defer u.turn.Unlock()
+	u.mu.Lock()
+	defer u.mu.Unlock()
 	switch r.Method {
 	case http.MethodGet:
 		progress(w, name, id, u.size, http.StatusNoContent)

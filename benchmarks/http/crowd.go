@@ -1,0 +1,118 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/benchmarks/http/load"
+)
+
+// crowd measures the peak memory of registries that receive many pushes at once. Each
+// push has its own TLS connection, which is the worst case for HTTP/2.
+type crowd struct {
+	kinds    []kind
+	pushes   int
+	duration time.Duration // of the load, after all pushes have started
+	dir      string
+}
+
+// crowdBehavior is the behavior of each client in a crowd.
+type crowdBehavior struct {
+	title string
+	start func(ctx context.Context, c *load.Client) *load.Stalled
+}
+
+var crowdBehaviors = []crowdBehavior{
+	{"stall", func(ctx context.Context, c *load.Client) *load.Stalled {
+		return c.StallPushes(ctx, "crowd", 1, 1<<20)
+	}},
+	{"outrun the disk", func(ctx context.Context, c *load.Client) *load.Stalled { return c.FloodPushes(ctx, "crowd", 1) }},
+}
+
+func (c *crowd) run(ctx context.Context, out io.Writer) error {
+	cert, err := newCertificate(c.dir)
+	if err != nil {
+		return err
+	}
+	printHead(out, "peak RSS, MiB", names(c.kinds))
+	for _, protocol := range []load.Protocol{load.HTTP1, load.HTTP2} {
+		for _, behavior := range crowdBehaviors {
+			cells := []string{fmt.Sprintf("%d %s pushes that %s", c.pushes, protocol, behavior.title)}
+			for _, k := range c.kinds {
+				cell := "–"
+				err := withServer(ctx, k, setup{dir: c.dir, cert: cert}, func(s *server) (err error) {
+					cell, err = c.measure(ctx, s, cert, protocol, behavior)
+					return err
+				})
+				if err != nil && !errors.Is(err, errors.ErrUnsupported) {
+					return fmt.Errorf("%s: %w", k.name, err)
+				}
+				cells = append(cells, cell)
+			}
+			printRow(out, cells)
+		}
+	}
+	return nil
+}
+
+// measure returns the text of one cell of the table.
+func (c *crowd) measure(ctx context.Context, s *server, cert *certificate, protocol load.Protocol, behavior crowdBehavior) (string, error) {
+	// All clients connect first, because handshakes time out on a saturated machine.
+	clients, none := make([]*load.Client, c.pushes), load.NewBlob("none", 1)
+	for i := range clients {
+		clients[i] = load.NewTLSClient(s.url, cert.clientConfig(), protocol)
+		defer clients[i].Close()
+		if _, err := clients[i].HasBlob(ctx, "crowd", none); err != nil {
+			return "", err
+		}
+	}
+	var pushes []*load.Stalled
+	for _, client := range clients {
+		pushes = append(pushes, behavior.start(ctx, client))
+	}
+	defer func() {
+		for _, p := range s.processes { // a graceful stop would store gigabytes from the socket buffers
+			_ = p.cmd.Process.Kill()
+		}
+		for _, p := range pushes {
+			p.Release()
+		}
+	}()
+	const timeout = 2 * time.Minute
+	deadline := time.Now().Add(timeout)
+	for _, p := range pushes {
+		for p.Settled() == 0 {
+			if time.Now().After(deadline) {
+				return "", fmt.Errorf("not all %s pushes have started after %v", protocol, timeout)
+			}
+			if err := sleep(ctx, 10*time.Millisecond); err != nil {
+				return "", err
+			}
+		}
+	}
+	if err := sleep(ctx, c.duration); err != nil {
+		return "", err
+	}
+	counters, err := s.counters()
+	var lost int64
+	for _, p := range pushes {
+		lost += p.Refused.Load() + p.Failed.Load()
+	}
+	if lost > 0 {
+		return fmt.Sprintf("%d (%d pushes failed)", counters.peak>>20, lost), err
+	}
+	return fmt.Sprint(counters.peak >> 20), err
+}
+
+// sleep waits for d, or until ctx ends.
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(d):
+		return nil
+	}
+}
