@@ -25,6 +25,11 @@ const (
 	smallWindow = format.BlockSize
 	window      = 1 << 20
 	windowAhead = 3
+	// A reader gets at most windowAhead+1 windows per round trip to the storage. If even
+	// its fastest fetch took farLatency, its windows therefore grow to farWindow. That is
+	// an entire chunk by default, so no fetch waits for the checksum table of another.
+	farWindow  = 4 << 20
+	farLatency = 10 * time.Millisecond
 	// shareParts is the number of windows in a stream's share of the memory. A stalled
 	// stream keeps one window, so it frees most of its share.
 	shareParts = 8
@@ -51,6 +56,7 @@ type fetched struct {
 	value kv.Value
 	data  []byte
 	table *format.ChunkTable
+	took  time.Duration // duration of the read from the storage
 	err   error
 	lost  span // the span that err refers to
 }
@@ -64,13 +70,14 @@ type Reader struct {
 	cancel context.CancelFunc
 	memory *budget
 
-	end   int64
-	left  int64 // bytes that Read has yet to return
-	local localReader
-	cur   *fetched
-	rest  []byte
-	err   error
-	pace  int64 // the client's read rate, in bytes per second
+	end     int64
+	left    int64 // bytes that Read has yet to return
+	local   localReader
+	cur     *fetched
+	rest    []byte
+	err     error
+	pace    int64         // the client's read rate, in bytes per second
+	latency time.Duration // duration of the fastest fetch; 0 before the first
 
 	mu          sync.Mutex // guards the fields below, which the stall timer also uses
 	next        int64      // offset of the next span to fetch
@@ -78,8 +85,8 @@ type Reader struct {
 	held        int64 // bytes charged to the budget
 	exemptInUse bool  // the window that is exempt from the budget is in use
 	queue       []*fetched
-	prev        *fetched // the most recent fetch; later spans of the same chunk reuse its checksum table
-	prevAt      span
+	first       *fetched // the first fetch from the current chunk; later fetches reuse its checksum table
+	firstAt     span
 	delivered   time.Time   // when the client received cur; zero while it waits for the storage
 	stallTimer  *time.Timer // created at the first read-ahead
 	closed      bool
@@ -180,38 +187,43 @@ func (r *Reader) fill(n int) {
 		s := r.plan(size)
 		r.trim(f, s.to-s.from)
 		r.grow()
-		before, beforeAt := r.prev, r.prevAt
 		r.queue = append(r.queue, f)
-		r.prev, r.prevAt = f, s
 		if s.extent == nil {
 			r.release(f) // inline content needs no buffer
 			f.data = r.rec.Inline[s.from:s.to]
 			close(f.done)
 			continue
 		}
-		sameChunk := before != nil && beforeAt.extent == s.extent && beforeAt.chunk == s.chunk
-		go r.fetch(f, s, sameChunk, before)
+		if r.first == nil || r.firstAt.extent != s.extent || r.firstAt.chunk != s.chunk {
+			r.first, r.firstAt = f, s
+		}
+		go r.fetch(f, s, r.first)
 	}
 }
 
 // grow doubles the window size if the client reads fast enough.
 func (r *Reader) grow() {
-	most := max(smallWindow, int(min(window, r.pace/2))/format.BlockSize*format.BlockSize)
+	limit := int64(window)
+	if r.latency >= farLatency {
+		limit = farWindow
+	}
+	most := max(smallWindow, int(min(limit, r.pace/2))/format.BlockSize*format.BlockSize)
 	r.window = min(2*r.window, most)
 }
 
 // fillAhead prefetches about as much as the client reads in one second.
 func (r *Reader) fillAhead() { r.fill(int(min(windowAhead, r.pace/int64(r.window)))) }
 
-// fetch reads and verifies a span.
-func (r *Reader) fetch(f *fetched, s span, sameChunk bool, before *fetched) {
+// fetch reads and verifies a span. first is the first fetch from the same chunk.
+func (r *Reader) fetch(f *fetched, s span, first *fetched) {
 	defer close(f.done)
-	if sameChunk {
-		<-before.done
-		f.table = before.table
+	if f != first {
+		<-first.done
+		f.table = first.table
 	}
+	begun := time.Now()
 	v, data, t, err := r.store.groups.ReadBlocks(r.ctx, s.extent.ID, s.chunk, s.size, s.from, s.to, f.table)
-	f.table = &t
+	f.table, f.took = &t, time.Since(begun)
 	if err != nil {
 		f.table, f.lost = nil, s
 		f.err = fmt.Errorf("chunk %d of content %s: %w", s.chunk, s.extent.ID, err)
@@ -225,7 +237,7 @@ func (r *Reader) drop() {
 	if len(r.queue) == 0 {
 		return
 	}
-	r.next, r.prev = r.queue[0].at, nil
+	r.next, r.first = r.queue[0].at, nil
 	for _, f := range r.queue {
 		if f.free { // the exempt window must be available for the next read
 			r.exemptInUse, f.free = false, false
@@ -347,6 +359,9 @@ func (r *Reader) advance() error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.latency == 0 || f.took < r.latency {
+		r.latency = f.took
+	}
 	r.deliver(f)
 	r.fillAhead()
 	switch {

@@ -148,3 +148,25 @@ func TestRangeIsOneWindow(t *testing.T) {
 		require.LessOrEqual(t, store.reads.Load()-before, int64(2), "the header of the chunk and one window, at %d", at)
 	}
 }
+
+// A reader fetches entire chunks from distant storage, and so needs few round trips. It
+// keeps its smaller windows if the storage is near.
+func TestReadAheadAdaptsToLatency(t *testing.T) {
+	data := randomBytes(36<<20, 1)
+	roundTrips := func(latency time.Duration) (n int) {
+		synctest.Test(t, func(t *testing.T) {
+			groups := kvtest.NewMem(1)
+			s := newTestStore(t, groups, Options{ChunkSize: 4 << 20})
+			rec := write(t, s, "big", data)
+			groups.SetFaults(nil, func() time.Duration { return latency })
+			begun := time.Now()
+			require.True(t, bytes.Equal(data, stored(t, s, rec.Name, rec.Content, rec.Inline)))
+			n = int(time.Since(begun) / latency)
+		})
+		return n
+	}
+	require.LessOrEqual(t, roundTrips(farLatency), 6)
+	near := roundTrips(farLatency / 10)
+	require.GreaterOrEqual(t, near, len(data)/((windowAhead+1)*window))
+	require.LessOrEqual(t, near, len(data)/window*2/3, "windows of one chunk wait for each other")
+}
