@@ -25,7 +25,8 @@ import (
 // size then shrinks, and grows again after many full chunks, which limits both the number
 // of chunks and the number of extents.
 type ContentWriter struct {
-	// Sum, if set before the first write, hashes every byte written.
+	// Sum, if set before the first write, hashes every byte written. It is updated in the
+	// background, and must not be used until Start or Flush has returned.
 	Sum hash.Hash
 
 	store  *Records
@@ -43,6 +44,8 @@ type ContentWriter struct {
 	chunk      int             // chunk size of the open or next extent, in bytes
 	fullChunks int             // number of consecutive full chunks
 	segs       []*segment
+	hashing    hashQueue
+	previous   hashQueue   // copy of hashing from when the last chunk was sent
 	lastWrite  time.Time   // when the client last sent data
 	stallTimer *time.Timer // created on first use
 	timerArmed bool
@@ -58,9 +61,10 @@ type ContentWriter struct {
 
 // segment buffers one block of a chunk.
 type segment struct {
-	b   [format.BlockSize]byte
-	n   int
-	sum uint32 // checksum of b[:n]
+	b      [format.BlockSize]byte
+	n      int
+	sum    uint32 // checksum of b[:n]
+	hashed int    // length of the prefix that is hashed or queued for hashing
 }
 
 var segments = sync.Pool{New: func() any { return new(segment) }}
@@ -149,7 +153,7 @@ func (w *ContentWriter) ReadFrom(r io.Reader) (n int64, err error) {
 			return n, err
 		}
 		k, err := r.Read(free)
-		w.commit(free[:k])
+		w.commit(k)
 		n += int64(k)
 		if errors.Is(err, io.EOF) {
 			return n, nil
@@ -170,19 +174,16 @@ func (w *ContentWriter) Write(p []byte) (n int, err error) {
 			return n, err
 		}
 		k := copy(free, p)
-		w.commit(free[:k])
+		w.commit(k)
 		n, p = n+k, p[k:]
 	}
 	return n, nil
 }
 
-// commit adds b, which was written into the free space of the last segment.
-func (w *ContentWriter) commit(b []byte) {
-	if w.Sum != nil {
-		_, _ = w.Sum.Write(b) // hash.Hash.Write never fails
-	}
+// commit adds n bytes that were written into the free space of the last segment.
+func (w *ContentWriter) commit(n int) {
 	w.mu.Lock()
-	w.segs[len(w.segs)-1].commit(len(b))
+	w.segs[len(w.segs)-1].commit(n)
 	w.lastWrite = time.Now()
 	w.mu.Unlock()
 }
@@ -203,6 +204,8 @@ func (w *ContentWriter) freeSpace() ([]byte, error) {
 		}
 		if len(w.segs) == 0 {
 			w.awaitMemory()
+		} else if len(w.segs)%hashBatch == 0 {
+			w.hashing.add(w.Sum, w.segs[len(w.segs)-hashBatch:])
 		}
 		if err := w.acquireSegment(); err != nil {
 			return nil, err
@@ -210,7 +213,7 @@ func (w *ContentWriter) freeSpace() ([]byte, error) {
 		s := segments.Get().(*segment)
 		s.n, s.sum = 0, 0
 		s.commit(copy(s.free(), w.inline))
-		w.inline = nil
+		s.hashed, w.inline = s.n, nil // Sum already covers the inline data
 		w.segs = append(w.segs, s)
 		if len(w.segs) > 1 && w.intent == nil { // too large to inline, so there will be a chunk
 			w.logIntent(format.NewContentID(), firstIntentChunks)
@@ -278,12 +281,18 @@ func (w *ContentWriter) send() error {
 	intent := w.intent
 	e.Size += uint64(size)
 	w.segs = nil
+	w.hashing.add(w.Sum, segs)
+	hashing := w.hashing
+	defer w.awaitHashing()
+	release := onSecondCall(func() { w.releaseSegments(segs) }) // after hashing and writing
 	ts := w.store.clock.Next()
 	w.starting.Add(1)
 	w.pending.Go(func() {
 		started := sync.OnceFunc(w.starting.Done)
 		defer func() {
 			started() // only after w.err is set
+			hashing.wait()
+			release()
 			<-w.slot
 		}()
 		parts := make([][]byte, 0, len(segs)+1)
@@ -300,10 +309,10 @@ func (w *ContentWriter) send() error {
 		defer cancel()
 		err := intent.err
 		if err != nil {
-			w.releaseSegments(segs)
+			release()
 		} else {
 			var wait func(context.Context) error
-			wait, err = w.store.groups.StartChunk(ctx, id, n, parts, w.name, ts, func() { w.releaseSegments(segs) })
+			wait, err = w.store.groups.StartChunk(ctx, id, n, parts, w.name, ts, release)
 			if err == nil {
 				started()
 				if w.store.local.Store(wait != nil); wait != nil {
@@ -363,6 +372,7 @@ func (w *ContentWriter) stalled() {
 	filling := w.segs[last]
 	w.segs = w.segs[:last:last]
 	if err := w.sendShort(); err != nil { // the next call returns this error
+		w.hashing.wait()
 		w.releaseSegments(w.segs)
 	}
 	w.segs = []*segment{filling}
@@ -400,6 +410,7 @@ func (w *ContentWriter) Start(ctx context.Context) (c format.Content, inline []b
 	if w.buffered() > format.InlineLimit {
 		err = w.send()
 	}
+	w.hashing.finish(w.Sum, w.segs)
 	w.mu.Unlock()
 	if err != nil {
 		return c, nil, pathError("write", w.name, err)
@@ -446,6 +457,7 @@ func (w *ContentWriter) release() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.end()
+	w.hashing.wait()
 	w.releaseSegments(w.segs)
 	w.segs = nil
 }

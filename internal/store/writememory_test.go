@@ -3,6 +3,7 @@ package store
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -139,12 +140,14 @@ func TestWriterWithStalls(t *testing.T) {
 					name := fmt.Sprint("upload:", i)
 					often := rnd.IntN(3)
 					var rec *format.Record
+					sum := sha256.New()
 					for at := 0; at < len(data); { // in several parts, each of which resumes
 						end := min(len(data), at+1+rnd.IntN(1<<20))
 						w := r.NewWriter(t.Context(), name)
 						if rec != nil {
 							w = r.ResumeWriter(t.Context(), rec)
 						}
+						w.Sum = sum
 						extents := 0
 						if rec != nil {
 							extents = len(rec.Content.Extents)
@@ -157,6 +160,7 @@ func TestWriterWithStalls(t *testing.T) {
 						require.NoError(t, err)
 						content, inline, err := w.Flush(t.Context())
 						require.NoError(t, err)
+						require.Equal(t, sha256.Sum256(data[:end]), [sha256.Size]byte(sum.Sum(nil)))
 						require.Equal(t, end, int(content.Size())+len(inline))
 						require.LessOrEqual(t, len(content.Extents)-extents, maxExtents)
 						rec = &format.Record{State: format.StateOpen, Name: name, Content: content, Inline: inline}

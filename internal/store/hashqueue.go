@@ -1,0 +1,90 @@
+package store
+
+import (
+	"hash"
+	"sync/atomic"
+)
+
+// hashBatch is the number of segments that a ContentWriter hashes on one goroutine. It
+// makes the cost of starting the goroutine negligible.
+const hashBatch = 8
+
+// hashQueue hashes segments in order, in the background. SHA-256 is the slowest step of a
+// push, so the next data is received and the previous data is synced in the meantime. The
+// zero value is an empty queue. It is not safe for concurrent use.
+type hashQueue struct {
+	last chan struct{} // closed when all batches are hashed; nil before the first batch
+}
+
+// add queues the bytes of segs that have not been queued before. sum may be nil. The
+// segments must not be reused until a later call of wait has returned.
+func (q *hashQueue) add(sum hash.Hash, segs []*segment) {
+	if sum == nil {
+		return
+	}
+	var batch [][]byte
+	for _, s := range segs {
+		if b := s.takeUnhashed(); len(b) > 0 {
+			batch = append(batch, b)
+		}
+	}
+	if len(batch) == 0 {
+		return
+	}
+	earlier, done := *q, make(chan struct{})
+	q.last = done
+	go func() {
+		defer close(done)
+		earlier.wait()
+		for _, b := range batch {
+			_, _ = sum.Write(b) // hash.Hash.Write never fails
+		}
+	}()
+}
+
+// wait blocks until all queued bytes are hashed. A copy of a queue waits only for the
+// bytes that were queued before the copy was made.
+func (q *hashQueue) wait() {
+	if q.last != nil {
+		<-q.last
+	}
+}
+
+// finish is like add followed by wait, but needs no goroutine.
+func (q *hashQueue) finish(sum hash.Hash, segs []*segment) {
+	if sum == nil {
+		return
+	}
+	q.wait()
+	for _, s := range segs {
+		_, _ = sum.Write(s.takeUnhashed())
+	}
+}
+
+// awaitHashing is called after a chunk was sent. It lets the writer fill the next chunk
+// while that chunk is hashed, but not get further ahead. If writers hold more than two
+// chunks, the processors or the storage are busy anyway, so it saves that memory.
+func (w *ContentWriter) awaitHashing() {
+	if s := w.store; s.writes.used.Load() > int64(2*s.maxChunk()) {
+		w.hashing.wait()
+	}
+	w.previous.wait()
+	w.previous = w.hashing
+}
+
+// takeUnhashed returns the bytes that still have to be hashed, and marks them as hashed.
+func (s *segment) takeUnhashed() []byte {
+	b := s.b[s.hashed:s.n]
+	s.hashed = s.n
+	return b
+}
+
+// onSecondCall returns a function that calls f when it is called for the second time.
+func onSecondCall(f func()) func() {
+	var calls atomic.Int32
+	return func() {
+		if calls.Add(1) == 2 {
+			f()
+		}
+	}
+}
