@@ -67,6 +67,7 @@ var libraries = map[string][]string{
 	"internal/formats/signature":          {"github.com/bmatcuk/doublestar/v4", "github.com/notaryproject/notation-core-go", "github.com/notaryproject/tspclient-go", "github.com/opencontainers/go-digest", "github.com/veraison/go-cose"},
 	"internal/formats/sbom":               {"github.com/go-json-experiment/json", "golang.org/x/text"},
 	"internal/server/metrics":             {"github.com/prometheus/client_golang"},
+	"internal/server/h2flow":              {"golang.org/x/sync"},
 	"internal/backend/cluster/consensus":  {"go.etcd.io/raft/v3", "google.golang.org/protobuf"},
 	"internal/backend/cluster/replicated": {"golang.org/x/sync"},
 	"internal/backend/cluster":            {"go.etcd.io/raft/v3", "golang.org/x/sys"},

@@ -78,40 +78,13 @@ func grantedWindow(t *testing.T, conn net.Conn) int {
 	}
 }
 
-// A few HTTP/2 connections get a window that fills a long link, but clients cannot make
-// the registry buffer much by opening more connections.
-func TestHTTP2WindowsAreBounded(t *testing.T) {
+// The window of an HTTP/2 connection is large enough for a long link.
+func TestHTTP2WindowIsLarge(t *testing.T) {
 	t.Parallel()
-	check := func(t *testing.T, dial func() (net.Conn, error)) {
-		open := func() (net.Conn, int) {
-			conn, err := dial()
-			require.NoError(t, err)
-			t.Cleanup(func() { conn.Close() })
-			return conn, grantedWindow(t, conn)
-		}
-		first, large := open()
-		require.Equal(t, 16<<20, large)
-		total, last := large, 0
-		for range 50 {
-			_, last = open()
-			total += last
-		}
-		require.Less(t, total, 100<<20)
-		require.LessOrEqual(t, last, 64<<10)
-
-		require.NoError(t, first.Close())
-		for deadline := time.Now().Add(time.Minute); last != large; time.Sleep(10 * time.Millisecond) {
-			require.True(t, time.Now().Before(deadline), "the window of a closed connection is not reused")
-			_, last = open()
-		}
-	}
-	t.Run("TLS", func(t *testing.T) {
-		address, conf := runWithTLS(t)
-		conf.NextProtos = []string{"h2"}
-		check(t, func() (net.Conn, error) { return tls.Dial("tcp", address, conf) })
-	})
-	t.Run("h2c", func(t *testing.T) {
-		r := run(t, configFile{http: "h2c: {enabled: true}", elliptics: onCluster(ellipticstest.Start(t))}.load(t))
-		check(t, func() (net.Conn, error) { return net.Dial("tcp", r.Addr().String()) })
-	})
+	address, conf := runWithTLS(t)
+	conf.NextProtos = []string{"h2"}
+	conn, err := tls.Dial("tcp", address, conf)
+	require.NoError(t, err)
+	defer conn.Close()
+	require.Equal(t, 16<<20, grantedWindow(t, conn))
 }

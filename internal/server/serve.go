@@ -20,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/h2flow"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/systemd"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
 )
@@ -190,7 +191,7 @@ func (s *Server) listen(settings *config.Settings, checks *health.Registry) erro
 		IdleTimeout:       idleTimeout,
 		ErrorLog:          slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
 	}
-	go func() { s.failed <- serveHTTP(s.http, s.listener) }()
+	go func() { s.failed <- h2flow.Serve(s.http, s.listener) }()
 	if s.debug != nil {
 		guarded := s.debug.http.Handler
 		s.debug.http.Handler = s.starting.before(func() http.Handler { return guarded })

@@ -1,0 +1,174 @@
+package h2flow
+
+import (
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// allowance is the number of buffered bytes below which a connection is never paused,
+	// so that every connection makes progress. It must exceed the 4 KiB that net/http
+	// consumes without reporting them in a WINDOW_UPDATE frame.
+	allowance = 32 << 10
+	// recheckInterval is how often a paused connection checks whether other connections
+	// have freed memory. Progress of its own handlers resumes it immediately.
+	recheckInterval = 250 * time.Millisecond
+
+	// net/http sends WINDOW_UPDATE frames after every read of a body, and each write wakes
+	// the client. They are therefore held back until they add up to maxHeldCredit bytes of
+	// window or to maxHeldBytes bytes of frames, until another frame is sent, or for
+	// maxHeldTime.
+	maxHeldTime   = 10 * time.Millisecond
+	maxHeldCredit = window / 16
+	maxHeldBytes  = 1 << 10
+)
+
+// budget counts the bytes of request bodies that all connections have buffered.
+type budget struct {
+	limit int64
+	used  atomic.Int64
+}
+
+// conn is the server side of an HTTP/2 connection after the preface. It derives the number
+// of buffered bytes from the frames: DATA frames add to the buffers, and net/http reports
+// consumed or discarded bytes in WINDOW_UPDATE frames.
+//
+// One Read and one Write may run concurrently with each other and with Close.
+type conn struct {
+	net.Conn
+	budget *budget
+	resume chan struct{} // signals that buffered has shrunk, or that closed is set
+
+	in frameScanner // used by Read
+
+	writing    sync.Mutex  // guards the fields below, and is held during writes
+	flushTimer *time.Timer // created on first use
+	out        frameScanner
+	opening    int    // remaining credit that opens the window, instead of reporting consumed bytes
+	held       []byte // WINDOW_UPDATE frames that have not been sent yet
+	heldCredit int
+
+	mu       sync.Mutex // guards the fields below
+	buffered int
+	closed   bool
+}
+
+func newConn(c net.Conn, b *budget) *conn {
+	return &conn{Conn: c, budget: b, resume: make(chan struct{}, 1), opening: window - initialWindow}
+}
+
+// Read pauses between the header and the payload of a DATA frame while there is no memory
+// for the payload. The timeouts of the handlers limit the pause, because the end of a
+// request frees its buffer.
+func (c *conn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p[:min(len(p), c.in.want())])
+	if n == 0 {
+		return n, err
+	}
+	if c.in.advance(p[:n]); c.in.atPayload() && c.in.frameType() == typeData {
+		for !c.reserve(c.in.length()) {
+			select {
+			case <-c.resume:
+			case <-time.After(recheckInterval):
+			}
+		}
+	}
+	return n, err
+}
+
+// reserve counts n more bytes as buffered, and reports whether reading may continue.
+func (c *conn) reserve(n int) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed || n == 0 {
+		return true
+	}
+	if c.buffered >= allowance && c.budget.used.Load()+int64(n) > c.budget.limit {
+		return false
+	}
+	c.buffered += n
+	c.budget.used.Add(int64(n))
+	return true
+}
+
+// release counts up to n bytes as no longer buffered.
+func (c *conn) release(n int) {
+	c.mu.Lock()
+	n = min(n, c.buffered)
+	c.buffered -= n
+	c.mu.Unlock()
+	c.budget.used.Add(-int64(n))
+	select {
+	case c.resume <- struct{}{}:
+	default:
+	}
+}
+
+func (c *conn) Write(p []byte) (int, error) {
+	c.writing.Lock()
+	defer c.writing.Unlock()
+	credit, onlyUpdates := c.scan(p)
+	opening := min(credit, c.opening)
+	if c.opening -= opening; credit > opening {
+		c.release(credit - opening)
+	}
+	if c.heldCredit += credit; onlyUpdates && c.heldCredit < maxHeldCredit && len(c.held)+len(p) <= maxHeldBytes {
+		c.hold(p)
+		return len(p), nil
+	}
+	if err := c.flush(); err != nil {
+		return 0, err
+	}
+	return c.Conn.Write(p)
+}
+
+// hold delays the outgoing bytes p. c.writing must be held.
+func (c *conn) hold(p []byte) {
+	switch {
+	case c.flushTimer == nil:
+		c.flushTimer = time.AfterFunc(maxHeldTime, func() {
+			c.writing.Lock()
+			defer c.writing.Unlock()
+			_ = c.flush() // the next Read or Write reports a broken connection
+		})
+	case len(c.held) == 0:
+		c.flushTimer.Reset(maxHeldTime)
+	}
+	c.held = append(c.held, p...)
+}
+
+// flush sends the held frames. c.writing must be held.
+func (c *conn) flush() (err error) {
+	if len(c.held) > 0 {
+		_, err = c.Conn.Write(c.held)
+	}
+	c.held, c.heldCredit = c.held[:0], 0
+	return err
+}
+
+// scan returns the credit for the connection's window in the outgoing bytes p, and
+// whether p consists only of WINDOW_UPDATE frames.
+func (c *conn) scan(p []byte) (credit int, onlyUpdates bool) {
+	onlyUpdates = true
+	for len(p) > 0 {
+		n := min(len(p), c.out.want())
+		c.out.advance(p[:n])
+		if p = p[n:]; c.out.complete() {
+			credit += c.out.connectionCredit()
+			onlyUpdates = onlyUpdates && c.out.frameType() == typeWindowUpdate
+		}
+	}
+	return credit, onlyUpdates && c.out.complete()
+}
+
+// Close returns the connection's share of the budget, and ends a pause.
+func (c *conn) Close() error {
+	c.mu.Lock()
+	c.closed = true
+	buffered := c.buffered
+	c.mu.Unlock()
+	c.release(buffered)
+	return c.Conn.Close()
+}

@@ -1,0 +1,58 @@
+package h2flow
+
+import "encoding/binary"
+
+// The layout and the types of frames; see RFC 9113, sections 4.1 and 6.
+const (
+	headerSize    = 9
+	incrementSize = 4 // the payload of a WINDOW_UPDATE frame
+
+	typeData         = 0
+	typeWindowUpdate = 8
+)
+
+// frameScanner finds the frames in one direction of a connection. It keeps only the start
+// of the current frame. Validation is left to net/http.
+type frameScanner struct {
+	start [headerSize + incrementSize]byte
+	seen  int // bytes of the current frame
+}
+
+// want returns the number of bytes up to the end of the next header or payload.
+func (s *frameScanner) want() int {
+	switch {
+	case s.complete():
+		return headerSize
+	case s.seen < headerSize:
+		return headerSize - s.seen
+	}
+	return headerSize + s.length() - s.seen
+}
+
+// advance consumes p, which must have between one and want bytes.
+func (s *frameScanner) advance(p []byte) {
+	if s.complete() {
+		s.seen = 0
+	}
+	copy(s.start[min(s.seen, len(s.start)):], p)
+	s.seen += len(p)
+}
+
+// atPayload reports whether exactly the header of the current frame has been consumed.
+func (s *frameScanner) atPayload() bool { return s.seen == headerSize }
+
+// complete reports whether the entire current frame has been consumed.
+func (s *frameScanner) complete() bool { return s.seen == headerSize+s.length() }
+
+func (s *frameScanner) length() int     { return int(binary.BigEndian.Uint32(s.start[:]) >> 8) }
+func (s *frameScanner) frameType() byte { return s.start[3] }
+
+// connectionCredit returns the bytes that the complete current frame adds to the window of
+// the connection.
+func (s *frameScanner) connectionCredit() int {
+	const reservedBit = 1 << 31
+	if stream := binary.BigEndian.Uint32(s.start[5:]) &^ reservedBit; s.frameType() != typeWindowUpdate || stream != 0 {
+		return 0
+	}
+	return int(binary.BigEndian.Uint32(s.start[headerSize:]) &^ reservedBit)
+}

@@ -1,0 +1,137 @@
+// Package h2flow gives every HTTP/2 connection a large flow-control window, and bounds
+// the memory that these windows use.
+//
+// An HTTP/2 client can send one window per round trip, so net/http's default of 1 MiB
+// limits a push to 25 MiB/s at 40 ms. But net/http buffers up to a window of request
+// bodies for each connection whose client outruns its handlers. This package counts the
+// bytes that are actually buffered. While their total is above a limit, it stops reading
+// from the connections that have unread data. Further data then waits in the kernel and
+// in the client, as it does with HTTP/1.1.
+//
+// A paused connection also delays its other requests (head-of-line blocking). Connections
+// without unread request bodies are never paused.
+package h2flow
+
+import (
+	"context"
+	"crypto/tls"
+	"io"
+	"net"
+	"net/http"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+)
+
+const (
+	// window is the flow-control window of each connection and stream, in bytes. net/http
+	// documents a limit of 4 MiB but accepts more, which TestEveryConnectionHasALargeWindow
+	// verifies.
+	window = 16 << 20
+	// initialWindow is the window before the server's first WINDOW_UPDATE frame.
+	initialWindow = 65535
+	// bufferLimit is the total of buffered bytes above which connections are paused.
+	bufferLimit = 32 << 20
+
+	// Large frames need less CPU time, but each connection keeps a buffer for the largest
+	// frame that it has read. So only largeFrameConnections connections may use them.
+	largeFrame            = 256 << 10
+	smallFrame            = 16 << 10
+	largeFrameConnections = 64
+
+	clientPreface  = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+	prefaceTimeout = 10 * time.Second
+)
+
+// The keys of http.Server.TLSNextProto for HTTP/2 with and without TLS.
+const (
+	protocolTLS   = "h2"
+	protocolPlain = "unencrypted_http2"
+)
+
+type protocolHandler = func(*http.Server, *tls.Conn, http.Handler)
+
+// Serve is server.Serve with large, bounded HTTP/2 windows. It sets server.BaseContext.
+func Serve(server *http.Server, listener net.Listener) error {
+	return serve(server, listener, &budget{limit: bufferLimit})
+}
+
+func serve(server *http.Server, listener net.Listener, buffers *budget) error {
+	// Serve installs the HTTP/2 handlers before it calls BaseContext and accepts the first
+	// connection. Without these handlers, connections keep the default window.
+	server.BaseContext = func(net.Listener) context.Context {
+		if next := server.TLSNextProto[protocolPlain]; next != nil {
+			h := &handler{next: next, buffers: buffers, largeFrames: semaphore.NewWeighted(largeFrameConnections)}
+			server.TLSNextProto[protocolTLS], server.TLSNextProto[protocolPlain] = h.serveTLS, h.servePlain
+		}
+		return context.Background()
+	}
+	return server.Serve(listener)
+}
+
+// handler passes connections to net/http's handler for unencrypted HTTP/2, which is the
+// only one that accepts a wrapped connection.
+type handler struct {
+	next        protocolHandler
+	buffers     *budget
+	largeFrames *semaphore.Weighted
+}
+
+// carrier passes any connection through the *tls.Conn parameter of a protocolHandler.
+// This is the convention between net/http and golang.org/x/net/http2.
+type carrier struct{ net.Conn }
+
+func (c carrier) UnencryptedNetConn() net.Conn { return c.Conn }
+
+func (h *handler) servePlain(server *http.Server, c *tls.Conn, requests http.Handler) {
+	plain, ok := c.NetConn().(interface{ UnencryptedNetConn() net.Conn })
+	if !ok {
+		h.next(server, c, requests)
+		return
+	}
+	h.serveFrames(server, newConn(plain.UnencryptedNetConn(), h.buffers), requests)
+}
+
+func (h *handler) serveTLS(server *http.Server, c *tls.Conn, requests http.Handler) {
+	// The next handler expects that the preface has been read.
+	var preface [len(clientPreface)]byte
+	_ = c.SetReadDeadline(time.Now().Add(prefaceTimeout))
+	if _, err := io.ReadFull(c, preface[:]); err != nil || string(preface[:]) != clientPreface {
+		return // net/http closes the connection
+	}
+	_ = c.SetReadDeadline(time.Time{})
+	h.serveFrames(server, tlsConn{newConn(c, h.buffers), c.ConnectionState()}, requests)
+}
+
+// tlsConn provides the state for http.Request.TLS, which includes client certificates.
+type tlsConn struct {
+	*conn
+	state tls.ConnectionState
+}
+
+func (c tlsConn) ConnectionState() tls.ConnectionState { return c.state }
+
+func (h *handler) serveFrames(server *http.Server, c net.Conn, requests http.Handler) {
+	defer c.Close()
+	frame := smallFrame
+	if h.largeFrames.TryAcquire(1) {
+		defer h.largeFrames.Release(1)
+		frame = largeFrame
+	}
+	// net/http has no settings per connection, but its handler reads them from the server
+	// that it is passed.
+	h.next(&http.Server{
+		ReadTimeout:       server.ReadTimeout,
+		ReadHeaderTimeout: server.ReadHeaderTimeout,
+		WriteTimeout:      server.WriteTimeout,
+		IdleTimeout:       server.IdleTimeout,
+		MaxHeaderBytes:    server.MaxHeaderBytes,
+		ConnState:         server.ConnState,
+		ErrorLog:          server.ErrorLog,
+		HTTP2: &http.HTTP2Config{
+			MaxReceiveBufferPerConnection: window,
+			MaxReceiveBufferPerStream:     window,
+			MaxReadFrameSize:              frame,
+		},
+	}, tls.Client(carrier{c}, nil), requests)
+}
