@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"iter"
 	"slices"
@@ -220,38 +219,7 @@ func (s *Records) AppendAll(ctx context.Context, appends ...Entries) error {
 // WriteAll writes several records and appends to several lists in one batch, which a
 // cluster commits as one Raft entry. The batch is neither atomic nor ordered.
 func (s *Records) WriteAll(ctx context.Context, records []*format.Record, appends ...Entries) error {
-	writes := make([]kv.Part, 0, len(appends))
-	lists := make([]*Journal[*List], 0, len(appends))
-	for _, a := range appends {
-		if len(a.Entries) == 0 {
-			continue
-		}
-		j := s.lists.Get(a.List)
-		w, err := appendTo(j, a.Entries)
-		if err != nil {
-			return pathError("append to", a.List, err)
-		}
-		writes, lists = append(writes, kv.Part{Key: a.List, Write: w}), append(lists, j)
-	}
-	if len(records)+len(writes) == 0 {
-		return nil
-	}
-	errs := s.groups.WriteAll(ctx, records, writes)
-	var failed []error
-	for i, rec := range records {
-		failed = append(failed, s.written(rec, errs[i]))
-	}
-	for i, err := range errs[len(records):] {
-		if err != nil {
-			failed = append(failed, pathError("append to", writes[i].Key, err))
-		} else if len(s.groups.IDs) == 1 {
-			j := lists[i]
-			j.mu.Lock()
-			j.state.named = true
-			j.mu.Unlock()
-		}
-	}
-	return errors.Join(failed...)
+	return s.writeBatch(ctx, Step{records, appends})
 }
 
 // appendTo returns the write that appends entries.

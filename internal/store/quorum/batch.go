@@ -159,35 +159,43 @@ func (b *recordsBatch) agreed(answers []Answer[copies], name int) (rec *format.R
 	return same[0].Value.Record, sameCopies(same)
 }
 
+// BatchWrite is either a version of a record, or a write to another key.
+type BatchWrite struct {
+	Record *format.Record
+	Key    string
+	Write  *kv.Write
+}
+
 // WriteAll writes records as WriteRecord does, and other keys as Write does, with one batch for
-// each group. It returns an error for each record, followed by one for each other key.
-func (gs *Groups) WriteAll(ctx context.Context, records []*format.Record, others []kv.Part) []error {
-	n := len(records) + len(others)
-	writes := make([]kv.Part, 0, n)
-	for _, rec := range records {
-		raw := rec.Encode()
-		if err := checkSize(raw); err != nil {
-			return slices.Repeat([]error{err}, n)
+// each group. It returns an error for each write.
+func (gs *Groups) WriteAll(ctx context.Context, writes ...BatchWrite) []error {
+	batch := make([]kv.Part, len(writes))
+	for i, w := range writes {
+		batch[i] = kv.Part{Key: w.Key, Write: w.Write}
+		if w.Record != nil {
+			raw := w.Record.Encode()
+			if err := checkSize(raw); err != nil {
+				return slices.Repeat([]error{err}, len(writes))
+			}
+			batch[i] = kv.Part{Key: format.RecordKey(w.Record.Name), Write: new(versionWrite(w.Record, raw))}
 		}
-		writes = append(writes, kv.Part{Key: format.RecordKey(rec.Name), Write: new(versionWrite(rec, raw))})
 	}
-	writes = append(writes, others...)
-	taken := make([]atomic.Int32, len(records)) // the number of groups that have accepted each record
-	errs := gs.writeParts(ctx, n, func(ctx context.Context, group uint32, errs []error) {
-		parts := slices.Clone(writes)
+	taken := make([]atomic.Int32, len(writes)) // the number of groups that have accepted each write
+	errs := gs.writeParts(ctx, len(writes), func(ctx context.Context, group uint32, errs []error) {
+		parts := slices.Clone(batch)
 		gs.Send(ctx, group, parts)
 		for i := range parts {
 			switch err := parts[i].Err; {
-			case i < len(taken) && err == nil:
+			case err == nil:
 				taken[i].Add(1)
-			case i >= len(taken) || !kv.IsConflict(err):
+			case writes[i].Record == nil || !kv.IsConflict(err):
 				errs[i] = err
 			}
 		}
 	}, nil)
-	for i, rec := range records {
-		if errs[i] == nil && int(taken[i].Load()) < gs.Need {
-			errs[i] = gs.checkReplaced(ctx, rec)
+	for i, w := range writes {
+		if w.Record != nil && errs[i] == nil && int(taken[i].Load()) < gs.Need {
+			errs[i] = gs.checkReplaced(ctx, w.Record)
 		}
 	}
 	return errs

@@ -207,7 +207,7 @@ func (s *groupSet) list() []uint32 {
 // far ahead.
 func (gs *Groups) WriteRecord(ctx context.Context, rec *format.Record) error {
 	if len(gs.IDs) > 1 {
-		return gs.WriteAll(ctx, []*format.Record{rec}, nil)[0]
+		return gs.WriteAll(ctx, BatchWrite{Record: rec})[0]
 	}
 	c := Copy{Record: rec, Raw: rec.Encode()}
 	if err := checkSize(c.Raw); err != nil {

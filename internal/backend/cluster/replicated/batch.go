@@ -11,7 +11,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-var _ kv.Batcher = (*KV)(nil)
+var _ kv.OrderedBatcher = (*KV)(nil)
+
+// OrdersBatches implements kv.OrderedBatcher. Members apply the changes of an entry in order.
+func (*KV) OrdersBatches() {}
 
 // Batch implements kv.Batcher. The writes share one log entry unless they are large, and the reads share one read barrier.
 func (s *KV) Batch(ctx context.Context, group uint32, parts []kv.Part) {

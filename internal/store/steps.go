@@ -1,0 +1,87 @@
+package store
+
+import (
+	"context"
+	"errors"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
+)
+
+// Step is a set of writes that may take effect in any order, and independently of each other.
+type Step struct {
+	Records []*format.Record
+	Appends []Entries
+}
+
+// WriteSteps performs steps in order: no write of a step takes effect before all writes of the
+// preceding steps have. If it fails, any prefix of the writes may have taken effect.
+//
+// Each step normally waits for its own round of synced writes. A cluster commits all steps as one
+// Raft entry, which readers cannot tell from steps that follow each other quickly.
+func (s *Records) WriteSteps(ctx context.Context, steps ...Step) error {
+	if _, ordered := s.groups.Store.(kv.OrderedBatcher); ordered && haveDistinctKeys(steps) {
+		return s.writeBatch(ctx, steps...)
+	}
+	for _, step := range steps {
+		if err := s.writeBatch(ctx, step); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// haveDistinctKeys reports whether steps write to each record and list at most once.
+func haveDistinctKeys(steps []Step) bool {
+	keys, writes := map[string]bool{}, 0
+	for _, step := range steps {
+		for _, rec := range step.Records {
+			keys[format.RecordKey(rec.Name)] = true
+		}
+		for _, a := range step.Appends {
+			keys[a.List] = true
+		}
+		writes += len(step.Records) + len(step.Appends)
+	}
+	return len(keys) == writes
+}
+
+// writeBatch sends the writes of steps to each group as one batch.
+func (s *Records) writeBatch(ctx context.Context, steps ...Step) error {
+	var writes []quorum.BatchWrite
+	var lists []*Journal[*List] // parallel to writes; nil for a record
+	for _, step := range steps {
+		for _, rec := range step.Records {
+			writes, lists = append(writes, quorum.BatchWrite{Record: rec}), append(lists, nil)
+		}
+		for _, a := range step.Appends {
+			if len(a.Entries) == 0 {
+				continue
+			}
+			j := s.lists.Get(a.List)
+			w, err := appendTo(j, a.Entries)
+			if err != nil {
+				return pathError("append to", a.List, err)
+			}
+			writes, lists = append(writes, quorum.BatchWrite{Key: a.List, Write: w}), append(lists, j)
+		}
+	}
+	if len(writes) == 0 {
+		return nil
+	}
+	errs := s.groups.WriteAll(ctx, writes...)
+	for i, j := range lists {
+		switch {
+		case j == nil:
+			errs[i] = s.written(writes[i].Record, errs[i])
+		case errs[i] != nil:
+			errs[i] = pathError("append to", writes[i].Key, errs[i])
+		case len(s.groups.IDs) == 1:
+			j.mu.Lock()
+			j.state.named = true
+			j.mu.Unlock()
+		}
+	}
+	return errors.Join(errs...)
+}
