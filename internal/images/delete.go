@@ -6,9 +6,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/opencontainers/go-digest"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -97,15 +97,15 @@ func (s *Store) DeleteUnless(ctx context.Context, repository string, d digest.Di
 	if _, err := backrefs(); err != nil {
 		return err
 	}
-	if err := s.db.ScheduleReviews(ctx, s.records.Now(), db.Review{Kind: db.ReviewManifest, Repository: repository, Digest: d}); err != nil {
-		return err
-	}
-	var err error
+	review := s.db.ReviewEntries(s.records.Now(), db.Review{Kind: db.ReviewManifest, Repository: repository, Digest: d})
+	mark := []store.Step{{Appends: []store.Entries{review}}}
 	resumed := rec.State == format.StateDeleting
 	if !resumed {
-		if rec, err = s.db.SetState(ctx, rec, format.StateDeleting, db.StepDeleting); err != nil {
-			return err
-		}
+		rec = s.db.WithState(rec, format.StateDeleting, db.StepDeleting)
+		mark = append(mark, store.Step{Records: []*format.Record{rec}})
+	}
+	if err := s.records.WriteSteps(ctx, mark...); err != nil {
+		return err
 	}
 	names, err := backrefs()
 	if err != nil {
@@ -140,23 +140,26 @@ func (s *Store) DeleteUnless(ctx context.Context, repository string, d digest.Di
 			return db.ErrConflict
 		}
 	}
-	var g errgroup.Group
-	g.SetLimit(32)
-	for _, t := range tags {
-		g.Go(func() error {
-			return s.Untag(ctx, repository, t, db.TagChange{By: by, With: d, Version: version}, t.Record.Timestamp.Step(db.StepDeleted))
-		})
-	}
-	if err := g.Wait(); err != nil {
-		return err
+	var steps []store.Step // those of the last batch of tags are written together with the manifest
+	for batch := range slices.Chunk(tags, announceBatch) {
+		if err := s.records.WriteSteps(ctx, steps...); err != nil {
+			return err
+		}
+		removals := make([]tagChange, len(batch))
+		for i, t := range batch {
+			tombstone, err := t.ChangedRecord(repository, db.TagChange{By: by, With: d, Version: version}, t.Record.Timestamp.Step(db.StepDeleted), s.records.Now())
+			if err != nil {
+				return err
+			}
+			removals[i] = tagChange{t, tombstone}
+		}
+		steps = s.untagSteps(repository, removals...)
 	}
 	if db.IsRuleActor(by) {
 		rec = db.MarkExpired(rec)
 	}
-	if rec, err = s.db.SetState(ctx, rec, format.StateDeleted, db.StepDeleted); err != nil {
-		return err
-	}
-	return s.unlist(ctx, repository, d, rec, by)
+	rec = s.db.WithState(rec, format.StateDeleted, db.StepDeleted)
+	return s.unlist(ctx, repository, d, rec, by, append(steps, store.Step{Records: []*format.Record{rec}})...)
 }
 
 // ReadTags reads tags of a repository, including deleted and unknown ones, whose Digest is "".
@@ -221,26 +224,10 @@ func (s *Store) FinishDeletion(ctx context.Context, repository string, d digest.
 }
 
 // unlist removes a deleted manifest from the lists and schedules reviews of its
-// references. The entries have the timestamp of the deletion, just above that of
-// the version, so every entry of a later push is newer.
-func (s *Store) unlist(ctx context.Context, repository string, d digest.Digest, rec *format.Record, by string) error {
-	var a db.ManifestAttr
-	if err := json.Unmarshal(rec.Attrs[db.AttrManifest], &a); err != nil {
-		return fmt.Errorf("record of manifest %s: %w", d, err)
-	}
-	reviews, err := s.referenceReviews(ctx, repository, rec, a.MediaType)
-	if err != nil {
-		return err
-	}
-	gone := []format.ListEntry{format.Drop(db.PackDigest(d), rec.Timestamp)}
-	lists := []store.Entries{{List: db.ManifestsList(repository), Entries: gone}}
-	if a.Subject != "" {
-		lists = append(lists, store.Entries{List: db.ReferrersList(repository, a.Subject), Entries: gone})
-	}
-	if len(reviews) > 0 {
-		lists = append(lists, s.db.ReviewEntries(s.records.Now(), reviews...))
-	}
-	if err := s.records.AppendAll(ctx, lists...); err != nil {
+// references. It first writes the given steps, which complete the deletion.
+func (s *Store) unlist(ctx context.Context, repository string, d digest.Digest, rec *format.Record, by string, steps ...store.Step) error {
+	lists, unreadable := s.unlistEntries(ctx, repository, d, rec) // an unreadable manifest is deleted all the same
+	if err := cmp.Or(s.records.WriteSteps(ctx, append(steps, store.Step{Appends: lists})...), unreadable); err != nil {
 		return err
 	}
 	if err := s.db.RemoveFromLedgers(ctx, db.QuotaItem{Kind: db.ItemManifest, Repository: repository, Digest: d}, rec.Timestamp); err != nil {
@@ -254,6 +241,28 @@ func (s *Store) unlist(ctx context.Context, repository string, d digest.Digest, 
 		return err
 	}
 	return s.db.RemoveIfEmpty(ctx, repository)
+}
+
+// unlistEntries returns the entries that unlist appends. The removals have the timestamp of the
+// deletion, just above that of the version, so every entry of a later push is newer.
+func (s *Store) unlistEntries(ctx context.Context, repository string, d digest.Digest, rec *format.Record) ([]store.Entries, error) {
+	var a db.ManifestAttr
+	if err := json.Unmarshal(rec.Attrs[db.AttrManifest], &a); err != nil {
+		return nil, fmt.Errorf("record of manifest %s: %w", d, err)
+	}
+	reviews, err := s.referenceReviews(ctx, repository, rec, a.MediaType)
+	if err != nil {
+		return nil, err
+	}
+	gone := []format.ListEntry{format.Drop(db.PackDigest(d), rec.Timestamp)}
+	lists := []store.Entries{{List: db.ManifestsList(repository), Entries: gone}}
+	if a.Subject != "" {
+		lists = append(lists, store.Entries{List: db.ReferrersList(repository, a.Subject), Entries: gone})
+	}
+	if len(reviews) > 0 {
+		lists = append(lists, s.db.ReviewEntries(s.records.Now(), reviews...))
+	}
+	return lists, nil
 }
 
 // referenceReviews returns reviews of everything that a manifest refers to.

@@ -190,13 +190,18 @@ func (p *put) attempt(ctx context.Context, ts format.Timestamp) (*format.Record,
 		return nil, context.Cause(p.client)
 	}
 	p.written = true
-	if err := p.write(ctx, rec, old, tags, changes); err != nil {
+	// Tags that depend on a vote or a condition need requests of their own.
+	plain, voted := changes, []tagChange(nil)
+	if p.conditional() || slices.ContainsFunc(changes, func(c tagChange) bool { return p.awaitsDecision(c.tag) }) {
+		plain, voted = nil, changes
+	}
+	if err := p.write(ctx, rec, old, tags, changes, plain); err != nil {
 		return nil, err
 	}
-	if err := p.decideImmutable(ctx, changes); err != nil {
+	if err := p.decideImmutable(ctx, voted); err != nil {
 		return nil, err
 	}
-	if err := p.writeTags(ctx, changes); err != nil {
+	if err := p.writeTags(ctx, voted); err != nil {
 		return nil, err
 	}
 	return p.keep(ctx, rec, changes)
@@ -360,10 +365,10 @@ func (p *put) entry(c tagChange) format.ListEntry {
 	return e
 }
 
-// write is the second round of writes. It writes the manifest, unless it
-// exists, and its list entries, and then makes sure that the repository is in
-// the catalog.
-func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag, changes []tagChange) error {
+// write writes the manifest, unless it exists, and its list entries. It then
+// writes the tag records of plain, which is changes or empty, and makes sure
+// that the repository is in the catalog.
+func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag, changes, plain []tagChange) error {
 	s := p.store
 	name, artifact := db.PackDigest(p.Digest), []byte(p.doc.ArtifactType)
 	catalogued := rec == old && s.catalogued.get(p.key) == old.Timestamp
@@ -388,7 +393,7 @@ func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag
 	var names []format.ListEntry
 	var left []db.Review // reviews of the manifests that the tags pointed to before
 	for _, c := range changes {
-		if !p.awaitsDecision(c.tag) {
+		if len(plain) > 0 || !p.awaitsDecision(c.tag) {
 			names = append(names, p.entry(c))
 		}
 		if c.tag.Digest != "" && c.tag.Digest != p.Digest {
@@ -408,12 +413,19 @@ func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag
 	if !catalogued && !p.isListed(db.CatalogList, p.repository, 0) {
 		add(db.CatalogList, format.Add(p.repository, s.records.Now()))
 	}
-	var records []*format.Record
+	manifest, tagRecords := store.Step{Appends: lists}, store.Step{}
 	if rec != old {
-		records = append(records, rec)
+		manifest.Records = append(manifest.Records, rec)
 	}
-	if err := s.records.WriteAll(ctx, records, lists...); err != nil || catalogued {
+	for _, c := range plain {
+		tagRecords.Records = append(tagRecords.Records, c.rec)
+	}
+	if err := s.records.WriteSteps(ctx, manifest, tagRecords); err != nil {
 		return err
+	}
+	p.markSet(plain)
+	if catalogued {
+		return nil
 	}
 	if err := s.db.AddToCatalog(ctx, p.repository); err != nil || !named {
 		return err
@@ -424,7 +436,7 @@ func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag
 	return nil
 }
 
-// writeTags is the third round of writes. It writes the tag records.
+// writeTags writes tag records with one request each.
 func (p *put) writeTags(ctx context.Context, changes []tagChange) error {
 	var g errgroup.Group
 	for _, c := range changes {
@@ -440,10 +452,15 @@ func (p *put) writeTags(ctx context.Context, changes []tagChange) error {
 	if err := g.Wait(); err != nil {
 		return err
 	}
+	p.markSet(changes)
+	return nil
+}
+
+// markSet keeps later attempts from setting tags again.
+func (p *put) markSet(changes []tagChange) {
 	for _, c := range changes {
 		p.set[c.tag.Name] = true
 	}
-	return nil
 }
 
 // keep makes sure that the manifest still exists after its tags were set. It

@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -87,9 +89,14 @@ func (s *Store) deleteTag(ctx context.Context, repository, tag, by string, condi
 		if condition == nil {
 			return s.Untag(ctx, repository, t, db.TagChange{By: by}, s.records.Now())
 		}
-		return s.untag(ctx, repository, t, db.TagChange{By: by}, t.Record.Timestamp.Next(), func(ctx context.Context, rec *format.Record) error {
-			return s.records.Replace(ctx, rec, t.Record)
-		})
+		rec, err := t.ChangedRecord(repository, db.TagChange{By: by}, t.Record.Timestamp.Next(), s.records.Now())
+		if err != nil {
+			return err
+		}
+		if err := s.records.Replace(ctx, rec, t.Record); err != nil {
+			return err
+		}
+		return s.unlistTag(ctx, repository, tag, t.Record.Timestamp.Next())
 	})
 }
 
@@ -97,18 +104,30 @@ func (s *Store) deleteTag(ctx context.Context, repository, tag, by string, condi
 // and keeps the history. It then removes the tag from the tag list. c.Digest
 // must be empty.
 func (s *Store) Untag(ctx context.Context, repository string, t *db.Tag, c db.TagChange, ts format.Timestamp) error {
-	return s.untag(ctx, repository, t, c, ts, s.records.Write)
-}
-
-func (s *Store) untag(ctx context.Context, repository string, t *db.Tag, c db.TagChange, ts format.Timestamp, write func(context.Context, *format.Record) error) error {
 	rec, err := t.ChangedRecord(repository, c, ts, s.records.Now())
 	if err != nil {
 		return err
 	}
-	if err := write(ctx, rec); err != nil {
-		return err
+	return s.records.WriteSteps(ctx, s.untagSteps(repository, tagChange{t, rec})...)
+}
+
+// untagSteps returns the steps that write the tombstones of tags, and then remove the tags from the
+// tag list and the quota ledgers.
+func (s *Store) untagSteps(repository string, removals ...tagChange) []store.Step {
+	slices.SortStableFunc(removals, func(a, b tagChange) int { return cmp.Compare(b.rec.Timestamp, a.rec.Timestamp) }) // see store.Entries
+	var tombstones []*format.Record
+	var names, items []format.ListEntry
+	for _, c := range removals {
+		item := db.QuotaItem{Kind: db.ItemTag, Repository: repository, Tag: c.tag.Name}
+		tombstones = append(tombstones, c.rec)
+		names = append(names, format.Drop(c.tag.Name, c.rec.Timestamp))
+		items = append(items, format.Drop(item.Entry(), c.rec.Timestamp))
 	}
-	return s.unlistTag(ctx, repository, t.Name, ts)
+	return []store.Step{
+		{Records: tombstones},
+		{Appends: []store.Entries{{List: db.TagsList(repository), Entries: names}}},
+		{Appends: s.db.LedgerAppends(repository, items)},
+	}
 }
 
 // replaceTag writes a conditional change of a tag whose list entry has already been added. It fails with

@@ -324,6 +324,14 @@ func (db *DB) RemoveFromLedgers(ctx context.Context, t QuotaItem, ts format.Time
 	return nil
 }
 
+// LedgerAppends returns the appends that add entries to each ledger of a repository.
+func (db *DB) LedgerAppends(repository string, entries []format.ListEntry) (appends []store.Entries) {
+	for _, scope := range db.Rules().Scopes(repository) {
+		appends = append(appends, store.Entries{List: LedgerList(&scope), Entries: entries})
+	}
+	return appends
+}
+
 // String returns the name of the item for messages.
 func (i *QuotaItem) String() string {
 	if i.Kind == ItemTag {

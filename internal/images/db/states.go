@@ -172,7 +172,13 @@ func (db *DB) DiscardContent(ctx context.Context, old *format.Record) error {
 // SetState changes the state of the version old, and sets Mtime to the time of
 // the change. It has no effect if a newer version exists.
 func (db *DB) SetState(ctx context.Context, old *format.Record, state format.State, offset format.Timestamp) (*format.Record, error) {
+	next := db.WithState(old, state, offset)
+	return next, db.records.Write(ctx, next)
+}
+
+// WithState returns the record that SetState writes.
+func (db *DB) WithState(old *format.Record, state format.State, offset format.Timestamp) *format.Record {
 	next := *old
 	next.State, next.Timestamp, next.Mtime = state, old.Timestamp.Step(offset), db.records.Now()
-	return &next, db.records.Write(ctx, &next)
+	return &next
 }

@@ -1,0 +1,69 @@
+package images_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// orderedMeter is a meter that commits each batch in one round, as a cluster does.
+type orderedMeter struct{ *meter }
+
+func (orderedMeter) OrdersBatches() {}
+
+func (m orderedMeter) Batch(ctx context.Context, group uint32, parts []kv.Part) {
+	if parts[0].Write == nil {
+		kv.SendEach(ctx, m.meter, group, parts)
+		return
+	}
+	time.Sleep(roundTime)
+	for i, p := range parts {
+		parts[i].Err = m.MemStore.Write(ctx, group, p.Key, *p.Write)
+	}
+}
+
+// On a cluster, a request needs a further log entry only where its protocol reads between two writes.
+func TestLogEntriesOfRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &meter{MemStore: imagestest.NewMemStore(1)}
+		s := imagestest.NewStore(t, orderedMeter{m}, db.Options{})
+		ctx := t.Context()
+		takes := func(what string, entries int, f func() error) {
+			t.Helper()
+			require.Equal(t, entries, m.of(func() { require.NoError(t, f()) }).rounds, what)
+		}
+		imagestest.PutImage(t, s, "r", 1, "stays")
+		config := imagestest.PutBlob(t, s, "r", []byte("{}"))
+		takes("mount", 2, func() error { _, err := s.Mount(ctx, "new", "r", config.Digest, ""); return err })
+
+		var image *db.Manifest
+		put := func(repository string, tags ...string) (err error) {
+			image, err = s.PutManifest(ctx, repository, images.PutManifest{Content: imagestest.Image(t, config, nil), Tags: tags})
+			return err
+		}
+		takes("PUT manifest in a new repository", 2, func() error { return put("new", "v1") })
+		takes("PUT manifest", 2, func() error { return put("r", "v1") })
+		takes("PUT tag", 2, func() error { return put("r", "v2") })
+		takes("DELETE tag", 2, func() error { return s.DeleteTag(ctx, "r", "v2", "") })
+		takes("DELETE manifest", 2, func() error { return s.DeleteManifest(ctx, "r", image.Digest, "") })
+
+		var tags []string
+		for i := range 200 {
+			tags = append(tags, fmt.Sprint("build-", i))
+		}
+		require.NoError(t, put("r", tags...))
+		takes("DELETE manifest with two batches of tags", 3, func() error { return s.DeleteManifest(ctx, "r", image.Digest, "") })
+		left, _, err := s.Tags(ctx, "r", "", 10)
+		require.NoError(t, err)
+		require.Equal(t, []string{"stays"}, left)
+	})
+}
