@@ -25,6 +25,8 @@ type runbook struct {
 	t      *testing.T
 	secret []byte
 	hosts  map[string]*runbookHost
+	// timeout is how long the cluster may take to reach an expected state.
+	timeout time.Duration
 
 	mu     sync.Mutex
 	images map[string]string // the digest of each pushed tag
@@ -39,7 +41,8 @@ type runbookHost struct {
 
 func newRunbook(t *testing.T) *runbook {
 	t.Parallel()
-	return &runbook{t: t, secret: []byte(must(t, nil, "elliptics-registry", "cluster", "secret")), hosts: map[string]*runbookHost{}, images: map[string]string{}}
+	secret := []byte(must(t, nil, "elliptics-registry", "cluster", "secret"))
+	return &runbook{t: t, secret: secret, hosts: map[string]*runbookHost{}, timeout: 3 * time.Minute, images: map[string]string{}}
 }
 
 func (r *runbook) host(name string) *runbookHost {
@@ -133,7 +136,7 @@ func (r *runbook) form() {
 // awaitAction waits until a host advises an action for a cluster of the given size.
 func (r *runbook) awaitAction(host, action string, machines int) {
 	r.t.Helper()
-	for deadline := time.Now().Add(3 * time.Minute); ; time.Sleep(300 * time.Millisecond) {
+	for deadline := time.Now().Add(r.timeout); ; time.Sleep(300 * time.Millisecond) {
 		out := r.run(host, "elliptics-registry cluster status --json")
 		var s struct {
 			Machines []struct{}

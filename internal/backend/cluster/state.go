@@ -70,6 +70,7 @@ type State struct {
 	Left           float64   `json:"secondsLeft,omitempty"`
 	MissingChunks  uint64    `json:"missingChunks,omitempty"`
 	LostChunks     uint64    `json:"lostChunks,omitempty"`
+	Backfilled     uint64    `json:"backfilledBytes,omitempty"` // since the process started
 	ChunksCompared time.Time `json:"chunksCompared,omitzero"`
 	ComparedIndex  uint64    `json:"comparedIndex,omitempty"`
 	// Comparison is the member's last comparison of records. RecordsCompared is its time, or zero if it
@@ -214,6 +215,7 @@ func (c *Cluster) addRaftState(s *State) {
 	s.Votes = slices.Contains(status.Voters, uint64(s.ID))
 	s.Complete, s.Done, s.Left = progress.InSync, progress.Done, progress.Left.Round(time.Second).Seconds()
 	s.MissingChunks, s.LostChunks = progress.Missing, progress.Lost
+	s.Backfilled = progress.Fetched
 	s.ChunksCompared, s.ComparedIndex = progress.Compared, progress.ComparedIndex
 	if s.Comparison = c.LastComparison(); s.Comparison != nil && s.Comparison.coversAnother(len(status.Voters)+len(status.Learners)-1) {
 		s.RecordsCompared = s.Comparison.Finished
