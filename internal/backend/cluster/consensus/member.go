@@ -41,6 +41,7 @@ type Member struct {
 	random    func() uint64
 	work      Work // accumulates until Advance returns it
 	syncing   int  // number of writes that wait for the disk
+	lastAck   ack  // see repeatsAck
 
 	ticks         int // since Open
 	leaderContact int // the tick at which this member last was the leader, or heard from one
@@ -170,6 +171,8 @@ func (m *Member) step(msg *pb.Message) error {
 			}
 		}
 		return nil
+	case pb.MsgHeartbeat:
+		m.lastAck = ack{}
 	case pb.MsgReadIndex:
 		if !m.knowsCommitted() {
 			return nil // The sender retries.
@@ -411,7 +414,9 @@ func (m *Member) applyMembership(e *pb.Entry, change confChange) error {
 func (m *Member) respond(responses []*pb.Message) error {
 	for _, r := range responses {
 		if r.GetTo() != m.id {
-			m.work.Send = append(m.work.Send, r)
+			if !m.repeatsAck(r) {
+				m.work.Send = append(m.work.Send, r)
+			}
 		} else if err := ignoreBenign(m.raft.Step(r)); err != nil {
 			return err
 		}
