@@ -126,7 +126,7 @@ func TestImportV1(t *testing.T) {
 	for _, tag := range r.Tags {
 		if want, damaged := map[string]string{
 			"team/app:broken": "its ancestry has 1 images, but it has 2", "team/app:size": "its json announces 99 bytes",
-			"team/app:nowhere": "it is missing", "team/app:cut": "the checksum of its json and layer",
+			"team/app:nowhere": "it is missing", "team/app:cut": "the checksum of the image's JSON and layer",
 		}[tag.To]; damaged {
 			require.Equal(t, importv1.Failed, tag.Status, tag.To)
 			if tag.To != "team/app:cut" || !strings.Contains(tag.Reason, "gzip") {

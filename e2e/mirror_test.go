@@ -153,8 +153,8 @@ func TestMirrorClients(t *testing.T) {
 	found := must(t, nil, "elliptics-registry", "mirror", "check", "--hosts-dir", hosts, "ghcr.io/fluxcd/app:1")
 	require.Contains(t, found, "has ghcr.io/fluxcd/app:1")
 	for name, problem := range map[string]string{
-		"ghcr.io/other/app:1":       "does not have it: see whether it mirrors ghcr.io",
-		other.addr + "/other/app:1": "does not have it: see whether it mirrors " + other.addr,
+		"ghcr.io/other/app:1":       "does not have the image: check whether it mirrors ghcr.io",
+		other.addr + "/other/app:1": "does not have the image: check whether it mirrors " + other.addr,
 	} {
 		out, err := command(t, nil, "elliptics-registry", "mirror", "check", "--hosts-dir", hosts, name)
 		require.ErrorContains(t, err, "containerd pulls "+name)

@@ -89,9 +89,9 @@ func (c *Client) ControlBackend(ctx context.Context, remote string, control Back
 	switch {
 	case err != nil:
 	case len(list.Backends) != 1:
-		err = fmt.Errorf("%w: an answer about %d backends", wire.ErrProtocol, len(list.Backends))
+		err = fmt.Errorf("%w: the reply unexpectedly describes %d backends", wire.ErrProtocol, len(list.Backends))
 	case list.Backends[0].Backend != control.Backend:
-		err = fmt.Errorf("%w: an answer about backend %d", wire.ErrProtocol, list.Backends[0].Backend)
+		err = fmt.Errorf("%w: the reply unexpectedly describes backend %d", wire.ErrProtocol, list.Backends[0].Backend)
 	}
 	if err != nil {
 		return BackendStatus{}, serverError(op, remote, err)

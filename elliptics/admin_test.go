@@ -38,7 +38,7 @@ func TestAdminErrors(t *testing.T) {
 		{one.Append(nil), wire.CmdBackendControl, func(r string) error {
 			_, err := n.ControlBackend(t.Context(), r, elliptics.BackendControl{Backend: 2})
 			return err
-		}, "control of backend 2 at REMOTE: protocol error (status -71): an answer about backend 1"},
+		}, "control of backend 2 at REMOTE: protocol error (status -71): the reply unexpectedly describes backend 1"},
 		{nil, wire.CmdBackendControl, func(r string) error {
 			_, err := n.ControlBackend(t.Context(), r, elliptics.BackendControl{Backend: 2})
 			return err

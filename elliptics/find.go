@@ -156,7 +156,7 @@ func (f *search) part(ctx context.Context, group uint32, shards []uint32) error 
 		}
 		shard, ok := shardOf[p.header.ID]
 		if !ok {
-			return p.replyError(f.op, group, f.tags[0], fmt.Errorf("%w: an answer for shard %s, which was not asked for", wire.ErrProtocol, p.header.ID.Short()))
+			return p.replyError(f.op, group, f.tags[0], fmt.Errorf("%w: the reply is for shard %s, which was not requested", wire.ErrProtocol, p.header.ID.Short()))
 		}
 		var found wire.IndexFound
 		if err := found.Decode(p.body); err != nil {
@@ -168,7 +168,7 @@ func (f *search) part(ctx context.Context, group uint32, shards []uint32) error 
 			for i, t := range o.Tags {
 				tag, ok := tagOf[t.Shard]
 				if !ok {
-					return p.replyError(f.op, group, f.tags[0], fmt.Errorf("%w: a tag that was not asked for: %s", wire.ErrProtocol, t.Shard.Short()))
+					return p.replyError(f.op, group, f.tags[0], fmt.Errorf("%w: the reply has a tag that was not requested: %s", wire.ErrProtocol, t.Shard.Short()))
 				}
 				object.Indexes[i] = Index{Tag: tag, Data: t.Data}
 			}

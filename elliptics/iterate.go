@@ -261,7 +261,7 @@ func (st *stream) next() (e Entry, last bool, err error) {
 			return e, false, h.Status
 		}
 		if h.Size < wire.IteratorReplySize {
-			return e, true, fmt.Errorf("%w: an iterator's answer of %d bytes", wire.ErrProtocol, h.Size)
+			return e, true, fmt.Errorf("%w: an iterator's reply has the invalid size of %d bytes", wire.ErrProtocol, h.Size)
 		}
 		if _, err := io.ReadFull(st.conn.br, buf[:]); err != nil {
 			return e, true, streamError(st.ctx, err)

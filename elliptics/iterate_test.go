@@ -161,7 +161,7 @@ func TestInvalidIteratorReplies(t *testing.T) {
 		}, 1, "iterate 010000000000", elliptics.ErrChecksum},
 		"status at the end":    {func(h wire.Header) []byte { return append(found(h, id(1), ""), answer(h, 0, wire.ErrExec)...) }, 1, "cancelled", wire.ErrExec},
 		"payload at the end":   {func(h wire.Header) []byte { return answer(h, 0, 0, make([]byte, 50)) }, 0, "", nil},
-		"too short":            {func(h wire.Header) []byte { return answer(h, wire.FlagMore, 0, make([]byte, 50)) }, 0, "an iterator's answer of 50 bytes", elliptics.ErrProtocol},
+		"too short":            {func(h wire.Header) []byte { return answer(h, wire.FlagMore, 0, make([]byte, 50)) }, 0, "an iterator's reply has the invalid size of 50 bytes", elliptics.ErrProtocol},
 		"nonsense length":      {func(h wire.Header) []byte { b := found(h, id(1), ""); b[118] = 0xff; return b }, 0, "announces a packet", elliptics.ErrProtocol},
 		"silence":              {func(h wire.Header) []byte { return found(h, id(1), "") }, 1, "no answer in time", elliptics.ErrTimeout},
 		"half a record":        {func(h wire.Header) []byte { b := found(h, id(1), "data"); return b[:len(b)-1] }, 0, "no answer in time", elliptics.ErrTimeout},

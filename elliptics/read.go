@@ -62,7 +62,7 @@ func (s *Session) readRequest(key Key, offset, size uint64, flags wire.IOFlags) 
 func (p *packet) read(group uint32, key Key, size uint64) (*Record, error) {
 	if size > 0 && uint64(len(p.body)) > size {
 		putBuffer(p.pooled)
-		return nil, p.replyError("read", group, key, fmt.Errorf("%w: an answer of %d bytes, %d were asked for", wire.ErrProtocol, len(p.body), size))
+		return nil, p.replyError("read", group, key, fmt.Errorf("%w: the reply has %d bytes, but %d were requested", wire.ErrProtocol, len(p.body), size))
 	}
 	return p.record(group, key)
 }
@@ -76,7 +76,7 @@ func (p *packet) replyError(op string, group uint32, key Key, err error) error {
 func (p *packet) record(group uint32, key Key) (*Record, error) {
 	if p.attr.ID != key || p.attr.Size != uint64(len(p.body)) {
 		putBuffer(p.pooled)
-		return nil, p.replyError("read", group, key, fmt.Errorf("%w: an answer for %s with %d bytes announces %d",
+		return nil, p.replyError("read", group, key, fmt.Errorf("%w: the reply for %s has %d bytes, but its header states %d",
 			wire.ErrProtocol, p.attr.ID.Short(), len(p.body), p.attr.Size))
 	}
 	return &Record{

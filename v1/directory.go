@@ -107,7 +107,7 @@ func (s *Store) removeFile(ctx context.Context, path string) error {
 		case r.Err == nil:
 			removed++
 		case !errors.Is(r.Err, elliptics.ErrNotFound):
-			return fmt.Errorf("group %d may still have it, remove it again when the group can be reached: %w", r.Group, r.Err)
+			return fmt.Errorf("group %d may still have the file; remove it again when the group is reachable: %w", r.Group, r.Err)
 		}
 	}
 	if len(results) == 0 && err != nil {

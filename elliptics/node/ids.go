@@ -50,10 +50,10 @@ func loadIDs(dir string, log *slog.Logger) ([]wire.ID, error) {
 		return ids, storeIDs(dir, ids)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("ids of a backend: %w", err)
+		return nil, fmt.Errorf("cannot use the ids file of a backend: %w", err)
 	}
 	if len(b) == 0 || len(b)%wire.IDSize != 0 || len(b) > maxIDs*wire.IDSize {
-		return nil, fmt.Errorf("ids of a backend: %s has %d bytes, expected a multiple of %d: restore it, or remove it if the group has no other backend", name, len(b), wire.IDSize)
+		return nil, fmt.Errorf("cannot use the ids file of a backend: %s has %d bytes, expected a multiple of %d: restore it, or remove it if the group has no other backend", name, len(b), wire.IDSize)
 	}
 	ids := make([]wire.ID, len(b)/wire.IDSize)
 	for i := range ids {
@@ -77,7 +77,7 @@ func storeIDs(dir string, ids []wire.ID) error {
 		err = writeFile(filepath.Join(dir, idsFile), b)
 	}
 	if err != nil {
-		return fmt.Errorf("ids of a backend: %w", err)
+		return fmt.Errorf("cannot use the ids file of a backend: %w", err)
 	}
 	return nil
 }

@@ -41,7 +41,7 @@ func CheckFlag(name string) error {
 	case slices.Contains(flagNames(), name):
 		return nil
 	case slices.Contains(serverFlags, name):
-		return fmt.Errorf("the flag %s is for nodes; clients can have %s", name, strings.Join(flagNames(), ", "))
+		return fmt.Errorf("the flag %s applies only to nodes; a client accepts %s", name, strings.Join(flagNames(), ", "))
 	}
 	return fmt.Errorf("unknown flag %s%s", name, suggest.DidYouMean(name, flagNames()))
 }

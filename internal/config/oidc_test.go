@@ -40,7 +40,7 @@ func TestBadOIDC(t *testing.T) {
 		"{issuer: 'https://i.example', audience: r}":                           "auth.oidc[0].name: missing",
 		"{name: a, audience: r}":                                               "auth.oidc[0].issuer: missing",
 		"{name: a, issuer: 'https://i.example'}":                               "auth.oidc[0].audience: missing",
-		"{name: group, issuer: 'https://i.example', audience: r}":              `auth.oidc[0].name: bad value "group": group has a meaning in rules`,
+		"{name: group, issuer: 'https://i.example', audience: r}":              `auth.oidc[0].name: bad value "group": group is a reserved word in access rules`,
 		"{name: 'a:b', issuer: 'https://i.example', audience: r}":              `auth.oidc[0].name: bad value "a:b": the name of an issuer consists of`,
 		"{" + good + "}, {" + good + "}":                                       `auth.oidc[1].name: bad value "a"; expected a name that no other issuer has`,
 		"{name: a, issuer: 'http://i.example', audience: r}":                   "auth.oidc[0].issuer: bad value \"http://i.example\"; expected an https address",

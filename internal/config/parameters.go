@@ -508,7 +508,7 @@ func (p *Parameters) CheckCluster() error {
 	case len(p.Cluster) == 0 && p.Secret == "" && p.ClusterListen == "":
 		return nil
 	case len(p.Cluster) == 0:
-		return errors.New("there is a secret or an address for a cluster, but no cluster: name its machines with --cluster or " + prefix + "cluster")
+		return errors.New("a cluster secret or address is set, but no cluster is configured: name its machines with --cluster or " + prefix + "cluster")
 	case p.Secret == "":
 		return errors.New("a cluster needs --secret or " + prefix + "secret, a file that all its machines have: elliptics-registry cluster secret > cluster.secret")
 	case p.Embedded == "":

@@ -59,7 +59,7 @@ func (s *DB) append(ctx context.Context, old *record, f *frame, data [][]byte) (
 	if err != nil {
 		// Replace the failed frame with a void, so that readers of the log can skip it.
 		if verr := s.diskReserve.use(func() error { return g.void(pos, *f) }); verr != nil {
-			err = s.fail(fmt.Errorf("%w; undoing it failed, too: %w", err, verr))
+			err = s.fail(fmt.Errorf("%w; rolling back the write also failed: %w", err, verr))
 		} else {
 			err = diskError(err)
 		}

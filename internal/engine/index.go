@@ -178,7 +178,7 @@ func (x *index) close() error {
 			x.fsys.end(ErrClosed)
 		}
 	}
-	return fmt.Errorf("%w: cannot close it", errIndex)
+	return fmt.Errorf("%w: closing the index failed", errIndex)
 }
 
 // flush makes the index durable. On a full disk, it waits for room.

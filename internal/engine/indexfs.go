@@ -179,7 +179,7 @@ func (fsys *indexFS) find(name string) *partialFile {
 // compactionCategory is pebble's category for files of a compaction.
 const compactionCategory vfs.DiskWriteCategory = "pebble-compaction"
 
-var errNoCompactions = errors.New("no more compactions: the index is closed, or will be rebuilt at the next start")
+var errNoCompactions = errors.New("index compaction has stopped, because the index is closed or will be rebuilt at the next start")
 
 // Create creates a file, if necessary in memory.
 func (fsys *indexFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {

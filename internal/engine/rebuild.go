@@ -153,10 +153,10 @@ func (s *DB) saveRebuild() {
 // it is unusable.
 func (s *DB) openExistingIndex(from *position) (why error) {
 	if !s.exists(indexDir) {
-		return errors.New("it is missing")
+		return errors.New("the index is missing")
 	}
 	if s.exists(damagedMark) {
-		return errors.New("it was marked as damaged")
+		return errors.New("the index was marked as damaged")
 	}
 	if err := s.checkAccess(indexDir); err != nil {
 		return err
@@ -169,7 +169,7 @@ func (s *DB) openExistingIndex(from *position) (why error) {
 		s.live, s.records, err = x.load()
 	}
 	if err == nil && from.segment == 0 && len(s.segments) > 0 {
-		err = errors.New("it is empty")
+		err = errors.New("the index is empty")
 	}
 	if err != nil {
 		_ = x.close()

@@ -144,7 +144,7 @@ func (s *DB) allocate(g *segment, size uint64, files int) error {
 	step := max(size, min(allocateStep, uint64(s.opt.SegmentSize/allocateShare), left))
 	if files > 0 || s.diskReserve.missing() > 0 {
 		if spare, ok := s.diskReserve.available(files); ok && spare < int64(size) {
-			return fmt.Errorf("%w: the rest is reserved for deletions", ErrNoSpace)
+			return fmt.Errorf("%w: the remaining space is reserved for deletions", ErrNoSpace)
 		}
 		if spare, ok := s.diskReserve.available(0); ok && spare < int64(step) {
 			step = size

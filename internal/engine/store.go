@@ -487,7 +487,7 @@ func (s *DB) Recent(key Key) (snap *Snapshot, known bool) {
 // write a segment.
 const maxMoves = 100
 
-var errMoved = fmt.Errorf("%w: it refers to a removed segment", errIndex)
+var errMoved = fmt.Errorf("%w: an entry refers to a removed segment", errIndex)
 
 // Update performs an atomic read-modify-write of a record. fn receives the newest state,
 // which may not be durable yet, or nil if the record does not exist. It returns the
@@ -557,7 +557,7 @@ func (s *DB) update(ctx context.Context, key Key, fn func(old *Snapshot) (*Chang
 		f.dataLen += uint64(len(d))
 	}
 	if f.dataLen > maxDataSize || change.Offset+f.dataLen < change.Offset {
-		return nil, n, fmt.Errorf("change of %d bytes at %d is too large", f.dataLen, change.Offset)
+		return nil, n, fmt.Errorf("a write of %d bytes at offset %d is too large", f.dataLen, change.Offset)
 	}
 	if change.Delete {
 		f = frame{key: key, kind: kindDelete, reserve: reserveForDelete}

@@ -84,7 +84,7 @@ type blockEntry struct {
 // the image is an index that is stored here, its children are added to Parts.
 func (s *Store) Block(ctx context.Context, b Block) error {
 	if len(b.Reason) > MaxReason || !utf8.ValidString(b.Reason) {
-		return fmt.Errorf("the reason has %d bytes, at most %d are possible", len(b.Reason), MaxReason)
+		return fmt.Errorf("the reason has %d bytes, and the limit is %d", len(b.Reason), MaxReason)
 	}
 	ctx, cancel := s.db.Detach(ctx)
 	defer cancel()

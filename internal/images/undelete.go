@@ -207,7 +207,7 @@ func (u *undeletion) restoreManifest(ctx context.Context, d digest.Digest, set .
 			delete(u.seen, reference)
 		}
 	}
-	return fmt.Errorf("%s@%s: %w: its reference %s is gone", u.request.Repository, d, ErrTooLate, missing.Digests[0])
+	return fmt.Errorf("%s@%s: %w: it refers to %s, which was removed", u.request.Repository, d, ErrTooLate, missing.Digests[0])
 }
 
 // restoreOnce is restoreManifest, but fails with *MissingError if a reference was deleted
@@ -324,7 +324,7 @@ func (u *undeletion) restoreReference(ctx context.Context, name string, r db.Ref
 	case !available && r.Optional:
 		return nil
 	case !available:
-		return fmt.Errorf("%s: %w: its reference %s is gone", name, ErrTooLate, r.Digest)
+		return fmt.Errorf("%s: %w: it refers to %s, which was removed", name, ErrTooLate, r.Digest)
 	case there(old) || u.request.DryRun: // pushing the manifest revives a condemned link
 		return nil
 	}
@@ -479,7 +479,7 @@ func (u *undeletion) restoreRepository(ctx context.Context) error {
 	}
 	switch {
 	case late != nil:
-		return fmt.Errorf("%d manifests of %s cannot be restored, first %w", lost, u.request.Repository, late)
+		return fmt.Errorf("%d manifests of %s cannot be restored; the first is %w", lost, u.request.Repository, late)
 	case len(u.result.Manifests) == 0:
 		return fmt.Errorf("%s: %w: all of it still exists", u.request.Repository, ErrNotDeleted)
 	}

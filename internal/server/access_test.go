@@ -151,7 +151,7 @@ func TestAccessHidesImages(t *testing.T) {
 	require.NoError(t, err)
 	before, _, _ := strings.Cut(string(configuration), "policy:")
 	require.NoError(t, os.WriteFile(file, []byte(before), 0o600))
-	require.ErrorContains(t, r.Reload(), "policy.access: only a restart adds or removes the section")
+	require.ErrorContains(t, r.Reload(), "policy.access: adding or removing the section needs a restart")
 	resp, _ = as(t, "", "GET", r.url+"/v2/public/app/tags/list", nil)
 	require.Equal(t, http.StatusOK, resp.StatusCode)
 	require.NoError(t, os.WriteFile(file, []byte(before+"policy: {access: []}\n"), 0o600))

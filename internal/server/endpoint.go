@@ -166,10 +166,10 @@ func (e *endpoint) send(body []byte) error {
 	defer resp.Body.Close()
 	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, 64<<10))
 	if to := resp.Header.Get("Location"); resp.StatusCode/100 == 3 && to != "" {
-		return fmt.Errorf("it responds with %s, which would drop the event: configure the URL %s", resp.Status, to)
+		return fmt.Errorf("the endpoint responds with %s, which would drop the event: configure the URL %s", resp.Status, to)
 	}
 	if resp.StatusCode/100 != 2 {
-		return fmt.Errorf("it responds with %s", resp.Status)
+		return fmt.Errorf("the endpoint responds with %s", resp.Status)
 	}
 	return nil
 }

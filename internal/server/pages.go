@@ -191,7 +191,7 @@ func (s *sessions) Login(w http.ResponseWriter, r *http.Request, name, password 
 		return errors.New("This registry has no users: nobody has to sign in.") //nolint:staticcheck,revive // people read it
 	}
 	if !s.isEncrypted(r) && !isLocal(r) && s.host == nil {
-		return errors.New("The password would be sent unencrypted. Use https, or have http.host set if a proxy encrypts.") //nolint:staticcheck,revive // people read it
+		return errors.New("The password would be sent unencrypted. Use https. If a proxy terminates TLS, an administrator must set http.host.") //nolint:staticcheck,revive // people read it
 	}
 	_, session, err := s.authorizer.SignIn(r, name, password)
 	var refusal *api.Refusal

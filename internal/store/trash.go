@@ -95,7 +95,7 @@ func (s *Records) EmptyTrash(ctx context.Context) (Reaped, error) {
 		total.Tombstones += r.Tombstones
 		total.Kept += r.Kept
 		if err != nil {
-			return total, fmt.Errorf("empty trash of %s: %w", format.StartOfHour(h).UTC().Format("2006-01-02 15h"), err)
+			return total, fmt.Errorf("cannot empty the trash for the hour %s: %w", format.StartOfHour(h).UTC().Format("2006-01-02 15h"), err)
 		}
 	}
 	if limit > cursor {

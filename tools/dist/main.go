@@ -99,7 +99,7 @@ func parseTargets(s string) ([]target, error) {
 	for _, f := range strings.FieldsFunc(s, func(r rune) bool { return r == ',' || r == ' ' }) {
 		system, arch, ok := strings.Cut(f, "/")
 		if !ok {
-			return nil, fmt.Errorf("-targets: %q is no system/processor, such as linux/amd64", f)
+			return nil, fmt.Errorf("-targets: %q is not a GOOS/GOARCH pair, such as linux/amd64", f)
 		}
 		if t := (target{system, arch}); !slices.Contains(list, t) {
 			list = append(list, t)
@@ -116,7 +116,7 @@ func emptyDir(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if err == nil && len(entries) > 0 {
 		if _, err := os.Stat(filepath.Join(dir, marker)); err != nil {
-			return fmt.Errorf("-out: %s holds something else; remove it, or name another directory", dir)
+			return fmt.Errorf("-out: %s contains other files; remove it, or name another directory", dir)
 		}
 	}
 	if err := os.RemoveAll(dir); err != nil {

@@ -42,7 +42,7 @@ func findRelease() (*release, error) {
 	}
 	seconds, err := strconv.ParseInt(epoch, 10, 64)
 	if err != nil {
-		return nil, fmt.Errorf("SOURCE_DATE_EPOCH: %q is no number of seconds", epoch)
+		return nil, fmt.Errorf("SOURCE_DATE_EPOCH: %q is not a number of seconds", epoch)
 	}
 	r.date = time.Unix(seconds, 0).UTC()
 	describe, err := output("git", "describe", "--tags", "--match", "v[0-9]*", "--dirty", "--long")

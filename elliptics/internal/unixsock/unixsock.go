@@ -157,7 +157,7 @@ func shortenByLink(dir, name string) (short string, done func(), err error) {
 	short = filepath.Join(link, name)
 	if len(short) > maxPath {
 		done()
-		return "", nil, fmt.Errorf("%s: the path is too long for a socket, and so is that of the temporary directory", filepath.Join(dir, name))
+		return "", nil, fmt.Errorf("%s: both this path and the path of the temporary directory are too long for a socket", filepath.Join(dir, name))
 	}
 	return short, done, nil
 }

@@ -117,7 +117,7 @@ func (f fileContent) Manifest(ctx context.Context, repository string, d digest.D
 	}
 	defer func() { _ = r.Close() }()
 	if size > db.DefaultMaxManifest {
-		return nil, "", fmt.Errorf("%w: it has %d bytes, but the limit is %d", images.ErrTooLarge, size, db.DefaultMaxManifest)
+		return nil, "", fmt.Errorf("%w: the manifest has %d bytes, but the limit is %d", images.ErrTooLarge, size, db.DefaultMaxManifest)
 	}
 	content, err = io.ReadAll(io.LimitReader(r, db.DefaultMaxManifest+1))
 	return content, "", err

@@ -144,7 +144,7 @@ func readState(ctx context.Context, source catalog, f func(stateLine) error) err
 			return fmt.Errorf("%s: %w", stateFile, err)
 		}
 		if first && (l.Version < 1 || l.Version > stateVersion) {
-			return fmt.Errorf("%s has version %d, and this program knows %d: use a later one", stateFile, l.Version, stateVersion)
+			return fmt.Errorf("%s has format version %d, but this program supports only version %d; upgrade the program", stateFile, l.Version, stateVersion)
 		}
 		first, ended = false, l.End != nil
 		if err := f(l); err != nil {

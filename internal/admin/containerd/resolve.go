@@ -32,7 +32,7 @@ var manifestTypes = []string{
 }
 
 var (
-	errLogin       = errors.New("refuses to serve it without a login: containerd has no credentials for mirrors, so allow anonymous pulls")
+	errLogin       = errors.New("refuses to serve the image without a login: containerd has no credentials for mirrors, so allow anonymous pulls")
 	errNotManifest = errors.New("instead of a manifest: check that this is the address of a registry")
 )
 
@@ -166,7 +166,7 @@ func (h *host) explainResponse(r response, registry string) error {
 	case r.status == http.StatusUnauthorized:
 		return errLogin
 	case r.status == http.StatusNotFound:
-		return fmt.Errorf("does not have it: see whether it mirrors %s, and whether the image exists", registry)
+		return fmt.Errorf("does not have the image: check whether it mirrors %s, and whether the image exists", registry)
 	case r.status == http.StatusBadRequest && h.url.Scheme == "http" && strings.Contains(string(r.body), "HTTPS"):
 		return errors.New("expects TLS: write https:// before its name")
 	}

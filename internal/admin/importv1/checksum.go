@@ -41,7 +41,7 @@ func verifyChecksum(stored []string, h hash.Hash) (verified bool, warnings []str
 		}
 	}
 	if len(wrong) > 0 && !verified {
-		return false, warnings, fmt.Errorf("the checksum of its json and layer is %s, but %s was stored when it was pushed", computed, strings.Join(wrong, " "))
+		return false, warnings, fmt.Errorf("the checksum of the image's JSON and layer is %s, but %s was stored at the time of the push", computed, strings.Join(wrong, " "))
 	}
 	return verified, warnings, nil
 }

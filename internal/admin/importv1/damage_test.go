@@ -40,7 +40,7 @@ func TestDamage(t *testing.T) {
 		"ancestry":     {func(img *v1test.Image, dir string) { json(dir+"/ancestry", []string{img.ID(), missing}) }, "image 1 of its ancestry is \"0123"},
 		"ancestrycut":  {func(img *v1test.Image, dir string) { json(dir+"/ancestry", []string{img.ID()}) }, "its ancestry has 1 images, but it has 2"},
 		"ancestryjson": {func(_ *v1test.Image, dir string) { put(dir+"/ancestry", "{") }, "its ancestry cannot be read"},
-		"checksum":     {func(_ *v1test.Image, dir string) { json(dir+"/_checksum", []string{v1test.Checksum(nil, nil)}) }, "the checksum of its json and layer is sha256:"},
+		"checksum":     {func(_ *v1test.Image, dir string) { json(dir+"/_checksum", []string{v1test.Checksum(nil, nil)}) }, "the checksum of the image's JSON and layer is sha256:"},
 		"cutlayer": {func(img *v1test.Image, dir string) {
 			l := img.Layer(t)
 			put(dir+"/layer", string(l[:len(l)/2]))
@@ -54,7 +54,7 @@ func TestDamage(t *testing.T) {
 			img.JSON = map[string]any{"id": img.ID(), "config": map[string]any{"Env": "not a list"}}
 			put(dir+"/json", string(img.Description(t)))
 			remove(dir + "/_checksum")
-		}, "its configuration is invalid for any client"},
+		}, "configuration is invalid for any client"},
 	}
 	names := []string{"team/good:1"}
 	want := map[string]Status{"team/good:1": Imported}

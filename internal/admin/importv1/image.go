@@ -116,7 +116,7 @@ func configuration(img *v1.Image, layers []digest.Digest, steps []history) (conf
 	}
 	var check ocispec.Image
 	if err := json.Unmarshal(config, &check); err != nil {
-		return nil, nil, fmt.Errorf("its configuration is invalid for any client: %w", err)
+		return nil, nil, fmt.Errorf("the image's configuration is invalid for any client: %w", err)
 	}
 	return config, warnings, nil
 }

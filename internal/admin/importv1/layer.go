@@ -120,7 +120,7 @@ func checkXZ(r *bufio.Reader) error {
 	// and the filters: id 0x21 (LZMA2), 1 byte of properties.
 	head, _ := r.Peek(12 + 64)
 	if len(head) < 16 || head[13]&0x03 != 0 { // another filter comes first
-		return errors.New("xz: the layer uses filters that Docker's layers never had")
+		return errors.New("xz: the layer uses filters that are not supported")
 	}
 	at := 14
 	for _, present := range []bool{head[13]&0x40 != 0, head[13]&0x80 != 0} {
@@ -132,7 +132,7 @@ func checkXZ(r *bufio.Reader) error {
 		}
 	}
 	if at+2 >= len(head) || head[at] != 0x21 || head[at+1] != 1 {
-		return errors.New("xz: the layer uses filters that Docker's layers never had")
+		return errors.New("xz: the layer uses filters that are not supported")
 	}
 	bits := head[at+2]
 	if window := uint64(2|bits&1) << (bits/2 + 11); bits > 40 || window > maxXZWindow {

@@ -143,7 +143,7 @@ func (im *Importer) addTags(ctx context.Context, p *Plan, s Selection) error {
 // servers without indexes.
 func cannotList(what string, err error) error {
 	if errors.Is(err, v1.ErrNoIndexes) {
-		return fmt.Errorf("%s cannot be listed, but a tag that is named can be imported (REPOSITORY:TAG): %w", what, err)
+		return fmt.Errorf("%s cannot be listed; name each tag to import as REPOSITORY:TAG: %w", what, err)
 	}
 	return fmt.Errorf("%s cannot be listed: %w", what, err)
 }

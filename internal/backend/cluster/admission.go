@@ -15,7 +15,7 @@ const removedReason = "has removed this machine from its cluster"
 // These errors are sent to a member that is refused. It prints them after the name of the refusing member.
 var (
 	errRemoved = errors.New(removedReason + "; switch it off, or run cluster rejoin to add it again")
-	errClone   = errors.New("knows another running process of this member, so this data directory is a clone; stop one of the two")
+	errClone   = errors.New("reports that this member is already running elsewhere, so this data directory is a clone; stop one of the two")
 )
 
 // greeting identifies this process in each request and response.

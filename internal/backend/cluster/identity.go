@@ -74,7 +74,7 @@ func loadIdentity(dir string) (id identity, err error) {
 		err = json.Unmarshal(b, &id)
 	}
 	if err == nil && id.Member == 0 {
-		err = errors.New("it names no member")
+		err = errors.New("the file names no member")
 	}
 	if err != nil {
 		return id, fmt.Errorf("%s is unreadable (%w); restore the file, or move the data directory aside to join as a new machine", filepath.Join(dir, identityFile), err)

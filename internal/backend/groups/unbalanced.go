@@ -72,7 +72,7 @@ func writeBoth(ctx context.Context, sess *elliptics.Session, nodes []elliptics.B
 
 // errHalfWritten means that only one of the two nodes has accepted a write. It is not a wire.ErrConflict, because
 // readers may find the new version.
-var errHalfWritten = errors.New("only one of two nodes accepted the write, because a node has joined or left and the record is written concurrently")
+var errHalfWritten = errors.New("a concurrent write conflicted while the record was being moved between two nodes")
 
 // ownerIn returns the backend that owns a key on a ring.
 func ownerIn(ring []elliptics.Place, id wire.ID) (ref elliptics.BackendRef, ok bool) {

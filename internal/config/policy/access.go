@@ -257,7 +257,7 @@ func CheckIssuer(name string) error {
 	case !issuer.MatchString(name):
 		return errors.New("the name of an issuer consists of at most 32 lower-case letters, digits, and hyphens")
 	case name+":" == groupPrefix || name+":" == robotPrefix || name == anonymous || name == users:
-		return fmt.Errorf("%s has a meaning in rules; choose another name", name)
+		return fmt.Errorf("%s is a reserved word in access rules; choose another name", name)
 	}
 	return nil
 }

@@ -49,7 +49,7 @@ func openTar(ctx context.Context, name string) (_ *tarFile, err error) {
 	}
 	for magic, program := range compressed {
 		if bytes.HasPrefix(start[:n], []byte(magic)) {
-			return nil, fmt.Errorf("it is compressed; unpack it with %s first", program)
+			return nil, fmt.Errorf("the archive is compressed; unpack it with %s first", program)
 		}
 	}
 	t := &tarFile{file: f, entries: make(map[string]tarEntry)}

@@ -128,7 +128,7 @@ func (w *Writer) place(repository string, d digest.Digest) error {
 }
 
 // errCopied means that a file could not be linked and was copied.
-var errCopied = errors.New("it was copied")
+var errCopied = errors.New("the file was copied instead of linked")
 
 // link creates the hard link name, and its directory if necessary, replacing any existing
 // file. If linking fails, it copies the file and returns errCopied.

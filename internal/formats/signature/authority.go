@@ -162,13 +162,13 @@ func (a *authority) loadPEM(content []byte) error {
 			}
 			ca.roots = append(ca.roots, c)
 		default:
-			return fmt.Errorf("it contains a %s; use a public key or certificates", block.Type)
+			return fmt.Errorf("the file contains a %s; use a public key or certificates", block.Type)
 		}
 	}
 	if len(ca.roots) > 0 {
 		a.cas = append(a.cas, ca)
 	} else if len(a.keys) == 0 {
-		return errors.New("it contains no public key or certificate in PEM, and is not a Sigstore trusted root")
+		return errors.New("the file contains no public key or certificate in PEM, and is not a Sigstore trusted root")
 	}
 	return nil
 }
@@ -225,7 +225,7 @@ func (a *authority) loadTrustedRoot(content []byte) (err error) {
 		return err
 	}
 	if len(root.CAs) == 0 {
-		return errors.New("it has no certificateAuthorities")
+		return errors.New("the trusted root has no certificateAuthorities")
 	}
 	if a.Issuer == "" || len(a.Identities) == 0 {
 		return errors.New("anyone can get a certificate from this CA: set issuer and identities to say whose signatures you trust")

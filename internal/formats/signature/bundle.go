@@ -94,7 +94,7 @@ func (s *TrustStore) Bundle(now time.Time, content []byte) *Signature {
 	case errors.Is(err, jsonlimit.ErrTooManyValues):
 		return result.reject(fmt.Errorf("the bundle was not read: %w", err))
 	case len(b.Message.Signature) > 0:
-		return result.reject(errors.New("it is a blob signature, which cosign does not accept for an image"))
+		return result.reject(errors.New("the bundle holds a blob signature, which cosign does not accept for an image"))
 	case len(envelope.Signatures) == 0 || len(envelope.Signatures[0].Signature) == 0:
 		return nil
 	}

@@ -83,10 +83,10 @@ func sigstoreEvidence(c *x509.Certificate, intermediates []*x509.Certificate, me
 	case !verifySignature(c.PublicKey, message, signature, hashes...):
 		return nil, errMismatch
 	case len(c.URIs) == 0 && len(c.EmailAddresses) == 0:
-		return nil, errors.New("its certificate has no URI or email address as its subject alternative name")
+		return nil, errors.New("the signer's certificate has no URI or email address as its subject alternative name")
 	case c.IsCA || c.KeyUsage != 0 && c.KeyUsage&x509.KeyUsageDigitalSignature == 0:
 		// cosign does not check this, but RFC 5280 does not let such a key sign data.
-		return nil, errors.New("its certificate is not allowed to sign code")
+		return nil, errors.New("the signer's certificate is not allowed to sign code")
 	}
 	return &evidence{certificate: c, chainTo: func(ca *certificateAuthority, at time.Time) []*x509.Certificate {
 		chains, err := c.Verify(x509.VerifyOptions{

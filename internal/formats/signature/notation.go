@@ -78,7 +78,7 @@ func (s *Signature) openEnvelope(mediaType string, content []byte) (*notary.Sign
 	}
 	attributes := &opened.SignerInfo.SignedAttributes
 	if attributes.SigningScheme != notary.SigningSchemeX509 || slices.ContainsFunc(attributes.ExtendedAttributes, func(a notary.Attribute) bool { return a.Critical }) {
-		return nil, errors.New("it needs a notation plugin or an unsupported signing scheme")
+		return nil, errors.New("the signature needs a notation plugin or an unsupported signing scheme")
 	}
 	var payload struct {
 		Target struct {
@@ -88,7 +88,7 @@ func (s *Signature) openEnvelope(mediaType string, content []byte) (*notary.Sign
 		} `json:"targetArtifact"`
 	}
 	if opened.Payload.ContentType != notationPayloadType || json.Unmarshal(opened.Payload.Content, &payload) != nil || payload.Target.Digest.Validate() != nil {
-		return nil, errors.New("its payload does not describe an image")
+		return nil, errors.New("the signed payload does not describe an image")
 	}
 	s.Images, s.MediaType, s.Size = []digest.Digest{payload.Target.Digest}, clip(payload.Target.MediaType), payload.Target.Size
 	return &opened.SignerInfo, nil

@@ -82,7 +82,7 @@ func expiredReason(end time.Time) string {
 
 var (
 	errUntrusted = errors.New("not signed by a trusted key or CA")
-	errMismatch  = errors.New("it does not match its certificate")
+	errMismatch  = errors.New("the signature does not match its certificate")
 )
 
 // TrustStore is a trust store. A nil TrustStore trusts nothing.

@@ -101,7 +101,7 @@ func ParseBackref(name string) (manifest digest.Digest, tag string, err error) {
 	}
 	packed, ok := strings.CutPrefix(name, manifestBackrefPrefix)
 	if !ok {
-		return "", "", fmt.Errorf("user %q: neither a manifest nor a tag", name)
+		return "", "", fmt.Errorf("back-reference %q names neither a manifest nor a tag", name)
 	}
 	manifest, err = UnpackDigest(packed)
 	return manifest, "", err

@@ -80,7 +80,7 @@ func (p *Part) item() db.QuotaItem {
 // ErrNoSpace means that an item does not fit into the cache and that nothing
 // can be evicted for it. Clients can still get the item from the upstream
 // registry.
-var ErrNoSpace = errors.New("no space for it among the mirrored images")
+var ErrNoSpace = errors.New("the mirror has no space for the image")
 
 // errSpaceUsed is the ErrNoSpace for a cache that is full of recently pulled
 // images.

@@ -414,7 +414,7 @@ func (p *purge) currentUses(ctx context.Context, list string, needs func(user st
 
 // ErrPushInProgress means that a push may be about to refer to the target of a
 // purge.
-var ErrPushInProgress = errors.New("a push that needs it may be in progress: try again later")
+var ErrPushInProgress = errors.New("a push that needs the blob may be in progress: try again later")
 
 // condemnAndErase permanently removes an unreferenced record from all groups.
 // It condemns the record, checks the back-references again, and then erases the

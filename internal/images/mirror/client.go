@@ -89,7 +89,7 @@ func (c *Client) Repositories(ctx context.Context) ([]string, error) {
 		var page struct{ Repositories json.RawMessage }
 		var names []string
 		if err := json.Unmarshal(content, &page); err != nil || page.Repositories == nil {
-			return nil, errors.New("it is not a list of repositories")
+			return nil, errors.New("the response is not a list of repositories")
 		}
 		err := jsonlimit.Unmarshal(page.Repositories, &names, maxNames)
 		return names, err
@@ -250,7 +250,7 @@ type boundedBlob struct {
 func (b *boundedBlob) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	if b.left -= int64(n); b.left < 0 {
-		return 0, errors.New("it is longer than its manifest states")
+		return 0, errors.New("the blob is longer than its manifest states")
 	}
 	return n, err
 }
@@ -300,7 +300,7 @@ func (c *Client) Get(ctx context.Context, repository, path string, query url.Val
 // call runs request with a deadline, and repeats it after temporary failures.
 func (c *Client) call(ctx context.Context, timeout time.Duration, request func(context.Context) error) error {
 	for attempt, pause := 1, firstRetryPause; ; attempt, pause = attempt+1, 2*pause {
-		limited, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("it sent no complete response within %s", timeout))
+		limited, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("the registry sent no complete response within %s", timeout))
 		err := request(limited)
 		cancel()
 		var failed *Error

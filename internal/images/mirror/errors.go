@@ -28,7 +28,7 @@ var errManifestUnknown = fmt.Errorf("%w", errNotFound)
 var errProxyNotFound = fmt.Errorf("%w, but the response is not from a registry", errNotFound)
 
 // errDeleted is the 404 for a cached tag that upstream has deleted.
-var errDeleted = errors.New("it no longer has the tag")
+var errDeleted = errors.New("the upstream registry no longer has the tag")
 
 // errBackingOff means that a request was not sent because earlier requests have just
 // failed.

@@ -161,7 +161,7 @@ func parseTagList(content []byte) (tags []string, err error) {
 		err = jsonlimit.Unmarshal(page.Tags, &tags, maxNames)
 		return tags, err
 	case page.Name == nil:
-		return nil, errors.New("it is not a list of tags")
+		return nil, errors.New("the response is not a list of tags")
 	}
 	return nil, nil
 }
@@ -229,7 +229,7 @@ func referrersTag(d digest.Digest) string {
 }
 
 // errNoIndex means that the response to a request for referrers is not an index.
-var errNoIndex = errors.New("it is not an image index")
+var errNoIndex = errors.New("the response is not an image index")
 
 // lacksReferrersAPI reports whether a registry lacks the referrers API. Some send a web page
 // instead of an error, or redirect to one.

@@ -108,7 +108,7 @@ type Pulled struct {
 }
 
 // ErrNotKept means that content was fetched, but cannot be stored.
-var ErrNotKept = errors.New("it cannot be stored: mirror.space is used up, or the storage has failed (see the log)")
+var ErrNotKept = errors.New("the image cannot be stored: mirror.space is used up, or the storage has failed (see the log)")
 
 // Mirrored returns the name that a repository has in the storage, or an error if it is not
 // mirrored.
@@ -215,7 +215,7 @@ func (m *Mirror) newest(ctx context.Context, repository string, i Image) (resolv
 			have = m.legacyTag(ctx, repository, tag)
 		}
 		if have != nil && m.cache.isPushed(have) {
-			return nil, errors.New("it was pushed to this registry, so it is not replaced by the upstream image")
+			return nil, errors.New("the tag was pushed to this registry, so the upstream image does not replace it")
 		}
 		if isCurrent && have != nil {
 			return resolved{manifest: have}, nil

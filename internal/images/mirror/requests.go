@@ -143,7 +143,7 @@ func (u *upstream) blob(ctx context.Context, repository string, d digest.Digest,
 	if resp.StatusCode == http.StatusPartialContent {
 		if !strings.HasPrefix(resp.Header.Get("Content-Range"), fmt.Sprintf("bytes %d-", offset)) {
 			_ = b.Close()
-			return nil, &Error{Upstream: u.url.Host, sent: "another part of the blob than requested", Err: fmt.Errorf("%s: it sent another range than requested", d)}
+			return nil, &Error{Upstream: u.url.Host, sent: "another part of the blob than requested", Err: fmt.Errorf("%s: the response has a different range than requested", d)}
 		}
 		skip = 0
 	}

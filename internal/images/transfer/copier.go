@@ -195,7 +195,7 @@ var (
 	errBadBlob    = errors.New("missing or damaged")
 	errUnreadable = errors.New("cannot be read from the source")
 	errTooComplex = errors.New("the image is too complex")
-	errDeleted    = errors.New("it was deleted here while it was being copied")
+	errDeleted    = errors.New("the image was deleted in this registry while it was being copied")
 )
 
 var refusals = []error{

@@ -62,7 +62,7 @@ func (im *image) manifest(ctx context.Context, d digest.Digest, mediaType string
 	}
 	switch {
 	case depth > maxDepth:
-		return fmt.Errorf("%w: it has more than %d levels of indexes", errTooComplex, maxDepth)
+		return fmt.Errorf("%w: indexes are nested more than %d levels deep", errTooComplex, maxDepth)
 	case len(im.visited) >= maxManifests:
 		return fmt.Errorf("%w: it has more than %d manifests and referrers", errTooComplex, maxManifests)
 	}

@@ -84,7 +84,7 @@ func New(opt Options) *Authorizer {
 // altogether, since clients log in differently then.
 func (a *Authorizer) SetRules(rules *policy.Access) error {
 	if (rules == nil) != (a == nil || a.opt.Rules == nil) {
-		return errors.New("policy.access: only a restart adds or removes the section; an empty list denies everything")
+		return errors.New("policy.access: adding or removing the section needs a restart; an empty list denies everything")
 	}
 	a.rules.Store(rules)
 	return nil

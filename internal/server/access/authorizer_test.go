@@ -225,7 +225,7 @@ func testTokensAreInvalidated(t *testing.T) {
 	status, _ = f.status(token, of("shop/app", "pull"))
 	require.Equal(t, http.StatusForbidden, status)
 	require.NoError(t, f.SetRules(rules))
-	require.ErrorContains(t, f.SetRules(nil), "only a restart adds or removes the section")
+	require.ErrorContains(t, f.SetRules(nil), "adding or removing the section needs a restart")
 	status, _ = f.status(token, of("shop/app", "pull"))
 	require.Equal(t, http.StatusOK, status)
 

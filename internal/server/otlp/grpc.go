@@ -95,7 +95,7 @@ func (c *client) exportGRPC(ctx context.Context, body []byte) error {
 		}
 		return checkResponse(message)
 	case "":
-		return backoff.Permanent(fmt.Errorf("%s does not speak gRPC; is it for %sPROTOCOL=http/protobuf?", c.url.Host, general))
+		return backoff.Permanent(fmt.Errorf("%s does not speak gRPC; try %sPROTOCOL=http/protobuf", c.url.Host, general))
 	}
 	text := trailer.Get("Grpc-Message")
 	if plain, err := url.PathUnescape(text); err == nil {

@@ -188,7 +188,7 @@ func (r *Rewriter) Seal(ctx context.Context) (bool, error) {
 
 // ErrChangedMeanwhile means that a record was changed while it was being rewritten, so a registry
 // is still running.
-var ErrChangedMeanwhile = errors.New("was changed at the same time: a registry is running; stop all of them, and run this again")
+var ErrChangedMeanwhile = errors.New("was changed by a running registry; stop all registries, and run this command again")
 
 // Rewrite applies the plan to all replicas of a record.
 func (r *Rewriter) Rewrite(ctx context.Context, s *Copies) ([]Finding, error) {

@@ -65,7 +65,7 @@ func (gs *Groups) change(ctx context.Context, key string, f func(value []byte) [
 			return nil, err
 		}
 	}
-	return nil, fmt.Errorf("%s: competing proposals won in all %d attempts", key, voteAttempts)
+	return nil, fmt.Errorf("%s: concurrent updates won in all %d attempts; try again", key, voteAttempts)
 }
 
 // Decide returns the value that is decided for a key, and proposes value if there is none yet. All

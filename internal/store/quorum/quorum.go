@@ -15,7 +15,7 @@ import (
 // request continues.
 var errPending = errors.New("still waiting for an answer")
 
-var errLagging = errors.New("the write was skipped because too many writes to this group are in flight; it is repaired later")
+var errLagging = errors.New("the write was skipped because too many writes to this group are in flight; the replica is repaired later")
 
 // Answer is the result of a read from one group. Read functions return a missing value as a value,
 // not as an error, because it counts toward the quorum.

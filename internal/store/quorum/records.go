@@ -238,7 +238,7 @@ func (gs *Groups) checkReplaced(ctx context.Context, rec *format.Record) error {
 
 func checkSize(raw []byte) error {
 	if len(raw) > kv.MaxRecord {
-		return fmt.Errorf("record of %d bytes, at most %d are possible: the upload came in too many pieces", len(raw), kv.MaxRecord)
+		return fmt.Errorf("the record has %d bytes, and the limit is %d; upload the blob in fewer, larger pieces", len(raw), kv.MaxRecord)
 	}
 	return nil
 }

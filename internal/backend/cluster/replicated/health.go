@@ -24,7 +24,7 @@ const (
 
 var (
 	errStalled       = errors.New("the disk does not answer")
-	errTooManyChunks = errors.New("too many chunks are arriving")
+	errTooManyChunks = errors.New("too many chunks are being received at the same time")
 )
 
 // readErrors counts the read errors of a disk. Each record adds only one error until it is replaced, however many

@@ -20,7 +20,7 @@ import (
 
 // maybeElsewhere returns the error for data that may still exist on a member that did not answer.
 func maybeElsewhere(err error) error {
-	return fmt.Errorf("%w: it is missing or damaged here, and another machine may have it: %s", wire.ErrNoRoute, err.Error())
+	return fmt.Errorf("%w: the data is missing or damaged on this machine, and another machine may have a copy: %s", wire.ErrNoRoute, err.Error())
 }
 
 // Repairs implements kv.SelfRepairer.
