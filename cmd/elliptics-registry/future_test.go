@@ -92,6 +92,7 @@ func TestRewriteFuture(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	settings, err := config.Default(dir)
 	require.NoError(t, err)
+	newStore(t, settings.Storage)
 	pushAhead(t, settings.Storage, 365*24*time.Hour+time.Hour)
 	serveOn(t, dir, func(url string) {
 		resp, err := http.Get(url + "/v2/r/manifests/v")

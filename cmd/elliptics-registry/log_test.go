@@ -12,6 +12,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
 // Maintenance commands honor the same log settings as serve, from the
@@ -19,6 +20,10 @@ import (
 func TestToolsLogAsServe(t *testing.T) {
 	c := ellipticstest.Start(t, 1)
 	file := filepath.Join(t.TempDir(), "config.yml")
+	require.NoError(t, os.WriteFile(file, []byte("version: 0.1\nstorage: {elliptics: {nodes: ['"+c.Remote(0)+"']}}\n"), 0o600))
+	settings, err := config.Load(file)
+	require.NoError(t, err)
+	newStore(t, settings.Storage)
 	for _, test := range []struct {
 		section string
 		args    []string

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -18,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/v1"
 )
 
@@ -35,10 +37,21 @@ func onStore(t *testing.T, dir string, do func(ctx context.Context, s *elliptics
 	do(ctx, opened.Client.NewSession(settings.Storage.Groups...).WithNamespace(settings.Storage.Namespace))
 }
 
+// newStore creates a store with the cursors of garbage collection, as the first start of a
+// registry does. Without them, each maintenance command queries every hour since timescale.Epoch.
+func newStore(t *testing.T, p config.Parameters) {
+	t.Helper()
+	opened, err := backend.Open(t.Context(), p, slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	defer func() { require.NoError(t, opened.Close()) }()
+	require.NoError(t, opened.WaitForTool(t.Context()))
+	imagestest.CollectedUntil(t, opened.Store(), time.Now())
+}
+
 // oldRegistry makes a data directory with two images of docker-registry 0.9, one
 // of them damaged.
 func oldRegistry(t *testing.T) string {
-	dir := filepath.Join(t.TempDir(), "data")
+	dir := makeStore(t)
 	noise := make([]byte, 6<<20)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(noise) // never fails
 	onStore(t, dir, func(ctx context.Context, s *elliptics.Session) {

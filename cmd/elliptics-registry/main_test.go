@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"flag"
 	"os"
 	"os/exec"
 	"strings"
@@ -22,6 +23,8 @@ func TestMain(m *testing.M) {
 	if os.Getenv(asProgram) != "" {
 		os.Exit(run(os.Args[1:]))
 	}
+	// The parallel tests mostly wait for other processes. The command line takes precedence.
+	_ = flag.Set("test.parallel", "6")
 	os.Exit(m.Run())
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
 // Maintenance commands report invalid arguments and create no files.
@@ -42,7 +43,9 @@ func TestToolsRefuseMistakes(t *testing.T) {
 // makeStore creates a store without any images.
 func makeStore(t *testing.T) (dir string) {
 	dir = filepath.Join(t.TempDir(), "data")
-	onStore(t, dir, func(context.Context, *elliptics.Session) {})
+	settings, err := config.Default(dir)
+	require.NoError(t, err)
+	newStore(t, settings.Storage)
 	return dir
 }
 
@@ -97,7 +100,8 @@ func TestToolsNeedAStore(t *testing.T) {
 }
 
 func TestToolsOnAnEmptyRegistry(t *testing.T) {
-	dir := makeStore(t)
+	dir := filepath.Join(t.TempDir(), "data")
+	onStore(t, dir, func(context.Context, *elliptics.Session) {}) // not even the cursors of makeStore
 	report := filepath.Join(t.TempDir(), "report.json")
 	for _, tool := range []string{"fsck", "scrub"} {
 		out, err := output(tool, "--data", dir, "--report", report)
