@@ -18,17 +18,23 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 )
 
-// The program builds and runs with its configuration, and stores pushed data in
+// asProgram makes the test binary run main, which saves linking a second program.
+const asProgram = "DISTRIBUTION_TEST_AS_PROGRAM"
+
+func TestMain(m *testing.M) {
+	if os.Getenv(asProgram) != "" {
+		main()
+		return
+	}
+	os.Exit(m.Run())
+}
+
+// The program runs with its configuration, and stores pushed data in
 // Elliptics, where a second instance can read it.
 func TestServesFromElliptics(t *testing.T) {
-	if testing.Short() {
-		t.Skip("builds a program")
-	}
 	c := ellipticstest.Start(t, 1)
-	dir := t.TempDir()
-	program := filepath.Join(dir, "distribution")
-	out, err := exec.Command("go", "build", "-o", program, ".").CombinedOutput()
-	require.NoError(t, err, "%s", out)
+	program, err := os.Executable()
+	require.NoError(t, err)
 	text, err := os.ReadFile("config.yml")
 	require.NoError(t, err)
 
@@ -39,7 +45,7 @@ func TestServesFromElliptics(t *testing.T) {
 		require.NoError(t, os.WriteFile(config, []byte(edit.Replace(string(text))), 0o600))
 		var log bytes.Buffer
 		cmd := exec.Command(program, "serve", config)
-		cmd.Env = append(os.Environ(), "OTEL_TRACES_EXPORTER=none") // the default is a collector on localhost
+		cmd.Env = append(os.Environ(), asProgram+"=1", "OTEL_TRACES_EXPORTER=none") // the default is a collector on localhost
 		cmd.Stderr = &log
 		require.NoError(t, cmd.Start())
 		t.Cleanup(func() {
