@@ -57,14 +57,14 @@ func (s *Store) list(ctx context.Context, dir string) ([]string, error) {
 	return list, nil
 }
 
-// Remove removes a file, or a directory and everything below it. It fails if
-// any group is unreachable, because the record would reappear with that group.
+// Remove removes a file, or a directory and everything below it. It fails if any group is unreachable,
+// because the record would reappear when that group returns.
 func (s *Store) Remove(ctx context.Context, path string) error {
 	return inPath("remove", path, s.remove(ctx, path, maxParallel))
 }
 
-// remove removes up to parallel entries of a directory in parallel, and the
-// entries below each of them sequentially.
+// remove removes a path recursively. The parameter parallel is how many entries of the directory are
+// removed concurrently. Deeper levels are removed sequentially.
 func (s *Store) remove(ctx context.Context, path string, parallel int) error {
 	info, err := s.stat(ctx, path)
 	if err == nil && !info.Dir {
@@ -97,8 +97,8 @@ func (s *Store) remove(ctx context.Context, path string, parallel int) error {
 	return err
 }
 
-// removeFile removes a record from all groups, and then its tags, since tags
-// without a record are not listed.
+// removeFile removes a record from all groups, and then its secondary index entries. That order is
+// safe because List skips index entries without a record.
 func (s *Store) removeFile(ctx context.Context, path string) error {
 	results, err := s.write.WithChecker(elliptics.All).Remove(ctx, s.write.Key(path))
 	removed := 0

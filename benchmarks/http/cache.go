@@ -21,18 +21,18 @@ import (
 // caches compares pull-through caches of the same slow registry.
 type caches struct {
 	kinds   []kind
-	address string // of the slow registry
-	size    int64  // of an image, in bytes
+	address string // the address of the slow upstream registry
+	size    int64  // the size of an image, in bytes
 	rounds  int
 	dir     string
 	say     func(format string, args ...any)
 }
 
 const (
-	slowDelay = 20 * time.Millisecond // of each response
+	slowDelay = 20 * time.Millisecond // the delay of each response
 	slowRate  = 50 << 20              // bytes per second on each connection
 	layers    = 8
-	together  = 8 // clients
+	together  = 8 // the number of clients that pull at the same time
 )
 
 // slow is a registry whose responses are delayed, throttled, and counted.

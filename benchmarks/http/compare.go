@@ -22,7 +22,7 @@ type sample struct {
 
 	CPU           float64 // CPU time of the server, in seconds
 	Peak          int64   // peak RSS of the server, in bytes
-	Read, Written uint64  // by the server, files and sockets, in bytes
+	Read, Written uint64  // bytes that the server read and wrote, on files and sockets
 }
 
 // measurement is all samples of one row on one registry.
@@ -42,7 +42,7 @@ type comparison struct {
 	scale  load.Scale
 	first  int // number of the first round
 	rounds int
-	dir    string // for the stores
+	dir    string // the parent directory of the registries' stores
 	say    func(format string, args ...any)
 }
 
@@ -109,8 +109,8 @@ func withServer(ctx context.Context, k kind, with setup, use func(*server) error
 	return errors.Join(use(server), server.stop())
 }
 
-// unique returns an id for the names and contents of one run of a row. It sorts
-// between the names that fill a registry.
+// unique returns an ID for the names and contents that one run of a row creates. The ID sorts in
+// the middle of the names that load.Fill creates.
 func unique() string {
 	b := make([]byte, 5)
 	_, _ = rand.Read(b) // never fails

@@ -104,7 +104,7 @@ func (g *growth) fillAll(ctx context.Context, servers [2]*server, note string) e
 	var noted error
 	err := g.fill.Run(ctx, big, has, func(what string, done int) {
 		g.say("filling: %d %s after %v", done, what, time.Since(began).Round(time.Second))
-		// Filling takes long, so an interrupted run can be continued from here.
+		// Filling takes long, so record the progress. An interrupted run then continues from here.
 		has = has.Union(load.FillOf(what, done))
 		if b, err := json.Marshal(has); err == nil && len(servers[1].processes) > 0 {
 			noted = os.WriteFile(note, append(b, '\n'), 0o600)

@@ -264,7 +264,7 @@ func (p *process) await(ctx context.Context, url string, cert *certificate) erro
 	defer c.Close()
 	none := load.NewBlob("none", 1)
 	for {
-		// /v2/ does not check the storage, whose nodes may still be starting.
+		// Request a blob, because /v2/ does not check the storage, whose nodes may still be starting.
 		_, err := c.HasBlob(ctx, "bench/none", none)
 		if err == nil {
 			return nil

@@ -23,7 +23,7 @@ type stalls struct {
 
 const (
 	stalledBlob = 64 << 20 // more than the socket buffers hold
-	stalledPart = 3 << 20  // less than this registry's chunk, so that it waits in memory
+	stalledPart = 3 << 20  // less than this registry's chunk size, so that the data stays in memory
 )
 
 func (s *stalls) run(ctx context.Context) error {

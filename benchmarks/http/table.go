@@ -12,7 +12,7 @@ import (
 // table prints measurements as Markdown.
 type table struct {
 	servers  []string // the columns
-	baseline string   // the server to compare others with, if it is among them
+	baseline string   // the server that the others are compared with, if it is in servers
 	rows     []load.Row
 	of       map[[2]string]measurement // by row and server
 	notes    []string
@@ -190,7 +190,7 @@ func (t *table) printNotes(w io.Writer) {
 	}
 }
 
-// openRanges explains the row of that name.
+// openRanges prints the note that explains the row with open-ended ranges.
 func (t *table) openRanges(w io.Writer) {
 	for _, server := range t.servers {
 		m := t.of[[2]string{"open-ranges", server}]

@@ -14,7 +14,7 @@ import (
 	_ "time/tzdata" // for systems without time zones, such as the container image
 
 	"github.com/spf13/cobra"
-	_ "golang.org/x/crypto/x509roots/fallback" // for systems without certificates, likewise
+	_ "golang.org/x/crypto/x509roots/fallback" // for systems without CA certificates
 
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
@@ -24,8 +24,8 @@ func main() {
 	os.Exit(run(os.Args[1:]))
 }
 
-// setLocalTime applies TZ again: the TOML library asks for the local time before time/tzdata
-// is ready, which made it UTC in the container image.
+// setLocalTime applies the TZ variable again. The TOML library initializes the local time zone
+// before time/tzdata is registered, which would leave the zone at UTC in the container image.
 func setLocalTime() {
 	if name := os.Getenv("TZ"); name != "" {
 		if zone, err := time.LoadLocation(name); err == nil {
@@ -43,7 +43,7 @@ func run(args []string) int {
 	return execute(ctx, command(), args)
 }
 
-// execute runs a command below root and writes why it failed to root's standard error.
+// execute runs a subcommand of root. If it fails, execute writes the reason to root's standard error.
 func execute(ctx context.Context, root *cobra.Command, args []string) (status int) {
 	root.SetArgs(translateOldArguments(root, args))
 	err := root.ExecuteContext(ctx)

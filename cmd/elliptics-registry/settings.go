@@ -29,7 +29,7 @@ type settingsFlags struct {
 	config string
 	data   string
 	given  func(flag string) bool
-	// installed means that config is installedConfig; see findInstalled.
+	// installed is true if findInstalled has set the field config to installedConfig.
 	installed bool
 }
 
@@ -77,8 +77,7 @@ func (f *settingsFlags) load() (*config.Settings, error) {
 	return settings, nil
 }
 
-// loadExisting is load for tools that need existing data. A new, empty store
-// would be a mistake.
+// loadExisting is like load, but fails if there is no store yet. It is for tools that need existing data.
 func (f *settingsFlags) loadExisting() (*config.Settings, error) {
 	f.findInstalled()
 	settings, err := f.load()
@@ -217,8 +216,8 @@ func withStorage(cmd *cobra.Command, settings *config.Settings, tool func(*backe
 	return tool(s)
 }
 
-// reportUnreachable adds unreachable nodes to an error, or logs a warning: tools
-// tolerate a minority of missing groups.
+// reportUnreachable adds the unreachable nodes to err. If err is nil, it only logs them as a
+// warning, because tools tolerate a minority of missing groups.
 func reportUnreachable(s *backend.Storage, log *slog.Logger, err error) error {
 	if err != nil {
 		return s.Explain(err)

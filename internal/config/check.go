@@ -214,7 +214,7 @@ func (d *decoder) checkAuth(a *Auth) {
 			}
 		}
 	}
-	// Without the file, Distribution would generate a password and log it.
+	// Require the file to exist. Otherwise Distribution would generate a password and log it.
 	exists := func(key, path string) {
 		if _, err := os.Stat(path); path != "" && err != nil {
 			d.refuse(key, err.Error())
@@ -327,8 +327,8 @@ func (d *decoder) checkMirror(c *Config) {
 	}
 }
 
-// checkUpstreamNames rejects repository patterns that begin with the name of
-// their registry. Commands use such names, but here they would match nothing.
+// checkUpstreamNames rejects repository patterns that begin with the name of their upstream
+// registry. Commands take names in that form, but as patterns they would match nothing.
 func (d *decoder) checkUpstreamNames(key, registry string, repositories []string) {
 	for _, name := range repositories {
 		if rest, ok := strings.CutPrefix(name, registry+"/"); ok {

@@ -46,9 +46,9 @@ func CheckFlag(name string) error {
 	return fmt.Errorf("unknown flag %s%s", name, suggest.DidYouMean(name, flagNames()))
 }
 
-// ClientConfig returns the configuration of the client for these parameters.
-// Its messages go to logger unless loglevel or logfile are set. It fails if the
-// log file cannot be written.
+// ClientConfig returns the configuration of the Elliptics client for these parameters. The client
+// logs to logger, unless loglevel or logfile is set. ClientConfig fails if the log file cannot be
+// written.
 func (p *Parameters) ClientConfig(logger *slog.Logger) (elliptics.Config, error) {
 	own, err := p.clientLogger()
 	if own != nil {
@@ -121,8 +121,8 @@ func (p *Parameters) CheckLogFile() error {
 	return nil
 }
 
-// logFile opens the file anew for each message, so that it can be rotated at any
-// time without a signal.
+// logFile is a writer that reopens the file for each message, so that the file can be rotated at
+// any time without a signal.
 type logFile string
 
 func (f logFile) Write(b []byte) (int, error) {

@@ -92,7 +92,8 @@ type Parameters struct {
 	// KeepDeleted is how long deleted images can be restored; at least 3 h,
 	// default 24 h.
 	KeepDeleted time.Duration
-	// ReviewWindow is when garbage may be collected; nil: at any time.
+	// ReviewWindow is the time of day when garbage may be collected. If it is nil, garbage is
+	// collected at any time.
 	ReviewWindow *Window
 	// ReviewRate limits how many objects garbage collection reviews per second.
 	// Zero means no limit.
@@ -157,7 +158,7 @@ const (
 type parameter struct {
 	form reflect.Type // textForm or listForm
 	want string
-	set  func(p *Parameters, n *yaml.Node) error // for errUnexpected, the message shows want
+	set  func(p *Parameters, n *yaml.Node) error // If it returns errUnexpected, the error message shows the field want.
 }
 
 var (
@@ -319,8 +320,8 @@ func setSize[T int | int64](to *T, n *yaml.Node, least, most int64) error {
 	return unexpectedIf(!ok || size < least || size > most)
 }
 
-// clientLogLevels maps the log levels of the Python driver, by name and by number, to
-// the least severe message of the client that each one shows.
+// clientLogLevels maps each log level of the Python driver, by name and by number, to the minimum
+// level of the client's messages.
 var clientLogLevels = map[string]slog.Level{
 	"0": slog.LevelError, "data": slog.LevelError, // the client logs nothing at this level
 	"1": slog.LevelWarn, "error": slog.LevelWarn, "warning": slog.LevelWarn, "warn": slog.LevelWarn,
@@ -365,7 +366,7 @@ func OldName(old string) (name string, ok bool) {
 	return name, ok
 }
 
-// unset reports whether the Python driver used its default instead of this value.
+// unset reports whether the Python driver treated this value as unset, and used its default.
 func unset(name string, n *yaml.Node) bool {
 	if isNull(n) {
 		return true
@@ -390,8 +391,8 @@ func ParseParameters(m map[string]any) (Parameters, error) {
 			name = key
 		}
 		if _, isText := m[key].(string); m[key] != nil && !isText && (!old || !unset(name, toNode(m[key]))) && slices.Contains(textParameters, name) {
-			// The original text is lost: the other parser turns 0123 into 83, and
-			// 1.10 into 1.1.
+			// Require quotes, because the original text is lost: the other parser turns 0123 into
+			// 83, and 1.10 into 1.1.
 			d.bad(prefix+key, toNode(m[key]), parameters[name].want+", in quotes")
 			continue
 		}
@@ -444,7 +445,7 @@ func (d *decoder) parameters(n *yaml.Node, prefix string) Parameters {
 			continue
 		}
 		if isNull(value) {
-			continue // the same as missing
+			continue // Treat the key as missing.
 		}
 		alone := new(Parameters)
 		if err := param.set(alone, value); errors.Is(err, errUnexpected) {

@@ -6,9 +6,8 @@ import (
 	"time"
 )
 
-// Config is a configuration file. The key of each field is its name in lower
-// case. The tag "is" names the kind of value if the type is not enough; see
-// kinds.
+// Config is a configuration file. The key of each field is its name in lower case. The struct tag
+// "is" names the kind of value where the Go type is not specific enough; see the variable kinds.
 type Config struct {
 	Version       string
 	Log           Log
@@ -201,7 +200,7 @@ type Endpoint struct {
 	Ignore            struct {
 		MediaTypes []string `is:"words"`
 		Actions    []string `is:"words"`
-		Untagged   bool     // events without a tag, which includes those for blobs
+		Untagged   bool     // ignores events without a tag, which include all blob events
 	}
 }
 
@@ -250,9 +249,9 @@ type Proxy struct {
 	PasswordFile string `is:"path"`
 	Exec         *struct {
 		Command  string
-		Lifetime *time.Duration // nil: until the registry refuses the password
+		Lifetime *time.Duration // nil means until the upstream registry refuses the password
 	}
-	TTL               *time.Duration // nil: the default; 0: forever
+	TTL               *time.Duration // nil selects the default, and 0 means forever
 	CacheWriteTimeout Ignored
 	// Aliases lists other names that clients may use for the upstream registry in
 	// the ns query parameter.
@@ -278,7 +277,7 @@ func (p *Proxy) CheckEvery() time.Duration {
 type Mirror struct {
 	Space      Size // size limit of all mirrored images; 0 means no limit
 	Registries []MirroredRegistry
-	// Images are fetched in advance, such as docker.io/library/alpine:3.
+	// Images lists the images to fetch in advance, such as docker.io/library/alpine:3.
 	Images []string `is:"words"`
 	// Platforms selects the platforms of Images to fetch, such as linux/amd64.
 	// The default is all platforms.
@@ -287,15 +286,15 @@ type Mirror struct {
 
 // MirroredRegistry is one of Mirror.Registries.
 type MirroredRegistry struct {
-	Name     string // the first component of its repository names here, such as docker.io
-	URL      string `is:"url"` // default: https:// and the name
+	Name     string // the prefix of its repositories in this registry, such as docker.io
+	URL      string `is:"url"` // default: https:// followed by Name
 	Username string
 	Password string
 	// PasswordFile contains the password. It is read for each request.
 	PasswordFile string `is:"path"`
 	Exec         *struct {
 		Command  string
-		Lifetime *time.Duration // nil: until the registry refuses the password
+		Lifetime *time.Duration // nil means until the upstream registry refuses the password
 	}
 	Repositories []string `is:"repositories"` // default: all
 	// Private lists private upstream repositories that the cache may serve,

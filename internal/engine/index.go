@@ -73,7 +73,7 @@ func (s *DB) openIndex(name string, create bool) (x *index, err error) {
 	}
 	indexSizes(opt, s.diskReserve.fileSize*reserveFiles)
 	var once sync.Once
-	// rate-limits the log, because pebble retries without a pause.
+	// Rate-limit the log, because pebble retries without a pause.
 	failures := rate.Sometimes{First: 20, Interval: 10 * time.Second}
 	opt.EventListener = &pebble.EventListener{
 		DataCorruption: func(info pebble.DataCorruptionInfo) {

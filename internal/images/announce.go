@@ -13,10 +13,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// announceBatch is the number of references that are announced at a time. It
-// limits the waste that a refused manifest leaves: one short back-reference
-// list for each reference that never existed. Docker images have at most 127
-// layers.
+// announceBatch is the number of references whose back-references are added at a time. It limits the
+// waste that a refused manifest leaves, which is one short back-reference list for each missing
+// reference. Docker images have at most 127 layers.
 const announceBatch = 128
 
 // maxAbsent limits db.Manifest.Absent, which is stored in the manifest's record.
@@ -103,9 +102,9 @@ func (p *put) hasSeen(r db.Reference) bool {
 		p.store.catalogued.get(db.ManifestKey(p.repository, r.Digest)) != 0
 }
 
-// check reads and validates the references, the manifest, and its tags. keep is
-// set once they have been announced, and makes check revive references that are
-// marked for deletion.
+// check reads and validates the references, the manifest, and its tags. The parameter keep is true
+// once the back-references have been added, and makes check revive references that are marked for
+// deletion.
 func (p *put) check(ctx context.Context, references []db.Reference, keep bool) (old *format.Record, tags []*db.Tag, err error) {
 	names := []string{p.key, db.OwnerKey(p.repository)}
 	for _, name := range p.Tags {
@@ -189,9 +188,9 @@ func (p *put) checkOwner(rec *format.Record) error {
 	return o.check(p.repository, p.By)
 }
 
-// findChild reports whether a child of an index exists. If keep is set, it
-// restores a child that is being deleted. rec is the child's manifest record.
-// The child may also be a blob, because BuildKit lists blobs in indexes.
+// findChild reports whether a child of an index exists. If the parameter keep is true, it restores a
+// child that is being deleted. rec is the child's manifest record. The child may also be a blob,
+// because BuildKit lists blobs in indexes.
 func (p *put) findChild(ctx context.Context, r db.Reference, rec *format.Record, keep bool) (_ bool, err error) {
 	s := p.store
 	if keep && rec != nil && rec.State == format.StateDeleting {
@@ -209,8 +208,8 @@ func (p *put) findChild(ctx context.Context, r db.Reference, rec *format.Record,
 	return p.findBlob(ctx, r, link, blob, keep)
 }
 
-// findBlob reports whether a blob exists. If keep is set, it revives one that is marked for
-// deletion.
+// findBlob reports whether a blob exists. If the parameter keep is true, it revives a blob that is
+// marked for deletion.
 func (p *put) findBlob(ctx context.Context, r db.Reference, link, blob *format.Record, keep bool) (_ bool, err error) {
 	s := p.store
 	there := func(rec *format.Record) bool { return db.Visible(rec) || !keep && db.Revivable(rec) }

@@ -15,8 +15,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Blob is a blob at the time of its lookup. Its content stays readable for a
-// grace period after its removal.
+// Blob is a blob as it was when it was looked up. Its content stays readable for a grace period after
+// the blob is removed.
 type Blob struct {
 	Digest digest.Digest
 	Size   int64     // bytes
@@ -27,8 +27,8 @@ type Blob struct {
 	open   func(ctx context.Context, offset, length int64) BlobReader // set by NewBlob
 }
 
-// NewBlob returns a blob that is not, or not yet, in a Store. open is called by
-// Reader.
+// NewBlob returns a blob that is not, or not yet, in a Store. The blob's Reader method calls the
+// function open.
 func NewBlob(d digest.Digest, size int64, open func(ctx context.Context, offset, length int64) BlobReader) *Blob {
 	return &Blob{Digest: d, Size: size, open: open}
 }
@@ -95,10 +95,10 @@ func (s *Store) found(ctx context.Context, repository string, d digest.Digest, l
 	return b, nil
 }
 
-// used reports whether a link or blob record can be served. A condemned record
-// stays for at least one grace period, so it is served unconditionally for half
-// of that time, and afterwards only while something refers to it. used does not
-// clear the mark; only a push that has announced its reference may do that.
+// used reports whether a link or blob record can be served. A condemned record stays for at least one
+// grace period, so it is served unconditionally for half of that time, and afterwards only while
+// something refers to it. used does not clear the mark; only a push that has already added its
+// back-reference may do that.
 func (s *Store) used(rec *format.Record, find func() (db.Uses, error)) (bool, error) {
 	if !db.Revivable(rec) || rec.Mtime.Time().Add(s.opt.Grace/2).After(s.opt.Now()) {
 		return db.Visible(rec) || db.Revivable(rec), nil
@@ -107,9 +107,9 @@ func (s *Store) used(rec *format.Record, find func() (db.Uses, error)) (bool, er
 	return u.Current != "", err
 }
 
-// commitBlob is the second round of a blob push, after Announce. It writes the
-// link and, unless it exists, the blob's record. kept reports whether the
-// blob's record refers to the given content and inline data.
+// commitBlob is the second round of a blob push, after DB.Announce has added the back-reference. It
+// writes the link, and writes the blob's record unless that already exists. The result kept is true if
+// the blob's record refers to the given content and inline data.
 func (s *Store) commitBlob(ctx context.Context, repository string, d digest.Digest, content format.Content, inline []byte, by string) (b *Blob, kept bool, err error) {
 	claim, err := s.db.Claim(ctx, repository, db.QuotaItem{Kind: db.ItemBlob, Repository: repository, Digest: d, Size: int64(content.Size()) + int64(len(inline))})
 	if err != nil {
@@ -120,7 +120,7 @@ func (s *Store) commitBlob(ctx context.Context, repository string, d digest.Dige
 		return nil, false, err
 	}
 	now, linked, err := s.db.StoreAndLink(ctx, repository, d, oldBlob, oldLink, content, inline, by)
-	if err != nil { // the claim stays, since the write may have happened
+	if err != nil { // keep the quota claim, because the write may have succeeded despite the error
 		return nil, false, fmt.Errorf("%s: %w", d, err)
 	}
 	s.links.set(db.LinkKey(repository, d), true)
@@ -228,7 +228,8 @@ func (s *Store) deleteBlob(ctx context.Context, repository string, d digest.Dige
 			return err
 		}
 	}
-	if err := unused(); err != nil { // a reference was just announced; the mark is harmless (see found)
+	if err := unused(); err != nil {
+		// A push has just added a back-reference; leaving the link condemned is harmless (see found).
 		return err
 	}
 	if rec, err = s.db.SetState(ctx, rec, format.StateTombstone, db.StepRemoved); err != nil {
@@ -240,10 +241,9 @@ func (s *Store) deleteBlob(ctx context.Context, repository string, d digest.Dige
 	return s.db.RemoveFromLedgers(ctx, db.QuotaItem{Kind: db.ItemBlob, Repository: repository, Digest: d}, rec.Timestamp)
 }
 
-// Mount adds a blob of another repository to a repository without copying it. If
-// from is empty, any repository may be the source, so the caller must be allowed
-// to pull from all of them. It fails with ErrBlobUnknown if the blob must be
-// uploaded.
+// Mount adds a blob of another repository to a repository without copying it. If the source repository
+// from is empty, any repository may be the source, so the caller must be allowed to pull from all of
+// them. It fails with ErrBlobUnknown if the blob must be uploaded.
 func (s *Store) Mount(ctx context.Context, repository, from string, d digest.Digest, by string) (*Blob, error) {
 	return s.mount(ctx, repository, from, d, by, func(ctx context.Context) (string, error) {
 		if s.links.get(db.LinkKey(from, d)) { // only a hint, because mount reads the link again
@@ -253,8 +253,8 @@ func (s *Store) Mount(ctx context.Context, repository, from string, d digest.Dig
 	})
 }
 
-// MountAny is like Mount, but takes the blob from any repository for which from
-// returns true. A nil from allows all repositories.
+// MountAny is like Mount, but takes the blob from any repository that the function from accepts. If
+// that function is nil, all repositories are allowed.
 func (s *Store) MountAny(ctx context.Context, repository string, from func(repository string) bool, d digest.Digest, by string) (*Blob, error) {
 	if from == nil {
 		return s.Mount(ctx, repository, "", d, by)
@@ -289,8 +289,8 @@ func (s *Store) mount(ctx context.Context, repository, from string, d digest.Dig
 	if err != nil {
 		return nil, err
 	}
-	// Do not announce a missing blob, or each push of a new layer would schedule
-	// a useless review.
+	// Do not add a back-reference to a missing blob, or each push of a new layer would schedule a
+	// useless review.
 	if source == "" {
 		return nil, fmt.Errorf("%s: %w %s", d, ErrBlobUnknown, from)
 	}
@@ -323,9 +323,8 @@ func (s *Store) mount(ctx context.Context, repository, from string, d digest.Dig
 	return b, claim.Confirm(ctx, func(*db.QuotaItem) format.Timestamp { return linked.Timestamp })
 }
 
-// mountable returns from if that repository has the blob. If from is empty, it
-// returns any repository that has the blob. It returns "" if there is no
-// source.
+// mountable returns the repository to mount a blob from, or "" if there is none. If the parameter from
+// is not empty, only that repository is considered.
 func (s *Store) mountable(ctx context.Context, from string, d digest.Digest) (string, error) {
 	if from == "" {
 		u, err := s.db.LinkUses(ctx, d)

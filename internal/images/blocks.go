@@ -19,7 +19,7 @@ import (
 
 // Block is a denylist entry that keeps an upstream image out of this registry.
 type Block struct {
-	// Image is a repository, REPOSITORY:TAG or REPOSITORY@DIGEST.
+	// Image has the form REPOSITORY, REPOSITORY:TAG, or REPOSITORY@DIGEST.
 	Image string
 	// Digest is the manifest that the tag pointed to here when it was blocked, or
 	// "" if unknown. That manifest is also blocked.
@@ -41,10 +41,9 @@ const (
 	maxBlockedParts = 1000
 )
 
-// BlockOf returns the block that keeps a manifest or tag out of a repository,
-// or nil. tag and d may be "". If mirrored is set, the content comes from an
-// upstream registry, and digests that are blocked in other repositories also
-// match.
+// BlockOf returns the block that keeps a manifest or tag out of a repository, or nil. tag and d may be
+// "". The parameter mirrored says that the content comes from an upstream registry, in which case
+// digests that are blocked in other repositories also match.
 func BlockOf(blocks []Block, repository, tag string, d digest.Digest, mirrored bool) *Block {
 	for i := range blocks {
 		b := &blocks[i]
@@ -124,7 +123,8 @@ func (s *Store) addParts(ctx context.Context, b *Block) error {
 	for i, next := 0, top; ; i++ {
 		m, err := s.Manifest(ctx, repository, next)
 		switch {
-		case errors.Is(err, ErrManifestUnknown), errors.Is(err, ErrDigestInvalid): // invalid if the block has no digest
+		case errors.Is(err, ErrManifestUnknown), errors.Is(err, ErrDigestInvalid):
+			// The digest is invalid if the block does not have one.
 		case err != nil:
 			return err
 		default:

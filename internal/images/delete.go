@@ -27,9 +27,8 @@ func (s *Store) DeleteManifest(ctx context.Context, repository string, d digest.
 	return s.deleteManifestWith(ctx, repository, d, by, func(tag string) error { return s.db.CheckDeletable(repository, tag) })
 }
 
-// deleteManifestWith is DeleteManifest with a custom check. kept is called for
-// each tag that points to the manifest, and returns an error to prevent the
-// deletion.
+// deleteManifestWith is DeleteManifest with a custom check. The function kept is called for each tag
+// that points to the manifest, and returns an error to prevent the deletion.
 func (s *Store) deleteManifestWith(ctx context.Context, repository string, d digest.Digest, by string, kept func(tag string) error) error {
 	if err := CheckDigest(d); err != nil {
 		return err
@@ -77,9 +76,9 @@ func (s *Store) DeleteUntagged(ctx context.Context, repository string, d digest.
 	})
 }
 
-// DeleteUnless deletes one version of a manifest with its tags, unless kept
-// returns an error for a tag that points to it. It fails with db.ErrConflict if
-// the manifest was pushed again, because the tags may belong to that push.
+// DeleteUnless deletes one version of a manifest with its tags, unless the function kept returns an
+// error for a tag that points to it. It fails with db.ErrConflict if the manifest was pushed again,
+// because the tags may belong to that push.
 //
 // DeleteUnless marks the manifest before it reads the back-references, and a
 // push sets its tag before it last reads the manifest, so one of the two sees
@@ -268,7 +267,7 @@ func (s *Store) unlistEntries(ctx context.Context, repository string, d digest.D
 // referenceReviews returns reviews of everything that a manifest refers to.
 func (s *Store) referenceReviews(ctx context.Context, repository string, rec *format.Record, mediaType string) (reviews []db.Review, err error) {
 	content, err := s.db.Content(ctx, rec)
-	if quorum.LostEverywhere(err) { // fsck finds its references
+	if quorum.LostEverywhere(err) { // the content is lost, so leave its references for fsck to find
 		return nil, nil
 	}
 	if err != nil {

@@ -22,11 +22,11 @@ import (
 type PutManifest struct {
 	Content   []byte
 	MediaType string        // from the request; "" to take it from the content
-	Digest    digest.Digest // "": SHA-256 of Content; otherwise Content must match
+	Digest    digest.Digest // the expected digest of Content; if empty, the SHA-256 of Content is used
 	Tags      []string      // tags to set
-	// IfMatch, if not empty, lists manifests, one of which the request's single
-	// tag must currently point to; "*" matches any manifest. If the condition
-	// fails, PutManifest returns ErrPrecondition.
+	// IfMatch, if not empty, requires the request's single tag to point to one of the listed
+	// manifests; "*" matches any manifest. If the condition fails, PutManifest returns
+	// ErrPrecondition.
 	IfMatch []digest.Digest
 	// IfNoneMatch, if not empty, lists the manifests that the (single) tag must
 	// not point to; "*" matches any.
@@ -41,7 +41,7 @@ type PutManifest struct {
 	// rules order tags by it. Default: now.
 	Pushed time.Time
 	By     string
-	// Imported accepts what other registries and earlier versions accepted:
+	// Imported relaxes validation to accept what other registries and earlier versions accepted:
 	// duplicate keys, wrong sizes, and indexes with missing children.
 	Imported bool
 	// Origin is the upstream registry of a mirrored manifest, whose references
@@ -49,14 +49,14 @@ type PutManifest struct {
 	Origin string
 }
 
-// put is a PUT of a manifest in progress.
+// put holds the state of a running PutManifest request.
 type put struct {
 	PutManifest
 	store      *Store
 	repository string
 	doc        *db.Document
 	key        string
-	client     context.Context //nolint:containedctx // of the request: it ends when the client has gone
+	client     context.Context //nolint:containedctx // the request's context, which ends when the client disconnects
 	// missing is set if the manifest does not exist although this process has
 	// seen it. Its back-references must then be added again.
 	missing   bool
@@ -86,7 +86,8 @@ type put struct {
 //  4. It reads the manifest again, and restores it if a deletion missed the
 //     tags.
 func (s *Store) PutManifest(ctx context.Context, repository string, request PutManifest) (*db.Manifest, error) {
-	ctx = kv.AsOf(ctx, time.Now()) // the body may have arrived long after the request began
+	// Use the current time, because the body may have arrived long after the request began.
+	ctx = kv.AsOf(ctx, time.Now())
 	if err := CheckRepository(repository); err != nil {
 		return nil, err
 	}
@@ -139,7 +140,7 @@ func (p *put) run(ctx context.Context) (*db.Manifest, error) {
 	return p.runLocked(ctx)
 }
 
-// runLocked is run with the tags locked.
+// runLocked implements run, after the tags were locked.
 func (p *put) runLocked(ctx context.Context) (*db.Manifest, error) {
 	s, repository := p.store, p.repository
 	p.set = make(map[string]bool)
@@ -227,7 +228,7 @@ func (p *put) checkTags(records []*format.Record) ([]*db.Tag, error) {
 		p.store.db.WarnOfOldRegistry(t)
 		if t.Record != nil && t.Digest != p.Digest {
 			if err := p.store.records.Observe(t.Record.Timestamp, t.Record.Name); err != nil {
-				return nil, err // its timestamp is in the future
+				return nil, err // the tag's timestamp is in the future
 			}
 		}
 		if named := t.Matches(p.IfMatch); len(p.IfMatch) > 0 && !named || t.Matches(p.IfNoneMatch) || t.ChangedSince(p.IfUnchanged) {
@@ -254,7 +255,9 @@ func (p *put) nextVersion(ctx context.Context, ts format.Timestamp, old *format.
 	case exists && !taken && (p.restore != nil || !refresh && (p.known() || old.Timestamp >= ts)):
 		return old, nil
 	case old != nil && p.restore != nil:
-		ts = old.Timestamp.Next() // a later deletion wins, whenever this arrives
+		// Use the smallest increment, so that a later deletion wins even if this write arrives after
+		// it.
+		ts = old.Timestamp.Next()
 	case old != nil && old.Timestamp >= ts:
 		return nil, cmp.Or(p.store.records.Observe(old.Timestamp, old.Name), db.ErrConflict)
 	}
@@ -262,7 +265,9 @@ func (p *put) nextVersion(ctx context.Context, ts format.Timestamp, old *format.
 	if p.restore != nil {
 		rec.Mtime = old.Mtime // all requests that restore this version write identical records
 	}
-	if exists && !refresh { // only move the timestamp up to the back-references, so that a deletion supersedes them
+	if exists && !refresh {
+		// Keep Mtime. This write only advances the timestamp to match the back-references, so that a
+		// deletion supersedes them.
 		rec.Mtime = old.Mtime
 	}
 	if exists {
@@ -278,8 +283,7 @@ func (p *put) nextVersion(ctx context.Context, ts format.Timestamp, old *format.
 	return rec, err
 }
 
-// fill stores the manifest's content in rec, and discards the content of old
-// that it replaces.
+// fill stores the manifest's content in rec, and discards the replaced content of the record old.
 func (p *put) fill(ctx context.Context, rec, old *format.Record) error {
 	if p.inline == nil && p.content.Empty() {
 		if len(p.Content) <= format.InlineLimit {
@@ -501,7 +505,8 @@ func (p *put) keep(ctx context.Context, rec *format.Record, changes []tagChange)
 	return rec, err
 }
 
-// withoutTags returns the request that brings the manifest back after its deletion.
+// withoutTags returns a copy of the request that sets no tags. It is used to restore the manifest
+// after a concurrent deletion.
 func (p *put) withoutTags() *put {
 	request := p.PutManifest
 	request.Tags, request.IfMatch, request.IfNoneMatch, request.IfUnchanged = nil, nil, nil, nil
@@ -542,8 +547,8 @@ func (p *put) attribute() ([]byte, error) {
 	return json.Marshal(a)
 }
 
-// checkSize refuses a wrong size, since clients that compare it could not pull
-// the image. 0 means unknown.
+// checkSize refuses a descriptor whose size differs from the stored size, because clients that verify
+// sizes could not pull the image. A size of 0 means unknown.
 func (p *put) checkSize(r db.Reference, rec *format.Record) error {
 	if r.Size == 0 || r.Size == rec.Size() || p.restore != nil || p.Imported || p.Origin != "" || p.store.opt.Validation.Disabled {
 		return nil

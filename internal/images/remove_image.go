@@ -13,8 +13,8 @@ import (
 // of its tags.
 type RemoveImage struct {
 	Repository string
-	// Tag is removed together with its image, unless another tag or an index
-	// refers to the image. If Digest is set, too, the tag must point to it.
+	// Tag names a tag that is removed together with its image, unless another tag or an index refers
+	// to the image. If Digest is set, too, the tag must point to it.
 	Tag    string
 	Digest digest.Digest
 	By     string // the user; "" if unknown
@@ -23,7 +23,7 @@ type RemoveImage struct {
 
 // RemovedImage describes what was removed or, in a dry run, would be.
 type RemovedImage struct {
-	Digest digest.Digest // the image
+	Digest digest.Digest // the digest of the image
 	Tags   []string
 	// User is a tag or index that still refers to the image, or "" if the image
 	// was removed.
@@ -74,7 +74,7 @@ func (s *Store) RemoveImage(ctx context.Context, request RemoveImage) (done Remo
 		if !errors.As(err, &used) && !errors.Is(err, ErrManifestUnknown) {
 			return done, err
 		}
-		if used != nil { // it was tagged meanwhile
+		if used != nil { // the image was tagged concurrently
 			done.User = used.User
 		}
 	}

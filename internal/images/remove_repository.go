@@ -142,14 +142,14 @@ func (r *remover) checkImmutable(ctx context.Context, tags *store.List) error {
 	return nil
 }
 
-// remover is a removal in progress.
+// remover holds the state of a running RemoveRepository.
 type remover struct {
 	*Store
 	RemoveRepository
 	result    RemovedRepository
 	removal   *db.Removal
 	startedAt format.Timestamp // content that is pushed after this time is kept
-	listed    *store.List      // the tags at the start
+	listed    *store.List      // the tag list as it was when the removal began
 	mu        sync.Mutex       // guards result, countedAttached, and Found
 	// countedAttached holds the attached tags that were already counted. Such a
 	// tag is found twice: with its image, and with the manifest that it points
@@ -187,8 +187,8 @@ func (r *remover) run(ctx context.Context) error {
 	}
 }
 
-// removeManifests deletes all unreferenced manifests, or only the indexes. used
-// is an *InUseError if a manifest was skipped because it is still referenced.
+// removeManifests deletes all unreferenced manifests, or only the indexes. The result used is an
+// *InUseError if a manifest was skipped because it is still referenced.
 func (r *remover) removeManifests(ctx context.Context, indexes bool) (used error, err error) {
 	after := ""
 	for {
@@ -235,7 +235,7 @@ func (r *remover) removeManifests(ctx context.Context, indexes bool) (used error
 func (r *remover) removeManifest(ctx context.Context, e format.ListEntry, indexes bool) error {
 	d, err := db.UnpackDigest(e.Name)
 	if err != nil {
-		return nil //nolint:nilerr // from a later version of the format
+		return nil //nolint:nilerr // skip an entry of a later version of the format
 	}
 	rec, err := r.records.Read(ctx, db.ManifestKey(r.Repository, d))
 	if err != nil {
@@ -284,8 +284,8 @@ func (r *remover) removeManifest(ctx context.Context, e format.ListEntry, indexe
 	return nil
 }
 
-// tagsOf lists the tags that are deleted with a manifest: those that point to it
-// and those attached to it by their names.
+// tagsOf lists the tags that are deleted with a manifest: the tags that point to it, and its attached
+// tags, which are named after its digest, such as sha256-HEX.sig.
 func (r *remover) tagsOf(ctx context.Context, d digest.Digest) (tags []RemovedItem, err error) {
 	names, err := r.db.CurrentTags(ctx, r.Repository, d)
 	if err != nil {

@@ -30,10 +30,9 @@ func (s *Store) Tag(ctx context.Context, repository, tag string) (db.Tag, error)
 	return *t, nil
 }
 
-// DeleteTag deletes a tag, but not its manifest. by is the user's name, or ""
-// if unknown. If digests are passed in only, the tag must point to one of them,
-// or DeleteTag fails with ErrPrecondition. It fails with ErrTagUnknown if the
-// tag does not exist.
+// DeleteTag deletes a tag, but not its manifest. The parameter by is the user's name, or "" if
+// unknown. If any digests are passed, the tag must point to one of them, or DeleteTag fails with
+// ErrPrecondition. It fails with ErrTagUnknown if the tag does not exist.
 func (s *Store) DeleteTag(ctx context.Context, repository, tag, by string, only ...digest.Digest) error {
 	if len(only) == 0 {
 		return s.deleteTag(ctx, repository, tag, by, nil)

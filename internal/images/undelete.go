@@ -27,8 +27,8 @@ type Undelete struct {
 	Digest digest.Digest
 	// IfDeleted makes the request fail with ErrNotDeleted if Tag exists.
 	IfDeleted bool
-	// IfMatch is the manifest that a Tag must point to now; otherwise, the undelete fails
-	// with ErrPrecondition. "" is any.
+	// IfMatch, if not empty, is the manifest that Tag must currently point to. If the tag points
+	// elsewhere, the undelete fails with ErrPrecondition.
 	IfMatch digest.Digest
 	By      string // the user; default: db.ByUndelete
 	DryRun  bool
@@ -38,14 +38,14 @@ func (u *Undelete) String() string { return Name(u.Repository, u.Tag, u.Digest) 
 
 // Undeleted lists what was restored or, in a dry run, would be.
 type Undeleted struct {
-	Manifests []digest.Digest // including children and referrers
+	Manifests []digest.Digest // the restored manifests, including children and referrers
 	Tags      []string
 	// Until is the earliest restore deadline of the manifests, or zero if no
 	// manifest was restored.
 	Until time.Time
 }
 
-// undeletion is an undelete in progress.
+// undeletion holds the state of a running Undelete.
 type undeletion struct {
 	*Store
 	request Undelete
@@ -55,9 +55,10 @@ type undeletion struct {
 	seen    map[digest.Digest]bool
 }
 
-// restoration turns a PUT into an undelete.
+// restoration holds the extra state that makes a put restore a deleted manifest instead of pushing a
+// new one.
 type restoration struct {
-	by     string                 // the user in the history
+	by     string                 // the user name to record in tag histories
 	pushed time.Time              // when the manifest was first pushed
 	wanted func(now *db.Tag) bool // reports whether a tag is to be set, given its present state
 	// tagPushed holds the time of each tag's last push, which an undelete must not renew.
@@ -159,7 +160,8 @@ func (u *undeletion) restoreTag(ctx context.Context) error {
 	if u.request.IfDeleted && t.Digest != "" {
 		return fmt.Errorf("%s: %w: the tag exists", &u.request, ErrNotDeleted)
 	}
-	if want := u.request.IfMatch; want != "" && want != t.Digest { // push also detects a change after this check
+	if want := u.request.IfMatch; want != "" && want != t.Digest {
+		// The push method detects any change that happens after this check.
 		return fmt.Errorf("%s:%s: %w: it points to %s", u.request.Repository, u.request.Tag, ErrPrecondition, cmp.Or(string(t.Digest), "nothing"))
 	}
 	d := u.request.Digest
@@ -190,9 +192,9 @@ func (u *undeletion) restoreTag(ctx context.Context) error {
 // maxRestorations limits the attempts of restoreManifest.
 const maxRestorations = 10
 
-// restoreManifest restores a manifest, and points each tag in set to it unless
-// the tag has changed since it was read. If the manifest exists, it only sets
-// the tags. It retries if a reference is deleted concurrently.
+// restoreManifest restores a manifest, and points each of the given tags to it unless the tag has
+// changed since it was read. If the manifest exists, it only sets the tags. It retries if a reference
+// is deleted concurrently.
 func (u *undeletion) restoreManifest(ctx context.Context, d digest.Digest, set ...*db.Tag) error {
 	if u.seen[d] && len(set) == 0 {
 		return nil
@@ -301,9 +303,9 @@ func (u *undeletion) push(ctx context.Context, p *put, set []*db.Tag) error {
 	return nil
 }
 
-// restoreReference restores a reference of a manifest that was deleted at the
-// time deleted: a child, or the link of a blob that was deleted separately
-// and still exists.
+// restoreReference restores one reference of a deleted manifest: a child, or the link of a blob that
+// was deleted separately but whose content still exists. The parameter deleted is the time of the
+// manifest's deletion.
 func (u *undeletion) restoreReference(ctx context.Context, name string, r db.Reference, deleted format.Timestamp) error {
 	if r.Child {
 		rec, err := u.records.Read(ctx, db.ManifestKey(u.request.Repository, r.Digest))
@@ -328,7 +330,7 @@ func (u *undeletion) restoreReference(ctx context.Context, name string, r db.Ref
 	case there(old) || u.request.DryRun: // pushing the manifest revives a condemned link
 		return nil
 	}
-	// As in a mount, announce the link first and then read the blob.
+	// As in a mount, add the link's back-reference first, and then read the blob.
 	ctx, cancel := u.db.Detach(ctx)
 	defer cancel()
 	if err := u.db.Announce(ctx, u.records.Now(), u.request.Repository, r.Digest, format.ContentID{}, ""); err != nil {
@@ -377,7 +379,7 @@ func (u *undeletion) restoreAttached(ctx context.Context, d digest.Digest, subje
 	for e := range referrers.ByAge() {
 		referrer, err := db.UnpackDigest(e.Name)
 		if err != nil {
-			continue // from a later version of the format
+			continue // skip an entry written by a later version of the format
 		}
 		rec, err := u.records.Read(ctx, db.ManifestKey(u.request.Repository, referrer))
 		if err != nil {
@@ -466,7 +468,7 @@ func (u *undeletion) restoreRepository(ctx context.Context) error {
 	for e := range list.ByAge() {
 		d, err := db.UnpackDigest(e.Name)
 		if err != nil {
-			continue // from a later version of the format
+			continue // skip an entry written by a later version of the format
 		}
 		switch err := u.restoreManifest(ctx, d); {
 		case errors.Is(err, ErrTooLate):

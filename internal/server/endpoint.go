@@ -33,10 +33,10 @@ type endpoint struct {
 	mu      sync.Mutex
 	waiting [][]byte // encoded events
 	bytes   int
-	lost    int       // since this was last logged
+	lost    int       // the number of events lost since the last log message
 	logged  time.Time // when lost events were last logged
 
-	wake  chan struct{} // holds one token while something may be waiting
+	wake  chan struct{} // has one element while the queue may be non-empty
 	ctx   context.Context
 	abort context.CancelFunc
 	last  chan struct{} // closed after the last event was queued
@@ -92,7 +92,7 @@ func (e *endpoint) queue(event *event) {
 	}
 }
 
-// next returns the oldest event in the queue; nil if it is empty.
+// next returns the oldest event in the queue, or nil if the queue is empty.
 func (e *endpoint) next() []byte {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -186,7 +186,7 @@ func keepEvent(next *http.Request, via []*http.Request) error {
 // stop closes the queue. No more events may follow.
 func (e *endpoint) stop() { close(e.last) }
 
-// end sends the queued events for a limited time, and logs the unsent ones.
+// end sends the queued events for a limited time, and logs the events that remain unsent.
 func (e *endpoint) end() {
 	select {
 	case <-e.done:

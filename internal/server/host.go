@@ -272,8 +272,8 @@ func collectOptions(s *config.Settings, opened *backend.Storage, audit *access.A
 
 func validation(c *config.Config) (v images.Validation, err error) {
 	given := c.Validation
-	// A mirror stores a manifest before its layers, and only those images of an
-	// index that were pulled.
+	// Disable validation for a mirror, which stores a manifest before its layers, and stores only
+	// the pulled images of an index.
 	v.Disabled = given.Disabled || c.Proxy.RemoteURL != ""
 	compile := func(key string, patterns []string) (list []*regexp.Regexp) {
 		for _, p := range patterns {
@@ -294,8 +294,7 @@ func validation(c *config.Config) (v images.Validation, err error) {
 	return v, err
 }
 
-// whyReadOnly returns the message for clients that attempt a change; "" if
-// changes are allowed.
+// whyReadOnly returns the message for clients that attempt a change, or "" if changes are allowed.
 func whyReadOnly(c *config.Config) string {
 	switch {
 	case c.Proxy.RemoteURL != "":

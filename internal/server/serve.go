@@ -33,7 +33,7 @@ type Server struct {
 	storage   *backend.Storage
 	host      *host
 	http      *http.Server
-	handler   http.Handler // serves requests from Run on
+	handler   http.Handler // serves requests once Run has been called
 	proxies   trustedProxies
 	listener  net.Listener
 	starting  *starting
@@ -157,7 +157,7 @@ func warn(s *config.Settings, log *slog.Logger) {
 	}
 }
 
-// listen starts the HTTP servers. Requests before Run are handled by starting.
+// listen starts the HTTP servers. Until Run is called, the type starting handles their requests.
 func (s *Server) listen(settings *config.Settings, checks *health.Registry) error {
 	// If a registry is already running, both the data directory and the address
 	// are in use. Check the directory first, because its error is more helpful.
@@ -260,7 +260,7 @@ func (s *Server) close() error {
 		_ = s.listener.Close() // already closed if it served
 	}
 	if s.announced != "" {
-		_ = os.Remove(s.announced) // the next start replaces it
+		_ = os.Remove(s.announced) // If this fails, the next start replaces the file.
 	}
 	if s.debug != nil {
 		errs = append(errs, s.debug.close())

@@ -13,8 +13,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// staleWarning is the Warning header of a response that a member gave without a quorum. The OCI
-// distribution specification prescribes the code and the agent.
+// staleWarning is the Warning header of a response that a cluster member has served without a
+// quorum. The OCI distribution specification prescribes the warning code 299 and the agent "-".
 const staleWarning = `299 - "the registry has no quorum; this response may be out of date"`
 
 // servesStale reports whether a registry is a cluster member that may serve pulls without a quorum.

@@ -37,12 +37,13 @@ type ContentWriter struct {
 	base   format.Content // existing content that a resumed writer appends to
 	inline []byte         // inline data of the resumed record, until it is copied to the first segment
 
-	mu         sync.Mutex      // guards the fields below, because the stall timer also sends chunks
-	extents    []format.Extent // extents that this writer has sent
-	open       bool            // the last extent is still growing
-	intent     *sendIntent     // intent for the open extent, or for the next one; nil until it is logged
-	chunk      int             // chunk size of the open or next extent, in bytes
-	fullChunks int             // number of consecutive full chunks
+	mu      sync.Mutex      // guards the fields below, because the stall timer also sends chunks
+	extents []format.Extent // extents that this writer has sent
+	open    bool            // the last extent is still growing
+	// Trash entry that covers the open or next extent (see send_intent.go); nil until it is logged.
+	intent     *sendIntent
+	chunk      int // chunk size of the open or next extent, in bytes
+	fullChunks int // number of consecutive full chunks
 	segs       []*segment
 	hashing    hashQueue
 	previous   hashQueue   // copy of hashing from when the last chunk was sent
@@ -51,8 +52,8 @@ type ContentWriter struct {
 	timerArmed bool
 	ended      bool
 
-	pending  sync.WaitGroup // chunks that are not durable yet
-	starting sync.WaitGroup // pending chunks that a record must not reference yet
+	pending  sync.WaitGroup // counts the chunks that are not durable yet
+	starting sync.WaitGroup // counts the pending chunks that a record must not reference yet
 	flushed  bool           // the content was returned to the caller, so a record may reference it
 	errOnce  sync.Once
 	failed   chan struct{}
@@ -73,7 +74,7 @@ func (s *segment) data() []byte { return s.b[:s.n] }
 func (s *segment) free() []byte { return s.b[s.n:] }
 func (s *segment) full() bool   { return s.n == len(s.b) }
 
-// commit adds n bytes that were written into the free space. It computes their checksum
+// commit extends the segment by n bytes that the caller has written into its free space. It computes their checksum
 // immediately, while they are in the CPU cache.
 func (s *segment) commit(n int) {
 	s.sum = format.BlockSum(s.sum, s.free()[:n])
@@ -99,8 +100,8 @@ const (
 	maxWriting = MinContentGrace - timescale.Hour
 )
 
-// CheckWriter returns an error if a writer that started at begun is so old that its
-// chunks might be garbage collected before a record references them.
+// CheckWriter returns an error if a writer with the start time begun is so old that its chunks might be garbage
+// collected before a record references them.
 func (s *Records) CheckWriter(begun time.Time) error {
 	if s.opt.Now().Sub(begun) > maxWriting {
 		return errTooLong
@@ -188,8 +189,8 @@ func (w *ContentWriter) commit(n int) {
 	w.mu.Unlock()
 }
 
-// freeSpace returns buffer space for the next bytes. It may block with w.mu held, because
-// the only other user is the stall timer, which retries later.
+// freeSpace returns buffer space for the next bytes. It may block with w.mu held, because the only other user of the
+// lock is the stall timer, which retries later.
 func (w *ContentWriter) freeSpace() ([]byte, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -223,23 +224,24 @@ func (w *ContentWriter) freeSpace() ([]byte, error) {
 			if w.stallTimer == nil {
 				w.stallTimer = time.AfterFunc(writeStall, w.stalled)
 			}
-			w.stallTimer.Reset(writeStall) // also resets a new timer, because stalled uses it without the lock
+			// Also resets a new timer, because the method stalled uses the timer without the lock.
+			w.stallTimer.Reset(writeStall)
 		}
 	}
 	return w.segs[len(w.segs)-1].free(), nil
 }
 
-// awaitMemory waits until the previous chunk has released its buffer, if the node is
-// embedded and writers hold at least two chunks. The wait is short, and reusing memory
-// from the CPU cache is cheaper than the page faults of fresh memory.
+// awaitMemory waits until the previous chunk has released its buffer. It waits only if the node is embedded and the
+// writers together hold memory for at least two chunks. The wait is short, and reusing memory from the CPU cache is
+// cheaper than the page faults of fresh memory.
 func (w *ContentWriter) awaitMemory() {
 	if s := w.store; s.local.Load() && s.writes.used.Load() >= int64(2*s.maxChunk()) {
-		w.starting.Wait() // every chunk has a timeout
+		w.starting.Wait() // cannot block forever: every chunk write has a timeout
 	}
 }
 
-// acquireSegment waits for the memory of one segment. It, send, and sendShort must be
-// called with w.mu held.
+// acquireSegment waits for the memory of one segment. The caller must hold w.mu, as must the callers of send and
+// sendShort.
 func (w *ContentWriter) acquireSegment() error {
 	const n = format.BlockSize
 	m := w.store.writes
@@ -264,7 +266,7 @@ func (w *ContentWriter) send() error {
 	select {
 	case <-w.failed:
 		return w.err
-	case w.slot <- struct{}{}: // every chunk in flight has a timeout
+	case w.slot <- struct{}{}: // cannot block forever: every chunk write has a timeout
 	}
 	if w.intent == nil {
 		w.logIntent(format.NewContentID(), firstIntentChunks)
@@ -290,7 +292,7 @@ func (w *ContentWriter) send() error {
 	w.pending.Go(func() {
 		started := sync.OnceFunc(w.starting.Done)
 		defer func() {
-			started() // only after w.err is set
+			started() // must come after w.err is set
 			hashing.wait()
 			release()
 			<-w.slot
@@ -304,7 +306,7 @@ func (w *ContentWriter) send() error {
 			}
 		}
 		format.SealChunkSums(parts[0], id, w.base.ID, n, w.name, size, sums)
-		<-intent.logged // logging the intent has a timeout
+		<-intent.logged // cannot block forever: logging the intent has a timeout
 		ctx, cancel := context.WithTimeout(context.Background(), w.store.opt.Timeout)
 		defer cancel()
 		err := intent.err
@@ -443,7 +445,7 @@ func (w *ContentWriter) Start(ctx context.Context) (c format.Content, inline []b
 
 // Wait blocks until the content returned by Start is durable.
 func (w *ContentWriter) Wait() error {
-	w.pending.Wait() // every chunk in flight has a timeout
+	w.pending.Wait() // cannot block forever: every chunk write has a timeout
 	select {
 	case <-w.failed:
 		return pathError("write", w.name, w.err)
@@ -462,8 +464,8 @@ func (w *ContentWriter) release() {
 	w.segs = nil
 }
 
-// Abandon moves the chunks that this writer has sent to the trash. A failed write of the
-// record may still have taken effect, so emptying the trash checks for references first.
+// Abandon moves the chunks that this writer has sent to the trash. A failed write of the record may still have taken
+// effect, so EmptyTrash checks for references before it removes the chunks.
 func (w *ContentWriter) Abandon() {
 	w.release()
 	w.pending.Wait()
@@ -481,7 +483,7 @@ func (w *ContentWriter) Abandon() {
 	select {
 	case <-w.failed:
 		if !w.flushed { // no record can reference the content
-			_ = w.store.removeContent(ctx, w.extents) // on failure, emptying the trash removes it
+			_ = w.store.removeContent(ctx, w.extents) // if this fails, EmptyTrash removes the content later
 		}
 	default:
 	}

@@ -17,7 +17,7 @@ type List struct {
 	name    string
 	names   entryMap // newest entry for each name, including dropped names
 	present int      // number of names that are not dropped
-	bytes   int      // total length of all names and notes
+	bytes   int      // total length of all names and values
 	fence   format.Timestamp
 	newest  format.Timestamp // newest timestamp of all entries
 	named   bool             // the log has a format.ListName entry
@@ -127,9 +127,8 @@ func (l *List) Fence() format.Timestamp {
 // Damaged reports whether a part of the log was corrupted, in which case names may be missing.
 func (l *List) Damaged() bool { return l != nil && l.damaged }
 
-// Page returns up to n entries whose names sort after the given one, in byte order. It
-// skips entries for which keep returns false; keep may be nil. more reports whether
-// further entries follow.
+// Page returns up to n entries whose names sort after the given name, in byte order. It skips entries for which the
+// function keep returns false; keep may be nil. The result more reports whether further entries follow.
 func (l *List) Page(after string, n int, keep func(format.ListEntry) bool) (page []format.ListEntry, more bool) {
 	if l == nil {
 		return nil, false
@@ -198,7 +197,7 @@ func (l *List) ByAge() iter.Seq[format.ListEntry] {
 	}
 }
 
-// Entries are entries to append to one list. No entry may be newer than the first.
+// Entries holds entries to append to one list. No entry may be newer than the first entry.
 type Entries struct {
 	List    string
 	Entries []format.ListEntry
@@ -287,7 +286,7 @@ func (s *Records) snapshot(j *Journal[*List]) *List {
 	l.damaged = j.damaged || j.torn
 	j.mu.Unlock()
 	if l.newest > 0 {
-		_ = s.groups.Observe(l.newest, l.name) // a timestamp in the future must not fail a read
+		_ = s.groups.Observe(l.newest, l.name) // ignore the error: a timestamp in the future must not fail a read
 	}
 	return &l
 }

@@ -99,7 +99,7 @@ func newReader(ctx context.Context, s *Records, rec *format.Record, offset, leng
 		r.end = offset + length
 	}
 	if length >= 0 && r.end-offset <= window {
-		r.window = window + format.BlockSize // one window covers the range at any alignment
+		r.window = window + format.BlockSize // add a block so that one window covers the range at any alignment
 	}
 	r.left = max(0, r.end-offset)
 	r.ctx, r.cancel = context.WithCancel(ctx)
@@ -107,9 +107,8 @@ func newReader(ctx context.Context, s *Records, rec *format.Record, offset, leng
 	return r
 }
 
-// acquire reserves memory for a window of at most the given size. free reports that it
-// used the window that is exempt from the budget. acquire and the methods down to drop
-// must be called with r.mu held.
+// acquire reserves memory for a window of at most the given size. The result free is true if it used the window that
+// is exempt from the budget. The caller must hold r.mu, here and in the following methods up to and including drop.
 func (r *Reader) acquire(most int) (size int, free, ok bool) {
 	share := r.memory.share()
 	size = min(most, max(smallWindow, int(share/shareParts)/format.BlockSize*format.BlockSize))
@@ -243,7 +242,7 @@ func (r *Reader) drop() {
 			r.exemptInUse, f.free = false, false
 		}
 		r.dropped.Go(func() {
-			<-f.done // every request has a timeout
+			<-f.done // cannot block forever: every request has a timeout
 			f.value.Release()
 			r.mu.Lock()
 			defer r.mu.Unlock()
@@ -344,7 +343,7 @@ func (r *Reader) advance() error {
 	f := r.queue[0]
 	r.queue = r.queue[1:]
 	r.mu.Unlock()
-	<-f.done // every request has a timeout and obeys r.ctx
+	<-f.done // cannot block forever: every request has a timeout and ends with r.ctx
 	if err := f.err; err != nil {
 		if kv.IsNotFound(err) { // a missing chunk truncates the content
 			err = fmt.Errorf("%w: %w", io.ErrUnexpectedEOF, err)

@@ -139,7 +139,7 @@ type writerTo struct{ r io.Reader }
 
 func (w writerTo) WriteTo(to io.Writer) (int64, error) { return io.Copy(to, w.r) }
 
-// drain reads a short rest of a body, so that the connection can be reused.
+// drain discards the rest of a body, if it is short, so that the connection can be reused.
 func drain(resp *http.Response) {
 	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, 64<<10))
 	_ = resp.Body.Close()
@@ -186,8 +186,8 @@ func location(resp *http.Response, err error) (string, error) {
 	return l.String(), nil
 }
 
-// patch sends a part of a blob: with chunked encoding, as docker does, if
-// streamed is set, otherwise with its length and range.
+// patch sends a part of a blob. If streamed is set, it uses chunked encoding, as docker does.
+// Otherwise it sends the part's length and range.
 func (c *Client) patch(ctx context.Context, at string, b *Blob, offset, length int64, streamed bool) (string, error) {
 	r := request{method: http.MethodPatch, path: at, body: b.Reader(offset, length), length: length,
 		header: map[string]string{"Content-Type": mediaBytes}, wants: []int{http.StatusAccepted}}
@@ -374,7 +374,7 @@ type hangUp struct{}
 
 func (hangUp) Read([]byte) (int, error) { return 0, errHungUp }
 
-// getJSON decodes a JSON response of up to limit bytes.
+// getJSON decodes a JSON response of up to 256 MiB into v.
 func getJSON(resp *http.Response, v any) error {
 	const limit = 256 << 20
 	defer resp.Body.Close()

@@ -10,9 +10,9 @@ const FilledRepository = "filled/tags"
 
 // Fill is the content for filling a registry through its API.
 type Fill struct {
-	Tags         int // in one repository, a hundred per manifest
+	Tags         int // the number of tags in one repository, a hundred per manifest
 	Repositories int
-	Blobs        int // of a few bytes, in a thousand repositories at most
+	Blobs        int // the number of tiny blobs, spread over at most a thousand repositories
 }
 
 // Union returns the larger of both values for each field.
@@ -43,7 +43,8 @@ const (
 // tagsOfOne is the number of tags per manifest in a filled repository.
 const tagsOfOne = 100
 
-// spread returns names that sort before and after those of a run.
+// spread returns the ith name for filling a registry. Its prefix cycles from 00 to ff, so that
+// these names sort both before and after the names that the measured rows create.
 func spread(i int) string { return fmt.Sprintf("%02x-%08d", i%256, i) }
 
 // Run fills a registry that already has the content of has. It calls report

@@ -25,7 +25,7 @@ import (
 type Registry struct {
 	mu      sync.RWMutex
 	repos   map[string]*repository
-	names   []string // of repos, sorted
+	names   []string // the sorted keys of repos
 	blobs   map[digest.Digest]*content
 	uploads map[string]*upload
 	last    uint64 // ID of the newest upload
@@ -35,7 +35,7 @@ type repository struct {
 	blobs     map[digest.Digest]*content
 	manifests map[digest.Digest]manifest
 	tags      map[string]digest.Digest
-	names     []string // of tags, sorted
+	names     []string // the sorted keys of tags
 }
 
 type manifest struct {

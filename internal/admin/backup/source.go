@@ -25,8 +25,8 @@ type catalog interface {
 	// Repositories returns the sorted names of all repositories. A source that does not
 	// name its repository returns Unnamed.
 	Repositories(ctx context.Context) ([]string, error)
-	// Entries calls f for each tag of a repository, the newest last, and at least for
-	// each manifest that no other manifest references. Digests and tags are not
+	// Entries calls f for each tag of a repository, the newest last. It also calls f for untagged
+	// manifests, but may omit those that another manifest references. Digests and tags are not
 	// validated. The media type and the tag may be empty.
 	Entries(ctx context.Context, repository string, f func(d digest.Digest, mediaType, tag string) error) error
 }
@@ -40,8 +40,9 @@ type Source interface {
 	io.Closer
 }
 
-// Unnamed stands for the repository of a source that does not name it. If several of its
-// images have the same tag, they are in separate repositories below Unnamed.
+// Unnamed is the placeholder name for the repository of a source that has no repository names. If
+// several images in such a source have the same tag, each is placed in a separate repository below
+// Unnamed.
 const Unnamed = ocilayout.Unnamed
 
 // IsUnnamed reports whether a repository is Unnamed, or below it.
@@ -62,7 +63,8 @@ func Newest(name string) string {
 // Open detects the format of a file or a directory, and opens it as a Source.
 func Open(ctx context.Context, name string) (Source, error) {
 	given := name
-	name, err := filepath.EvalSymlinks(name) // WalkDir does not follow a link at its root
+	// Resolve links first, because WalkDir does not follow a symbolic link at its root.
+	name, err := filepath.EvalSymlinks(name)
 	if err != nil {
 		return nil, err
 	}
@@ -93,7 +95,7 @@ func Open(ctx context.Context, name string) (Source, error) {
 		}
 		return nil, errors.Join(fmt.Errorf("%s: %w", given, ErrNoSource), r.Close())
 	}
-	return r, state.Close() // the export of an empty registry
+	return r, state.Close() // the source is the export of an empty registry
 }
 
 // fileContent adapts a Source to transfer.Source.
@@ -102,7 +104,8 @@ type fileContent struct {
 	omitted Base
 }
 
-// open opens a blob, or names the export that has it.
+// open opens a blob. If an incremental export left the blob out, the error names the earlier export
+// that contains it.
 func (f fileContent) open(ctx context.Context, repository string, d digest.Digest) (io.ReadCloser, int64, error) {
 	if export, omitted := f.omitted[d]; omitted {
 		return nil, 0, export.explain()

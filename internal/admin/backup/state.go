@@ -41,8 +41,8 @@ type stateLine struct {
 	End   *ExportCounts   `json:"end,omitempty"` // last line only; proves that the file is complete
 }
 
-// stateMirrored records the upstream registry of a mirrored manifest. Only such manifests
-// keep following their upstream, and may lack layers that were never pulled.
+// stateMirrored records the upstream registry of a mirrored manifest. Only manifests with such a
+// record keep following their upstream, and only they may lack layers that were never pulled.
 type stateMirrored struct {
 	Repository string        `json:"repository"`
 	Digest     digest.Digest `json:"digest"`
@@ -84,7 +84,8 @@ type stateWriter struct {
 }
 
 func createState(name string, moment time.Time) (*stateWriter, error) {
-	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600) // contains hashes of tokens
+	// Only the owner may read the file, because it contains hashes of tokens.
+	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return nil, err
 	}

@@ -38,8 +38,8 @@ var (
 
 // Attempt is the result of querying one mirror.
 type Attempt struct {
-	Mirror string // its address
-	Err    error  // why containerd does not get the image from it; nil if it does
+	Mirror string // the mirror's address
+	Err    error  // why containerd cannot get the image from this mirror; nil on success
 }
 
 // Resolution describes how containerd looks for an image.
@@ -118,7 +118,8 @@ func (h *host) resolve(ctx context.Context, image reference.Named) error {
 		return explainTransportError(err)
 	}
 	if head.status != http.StatusOK && head.status != http.StatusNotFound {
-		// Only GET returns the reason. containerd itself retries with GET after status 405.
+		// Repeat the request with GET, because a response to HEAD has no body that explains the
+		// failure. containerd itself retries with GET after status 405.
 		if get, err := h.request(ctx, http.MethodGet, u); err == nil && (get.status == head.status || head.status == http.StatusMethodNotAllowed) {
 			head = get
 		}
@@ -133,7 +134,8 @@ type response struct {
 	body      []byte
 }
 
-// request sends a request without credentials, unless hosts.toml has a header with some.
+// request sends a request. It includes credentials only if hosts.toml configures a header that
+// contains them.
 func (h *host) request(ctx context.Context, method string, u *url.URL) (r response, err error) {
 	req, err := http.NewRequestWithContext(ctx, method, u.String(), http.NoBody)
 	if err != nil {
@@ -150,11 +152,13 @@ func (h *host) request(ctx context.Context, method string, u *url.URL) (r respon
 	defer resp.Body.Close()
 	r.status = resp.StatusCode
 	r.mediaType, _, _ = mime.ParseMediaType(resp.Header.Get("Content-Type"))
-	r.body, _ = io.ReadAll(io.LimitReader(resp.Body, maxErrorBody)) // The body only improves a message.
+	// A read error is ignored, because the body only adds detail to a message.
+	r.body, _ = io.ReadAll(io.LimitReader(resp.Body, maxErrorBody))
 	return r, nil
 }
 
-// explainResponse returns nil if containerd can use a response, and otherwise the remedy.
+// explainResponse returns nil if containerd can use a response. Otherwise it returns an error that
+// says how to fix the problem.
 func (h *host) explainResponse(r response, registry string) error {
 	switch {
 	case r.status == http.StatusOK && slices.Contains(manifestTypes, r.mediaType):
@@ -178,7 +182,8 @@ func (h *host) explainResponse(r response, registry string) error {
 	return fmt.Errorf("responds with status %d: %.500s", r.status, reason)
 }
 
-// explainTransportError adds the remedy to the error of a request that got no response.
+// explainTransportError adds advice on how to fix the problem to the error of a request that got no
+// response.
 func explainTransportError(err error) error {
 	var unknown x509.UnknownAuthorityError
 	var name x509.HostnameError

@@ -22,8 +22,8 @@ func newChecksum(img *v1.Image) hash.Hash {
 
 const payloadPrefix = "sha256:"
 
-// verifyChecksum compares a layer with its stored checksums. verified reports
-// whether a reliable one matches.
+// verifyChecksum compares a layer with its stored checksums. The result verified is true if a checksum
+// that covers the entire layer matches.
 func verifyChecksum(stored []string, h hash.Hash) (verified bool, warnings []string, err error) {
 	computed := payloadPrefix + hex.EncodeToString(h.Sum(nil))
 	var wrong []string
@@ -34,7 +34,7 @@ func verifyChecksum(stored []string, h hash.Hash) (verified bool, warnings []str
 		case strings.HasPrefix(s, payloadPrefix) && len(s) == len(computed):
 			wrong = append(wrong, s)
 		case strings.HasPrefix(s, "tarsum"):
-			// A tarsum does not cover all parts of the archive.
+			// Skip tarsums, because they do not cover all parts of the archive.
 			warnings = append(warnings, "its tarsum was not checked")
 		default:
 			warnings = append(warnings, fmt.Sprintf("a checksum with an unknown algorithm was not checked: %.100q", s))
@@ -46,8 +46,8 @@ func verifyChecksum(stored []string, h hash.Hash) (verified bool, warnings []str
 	return verified, warnings, nil
 }
 
-// emptyByChecksum reports whether a stored checksum is that of an empty layer.
-// The old driver stored no record for such layers.
+// emptyByChecksum reports whether a stored checksum is the checksum of an empty layer. The old driver
+// stored no record for such layers.
 func emptyByChecksum(img *v1.Image, stored []string) bool {
 	return slices.Contains(stored, payloadPrefix+hex.EncodeToString(newChecksum(img).Sum(nil)))
 }

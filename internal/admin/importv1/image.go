@@ -57,7 +57,7 @@ func step(img *v1.Image, empty bool) history {
 		Comment         json.RawMessage `json:"comment"`
 		ContainerConfig json.RawMessage `json:"container_config"`
 	}
-	_ = json.Unmarshal(img.JSON, &v) // valid JSON: package v1 has decoded it
+	_ = json.Unmarshal(img.JSON, &v) // cannot fail, because package v1 has already decoded the JSON
 	h := history{Author: text(v.Author), Comment: text(v.Comment), EmptyLayer: empty}
 	if created := text(v.Created); isTime(created) {
 		h.Created = created
@@ -82,8 +82,8 @@ func isTime(s string) bool {
 	return err == nil
 }
 
-// configuration returns the configuration of the new image: the keys of the old
-// one, and the layers. The output is deterministic.
+// configuration returns the configuration of the new image, which consists of the old image's JSON
+// keys and the list of layers. The output is deterministic.
 func configuration(img *v1.Image, layers []digest.Digest, steps []history) (config []byte, warnings []string, err error) {
 	var m map[string]json.RawMessage
 	if err := json.Unmarshal(img.JSON, &m); err != nil {

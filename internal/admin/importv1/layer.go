@@ -29,13 +29,13 @@ type contents struct {
 	diffID  digest.Digest // digest of the uncompressed tar
 	tarSize int64
 	entries int // number of entries in the tar
-	// files is the total size of the files. most is the largest total that any
+	// files is the total size of the files in bytes. The field most is the largest total that any
 	// builder would report, which includes the targets of links.
 	files, most int64
 }
 
-// errContent marks an error in the contents of a layer, as opposed to one of
-// reading or writing it.
+// errContent marks invalid layer contents, as opposed to an I/O error while reading or writing the
+// layer.
 type errContent struct{ err error }
 
 func (e errContent) Error() string { return e.err.Error() }
@@ -114,10 +114,10 @@ func compressionOf(magic []byte) string {
 // Docker versions used an eighth of that.
 const maxXZWindow = 64 << 20
 
-// checkXZ rejects a stream whose first block needs more memory.
+// checkXZ rejects an xz stream whose first block needs more memory than maxXZWindow.
 func checkXZ(r *bufio.Reader) error {
-	// Stream header, 12 bytes; block header: its size, flags, optional sizes,
-	// and the filters: id 0x21 (LZMA2), 1 byte of properties.
+	// The stream header has 12 bytes. The block header that follows holds its own size, flags,
+	// optional sizes, and the filters. The LZMA2 filter has the ID 0x21 and one byte of properties.
 	head, _ := r.Peek(12 + 64)
 	if len(head) < 16 || head[13]&0x03 != 0 { // another filter comes first
 		return errors.New("xz: the layer uses filters that are not supported")
@@ -147,7 +147,7 @@ func readTar(r io.Reader) (contents, error) {
 	stream := bufio.NewReaderSize(io.TeeReader(r, sum), copyBuffer)
 	c, err := listTar(stream)
 	if err == nil {
-		_, err = io.Copy(io.Discard, stream) // data after the end of the archive
+		_, err = io.Copy(io.Discard, stream) // consume any data after the end of the archive
 	}
 	c.tarSize = sum.n
 	c.diffID = digest.NewDigest(digest.SHA256, sum)
@@ -192,7 +192,7 @@ func (c contents) sizeFits(declared int64) bool {
 	return declared == 0 || c.files <= declared && declared <= c.most || declared == c.stored || declared == c.tarSize
 }
 
-// named is a reader that adds the name of its step to errors.
+// named is a reader that adds the name of a conversion step to its errors.
 type named struct {
 	io.Reader
 	step string

@@ -17,7 +17,7 @@ import (
 // planParallel bounds the tags that are examined in parallel.
 const planParallel = 16
 
-// Plan is the work for a run. It can be run once.
+// Plan lists the work that Run will do. A Plan can be run only once.
 type Plan struct {
 	Report *Report
 	work   []*work // one for each tag to import
@@ -27,7 +27,7 @@ type Plan struct {
 // work is a tag to import.
 type work struct {
 	tag   *Tag
-	chain []*layer // from the image to its root
+	chain []*layer // the image and its ancestors, ending with the root
 }
 
 // layer is one image of an ancestry in the old registry. It is shared by all
@@ -39,10 +39,10 @@ type layer struct {
 	inspected    bool
 	parent       string
 	declaredSize int64 // size that the builder recorded
-	empty        bool  // according to the image itself
+	empty        bool  // the image's metadata declares the layer empty
 	source       sourceState
-	state        *blobState // its blob; nil if not converted yet
-	err          error      // why it cannot be imported
+	state        *blobState // the layer's blob; nil if the layer is not converted yet
+	err          error      // why the layer cannot be imported
 
 	convertOnce sync.Once
 	made        *blobState
@@ -50,9 +50,9 @@ type layer struct {
 	moved       int64 // bytes counted in Progress
 }
 
-// Plan determines the work for the selected tags, or for all tags if none is
-// selected. It reads no layers and writes nothing. The report holds the errors
-// of single images; Plan returns an error if there is no plan at all.
+// Plan determines the work for the selected tags, or for all tags if none is selected. It reads no
+// layers and writes nothing. Errors that affect individual images go into the report. Plan returns an
+// error only if it cannot build a plan at all.
 func (im *Importer) Plan(ctx context.Context, selected []Selection) (*Plan, error) {
 	p := &Plan{Report: &Report{DryRun: true, Format: im.opt.Format, Started: time.Now().UTC()}}
 	if len(selected) == 0 {

@@ -14,7 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
 )
 
-// barrierTimeout bounds the read barrier with which a member proves that it takes part. It is shorter than
+// barrierTimeout bounds the read barrier with which a member proves that it participates in Raft. It is shorter than
 // callTimeout, so that the caller learns of a failure.
 const barrierTimeout = 2 * time.Second
 
@@ -38,33 +38,34 @@ type State struct {
 	Votes bool      `json:"votes,omitempty"`
 	Time  time.Time `json:"time"` // by the member's clock
 
-	// Error says why the member is out of the cluster. It is unreachable unless one of the next fields is set.
+	// Error says why the member is out of the cluster. The member is unreachable unless one of the following fields
+	// is set.
 	Error    string `json:"error,omitempty"`
-	Failed   bool   `json:"failed,omitempty"`   // it runs, but its storage has failed
-	Diverged bool   `json:"diverged,omitempty"` // its history contradicts the cluster's
-	Outdated bool   `json:"outdated,omitempty"` // it has met data that only a newer version understands
-	Replaced bool   `json:"replaced,omitempty"` // a machine with another data directory answers at its address
-	Replaces ID     `json:"replaces,omitempty"` // it is rejoining, and had this ID before
-	// Waits names the machines that its start is blocked on.
+	Failed   bool   `json:"failed,omitempty"`   // the member runs, but its storage has failed
+	Diverged bool   `json:"diverged,omitempty"` // the member's history contradicts the cluster's
+	Outdated bool   `json:"outdated,omitempty"` // the member has met data that only a newer version understands
+	Replaced bool   `json:"replaced,omitempty"` // a machine with another data directory answers at the member's address
+	Replaces ID     `json:"replaces,omitempty"` // the previous ID of a member that is rejoining
+	// Waits names the machines that the member's start is blocked on.
 	Waits string `json:"waits,omitempty"`
-	// Isolated means that it runs, but has not been able to complete a read barrier.
+	// Isolated means that the member runs, but has not been able to complete a read barrier.
 	Isolated bool `json:"isolated,omitempty"`
-	// Unreachable are the members to which it cannot send Raft messages. CannotReach has the names of those
-	// among them that take part.
+	// Unreachable lists the members to which this member cannot send Raft messages. CannotReach holds the names of
+	// those unreachable members that participate in Raft.
 	Unreachable []ID     `json:"unreachable,omitempty"`
 	CannotReach []string `json:"cannotReach,omitempty"`
-	// Conflicts are the members whose logs contradict its own. A leader with a quorum decides which side has
-	// diverged; without one, the conflict stays.
+	// Conflicts are the members whose logs contradict this member's log. A leader with a quorum decides which side
+	// has diverged; without such a leader, the conflict stays.
 	Conflicts []ID `json:"conflicts,omitempty"`
 	// QuorumRTT is the round-trip time to the nearest majority of the voters, in seconds; 0 if it is unknown.
 	QuorumRTT float64 `json:"quorumRTT,omitempty"`
 
 	Term    uint64 `json:"term,omitempty"`
 	Applied uint64 `json:"applied"` // index of the last applied log entry
-	Lag     uint64 `json:"lag"`     // entries by which it is behind the most advanced member
+	Lag     uint64 `json:"lag"`     // number of entries by which the member is behind the most advanced member
 
-	// Complete means that it is in sync: it takes part, and its last chunk comparison is still valid. The other
-	// fields of this group are those of replicated.Progress.
+	// Complete means that the member is in sync: it participates in Raft, and its last chunk comparison is still
+	// valid. The other fields in this block are copied from replicated.Progress.
 	Complete       bool      `json:"complete"`
 	Done           float64   `json:"done"`
 	Left           float64   `json:"secondsLeft,omitempty"`
@@ -77,19 +78,19 @@ type State struct {
 	// covered no other member.
 	Comparison      *Comparison `json:"comparison,omitempty"`
 	RecordsCompared time.Time   `json:"recordsCompared,omitzero"`
-	// Missed are the members that have missed a chunk from this one, and have not been told yet.
+	// Missed lists the members that have missed a chunk from this member, and have not been notified yet.
 	Missed []ID `json:"missed,omitempty"`
 
-	Full       bool   `json:"full,omitempty"`       // its disk has refused a write
+	Full       bool   `json:"full,omitempty"`       // the member's disk has refused a write
 	DiskFree   int64  `json:"diskFree,omitempty"`   // bytes
 	DiskSize   int64  `json:"diskSize,omitempty"`   // bytes; 0 if it is unknown
-	ReadErrors uint64 `json:"readErrors,omitempty"` // of its disk, since the start of the process
+	ReadErrors uint64 `json:"readErrors,omitempty"` // read errors of the member's disk since the start of the process
 
-	Leaving  bool `json:"leaving,omitempty"`  // its removal was requested
-	Draining bool `json:"draining,omitempty"` // it is about to be removed, and its health check fails
+	Leaving  bool `json:"leaving,omitempty"`  // the member's removal was requested
+	Draining bool `json:"draining,omitempty"` // the member is about to be removed, and its health check fails
 
-	Clock    string            `json:"clock,omitempty"`    // how wrong its clock is, if that exceeds maxSkew
-	Secrets  int               `json:"secrets,omitempty"`  // number of cluster secrets that it has loaded
+	Clock    string            `json:"clock,omitempty"`    // the offset of the member's clock, if it exceeds maxSkew
+	Secrets  int               `json:"secrets,omitempty"`  // number of cluster secrets that the member has loaded
 	Settings map[string]string `json:"settings,omitempty"` // see CompareSettings
 	Differs  []string          `json:"differs,omitempty"`  // names of the settings that differ from the majority's
 }
@@ -121,8 +122,8 @@ func (s *State) isLost() bool { return s.Diverged || s.Replaced || s.Replaces !=
 // isUnreachable reports whether the member does not answer, or refuses to.
 func (s *State) isUnreachable() bool { return s.Error != "" && !s.Failed && !s.Outdated && !s.isLost() }
 
-// disagreesWith reports whether the member's records differ from those of a machine, and no majority could decide
-// which of the two is right.
+// disagreesWith reports whether the member's records differ from those of the named machine, and no majority could
+// decide which of the two is right.
 func (s *State) disagreesWith(name string) bool {
 	return s.Comparison != nil && slices.Contains(s.Comparison.undecided(), name)
 }
@@ -307,13 +308,15 @@ func (c *Cluster) stateOf(ctx context.Context, id ID) State {
 		return State{Error: reason(err)}
 	case r.ID != id && r.Replaces != id:
 		c.reconnect()
-		// Another member that answers there has merely moved, and this one may have moved too.
+		// If the member that answers at this address is a known member, it has merely moved there. The queried member
+		// may have moved too, so it does not count as replaced.
 		if ms := c.membership(); ms.find(r.ID) != nil && ms.find(r.ID).Name != address {
 			return State{Error: "another member answers at its address"}
 		}
 		return State{Error: "replaced: a machine with another data directory answers at its address", Replaced: true}
 	case r.Role == "":
-		// An older version runs no read barrier. It takes part if it keeps up with the log.
+		// A member of an older version runs no read barrier. It is assumed to participate if it keeps up with the
+		// log.
 		if r.Isolated = r.Error == "" && r.Applied < c.appliedEarlier(); r.Isolated {
 			r.Complete = false
 		}

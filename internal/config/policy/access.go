@@ -40,8 +40,8 @@ type User struct {
 // an empty or nil *Access denies all requests.
 type Access struct {
 	Rules []AccessRule
-	// Groups maps local groups to their members, with the same syntax as
-	// AccessRule.Pull, but without other local groups.
+	// Groups maps local groups to their members. Members have the same syntax as in
+	// AccessRule.Pull, but cannot be local groups themselves.
 	Groups map[string][]string
 }
 
@@ -61,7 +61,7 @@ type AccessRule struct {
 	// name.
 	Repositories       Patterns
 	Pull, Push, Delete []string
-	Admin              []string // regardless of Repositories
+	Admin              []string // applies to the entire registry, regardless of Repositories
 }
 
 const (
@@ -113,8 +113,7 @@ func (a *Access) permits(r *AccessRule, u User, repository string, action Action
 	return false
 }
 
-// component matches a component of a repository name, which needs no escaping in
-// patterns.
+// component matches one path component of a repository name. Such text needs no escaping in a pattern.
 var component = regexp.MustCompile(`^[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*$`)
 
 // covers reports whether the rule applies to a repository.
@@ -164,8 +163,8 @@ func Named(entry string, u User) bool {
 	return matchesName(entry, u.Name)
 }
 
-// matchesName matches a name against a pattern. The issuer, before the colon,
-// must be equal.
+// matchesName matches a name against a pattern. Wildcards do not apply to the issuer before the
+// colon, which must match exactly.
 func matchesName(pattern, name string) bool {
 	by, rest, vouched := strings.Cut(pattern, ":")
 	nameBy, nameRest, nameVouched := strings.Cut(name, ":")

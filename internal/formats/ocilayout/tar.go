@@ -15,15 +15,15 @@ import (
 	"strings"
 )
 
-// tarFile implements files for an uncompressed tar archive, without extracting it.
+// tarFile implements the interface files for an uncompressed tar archive, without extracting it.
 type tarFile struct {
 	file    *os.File
 	entries map[string]tarEntry
 }
 
-// tarEntry locates a file in the archive. If sparse is 0, the data begins at offset.
-// Otherwise the file is sparse, and a tar.Reader that starts at offset reaches it after
-// that many calls of Next.
+// tarEntry locates a file in the archive. If the field sparse is 0, the data begins at offset.
+// Otherwise the file is sparse, and the field is the number of Next calls after which a tar.Reader
+// that starts at offset reaches the file.
 type tarEntry struct {
 	offset, size int64
 	sparse       int

@@ -27,8 +27,8 @@ type Writer struct {
 	earlier []string
 }
 
-// NewWriter returns a writer for dir, and creates dir if necessary. earlier lists the
-// directories of previous Writers, whose blobs Link can reuse.
+// NewWriter returns a writer for dir, and creates dir if necessary. The parameter earlier lists
+// the directories of previous exports, whose blobs Link can reuse.
 func NewWriter(dir string, earlier ...string) (*Writer, error) {
 	if err := os.MkdirAll(filepath.Join(dir, poolDir), 0o755); err != nil {
 		return nil, err
@@ -130,8 +130,8 @@ func (w *Writer) place(repository string, d digest.Digest) error {
 // errCopied means that a file could not be linked and was copied.
 var errCopied = errors.New("the file was copied instead of linked")
 
-// link creates the hard link name, and its directory if necessary, replacing any existing
-// file. If linking fails, it copies the file and returns errCopied.
+// link creates a hard link to old at the path name, and replaces any file there. It creates the
+// directory if necessary. If linking fails, it copies the file and returns errCopied.
 func link(old, name string) error {
 	err := os.Link(old, name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -149,7 +149,7 @@ func link(old, name string) error {
 	if err == nil {
 		return nil
 	}
-	// A file can have 65,000 links on ext4, and none on some file systems.
+	// Fall back to a copy: ext4 allows only 65,000 links to a file, and some file systems allow none.
 	from, openErr := os.Open(old)
 	if openErr != nil {
 		return errors.Join(err, openErr)
@@ -175,8 +175,8 @@ func replaceByLink(name, pooled string) error {
 	return os.Rename(next, pooled)
 }
 
-// Add writes a blob to the layout of a repository. write supplies the content, which is
-// verified against d.
+// Add writes a blob to the layout of a repository. The function write supplies the content, which
+// is verified against d.
 func (w *Writer) Add(repository string, d digest.Digest, write func(io.Writer) error) (err error) {
 	pooled := blobIn(filepath.Join(w.dir, poolDir), d)
 	if err := os.MkdirAll(filepath.Dir(pooled), 0o755); err != nil {

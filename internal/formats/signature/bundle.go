@@ -182,7 +182,7 @@ func (s *Signature) readStatement(payload []byte) bool {
 		Digest map[digest.Algorithm]string `json:"digest"`
 	}
 	if jsonlimit.Unmarshal(statement.Subject, &subjects, maxEntries) != nil {
-		return true // It is a signature, but of no image.
+		return true // It is a signature, but it does not name any image.
 	}
 	for _, subject := range subjects {
 		for algorithm, sum := range subject.Digest {

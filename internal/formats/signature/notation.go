@@ -46,8 +46,8 @@ func (s *TrustStore) Notation(now time.Time, mediaType string, content []byte) *
 		certificate: chain[0],
 		times:       []timeSource{notationTimestamp(signer.UnsignedAttributes.TimestampSignature, signer.Signature)},
 		chainTo: func(ca *certificateAuthority, _ time.Time) []*x509.Certificate {
-			// The library has validated the chain up to its root. A trust store of
-			// notation can hold CAs and self-signed certificates, but no other leaves.
+			// The library has validated the chain up to its root. A notation trust store can hold
+			// CAs and self-signed certificates, but no other leaf certificates.
 			trusted, err := notary.VerifyAuthenticity(signer, ca.roots)
 			if err != nil || !trusted.IsCA && len(chain) > 1 {
 				return nil
@@ -94,8 +94,8 @@ func (s *Signature) openEnvelope(mediaType string, content []byte) (*notary.Sign
 	return &opened.SignerInfo, nil
 }
 
-// peekCertificates returns the unverified chain of an envelope. The library computes with
-// keys of any size, so the chain must pass parseCertificates first.
+// peekCertificates returns the unverified chain of an envelope. notation's library accepts keys of
+// any size, however slow they are to verify, so the chain must pass parseCertificates first.
 func peekCertificates(mediaType string, content []byte) (chain []rawBytes, isEnvelope bool) {
 	switch mediaType {
 	case notaryjws.MediaTypeEnvelope:

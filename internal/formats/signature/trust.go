@@ -29,8 +29,8 @@ type Signature struct {
 	Format Format
 	// Images are the digests of the signed manifests.
 	Images []digest.Digest
-	// MediaType and Size describe the signed manifest. Only FormatNotation has them, and
-	// requires that they match.
+	// MediaType and Size describe the signed manifest. Only FormatNotation sets them, and it
+	// requires that they match the manifest.
 	MediaType string
 	Size      int64
 	// Identity is the subject of the signing certificate, and Issuer is its OIDC issuer.
@@ -96,14 +96,14 @@ type evidence struct {
 	// signedBy reports whether a key made the signature. It is used if there is no
 	// certificate.
 	signedBy func(crypto.PublicKey) bool
-	// chainTo returns the chain from certificate to a CA, or nil if there is none. It
-	// need not be valid at the given time, which only helps to choose among chains.
+	// chainTo returns the chain from the signing certificate to a CA, or nil if there is none. The
+	// chain need not be valid at the given time, which only helps to choose among several chains.
 	chainTo func(ca *certificateAuthority, at time.Time) []*x509.Certificate
 	// times are the timestamps and transparency log entries.
 	times []timeSource
 }
 
-// verify stores the verdict of the first authority that accepts e in result.
+// verify finds the first authority that accepts the evidence, and stores its verdict in result.
 func (s *TrustStore) verify(now time.Time, e *evidence, result *Signature) *Signature {
 	if s == nil || len(s.authorities) == 0 {
 		return result.reject(errors.New("no keys are configured"))
@@ -174,7 +174,8 @@ func (ca *certificateAuthority) verify(now time.Time, e *evidence, trustedTimes 
 		at = trustedTimes[0].start
 	}
 	var chain []*x509.Certificate
-	// The other times find an expired chain, which gets a better message than errUntrusted.
+	// Also try the start and end of the certificate's validity. They find an expired chain, which
+	// gets a better message than errUntrusted.
 	for _, t := range []time.Time{at, e.certificate.NotBefore, e.certificate.NotAfter} {
 		if chain = e.chainTo(ca, t); chain != nil {
 			break

@@ -59,9 +59,8 @@ const CatalogList = "catalog:"
 // storage share.
 const SharedSecretKey = "secret:"
 
-// algorithms holds the one-byte codes of digest algorithms. Lists store a
-// digest in binary, as the code followed by the hash, because a base layer may
-// have a million back-references.
+// algorithms holds the one-byte codes of digest algorithms. Lists store a digest in binary, as the
+// code followed by the hash, to save space, because a base layer may have a million back-references.
 var algorithms = map[digest.Algorithm]byte{digest.SHA256: 2, digest.SHA384: 3, digest.SHA512: 5}
 
 func PackDigest(d digest.Digest) string {
@@ -118,11 +117,12 @@ const AttrLegacyUpstream = "former"
 // BlocksList is the key of the list of blocked upstream images.
 const BlocksList = "blocks:"
 
-// PulledList lists when each manifest of a repository was last pulled. See
-// PulledPrecision.
+// PulledList returns the key of the list that records when each manifest of a repository was last
+// pulled. See PulledPrecision.
 func PulledList(repo string) string { return "pulled:" + repo }
 
-// PulledPrecision is how much later than recorded the last pull may have been.
+// PulledPrecision is the resolution of recorded pull times. The last pull may be up to this much later
+// than its recorded time.
 const PulledPrecision = 24 * time.Hour
 
 // MirroredList is the key of the list of all manifests and blobs that were

@@ -20,12 +20,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// A ledger lists the items that count towards a quota, with their sizes. A
-// request that adds an item first appends a claim (a reservation with a unique
-// name) and then reads the ledger. Of several concurrent requests, the last one
-// to read sees all claims, so together they never exceed the quota. Once the
-// item exists, its own entry replaces the claim. The entry has the timestamp of
-// the item's record, so only the removal of that version removes it.
+// A ledger lists the items that count towards a quota, with their sizes. A request that adds an item
+// first appends a claim (a reservation with a unique name) and then reads the ledger. Of several
+// concurrent requests, the last one to read sees all claims, so together they never exceed the quota.
+// Once the item exists, its own entry replaces the claim. The entry has the same timestamp as the
+// item's record, so a late removal of an older version of the item cannot remove the entry.
 //
 // A crash can make a ledger overcount, but never undercount. The ledger is
 // therefore reconciled with the records before a request is refused.
@@ -34,7 +33,7 @@ import (
 type QuotaItem struct {
 	Kind       itemKind
 	Repository string
-	Digest     digest.Digest // of a blob or a manifest
+	Digest     digest.Digest // set for a blob or a manifest
 	Tag        string
 	Size       int64
 }
@@ -115,7 +114,8 @@ func ClaimID(name string) string {
 // Tally is the sum of the entries of a ledger.
 type Tally struct{ Bytes, Tags int64 }
 
-// Count adds up a ledger, including the claims for which counts returns true.
+// Count returns the totals of a ledger. It includes a claim only if the function counts returns true
+// for it.
 func Count(list *store.List, counts func(name, claim string) bool) (sum Tally) {
 	last, size := "", int64(0)
 	for e := range list.All() {
@@ -153,7 +153,7 @@ const (
 	// claimTries is the number of attempts to reserve quota. Retrying helps when
 	// competing claims, which will themselves be refused, briefly fill the quota.
 	claimTries = 6
-	// ClaimTTL is how long a claim may wait for its item: a request may be
+	// ClaimTTL is how long a claim stays valid without its item. It is long because a request may be
 	// executed an hour late.
 	ClaimTTL = 2 * timescale.Hour
 )
@@ -213,8 +213,8 @@ func (c *Claim) reserve(ctx context.Context, try int) error {
 		}
 		refused, err := c.checkQuota(ctx, scope)
 		if err == nil && refused != nil && (try == 0 && refused.definitive || try == claimTries-1) {
-			// The ledger may list removed items, or claims of processes that were
-			// killed.
+			// Reconcile the ledger before refusing, because it may list removed items, or claims of
+			// processes that were killed.
 			if err = s.Reconcile(ctx, scope); err == nil {
 				refused, err = c.checkQuota(ctx, scope)
 			}
@@ -247,7 +247,7 @@ func (c *Claim) checkQuota(ctx context.Context, scope *policy.Scope) (*refusal, 
 		mine[CountKey(t.Entry())] = true
 	}
 	before := Count(list, func(name, _ string) bool { return !mine[CountKey(name)] })
-	exceeded := func(now Tally) *policy.Quota { // only a total that grows can exceed its limit
+	exceeded := func(now Tally) *policy.Quota { // a limit applies only to a total that this claim increases
 		if now.Bytes <= before.Bytes {
 			now.Bytes = 0
 		}
@@ -283,8 +283,8 @@ func (c *Claim) Withdraw(ctx context.Context) error {
 	return nil
 }
 
-// Confirm replaces the claim by the entries of its items. at returns the
-// timestamp of an item's record, or 0 if it does not exist.
+// Confirm replaces the claim by the entries of its items. The function at returns the timestamp of an
+// item's record, or 0 if it does not exist.
 func (c *Claim) Confirm(ctx context.Context, at func(t *QuotaItem) format.Timestamp) error {
 	if c == nil {
 		return nil
@@ -313,8 +313,8 @@ func newestFirst(entries []format.ListEntry) {
 	slices.SortStableFunc(entries, func(a, b format.ListEntry) int { return cmp.Compare(b.Timestamp, a.Timestamp) })
 }
 
-// RemoveFromLedgers removes an item whose record was removed from the ledgers. ts
-// is the timestamp of that record.
+// RemoveFromLedgers removes an item from the ledgers after its record was removed. ts is the timestamp
+// of that record.
 func (db *DB) RemoveFromLedgers(ctx context.Context, t QuotaItem, ts format.Timestamp) error {
 	for _, scope := range db.Rules().Scopes(t.Repository) {
 		if err := db.records.Append(ctx, LedgerList(&scope), format.Drop(t.Entry(), ts)); err != nil {

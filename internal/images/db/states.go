@@ -15,8 +15,7 @@ import (
 // Restorable reports whether a manifest is deleted and still has its content.
 func Restorable(rec *format.Record) bool { return rec != nil && rec.State == format.StateDeleted }
 
-// RestorableUntil returns the time until which a deleted manifest can be restored
-// at least.
+// RestorableUntil returns the time until which a deleted manifest is guaranteed to be restorable.
 func (db *DB) RestorableUntil(rec *format.Record) time.Time {
 	return rec.Mtime.Time().Add(db.opt.Grace)
 }
@@ -37,11 +36,10 @@ const (
 	StepPurged    = 6 // a tombstone was purged after the removal
 )
 
-// Superseded reports whether a back-reference with the timestamp ts is
-// permanently obsolete. r is the record that the back-reference names. If r was
-// deleted with a newer timestamp, any write still in flight with ts loses to
-// it. Wall-clock time cannot decide this, because a registry with a slow clock
-// may announce a reference after the deletion.
+// Superseded reports whether a back-reference with the timestamp ts is permanently obsolete. r is the
+// record that the back-reference names. If r was deleted with a newer timestamp, any write still in
+// flight with ts loses to it. Wall-clock time cannot decide this, because a registry with a slow clock
+// may add a back-reference after the deletion.
 func Superseded(r *format.Record, ts format.Timestamp) bool {
 	return r != nil && !Visible(r) && r.Timestamp > ts
 }
@@ -68,9 +66,9 @@ func (db *DB) NeedsRefresh(r *format.Record) bool {
 	return r.Mtime.Time().Add(db.opt.Renewal).Before(db.opt.Now())
 }
 
-// Link links a blob to a repository. old is the link's record, which must have
-// been read after Announce. The caller must also read the blob's record after
-// Announce. by is the user's name, or "" if unknown.
+// Link links a blob to a repository. old is the link's record, which must have been read after
+// Announce. The caller must also read the blob's record after Announce. The parameter by is the user's
+// name, or "" if unknown.
 func (db *DB) Link(ctx context.Context, repository string, d digest.Digest, old *format.Record, by string) (*format.Record, error) {
 	if Visible(old) {
 		return old, nil
@@ -93,9 +91,9 @@ func (db *DB) nextLink(repository string, d digest.Digest, old *format.Record, b
 	return linked
 }
 
-// KeepBlob returns the current record of a blob that was read as old, and
-// revives the blob if it is condemned. A revival and a concurrent removal
-// cannot both succeed.
+// KeepBlob returns the current record of a blob, and revives the blob if it is condemned. The
+// parameter old is the record that the caller has read. A revival and a concurrent removal cannot both
+// succeed.
 func (db *DB) KeepBlob(ctx context.Context, old *format.Record) (*format.Record, error) {
 	for range maxAttempts {
 		if !Revivable(old) {
@@ -128,7 +126,8 @@ func (db *DB) StoreBlob(ctx context.Context, d digest.Digest, old *format.Record
 	return rec, db.records.Write(ctx, rec)
 }
 
-// StoreAndLink is StoreBlob and Link in one step. The records were read as oldBlob and oldLink.
+// StoreAndLink combines StoreBlob and Link in one step. oldBlob and oldLink are the records that the
+// caller has read.
 func (db *DB) StoreAndLink(ctx context.Context, repository string, d digest.Digest, oldBlob, oldLink *format.Record, content format.Content, inline []byte, by string) (blob, link *format.Record, err error) {
 	blob, isNew, err := db.blobVersion(ctx, d, oldBlob, content, inline)
 	if err != nil {

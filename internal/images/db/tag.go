@@ -2,7 +2,7 @@ package db
 
 import (
 	"context"
-	stdjson "encoding/json" // writes what earlier versions read
+	stdjson "encoding/json" // encodes tags in the form that earlier releases can read
 	"fmt"
 	"slices"
 	"strconv"
@@ -49,15 +49,16 @@ type TagChange struct {
 	Version format.Timestamp `json:"v,omitempty"`
 }
 
-// MaxHistory limits the history, so that a tag can be read at once.
+// MaxHistory limits the number of states in a tag's history, so that a tag can be loaded with a single
+// read.
 const MaxHistory = 50
 
 // tagValue is the content of a tag's record.
 type tagValue struct {
 	TagChange
 	History []TagChange `json:"h,omitempty"`
-	// Rule is the version of the timestamp rule that the writer followed.
-	// Releases that do not set it can undo the pushes of other registries.
+	// Rule is the version of the timestamp rule (see the constant rule) that the tag's writer
+	// followed. Releases that do not set Rule can undo the pushes of other registries.
 	Rule int `json:"r,omitempty"`
 }
 
@@ -65,7 +66,7 @@ type tagValue struct {
 // client writes it.
 const rule = 1
 
-// ByUndelete is the user that a tag's history shows for the undelete command.
+// ByUndelete is the user name that the undelete command records in a tag's history.
 const ByUndelete = "(undelete)"
 
 // SetBefore returns when a deleted tag was last set to a manifest, according to its
@@ -108,9 +109,9 @@ func TagSet(e format.ListEntry) time.Time {
 // LastPush returns when a tag was last pushed with the manifest that it points to, or zero if
 // that is unknown.
 //
-// Pushing the same manifest again changes neither the tag nor its history, but like every push
-// it first renews the tag's back-reference to the manifest. An undelete renews the
-// back-reference too, and stores the time of the last real push in its note.
+// Pushing the same manifest again changes neither the tag nor its history, but like every push it
+// first renews the tag's back-reference to the manifest. An undelete renews the back-reference too,
+// and stores the time of the last real push as the value of the back-reference's entry.
 func (db *DB) LastPush(ctx context.Context, repository, tag string, state TagChange) (time.Time, error) {
 	backrefs, err := db.records.List(ctx, BackrefList(repository, state.Digest))
 	if err != nil {
@@ -120,7 +121,8 @@ func (db *DB) LastPush(ctx context.Context, repository, tag string, state TagCha
 	if !ok || e.Dropped() {
 		return time.Time{}, nil
 	}
-	if state.undeleted() && len(e.Value) == 0 && !e.Timestamp.Time().After(state.Set) { // earlier releases write no note
+	if state.undeleted() && len(e.Value) == 0 && !e.Timestamp.Time().After(state.Set) {
+		// An undelete by an earlier release stored no push time.
 		return time.Time{}, nil
 	}
 	return TagSet(e), nil
@@ -181,8 +183,7 @@ func (t *Tag) ChangedRecord(repository string, c TagChange, ts, now format.Times
 	return rec, err
 }
 
-// Matches reports whether the tag points to one of the manifests. "*" matches any
-// manifest.
+// Matches reports whether the tag points to one of the given manifests. "*" matches any manifest.
 func (t *Tag) Matches(manifests []digest.Digest) bool {
 	return t.Digest != "" && (slices.Contains(manifests, t.Digest) || slices.Contains(manifests, "*"))
 }
@@ -193,9 +194,9 @@ func (t *Tag) ChangedSince(earlier *Tag) bool {
 	return earlier != nil && (t.Digest != earlier.Digest || !t.Set.Equal(earlier.Set))
 }
 
-// RemoveTagName removes the entry e from the tag list if it has no tag, because
-// the push that added it crashed or was refused. It writes a tombstone that
-// wins over late writes of that push, but loses to any other push.
+// RemoveTagName removes the entry e from the tag list if the tag does not exist, which happens when
+// the push that added the entry crashed or was refused. It writes a tombstone that wins over late
+// writes of that push, but loses to any other push.
 func (db *DB) RemoveTagName(ctx context.Context, repository string, e format.ListEntry) error {
 	t, err := db.ReadTag(ctx, repository, e.Name)
 	if err != nil || t.Digest != "" {

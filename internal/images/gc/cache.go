@@ -21,8 +21,8 @@ type CacheOptions struct {
 	// Space limits the total bytes of the mirrored repositories, counting shared
 	// layers once. Zero means no limit.
 	Space int64
-	// Keep returns how long an image of a repository stays after its last pull.
-	// If Keep is nil or returns 0, images stay as long as there is space.
+	// Keep returns how long an image of a repository stays after its last pull. If the function is nil
+	// or returns 0, images stay as long as there is space.
 	Keep func(repository string) time.Duration
 	// Has reports whether a repository is mirrored. If it is nil, all
 	// repositories are. Images of other repositories are never evicted, because
@@ -52,7 +52,7 @@ type Cache struct {
 	pulls  map[string]format.Timestamp // pull times that are not stored yet, by list entry
 	pulled chan struct{}               // wakes the goroutine that stores the pulls
 
-	used, removed atomic.Int64 // see Stats
+	used, removed atomic.Int64 // counters that Stats reports
 	lacking       atomic.Int64 // the last result of CacheOptions.Lacks, in bytes
 }
 
@@ -158,8 +158,8 @@ func (c *Cache) Release(ctx context.Context, p Part) {
 	c.account(p, err)
 }
 
-// account logs a failed update of the mirror list. The next call of compare
-// corrects the list.
+// account logs a failed update of the mirror list. The next reconciliation (see compare) corrects the
+// list.
 func (c *Cache) account(p Part, err error) {
 	if err != nil {
 		c.opt.Logger.Debug("cannot update the list of mirrored content; its size may be wrong for up to a day", "repository", p.Repository, "digest", p.Digest, "error", err)
@@ -172,8 +172,7 @@ func (s *Collector) Mirrored(ctx context.Context) (int64, error) {
 	return s.mirrored(ctx, func(string) bool { return true })
 }
 
-// mirrored is like Mirrored, but counts only the repositories for which has
-// returns true.
+// mirrored is like Mirrored, but counts only the repositories that the function has accepts.
 func (s *Collector) mirrored(ctx context.Context, has func(repository string) bool) (int64, error) {
 	list, err := s.records.List(ctx, db.MirroredList)
 	if err != nil {
@@ -208,7 +207,7 @@ func (c *Cache) size(ctx context.Context) (int64, error) {
 
 // CacheStats describes how full a cache is.
 type CacheStats struct {
-	Bytes   int64 // as last measured by this process
+	Bytes   int64 // the size of the cache, as last measured by this process
 	Space   int64 // 0 means no limit
 	Removed int64 // images that this process has removed
 }

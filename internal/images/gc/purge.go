@@ -22,19 +22,21 @@ type Purge struct {
 	DryRun     bool
 }
 
-// Purged is the result of a purge or, in a dry run, what it would be.
+// Purged describes what a purge removed or, in a dry run, would remove.
 type Purged struct {
 	Manifest bool
-	Tags     []string        // deleted with the manifest
-	Blobs    []digest.Digest // removed from the repository: the blob, or those that only the manifest used
-	Gone     []digest.Digest // the Blobs whose content was removed, because no other repository has them
-	Bytes    int64           // the total size of Gone
+	Tags     []string // tags that were deleted with the manifest
+	// Blobs lists the blobs removed from the repository: the requested blob, or the blobs that only
+	// the manifest used.
+	Blobs []digest.Digest
+	Gone  []digest.Digest // the Blobs whose content was removed, because no other repository has them
+	Bytes int64           // the total size of Gone
 	// Shared lists the blobs that remain because they are still referenced.
 	Shared []SharedBlob
 }
 
-// SharedBlob is a blob that a purge kept, either in the repository or only as
-// the content of another repository.
+// SharedBlob is a blob that a purge kept. Either the repository still needs the blob, or another
+// repository still needs its content.
 type SharedBlob struct {
 	Digest digest.Digest
 	User   string // the digest of a manifest, or a repository, that refers to the blob
@@ -76,7 +78,8 @@ func (c *Collector) Purge(ctx context.Context, request Purge) (done Purged, err 
 	if link == nil {
 		return done, fmt.Errorf("%s@%s: %w or blob", request.Repository, request.Digest, images.ErrManifestUnknown)
 	}
-	// A purge may have been interrupted after it removed the link.
+	// Continue even if the link is a tombstone, because an earlier purge may have been interrupted
+	// after removing the link.
 	user, err := p.blob(ctx, request.Digest)
 	if err == nil && user != "" {
 		err = &images.InUseError{Digest: request.Digest, User: user}
@@ -84,20 +87,19 @@ func (c *Collector) Purge(ctx context.Context, request Purge) (done Purged, err 
 	return p.result, err
 }
 
-// purge is a purge in progress.
+// purge holds the state of a running Purge.
 type purge struct {
 	*collection
 	request Purge
 	result  Purged
-	// evicts is set when the purge evicts a mirrored image from the cache. Rules
-	// do not protect its tags, because it can be fetched again. Pushed content
-	// stays, even if it is deleted but restorable, or is a blob that awaits its
-	// manifest.
+	// The field evicts is true when the purge evicts a mirrored image from the cache. Rules do not
+	// protect its tags, because it can be fetched again. Pushed content stays, even if it is deleted
+	// but restorable, or is a blob that awaits its manifest.
 	evicts bool
 	// mirrored returns when a blob was mirrored, if evicts is set.
 	mirrored func(d digest.Digest) format.Timestamp
-	// gentle moves content to the trash, where current readers can still read it,
-	// instead of removing it immediately.
+	// If gentle is true, content is moved to the trash, where current readers can still read it,
+	// instead of being removed immediately.
 	gentle bool
 }
 
@@ -262,11 +264,11 @@ func (p *purge) delete(ctx context.Context) error {
 	})
 }
 
-// blob removes a blob from the repository, and its content if no other repository
-// has it. user is a manifest that still needs it.
+// blob removes a blob from the repository, and its content if no other repository has it. If a
+// manifest still needs the blob, the result user names that manifest.
 func (p *purge) blob(ctx context.Context, d digest.Digest) (user string, err error) {
 	repository := p.request.Repository
-	if !p.dryRun { // garbage collection completes an interrupted purge
+	if !p.dryRun { // schedule a review, so that garbage collection completes the purge if it is interrupted
 		if err := p.ScheduleReviews(ctx, p.records.Now(), db.Review{Kind: db.ReviewLink, Repository: repository, Digest: d}); err != nil {
 			return "", err
 		}
@@ -305,7 +307,7 @@ func (p *purge) removeBlob(ctx context.Context, d digest.Digest) (user string, e
 		return p.currentUses(ctx, db.BackrefList(repository, d), func(name string) (*format.Record, bool, error) {
 			user, tag, err := db.ParseBackref(name)
 			if err != nil || tag != "" || p.dryRun && p.result.Manifest && user == p.request.Digest {
-				return nil, err != nil, nil //nolint:nilerr // a user of a later version of the format may need it
+				return nil, err != nil, nil //nolint:nilerr // a back-reference in a later format may still need the blob
 			}
 			rec, err := p.records.ReadEverywhere(ctx, db.ManifestKey(repository, user))
 			return rec, db.Visible(rec) || db.Revivable(rec) || p.spared(rec) || p.evicts && db.Restorable(rec) && !db.WasMirrored(rec), err
@@ -383,9 +385,8 @@ func userName(user string) string {
 	return user
 }
 
-// currentUses reads a back-reference list from all groups and searches it for a
-// live reference. It ignores references that were announced long ago and never
-// written.
+// currentUses reads a back-reference list from all groups and searches it for a live reference. It
+// ignores old back-references whose reference was never written.
 func (p *purge) currentUses(ctx context.Context, list string, needs func(user string) (*format.Record, bool, error)) (u db.Uses, err error) {
 	l, err := p.records.ListEverywhere(ctx, list)
 	if err != nil {
@@ -441,16 +442,15 @@ func (p *purge) condemnAndErase(ctx context.Context, key string, find func() (db
 			}
 		}
 		if ok, err := unused(); err != nil || !ok {
-			return err // the push will revive the record
+			return err // leave the record condemned, because the push that refers to it will revive it
 		}
 		return p.erase(ctx, key, func(now *format.Record) bool { return now.Timestamp == rec.Timestamp })
 	})
 	return user, err
 }
 
-// erase replaces a record with a tombstone in all groups and removes its
-// content. It fails with db.ErrConflict unless the predicate is accepts the
-// current record.
+// erase replaces a record with a tombstone in all groups and removes its content. It fails with
+// db.ErrConflict unless the given predicate accepts the current record.
 func (p *purge) erase(ctx context.Context, key string, is func(rec *format.Record) bool) error {
 	rec, err := p.records.ReadEverywhere(ctx, key)
 	if err != nil {

@@ -28,8 +28,9 @@ import (
 )
 
 const (
-	// requestTimeout limits a request except for the content of a blob, and the wait for
-	// a rate limit. listTimeout limits all pages of a catalog or a tag list.
+	// requestTimeout limits the duration of a request, excluding the transfer of a blob's content. It
+	// also limits the wait for a rate limit. listTimeout limits the time to read all pages of a
+	// catalog or a tag list.
 	requestTimeout = 2 * time.Minute
 	listTimeout    = 10 * time.Minute
 	// firstRetryPause is doubled for each further attempt of a request.
@@ -42,7 +43,8 @@ const (
 var (
 	// ErrNoCatalog means that a registry does not list its repositories, or not for this login.
 	ErrNoCatalog = errors.New("the registry does not list its repositories")
-	// ErrUnavailable is matched by an error of a Client if other requests would fail too.
+	// ErrUnavailable means that other requests to the registry would fail too. Test a Client's errors
+	// for it with errors.Is.
 	ErrUnavailable = errors.New("the registry is unavailable")
 )
 
@@ -52,7 +54,7 @@ type ClientOptions struct {
 	Credentials func(ctx context.Context, refused bool) (user, password string, err error) // see Options
 	// LoginHint tells the user how to give a password, if the registry requires one.
 	LoginHint string
-	RootCAs   *x509.CertPool // nil for the system's
+	RootCAs   *x509.CertPool // nil selects the system's root CAs
 	Header    http.Header    // added to every request
 	// Attempts is how often a request is sent if it fails temporarily; default 1.
 	Attempts int
@@ -82,8 +84,8 @@ func NewClient(opt ClientOptions) (*Client, error) {
 // Close closes idle connections.
 func (c *Client) Close() { c.up.close() }
 
-// Repositories returns the sorted catalog, whose names may be invalid. It fails with
-// ErrNoCatalog if there is none.
+// Repositories returns the registry's catalog, sorted. The names are not validated. It fails with
+// ErrNoCatalog if the registry has no catalog.
 func (c *Client) Repositories(ctx context.Context) ([]string, error) {
 	names, err := c.list(ctx, "", "_catalog", func(content []byte) ([]string, error) {
 		var page struct{ Repositories json.RawMessage }
@@ -101,8 +103,8 @@ func (c *Client) Repositories(ctx context.Context) ([]string, error) {
 	return names, err
 }
 
-// Tags returns the sorted tags of a repository, which may be invalid. It fails with
-// images.ErrNameUnknown if the registry does not have the repository.
+// Tags returns the tags of a repository, sorted but not validated. It fails with images.ErrNameUnknown
+// if the registry does not have the repository.
 func (c *Client) Tags(ctx context.Context, repository string) ([]string, error) {
 	if err := images.CheckRepository(repository); err != nil {
 		return nil, err
@@ -241,7 +243,8 @@ func (c *Client) Blob(ctx context.Context, repository string, blob images.Refere
 	return &boundedBlob{content, size - offset}, nil
 }
 
-// boundedBlob fails instead of filling the disk if a registry keeps sending.
+// boundedBlob is a blob reader that fails if the registry sends more than the expected size, so that
+// the disk does not fill up.
 type boundedBlob struct {
 	io.ReadCloser
 	left int64
@@ -297,7 +300,7 @@ func (c *Client) Get(ctx context.Context, repository, path string, query url.Val
 	return content, responseHeader, err
 }
 
-// call runs request with a deadline, and repeats it after temporary failures.
+// call runs the function request with a deadline, and repeats the call after temporary failures.
 func (c *Client) call(ctx context.Context, timeout time.Duration, request func(context.Context) error) error {
 	for attempt, pause := 1, firstRetryPause; ; attempt, pause = attempt+1, 2*pause {
 		limited, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("the registry sent no complete response within %s", timeout))
@@ -327,7 +330,7 @@ func (c *Client) call(ctx context.Context, timeout time.Duration, request func(c
 	}
 }
 
-// isDown reports whether the registry also fails on the root of its API.
+// isDown reports whether a request for the root of the registry's API fails too.
 func (c *Client) isDown(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, headerTimeout)
 	defer cancel()

@@ -48,10 +48,10 @@ type Error struct {
 	RetryAfter string // Retry-After header of the response, if any
 	Err        error
 
-	// sent describes an unusable response with status 200. It completes the sentence "the
+	// The field sent describes an unusable response with status 200. It completes the sentence "the
 	// upstream registry sent ...", and is empty for other failures.
 	sent        string
-	unreachable bool // no request gets a response
+	unreachable bool // upstream does not respond to any request
 }
 
 func (e *Error) Error() string { return e.Upstream + ": " + e.Err.Error() }
@@ -101,7 +101,7 @@ func describeContent(content []byte, instead string) string {
 	return "something other than " + instead
 }
 
-// isLimit reports whether the registry itself limits the number of requests.
+// isLimit reports whether the error is a rate limit imposed by the upstream registry itself.
 func (e *Error) isLimit() bool {
 	return e.Status == http.StatusTooManyRequests && !errors.Is(e.Err, errRedirectTarget)
 }
@@ -142,7 +142,7 @@ func (u *upstream) failed(err error) *Error {
 	if errors.As(err, &named) {
 		e.Err = named.Err
 	}
-	var response *errcode.ErrorResponse // of the token server
+	var response *errcode.ErrorResponse // an error response from the token server
 	switch {
 	case errors.As(err, &response):
 		if response.URL != nil {

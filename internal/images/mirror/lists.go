@@ -27,8 +27,8 @@ const (
 	// maxList limits the size of a list in bytes, and maxPages the number of its pages.
 	maxList  = 8 << 20
 	maxPages = 1000
-	// maxNames limits the names in a list, and maxValues the JSON values in a manifest or
-	// a page of referrers. A few bytes of JSON can decode into a large struct.
+	// maxNames limits the names in a list, and maxValues the JSON values in a manifest or a page of
+	// referrers. The limits are needed because a few bytes of JSON can decode into a large struct.
 	maxNames  = 1_000_000
 	maxValues = 150_000
 	// maxListedReferrers limits the referrers of a manifest.
@@ -46,7 +46,7 @@ type cachedList struct {
 	list any
 }
 
-// fetchList returns the cached list for key, or calls read and caches its result.
+// fetchList returns the cached list for key, or calls the function read and caches its result.
 func fetchList[T any](ctx context.Context, m *Mirror, limit time.Duration, key string, read func(context.Context) ([]T, error)) ([]T, error) {
 	r := &m.lastList
 	r.mu.Lock()
@@ -71,7 +71,8 @@ func fetchList[T any](ctx context.Context, m *Mirror, limit time.Duration, key s
 	return list.([]T), nil
 }
 
-// incompleteList accompanies a tag list that contains only the cached tags.
+// incompleteList is the error that is returned together with a tag list that contains only the cached
+// tags.
 type incompleteList struct{ reason *Error }
 
 func (e *incompleteList) Error() string { return e.reason.Error() }
@@ -241,7 +242,7 @@ func lacksReferrersAPI(err error) bool {
 		}, refused.Status)
 }
 
-// pageAfter returns up to n elements of a sorted list whose names follow after.
+// pageAfter returns up to n elements of a sorted list, starting after the given name.
 func pageAfter[T any](all []T, after string, n int, name func(T) string) (page []T, more bool) {
 	from, found := slices.BinarySearchFunc(all, after, func(e T, after string) int { return strings.Compare(name(e), after) })
 	if found {

@@ -91,7 +91,7 @@ var _, _ Cache = (*Mirror)(nil), (*Registries)(nil)
 
 // Pull is an image to fetch in advance.
 type Pull struct {
-	Image                   // the default tag is latest
+	Image                   // if it has no tag, the tag is "latest"
 	Platforms []v1.Platform // selects entries of an index; empty selects all
 	// Progress, if not nil, is called with the cached and the total bytes of the image's
 	// blobs.
@@ -179,7 +179,7 @@ func (m *Mirror) pull(ctx context.Context, repository string, p Pull) (done Pull
 	return done, m.checkStored(ctx, repository, list)
 }
 
-// checkStored returns ErrNotKept unless all manifests of the list are cached.
+// checkStored returns ErrNotKept unless all of the given manifests are cached.
 func (m *Mirror) checkStored(ctx context.Context, repository string, list []*images.Manifest) error {
 	for _, one := range list {
 		if _, err := m.cache.manifest(ctx, repository, one.Digest); err != nil {
@@ -189,7 +189,7 @@ func (m *Mirror) checkStored(ctx context.Context, repository string, list []*ima
 	return nil
 }
 
-// newest resolves an image. Unlike Tagged, it does not fall back to the cached tag if
+// newest resolves an image upstream. Unlike Tagged, it does not fall back to the cached tag if
 // upstream fails.
 func (m *Mirror) newest(ctx context.Context, repository string, i Image) (resolved, error) {
 	if i.Digest != "" {
@@ -205,7 +205,8 @@ func (m *Mirror) newest(ctx context.Context, repository string, i Image) (resolv
 		return resolved{}, err
 	}
 	result, err := m.coalesce(ctx, newTagTimeout, "newest "+key, func(ctx context.Context) (any, error) {
-		// Unlike lastComparison, this ignores a pause that applies to all tags.
+		// Look only at this tag's own backoff. Unlike lastComparison, ignore the backoff that
+		// suppresses requests for all tags.
 		m.mu.Lock()
 		failed, checked := m.up.backoffs.get(key)
 		isCurrent := checked && !failed && m.updates[key] == nil

@@ -126,7 +126,8 @@ func (u *upstream) blob(ctx context.Context, repository string, d digest.Digest,
 		header.Set("Range", fmt.Sprintf("bytes=%d-", offset))
 	}
 	ctx, stop := context.WithCancelCause(ctx)
-	// The transport does not limit the body of an error, or the response of a token server.
+	// Add a timeout, because the transport does not limit the time to read an error body or a token
+	// server's response.
 	opening := time.AfterFunc(requestTimeout, func() { stop(context.DeadlineExceeded) })
 	resp, err := u.do(ctx, http.MethodGet, repository, "blobs/"+d.String(), nil, header)
 	if inTime := opening.Stop(); err != nil {
@@ -165,7 +166,8 @@ type body struct {
 	stop  context.CancelCauseFunc
 	timer *time.Timer // runs only during Read
 	up    *upstream
-	// waited and received count since the last upstream.minProgress bytes were complete.
+	// The fields waited and received measure the time and the bytes since their last reset, which
+	// happens whenever upstream.minProgress bytes have arrived.
 	waited   time.Duration
 	received int
 }

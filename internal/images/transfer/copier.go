@@ -40,7 +40,7 @@ var ErrOmitted = errors.New("it was left out")
 
 // Options configure a Copier.
 type Options struct {
-	// By is the user that the records of the copied content show.
+	// By is the user name that is recorded for the copied content.
 	By string
 	// Jobs is how many blobs are transferred at once; default 4.
 	Jobs int
@@ -52,9 +52,9 @@ type Options struct {
 	DryRun bool
 	// Verify also reads and verifies the content that the target already has.
 	Verify bool
-	// Reuse selects the repositories of the target whose blobs are mounted instead of
-	// copied. If it is nil, all are, so a source that knows a digest can make any stored blob
-	// readable in the repositories that it is copied to.
+	// Reuse selects the repositories of the target whose blobs are mounted instead of copied. If it is
+	// nil, all repositories are selected. A source that only knows a digest can then make any stored
+	// blob readable in the target repositories.
 	Reuse func(repository string) bool
 	// Origin, if not nil, returns the upstream registry of a mirrored manifest, or "" for
 	// a pushed one. A mirrored manifest may lack blobs.
@@ -67,7 +67,7 @@ type Copier struct {
 	target *images.Store
 	opt    Options
 
-	slots     *semaphore.Weighted // for blob transfers
+	slots     *semaphore.Weighted // limits concurrent blob transfers
 	limit     *throttle.Limiter
 	transfers Locks
 	planned   results // blobs that a dry run has counted
@@ -108,7 +108,7 @@ type Repository struct {
 
 	copier   *Copier
 	from, to string
-	storing  Locks   // manifests
+	storing  Locks   // locks the manifests that are being stored
 	blobs    results // blobs that need no further attempt
 	planned  results // manifests that a dry run has counted
 
@@ -143,8 +143,8 @@ func (r *Repository) Has(ctx context.Context, d digest.Digest) (bool, error) {
 	return m != nil, err
 }
 
-// SetTag points a tag to a stored manifest. It fails with images.ErrPrecondition unless the
-// tag points to old. An empty old means that the tag must not exist.
+// SetTag points a tag to a stored manifest. It fails with images.ErrPrecondition unless the tag
+// currently points to the digest old. If that digest is empty, the tag must not exist.
 func (r *Repository) SetTag(ctx context.Context, tag string, d, old digest.Digest) error {
 	m, err := r.stored(ctx, d)
 	if err != nil {
@@ -211,7 +211,7 @@ func IsRefusal(err error) bool {
 	return errors.As(err, &missing) || slices.ContainsFunc(refusals, func(e error) bool { return errors.Is(err, e) })
 }
 
-// RetryStorage is Retry for all errors except refusals.
+// RetryStorage is like Retry, and retries every error for which IsRefusal is false.
 func RetryStorage(ctx context.Context, try func() error) error {
 	return Retry(ctx, FirstPause, IsRefusal, try)
 }

@@ -13,10 +13,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// These limits end the copy of an image to which a source keeps adding manifests.
+// These limits stop the copy of an image if the source keeps adding manifests to it.
 const (
-	maxDepth     = 8      // nested indexes
-	maxManifests = 10_000 // including children and referrers
+	maxDepth     = 8      // maximum nesting depth of indexes
+	maxManifests = 10_000 // maximum number of manifests, including children and referrers
 )
 
 // Copy stores a manifest with its blobs, its children, and the referrers of all stored
@@ -34,7 +34,8 @@ func (r *Repository) Copy(ctx context.Context, d digest.Digest, mediaType string
 		}
 		for _, ref := range referrers {
 			err := im.manifest(ctx, ref.Digest, ref.MediaType, 0)
-			// The index under a fallback tag keeps listing referrers that were deleted.
+			// Ignore a missing referrer, because the index under a fallback tag keeps listing
+			// referrers that were deleted.
 			if err != nil && !isMissing(err) {
 				return fmt.Errorf("referrer %s: %w", ref.Digest, err)
 			}

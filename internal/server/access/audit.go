@@ -26,9 +26,9 @@ const (
 	ActionTokenRevoke = "token revoke"
 )
 
-// Record is a line of the audit log, which describes an action or its denial. No field may
-// hold a secret. An unverified user name counts as one, because it may be a password typed
-// into the wrong field.
+// Record is a line of the audit log, which describes an action or its denial. No field may hold a
+// secret. An unverified user name is treated as a secret, because it may be a password typed into
+// the wrong field.
 type Record struct {
 	Time       time.Time     `json:"time"` // default: now
 	Action     string        `json:"action"`
@@ -41,23 +41,24 @@ type Record struct {
 	Credential string        `json:"credential,omitempty"` // ID of the password or token
 	For        string        `json:"for,omitempty"`        // owner of a created or revoked token
 	Source     string        `json:"source,omitempty"`     // the registry that a follow command concerns
-	Rule       string        `json:"rule,omitempty"`       // of policy.access
-	Reason     string        `json:"reason,omitempty"`     // of a denial or failure
+	Rule       string        `json:"rule,omitempty"`       // the name of the rule in policy.access
+	Reason     string        `json:"reason,omitempty"`     // why the action was denied or failed
 	Request    string        `json:"request,omitempty"`    // request ID in the access log
 }
 
 // Audit writes the audit log. A nil *Audit writes nothing.
 type Audit struct {
 	path string
-	out  io.Writer // replaces path if it is not nil
+	out  io.Writer // if not nil, records go here instead of to path
 	log  *slog.Logger
 
 	mu         sync.Mutex
 	lastLogged time.Time // when a write error was last logged
 }
 
-// OpenAudit returns the log at path, standard output for "stdout", and nil for
-// "". The first record creates the file, but its directory must exist.
+// OpenAudit returns the audit log in the file at path. If path is "stdout", the log goes to
+// standard output, and if it is "", the result is nil. The first record creates the file, but its
+// directory must exist.
 func OpenAudit(path string, log *slog.Logger) (*Audit, error) {
 	if path == "" {
 		return nil, nil

@@ -29,11 +29,12 @@ type Options struct {
 	// External checks the tokens of another token server. If nil, the Authorizer
 	// issues tokens itself.
 	External func(r *http.Request, access []api.Access) (user string, err error)
-	// Secret is shared by all registries of a cluster.
+	// Secret returns the secret that all registries of a cluster share.
 	Secret func(ctx context.Context) ([]byte, error)
 	// SignOuts is required for sessions of the web pages.
 	SignOuts SignOuts
-	// Host is the public address of the registry; default: see api.Direct.
+	// Host is the public address of the registry. If it is nil, the address is derived from each
+	// request; see api.Direct.
 	Host *url.URL
 	// Prefix is a path before /v2/.
 	Prefix string
@@ -80,8 +81,9 @@ func New(opt Options) *Authorizer {
 	return a
 }
 
-// SetRules replaces the rules. It can neither introduce nor remove them
-// altogether, since clients log in differently then.
+// SetRules replaces the access rules. It fails if the change is from nil to non-nil rules or the
+// reverse, because clients use bearer tokens when there are rules, and Basic authentication when
+// there are none.
 func (a *Authorizer) SetRules(rules *policy.Access) error {
 	if (rules == nil) != (a == nil || a.opt.Rules == nil) {
 		return errors.New("policy.access: adding or removing the section needs a restart; an empty list denies everything")
@@ -102,7 +104,7 @@ func (a *Authorizer) May(id Identity, repository string, action policy.Action) (
 		if a.opt.Rules == nil || action != policy.Pull {
 			return "", false
 		}
-		id = Identity{} // logging in must not hide what is public
+		id = Identity{} // Continue as anonymous: a limited token may still pull what is public.
 	}
 	if a.opt.Rules == nil {
 		return "", id.Name != "" && action != policy.Admin
@@ -118,9 +120,9 @@ type authentication struct {
 	scopes []Scope // the token's scopes
 }
 
-// Identify authenticates a request with a password. It refuses tokens of
-// ServeHTTP, which are limited to some requests to the API. The error is a
-// *api.Refusal if it is the client's fault.
+// Identify authenticates a request with a password. It refuses the bearer tokens that ServeHTTP
+// issues, because they are valid only for certain API requests. The error is a *api.Refusal if it
+// is the client's fault.
 func (a *Authorizer) Identify(r *http.Request) (Identity, error) {
 	s, err := a.authenticate(r)
 	if err == nil && s.token {
@@ -189,8 +191,7 @@ func (a *Authorizer) login(r *http.Request, user, password string) (Identity, er
 		a.logins.put(at, login{id, time.Now()})
 		a.audit(r, Record{Action: ActionLogin, User: id.Name, Credential: id.Credential})
 	case errors.Is(err, ErrRefused):
-		// Rate-limit records for unknown users, so that anonymous clients cannot fill the
-		// disk.
+		// Rate-limit the audit records for unknown users, so that anonymous clients cannot fill the disk.
 		seen := from.buckets("refused", perClient)
 		if id.Name != "" || a.refused.wait(seen) == 0 {
 			a.refused.add(seen)
@@ -250,7 +251,7 @@ func (a *Authorizer) Authorize(r *http.Request, access []api.Access) (api.Grant,
 	for _, want := range access {
 		rule, ok := a.permits(s.Identity, want)
 		if !ok {
-			for _, more := range access { // a push needs pull as well, but is reported as a push
+			for _, more := range access { // A push also needs pull access, but its denial is reported as a push.
 				if more.Type == want.Type && more.Name == want.Name {
 					want = more
 				}
@@ -268,14 +269,18 @@ func (a *Authorizer) Authorize(r *http.Request, access []api.Access) (api.Grant,
 // authorizeExternally verifies a token from the external token server.
 func (a *Authorizer) authorizeExternally(r *http.Request, access []api.Access) (s authentication, err error) {
 	s.header = true
-	if a.opt.Rules == nil { // otherwise, a token for a local team/app would give access to that of a mirrored registry
+	// Check the token against the full repository names. Otherwise a token for the local
+	// repository team/app would also give access to the repository team/app of a mirrored
+	// registry.
+	if a.opt.Rules == nil {
 		access = slices.Clone(access)
 		for i := range access {
 			access[i].Name = cmp.Or(access[i].FullName, access[i].Name)
 		}
 	}
 	if s.Name, err = a.opt.External(r, access); err == nil && strings.Contains(s.Name, ":") {
-		// Rules would mistake it for a robot, or the user of an issuer.
+		// Refuse a name with a colon, because rules would mistake it for a robot or for the user
+		// of an OIDC issuer.
 		err = &api.Refusal{Status: http.StatusForbidden, Message: "the token is for a user with a colon in its name, which is reserved for robots and issuers"}
 	}
 	if err == nil {
@@ -309,7 +314,7 @@ func (a *Authorizer) permits(id Identity, want api.Access) (rule string, ok bool
 	return "", a.opt.Rules != nil || id.Name != "" // the catalog lists only what the user may pull
 }
 
-// visible returns api.Grant.Visible.
+// visible returns the function for api.Grant.Visible.
 func (a *Authorizer) visible(id Identity) func(string) bool {
 	if a.opt.Rules == nil && id.Limits == nil {
 		return nil
@@ -320,8 +325,7 @@ func (a *Authorizer) visible(id Identity) func(string) bool {
 	}
 }
 
-// deny returns the error for a client without permission, which is asked to log
-// in if it has not.
+// deny returns the error for a client without permission. The error asks an anonymous client to log in.
 func (a *Authorizer) deny(r *http.Request, s authentication, access []api.Access, want api.Access) error {
 	reason, with := "no rule permits it", ""
 	if want.Type == "repository" && !s.Limits.Allow(cmp.Or(want.FullName, want.Name), policy.Action(want.Action)) {
@@ -397,7 +401,7 @@ func (a *Authorizer) host(r *http.Request) *url.URL {
 		return h.JoinPath(a.opt.Prefix)
 	}
 	u := &url.URL{Scheme: "https", Host: r.Host}
-	// podman and skopeo close each connection, which Direct mistakes for a proxy.
+	// Ignore "Connection: close". podman and skopeo always send it, and api.Direct would mistake them for a proxy.
 	kept := r.Clone(r.Context())
 	kept.Close = false
 	// Through a tunnel, such as ssh -L, both ends are on loopback, with different ports.

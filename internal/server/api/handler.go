@@ -3,7 +3,7 @@ package api
 import (
 	"cmp"
 	"context"
-	_ "crypto/sha512" // the algorithms of digests in addition to sha256
+	_ "crypto/sha512" // registers the digest algorithms other than sha256
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -24,7 +24,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// maxURL limits the request line, with space for more than a hundred tags.
+// maxURL limits the length of the request line. It leaves room for more than a hundred tags in the query.
 const maxURL = 32 << 10
 
 // Handler serves a registry. It is safe for concurrent use.
@@ -35,7 +35,7 @@ type Handler struct {
 	secret         atomic.Pointer[[]byte] // cached secret of the store
 	large          *semaphore.Weighted    // the memory budget for large manifests, in bytes
 	largeLimit     int64                  // the capacity of large
-	reserveTimeout time.Duration          // how long a request waits for its share of large
+	reserveTimeout time.Duration          // how long a request waits for memory from that budget
 	openPause      time.Duration          // see copyOpen
 }
 
@@ -59,7 +59,7 @@ type call struct {
 	h      *Handler
 	w      *response
 	r      *http.Request
-	body   *body // nil until something reads it
+	body   *body // nil until the request body is first read
 	query  url.Values
 	route  route
 	digest digest.Digest // from the path, or from the content that was found
@@ -335,8 +335,8 @@ func (c *call) whyRefused(method string) string {
 	return ""
 }
 
-// allowed returns the Allow header (RFC 9110, 10.2.1): the methods that the
-// path supports with the current configuration, minus those in except.
+// allowed returns the Allow header (RFC 9110, 10.2.1). It lists the methods that the path supports
+// with the current configuration, without the methods given as arguments.
 func (c *call) allowed(except ...string) string {
 	list := slices.DeleteFunc(slices.Clone(methods[c.route.kind]), func(method string) bool {
 		return c.whyRefused(method) != "" || slices.Contains(except, method)
@@ -344,10 +344,9 @@ func (c *call) allowed(except ...string) string {
 	return strings.Join(append(list, http.MethodOptions), ", ")
 }
 
-// change returns the context for a write that must complete even if the client
-// disconnects. Writes of tags and manifests use the request's context instead
-// and leave the decision to the store, because the disconnected client may
-// since have pushed something newer.
+// change returns the context for a write that must complete even if the client disconnects. Writes
+// of tags and manifests use the request's context instead, so that the store can decide whether to
+// complete them: the disconnected client may since have pushed something newer.
 func (c *call) change() context.Context { return context.WithoutCancel(c.r.Context()) }
 
 func (c *call) event(e Event) {

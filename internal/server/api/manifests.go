@@ -32,8 +32,8 @@ func (c *call) getManifest() error {
 	}
 	if size := min(int64(len(m.Content)), c.h.largeLimit); size > smallManifest && !c.w.head {
 		if !c.h.large.TryAcquire(size) {
-			// Release the manifest while waiting: queued readers must not hold
-			// the memory that they wait for.
+			// Release the manifest while waiting, so that queued requests do not use the memory
+			// that they are waiting for.
 			m = nil
 			if err := c.reserve(size); err != nil {
 				return err

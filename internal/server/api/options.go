@@ -58,8 +58,8 @@ type Options struct {
 	// long; default 1 minute.
 	StallTimeout time.Duration
 
-	// Authorize authorizes a request for all of access, which is empty for /v2/
-	// itself. It should fail with *Refusal. Default: everything is allowed.
+	// Authorize checks that a request has all the permissions in access. The list is empty for
+	// /v2/ itself. Authorize should fail with *Refusal. By default, everything is allowed.
 	Authorize func(r *http.Request, access []Access) (Grant, error)
 	// PullsUnknown means that Grant.Visible may include repositories that the user must not
 	// pull, because a token server decides that. The summary then contains only names.
@@ -156,16 +156,16 @@ type Access struct {
 	FullName string
 }
 
-// PullAny is the permission to pull blobs of all repositories. It has no
-// repository, so no pattern can grant it.
+// PullAny is the permission to pull blobs from all repositories. It does not name a repository, so
+// no repository pattern can grant it.
 var PullAny = Access{Type: "registry", Name: "blobs", Action: "pull"}
 
 // Grant is the result of an authorization.
 type Grant struct {
 	User string // "" if unknown
 	Rule string // the rule that permits the request; "" if there are no rules
-	// Visible reports whether the catalog shows a repository to the user; nil:
-	// all are shown.
+	// Visible reports whether the catalog shows a repository to the user. If it is nil, all
+	// repositories are shown.
 	Visible func(repository string) bool
 }
 
@@ -198,7 +198,7 @@ type Event struct {
 	Tags       []string      // the tags that were set, deleted, or pulled
 	MediaType  string
 	Size       int64  // bytes of the blob or manifest; 0 for deletions
-	Blob       bool   // otherwise a manifest
+	Blob       bool   // true for a blob, false for a manifest
 	User       string // "" if unknown
 	Rule       string // Grant.Rule
 	Follower   bool   // the client is a registry that follows this one

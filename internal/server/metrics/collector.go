@@ -10,12 +10,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
-// maxNodes bounds the nodes with separate series, because a cluster can
-// announce any number of nodes.
+// maxNodes limits the nodes that get their own series, because a cluster can report any number of nodes.
 const maxNodes = 200
 
-// descs collects the results of desc, which describe all metrics that are read
-// at scrape time.
+// descs collects the descriptors that the function desc creates. They describe all metrics that
+// are read at scrape time.
 var descs []*prometheus.Desc
 
 func desc(name, help string, labels ...string) *prometheus.Desc {

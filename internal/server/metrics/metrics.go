@@ -29,7 +29,7 @@ type Sources struct {
 	Nodes           func() []elliptics.RemoteStatus
 	Missing         func() []uint32 // groups without a reachable node
 	Storage         func() store.Stats
-	Stores          func() []node.StoreStatus // of the embedded node
+	Stores          func() []node.StoreStatus // the stores of the embedded node
 	Garbage         func() gc.Stats
 	Checks          func() []Check
 	Mirror          func() mirror.Stats
@@ -134,7 +134,7 @@ func (m *Metrics) Handler() http.Handler {
 // scrapeTimeout matches the default scrape timeout of Prometheus.
 const scrapeTimeout = 10 * time.Second
 
-// Begin counts a request as in flight until Done.
+// Begin counts a request as in flight until Done is called.
 func (m *Metrics) Begin(route string) {
 	m.inFlight.Inc()
 	m.distribution.begin(route)

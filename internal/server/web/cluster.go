@@ -11,13 +11,13 @@ import (
 // Cluster is the state of the storage.
 type Cluster struct {
 	Status    string    `json:"status"`             // ok, degraded or unavailable
-	Reasons   []string  `json:"reasons,omitempty"`  // why it is not ok
-	Needed    int       `json:"replicas_needed"`    // that must answer
-	Machines  []Machine `json:"machines,omitempty"` // of a cluster; each has a replica
-	Advice    string    `json:"advice,omitempty"`   // how many failures they tolerate, and what to do next
+	Reasons   []string  `json:"reasons,omitempty"`  // why Status is not ok
+	Needed    int       `json:"replicas_needed"`    // the number of replicas that must answer
+	Machines  []Machine `json:"machines,omitempty"` // the members of a cluster, each with a replica
+	Advice    string    `json:"advice,omitempty"`   // the cluster's fault tolerance, and what to do next
 	Replicas  []Replica `json:"replicas"`
 	Nodes     []Node    `json:"nodes"`
-	Disks     []Disk    `json:"disks,omitempty"` // of the nodes in this process
+	Disks     []Disk    `json:"disks,omitempty"` // the disks of the nodes in this process
 	Checks    []Check   `json:"checks,omitempty"`
 	Collected time.Time `json:"collected,omitzero"` // the last garbage collection of this registry
 	Upstream  []string  `json:"upstream,omitempty"` // registries that this one mirrors
@@ -31,9 +31,9 @@ type Machine struct {
 	Role     string    `json:"role"` // leader, voter, or learner
 	Votes    bool      `json:"votes"`
 	Up       bool      `json:"up"`
-	Complete bool      `json:"complete"`            // it is in sync
-	State    string    `json:"state"`               // in words
-	Lag      uint64    `json:"lag"`                 // log entries; unknown unless Up
+	Complete bool      `json:"complete"`            // the member is in sync
+	State    string    `json:"state"`               // a description for people
+	Lag      uint64    `json:"lag"`                 // in log entries; unknown unless Up is true
 	DiskFree int64     `json:"disk_free,omitempty"` // bytes
 	DiskSize int64     `json:"disk_size,omitempty"` // bytes; 0 if it is unknown
 	Compared time.Time `json:"compared,omitzero"`   // when it last compared its data with the other members
@@ -50,23 +50,23 @@ type Node struct {
 	Address string   `json:"address"`
 	Up      bool     `json:"up"`
 	Groups  []uint32 `json:"groups"`
-	Error   string   `json:"error,omitempty"` // why it cannot be reached
+	Error   string   `json:"error,omitempty"` // why the node is unreachable
 }
 
 // Disk is the disk of a node.
 type Disk struct {
 	Group uint32 `json:"group"`
-	Used  int64  `json:"used"` // bytes of the registry
+	Used  int64  `json:"used"` // bytes that the registry uses
 	Free  int64  `json:"free"` // bytes
 	Size  int64  `json:"size"` // bytes
 }
 
-// Check is the last run of a command that looks after the storage.
+// Check is the last run of a command that checks the storage.
 type Check struct {
-	Command  string    `json:"command"` // as "fsck"
+	Command  string    `json:"command"` // such as "fsck"
 	Ended    time.Time `json:"ended"`
 	Repaired int64     `json:"repaired"`
-	Left     int64     `json:"left"` // problems that it could not repair
+	Left     int64     `json:"left"` // problems that the command could not repair
 }
 
 // up counts the replicas that can answer every read.

@@ -11,7 +11,7 @@ import (
 // Part is one read or write of a batch, together with its result.
 type Part struct {
 	Key          string
-	ID           wire.ID // replaces an empty Key in a read from a Scanner
+	ID           wire.ID // identifies the record if Key is empty; only for reads from a Scanner
 	Write        *Write  // nil for a read
 	Offset, Size uint64  // the range of a read, as in Store.Read
 

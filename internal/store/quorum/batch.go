@@ -46,8 +46,8 @@ func (gs *Groups) majorityFor(name string) []int {
 	return append(first, last...)[:gs.Need]
 }
 
-// ReadRecords is like ReadRecord for several names. It sends each group one batch, and reads those
-// records again individually whose replicas differ.
+// ReadRecords is like ReadRecord for several names. It sends each group one batch, and then rereads individually each
+// record whose replicas differ.
 func (gs *Groups) ReadRecords(ctx context.Context, names ...string) ([]*format.Record, error) {
 	records := make([]*format.Record, len(names))
 	if len(names) == 1 || len(names) == 2 && len(gs.IDs) == 1 { // a batch would cost more than it saves
@@ -74,7 +74,7 @@ func (gs *Groups) ReadRecords(ctx context.Context, names ...string) ([]*format.R
 		if rec, ok := b.agreed(answers, i); ok {
 			records[i] = rec
 			if rec != nil {
-				_ = gs.Observe(rec.Timestamp, name) // a wrong clock must not fail a read
+				_ = gs.Observe(rec.Timestamp, name) // ignore the error: a wrong clock must not fail a read
 			}
 			continue
 		}
@@ -118,7 +118,7 @@ func (b *recordsBatch) read(ctx context.Context, group uint32) (copies, error) {
 		}
 	}
 	if len(found) > 0 {
-		failed = nil // the absent records are read again
+		failed = nil // ignore the error: the absent records are read again individually
 	}
 	return found, failed
 }
@@ -201,8 +201,8 @@ func (gs *Groups) WriteAll(ctx context.Context, writes ...BatchWrite) []error {
 	return errs
 }
 
-// Exist reports for each key whether any group has a value for it. At least want groups must
-// answer. It sends each group one batch.
+// Exist reports for each key whether any group has a value for it. The parameter want is the minimum number of groups
+// that must answer. It sends each group one batch.
 func (gs *Groups) Exist(ctx context.Context, want int, keys ...string) ([]bool, error) {
 	answers, err := AskN(ctx, gs, want, func(ctx context.Context, group uint32) ([]bool, error) {
 		parts := make([]kv.Part, len(keys))

@@ -17,7 +17,7 @@ import (
 // Copy is one group's copy of a record.
 type Copy struct {
 	Record *format.Record // nil if the group has no replica
-	Raw    []byte         // as stored; nil if there is only one group
+	Raw    []byte         // the encoded record; nil if there is only one group
 }
 
 // Newer reports whether c is newer than another copy. Equal timestamps are ordered by content, so
@@ -44,8 +44,8 @@ func sameCopies(copies []Answer[Copy]) bool {
 	return true
 }
 
-// tornReads is how often a damaged copy is read before it counts as corrupt. dnet_ioserv overwrites
-// small records in place, so a reader can see a partial write.
+// tornReads is how many times a damaged copy is read before it is reported as corrupt. dnet_ioserv overwrites small
+// records in place, so a reader can see a partial write.
 const tornReads = 3
 
 // ReadCopy reads the copy of a record that one group has. It fails with
@@ -83,8 +83,8 @@ func (gs *Groups) decodeCopy(p string, v kv.Value, err error) (c Copy, _ error) 
 	return c, nil
 }
 
-// WriteCopy writes a version of a record to one group, unless that has a newer
-// one (IsConflict).
+// WriteCopy writes a version of a record to one group, unless the group has a newer version. In that case the error
+// satisfies kv.IsConflict.
 func (gs *Groups) WriteCopy(ctx context.Context, group uint32, c Copy) error {
 	raw := c.Raw
 	if raw == nil {
@@ -93,7 +93,7 @@ func (gs *Groups) WriteCopy(ctx context.Context, group uint32, c Copy) error {
 	return gs.Store.Write(ctx, group, format.RecordKey(c.Record.Name), versionWrite(c.Record, raw))
 }
 
-// versionWrite returns the write of a version that is encoded as raw.
+// versionWrite returns the kv.Write that stores rec. The parameter raw is the encoding of rec.
 func versionWrite(rec *format.Record, raw []byte) kv.Write {
 	return kv.Write{Data: [][]byte{raw}, Timestamp: rec.Timestamp, Flags: format.RecordFlags(rec.Name), IfNotNewer: true}
 }
@@ -106,9 +106,8 @@ func (gs *Groups) ReadRecord(ctx context.Context, p string) (*format.Record, err
 	return gs.readRecordFrom(ctx, p, gs.Need, sameCopies)
 }
 
-// ReadRecordEverywhere is ReadRecord with the answers of all groups, or an
-// error. It also finds a version that only a minority has, because its writer
-// failed.
+// ReadRecordEverywhere is like ReadRecord, but fails unless all groups answer. It therefore also finds a version that
+// only a minority has because its writer failed.
 func (gs *Groups) ReadRecordEverywhere(ctx context.Context, p string) (*format.Record, error) {
 	return gs.readRecordFrom(ctx, p, len(gs.IDs), nil)
 }
@@ -120,7 +119,7 @@ func (gs *Groups) readRecordFrom(ctx context.Context, p string, want int, enough
 			return gs.readDamaged(ctx, p, gs.quorumError(ctx, &gs.counts.readFailures, 0, []error{err}))
 		}
 		if c.Record != nil {
-			_ = gs.Observe(c.Record.Timestamp, p) // a wrong clock must not fail a read
+			_ = gs.Observe(c.Record.Timestamp, p) // ignore the error: a wrong clock must not fail a read
 		}
 		return c.Record, nil
 	}
@@ -152,7 +151,7 @@ func (gs *Groups) readRecordFrom(ctx context.Context, p string, want int, enough
 	if newest.Record == nil {
 		return nil, nil
 	}
-	_ = gs.Observe(newest.Record.Timestamp, p) // a wrong clock must not fail a read
+	_ = gs.Observe(newest.Record.Timestamp, p) // ignore the error: a wrong clock must not fail a read
 	have := make(map[uint32]bool)
 	for _, c := range copies {
 		if !newest.Newer(c.Value) {
@@ -243,9 +242,9 @@ func checkSize(raw []byte) error {
 	return nil
 }
 
-// Remove replaces base, a version that is marked for deletion, by rec in all groups, or fails with
-// ErrStale. A removal needs every group to have base and Revive needs only one, so a concurrent
-// Remove and Revive cannot both succeed.
+// Remove replaces the version base, which is marked for deletion, by the tombstone rec in all groups, or fails with
+// ErrStale. Remove succeeds only if every group still has base, whereas Revive needs only one such group, so a
+// concurrent Remove and Revive cannot both succeed.
 func (gs *Groups) Remove(ctx context.Context, rec, base *format.Record) error {
 	n, err := gs.exchange(ctx, rec, base)
 	if err == nil && n < len(gs.IDs) {
@@ -254,8 +253,8 @@ func (gs *Groups) Remove(ctx context.Context, rec, base *format.Record) error {
 	return err
 }
 
-// Revive replaces base, a version that is marked for deletion, by rec, which keeps its content. It
-// fails with ErrStale if base was removed or replaced.
+// Revive cancels a deletion. It replaces the version base, which is marked for deletion, by rec, which has the same
+// content. It fails with ErrStale if base was removed or replaced.
 func (gs *Groups) Revive(ctx context.Context, rec, base *format.Record) error {
 	n, err := gs.exchange(ctx, rec, base)
 	if err == nil && n == 0 {
@@ -307,10 +306,10 @@ func onlyDamage(err error) bool {
 	return damage
 }
 
-// readDamaged recovers a record whose quorum read has failed with the error failed. If the intact
-// copies intersect every majority, one of them has the acknowledged version, and the damaged copies
-// are repaired from it. Otherwise the record is returned as quarantined, without content. If any
-// group is unreachable, readDamaged returns failed.
+// readDamaged recovers a record whose quorum read has failed; the parameter failed is the error of that read. If the
+// intact copies intersect every majority, one of them has the acknowledged version, and the damaged copies are
+// repaired from it. Otherwise the record is returned as quarantined, without content. If any group is unreachable,
+// readDamaged returns the original error.
 func (gs *Groups) readDamaged(ctx context.Context, p string, failed error) (*format.Record, error) {
 	groups := gs.IDs
 	if !onlyDamage(failed) {

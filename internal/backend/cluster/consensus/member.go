@@ -43,13 +43,13 @@ type Member struct {
 	syncing   int  // number of writes that wait for the disk
 	lastAck   ack  // see repeatsAck
 
-	ticks         int // since Open
+	ticks         int // number of ticks since Open
 	leaderContact int // the tick at which this member last was the leader, or heard from one
 
 	failed         error // why the member has stopped
 	divergenceSync Sync  // makes the divergence mark durable, if one was written
 
-	// ahead is the highest index that records from other members may reflect.
+	// ahead is the highest log index that may be reflected in records copied from other members.
 	ahead atomic.Uint64
 }
 
@@ -103,7 +103,8 @@ func Open(cfg Config) (*Member, error) {
 	m := &Member{id: cfg.ID, log: l, peers: map[uint64]*peer{}, transfers: map[uint64]*transfer{}, random: randomID}
 	m.failed = storedDivergence(mark, cfg.ID)
 	m.ahead.Store(l.horizon.index)
-	m.requests.round = m.random() / 2 // so that a response to a read from before the restart matches no new read
+	// Start at a random round, so that a response from before a restart matches no new read.
+	m.requests.round = m.random() / 2
 	err = m.guard(func() error {
 		m.raft, err = raft.NewRawNode(&raft.Config{
 			ID: cfg.ID, Storage: l, Applied: l.applied.index, AsyncStorageWrites: true,
@@ -164,7 +165,7 @@ func (m *Member) step(msg *pb.Message) error {
 		}
 		for _, e := range msg.GetEntries() {
 			if m.peer(msg.GetFrom()).legacy && len(e.GetData()) > MaxPortableEntrySize {
-				continue // Its sender might not be able to receive the entry.
+				continue // The proposal's sender might not be able to receive the entry.
 			}
 			if err := m.accept(msg.GetTerm(), e.GetData()); err != nil {
 				return err
@@ -213,9 +214,9 @@ func (m *Member) Written(w Write) {
 // IsLeader reports whether the member believes that it is the leader.
 func (m *Member) IsLeader() bool { return m.raft.BasicStatus().RaftState == raft.StateLeader }
 
-// learnerIndex returns the highest index that may be acknowledged to clients as far as learners are concerned. A
-// single voter commits entries alone, so it waits for every responsive learner in order to have a second copy. With
-// more voters, learners delay nothing.
+// learnerIndex returns the highest log index whose acknowledgment need not wait for learners. A single voter commits
+// entries alone, so it waits for every responsive learner in order to have a second copy. With more voters, learners
+// delay nothing.
 func (m *Member) learnerIndex() uint64 {
 	index := uint64(math.MaxUint64)
 	if c := m.log.applied.members; len(c.GetVoters()) != 1 || len(c.GetLearners()) == 0 || !m.IsLeader() {
@@ -401,7 +402,7 @@ type confChange interface {
 	pb.ConfChangeI
 }
 
-// applyMembership decodes an entry into change, and applies it.
+// applyMembership decodes a membership entry into the parameter change, and applies the change.
 func (m *Member) applyMembership(e *pb.Entry, change confChange) error {
 	if err := proto.Unmarshal(e.GetData(), change); err != nil {
 		return fmt.Errorf("log entry %d: %w", e.GetIndex(), err)
