@@ -49,7 +49,7 @@ type options struct {
 	ours, old, distribution, rows, servers, dir, json, growth, store, cache string
 	rounds, groups, cluster, crowd                                          int
 	counts                                                                  float64
-	stall, links                                                            bool
+	stall, links, reuse                                                     bool
 	settle, limit                                                           time.Duration
 	size                                                                    byteSize
 	others                                                                  others
@@ -63,6 +63,7 @@ func parse() options {
 	flag.DurationVar(&o.limit, "limit", 9*time.Minute, "with -old: `time` for all rounds")
 	flag.IntVar(&o.groups, "groups", 1, "also measures this registry with this `number` of groups, each in a node process")
 	flag.IntVar(&o.cluster, "cluster", 0, "also measures this registry as a cluster of this `number` of members, through a follower and through the leader; with -old: a follower of each")
+	flag.BoolVar(&o.reuse, "reuse", false, "start each registry only once, and run all rows on its growing store; much faster with -cluster")
 	flag.Func("zot", "also measures this zot `program`", o.others.addZot)
 	flag.Var(&o.others, "url", "also measures the registry `NAME=URL`, which must accept pushes; can be repeated")
 	flag.StringVar(&o.servers, "servers", "", "only registries whose name matches this `regexp`: elliptics, elliptics-N, follower, leader, filesystem, memory, zot, or a name of -url")
@@ -112,6 +113,15 @@ func run(ctx context.Context) error {
 	kinds, err := selectKinds(ctx, o, dir)
 	if err != nil {
 		return err
+	}
+	if o.reuse {
+		var stop func() error
+		kinds, stop = reuse(kinds, dir)
+		defer func() {
+			if err := stop(); err != nil {
+				say("%v", err)
+			}
+		}()
 	}
 	scale := load.FullScale.Times(o.counts)
 	scale.Size = int64(o.size)

@@ -50,6 +50,7 @@ type server struct {
 	url       string
 	processes []*process // empty if this program has not started the registry
 	links     []*delay.Link
+	shared    bool // the processes outlive the measurement; see reuse
 }
 
 // addr returns the host and port of the registry.
@@ -281,6 +282,9 @@ func (p *process) await(ctx context.Context, url string, cert *certificate) erro
 
 // stop stops the started processes, the registry before its nodes.
 func (s *server) stop() error {
+	if s.shared {
+		return nil
+	}
 	var errs []error
 	for i := len(s.processes) - 1; i >= 0; i-- {
 		errs = append(errs, s.processes[i].stop())

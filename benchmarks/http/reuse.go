@@ -1,0 +1,40 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"os"
+)
+
+// reuse returns kinds that start each registry only once, in a directory below dir, and a function that stops
+// the registries. Forming and stopping a cluster takes longer than most rows.
+func reuse(kinds []kind, dir string) (reused []kind, stop func() error) {
+	started := make([]*server, len(kinds))
+	for i, k := range kinds {
+		reused = append(reused, kind{k.name, func(ctx context.Context, with setup) (*server, error) {
+			if with != (setup{dir: with.dir}) {
+				return nil, errors.ErrUnsupported
+			}
+			if started[i] == nil {
+				store, err := os.MkdirTemp(dir, "reused-")
+				if err != nil {
+					return nil, err
+				}
+				s, err := k.start(ctx, setup{dir: store})
+				if err != nil {
+					return nil, err
+				}
+				started[i] = s
+			}
+			return &server{url: started[i].url, processes: started[i].processes, shared: true}, nil
+		}})
+	}
+	return reused, func() (err error) {
+		for _, s := range started {
+			if s != nil {
+				err = errors.Join(err, s.stop())
+			}
+		}
+		return err
+	}
+}
