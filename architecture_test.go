@@ -1,4 +1,4 @@
-// Package architecture holds no code: its test keeps the direction of the
+// Package architecture contains only tests. They enforce the direction of
 // imports that docs/design.md describes.
 package architecture
 
@@ -116,7 +116,7 @@ var libraries = map[string][]string{
 	"internal/formats/signature/signaturetest": {"github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "github.com/stretchr/testify"}, // for tests
 }
 
-// without are packages of the standard library that a package does without.
+// without lists the standard library packages that a package must not import.
 var without = map[string]struct {
 	packages []string
 	why      string
@@ -134,7 +134,7 @@ var without = map[string]struct {
 	"internal/engine":                {[]string{"net"}, "it knows files only"},
 }
 
-// sources calls f for each file of this module that is no test, with its folder.
+// sources calls f for each non-test file of this module, with its directory.
 func sources(t *testing.T, mode parser.Mode, f func(dir, file string, set *token.FileSet, parsed *ast.File)) {
 	t.Helper()
 	n := 0
@@ -161,7 +161,7 @@ func sources(t *testing.T, mode parser.Mode, f func(dir, file string, set *token
 	require.Greater(t, n, 100, "files were found")
 }
 
-// isModule reports whether a folder is a module of its own.
+// isModule reports whether a directory is a separate module.
 func isModule(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, "go.mod"))
 	return err == nil
@@ -193,9 +193,9 @@ func TestImportsGoOneWay(t *testing.T) {
 	})
 }
 
-// The storage driver is for registries of others: serve links neither it
-// nor Distribution's application. Nor does it link gRPC, which would dominate
-// the first build.
+// The storage driver exists for other registries, so the server links neither
+// the driver nor Distribution's application. It also avoids gRPC, which would
+// dominate the first build.
 func TestServeLinksNoDriver(t *testing.T) {
 	list, err := exec.CommandContext(t.Context(), "go", "list", "-deps", "./internal/server").Output()
 	require.NoError(t, err)
@@ -224,7 +224,7 @@ func TestListedPackagesExist(t *testing.T) {
 	}
 }
 
-// The functions that docs/design.md names are in the files that it names.
+// The functions that docs/design.md cites exist in the files that it names.
 func TestDesignNamesFunctions(t *testing.T) {
 	design, err := os.ReadFile("docs/design.md")
 	require.NoError(t, err)
@@ -237,8 +237,8 @@ func TestDesignNamesFunctions(t *testing.T) {
 	}
 }
 
-// A logger is given to whatever logs. The one of the process belongs to the
-// programs.
+// Libraries receive a logger as a parameter. Only main packages use the global
+// logger.
 func TestLoggersAreGiven(t *testing.T) {
 	global := []string{"Default", "SetDefault", "Debug", "Info", "Warn", "Error", "Log", "DebugContext", "InfoContext", "WarnContext", "ErrorContext"}
 	sources(t, parser.SkipObjectResolution, func(dir, file string, set *token.FileSet, parsed *ast.File) {

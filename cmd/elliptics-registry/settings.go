@@ -64,7 +64,7 @@ func (f *settingsFlags) load() (*config.Settings, error) {
 	load, from := config.Default, ""
 	switch {
 	case f.given("config") && f.given("data"):
-		return nil, cli.Usagef("--config and --data exclude each other: the data directory is storage.elliptics.embedded in the configuration")
+		return nil, cli.Usagef("--config and --data cannot be combined: the data directory is storage.elliptics.embedded in the configuration")
 	case f.given("config") || f.installed:
 		load, from = config.Load, f.config
 	case f.given("data"):

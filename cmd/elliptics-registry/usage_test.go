@@ -47,7 +47,7 @@ func TestUsageErrors(t *testing.T) {
 		{[]string{"fsck", "--grace", "soon"}, `--grace: bad value "soon"; expected a duration, such as 90m or 24h`},
 		{[]string{"scrub", "--parallel", "many"}, `--parallel: bad value "many"; expected a number`},
 		{[]string{"elliptics", "routes", "--group", "-1"}, `--group: bad value "-1"; expected a number`},
-		{[]string{"fsck", "--config", other, "--data", dir}, `--config and --data exclude each other: the data directory is storage.elliptics.embedded in the configuration`},
+		{[]string{"fsck", "--config", other, "--data", dir}, `--config and --data cannot be combined: the data directory is storage.elliptics.embedded in the configuration`},
 		{[]string{"fsck", "--config", other}, other + `:2: storage.elliptics.nodse: unknown key; did you mean nodes?`},
 		{[]string{"scrub", "--config", filepath.Join(dir, "none.yml")}, `configuration: open ` + filepath.Join(dir, "none.yml") + `: no such file or directory`},
 		{[]string{"import-v1", "--data", dir, "--source-config", other, "--source-nodes", "a:1:2"}, `--source-config and --source-nodes cannot be combined`},

@@ -1,5 +1,5 @@
-# promtool test rules alerts_test.yml: each alert fires on what it watches, and none when
-# all is well.
+# Run with: promtool test rules alerts_test.yml. Each alert must fire under its
+# condition, and none while the registry is healthy.
 rule_files: [alerts.yml]
 evaluation_interval: 1m
 tests:

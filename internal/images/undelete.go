@@ -483,7 +483,7 @@ func (u *undeletion) restoreRepository(ctx context.Context) error {
 	case late != nil:
 		return fmt.Errorf("%d manifests of %s cannot be restored; the first is %w", lost, u.request.Repository, late)
 	case len(u.result.Manifests) == 0:
-		return fmt.Errorf("%s: %w: all of it still exists", u.request.Repository, ErrNotDeleted)
+		return fmt.Errorf("%s: %w: all of its images still exist", u.request.Repository, ErrNotDeleted)
 	}
 	return nil
 }

@@ -150,7 +150,7 @@ func warn(s *config.Settings, log *slog.Logger) {
 		log.Warn(w)
 	}
 	if err := checkMachines(s.Storage.Cluster); err != nil {
-		log.Warn("the list of cluster machines has a mistake: " + err.Error())
+		log.Warn("the list of cluster machines is invalid: " + err.Error())
 	}
 	if message := foreignImages(s.Storage.Embedded, config.DistributionRoot); message != "" {
 		log.Warn(message)

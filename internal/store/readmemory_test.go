@@ -18,7 +18,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
-// lender counts what was read.
+// lender counts the reads of a store, and the buffers that are not released
+// yet.
 type lender struct {
 	kv.Store
 	out, reads, total atomic.Int64 // unreleased bytes, number of reads, and total bytes
@@ -132,7 +133,7 @@ func TestSlowReader(t *testing.T) {
 	})
 }
 
-// A range that a client asks for costs one read of content, wherever it begins.
+// A range request costs one content read, wherever it begins.
 func TestRangeIsOneWindow(t *testing.T) {
 	store := &lender{Store: kvtest.NewMem(1)}
 	s := newTestStore(t, store, Options{ChunkSize: 4 << 20})

@@ -18,7 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
-// pausing gives out data in parts, and waits before some of them.
+// pausing returns data in parts, and pauses before some of them.
 type pausing struct {
 	data  []byte
 	part  func() int
@@ -36,7 +36,7 @@ func (p *pausing) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// stored reads back what a writer has left.
+// stored reads back the content that a writer has stored.
 func stored(t *testing.T, r *Records, name string, content format.Content, inline []byte) []byte {
 	t.Helper()
 	reader := r.Reader(t.Context(), &format.Record{State: format.StateOpen, Name: name, Content: content, Inline: inline}, 0, -1)
@@ -141,7 +141,7 @@ func TestWriterWithStalls(t *testing.T) {
 					often := rnd.IntN(3)
 					var rec *format.Record
 					sum := sha256.New()
-					for at := 0; at < len(data); { // in several parts, each of which resumes
+					for at := 0; at < len(data); { // write in several parts, each with a resumed writer
 						end := min(len(data), at+1+rnd.IntN(1<<20))
 						w := r.NewWriter(t.Context(), name)
 						if rec != nil {
