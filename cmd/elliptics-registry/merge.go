@@ -32,7 +32,7 @@ they are moved.
 
 To decommission a node, use --leave. It moves the node's records to the other nodes, and
 exits with status 1 until the node can be stopped. --gone declares that the unreachable
-nodes are lost permanently. Both take effect on all registries of the cluster.
+nodes are lost permanently. Both take effect on all registries that use the groups.
 
 Registries can keep running; --rate limits the load. An interrupted run can be repeated.
 Only the records of this registry are moved, unless --all-namespaces is given.` + cli.ExitHelp,
@@ -70,7 +70,7 @@ Only the records of this registry are moved, unless --all-namespaces is given.` 
 	cmd.Flags().IntVar(&opt.Parallel, "parallel", 4, "records to move in parallel, 1 to 64")
 	cmd.Flags().BoolVarP(&opt.DryRun, "dry-run", "d", false, "only count the records that would be moved")
 	cmd.Flags().BoolVar(&opt.AllNamespaces, "all-namespaces", false, "also move records of other namespaces and programs")
-	cmd.Flags().StringSliceVar(&opt.Leaving, "leave", nil, "`address:port` of a node to take out of the cluster; can be repeated")
+	cmd.Flags().StringSliceVar(&opt.Leaving, "leave", nil, "`address:port` of a node to take out of its group; can be repeated")
 	cmd.Flags().BoolVar(&opt.Gone, "gone", false, "declare the unreachable nodes lost permanently, including data that only they had")
 	return cmd
 }

@@ -71,10 +71,9 @@ func (a Addr) String() string {
 
 // Remote is an address as configured, before names are resolved.
 type Remote struct {
-	Host string // empty for FamilyUnix
-	Port uint16 // 0 for FamilyUnix
-	// Family is FamilyIPv4, FamilyIPv6 or FamilyUnix. It is 0 for a host name that may resolve to either IP family.
-	Family int
+	Host   string // empty for FamilyUnix
+	Port   uint16 // 0 for FamilyUnix
+	Family int    // FamilyIPv4, FamilyIPv6 or FamilyUnix; 0 if Host may resolve to either IP family
 	Path   string // a unix socket's path; empty for the other families
 }
 
