@@ -56,10 +56,10 @@ func TestInvalidReplies(t *testing.T) {
 		}, "the reply for 020000000000", elliptics.ErrProtocol},
 		"less data than announced": {func(h wire.Header) []byte {
 			return answer(h, 0, 0, attr(func(a *wire.IOAttr) { a.Size = 5 }, h), []byte("data"))
-		}, "with 4 bytes announces 5", elliptics.ErrProtocol},
+		}, "has 4 bytes, but its header states 5", elliptics.ErrProtocol},
 		"more data than announced": {func(h wire.Header) []byte {
 			return answer(h, 0, 0, attr(func(a *wire.IOAttr) { a.Size = 3 }, h), []byte("data"))
-		}, "with 4 bytes announces 3", elliptics.ErrProtocol},
+		}, "has 4 bytes, but its header states 3", elliptics.ErrProtocol},
 		"more data than asked for": {func(h wire.Header) []byte { return readAnswer(h, 0, "data and more") }, "13 bytes, but 4 were requested", elliptics.ErrProtocol},
 		"other command": {func(h wire.Header) []byte {
 			h.Command = wire.CmdLookup
