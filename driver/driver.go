@@ -51,7 +51,7 @@ func (driverFactory) Create(ctx context.Context, parameters map[string]any) (sto
 		return nil, err
 	}
 	if p.Embedded != "" {
-		return nil, fmt.Errorf("storage.%s.embedded: this program has no embedded node; give storage.%s.nodes", Name, Name)
+		return nil, fmt.Errorf("storage.%s.embedded: this program has no embedded node; set storage.%s.nodes", Name, Name)
 	}
 	logger := slog.New(distlog.Handler(logrus.StandardLogger()))
 	cfg, err := p.ClientConfig(logger)

@@ -139,7 +139,7 @@ func (f *filler) removeAll() {
 	for range 10 {
 		_, err := command(f.t, nil, "elliptics-registry", "repository", "rm", fillerRepo, "--config", f.config)
 		if err != nil {
-			require.ErrorContains(f.t, err, "make room with garbage-collect --now, and run the same command again")
+			require.ErrorContains(f.t, err, "make room with \"garbage-collect --now\", and run the same command again")
 		}
 		must(f.t, nil, "elliptics-registry", "garbage-collect", "--now", "--config", f.config)
 		if err == nil {

@@ -179,7 +179,7 @@ func TestFormRefuses(t *testing.T) {
 	three.stop()
 	three.with("--cluster", w.names[0]+","+w.names[2])
 	w.begin(three)
-	require.ErrorContains(t, three.await(), fmt.Sprintf("%s: belongs to the cluster %s, and this machine to %s", w.names[0], w.clusterOf(one), w.clusterOf(three)))
+	require.ErrorContains(t, three.await(), fmt.Sprintf("%s: belongs to the cluster %s, and this machine belongs to %s", w.names[0], w.clusterOf(one), w.clusterOf(three)))
 	requireBlob(t, one.process, "app", first, 100_000)
 }
 

@@ -73,7 +73,7 @@ func TestInvalidReplies(t *testing.T) {
 		"large": {func(h wire.Header) []byte { return readAnswer(h, 0, strings.Repeat("x", 100<<10)) }, "too large for the client: 102608 bytes exceed the limit of 65536", elliptics.ErrTooLarge},
 		"without an end": {func(h wire.Header) []byte {
 			return []byte(strings.Repeat(string(readAnswer(h, wire.FlagMore, "data")), 1000))
-		}, "too large for the client: more than 65536 bytes in several packets", elliptics.ErrTooLarge},
+		}, "too large for the client: the packets of the reply together exceed the limit of 65536 bytes", elliptics.ErrTooLarge},
 		"malformed push": {func(h wire.Header) []byte {
 			push := wire.Header{Command: wire.CmdUpdateIDs, Size: 4}
 			return append(push.Append(nil), 0xff, 0xff, 0xff, 0xff)

@@ -273,7 +273,7 @@ func (c *conn) read() error {
 		}
 		limit := c.remote.client.cfg.MaxReply
 		if h.Size/maxSkipFactor > uint64(limit) {
-			return fmt.Errorf("%w: the node announces a packet of %d bytes", wire.ErrProtocol, h.Size)
+			return fmt.Errorf("%w: the node announces a packet of %d bytes, which exceeds the limit", wire.ErrProtocol, h.Size)
 		}
 		if h.Flags&wire.FlagReply == 0 {
 			if err := c.push(&h); err != nil {
@@ -326,7 +326,7 @@ func (c *conn) read() error {
 		p.bytes += int64(h.Size) + packetOverhead
 		if len(p.packets) > 0 && p.bytes > limit {
 			putBuffer(pk.pooled)
-			p.finish(fmt.Errorf("%w: more than %d bytes in several packets", ErrTooLarge, limit))
+			p.finish(fmt.Errorf("%w: the packets of the reply together exceed the limit of %d bytes", ErrTooLarge, limit))
 			continue
 		}
 		// Nothing else touches packets before done is closed.

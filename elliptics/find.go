@@ -93,7 +93,7 @@ func (f *search) group(ctx context.Context, group uint32) error {
 			f.open[shard] = true
 		}
 	default:
-		return &Error{Op: f.op, Group: group, Key: f.tags[0], Err: fmt.Errorf("%w: the group has %d index shards, others have %d", wire.ErrProtocol, count, f.count)}
+		return &Error{Op: f.op, Group: group, Key: f.tags[0], Err: fmt.Errorf("%w: the group has %d index shards, but other groups have %d", wire.ErrProtocol, count, f.count)}
 	}
 	var parts [][]uint32
 	var last owner

@@ -91,7 +91,7 @@ func TestHandshakeRefused(t *testing.T) {
 			h.Flags |= wire.FlagReply
 			h.Size = 1 << 62
 			_, _ = c.Write(h.Append(nil))
-		}, "handshake of 4611686018427387904 bytes"},
+		}, "handshake reply of 4611686018427387904 bytes"},
 		"malformed":    {func(c *fakeConn, h wire.Header) { c.reply(h, 0, 0, []byte("\xff\xff\xff\xff\xff\xff\xff\xff")) }, "malformed"},
 		"half a reply": {func(c *fakeConn, h wire.Header) { _, _ = c.Write(h.Append(nil)[:50]); c.Close() }, "EOF"},
 	} {

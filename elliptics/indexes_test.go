@@ -99,7 +99,7 @@ func TestFindOverGroups(t *testing.T) {
 		"other number of shards": {[]*fake{
 			indexServer(t, 1, 2, nil, wire.ErrIO),
 			indexServer(t, 2, 4, [][]wire.FoundObject{nil, nil, nil, nil}, 0),
-		}, nil, "the group has 4 index shards, others have 2"},
+		}, nil, "the group has 4 index shards, but other groups have 2"},
 		"one without indexes": {[]*fake{
 			indexServer(t, 1, 0, nil, 0), indexServer(t, 2, 2, [][]wire.FoundObject{objects(1), nil}, 0),
 		}, []byte{1}, ""},

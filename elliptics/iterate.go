@@ -320,7 +320,7 @@ func (st *stream) header() (h wire.Header, err error) {
 // skip discards bytes of the stream.
 func (st *stream) skip(n uint64) error {
 	if n/maxSkipFactor > st.limit {
-		return fmt.Errorf("%w: the node announces a packet of %d bytes", wire.ErrProtocol, n)
+		return fmt.Errorf("%w: the node announces a packet of %d bytes, which exceeds the limit", wire.ErrProtocol, n)
 	}
 	_, err := io.CopyN(io.Discard, st.conn.br, int64(n))
 	return err

@@ -154,7 +154,7 @@ type hello struct {
 
 // errHungUp means that the server closed the connection instead of answering
 // the handshake, which is how it refuses a version.
-var errHungUp = errors.New("hung up during the handshake")
+var errHungUp = errors.New("the server hung up during the handshake")
 
 // connect dials the server and performs the handshake, with the last accepted version first. If the server closes the
 // connection, connect tries the other versions.
@@ -219,13 +219,13 @@ func (c *conn) shakeHands(v wire.Version) (h hello, err error) {
 		return h, err
 	}
 	if reply.Command != wire.CmdReverseLookup || reply.Flags&wire.FlagReply == 0 {
-		return h, fmt.Errorf("%w: the handshake was answered by %v", wire.ErrProtocol, reply.Command)
+		return h, fmt.Errorf("%w: the handshake was answered by the unexpected command %v", wire.ErrProtocol, reply.Command)
 	}
 	if err := reply.Status.Err(); err != nil {
 		return h, fmt.Errorf("handshake: %w", err)
 	}
 	if reply.Size > uint64(c.remote.client.cfg.MaxReply) {
-		return h, fmt.Errorf("%w: handshake of %d bytes", wire.ErrProtocol, reply.Size)
+		return h, fmt.Errorf("%w: the handshake reply of %d bytes exceeds MaxReply", wire.ErrProtocol, reply.Size)
 	}
 	body, err := readBody(c.br, int(reply.Size))
 	if err != nil {

@@ -47,7 +47,7 @@ func (s *Store) putStream(ctx context.Context, path string, r io.Reader) (writte
 		if first {
 			whole, err = s.put(ctx, path, buf[:n])
 		} else if whole, err = s.grow(ctx, path, whole, buf[:n]); err != nil {
-			err = fmt.Errorf("at %d bytes: %w", written, err)
+			err = fmt.Errorf("cannot append after %d bytes: %w", written, err)
 		}
 		if err != nil {
 			return written, err

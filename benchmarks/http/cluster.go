@@ -100,5 +100,5 @@ func (c *cluster) choose(ctx context.Context, leader bool) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("cluster status names no member for the requests: %s", text)
+	return fmt.Errorf("\"cluster status\" lists no member with the wanted role (leader or follower): %s", text)
 }

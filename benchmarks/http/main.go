@@ -140,7 +140,7 @@ func run(ctx context.Context) error {
 		return (&caches{kinds: kinds, address: o.cache, size: int64(o.size), rounds: o.rounds, dir: dir, say: say}).run(ctx, os.Stdout)
 	case o.growth != "":
 		if len(kinds) != 2 {
-			return errors.New("-growth compares two registries: ours, or the two of -url and -servers, the small one first")
+			return errors.New("-growth compares two registries: use the default, or select exactly two with -url and -servers, the small one first")
 		}
 		baseline = kinds[0].name
 		g := growth{comparison: c, store: o.store}
@@ -153,7 +153,7 @@ func run(ctx context.Context) error {
 		rows = g.rows
 	case o.old != "":
 		if len(kinds) != 2 {
-			return errors.New("-old compares two programs, without -url, -zot and -servers")
+			return errors.New("-old compares two programs, and cannot be combined with -url, -zot or -servers")
 		}
 		baseline = kinds[0].name
 		if all, slow, err = (&changes{comparison: c, limit: o.limit}).run(ctx); err != nil {

@@ -36,7 +36,7 @@ func (c *changes) run(ctx context.Context) (all []measurement, slow []load.Row, 
 		one.rows, one.first, one.rounds = slow, round, 1
 		if took := time.Since(began); round > 0 && took+took/time.Duration(round) > c.limit {
 			if round < minRounds {
-				return all, nil, fmt.Errorf("only %d of %d rounds in %v: the machine is too busy, or -size and -counts are too large", round, minRounds, c.limit)
+				return all, nil, fmt.Errorf("only %d of %d rounds finished in %v: the machine is too busy, or -size and -counts are too large", round, minRounds, c.limit)
 			}
 			break
 		}

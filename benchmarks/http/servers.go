@@ -272,9 +272,9 @@ func (p *process) await(ctx context.Context, url string, cert *certificate) erro
 		}
 		select {
 		case <-p.ended:
-			return fmt.Errorf("%s ended:\n%s", p.cmd, p.tail())
+			return fmt.Errorf("%s exited:\n%s", p.cmd, p.tail())
 		case <-ctx.Done():
-			return fmt.Errorf("%s: no registry after %v: %w\n%s", p.cmd, timeout, err, p.tail())
+			return fmt.Errorf("%s: the registry did not respond within %v: %w\n%s", p.cmd, timeout, err, p.tail())
 		case <-time.After(20 * time.Millisecond):
 		}
 	}
@@ -354,7 +354,7 @@ func (p *process) stop() error {
 	case <-time.After(timeout):
 		_ = p.cmd.Process.Kill()
 		<-p.ended
-		return fmt.Errorf("%s did not end in %v:\n%s", p.cmd, timeout, p.tail())
+		return fmt.Errorf("%s did not exit within %v:\n%s", p.cmd, timeout, p.tail())
 	}
 }
 

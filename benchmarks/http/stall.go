@@ -46,7 +46,7 @@ func (s *stalls) one(ctx context.Context, k kind) (err error) {
 	}
 	defer func() { err = errors.Join(err, server.stop()) }()
 	if len(server.processes) == 0 {
-		return errors.New("-stall needs a server that it starts itself, to see its memory")
+		return errors.New("-stall needs a server that the benchmark starts itself, to measure the server's memory")
 	}
 	client := load.NewClient(server.url)
 	defer client.Close()

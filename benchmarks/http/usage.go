@@ -69,7 +69,7 @@ func processCounters(pid int) (c counters, err error) {
 	// the 12th and 13th fields after it.
 	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
 	if len(fields) < 13 {
-		return c, fmt.Errorf("/proc/%d/stat: %q", pid, stat)
+		return c, fmt.Errorf("/proc/%d/stat has too few fields: %q", pid, stat)
 	}
 	for _, f := range fields[11:13] {
 		n, err := strconv.ParseUint(string(f), 10, 64)

@@ -112,7 +112,7 @@ func checkStorage(ctx context.Context, cmd *cobra.Command, s *config.Settings) (
 		}
 		for _, g := range s.Storage.Groups {
 			if !slices.Contains(groups, g) {
-				return "", fmt.Errorf("%s holds groups %v, and not group %d of storage.elliptics.groups", s.Storage.Embedded, groups, g)
+				return "", fmt.Errorf("%s holds groups %v, but not group %d, which storage.elliptics.groups lists", s.Storage.Embedded, groups, g)
 			}
 		}
 		return fmt.Sprintf("the data directory holds groups %v", groups), nil

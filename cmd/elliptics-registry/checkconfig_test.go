@@ -50,7 +50,7 @@ func TestCheckConfigConnects(t *testing.T) {
 	require.NoError(t, err)
 	require.Contains(t, out, "the data directory holds groups [1]")
 	_, err = output("check-config", "--connect", embedded("[2]"))
-	require.ErrorContains(t, err, "holds groups [1], and not group 2")
+	require.ErrorContains(t, err, "holds groups [1], but not group 2")
 }
 
 // check-config rejects every configuration that serve rejects before opening

@@ -29,7 +29,7 @@ accepts the old file itself.`,
 				return fmt.Errorf("%s: %w", args[0], err)
 			}
 			if !old {
-				return fmt.Errorf("%s is not a configuration file of docker-registry 0.9: it has a version, or no flavor with a storage", args[0])
+				return fmt.Errorf("%s is not a configuration file of docker-registry 0.9: the file has a \"version\" key, or none of its flavors has a \"storage\" key", args[0])
 			}
 			c, err := config.ConvertOld(text)
 			if err != nil {

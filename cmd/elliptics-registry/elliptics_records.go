@@ -131,7 +131,7 @@ read until all are written.`,
 			var results []elliptics.GroupResult
 			if appending {
 				if size > maxInput {
-					return fmt.Errorf("--append: %d bytes; at most %d can be appended at once", size, maxInput)
+					return fmt.Errorf("--append: the input has %d bytes; at most %d can be appended at once", size, maxInput)
 				}
 				data, rerr := io.ReadAll(io.LimitReader(src, int64(size)))
 				if rerr != nil {

@@ -48,6 +48,6 @@ func requireStoppedRegistries(ctx context.Context, s *backend.Storage) error {
 	if err != nil || time.Now().After(until) {
 		return err
 	}
-	return fmt.Errorf("a registry was running at %s: stop all registries, and try again after %s, or now with --offline if none is running",
+	return fmt.Errorf("a registry was running at %s: stop all registries, and try again after %s; if you are sure that none is running, add --offline to skip the wait",
 		at.Format(time.RFC3339), until.Format(time.RFC3339))
 }

@@ -84,7 +84,7 @@ func findHealth(ctx context.Context, flags *settingsFlags, settings *config.Sett
 	}
 	condition, err := askHealth(ctx, settings)
 	if isRefusedConnection(err) {
-		err = fmt.Errorf("%w; if serve runs with --listen, add the same here", err)
+		err = fmt.Errorf("%w; if \"serve\" runs with --listen, pass the same --listen to this command", err)
 	}
 	return condition, err
 }

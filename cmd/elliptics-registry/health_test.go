@@ -98,7 +98,7 @@ func TestHealthWithListen(t *testing.T) {
 	require.Contains(t, r.message(t), `--listen: bad value "here"`)
 
 	server.Close()
-	const hint = "; if serve runs with --listen, add the same here"
+	const hint = "; if \"serve\" runs with --listen, pass the same --listen to this command"
 	t.Setenv("REGISTRY_HTTP_ADDR", "127.0.0.1:"+port)
 	r = runCommand(t, "health")
 	require.Contains(t, r.message(t), "connection refused"+hint)

@@ -79,7 +79,7 @@ func (f *importFlags) importRegistry(cmd *cobra.Command, address string) error {
 	case errors.Is(err, mirror.ErrNoCatalog):
 		return cli.Usagef("%v; log in as a user who may list them, or name them: import %s team/app team/web", err, address)
 	case errors.As(err, &untrusted):
-		return fmt.Errorf("%w; if it has a private CA, pass the CA's certificate with --ca", err)
+		return fmt.Errorf("%w; if the source registry has a private CA, pass the CA's certificate with --ca", err)
 	case errors.Is(err, mirror.ErrUnavailable):
 		return fmt.Errorf("%w; to continue, run the same command again later", err)
 	}
@@ -93,7 +93,7 @@ func (f *registryFlags) client(ctx context.Context, address string) (*mirror.Cli
 		// Omit the address, which may contain a password.
 		return nil, errors.New("the SOURCE is not the URL of a registry, such as https://registry.example.com")
 	case u.User != nil:
-		return nil, errors.New("the URL must not contain a login; use --username and --password-file, or docker login")
+		return nil, errors.New("the URL must not contain a login; use --username and --password-file, or \"docker login\"")
 	case (f.username == "") != (f.passwordFile == ""):
 		return nil, errors.New("--username and --password-file must be given together")
 	}
@@ -143,7 +143,7 @@ func dockerLogin(ctx context.Context, address string) (user, password string, er
 	ctx, cancel := context.WithTimeout(ctx, credentialHelperTimeout)
 	defer cancel()
 	failed := func(err error) (string, string, error) {
-		return "", "", fmt.Errorf("cannot read the credentials of docker login: %w; use --username and --password-file instead", err)
+		return "", "", fmt.Errorf("cannot read the credentials of \"docker login\": %w; use --username and --password-file instead", err)
 	}
 	store, err := docker.NewStoreFromDocker(docker.StoreOptions{})
 	if err != nil {

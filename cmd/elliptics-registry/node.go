@@ -89,7 +89,7 @@ any one.`,
 				return err
 			}
 			if err := backend.CheckStandalone(data); err != nil {
-				return fmt.Errorf("%w; to read its images, use export --data", err)
+				return fmt.Errorf("%w; to read its images, use \"export --data\"", err)
 			}
 			// SIGHUP has nothing to reload here, and must not end the process.
 			defer onHangup(func() {})()

@@ -138,7 +138,7 @@ func TestToolsOfAnotherUser(t *testing.T) {
 			for _, args := range [][]string{{"du"}, {"elliptics", "routes"}} {
 				r := runCommand(t, append(args, "--data", dir)...)
 				require.NotZero(t, r.status)
-				require.Regexp(t, ": permission denied; run it as root or as the registry's user$", r.message(t))
+				require.Regexp(t, ": permission denied; run this command as root or as the registry's user$", r.message(t))
 			}
 		})
 	}

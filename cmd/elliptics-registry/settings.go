@@ -158,7 +158,7 @@ func onlyReads(cmd *cobra.Command) bool {
 // user.
 func explainPermission(err error) error {
 	if errors.Is(err, fs.ErrPermission) {
-		return fmt.Errorf("%w; run it as root or as the registry's user", err)
+		return fmt.Errorf("%w; run this command as root or as the registry's user", err)
 	}
 	return err
 }
@@ -167,7 +167,7 @@ func explainPermission(err error) error {
 // space until garbage collection, and the reserve for deletions is small.
 func explainFull(err error) error {
 	if errors.Is(err, elliptics.ErrNoSpace) {
-		return fmt.Errorf("the disk is full: make room with garbage-collect --now, and run the same command again: %w", err)
+		return fmt.Errorf("the disk is full: make room with \"garbage-collect --now\", and run the same command again: %w", err)
 	}
 	return err
 }

@@ -173,13 +173,13 @@ func (c Config) withDefaults() (Config, error) {
 	case len(c.Backends) == 0:
 		return c, errors.New("node: no backends; at least one group with its directory is needed")
 	case c.IndexShards < 0 || c.IndexShards > 1<<16:
-		return c, fmt.Errorf("node: %d index shards; expected 1 to 65536", c.IndexShards)
+		return c, fmt.Errorf("node: %d index shards are out of range; expected 1 to 65536", c.IndexShards)
 	case c.MaxRequest < minMaxRequest:
-		return c, fmt.Errorf("node: MaxRequest of %d bytes; at least %d are needed", c.MaxRequest, minMaxRequest)
+		return c, fmt.Errorf("node: MaxRequest of %d bytes is too small; at least %d are needed", c.MaxRequest, minMaxRequest)
 	case c.MaxMemory < c.MaxRequest:
 		return c, fmt.Errorf("node: MaxMemory of %d bytes is less than MaxRequest, %d bytes", c.MaxMemory, c.MaxRequest)
 	case c.MaxPeerMemory < minPeerMemory:
-		return c, fmt.Errorf("node: MaxPeerMemory of %d bytes; at least %d are needed", c.MaxPeerMemory, minPeerMemory)
+		return c, fmt.Errorf("node: MaxPeerMemory of %d bytes is too small; at least %d are needed", c.MaxPeerMemory, minPeerMemory)
 	case c.MaxRecord < c.MaxRequest:
 		return c, fmt.Errorf("node: MaxRecord of %d bytes is less than MaxRequest, %d bytes", c.MaxRecord, c.MaxRequest)
 	case len(c.AuthCookie) >= wire.AuthCookieSize:
@@ -191,7 +191,7 @@ func (c Config) withDefaults() (Config, error) {
 		other, used := dirs[b.Dir]
 		switch {
 		case b.ID >= maxBackend:
-			return c, fmt.Errorf("node: backend number %d; expected a number below %d", b.ID, maxBackend)
+			return c, fmt.Errorf("node: backend number %d is too large; expected a number below %d", b.ID, maxBackend)
 		case seen[b.ID]:
 			return c, fmt.Errorf("node: backend %d is configured twice", b.ID)
 		case b.Group == 0:

@@ -57,7 +57,7 @@ func (n *Node) changeTable(store *engine.DB, key wire.ID, empty wire.IndexTable,
 		// Room for the old table and the new one.
 		need := size + int64(more) + tableRoom
 		if size > n.tables.limit || need+size > n.tables.limit {
-			return nil, fmt.Errorf("%w: the index table has %d bytes", wire.ErrNoMemory, size)
+			return nil, fmt.Errorf("%w: the index table has %d bytes, which exceeds the memory limit for index tables", wire.ErrNoMemory, size)
 		}
 		var err error
 		if buf, err = n.tables.get(n.ctx, size+need, nil); err != nil {
@@ -77,7 +77,7 @@ func (n *Node) changeTable(store *engine.DB, key wire.ID, empty wire.IndexTable,
 			return nil, nil
 		}
 		if int64(len(b)) > max(n.maxTables(), size) {
-			return nil, fmt.Errorf("%w: the index table has %d bytes", wire.ErrNoMemory, len(b))
+			return nil, fmt.Errorf("%w: the index table has %d bytes, which exceeds the memory limit for index tables", wire.ErrNoMemory, len(b))
 		}
 		return &engine.Change{
 			Data:      [][]byte{b},

@@ -82,7 +82,7 @@ func OpenForReading(ctx context.Context, p config.Parameters, logger *slog.Logge
 	}
 	n, err := openNode(ctx, p, logger, func(c *node.Config) { c.ReadOnly, c.Listen = true, "" })
 	if errors.Is(err, node.ErrLoss) {
-		return nil, fmt.Errorf("%w (on a machine of a cluster, use export --accept-loss, which changes nothing)", err)
+		return nil, fmt.Errorf("%w (on a machine of a cluster, use \"export --accept-loss\", which changes nothing)", err)
 	}
 	if err != nil {
 		return nil, err
@@ -102,7 +102,7 @@ func Recover(ctx context.Context, p config.Parameters, dryRun bool, logger *slog
 			return r, fmt.Errorf("a registry runs on %s: stop it first", p.Embedded)
 		}
 		if errors.Is(err, node.ErrLoss) {
-			return r, fmt.Errorf("%w (on a machine of a cluster, use cluster recover --accept-loss)", err)
+			return r, fmt.Errorf("%w (on a machine of a cluster, use \"cluster recover --accept-loss\")", err)
 		}
 		if err != nil {
 			return r, err

@@ -168,7 +168,7 @@ func (o *overrider) unknown(section reflect.Type, path []string, where string) e
 			known = append(known, begin+strings.ToUpper(key))
 		}
 	}
-	return errors.New("unknown variable; known are " + strings.Join(known, ", ") + ", and variables that begin with them")
+	return errors.New("unknown variable; the known variables are " + strings.Join(known, ", ") + ", and variables that begin with them")
 }
 
 var number = regexp.MustCompile(`^[0-9]+$`)

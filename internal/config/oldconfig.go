@@ -171,7 +171,7 @@ func (o *oldFile) inherit(name string, within []string) (map[string]any, error) 
 				}
 				result = merged(result, below)
 			default:
-				return nil, fmt.Errorf("%s.%s: bad value %q; expected the name of a flavor, or an alias as *common", name, key, fmt.Sprint(e))
+				return nil, fmt.Errorf("%s.%s: bad value %q; expected the name of a flavor, or an alias such as *common", name, key, fmt.Sprint(e))
 			}
 		}
 	}

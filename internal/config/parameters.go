@@ -511,13 +511,13 @@ func (p *Parameters) CheckCluster() error {
 	case len(p.Cluster) == 0:
 		return errors.New("a cluster secret or address is set, but no cluster is configured: name its machines with --cluster or " + prefix + "cluster")
 	case p.Secret == "":
-		return errors.New("a cluster needs --secret or " + prefix + "secret, a file that all its machines have: elliptics-registry cluster secret > cluster.secret")
+		return errors.New("a cluster needs --secret or " + prefix + "secret, a file that all its machines have; create it with: elliptics-registry cluster secret > cluster.secret")
 	case p.Embedded == "":
 		return errors.New(prefix + "cluster needs " + prefix + "embedded, the data directory of this machine")
 	case len(p.Groups) > 1:
 		return errors.New(prefix + "cluster has one group; remove " + prefix + "groups")
 	case p.Sync != "" && p.Sync != "always":
-		return errors.New(prefix + "cluster needs " + prefix + "sync: always, or machines could forget what they have confirmed")
+		return errors.New(prefix + "cluster needs " + prefix + "sync: always, because machines could otherwise lose writes that they have acknowledged")
 	}
 	return nil
 }

@@ -125,7 +125,7 @@ func TestBadPolicies(t *testing.T) {
 		"{access: [{name: a, pull: [b]}]}":                                                    "policy.access[0].repositories: missing; give patterns",
 		"{access: [{name: a, repositories: [b]}]}":                                            "policy.access[0].pull: missing; say who may do something",
 		"{access: [{name: a, repositories: [b], admin: [c]}]}":                                "policy.access[0].repositories: bad value",
-		"{access: [{name: a, repositories: [b], pull: ['alice, bob']}]}":                      "policy.access[0].pull: bad value \"alice, bob\": this is read as a single name; write several as a list",
+		"{access: [{name: a, repositories: [b], pull: ['alice, bob']}]}":                      "policy.access[0].pull: bad value \"alice, bob\": this entry is read as a single name; write several names as a list",
 		"{access: [{name: a, admin: [anonymous]}]}":                                           `policy.access[0].admin: bad value "anonymous"; expected users who log in`,
 		"{access: [{name: a, repositories: ['x-{user}'], pull: [b]}]}":                        "policy.access[0].repositories: bad value \"x-{user}\": {user} must be a whole component",
 		"{access: [{name: a, repositories: [b], pull: ['group:led']}], groups: {leads: [c]}}": `policy.access[0].pull: group "led" is not in policy.groups; did you mean leads?`,

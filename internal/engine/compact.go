@@ -88,7 +88,7 @@ func (s *DB) retireActive(ctx context.Context, dead int64) error {
 // compaction leaves a little.
 const ignoredDead = 4 << 10
 
-var errNoRoomToCompact = fmt.Errorf("%w: compacting a segment needs more room; delete more, or free disk space", ErrNoSpace)
+var errNoRoomToCompact = fmt.Errorf("%w: compacting a segment needs more room; delete more data, or free disk space", ErrNoSpace)
 
 const (
 	// roomTimeout is how long a change that frees space waits for the compaction lock.

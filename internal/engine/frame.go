@@ -27,7 +27,7 @@ const (
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // errNoFrame means that there is no valid frame at a position.
-var errNoFrame = errors.New("no frame")
+var errNoFrame = errors.New("no valid frame starts at this position")
 
 // frame is the decoded header of a log entry.
 type frame struct {

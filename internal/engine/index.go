@@ -256,7 +256,7 @@ func (x *index) position() (p position, err error) {
 	err = x.view([]byte{keyPosition}, func(v []byte) error {
 		var ok bool
 		if p, ok = decodePosition(v); !ok {
-			return fmt.Errorf("%w: invalid log position", errIndex)
+			return fmt.Errorf("%w: the stored log position is invalid", errIndex)
 		}
 		return nil
 	})

@@ -342,7 +342,7 @@ func TestEmptySegmentReturns(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, f.Close())
 		_, err = Open("store", Options{FS: fs, MinFree: 1, Logger: quiet})
-		require.ErrorContains(t, err, "have the same number")
+		require.ErrorContains(t, err, "have the same segment number")
 		require.NoError(t, fs.Remove(empty))
 	}
 }

@@ -93,7 +93,7 @@ func (s *DB) resumeRebuild() (from position, err error) {
 		return nil
 	})
 	if err == nil && !same {
-		err = errors.New("the segments have changed")
+		err = errors.New("the segments have changed since the index was written")
 	}
 	if err != nil {
 		return position{}, err

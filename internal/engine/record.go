@@ -170,7 +170,7 @@ func decodeRecord(b []byte) (*record, error) {
 	r.version, r.segment, r.pos = next(), next(), next()
 	count := next()
 	if bad || count > uint64(len(b)) {
-		return nil, fmt.Errorf("%w: invalid entry", errIndex)
+		return nil, fmt.Errorf("%w: the index entry of a record cannot be decoded", errIndex)
 	}
 	r.extents = make([]extent, 0, count)
 	for range count {
@@ -183,7 +183,7 @@ func decodeRecord(b []byte) (*record, error) {
 		r.base = []uint64{r.segment}
 	}
 	if bad {
-		return nil, fmt.Errorf("%w: invalid entry", errIndex)
+		return nil, fmt.Errorf("%w: the index entry of a record cannot be decoded", errIndex)
 	}
 	return r, nil
 }

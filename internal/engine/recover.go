@@ -164,7 +164,7 @@ func (s *DB) addSegment(g *segment) error {
 	}
 	err := empty.file.Close()
 	if empty.end > 0 {
-		return errors.Join(fmt.Errorf("%s and %s have the same number: remove the wrong one", other.path, g.path), err)
+		return errors.Join(fmt.Errorf("%s and %s have the same segment number: remove the file that does not belong to this store", other.path, g.path), err)
 	}
 	return errors.Join(err, s.opt.FS.Remove(empty.path))
 }

@@ -101,7 +101,7 @@ func (l *replay) segment(g *segment, pos uint64) error {
 			return err
 		}
 		if n := s.index.fsys.inMemory(); n > maxIndexInMemory {
-			return fmt.Errorf("%w: no room for the index, of which %d MiB are in memory (%w)", ErrNoSpace, n>>20, s.index.fsys.detached())
+			return fmt.Errorf("%w: no room for the index on disk, and the %d MiB kept in memory instead exceed the limit (%w)", ErrNoSpace, n>>20, s.index.fsys.detached())
 		}
 		b, n, written, unconfirmed = s.index.begin(), 0, false, unconfirmed[:0]
 		clear(states)

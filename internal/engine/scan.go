@@ -158,7 +158,7 @@ func isReadError(err error) bool {
 }
 
 func unreadError(g *segment, pos uint64, err error) error {
-	return fmt.Errorf("cannot read %s from byte %d on: %w. If the disk does not recover, --accept-loss starts without the rest of that file", filepath.Base(g.path), pos, err)
+	return fmt.Errorf("cannot read %s from byte %d on: %w. If the disk does not recover, start with --accept-loss to discard the rest of that file", filepath.Base(g.path), pos, err)
 }
 
 // retryRead retries a read after an error that may be temporary.

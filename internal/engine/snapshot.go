@@ -77,7 +77,7 @@ func (p *Snapshot) ReadAt(b []byte, off int64) error { return p.Read(b, off, fal
 
 // ErrNotCached means that the data is not in the page cache, or that this is
 // unknown.
-var ErrNotCached = errors.New("not cached")
+var ErrNotCached = errors.New("the data is not in the page cache")
 
 // ReadCached reads data from the page cache without verifying checksums. Instead of waiting for the disk, it returns
 // ErrNotCached.
@@ -128,14 +128,14 @@ var blockBuffers = sync.Pool{New: func() any { b := make([]byte, blockSize+heade
 // segmentOf returns the segment that an extent is in.
 func (p *Snapshot) segmentOf(e extent) (*segment, error) {
 	if e.segment == 0 {
-		return nil, fmt.Errorf("%w: %d bytes are lost", ErrCorrupt, e.n)
+		return nil, fmt.Errorf("%w: %d bytes of the record are lost", ErrCorrupt, e.n)
 	}
 	p.store.mu.Lock()
 	defer p.store.mu.Unlock()
 	if g := p.store.segments[e.segment]; g != nil {
 		return g, nil
 	}
-	return nil, fmt.Errorf("%w: %d bytes in segment %d, which is missing", ErrCorrupt, e.n, e.segment)
+	return nil, fmt.Errorf("%w: %d bytes of the record are in segment %d, which is missing", ErrCorrupt, e.n, e.segment)
 }
 
 // readRaw is readExtent without verification.

@@ -43,14 +43,14 @@ const indexShift = 16
 var (
 	ErrNotFound = errors.New("no such record")
 	// ErrCorrupt means that data on disk is damaged or missing.
-	ErrCorrupt = errors.New("damaged on disk")
+	ErrCorrupt = errors.New("data is damaged on disk")
 	// ErrNoSpace means that the file system is full. Reads and deletions still
 	// work.
 	ErrNoSpace = errors.New("no space left on the file system")
 	// ErrReadOnly means that a write or a sync has failed, so that changes can no
 	// longer be guaranteed. Reads still work; restart the store when the disk
 	// works again.
-	ErrReadOnly = errors.New("read-only after a disk error")
+	ErrReadOnly = errors.New("the store is read-only after a disk error")
 	ErrClosed   = errors.New("store is closed")
 )
 
@@ -79,7 +79,7 @@ func ParseSyncMode(s string) (SyncMode, error) {
 	case "none":
 		return SyncNone, nil
 	}
-	return 0, fmt.Errorf("sync mode %q: always, interval or none expected", s)
+	return 0, fmt.Errorf("unknown sync mode %q; expected always, interval or none", s)
 }
 
 // String returns the mode in the syntax of ParseSyncMode.

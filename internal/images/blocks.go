@@ -69,7 +69,7 @@ func (b *Block) Refusal() *PolicyError {
 }
 
 // ErrNotBlocked means that there is no such Block.
-var ErrNotBlocked = errors.New("it is not blocked")
+var ErrNotBlocked = errors.New("the image is not blocked")
 
 // blockEntry is the JSON value of a Block's list entry.
 type blockEntry struct {

@@ -25,7 +25,7 @@ var (
 // not allow, or that is longer than 255 bytes.
 func CheckRepository(name string) error {
 	if len(name) > maxRepository {
-		return fmt.Errorf("%w: %d bytes, maximum %d", ErrNameInvalid, len(name), maxRepository)
+		return fmt.Errorf("%w: the name has %d bytes, and the maximum is %d", ErrNameInvalid, len(name), maxRepository)
 	}
 	if !repositoryPattern.MatchString(name) {
 		return fmt.Errorf("%w: %q", ErrNameInvalid, name)

@@ -97,7 +97,7 @@ func (s *Store) PutManifest(ctx context.Context, repository string, request PutM
 		}
 	}
 	if int64(len(request.Content)) > s.opt.MaxManifest {
-		return nil, fmt.Errorf("%w: %d bytes, maximum %d", ErrTooLarge, len(request.Content), s.opt.MaxManifest)
+		return nil, fmt.Errorf("%w: it has %d bytes, and the maximum is %d", ErrTooLarge, len(request.Content), s.opt.MaxManifest)
 	}
 	if request.Digest == "" {
 		request.Digest = digest.FromBytes(request.Content)
@@ -236,7 +236,7 @@ func (p *put) checkTags(records []*format.Record) ([]*db.Tag, error) {
 			if now == "" {
 				now = "nothing"
 			}
-			return nil, fmt.Errorf("%s:%s: %w: it points to %s", p.repository, name, ErrPrecondition, now)
+			return nil, fmt.Errorf("%s:%s: %w: the tag points to %s", p.repository, name, ErrPrecondition, now)
 		}
 		if p.restore == nil || p.restore.wanted(t) {
 			tags = append(tags, t)

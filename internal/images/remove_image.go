@@ -49,7 +49,7 @@ func (s *Store) RemoveImage(ctx context.Context, request RemoveImage) (done Remo
 			return done, err
 		}
 		if done.Digest != "" && t.Digest != done.Digest {
-			return done, fmt.Errorf("%s:%s: %w: it points to %s", request.Repository, request.Tag, ErrPrecondition, t.Digest)
+			return done, fmt.Errorf("%s:%s: %w: the tag points to %s", request.Repository, request.Tag, ErrPrecondition, t.Digest)
 		}
 		done.Digest = t.Digest
 	}

@@ -71,7 +71,7 @@ func (s *Store) deleteTag(ctx context.Context, repository, tag, by string, condi
 			return fmt.Errorf("%s:%s: %w", repository, tag, ErrTagUnknown)
 		}
 		if condition != nil && !condition(t) {
-			return fmt.Errorf("%s:%s: %w: it points to %s", repository, tag, ErrPrecondition, t.Digest)
+			return fmt.Errorf("%s:%s: %w: the tag points to %s", repository, tag, ErrPrecondition, t.Digest)
 		}
 		if err := s.records.Observe(t.Record.Timestamp, t.Record.Name); err != nil {
 			return err

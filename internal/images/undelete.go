@@ -162,11 +162,11 @@ func (u *undeletion) restoreTag(ctx context.Context) error {
 	}
 	if want := u.request.IfMatch; want != "" && want != t.Digest {
 		// The push method detects any change that happens after this check.
-		return fmt.Errorf("%s:%s: %w: it points to %s", u.request.Repository, u.request.Tag, ErrPrecondition, cmp.Or(string(t.Digest), "nothing"))
+		return fmt.Errorf("%s:%s: %w: the tag points to %s", u.request.Repository, u.request.Tag, ErrPrecondition, cmp.Or(string(t.Digest), "nothing"))
 	}
 	d := u.request.Digest
 	if d == t.Digest && d != "" {
-		return fmt.Errorf("%s: %w: the tag already points to it", &u.request, ErrNotDeleted)
+		return fmt.Errorf("%s: %w: the tag already points to that image", &u.request, ErrNotDeleted)
 	}
 	i := slices.IndexFunc(t.History, func(c db.TagChange) bool {
 		if d != "" {
@@ -176,15 +176,15 @@ func (u *undeletion) restoreTag(ctx context.Context) error {
 	})
 	switch {
 	case i < 0 && d == "":
-		return fmt.Errorf("%s: %w: it has never pointed to anything else", &u.request, ErrNotDeleted)
+		return fmt.Errorf("%s: %w: the tag has never pointed to another image", &u.request, ErrNotDeleted)
 	case i < 0:
-		return fmt.Errorf("%s: %w: the tag never pointed to it; see its history", &u.request, ErrNotDeleted)
+		return fmt.Errorf("%s: %w: the tag never pointed to that image; see the tag's history", &u.request, ErrNotDeleted)
 	}
 	if err := u.restoreManifest(ctx, t.History[i].Digest, t); err != nil {
 		return err
 	}
 	if !slices.Contains(u.result.Tags, t.Name) {
-		return fmt.Errorf("%s:%s: %w: another request has set it; see its history", u.request.Repository, t.Name, ErrPrecondition)
+		return fmt.Errorf("%s:%s: %w: another request has set the tag; see its history", u.request.Repository, t.Name, ErrPrecondition)
 	}
 	return nil
 }
@@ -228,7 +228,7 @@ func (u *undeletion) restoreOnce(ctx context.Context, d digest.Digest, set []*db
 	case db.Visible(rec) && len(set) == 0:
 		return nil
 	case !db.Visible(rec) && !db.Restorable(rec):
-		return fmt.Errorf("%s: %w: its content is lost, push it again", name, ErrManifestUnknown)
+		return fmt.Errorf("%s: %w: its content is lost; push the image again", name, ErrManifestUnknown)
 	}
 	p, err := u.restoration(ctx, u.request.Repository, d, rec, u.request.By)
 	if err != nil {
@@ -457,7 +457,7 @@ func (s *Store) DeletedTags(ctx context.Context, repository string, d digest.Dig
 // deleted.
 func (u *undeletion) restoreRepository(ctx context.Context) error {
 	if u.removal == nil {
-		return fmt.Errorf("%s: %w: the repository was not removed, or too long ago; specify a tag or digest", u.request.Repository, ErrNotDeleted)
+		return fmt.Errorf("%s: %w: the repository was not removed, or was removed too long ago; specify a tag or digest", u.request.Repository, ErrNotDeleted)
 	}
 	list, err := u.records.List(ctx, u.removal.ManifestsList(u.request.Repository))
 	if err != nil {

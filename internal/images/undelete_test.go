@@ -147,7 +147,7 @@ func TestUndeleteOfAnOverwrittenTag(t *testing.T) {
 	_, err = a.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "v1", Digest: first.Digest})
 	require.ErrorIs(t, err, images.ErrNotDeleted, "repeating it changes nothing")
 	_, err = a.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "v1", Digest: digest.FromString("x")})
-	require.ErrorContains(t, err, "never pointed to it")
+	require.ErrorContains(t, err, "never pointed to that image")
 	require.NoError(t, a.DeleteManifest(t.Context(), "r", third.Digest, ""))
 	_, err = a.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "v1", Digest: third.Digest})
 	require.NoError(t, err)

@@ -56,7 +56,7 @@ func (s *Server) convert(ctx context.Context, settings *config.Settings) error {
 		return err
 	}
 	if err != nil {
-		return fmt.Errorf("convert the images of an earlier version: %w; the next start continues", err)
+		return fmt.Errorf("cannot convert the images of an earlier version: %w; the next start continues the conversion", err)
 	}
 	s.log.Warn("converted the images of an earlier version", "repositories", report.Repositories, "manifests", report.Manifests,
 		"tags", report.Tags, "blobs", report.Blobs, "problems", len(report.Problems), "took", time.Since(began).Round(time.Millisecond).String())

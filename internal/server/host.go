@@ -81,7 +81,7 @@ func newHostParts(s *config.Settings, log *slog.Logger) (p hostParts, err error)
 		return p, err
 	}
 	if s.Policy.Access != nil && config.NeedsHost(c) { // --listen may have changed the address
-		return p, fmt.Errorf("http.host: missing; with policy.access, clients of %s need it to log in", c.HTTP.Addr)
+		return p, fmt.Errorf("http.host: missing; with policy.access, clients of %s need this setting to log in", c.HTTP.Addr)
 	}
 	if p.audit, err = access.OpenAudit(c.Log.Audit, log); err != nil {
 		return p, err

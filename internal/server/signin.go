@@ -91,7 +91,7 @@ func (m issuerMemory) Save(ctx context.Context, issuer string, description []byt
 	}
 	name := issuerRecord(issuer)
 	if len(description) > format.InlineLimit {
-		return fmt.Errorf("%s has %d bytes, maximum %d", name, len(description), format.InlineLimit)
+		return fmt.Errorf("%s has %d bytes, and the maximum is %d", name, len(description), format.InlineLimit)
 	}
 	return m.records.Save(ctx, name, description)
 }

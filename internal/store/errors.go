@@ -7,7 +7,7 @@ import (
 
 var (
 	errClosed  = errors.New("the storage is closed")
-	errTooLong = errors.New("took longer than " + maxWriting.String())
+	errTooLong = errors.New("the write took longer than " + maxWriting.String())
 )
 
 // pathError adds the operation and the record name to err.

@@ -15,7 +15,7 @@ var MaxID = wire.ID(slices.Repeat([]byte{0xff}, wire.IDSize))
 
 // ErrForeign means that a record belongs to another namespace on the same servers. This
 // store must not modify it.
-var ErrForeign = errors.New("belongs to another namespace")
+var ErrForeign = errors.New("the record belongs to another namespace")
 
 // Name is the identity of a record, as read from its own content.
 type Name struct {
@@ -75,7 +75,7 @@ func Identify(ctx context.Context, s kv.Scanner, group uint32, f kv.RecordInfo) 
 			return nil
 		})
 		if err == nil && n.Key == "" {
-			err = fmt.Errorf("%w: no valid entry", format.ErrDamaged)
+			err = fmt.Errorf("%w: the trash log has no valid entry", format.ErrDamaged)
 		}
 	case format.RecordOwner:
 		err = ReadID(ctx, s, group, f.ID, kv.MaxRecord, func(b []byte) error {
@@ -189,7 +189,7 @@ func (s *Records) searchGroup(ctx context.Context, p kv.Placer, g uint32) error 
 	err = p.Strays(ctx, g, allIDs, nil, func(stray kv.Stray) error {
 		ours, err := Ours(ctx, p, stray)
 		if err == nil && ours {
-			err = fmt.Errorf("%s holds a record that now belongs to another node; run elliptics-registry merge: %w", stray.Remote, kv.ErrDegraded)
+			err = fmt.Errorf("%s holds a record that now belongs to another node; run \"elliptics-registry merge\": %w", stray.Remote, kv.ErrDegraded)
 		}
 		return err
 	})

@@ -71,7 +71,7 @@ func (s *Records) EachEntryFrom(ctx context.Context, start ListStart, name strin
 	return n, damaged, nil
 }
 
-var errNotRead = errors.New("not read yet")
+var errNotRead = errors.New("the list has not been read yet")
 
 // eachEntryOf streams one group's replica of a list. It does no I/O if the prefetched part first holds the entire
 // replica.

@@ -16,7 +16,7 @@ func (s *Records) ReadOwners(ctx context.Context, id format.ContentID) (o format
 		}
 		o, err := format.DecodeOwners(b)
 		if err == nil && len(o.Paths) > 0 && o.ID != id {
-			err = fmt.Errorf("%w: the record belongs to content %s", format.ErrDamaged, o.ID)
+			err = fmt.Errorf("%w: the record lists the owners of different content, %s", format.ErrDamaged, o.ID)
 		}
 		return o, err
 	}, nil)

@@ -110,7 +110,7 @@ func (s *Records) Needed(ctx context.Context, id format.ContentID, paths []strin
 				continue
 			}
 			if rec.Unknown() {
-				return nil, o, fmt.Errorf("%w: record of %s", format.ErrDamaged, p)
+				return nil, o, fmt.Errorf("%w: the record of %s is unreadable in every group", format.ErrDamaged, p)
 			}
 			changed = max(changed, rec.Changed())
 			if rec.Exists() {

@@ -58,7 +58,7 @@ func (o *Options) setDefaults() error {
 		o.ChunkSize = 4 << 20
 	}
 	if o.ChunkSize < format.InlineLimit || o.ChunkSize > format.MaxChunkSize {
-		return fmt.Errorf("chunk size of %d bytes is out of range: %d to %d expected", o.ChunkSize, format.InlineLimit, format.MaxChunkSize)
+		return fmt.Errorf("chunk size of %d bytes is out of range; expected %d to %d", o.ChunkSize, format.InlineLimit, format.MaxChunkSize)
 	}
 	if o.ChunksInFlight == 0 {
 		o.ChunksInFlight = 4

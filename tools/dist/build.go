@@ -167,7 +167,7 @@ func licenseFiles(dir string) ([]string, error) {
 		}
 	}
 	if len(names) == 0 {
-		return nil, errors.New("there is none")
+		return nil, errors.New("the module has no license file")
 	}
 	return names, nil
 }

@@ -43,7 +43,7 @@ func main() {
 
 func run(ctx context.Context, args []string) error {
 	if len(args) != 3 {
-		return errors.New("notation sign|verify DIR HOST/REPOSITORY@DIGEST")
+		return errors.New("usage: notation sign|verify DIR HOST/REPOSITORY@DIGEST")
 	}
 	reference := args[2]
 	repo, err := remote.NewRepository(reference)
@@ -61,7 +61,7 @@ func run(ctx context.Context, args []string) error {
 	case "verify":
 		return verify(ctx, registry.NewRepository(repo), args[1], reference)
 	}
-	return fmt.Errorf("%s: sign or verify", args[0])
+	return fmt.Errorf("unknown command %q; expected sign or verify", args[0])
 }
 
 func sign(ctx context.Context, repo registry.Repository, config, reference string) error {

@@ -116,13 +116,13 @@ func (b *Blob) Check(r io.Reader, offset, length int64, exact bool) error {
 		}
 		n, err := r.Read(want)
 		if at+int64(n) > end {
-			return fmt.Errorf("more than the %d bytes that were asked for", length)
+			return fmt.Errorf("received more than the %d bytes that were requested", length)
 		}
 		for got := want[:n]; len(got) > 0; {
 			piece := b.next(at)
 			piece = piece[:min(len(piece), len(got))]
 			if !bytes.Equal(piece, got[:len(piece)]) {
-				return fmt.Errorf("wrong bytes between %d and %d", at, at+int64(len(piece)))
+				return fmt.Errorf("received wrong bytes between %d and %d", at, at+int64(len(piece)))
 			}
 			got = got[len(piece):]
 			at += int64(len(piece))
@@ -131,7 +131,7 @@ func (b *Blob) Check(r io.Reader, offset, length int64, exact bool) error {
 		case errors.Is(err, io.EOF) && at == end:
 			return nil
 		case errors.Is(err, io.EOF):
-			return fmt.Errorf("%d of %d bytes: %w", at-offset, length, io.ErrUnexpectedEOF)
+			return fmt.Errorf("received only %d of %d bytes: %w", at-offset, length, io.ErrUnexpectedEOF)
 		case err != nil:
 			return fmt.Errorf("after %d of %d bytes: %w", at-offset, length, err)
 		}

@@ -164,7 +164,7 @@ func (c *Client) HasBlob(ctx context.Context, repo string, b *Blob) (bool, error
 		return false, err
 	}
 	if resp.ContentLength != b.Size {
-		return false, fmt.Errorf("HEAD of %s: %d bytes, not %d", b.Digest, resp.ContentLength, b.Size)
+		return false, fmt.Errorf("HEAD of %s reports %d bytes, expected %d", b.Digest, resp.ContentLength, b.Size)
 	}
 	return true, nil
 }
@@ -217,7 +217,7 @@ func checkDigest(resp *http.Response, err error, want string) error {
 		return err
 	}
 	if got := resp.Header.Get("Docker-Content-Digest"); got != "" && got != want {
-		return fmt.Errorf("%s %s: digest %s, not %s", resp.Request.Method, resp.Request.URL.Path, got, want)
+		return fmt.Errorf("%s %s: got the digest %s, expected %s", resp.Request.Method, resp.Request.URL.Path, got, want)
 	}
 	return nil
 }
@@ -322,14 +322,14 @@ func (c *Client) Resume(ctx context.Context, repo string, b *Blob, cut int64) er
 	_, err = c.call(ctx, request{method: http.MethodPatch, path: at, length: b.Size, wants: []int{http.StatusAccepted},
 		header: map[string]string{"Content-Type": mediaBytes}, body: io.MultiReader(b.Reader(0, cut), hangUp{})})
 	if !errors.Is(err, errHungUp) {
-		return fmt.Errorf("an upload that was cut ended with %w", err)
+		return fmt.Errorf("an upload that was interrupted on purpose ended with an unexpected error: %w", err)
 	}
 	// The registry may not have noticed the disconnect yet.
 	const timeout, pause = 10 * time.Second, 2 * time.Millisecond
 	for end := time.Now().Add(timeout); ; {
 		done, err := c.resume(ctx, at, b)
 		if err == nil && !done {
-			err = errors.New("nothing of what was sent before the cut has been kept")
+			err = errors.New("the registry kept none of the bytes sent before the interruption")
 		}
 		if err == nil || time.Now().After(end) {
 			return err
@@ -355,7 +355,7 @@ func (c *Client) resume(ctx context.Context, at string, b *Blob) (bool, error) {
 	_, last, _ := strings.Cut(resp.Header.Get("Range"), "-")
 	offset, err := strconv.ParseInt(last, 10, 64)
 	if err != nil {
-		return false, fmt.Errorf("GET %s: Range %q", resp.Request.URL.Path, resp.Header.Get("Range"))
+		return false, fmt.Errorf("GET %s: invalid Range header %q", resp.Request.URL.Path, resp.Header.Get("Range"))
 	}
 	if offset == 0 {
 		return false, nil // 0-0 means no data

@@ -106,7 +106,7 @@ func (c *Client) HeadManifest(ctx context.Context, repo, reference string, i *Im
 		return err
 	}
 	if got := resp.Header.Get("Docker-Content-Digest"); got != i.Manifest.Digest || resp.ContentLength != i.Manifest.Size {
-		return fmt.Errorf("HEAD %s: %q of %d bytes, not %s of %d", resp.Request.URL.Path, got, resp.ContentLength, i.Manifest.Digest, i.Manifest.Size)
+		return fmt.Errorf("HEAD %s reports %q with %d bytes, expected %s with %d bytes", resp.Request.URL.Path, got, resp.ContentLength, i.Manifest.Digest, i.Manifest.Size)
 	}
 	return nil
 }
@@ -120,7 +120,7 @@ func (c *Client) GetManifest(ctx context.Context, repo, reference string, i *Ima
 	defer resp.Body.Close()
 	got, err := io.ReadAll(io.LimitReader(resp.Body, i.Manifest.Size+1))
 	if err == nil && !bytes.Equal(got, i.Manifest.unit) {
-		err = fmt.Errorf("GET %s: another manifest", resp.Request.URL.Path)
+		err = fmt.Errorf("GET %s returned a different manifest than was pushed", resp.Request.URL.Path)
 	}
 	return err
 }
@@ -195,7 +195,7 @@ func sameNames(got, want []string) error {
 	got = slices.Clone(got)
 	slices.Sort(got)
 	if !slices.Equal(got, want) {
-		return fmt.Errorf("%d names, not the %d that were pushed", len(got), len(want))
+		return fmt.Errorf("the %d listed names differ from the %d that were pushed", len(got), len(want))
 	}
 	return nil
 }

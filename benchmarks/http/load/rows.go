@@ -182,7 +182,7 @@ func (b *Bench) mountBlobs(ctx context.Context, workers int) error {
 		repo, blob := to(i)
 		has, err := b.Client.HasBlob(ctx, repo, blob)
 		if err == nil && !has {
-			err = errors.New("a blob that was mounted is not there")
+			err = errors.New("a blob is missing after it was mounted")
 		}
 		if err == nil && i%len(blobs) == 0 {
 			err = b.Client.PullBlob(ctx, repo, blob)

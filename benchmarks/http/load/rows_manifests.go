@@ -230,7 +230,7 @@ func (b *Bench) deleteTagged(ctx context.Context, workers, manifests int) error 
 	}
 	left, err := b.Client.Tags(ctx, repo, "", 0, 0)
 	if want := b.Unique + "-" + b.row; err == nil && !slices.Equal(left, []string{want}) {
-		err = fmt.Errorf("tags %.10v are left, not only %s", left, want)
+		err = fmt.Errorf("the tags %.10v remain, but only %s should remain", left, want)
 	}
 	return err
 }

@@ -78,7 +78,7 @@ func (r *reader) Seek(offset int64, whence int) (int64, error) {
 		offset += r.c.size
 	}
 	if offset < 0 {
-		return r.at, fmt.Errorf("seek to %d, before the beginning", offset)
+		return r.at, fmt.Errorf("cannot seek to the negative offset %d", offset)
 	}
 	r.at = offset
 	return r.at, nil

@@ -131,7 +131,7 @@ func TestResolve(t *testing.T) {
 		{name: "second mirror", dir: "_default", hosts: "[host.\"http://127.0.0.1:1\"]\n" + trusted, want: "cannot be queried: dial tcp 127.0.0.1:1"},
 		{name: "with a login", dir: "_default", hosts: trusted + fmt.Sprintf("[host.%q.header]\nAuthorization = \"Basic token\"\n", server.URL), image: "docker.io/team/app:1"},
 		{name: "without a login", dir: "_default", hosts: trusted, image: "docker.io/team/app:1", want: "refuses to serve the image without a login"},
-		{name: "directory of another name", dir: "hub.docker.com", hosts: trusted, want: "has no mirror of docker.io: write "},
+		{name: "directory of another name", dir: "hub.docker.com", hosts: trusted, want: "has no mirror of docker.io: create "},
 		{name: "private certificate", dir: "_default", hosts: strings.Split(trusted, "ca =")[0], want: "has an untrusted certificate: set ca = "},
 		{name: "missing certificate", dir: "_default", hosts: trusted[:len(trusted)-2] + "-old\"\n", want: "no such file"},
 		{name: "without TLS", dir: "_default", hosts: strings.Replace(trusted, "https:", "http:", 1), want: "expects TLS: write https://"},

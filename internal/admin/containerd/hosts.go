@@ -34,12 +34,12 @@ func findHostsFile(dirs []string, registry string) (string, error) {
 			}
 			file := filepath.Join(found, "hosts.toml")
 			if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
-				return "", fmt.Errorf("containerd finds no mirror of %s in %s: write %s", registry, found, file)
+				return "", fmt.Errorf("containerd finds no mirror of %s in %s: create %s", registry, found, file)
 			}
 			return file, nil
 		}
 	}
-	return "", fmt.Errorf("containerd has no mirror of %s: write %s", registry, filepath.Join(dirs[0], "_default", "hosts.toml"))
+	return "", fmt.Errorf("containerd has no mirror of %s: create %s", registry, filepath.Join(dirs[0], "_default", "hosts.toml"))
 }
 
 // hostsFile is a hosts.toml. Its top-level settings apply to Server only.

@@ -31,6 +31,8 @@ var manifestTypes = []string{
 	"application/vnd.oci.image.manifest.v1+json", "application/vnd.docker.distribution.manifest.v2+json",
 }
 
+// These errors are printed after the name of a mirror, as in "HOST refuses to serve the image without a login: ..."
+// and `HOST responds with "text/html" instead of a manifest: ...`.
 var (
 	errLogin       = errors.New("refuses to serve the image without a login: containerd has no credentials for mirrors, so allow anonymous pulls")
 	errNotManifest = errors.New("instead of a manifest: check that this is the address of a registry")

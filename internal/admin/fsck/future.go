@@ -20,7 +20,7 @@ func RewriteFuture(ctx context.Context, s *backend.Storage, opt Options) (*Repor
 		return nil, err
 	}
 	if now := r.opt.Now(); now.Before(images.ClockFloor) {
-		return nil, fmt.Errorf("this machine's clock shows %s; set it first", now.UTC().Format(time.RFC3339))
+		return nil, fmt.Errorf("this machine's clock shows %s, which is in the past; set the clock first", now.UTC().Format(time.RFC3339))
 	}
 	if len(r.result.Unreachable) > 0 {
 		return nil, fmt.Errorf("no connection to %v: every node must answer, or its records would stay in the future", r.result.Unreachable)

@@ -86,7 +86,7 @@ func (m *merger) mergeAll(ctx context.Context) error {
 	}
 	for _, remote := range m.opt.Leaving {
 		if !known[remote] {
-			return fmt.Errorf("--leave %s: %w; elliptics-registry elliptics routes lists them", remote, ErrUnknownNode)
+			return fmt.Errorf("--leave %s: %w; \"elliptics-registry elliptics routes\" lists the nodes", remote, ErrUnknownNode)
 		}
 	}
 	for _, g := range p.Groups() {

@@ -106,7 +106,7 @@ func newRun(ctx context.Context, s *backend.Storage, command string, opt Options
 	if opt.Offline {
 		opt.Grace = 0
 	} else if opt.Grace < store.MinContentGrace {
-		return nil, fmt.Errorf("a grace period of %s is too short while a registry runs, at least %s is needed; if no registry is running, add --offline", opt.Grace, store.MinContentGrace)
+		return nil, fmt.Errorf("a grace period of %s is too short while a registry runs: at least %s is needed; if no registry is running, add --offline", opt.Grace, store.MinContentGrace)
 	}
 	r := &run{opt: opt, files: driverfs.New(s.Store())}
 	r.result = Report{Command: command, DryRun: opt.DryRun, Begun: opt.Now().UTC(), Problems: make(map[string]int), Findings: []check.Finding{}, Unreachable: s.UnreachableNodes(ctx)}

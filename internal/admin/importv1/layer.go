@@ -168,7 +168,7 @@ func listTar(stream io.Reader) (c contents, err error) {
 			if errors.As(err, &s) {
 				return c, s
 			}
-			return c, fmt.Errorf("tar, after %d entries: %w", c.entries, err)
+			return c, fmt.Errorf("cannot read the tar archive after %d entries: %w", c.entries, err)
 		}
 		c.entries++
 		switch h.Typeflag {

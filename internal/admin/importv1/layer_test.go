@@ -116,8 +116,8 @@ func TestConvertFindsDamage(t *testing.T) {
 		stored []byte
 		want   string
 	}{
-		"not an archive":     {[]byte(strings.Repeat("no layer at all ", 100)), "tar, after 0 entries"},
-		"plain, cut":         {plain[:50_000], "tar, after 1 entries"},
+		"not an archive":     {[]byte(strings.Repeat("no layer at all ", 100)), "tar archive after 0 entries"},
+		"plain, cut":         {plain[:50_000], "tar archive after 1 entries"},
 		"gzip, cut":          {zipped[:len(zipped)/2], "gzip"},
 		"gzip, head only":    {zipped[:5], "gzip"},
 		"gzip, changed":      {flip(zipped, len(zipped)-6), "gzip"},

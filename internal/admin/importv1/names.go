@@ -40,7 +40,7 @@ func (o *Options) names(r v1.Repository) []string {
 // registry.
 func checkName(name string) error {
 	if _, err := reference.WithName(name); err != nil {
-		return fmt.Errorf("%q is not a valid repository name (lower case letters, digits, and . _ - between them): choose another one with --rename", name)
+		return fmt.Errorf("%q is not a valid repository name (lower case letters, digits, and . _ - between them): choose another name with --rename", name)
 	}
 	return nil
 }

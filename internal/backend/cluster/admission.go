@@ -12,9 +12,10 @@ import (
 // removedReason is the prefix of errRemoved's text. It is the same in every version of the program.
 const removedReason = "has removed this machine from its cluster"
 
-// These errors are sent to a member that is refused. It prints them after the name of the refusing member.
+// These errors are sent to a member that is refused. It prints them after the name of the refusing member,
+// as in "reg1: has removed this machine from its cluster; ...".
 var (
-	errRemoved = errors.New(removedReason + "; switch it off, or run cluster rejoin to add it again")
+	errRemoved = errors.New(removedReason + "; switch it off, or run \"cluster rejoin\" to add it again")
 	errClone   = errors.New("reports that this member is already running elsewhere, so this data directory is a clone; stop one of the two")
 )
 
@@ -29,9 +30,9 @@ func (c *Cluster) admit(g peers.Greeting) error {
 	own, caller := c.identity(), ID(g.Member)
 	switch {
 	case own.Cluster != 0 && g.Cluster != 0 && ID(g.Cluster) == own.Predecessor:
-		return errors.New("belongs to a cluster that was recovered from this machine's cluster; run cluster rejoin to save this machine's images and join it")
+		return errors.New("belongs to a cluster that was recovered from this machine's cluster; run \"cluster rejoin\" to save this machine's images and join that cluster")
 	case own.Cluster != 0 && g.Cluster != 0 && ID(g.Cluster) != own.Cluster:
-		return fmt.Errorf("belongs to the cluster %s, and this machine to %s; to join one to the other, export the images of one, start it with an empty data directory, and import them", own.Cluster, ID(g.Cluster))
+		return fmt.Errorf("belongs to the cluster %s, and this machine belongs to %s; to merge the clusters, export the images of one, restart its machines with empty data directories, and import the images", own.Cluster, ID(g.Cluster))
 	case caller == 0, g.Process == c.process: // a command, a probe, or this process
 		return nil
 	case caller == own.Member:
@@ -68,7 +69,7 @@ func (c *Cluster) checkAdmitted(ctx context.Context) (witnessed uint64, refusal 
 	})
 	for _, a := range answers {
 		if a.hello.Member == own.Member {
-			return 0, fmt.Errorf("%s is a clone of the data directory of %s, which is running: stop that registry to move it here, or run cluster recover on a separate network to use the clone by itself", c.cfg.Dir, quote(a.address))
+			return 0, fmt.Errorf("%s is a clone of the data directory of %s, which is running: stop that registry to move it here, or run \"cluster recover\" on a separate network to use the clone by itself", c.cfg.Dir, quote(a.address))
 		}
 	}
 	admitted := false

@@ -147,7 +147,7 @@ func newCluster(ctx context.Context, n *node.Node, cfg Config) (c *Cluster, err 
 		return nil, err
 	}
 	if id.Recovering {
-		return nil, fmt.Errorf("cluster recover was interrupted on %s; run it again", cfg.Dir)
+		return nil, fmt.Errorf("\"cluster recover\" was interrupted on %s; run it again", cfg.Dir)
 	}
 	c.own.Store(&id)
 	// The store takes over the group now, because joining would discard what a command wrote in the meantime.
@@ -165,7 +165,7 @@ func (c *Cluster) listen() error {
 	_, port, _ := net.SplitHostPort(c.seeds[0])
 	l, err := c.cfg.listen("tcp", cmp.Or(c.cfg.Listen, ":"+port))
 	if err != nil {
-		return fmt.Errorf("cannot listen for the other machines of the cluster: %w; free the port, or give all machines another one, as in reg1:5011,reg2:5011", err)
+		return fmt.Errorf("cannot listen for the other machines of the cluster: %w; free the port, or give all machines another port, as in reg1:5011,reg2:5011", err)
 	}
 	err = c.updateIdentity(func(id *identity) {
 		id.Address, id.Secret = l.Addr().String(), absolute(c.cfg.Secret)

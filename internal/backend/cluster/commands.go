@@ -61,7 +61,7 @@ func (c *Cluster) changeMember(ctx context.Context, name string, prefer func(*St
 	return c.changeMembership(ctx, func(ms *membership) error {
 		m := ms.find(found.ID)
 		if m == nil {
-			return fmt.Errorf("%s has already left the cluster; run cluster rejoin there to add it again", quote(found.Name))
+			return fmt.Errorf("%s has already left the cluster; run \"cluster rejoin\" on that machine to add it again", quote(found.Name))
 		}
 		return change(ms, m)
 	})
@@ -107,7 +107,8 @@ func (c Control) CancelRemoval(ctx context.Context, name string) error {
 	return c.send(ctx, cancelPath+"?name="+url.QueryEscape(name), struct{}{}, &struct{}{})
 }
 
-// ErrNoCluster is wrapped by the errors for a data directory that has never belonged to a cluster.
+// ErrNoCluster is wrapped by the errors for a data directory that has never belonged to a cluster,
+// as in "/data belongs to no cluster; start the registry with --cluster and --secret".
 var ErrNoCluster = errors.New("belongs to no cluster")
 
 func errNoCluster(dir string) error {

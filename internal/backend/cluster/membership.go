@@ -266,7 +266,7 @@ func (c *Cluster) add(ctx context.Context, j joinRequest) error {
 	case len(ms.Members) == 0 || len(ms.Members) == 1 && ms.Members[0].ID == j.Member:
 		return errStarting // refuse for now, because the new member would learn no addresses
 	case c.store.Member().Err() != nil, c.store.Member().Leaderless() > callTimeout:
-		return errors.New("the machine has no quorum; run cluster status there")
+		return errors.New("the machine has no quorum; run \"cluster status\" on that machine")
 	}
 	if old := ms.named(j.Name); old != nil && old.ID != j.Member && old.ID != j.Replaces {
 		c.mu.Lock()

@@ -34,7 +34,7 @@ func addresses(names []string) (list []string, err error) {
 		list = append(list, net.JoinHostPort(host, port))
 	}
 	if len(list) == 0 {
-		return nil, errors.New("a cluster needs at least the name of this machine")
+		return nil, errors.New("the list of machines is empty; a cluster needs at least the name of this machine")
 	}
 	slices.Sort(list)
 	return slices.Compact(list), nil

@@ -71,8 +71,8 @@ func recoverable(ctx context.Context, dir string) (identity, error) {
 		return id, errNoCluster(dir)
 	}
 	if others := runningMembers(ctx, &id); len(others) > 0 {
-		return id, fmt.Errorf("%s can still be reached, so nothing was changed; if cluster status there shows a quorum, the cluster needs no recovery; "+
-			"otherwise, stop all surviving machines, and recover the one with the newest change", strings.Join(others, " and "))
+		return id, fmt.Errorf("%s can still be reached, so nothing was changed; if \"cluster status\" there shows a quorum, the cluster needs no recovery; "+
+			"otherwise, stop all surviving machines, and recover the machine with the newest change", strings.Join(others, " and "))
 	}
 	return id, nil
 }

@@ -47,7 +47,7 @@ func TestRecover(t *testing.T) {
 	}
 	s.stop(s.names[0])
 	s.dirs[s.names[0]] = old
-	require.ErrorContains(t, s.start(t.Context(), s.names[0], s.names...), "was recovered from this machine's cluster; run cluster rejoin")
+	require.ErrorContains(t, s.start(t.Context(), s.names[0], s.names...), "was recovered from this machine's cluster; run \"cluster rejoin\"")
 
 	// Without a quorum, no machine can be removed.
 	s.stop(s.names[1])
@@ -140,7 +140,7 @@ func TestInterruptedRecoveryDoesNotStart(t *testing.T) {
 		_, err = Recover(t.Context(), n, s.dirs[s.names[0]], 2) // the node has no such group
 		require.Error(t, err)
 		require.NoError(t, n.Close())
-		require.ErrorContains(t, s.start(t.Context(), s.names[0], s.names...), "cluster recover was interrupted")
+		require.ErrorContains(t, s.start(t.Context(), s.names[0], s.names...), `"cluster recover" was interrupted`)
 		require.NoError(t, s.recover(s.names[0]))
 		s.form(s.names...)
 	})

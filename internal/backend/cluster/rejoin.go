@@ -30,7 +30,7 @@ func (c Control) CheckRejoin(ctx context.Context) error {
 	case id.Cluster == 0:
 		return errNoCluster(c.Dir)
 	case len(id.Others) == 0:
-		return fmt.Errorf("%s belongs to a cluster of one machine, so it has the only copy and nothing to rejoin; run fsck to check it", c.Dir)
+		return fmt.Errorf("%s belongs to a cluster of one machine, so it has the only copy and nothing to rejoin; run \"fsck\" to check the data", c.Dir)
 	}
 	if s, err := c.Status(ctx); err == nil {
 		if self := s.find(s.Self); self != nil && self.participates() {

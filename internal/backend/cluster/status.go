@@ -168,14 +168,15 @@ func (s *Status) lookup(name string, prefer func(*State) bool) (*State, error) {
 	}
 	switch len(found) {
 	case 0:
-		return nil, fmt.Errorf("the cluster has no machine named %q; see cluster status", name)
+		return nil, fmt.Errorf("the cluster has no machine named %q; \"cluster status\" lists the machines", name)
 	case 1:
 		return found[0], nil
 	}
-	return nil, fmt.Errorf("%q matches several machines; give the full name, or the ID that cluster status --json shows", name)
+	return nil, fmt.Errorf("%q matches several machines; give the full name, or the ID that \"cluster status --json\" shows", name)
 }
 
-// ErrNotYet is wrapped by those errors of CheckStop that waiting can resolve.
+// ErrNotYet is wrapped by those errors of CheckStop that waiting can resolve, as in
+// `"reg2" is not safe to stop: ...`.
 var ErrNotYet = errors.New("not safe to stop")
 
 // CheckStop returns nil if the cluster keeps its quorum and all images while the named machine is stopped.

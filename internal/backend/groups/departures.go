@@ -173,7 +173,7 @@ func (p *placement) leave(ctx context.Context, remote string, leaving []string) 
 	case len(old) == 0:
 		return nil // the node has no backend of the group
 	case successor == nil:
-		return fmt.Errorf("without %s the group has no node: add another one first, or take the group out of the configuration", strings.Join(leaving, " "))
+		return fmt.Errorf("without %s the group has no node: add another node first, or remove the group from the configuration", strings.Join(leaving, " "))
 	}
 	taken := make(map[wire.ID]bool)
 	for _, pl := range places {
@@ -219,7 +219,7 @@ func (p *placement) awaitPlaces(ctx context.Context, ids []wire.ID) error {
 			return nil
 		}
 		if err := sleep.For(ctx, 10*time.Millisecond); err != nil {
-			return fmt.Errorf("the node has not announced its new ids: %w", err)
+			return fmt.Errorf("the node has not announced its new ids (its positions on the ring): %w", err)
 		}
 	}
 }

@@ -39,7 +39,7 @@ func (t *limiter) acquire(ctx context.Context, group uint32, key string) (releas
 	}
 	if !slots.TryAcquire(1) {
 		wait, cancel := context.WithTimeoutCause(ctx, limiterTimeout, fmt.Errorf(
-			"%w: %d requests to group %d are in flight, the limit of storage.elliptics.%s", elliptics.ErrTimeout, limit, group, name))
+			"%w: %d requests to group %d are in flight, which is the limit set by storage.elliptics.%s", elliptics.ErrTimeout, limit, group, name))
 		defer cancel()
 		if slots.Acquire(wait, 1) != nil {
 			return nil, context.Cause(wait)

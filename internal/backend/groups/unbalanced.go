@@ -72,7 +72,7 @@ func writeBoth(ctx context.Context, sess *elliptics.Session, nodes []elliptics.B
 
 // errHalfWritten means that only one of the two nodes has accepted a write. It is not a wire.ErrConflict, because
 // readers may find the new version.
-var errHalfWritten = errors.New("a concurrent write conflicted while the record was being moved between two nodes")
+var errHalfWritten = errors.New("the record is being moved between two nodes, and only one accepted the write because of a concurrent write")
 
 // ownerIn returns the backend that owns a key on a ring.
 func ownerIn(ring []elliptics.Place, id wire.ID) (ref elliptics.BackendRef, ok bool) {
@@ -343,7 +343,7 @@ func (p *placement) copyNewestTo(ctx context.Context, v *view, id wire.ID, to el
 	}
 	rec := list[best].rec
 	if uint64(len(rec.Data)) != rec.TotalSize {
-		return fmt.Errorf("%w: a record of %d bytes", wire.ErrTooBig, rec.TotalSize)
+		return fmt.Errorf("%w: a record of %d bytes is too large to copy in one request", wire.ErrTooBig, rec.TotalSize)
 	}
 	_, err = p.session.WithBackend(to).Write(ctx, id, elliptics.Write{
 		Data: [][]byte{rec.Data}, Timestamp: rec.Timestamp, UserFlags: rec.UserFlags, Flags: wire.IOCASTimestamp,

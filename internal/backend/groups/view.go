@@ -52,9 +52,9 @@ func (v *view) checkBalanced() error {
 	case len(v.missing) > 0:
 		return v.missingNodesError()
 	case v.propagating > 0:
-		return fmt.Errorf("other registries may not know the latest change for another %s: %w", v.propagating.Round(time.Second), kv.ErrRingPropagating)
+		return fmt.Errorf("other registries may not know the latest change of the ring for another %s: %w", v.propagating.Round(time.Second), kv.ErrRingPropagating)
 	case !v.balanced:
-		return fmt.Errorf("nodes have joined or left; run elliptics-registry merge, which moves records to the nodes that own them now: %w", kv.ErrDegraded)
+		return fmt.Errorf("nodes have joined or left; run \"elliptics-registry merge\", which moves records to the nodes that own them now: %w", kv.ErrDegraded)
 	}
 	return nil
 }
@@ -64,10 +64,10 @@ func (v *view) checkBalanced() error {
 func (v *view) missingNodesError() error {
 	unreachable := slices.DeleteFunc(slices.Clone(v.missing), v.isConnected)
 	if len(unreachable) > 0 {
-		return fmt.Errorf("%s is unreachable and may have data that the other nodes lack; start it or, if it is gone permanently, run elliptics-registry merge --gone: %w",
+		return fmt.Errorf("%s is unreachable and may have data that the other nodes lack; start it or, if it is gone permanently, run \"elliptics-registry merge --gone\": %w",
 			strings.Join(unreachable, " "), kv.ErrDegraded)
 	}
-	return fmt.Errorf("%s is running with a different disk, and its previous disk may have data that the other nodes lack; mount that disk or, if it is gone permanently, run elliptics-registry merge --gone: %w",
+	return fmt.Errorf("%s is running with a different disk, and its previous disk may have data that the other nodes lack; mount that disk or, if it is gone permanently, run \"elliptics-registry merge --gone\": %w",
 		strings.Join(v.missing, " "), kv.ErrDegraded)
 }
 

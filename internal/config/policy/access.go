@@ -227,7 +227,7 @@ func CheckClients(entry string) error {
 	case isGroup && !vouched:
 		return CheckGroup(name)
 	case !vouched && strings.Contains(name, ",") && !strings.Contains(name, "{"):
-		return errors.New("this is read as a single name; write several as a list, such as [alice, bob]")
+		return errors.New("this entry is read as a single name; write several names as a list, such as [alice, bob]")
 	case Excludes(entry):
 		return Doubt("there are no exclusions here; name those who may, in a group if they are many")
 	case strings.ContainsFunc(entry, unicode.IsControl):

@@ -21,7 +21,7 @@ func LoadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
 		return tls.Certificate{}, err
 	}
 	if isEncrypted(key) {
-		return tls.Certificate{}, fmt.Errorf("%s needs a password, which the registry cannot ask for: write the key without one with openssl pkey -in %[1]s -out FILE", keyFile)
+		return tls.Certificate{}, fmt.Errorf("%s needs a password, which the registry cannot ask for: remove the password with \"openssl pkey -in %[1]s -out FILE\"", keyFile)
 	}
 	pair, err := tls.X509KeyPair(chain, key)
 	if err == nil {
@@ -114,7 +114,7 @@ func ReadCertificates(path string) ([]*x509.Certificate, error) {
 		return nil, fmt.Errorf("%s holds no certificate in PEM, but a block of the type %q", path, others)
 	}
 	if _, err := x509.ParseCertificates(text); err == nil && len(text) > 0 {
-		return nil, fmt.Errorf("%s is in DER: convert it to PEM with openssl x509 -inform der -in %[1]s -out FILE", path)
+		return nil, fmt.Errorf("%s is in DER: convert it to PEM with \"openssl x509 -inform der -in %[1]s -out FILE\"", path)
 	}
 	return nil, fmt.Errorf("%s holds no certificate in PEM", path)
 }

@@ -27,7 +27,7 @@ func ReadText(path string) ([]byte, error) {
 		return nil, err
 	}
 	if len(text) > maxFile {
-		return nil, fmt.Errorf("%s has more than %d MiB", path, maxFile>>20)
+		return nil, fmt.Errorf("%s is larger than the limit of %d MiB", path, maxFile>>20)
 	}
 	return Plain(text), nil
 }

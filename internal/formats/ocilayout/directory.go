@@ -55,7 +55,7 @@ func (d directory) layouts(ctx context.Context) (found []string, err error) {
 		return nil
 	})
 	if errors.Is(err, fs.ErrPermission) {
-		err = fmt.Errorf("%w; run it as the owner, or as root", err)
+		err = fmt.Errorf("%w; run this command as the owner, or as root", err)
 	}
 	return found, err
 }

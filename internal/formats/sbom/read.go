@@ -41,7 +41,8 @@ const (
 	maxEmbeddedBytes = 2 * MaxBytes
 )
 
-// Read wraps one of these errors if the document is at fault.
+// Read wraps one of these errors if the document is at fault. The caller prints them after naming the document,
+// which "it" refers to.
 var (
 	ErrTooLarge    = fmt.Errorf("it is larger than %d MiB", MaxBytes>>20)
 	ErrInvalid     = errors.New("it is malformed")

@@ -139,7 +139,7 @@ func (s *TrustStore) Bundle(now time.Time, content []byte) *Signature {
 	return s.verify(now, e, result)
 }
 
-// validate checks the structural rules of the bundle specification.
+// validate checks the structural rules of the bundle specification. Its errors follow "the bundle is invalid: ".
 func (b *bundle) validate() error {
 	m := &b.Material
 	hasProof := func(e bundleLogEntry) bool { return e.Proof != nil }

@@ -160,7 +160,7 @@ func (a *authority) checkIdentity(c *x509.Certificate) error {
 	}
 	matches := func(pattern string) bool { return doublestar.MatchUnvalidated(pattern, identity) }
 	if len(a.Identities) > 0 && !slices.ContainsFunc(a.Identities, matches) {
-		return errors.New("the signer is not among the identities")
+		return errors.New("the signer is not among the identities that are trusted")
 	}
 	return nil
 }

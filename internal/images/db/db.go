@@ -116,7 +116,7 @@ func New(records *store.Records, opt Options) (*DB, error) {
 	switch opt.Validation.Platforms {
 	case "", "all", "none", "list":
 	default:
-		return nil, fmt.Errorf("validation of platforms %q: all, none or list expected", opt.Validation.Platforms)
+		return nil, fmt.Errorf("unknown mode %q for the validation of platforms; expected all, none or list", opt.Validation.Platforms)
 	}
 	s := &DB{opt: &opt, records: records, started: opt.Now()}
 	s.rules.Store(opt.Rules)

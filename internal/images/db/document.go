@@ -267,7 +267,7 @@ func checkDescriptor(d *v1.Descriptor) error {
 		return fmt.Errorf("digest %q: %w", string(d.Digest), err)
 	}
 	if d.Size < 0 {
-		return fmt.Errorf("size of %s is %d", d.Digest, d.Size)
+		return fmt.Errorf("size of %s is %d, which is negative", d.Digest, d.Size)
 	}
 	return nil
 }

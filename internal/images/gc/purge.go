@@ -393,7 +393,7 @@ func (p *purge) currentUses(ctx context.Context, list string, needs func(user st
 		return u, err
 	}
 	if l.Damaged() {
-		return u, fmt.Errorf("%s is incomplete: run scrub, then try again", list)
+		return u, fmt.Errorf("%s is incomplete: run \"scrub\", then try again", list)
 	}
 	for e := range l.ByAge() {
 		if e.Dropped() {
@@ -477,7 +477,7 @@ func (p *purge) erase(ctx context.Context, key string, is func(rec *format.Recor
 	}
 	left, err := p.records.Destroy(ctx, rec.Content, rec.Name)
 	if err == nil && left {
-		err = fmt.Errorf("an unfinished upload still uses content of %s: cancel it or try again later", key)
+		err = fmt.Errorf("an unfinished upload still uses content of %s: cancel the upload or try again later", key)
 	}
 	return err
 }

@@ -129,7 +129,7 @@ func (c *Collector) FreeQuota(ctx context.Context, repositories []string) (Resul
 	}
 	ctx = kv.Reclaim(ctx)
 	if err := c.records.VerifyBalanced(ctx); err != nil {
-		return r.Result, fmt.Errorf("free quota: %w", err)
+		return r.Result, fmt.Errorf("cannot free quota: %w", err)
 	}
 	err := r.collectNow(ctx)
 	return r.Result, err

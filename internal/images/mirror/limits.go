@@ -152,5 +152,5 @@ func (u *upstream) busy(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	return &Error{Upstream: u.url.Host, Status: http.StatusServiceUnavailable, RetryAfter: "5", Err: errors.New("too many concurrent downloads from it")}
+	return &Error{Upstream: u.url.Host, Status: http.StatusServiceUnavailable, RetryAfter: "5", Err: errors.New("too many concurrent downloads from this upstream registry")}
 }

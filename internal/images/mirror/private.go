@@ -32,7 +32,7 @@ func (m *Mirror) checkPublic(ctx context.Context, repository string, unknown err
 		m.public.put(repository, struct{}{}, publicTTL)
 		return nil
 	case errors.Is(err, errNotFound), errors.As(err, &refused) && refused.denied():
-		return fmt.Errorf("%s: %w: it is not public in %s (see private in mirror.registries)", repository, unknown, m.opt.Name)
+		return fmt.Errorf("%s: %w: it is not public in %s (see \"private\" in mirror.registries)", repository, unknown, m.opt.Name)
 	}
 	return err
 }

@@ -136,7 +136,7 @@ func (r *Registries) Mirrored(repository string) (string, error) {
 	case m == nil:
 		return "", fmt.Errorf("%s is not mirrored: begin its name with one of mirror.registries, such as %s/library/alpine", repository, r.mirrors[0].opt.Name)
 	case !m.has(name):
-		return "", fmt.Errorf("%s is not mirrored: it is not among repositories of %s in mirror.registries", repository, m.opt.Name)
+		return "", fmt.Errorf("%s is not mirrored: it is not among the repositories listed for %s in mirror.registries", repository, m.opt.Name)
 	}
 	return m.cache.name(m.up.name(name)), nil
 }
@@ -169,7 +169,7 @@ func (m *Mirror) pull(ctx context.Context, repository string, p Pull) (done Pull
 	}
 	if p.last != top.Digest {
 		if err := m.attachments.fetch(ctx, repository, top.Digest); err != nil {
-			return done, fmt.Errorf("its signatures: %w", err)
+			return done, fmt.Errorf("cannot fetch the image's signatures: %w", err)
 		}
 	}
 	done.Digest = top.Digest
@@ -288,7 +288,7 @@ func selectPlatforms(all []v1.Descriptor, platforms []v1.Platform) (list []v1.De
 			}
 		}
 		if !found {
-			return nil, fmt.Errorf("there is no image for %s; there are %s", platformName(&want), strings.Join(known, ", "))
+			return nil, fmt.Errorf("there is no image for %s; the available platforms are %s", platformName(&want), strings.Join(known, ", "))
 		}
 	}
 	for _, d := range all {

@@ -109,7 +109,7 @@ func TestPull(t *testing.T) {
 	require.Len(t, done.Manifests, 5)
 	expect("attestation linux/arm64", "attestation linux/arm/v7", "signature")
 	_, err = pull("docker.io/library/app:1", "linux/riscv64")
-	require.EqualError(t, err, "there is no image for linux/riscv64; there are linux/amd64, linux/arm64, linux/arm/v7")
+	require.EqualError(t, err, "there is no image for linux/riscv64; the available platforms are linux/amd64, linux/arm64, linux/arm/v7")
 	_, err = pull("docker.io/library/app:1")
 	require.NoError(t, err)
 	expect("attestation linux/amd64", "attestation linux/arm64", "attestation linux/arm/v7", "signature")

@@ -140,7 +140,7 @@ func (r *Registries) explain(ctx context.Context, repository string, err error) 
 	if m == nil || !errors.Is(err, images.ErrManifestUnknown) && !errors.Is(err, images.ErrNameUnknown) {
 		return err
 	}
-	return fmt.Errorf("%w here: it is not among repositories of %s in mirror.registries", err, m.opt.Name)
+	return fmt.Errorf("%w here: it is not among the repositories listed for %s in mirror.registries", err, m.opt.Name)
 }
 
 // Manifest returns a stored manifest, or fetches it from upstream.

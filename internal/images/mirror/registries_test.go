@@ -148,7 +148,7 @@ func TestPushesAndMirrors(t *testing.T) {
 	require.Contains(t, string(a.body), "quay.io: push under another name")
 	for path, code := range map[string]string{"manifests/1": "MANIFEST_UNKNOWN", "tags/list": "NAME_UNKNOWN"} {
 		a := s.refused("quay.io/other/app/"+path, http.StatusNotFound, code)
-		require.Contains(t, string(a.body), "not among repositories of quay.io in mirror.registries")
+		require.Contains(t, string(a.body), "not among the repositories listed for quay.io in mirror.registries")
 	}
 	require.Equal(t, http.StatusCreated, s.do("POST", "other/app/blobs/uploads/?digest="+string(digest.FromString(""))).StatusCode)
 }

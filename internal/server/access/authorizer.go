@@ -346,7 +346,7 @@ func (a *Authorizer) deny(r *http.Request, s authentication, access []api.Access
 
 var (
 	// errScheme refuses a request without credentials, or with an unsupported scheme.
-	errScheme = errors.New("authentication is required: log in with an account that may do this")
+	errScheme = errors.New("authentication is required: log in with an account that has the required permission")
 	errScope  = errors.New("the token was requested for a different scope")
 	// errAnonymous refuses an anonymous token. Without a reason in the response,
 	// containerd would repeat the request.

@@ -120,7 +120,7 @@ func (c *call) copy(b *images.Blob, s span) error {
 	case err != nil:
 		return err
 	case n != s.length:
-		return fmt.Errorf("%d bytes from %d of %s: %w after %d", s.length, s.start, b.Digest, io.ErrUnexpectedEOF, n)
+		return fmt.Errorf("cannot send %d bytes from offset %d of %s: %w after %d bytes", s.length, s.start, b.Digest, io.ErrUnexpectedEOF, n)
 	}
 	return nil
 }

@@ -26,8 +26,8 @@ const (
 )
 
 // ErrMajorityLost means that so many groups have lost records that the remaining groups may lack
-// acknowledged writes.
-var ErrMajorityLost = errors.New("have new or wiped disks, and the remaining groups may lack the latest changes: mount the old disks or, if they are gone permanently, run elliptics-registry scrub --accept-loss")
+// acknowledged writes. It follows the groups: "groups [1 2] have new or wiped disks, and ...".
+var ErrMajorityLost = errors.New("have new or wiped disks, and the remaining groups may lack the latest changes: mount the old disks or, if they are gone permanently, run \"elliptics-registry scrub --accept-loss\"")
 
 // AcceptLoss marks all groups as in sync, regardless of the records that they have lost. Every
 // group must answer.
@@ -68,7 +68,8 @@ func (c *Checker) Backfill(ctx context.Context) (backfilled []uint32, err error)
 	return backfilled, nil
 }
 
-// errIncomplete wraps the error that has interrupted a backfill.
+// errIncomplete wraps the error that has interrupted a backfill, as in
+// "groups [2] could not be backfilled yet: CAUSE".
 var errIncomplete = errors.New("could not be backfilled yet")
 
 // backfill copies the missing records to the target groups. The map all holds the sync states from before the

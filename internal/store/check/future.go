@@ -187,7 +187,7 @@ func (r *Rewriter) Seal(ctx context.Context) (bool, error) {
 }
 
 // ErrChangedMeanwhile means that a record was changed while it was being rewritten, so a registry
-// is still running.
+// is still running. It follows the key: "group 1: KEY was changed by a running registry; ...".
 var ErrChangedMeanwhile = errors.New("was changed by a running registry; stop all registries, and run this command again")
 
 // Rewrite applies the plan to all replicas of a record.

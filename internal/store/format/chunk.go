@@ -50,7 +50,7 @@ func ParseChunk(id ContentID, n, want int, b []byte) (ChunkTable, error) {
 	}
 	h := b[:ChunkDataAt(want)]
 	if string(h[:3]) == chunkMagic && h[3] != formatVersion {
-		return ChunkTable{}, fmt.Errorf("chunk has format version %d, but this program supports only version %d; upgrade it", h[3], formatVersion)
+		return ChunkTable{}, fmt.Errorf("chunk has format version %d, but this program supports only version %d; upgrade the program", h[3], formatVersion)
 	}
 	if string(h[:3]) != chunkMagic || binary.LittleEndian.Uint32(h[4:]) != crc32.Checksum(h[8:], castagnoli) ||
 		ContentID(h[8:24]) != id || binary.LittleEndian.Uint32(h[40:]) != uint32(n) ||
@@ -134,7 +134,7 @@ type ChunkName struct {
 // The caller must check that the resulting key matches the chunk's ID.
 func ParseChunkName(h []byte) (n ChunkName, err error) {
 	if len(h) < ChunkHeader || string(h[:3]) != chunkMagic {
-		return n, fmt.Errorf("%w: not a chunk", ErrDamaged)
+		return n, fmt.Errorf("%w: the data is not a chunk", ErrDamaged)
 	}
 	n.Extent, n.Content = ContentID(h[8:24]), ContentID(h[24:40])
 	n.Number = int(binary.LittleEndian.Uint32(h[40:]))

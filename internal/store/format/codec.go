@@ -43,7 +43,7 @@ func openFrame(magic string, b []byte) (*fields, error) {
 		return nil, fmt.Errorf("%w: unexpected kind of record", ErrDamaged)
 	}
 	if b[3] != formatVersion {
-		return nil, fmt.Errorf("record has format version %d, but this program supports only version %d; upgrade it", b[3], formatVersion)
+		return nil, fmt.Errorf("record has format version %d, but this program supports only version %d; upgrade the program", b[3], formatVersion)
 	}
 	return &fields{b: b[frameHeader:]}, nil
 }
@@ -102,7 +102,7 @@ func (f *fields) count() int {
 
 func (f *fields) err() error {
 	if f.bad || len(f.b) != 0 {
-		return fmt.Errorf("%w: invalid fields", ErrDamaged)
+		return fmt.Errorf("%w: its fields cannot be decoded", ErrDamaged)
 	}
 	return nil
 }
@@ -119,7 +119,7 @@ func cutLength(log []byte) (record, rest []byte, err error) {
 	}
 	n := binary.LittleEndian.Uint32(log)
 	if uint64(n) > uint64(len(log)-4) {
-		return nil, nil, fmt.Errorf("%w: truncated to %d of %d bytes", ErrDamaged, len(log)-4, n)
+		return nil, nil, fmt.Errorf("%w: a log entry is truncated to %d of %d bytes", ErrDamaged, len(log)-4, n)
 	}
 	return log[4 : 4+n], log[4+n:], nil
 }

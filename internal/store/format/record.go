@@ -106,7 +106,7 @@ func DecodeRecord(name string, b []byte) (*Record, error) {
 		return nil, err
 	}
 	if name != "" && r.Name != name {
-		return nil, fmt.Errorf("%w: the stored record is named %q", ErrDamaged, r.Name)
+		return nil, fmt.Errorf("%w: the stored record has the wrong name %q", ErrDamaged, r.Name)
 	}
 	if r.State < StateFile || r.State > StateDeleted {
 		return nil, fmt.Errorf("%w: unknown state %d", ErrDamaged, r.State)

@@ -14,7 +14,7 @@ var (
 	// write.
 	ErrStale = errors.New("a newer version is stored")
 	// ErrCorrupt means that a group's copy is damaged.
-	ErrCorrupt = errors.New("is damaged")
+	ErrCorrupt = errors.New("the stored copy is damaged")
 	// ErrNoQuorum means that this machine has lost contact with the majority of its
 	// cluster. The request had no effect.
 	ErrNoQuorum = errors.New("too few machines of the cluster are reachable")

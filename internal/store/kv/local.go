@@ -25,4 +25,4 @@ type LocalWriter interface {
 }
 
 // ErrNotLocal means that a value is not in this process.
-var ErrNotLocal = errors.New("is not in this process")
+var ErrNotLocal = errors.New("the value is not stored in this process")

@@ -82,11 +82,12 @@ type Stray struct {
 
 var (
 	// ErrDegraded means that a record that is not found may still exist, because a group is unbalanced, has an
-	// unreachable node, or is being backfilled.
+	// unreachable node, or is being backfilled. It follows the cause: "reg2 is unreachable: removals and repairs are
+	// paused until this is resolved".
 	ErrDegraded = errors.New("removals and repairs are paused until this is resolved")
 	// ErrRingPropagating means that the ring has changed so recently that other registries may not know it
 	// yet. It wraps ErrDegraded.
-	ErrRingPropagating = fmt.Errorf("nodes have joined or left a moment ago: %w", ErrDegraded)
+	ErrRingPropagating = fmt.Errorf("nodes joined or left a moment ago: %w", ErrDegraded)
 	// ErrMoving means that concurrent writes have prevented the move of a record.
 	ErrMoving = errors.New("the record is being written concurrently")
 )

@@ -65,7 +65,7 @@ func (gs *Groups) change(ctx context.Context, key string, f func(value []byte) [
 			return nil, err
 		}
 	}
-	return nil, fmt.Errorf("%s: concurrent updates won in all %d attempts; try again", key, voteAttempts)
+	return nil, fmt.Errorf("%s: all %d attempts conflicted with concurrent updates; try again", key, voteAttempts)
 }
 
 // Decide returns the value that is decided for a key, and proposes value if there is none yet. All
@@ -217,7 +217,7 @@ func (gs *Groups) swapBallots(ctx context.Context, key string, from, to ballots)
 	}, nil)
 }
 
-var errNoVote = errors.New("did not take part in the promise phase")
+var errNoVote = errors.New("the group did not take part in the promise phase")
 
 // nextNumber returns a proposal number above all promised ones.
 func (gs *Groups) nextNumber(key string, votes ballots) (n format.BallotNumber, err error) {

@@ -44,7 +44,7 @@ func (gs *Groups) readBlocksFrom(ctx context.Context, group uint32, id format.Co
 		v, err := gs.Store.Read(ctx, group, key, uint64(from), uint64(to-from))
 		if err == nil && len(v.Data) != to-from {
 			v.Release()
-			return kv.Value{}, fmt.Errorf("%w: %d of %d bytes", format.ErrDamaged, len(v.Data), to-from)
+			return kv.Value{}, fmt.Errorf("%w: the read returned only %d of %d bytes", format.ErrDamaged, len(v.Data), to-from)
 		}
 		return v, err
 	}

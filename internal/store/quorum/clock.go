@@ -9,7 +9,7 @@ import (
 )
 
 // ErrClock means that a record carries a timestamp far in the future; a
-// *ClockError has the details.
+// *ClockError has the details: "RECORD carries a timestamp far in the future: it was written at ...".
 var ErrClock = errors.New("carries a timestamp far in the future")
 
 // ClockError is returned when a record was written by a clock far ahead of this machine's, so that

@@ -42,7 +42,7 @@ func (e *Error) Unwrap() []error {
 
 // ErrConcurrent means that concurrent writers changed the record during every attempt. Nothing
 // was acknowledged.
-var ErrConcurrent = errors.New("was changed concurrently")
+var ErrConcurrent = errors.New("the record was changed concurrently")
 
 // ErrGroupUnavailable is returned when an operation needs more groups than have answered, although
 // they may form a majority.

@@ -76,7 +76,7 @@ func New(store kv.Store, opt Options) (*Groups, error) {
 	opt.fill()
 	ids := store.Groups()
 	if len(ids) == 0 {
-		return nil, errors.New("no groups")
+		return nil, errors.New("the storage has no groups")
 	}
 	gs := &Groups{
 		Store: store, IDs: ids, Need: len(ids)/2 + 1, Clock: opt.Clock,

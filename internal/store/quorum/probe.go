@@ -47,7 +47,7 @@ func CanRead(probes []Probe) bool {
 const probeGrace = time.Second
 
 // ErrSlow is the Probe.Err of a group that had not answered when Groups.Probe returned.
-var ErrSlow = errors.New("has not answered in time")
+var ErrSlow = errors.New("the group has not answered in time")
 
 // Probe reads a key, which need not exist, from every group. It returns when all groups have
 // answered, probeGrace after a majority has, or when ctx ends.

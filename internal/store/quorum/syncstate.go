@@ -13,6 +13,7 @@ import (
 // toward a quorum until package check has backfilled it.
 
 // ErrBackfilling is the error of a group whose answers do not count toward a quorum because it is not in sync.
+// It follows the group: "group 2 has a new or wiped disk, and ...".
 var ErrBackfilling = errors.New("has a new or wiped disk, and is not part of the quorum until it is backfilled")
 
 // syncState returns the sync state of group i. A single group always counts as in sync, because

@@ -88,7 +88,7 @@ func encode(id uint64, changes []Change) ([]byte, error) {
 	}
 	size := EntrySize(changes...)
 	if size > MaxEntrySize {
-		return nil, fmt.Errorf("%w: it has %d bytes, and the limit is %d", ErrTooLarge, size, MaxEntrySize)
+		return nil, fmt.Errorf("%w: the entry has %d bytes, and the limit is %d", ErrTooLarge, size, MaxEntrySize)
 	}
 	b := binary.LittleEndian.AppendUint64(make([]byte, 0, size), id)
 	for _, c := range changes {
@@ -139,7 +139,7 @@ func decode(b []byte) (id uint64, changes []Change, err error) {
 			c.IfSum, b = new([64]byte(b[:64])), b[64:]
 		}
 		if uint64(len(b)) < size {
-			return 0, nil, fmt.Errorf("%w: %d bytes of data, %d expected", errMalformed, len(b), size)
+			return 0, nil, fmt.Errorf("%w: a change has %d bytes of data, but its header states %d", errMalformed, len(b), size)
 		}
 		c.Data, b = b[:size:size], b[size:]
 		changes = append(changes, c)

@@ -12,6 +12,7 @@ var (
 	// is a prefix of the cluster's, so it can rejoin under a new ID without losing anything.
 	ErrLostEntries = errors.New("this member's disk has lost log entries that it had acknowledged")
 	// ErrUnknownFormat means that the member has met an entry or a snapshot that only a newer version can apply.
+	// It ends a sentence: "a snapshot in format 3 was written by a newer version of the registry; ...".
 	ErrUnknownFormat = errors.New("written by a newer version of the registry; upgrade this member")
 )
 

@@ -176,7 +176,7 @@ func (l *log) append(entries []*pb.Entry, commit uint64) (synced Sync, err error
 	for _, e := range entries {
 		i := e.GetIndex()
 		if i <= l.state.applied.index || i > l.last()+1 {
-			return nil, fmt.Errorf("cannot append entry %d to a log with its checkpoint at %d and its end at %d", i, l.state.applied.index, l.last())
+			return nil, fmt.Errorf("cannot append entry %d to the log: the index must be after the checkpoint (%d) and leave no gap after the last entry (%d)", i, l.state.applied.index, l.last())
 		}
 		l.truncate(i)
 		// Single-server membership changes are safe only if a member is at most one configuration behind its log

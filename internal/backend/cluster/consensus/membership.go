@@ -10,7 +10,8 @@ import (
 // Only the leader changes the membership, and only one change can be pending at a time (thesis, chapter 4). The
 // methods in this file propose a change and return; Members shows when it has been applied.
 
-// Errors of membership changes. Each text is meant to be printed after a member's name.
+// Errors of membership changes. Each text is meant to be printed after a member's name, as in
+// "reg2 is still catching up".
 var (
 	// ErrNotLeader means that the operation needs the leader.
 	ErrNotLeader = errors.New("is not the leader")

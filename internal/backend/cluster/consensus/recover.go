@@ -10,7 +10,7 @@ import (
 )
 
 // ErrNeverSynced means that a member cannot be recovered because it never finished its first snapshot.
-var ErrNeverSynced = errors.New("this machine was still joining its cluster and never had all records; recover another machine, or save its images with export")
+var ErrNeverSynced = errors.New("this machine was still joining its cluster and never had all records; recover another machine, or save this machine's images with the \"export\" command")
 
 // Recovery describes the state that Recover finds.
 type Recovery struct {

@@ -108,7 +108,7 @@ func readSecrets(file string) (secrets []string, err error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("the cluster secret file %s does not exist: %s", file, remedy)
 	} else if errors.Is(err, fs.ErrPermission) {
-		return nil, fmt.Errorf("%w; the registry's user must be able to read it: change its group, for example with chgrp elliptics-registry", err)
+		return nil, fmt.Errorf("%w; the registry's user must be able to read the secret file: change the file's group, for example with \"chgrp elliptics-registry\"", err)
 	} else if err != nil {
 		return nil, err
 	}

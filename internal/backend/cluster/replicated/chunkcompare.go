@@ -23,7 +23,7 @@ const (
 	abandonedAfter = 7 * 24 * timescale.Hour
 )
 
-var errTooFewLists = errors.New("too few voters listed their chunks")
+var errTooFewLists = errors.New("cannot compare chunks, because too few voters listed their chunks")
 
 // compareChunks is one round of anti-entropy: it merges the sorted chunk lists of all reachable members, and
 // fetches the chunks that this member lacks.

@@ -72,7 +72,7 @@ func (d *Digest) UnmarshalBinary(b []byte) error {
 	var h digestHeader
 	n, err := binary.Decode(b, binary.LittleEndian, &h)
 	if err != nil || h.Entries > maxDigestEntries || len(b)-n != int(h.Entries)*binary.Size(DigestEntry{}) {
-		return fmt.Errorf("invalid digest of %d bytes", len(b))
+		return fmt.Errorf("invalid digest of %d bytes: the header is truncated or has a wrong number of entries", len(b))
 	}
 	*d = Digest{Applied: h.Applied, Last: h.Last, Entries: make([]DigestEntry, h.Entries)}
 	_, err = binary.Decode(b[n:], binary.LittleEndian, d.Entries)

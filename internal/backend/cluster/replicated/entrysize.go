@@ -42,7 +42,7 @@ func (s *KV) checkReceivable(size int64) error {
 	}
 	for _, member := range s.others() {
 		if s.peers.Format(member) < peers.FormatLargeMessages {
-			return fmt.Errorf("%w: it has %d bytes, and a machine is unreachable or runs a version that accepts only %d; start and upgrade all machines",
+			return fmt.Errorf("%w: the entry has %d bytes, and a machine is unreachable or runs a version that accepts only %d bytes; start and upgrade all machines",
 				consensus.ErrTooLarge, size, consensus.MaxPortableEntrySize)
 		}
 	}

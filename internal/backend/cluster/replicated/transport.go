@@ -133,7 +133,7 @@ func (t Transport) List(ctx context.Context, from uint64, first wire.ID) (ids []
 	defer resp.Body.Close()
 	b, err := readAll(resp.Body, resp.ContentLength)
 	if err != nil || len(b)%wire.IDSize != 0 {
-		return nil, false, errors.Join(err, errors.New("invalid list of chunks"))
+		return nil, false, errors.Join(err, errors.New("the peer sent an invalid list of chunks"))
 	}
 	ids = make([]wire.ID, len(b)/wire.IDSize)
 	for i := range ids {

@@ -139,7 +139,7 @@ func (h *Handler) callback(w http.ResponseWriter, r *http.Request) {
 	flow := h.cookies.take(w, r)
 	query, name := r.URL.Query(), r.PathValue("issuer")
 	if flow.Issuer != name {
-		h.fail(w, r, fmt.Errorf("%w: the browser did not start this sign-in, or not in the last ten minutes", access.ErrRefused))
+		h.fail(w, r, fmt.Errorf("%w: the browser did not start this sign-in, or started it more than ten minutes ago", access.ErrRefused))
 		return
 	}
 	if code := query.Get("error"); code != "" {

@@ -88,7 +88,7 @@ func execute(ctx context.Context, s kv.Store, op operation) (string, error) {
 }
 
 // ErrUnavailable is returned by a store that is temporarily unavailable.
-var ErrUnavailable = errors.New("is unavailable")
+var ErrUnavailable = errors.New("the store is unavailable")
 
 // CheckLinearizable runs clients that concurrently read and write the same records, and requires their history to be
 // linearizable. The parameter each is the number of clients per store. After an error, the function mayFail reports
